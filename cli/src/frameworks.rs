@@ -32,7 +32,7 @@ pub(crate) static BUILT_IN: &[BuiltIn] = &[
     BuiltIn::of::<mesos_services::Services>().with(mesos_services::commands::COMMANDS),
     BuiltIn::of::<mesos_singularity::Singularity>(),
     BuiltIn::of::<mesos_aurora::Aurora>(),
-    BuiltIn::of::<mesos_kubernetes::Kubernetes>(),
+    BuiltIn::of::<mesos_kubernetes::Kubernetes>().with(mesos_kubernetes::commands::COMMANDS),
     BuiltIn::of::<mesos_myriad::Myriad>().with(mesos_myriad::commands::COMMANDS),
 ];
 

@@ -3,15 +3,20 @@
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use libprocess::{Context, Exit, Node};
-use mesos_driver::access::Workload;
-use mesos_framework::{Handle, Host, capacity, fetch::Fetched, offers::TaskGroup, prelude::*, workloads::WorkloadView};
+use mesos_driver::access::{Action, Workload};
+use mesos_framework::{
+    Handle, Host, capacity, fetch::Fetched, offers::TaskGroup, prelude::*, replicas::Home, workloads::WorkloadView,
+};
+use mesos_protocol::ids::ExecutorId;
 use serde_json::{Value, json};
 
 use crate::{
     Config,
     client::{self, Client},
+    cluster::{self, Cluster},
     kubelet::Kubelet,
-    namespaces::{Mapping, User},
+    mappings,
+    namespaces::Mapping,
     nodes::{self, Nodes},
     pods::Entry,
     record::Record,
@@ -24,6 +29,8 @@ pub struct Kubernetes {
     pub(crate) config: Config,
     pub(crate) client: Client,
     pub(crate) namespaces: BTreeMap<String, Mapping>,
+    pub(crate) stored_mappings: Table<String>,
+    pub(crate) cluster: Cluster,
     pub(crate) nodes: Nodes,
     /// The bound pods, by their keys. Those on the Nodes of real kubelets are left alone.
     pub(crate) pods: BTreeMap<String, Entry>,
@@ -40,8 +47,11 @@ impl Framework for Kubernetes {
         Descriptor::new("kubernetes", "Run the pods of a Kubernetes cluster as task groups", 7090)
             .routes(&[(
                 "/v1/bridge",
-                "Whether the bridge reaches the API server, and the role and users of each namespace.",
+                "Whether the bridge reaches the API server, and the role and users of each namespace. \
+                 PUT and DELETE on /namespaces/NAME change those.",
             )])
+            .format(2)
+            .uses_volumes()
             .authorises_requests()
             .needs_locally(mesos_framework::LocalNeeds::OtherSystem)
             .without_authors();
@@ -51,26 +61,20 @@ impl Framework for Kubernetes {
     }
 
     fn load(config: &Config, stored: &Snapshot, step: &mut Step) -> Result<Kubernetes, LoadError> {
-        let mut mappings = config.pod_namespaces.clone();
-        if let ([], Some(user)) = (&mappings[..], &step.settings().user) {
-            mappings.push(Mapping {
-                name: "default".into(),
-                role: step.settings().role.clone(),
-                users: vec![User::named(user)],
-            });
-        }
-        let client = Client(config.service.clone());
-        let roles = mappings.iter().map(|mapping| mapping.role.clone()).collect();
-        Ok(Kubernetes {
+        let mut bridge = Kubernetes {
             config: config.clone(),
-            nodes: Nodes::load(client.clone(), roles, stored, step)?,
-            client,
-            namespaces: mappings.into_iter().map(|mapping| (mapping.name.clone(), mapping)).collect(),
+            nodes: Nodes::load(config, stored, step)?,
+            client: Client(config.service.clone()),
+            cluster: Cluster::new(config),
+            namespaces: BTreeMap::new(),
+            stored_mappings: Table::load(stored, mappings::KEY_PREFIX)?,
             pods: BTreeMap::new(),
             records: Table::load(stored, "pod/")?,
             has_listed: false,
             watch_error: Some("the pods have not been listed yet".into()),
-        })
+        };
+        bridge.combine_mappings(step).map_err(|cause| LoadError::new(mappings::KEY_PREFIX, cause))?;
+        Ok(bridge)
     }
 
     async fn start_actors(&mut self, ctx: &mut Context<Host<Self>>) -> Result<(), Exit> {
@@ -79,19 +83,31 @@ impl Framework for Kubernetes {
         if let Some(tls) = self.config.kubelet_tls.clone() {
             let kubelet = Kubelet::bind(&self.config, tls, node.clone(), bridge.clone())?;
             self.nodes.kubelet = SocketAddr::new(node.address().ip(), kubelet.port()?);
+            worker::start("metrics", kubelet.clone(), Kubelet::register_metrics, ctx).await?;
             worker::start("kubelet", kubelet, Kubelet::run, ctx).await?;
         }
+        worker::start("files", (node.clone(), bridge.clone()), crate::pods::refresh::run, ctx).await?;
         worker::start("agents", (node.clone(), bridge.clone()), poll_agents, ctx).await?;
-        worker::start("pods", Watcher { node, client: self.client.clone(), bridge }, Watcher::run, ctx).await
+        for (name, collection) in cluster::watched(&self.config) {
+            let watcher = Watcher { node: node.clone(), client: self.client.clone(), collection, sink: bridge.clone() };
+            worker::start(name, watcher, Watcher::run, ctx).await?;
+        }
+        Ok(())
     }
 
-    fn on_request(&mut self, call: &Call<'_>, _step: &mut Step) -> Result<Response, ApiError> {
+    fn on_request(&mut self, call: &Call<'_>, step: &mut Step) -> Result<Response, ApiError> {
+        if call.method != "GET" {
+            call.approver.check_all(Action::Administer)?;
+        }
+        if let ("PUT" | "DELETE", ["v1", "bridge", "namespaces", name]) = (call.method, call.path) {
+            return self.change_mapping(name, call, step);
+        }
         let ("GET", ["v1", "bridge"]) = (call.method, call.path) else { return Err(call.no_route()) };
         let namespaces = Vec::from_iter(self.namespaces.values().filter(|mapping| is_visible(mapping, call)));
         Ok(Response::json(&json!({ "error": self.watch_error, "nodes": self.nodes.count(), "namespaces": namespaces })))
     }
 
-    /// Every demand is for a task group.
+    /// Every demand is for a task group or a volume.
     fn on_placed(&mut self, _placement: &Placement, _step: &mut Step) -> Option<TaskDraft> {
         None
     }
@@ -100,8 +116,16 @@ impl Framework for Kubernetes {
         self.launch(&placement.owner, step)
     }
 
+    fn on_reserved(&mut self, claim: &str, _home: Home, step: &mut Step) {
+        self.cluster.claims.on_reserved(claim, step.now());
+    }
+
     fn on_task(&mut self, task: &Task, outcome: Outcome, status: &TaskStatus, step: &mut Step) {
         self.on_container(task, outcome, status, step);
+    }
+
+    fn on_message(&mut self, _agent: &AgentId, executor: &ExecutorId, data: &[u8], step: &mut Step) {
+        self.on_receipt(executor, data, step);
     }
 
     fn on_agent_lost(&mut self, agent: &AgentId, step: &mut Step) {
@@ -123,7 +147,8 @@ impl Framework for Kubernetes {
             ["node", name] => self.nodes.on_written(name, result, step),
             ["write", pod] => self.on_written(pod, result.is_ok(), step),
             ["read", pod, reference] => self.on_read(pod, reference, result, step),
-            // Events are best-effort.
+            ["class", claim] => self.cluster.claims.on_class(claim, result),
+            // Events are best-effort, and the requests for volumes are repeated.
             _ => {}
         }
     }

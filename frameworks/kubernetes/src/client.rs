@@ -18,23 +18,30 @@ const STRATEGIC_MERGE: &str = "application/strategic-merge-patch+json";
 pub(crate) struct Client(pub(crate) Option<Arc<dyn Service>>);
 
 impl Client {
+    /// A relative path is in the core API group.
     pub(crate) fn request(&self, method: &'static str, path: &str, body: Option<Value>) -> Fetch {
-        let mut fetch = Fetch::new(method, format!("/api/v1/{path}"));
+        let group = if path.starts_with('/') { "" } else { "/api/v1/" };
+        let mut fetch = Fetch::new(method, format!("{group}{path}"));
         fetch.service = self.0.clone();
         fetch.max_bytes = MAX_OBJECT_BYTES;
         fetch.body = body;
         fetch
     }
 
-    fn patch(&self, path: &str, content_type: &'static str, body: Value) -> Fetch {
+    pub(crate) fn patch(&self, path: &str, content_type: &'static str, body: Value) -> Fetch {
         let mut fetch = self.request("PATCH", path, Some(body));
         fetch.content_type = content_type;
         fetch
     }
 
-    /// Creates a Node, or sets the bridge's labels on it. Other labels stay.
-    pub(crate) fn apply_node(&self, name: &str, labels: &Value) -> Fetch {
-        let node = json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": name, "labels": labels } });
+    /// Changes labels or annotations of an object.
+    pub(crate) fn set_metadata(&self, path: &str, metadata: &Value) -> Fetch {
+        self.patch(path, STRATEGIC_MERGE, json!({ "metadata": metadata }))
+    }
+
+    /// Creates a Node, or sets the bridge's labels and annotations on it. Others stay.
+    pub(crate) fn apply_node(&self, name: &str, metadata: &Value) -> Fetch {
+        let node = json!({ "apiVersion": "v1", "kind": "Node", "metadata": metadata });
         self.patch(&format!("nodes/{name}?fieldManager={COMPONENT}&force=true"), "application/apply-patch+yaml", node)
     }
 
@@ -68,11 +75,16 @@ impl Client {
 
     pub(crate) fn warn(&self, pod: &Pod, problem: &Problem, now: Duration) -> Fetch {
         let metadata = &pod.metadata;
+        let subject = json!({
+            "apiVersion": "v1", "kind": "Pod", "namespace": metadata.namespace, "name": metadata.name, "uid": metadata.uid,
+        });
+        self.warn_about(&subject, problem, now)
+    }
+
+    pub(crate) fn warn_about(&self, subject: &Value, problem: &Problem, now: Duration) -> Fetch {
         let event = json!({
-            "metadata": { "generateName": format!("{}-", metadata.uid) },
-            "involvedObject": {
-                "apiVersion": "v1", "kind": "Pod", "namespace": metadata.namespace, "name": metadata.name, "uid": metadata.uid,
-            },
+            "metadata": { "generateName": format!("{}-", text(&subject["uid"])) },
+            "involvedObject": subject,
             "type": "Warning",
             "reason": problem.reason,
             "message": problem.message,
@@ -81,13 +93,24 @@ impl Client {
             "firstTimestamp": timestamp(now),
             "lastTimestamp": timestamp(now),
         });
-        self.request("POST", &format!("namespaces/{}/events", metadata.namespace), Some(event))
+        self.request("POST", &format!("namespaces/{}/events", text(&subject["namespace"])), Some(event))
     }
 }
 
 /// The path of an object in a pod's namespace.
 fn beside(pod: &Pod, kind: &str, name: &str) -> String {
     format!("namespaces/{}/{kind}/{}", pod.metadata.namespace, escape(name))
+}
+
+/// A JSON string, or an empty one.
+pub(crate) fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+/// The subject of an event about an object. The items of a list do not have their kind.
+pub(crate) fn subject(api_version: &str, kind: &str, object: &Value) -> Value {
+    let [namespace, name, uid] = ["namespace", "name", "uid"].map(|member| &object["metadata"][member]);
+    json!({ "apiVersion": api_version, "kind": kind, "namespace": namespace, "name": name, "uid": uid })
 }
 
 pub(crate) fn escape(text: &str) -> String {

@@ -1,8 +1,15 @@
 //! The bridge's flags, and the credentials that they name.
 
-use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    net::Ipv4Addr,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use clap::Args;
+use ipnet::Ipv4Net;
 use mesos_daemon::secrets;
 use mesos_framework::fetch::{MutualTls, Service, check_url};
 use mesos_protocol::units::parse_duration;
@@ -27,16 +34,27 @@ pub struct Config {
     /// Common name of the only client certificate that the kubelet port accepts.
     #[arg(long = "kubelet_client", value_name = "NAME", default_value = "kube-apiserver-kubelet-client")]
     pub(crate) kubelet_client: String,
-    /// The namespaces that may run pods, as NAMESPACE=ROLE:USER[=UID],… and separated by semicolons. The first user is the
-    /// default [default: only the namespace `default`, with --role and --user].
+    /// The namespaces that may run pods, as NAMESPACE=ROLE:USER[=UID],…[:GRANTS] and separated by semicolons. The first
+    /// user is the default [default: only the namespace `default`, with --role and --user].
     #[arg(long = "pod_namespaces", value_name = "MAPPINGS", value_delimiter = ';')]
     pub(crate) pod_namespaces: Vec<Mapping>,
     /// The CNI network that pods join.
     #[arg(long = "pod_network", value_name = "NAME", default_value = "mesos-bridge")]
     pub(crate) pod_network: String,
+    /// Give each host a /24 of this range, for `mesos kubernetes node`.
+    #[arg(long = "pod_cidr", value_name = "CIDR", value_parser = crate::subnets::parse_range)]
+    pub(crate) pod_cidr: Option<Ipv4Net>,
+    /// Give pods this DNS server and the variables of Services. Each agent needs kube-proxy and `mesos kubernetes node`.
+    #[arg(long = "cluster_dns", value_name = "IP")]
+    pub(crate) cluster_dns: Option<Ipv4Addr>,
+    /// Create persistent volumes for the claims whose provisioner is mesos.apache.org.
+    #[arg(long = "provision_volumes")]
+    pub(crate) provision_volumes: bool,
     /// How long a pod waits for an agent that is full or away. It then fails, so that its controller creates another.
     #[arg(long = "launch_timeout", value_name = "DURATION", default_value = "30secs", value_parser = parse_duration)]
     pub(crate) launch_timeout: Duration,
+    #[arg(skip)]
+    pub(crate) api_authority: Vec<u8>,
     #[arg(skip)]
     pub(crate) service: Option<Arc<dyn Service>>,
     #[arg(skip)]
@@ -80,13 +98,29 @@ impl Config {
                         --api_ca_file and --api_cert_file, or get both with `mesos package install kubernetes`"
                 .into());
         };
+        let credentials = Credentials::read(ca_file, cert_file)?;
+        self.api_authority.clone_from(&credentials.authority);
+        self.kubelet_tls = Some(Arc::new(kubelet::tls(&credentials.authority, &credentials.identity)?));
+        self.service = Some(credentials.connect(&self.api_servers)?);
+        Ok(())
+    }
+}
+
+pub(crate) struct Credentials {
+    authority: Vec<u8>,
+    identity: Vec<u8>,
+}
+
+impl Credentials {
+    pub(crate) fn read(ca_file: &Path, cert_file: &Path) -> Result<Credentials, String> {
         let authority = std::fs::read(ca_file)
             .map_err(|error| format!("--api_ca_file: {} cannot be read: {error}", ca_file.display()))?;
-        let identity = secrets::read(cert_file, "--api_cert_file")?;
-        self.kubelet_tls = Some(Arc::new(kubelet::tls(&authority, &identity)?));
-        let urls = self.api_servers.iter().map(|Server { host, port }| format!("https://{host}:{port}")).collect();
-        let service = MutualTls::new(urls, &authority, &identity).map_err(|cause| format!("--api_cert_file: {cause}"))?;
-        self.service = Some(Arc::new(service));
-        Ok(())
+        Ok(Credentials { authority, identity: secrets::read(cert_file, "--api_cert_file")? })
+    }
+
+    pub(crate) fn connect(&self, servers: &[Server]) -> Result<Arc<dyn Service>, String> {
+        let urls = servers.iter().map(|Server { host, port }| format!("https://{host}:{port}")).collect();
+        let service = MutualTls::new(urls, &self.authority, &self.identity);
+        Ok(Arc::new(service.map_err(|cause| format!("--api_cert_file: {cause}"))?))
     }
 }

@@ -5,7 +5,9 @@
 //!   API server ── watch.rs ──▶ pods.rs ── launch.rs ──▶ the library's launch queue ──▶ default executor
 //!              ◀─ status.rs ── record.rs ◀── status updates ◀───────────────────────────┘
 //!              ◀─ nodes.rs ◀── the master's list of agents
-//!              ── kubelet.rs ──▶ sandboxes, for `kubectl logs`
+//!              ── kubelet.rs ──▶ agents, for `kubectl logs`, `exec`, `port-forward` and `top`
+//!              ── cluster.rs ──▶ services.rs and claims.rs, which complete a launch
+//!              ── host.rs, on each agent ──▶ the pod network, routes and DNS
 //! ```
 //!
 //! The executor runs init containers, probes and restarts, so they go on without the bridge. Start reading at `bridge.rs`.
@@ -13,17 +15,25 @@
 #![warn(clippy::needless_for_each)]
 
 mod bridge;
+mod claims;
 mod client;
+mod cluster;
+#[doc(hidden)]
+pub mod commands;
 mod config;
+mod host;
 mod kubelet;
 mod launch;
+mod mappings;
 mod model;
 mod namespaces;
 mod nodes;
 mod pods;
 mod quantity;
 mod record;
+mod services;
 mod status;
+mod subnets;
 mod support;
 #[cfg(test)]
 mod tests;

@@ -7,7 +7,9 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::{
+    claims::ClaimReference,
     quantity::{Quantity, Size},
+    services::Naming,
     support,
 };
 
@@ -52,10 +54,29 @@ impl Spec {
         self.init_containers.iter().chain(&self.containers)
     }
 
-    /// Kubernetes' rule: the largest init container, or the sum of the others.
+    /// The most that runs at one time: an init container with the sidecars before it, or the others with all sidecars.
     pub(crate) fn total(&self, size: impl Fn(&Container) -> Size) -> Size {
-        let sum: Size = self.containers.iter().map(&size).sum();
-        self.init_containers.iter().fold(sum, |most, container| most.combine(size(container), u64::max))
+        let mut sidecars = Size::default();
+        let mut most = Size::default();
+        for container in &self.init_containers {
+            most = most.combine(sidecars + size(container), u64::max);
+            if container.is_sidecar() {
+                sidecars = sidecars + size(container);
+            }
+        }
+        most.combine(sidecars + self.containers.iter().map(&size).sum(), u64::max)
+    }
+}
+
+impl Container {
+    pub(crate) fn is_sidecar(&self) -> bool {
+        self.restart_policy == Some(Restart::Always)
+    }
+}
+
+impl Mount {
+    pub(crate) fn target(&self) -> String {
+        format!("/{}", self.mount_path.trim_matches('/'))
     }
 }
 
@@ -66,6 +87,16 @@ impl Amounts {
 }
 
 impl Volume {
+    pub(crate) fn has_files(&self) -> bool {
+        let Files { config_map, secret, downward_api, .. } = &self.files;
+        config_map.is_some() || secret.is_some() || !downward_api.items.is_empty() || !self.projected.sources.is_empty()
+    }
+
+    /// Whether its files follow edits. A token is not renewed.
+    pub(crate) fn is_refreshed(&self) -> bool {
+        self.has_files() && self.sources().all(|source| source.service_account_token.is_none())
+    }
+
     pub(crate) fn sources(&self) -> impl Iterator<Item = &Files> {
         self.projected.sources.iter().chain([&self.files])
     }
@@ -88,7 +119,10 @@ pub(crate) struct Metadata {
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Spec {
     pub(crate) node_name: String,
+    #[serde(flatten)]
+    pub(crate) naming: Naming,
     pub(crate) hostname: Option<String>,
+    pub(crate) host_network: bool,
     pub(crate) service_account_name: String,
     pub(crate) restart_policy: Restart,
     pub(crate) priority: i32,
@@ -119,6 +153,12 @@ pub(crate) struct Container {
     pub(crate) startup_probe: Option<Probe>,
     pub(crate) liveness_probe: Option<Probe>,
     pub(crate) readiness_probe: Option<Probe>,
+    pub(crate) lifecycle: Hooks,
+    pub(crate) restart_policy: Option<Restart>,
+    pub(crate) stdin: bool,
+    pub(crate) stdin_once: bool,
+    pub(crate) tty: bool,
+    pub(crate) termination_message_path: Option<String>,
     pub(crate) security_context: SecurityContext,
 }
 
@@ -127,7 +167,12 @@ pub(crate) struct Container {
 pub(crate) struct SecurityContext {
     pub(crate) run_as_user: Option<u32>,
     pub(crate) run_as_non_root: Option<bool>,
-    pub(crate) capabilities: Value,
+    pub(crate) run_as_group: Option<u32>,
+    pub(crate) fs_group: Option<u32>,
+    pub(crate) supplemental_groups: Vec<u32>,
+    pub(crate) allow_privilege_escalation: Option<bool>,
+    pub(crate) read_only_root_filesystem: bool,
+    pub(crate) capabilities: BTreeMap<String, Value>,
 }
 
 #[derive(Default, Deserialize)]
@@ -168,6 +213,7 @@ pub(crate) struct VariableSource {
     pub(crate) config_map_key_ref: Option<Selector>,
     pub(crate) secret_key_ref: Option<Selector>,
     pub(crate) field_ref: Option<Field>,
+    pub(crate) resource_field_ref: Option<ResourceField>,
 }
 
 #[derive(Default, Deserialize)]
@@ -193,6 +239,7 @@ pub(crate) struct Selector {
     pub(crate) optional: bool,
     pub(crate) key: String,
     pub(crate) items: Vec<Item>,
+    pub(crate) default_mode: Option<u32>,
 }
 
 /// A file of a volume.
@@ -202,6 +249,8 @@ pub(crate) struct Item {
     pub(crate) path: String,
     pub(crate) key: String,
     pub(crate) field_ref: Field,
+    pub(crate) resource_field_ref: Option<ResourceField>,
+    pub(crate) mode: Option<u32>,
 }
 
 #[derive(Default, Deserialize)]
@@ -209,6 +258,8 @@ pub(crate) struct Item {
 pub(crate) struct Volume {
     pub(crate) name: String,
     pub(crate) empty_dir: Option<Value>,
+    pub(crate) host_path: Option<HostPath>,
+    pub(crate) persistent_volume_claim: Option<ClaimReference>,
     pub(crate) projected: Projected,
     #[serde(flatten)]
     pub(crate) files: Files,
@@ -218,6 +269,7 @@ pub(crate) struct Volume {
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Projected {
     pub(crate) sources: Vec<Files>,
+    pub(crate) default_mode: Option<u32>,
 }
 
 /// A source of files. One member is set.
@@ -246,6 +298,7 @@ pub(crate) struct Probe {
     pub(crate) exec: Option<Action>,
     pub(crate) http_get: Option<Action>,
     pub(crate) tcp_socket: Option<Action>,
+    pub(crate) sleep: Option<Action>,
     pub(crate) initial_delay_seconds: u64,
     pub(crate) period_seconds: u64,
     pub(crate) timeout_seconds: u64,
@@ -258,7 +311,32 @@ pub(crate) struct Probe {
 pub(crate) struct Action {
     pub(crate) command: Vec<String>,
     pub(crate) scheme: String,
+    pub(crate) http_headers: Vec<Variable>,
+    pub(crate) seconds: u64,
     pub(crate) path: String,
     /// A number, or the name of one of the container's ports.
     pub(crate) port: Value,
+}
+
+/// A hook has the action of a probe, or `sleep`.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Hooks {
+    pub(crate) post_start: Option<Probe>,
+    pub(crate) pre_stop: Option<Probe>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct HostPath {
+    pub(crate) path: String,
+    pub(crate) r#type: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct ResourceField {
+    pub(crate) container_name: String,
+    pub(crate) resource: String,
+    pub(crate) divisor: Quantity,
 }

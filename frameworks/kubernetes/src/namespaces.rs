@@ -1,24 +1,32 @@
-//! Maps a namespace to a role and its run-as users. Only the bridge's flags set that, so no Kubernetes user can change it.
+//! Maps a namespace to a role and its run-as users. No Kubernetes user can change that.
 
-use std::str::FromStr;
+use std::{
+    path::{Component, Path},
+    str::FromStr,
+};
 
 use mesos_framework::prelude::Role;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::model::{Container, Pod};
 
 /// Chooses one of the namespace's users by name.
-const USER_ANNOTATION: &str = "mesos.apache.org/user";
+pub(crate) const USER_ANNOTATION: &str = "mesos.apache.org/user";
 
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Mapping {
     pub(crate) name: String,
     pub(crate) role: Role,
     /// Not empty. The first is the default.
     pub(crate) users: Vec<User>,
+    /// The directories of the agents below which pods may mount a `hostPath`.
+    #[serde(default)]
+    host_paths: Vec<String>,
+    #[serde(default)]
+    host_network: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct User {
     pub(crate) name: String,
     /// Mesos runs tasks by name, and `runAsUser` is a number.
@@ -55,15 +63,47 @@ impl FromStr for Mapping {
         if name.is_empty() || !name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-') {
             return Err(format!("{name:?} is not the name of a namespace, which has lower-case letters, digits and dashes"));
         }
-        Ok(Mapping {
+        let (users, grants) = users.split_once(':').unwrap_or((users, ""));
+        let mut mapping = Mapping {
             name: name.to_owned(),
             role: Role::new(role).map_err(|error| error.to_string())?,
             users: users.split(',').map(User::parse).collect::<Result<_, _>>()?,
-        })
+            host_paths: Vec::new(),
+            host_network: false,
+        };
+        for grant in grants.split_terminator(',') {
+            match grant.split_once('=') {
+                None if grant == "hostNetwork" => mapping.host_network = true,
+                None if grant == "hostPath" => mapping.host_paths.push("/".to_owned()),
+                Some(("hostPath", path)) if path.starts_with('/') => mapping.host_paths.push(path.to_owned()),
+                _ => return Err(format!("{grant:.60?} is no grant; use hostNetwork, hostPath or hostPath=/DIRECTORY")),
+            }
+        }
+        Ok(mapping)
     }
 }
 
 impl Mapping {
+    /// For a bridge without `--pod_namespaces`.
+    pub(crate) fn of_default(role: Role, user: &str) -> Mapping {
+        Mapping { name: "default".into(), role, users: vec![User::named(user)], host_paths: Vec::new(), host_network: false }
+    }
+
+    pub(crate) fn grants(&self) -> Vec<String> {
+        let paths = self.host_paths.iter().map(|path| format!("hostPath={path}"));
+        paths.chain(self.host_network.then(|| "hostNetwork".to_owned())).collect()
+    }
+
+    pub(crate) fn allows_host_path(&self, path: &str) -> bool {
+        let path = Path::new(path);
+        let climbs = path.components().any(|part| part == Component::ParentDir);
+        !climbs && self.host_paths.iter().any(|allowed| path.starts_with(allowed))
+    }
+
+    pub(crate) fn allows_host_network(&self) -> bool {
+        self.host_network
+    }
+
     /// The user that a container asks for, or `None` if it leaves that open.
     pub(crate) fn chosen_user(&self, pod: &Pod, container: &Container) -> Result<Option<&User>, String> {
         let name = pod.metadata.annotations.get(USER_ANNOTATION);
@@ -86,7 +126,7 @@ impl Mapping {
         self.users.iter().find(fits).map(Some).ok_or_else(|| {
             let allowed = Vec::from_iter(self.users.iter().map(|user| user.name.as_str())).join(", ");
             format!(
-                "no run-as user of the namespace {} matches {}; use {allowed}, or add USER=UID to the bridge's --pod_namespaces",
+                "no run-as user of the namespace {} matches {}; use {allowed}, or add USER=UID with `mesos kubernetes map`",
                 self.name,
                 wishes.join(" and "),
             )

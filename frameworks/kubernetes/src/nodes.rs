@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{Ipv4Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     time::Duration,
 };
 
@@ -11,10 +11,12 @@ use mesos_protocol::resources::Name;
 use serde_json::{Value, json};
 
 use crate::{
+    Config, claims,
     client::{Client, timestamp},
     launch::{DEFAULT_REQUEST, EXECUTOR},
     quantity::Size,
     record::Record,
+    subnets::{self, Subnets},
 };
 
 pub(crate) const POLL_INTERVAL: Duration = secs(3);
@@ -33,7 +35,11 @@ pub(crate) struct Nodes {
     /// The API server reaches the kubelet of every Node here.
     pub(crate) kubelet: SocketAddr,
     client: Client,
-    roles: BTreeSet<Role>,
+    /// Those of the namespaces.
+    pub(crate) roles: BTreeSet<Role>,
+    /// kube-proxy and the routes need the address of each agent.
+    has_services: bool,
+    subnets: Subnets,
     by_name: BTreeMap<String, Node>,
     names: BTreeMap<AgentId, String>,
 }
@@ -47,7 +53,7 @@ pub(crate) struct Node {
     connected_at: Duration,
     allocatable: Size,
     allocatable_pods: u64,
-    sent_labels: Value,
+    sent_metadata: Value,
     /// Without the time of the heartbeat.
     sent_status: Value,
     sent_at: Duration,
@@ -59,14 +65,21 @@ impl Node {
         Node { is_ready: true, readiness_changed_at: now, connected_at: now, ..Node::default() }
     }
 
-    fn status(&self, kubelet: SocketAddr) -> Value {
+    fn ip(&self) -> Option<IpAddr> {
+        Some(self.agent.as_ref()?.address.ip())
+    }
+
+    fn status(&self, kubelet: SocketAddr, own_ip: Option<IpAddr>) -> Value {
+        // The API server prefers this type of address, and so reaches the bridge.
+        let mut addresses = vec![json!({ "type": "InternalDNS", "address": kubelet.ip() })];
+        addresses.extend(own_ip.map(|ip| json!({ "type": "InternalIP", "address": ip })));
         let amounts = |size: Size, pods: u64| {
             let memory = format!("{}Mi", size.mebibytes);
             json!({ "cpu": format!("{}m", size.millicpus), "memory": memory, "pods": pods.to_string() })
         };
         let mut status = json!({
             "allocatable": amounts(self.allocatable, self.allocatable_pods),
-            "addresses": [{ "type": "InternalIP", "address": kubelet.ip() }],
+            "addresses": addresses,
             "daemonEndpoints": { "kubeletEndpoint": { "Port": kubelet.port() } },
             "nodeInfo": { "operatingSystem": "linux", "kubeletVersion": concat!("mesos-", env!("CARGO_PKG_VERSION")) },
             "conditions": [{
@@ -102,9 +115,16 @@ impl Node {
 }
 
 impl Nodes {
-    pub(crate) fn load(client: Client, roles: BTreeSet<Role>, stored: &Snapshot, step: &Step) -> Result<Nodes, LoadError> {
-        let by_name = stored.list::<()>(KEY_PREFIX)?.into_keys().map(|name| (name, Node::new(step.now()))).collect();
-        Ok(Nodes { kubelet: (Ipv4Addr::LOCALHOST, 0).into(), client, roles, by_name, names: BTreeMap::new() })
+    pub(crate) fn load(config: &Config, stored: &Snapshot, step: &Step) -> Result<Nodes, LoadError> {
+        Ok(Nodes {
+            kubelet: (Ipv4Addr::LOCALHOST, 0).into(),
+            client: Client(config.service.clone()),
+            roles: BTreeSet::new(),
+            has_services: config.cluster_dns.is_some() || config.pod_cidr.is_some(),
+            subnets: Subnets::load(config.pod_cidr, stored)?,
+            by_name: stored.list::<()>(KEY_PREFIX)?.into_keys().map(|name| (name, Node::new(step.now()))).collect(),
+            names: BTreeMap::new(),
+        })
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&Node> {
@@ -151,6 +171,12 @@ impl Nodes {
             node.measure(&self.roles, records, step);
         }
         for name in Vec::from_iter(self.by_name.keys().cloned()) {
+            if self.subnets.is_missing(&name)
+                && let Some(ip) = self.by_name[&name].ip()
+            {
+                let on_same_host = self.by_name.iter().filter(|(_, other)| other.ip() == Some(ip));
+                self.subnets.assign(&name, on_same_host.map(|(name, _)| name), step);
+            }
             self.publish(&name, step);
         }
         changed
@@ -171,12 +197,13 @@ impl Nodes {
         match result {
             Ok(_) if was_deleting => {
                 self.by_name.remove(name);
+                self.subnets.release(name, step);
                 step.delete(format!("{KEY_PREFIX}{name}"));
             }
             Ok(Some(_)) => self.publish(name, step),
             // The next poll sends everything again, which also brings back a Node that a user has deleted.
             Ok(None) | Err(_) => {
-                node.sent_labels = Value::Null;
+                node.sent_metadata = Value::Null;
                 node.sent_status = Value::Null;
             }
         }
@@ -193,13 +220,21 @@ impl Nodes {
             node.is_deleting = true;
             return step.fetch(key, self.client.request("DELETE", &format!("nodes/{name}"), None));
         }
-        if let Some(labels) = node.agent.as_ref().map(|agent| labels(name, agent))
-            && labels != node.sent_labels
-        {
-            node.sent_labels = labels;
-            return step.fetch(key, self.client.apply_node(name, &node.sent_labels));
+        if let Some(agent) = &node.agent {
+            let mut metadata = json!({ "name": name, "labels": labels(name, agent, step) });
+            if let Some(subnet) = self.subnets.get(name) {
+                metadata["annotations"] = json!({ subnets::ANNOTATION: subnet.to_string() });
+            }
+            if metadata != node.sent_metadata {
+                node.sent_metadata = metadata;
+                return step.fetch(key, self.client.apply_node(name, &node.sent_metadata));
+            }
         }
-        let mut status = node.status(self.kubelet);
+        if self.subnets.is_missing(name) {
+            node.allocatable_pods = 0;
+        }
+        let own_ip = if self.has_services { node.ip() } else { Some(self.kubelet.ip()) };
+        let mut status = node.status(self.kubelet, own_ip);
         if status != node.sent_status || step.now().abs_diff(node.sent_at) >= HEARTBEAT_INTERVAL {
             node.sent_status = status.clone();
             node.sent_at = step.now();
@@ -228,7 +263,7 @@ fn is_label_text(text: &str) -> bool {
         && text.chars().all(|c| is_plain(c) || "-_.".contains(c))
 }
 
-fn labels(name: &str, agent: &Agent) -> Value {
+fn labels(name: &str, agent: &Agent, step: &Step) -> Value {
     let mut labels = BTreeMap::from([
         ("kubernetes.io/hostname".to_owned(), name.to_owned()),
         ("kubernetes.io/os".to_owned(), "linux".to_owned()),
@@ -240,6 +275,9 @@ fn labels(name: &str, agent: &Agent) -> Value {
     }
     for attribute in agent.attributes.iter().filter(|attribute| is_label_text(attribute.name())) {
         labels.insert(format!("attribute.mesos.apache.org/{}", attribute.name()), attribute.value().to_string());
+    }
+    for volume in claims::volumes_on(agent, step).into_keys().filter(|volume| is_label_text(volume)) {
+        labels.insert(claims::node_label(&volume), "true".to_owned());
     }
     labels.retain(|_, value| is_label_text(value));
     json!(labels)

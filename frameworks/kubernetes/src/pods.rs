@@ -1,5 +1,6 @@
 //! Takes a pod from its binding to its deletion. Every change calls [`Kubernetes::sync`] for that one pod.
 
+pub(crate) mod refresh;
 pub(crate) mod workloads;
 
 use std::{collections::BTreeSet, time::Duration};
@@ -24,7 +25,7 @@ const BACKOFF: Backoff = Backoff::new(RETRY_INTERVAL, 1.5, mins(1));
 const MIN_GRACE: Duration = secs(2);
 
 pub(crate) struct Entry {
-    pod: Pod,
+    pub(crate) pod: Pod,
     progress: Progress,
 }
 
@@ -45,6 +46,7 @@ struct Progress {
     written: Option<(Option<Value>, String)>,
     /// That of the last kill. A second deletion can shorten it.
     grace: Option<Duration>,
+    files: refresh::Delivered,
 }
 
 impl Kubernetes {
@@ -73,10 +75,21 @@ impl Kubernetes {
 
     pub(crate) fn on_agents(&mut self, agents: Vec<Agent>, step: &mut Step) {
         let changed = self.nodes.update(agents, &self.records, step);
+        self.cluster.claims.review(&self.nodes, &self.namespaces, step);
         for (key, entry) in &self.pods {
             if changed.contains(&entry.pod.spec.node_name) {
                 step.wake_at(key, step.now());
             }
+        }
+    }
+
+    /// Checks the waiting pods of a namespace against its new mapping.
+    pub(crate) fn admit_again(&mut self, namespace: &str, step: &mut Step) {
+        let prefix = format!("{namespace}/");
+        for (key, entry) in self.pods.range_mut(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix)) {
+            entry.progress.retry_launch_at = Duration::ZERO;
+            step.withdraw(key);
+            step.wake_at(key, step.now());
         }
     }
 
@@ -111,6 +124,10 @@ impl Kubernetes {
                     step,
                 );
             } else {
+                if !old.has_begun() && Report::of(status).is_some_and(|report| !report.is_pod) {
+                    let message = "its agent is older than the bridge, and lacks hooks, sidecars and most of securityContext; upgrade it";
+                    self.warn(key, &Problem::new("Unsupported", message), step);
+                }
                 let mut new = old.clone();
                 if let Some(problem) = new.update(task, outcome, status, step.now()) {
                     self.warn(key, &problem, step);
@@ -168,6 +185,7 @@ impl Kubernetes {
     fn enqueue(&mut self, key: &str, step: &mut Step) -> Result<(), Problem> {
         let Some(Entry { pod, progress }) = self.pods.get_mut(key) else { return Ok(()) };
         let mapping = launch::admit(pod, &self.namespaces)?;
+        self.cluster.admit(pod, mapping)?;
         let missing = progress.objects.missing(pod).map_err(Problem::in_config)?;
         if !missing.is_empty() {
             for reference in missing {
@@ -178,7 +196,8 @@ impl Kubernetes {
 
         let agent = self.nodes.get(&pod.spec.node_name).and_then(|node| node.agent.as_ref());
         if let Some(agent) = agent {
-            let launch = Launch { pod, mapping, agent, objects: &progress.objects, config: &self.config };
+            let launch =
+                Launch { pod, mapping, agent, objects: &progress.objects, config: &self.config, cluster: &self.cluster };
             // A pod that cannot be described must not take offers.
             if step.wanted(key) == 0 {
                 launch.describe(step)?;
@@ -208,8 +227,17 @@ impl Kubernetes {
         let mapping = self.namespaces.get(&pod.metadata.namespace)?;
         let agent = self.nodes.get(&pod.spec.node_name)?.agent.as_ref()?;
         let objects = std::mem::take(&mut progress.objects);
+        let missing = objects.missing_logins(pod).join(", ");
+        if !missing.is_empty() {
+            let message =
+                format!("there is no Secret {missing} with a registry login; if the pull fails, create it and a new pod");
+            let problem = Problem::new("FailedToRetrieveImagePullSecret", message);
+            step.fetch(format!("event {key} {}", problem.reason), self.client.warn(pod, &problem, step.now()));
+        }
         progress.queued_at = None;
-        let problem = match (Launch { pod, mapping, agent, objects: &objects, config: &self.config }).describe(step) {
+        let problem = match (Launch { pod, mapping, agent, objects: &objects, config: &self.config, cluster: &self.cluster })
+            .describe(step)
+        {
             Ok((group, record)) => match self.records.insert(key, record, step) {
                 Ok(()) => return Some(group),
                 Err(error) => Problem::new("StateFull", error.to_string()),

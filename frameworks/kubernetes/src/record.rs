@@ -1,11 +1,13 @@
 //! What is stored about a launched pod, until its Pod object and its tasks are gone. It has no variables or files.
 //!
-//! Format 1 has these keys, besides the library's:
+//! Format 2 has these keys, besides the library's. Format 1 lacks the last two, and is read as it is.
 //!
 //! | Key | Value |
 //! |---|---|
 //! | `pod/<namespace>/<name>/<uid>` | A [`Record`], as JSON |
 //! | `node/<name>` | `null`, for each Node that the bridge has created |
+//! | `subnet/<name>` | The first address of that Node's /24 for pods |
+//! | `namespace/<name>` | The text of a mapping from `mesos kubernetes map` |
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -51,6 +53,14 @@ pub(crate) enum TaskResult {
     Killed,
 }
 
+impl ContainerRecord {
+    /// The name of its nested container, while that runs.
+    pub(crate) fn running(&self) -> Option<&str> {
+        let run = self.report.current.as_ref().filter(|run| run.started_at.is_some() && run.end.is_none())?;
+        Some(&run.container)
+    }
+}
+
 impl Record {
     /// Applies a status update. Returns what deserves an event.
     pub(crate) fn update(&mut self, task: &Task, outcome: Outcome, status: &TaskStatus, now: Duration) -> Option<Problem> {
@@ -87,7 +97,7 @@ impl Record {
         let reason = match &container.report.current.as_ref()?.end {
             _ if task.is_killing || outcome == Outcome::Finished => return None,
             None if status.healthy == Some(false) => "Unhealthy",
-            Some(_) if outcome.is_final() => "Failed",
+            Some(_) if outcome.is_final() || container.report.failed_pulls > 0 => "Failed",
             Some(_) if container.report != before => "BackOff",
             _ => return None,
         };

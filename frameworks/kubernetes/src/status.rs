@@ -57,7 +57,9 @@ pub(crate) fn launched(pod: &Pod, record: &Record, is_node_ready: bool, now: Dur
             || container.result.is_some()
             || container.report.previous.as_ref().is_some_and(|run| run.started_at.is_some())
     };
-    let is_initialized = init.iter().all(has_succeeded);
+    // The executor runs the other containers only when the sidecars have started.
+    let is_initialized = init.iter().all(has_succeeded)
+        || main.iter().filter_map(|container| container.report.current.as_ref()).any(|run| !run.container.is_empty());
     let failure = if record.has_ended() { record.failure.clone().or_else(|| eviction(init, record)) } else { None };
     let phase = if record.has_ended() {
         if failure.is_none() && main.iter().all(has_succeeded) { "Succeeded" } else { "Failed" }
@@ -70,12 +72,17 @@ pub(crate) fn launched(pod: &Pod, record: &Record, is_node_ready: bool, now: Dur
     let waiting_reason = if init.is_empty() { "ContainerCreating" } else { "PodInitializing" };
     let describe = |(spec, container)| container_status(spec, container, waiting_reason);
     let mut init_statuses = Vec::from_iter(pod.spec.init_containers.iter().zip(init).map(describe));
-    for (status, container) in init_statuses.iter_mut().zip(init) {
-        status["ready"] = has_succeeded(container).into();
+    let mut are_sidecars_ready = true;
+    for ((status, container), spec) in init_statuses.iter_mut().zip(init).zip(&pod.spec.init_containers) {
+        if spec.is_sidecar() {
+            are_sidecars_ready &= status["ready"] == true;
+        } else {
+            status["ready"] = has_succeeded(container).into();
+        }
     }
     let statuses = Vec::from_iter(pod.spec.containers.iter().zip(main).map(describe));
 
-    let are_ready = statuses.iter().all(|status| status["ready"] == true);
+    let are_ready = are_sidecars_ready && statuses.iter().all(|status| status["ready"] == true);
     let is_open = |gate: &Value| observed(pod, gate["conditionType"].as_str().unwrap_or_default())["status"] == "True";
     let mut conditions = vec![
         condition(pod, "Initialized", is_initialized, now),
@@ -110,6 +117,10 @@ fn container_status(spec: &Container, container: &ContainerRecord, waiting_reaso
     let mut last = report.previous.as_ref();
     let state = match &report.current {
         Some(run) if container.result.is_some() => terminated(run),
+        Some(run) if report.failed_pulls > 0 => {
+            let reason = if report.failed_pulls == 1 { "ErrImagePull" } else { "ImagePullBackOff" };
+            json!({ "waiting": { "reason": reason, "message": run.end.as_ref().map(|end| &end.message) } })
+        }
         Some(run @ Run { end: Some(end), started_at, .. }) => {
             last = Some(run);
             let reason = if started_at.is_some() { "CrashLoopBackOff" } else { "RunContainerError" };

@@ -1,6 +1,6 @@
 //! Finds the fields of a pod that the bridge cannot apply. Unknown fields count too, so a new Kubernetes feature is refused.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 /// The paths of those fields.
 pub(crate) fn unsupported(spec: &Value) -> Vec<String> {
@@ -18,7 +18,7 @@ fn visit(path: &str, kind: &str, value: &Value, found: &mut Vec<String>) {
     for (name, member) in value.as_object().into_iter().flatten() {
         if accepted.split(' ').any(|known| known == name) {
             visit(&format!("{path}.{name}"), name, member, found);
-        } else if !is_accepted_value(name, member) {
+        } else if !is_accepted_value(kind, name, member) {
             found.push(format!("{path}.{name}"));
         }
     }
@@ -28,55 +28,54 @@ fn visit(path: &str, kind: &str, value: &Value, found: &mut Vec<String>) {
 fn accepted_members(kind: &str) -> Option<&'static str> {
     Some(match kind {
         "spec" => {
-            "activeDeadlineSeconds affinity automountServiceAccountToken containers enableServiceLinks hostname \
-             imagePullSecrets initContainers nodeName nodeSelector preemptionPolicy priority priorityClassName \
+            "activeDeadlineSeconds affinity automountServiceAccountToken containers dnsConfig dnsPolicy \
+             enableServiceLinks hostname \
+             hostNetwork imagePullSecrets initContainers nodeName nodeSelector preemptionPolicy priority priorityClassName \
              readinessGates restartPolicy schedulerName securityContext serviceAccount serviceAccountName subdomain \
              terminationGracePeriodSeconds tolerations topologySpreadConstraints volumes"
         }
         "containers" | "initContainers" => {
-            "args command env envFrom image livenessProbe name ports readinessProbe resources \
-             securityContext startupProbe volumeMounts workingDir"
+            "args command env envFrom image lifecycle livenessProbe name ports readinessProbe resources \
+             securityContext startupProbe stdin stdinOnce terminationMessagePath tty volumeMounts workingDir"
         }
-        "securityContext" => "capabilities runAsNonRoot runAsUser",
+        "securityContext" => {
+            "allowPrivilegeEscalation capabilities fsGroup readOnlyRootFilesystem runAsGroup runAsNonRoot runAsUser \
+             supplementalGroups"
+        }
+        "capabilities" => "add drop",
+        "lifecycle" => "postStart preStop",
+        "postStart" | "preStop" => "exec httpGet sleep",
         "resources" => "limits requests",
         "limits" | "requests" => "cpu memory",
         "ports" => "containerPort hostPort name protocol",
         "env" => "name value valueFrom",
-        "valueFrom" => "configMapKeyRef fieldRef secretKeyRef",
+        "valueFrom" => "configMapKeyRef fieldRef resourceFieldRef secretKeyRef",
         "livenessProbe" | "readinessProbe" | "startupProbe" => {
             "exec failureThreshold httpGet initialDelaySeconds periodSeconds successThreshold tcpSocket timeoutSeconds"
         }
-        "httpGet" | "tcpSocket" => "path port scheme",
+        "httpGet" | "tcpSocket" => "httpHeaders path port scheme",
         "volumeMounts" => "mountPath name readOnly subPath",
-        "volumes" => "configMap downwardAPI emptyDir name projected secret",
-        "projected" => "sources",
+        "volumes" => "configMap downwardAPI emptyDir hostPath name persistentVolumeClaim projected secret",
+        "projected" => "defaultMode sources",
         "sources" => "configMap downwardAPI secret serviceAccountToken",
-        "configMap" | "secret" | "downwardAPI" => "items name optional secretName",
-        "items" => "fieldRef key path",
+        "configMap" | "secret" | "downwardAPI" => "defaultMode items name optional secretName",
+        "items" => "fieldRef key mode path resourceFieldRef",
         "serviceAccountToken" => "path",
-        "emptyDir" | "capabilities" => "",
+        "emptyDir" => "",
         _ => return None,
     })
 }
 
 /// For members of which the bridge applies only some values, mostly the default.
-fn is_accepted_value(name: &str, value: &Value) -> bool {
+fn is_accepted_value(kind: &str, name: &str, value: &Value) -> bool {
     match name {
-        "allowPrivilegeEscalation"
-        | "privileged"
-        | "readOnlyRootFilesystem"
-        | "setHostnameAsFQDN"
-        | "shareProcessNamespace" => *value == false,
+        "restartPolicy" => kind == "initContainers" && value == "Always",
+        "privileged" | "setHostnameAsFQDN" | "shareProcessNamespace" => *value == false,
         "hostUsers" => *value == true,
-        "dnsPolicy" => value == "ClusterFirst" || value == "Default",
         "imagePullPolicy" => value == "Always" || value == "IfNotPresent",
-        "drop" => *value == json!(["ALL"]),
         "expirationSeconds" => *value == crate::client::TOKEN_SECONDS,
-        // Files belong to the container's user, and cannot be executed.
-        "defaultMode" | "mode" => value.as_u64().is_some_and(|mode| mode & 0o111 == 0),
         "mountPropagation" => value == "None",
         "os" => value["name"] == "linux",
-        "terminationMessagePath" => value == "/dev/termination-log",
         "terminationMessagePolicy" => value == "File",
         _ => false,
     }

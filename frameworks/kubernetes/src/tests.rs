@@ -115,16 +115,16 @@ fn invalid_pod_gets_an_event_and_no_task() {
 #[test]
 fn unsupported_fields_are_named() {
     let spec = json!({
-        "containers": [{ "securityContext": { "privileged": false, "capabilities": { "add": ["NET_ADMIN"] } } }],
+        "containers": [{ "securityContext": { "privileged": true, "capabilities": { "add": ["NET_ADMIN"] } } }],
         "futureField": 1,
-        "initContainers": [{ "restartPolicy": "Always" }],
-        "volumes": [{ "configMap": { "defaultMode": 0o644 } }, { "configMap": { "defaultMode": 0o755 } }],
+        "initContainers": [{ "restartPolicy": "Never" }, { "restartPolicy": "Always" }],
+        "volumes": [{ "configMap": { "defaultMode": 0o644 } }, { "emptyDir": { "sizeLimit": "1Gi" } }],
     });
     let expected = [
-        "spec.containers[0].securityContext.capabilities.add",
+        "spec.containers[0].securityContext.privileged",
         "spec.futureField",
         "spec.initContainers[0].restartPolicy",
-        "spec.volumes[1].configMap.defaultMode",
+        "spec.volumes[1].emptyDir.sizeLimit",
     ];
     assert_eq!(support::unsupported(&spec), expected);
 }
@@ -140,6 +140,28 @@ fn pod_takes_its_largest_phase_on_its_own_agent() {
     let tasks = rig.0.offer("host", "cpus:2.011;mem:129");
     assert_eq!(Size::of(&tasks[1].resources), Size { millicpus: 1000, mebibytes: 96 });
     assert_eq!(Vec::from_iter(tasks.into_iter().filter_map(|task| task.command?.user)), ["batch", "web"]);
+}
+
+#[test]
+fn sidecars_count_in_every_later_phase() {
+    let mut rig = Rig::new();
+    let cpus = |name: &str, amount: &str| json!({ "name": name, "resources": { "requests": { "cpu": amount } } });
+    let mut sidecar = cpus("sidecar", "1");
+    sidecar["restartPolicy"] = "Always".into();
+    rig.bind(cpus("main", "1"), json!({ "initContainers": [sidecar, cpus("init", "2")] }));
+    assert!(rig.0.offer("host", "cpus:3.01;mem:4096").is_empty());
+    let tasks = rig.0.offer("host", "cpus:3.011;mem:4096");
+    assert_eq!(Vec::from_iter(tasks.iter().map(|task| Size::of(&task.resources).millicpus)), [1000, 1, 1000]);
+}
+
+#[test]
+fn host_access_needs_a_grant() {
+    for spec in [json!({ "hostNetwork": true }), json!({ "volumes": [{ "name": "v", "hostPath": { "path": "/data" } }] })] {
+        let mut rig = Rig::new();
+        rig.bind(json!({}), spec);
+        assert_eq!(rig.last("event")["reason"], "Forbidden");
+        assert!(rig.offer().is_empty());
+    }
 }
 
 #[test]

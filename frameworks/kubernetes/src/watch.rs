@@ -1,48 +1,99 @@
-//! Lists the bound pods page by page, and then watches them from the list's version.
+//! Lists a collection page by page, and then watches it from the list's version.
 //!
-//! A watch that ends is resumed from the last version seen. Status 410, for a watch or for a page, means that the version has
-//! expired, and the list starts again. Only a complete list says that a pod is gone.
+//! Only a watch that has made progress and has reached its timeout is resumed. After any other end, etcd may have been restored
+//! from a snapshot. The API server would then accept the old version without an error, so the list starts again.
 
 use std::collections::BTreeSet;
 
 use futures_util::StreamExt;
 use libprocess::{Exit, Node, time::secs};
 use mesos_driver::Backoff;
-use mesos_framework::Handle;
 use serde_json::Value;
 
-use crate::{
-    Kubernetes,
-    client::{self, Client, MAX_OBJECT_BYTES, escape},
-    model::Pod,
-};
+use crate::client::{self, Client, MAX_OBJECT_BYTES, escape, text};
 
-const BOUND_PODS: &str = "pods?fieldSelector=spec.nodeName%21%3D";
 const PAGE_SIZE: usize = 100;
 const WATCH_SECONDS: u64 = 300;
-const GONE: u16 = 410;
 
-#[derive(Clone)]
-pub(crate) struct Watcher {
-    pub(crate) node: Node,
-    pub(crate) client: Client,
-    pub(crate) bridge: Handle<Kubernetes>,
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Collection {
+    BoundPods,
+    Claims,
+    EndpointSlices,
+    NetworkPolicies,
+    Nodes,
+    Services,
+    Volumes,
 }
 
-impl Watcher {
+impl Collection {
+    /// Further parameters can be appended.
+    fn path(self) -> &'static str {
+        match self {
+            Collection::BoundPods => "pods?fieldSelector=spec.nodeName%21%3D&",
+            Collection::Claims => "persistentvolumeclaims?",
+            Collection::EndpointSlices => "/apis/discovery.k8s.io/v1/endpointslices?",
+            Collection::NetworkPolicies => "/apis/networking.k8s.io/v1/networkpolicies?",
+            Collection::Nodes => "nodes?",
+            Collection::Services => "services?",
+            Collection::Volumes => "persistentvolumes?",
+        }
+    }
+
+    fn key(self, object: &Value) -> String {
+        let [namespace, name, uid] = ["namespace", "name", "uid"].map(|member| text(&object["metadata"][member]));
+        match self {
+            Collection::BoundPods => format!("{namespace}/{name}/{uid}"),
+            Collection::Nodes | Collection::Volumes => name.to_owned(),
+            _ => format!("{namespace}/{name}"),
+        }
+    }
+}
+
+pub(crate) enum Change {
+    /// A new or changed object, with its key.
+    Put(String, Value),
+    Gone(String),
+    /// A list is complete, and has these keys. The other objects are gone.
+    Listed(BTreeSet<String>),
+    Watching,
+    Failed(String),
+}
+
+pub(crate) trait Sink: Sync {
+    fn deliver(&self, collection: Collection, changes: Vec<Change>) -> impl Future<Output = Result<(), Exit>> + Send;
+}
+
+#[derive(Clone)]
+pub(crate) struct Watcher<S> {
+    pub(crate) node: Node,
+    pub(crate) client: Client,
+    pub(crate) collection: Collection,
+    pub(crate) sink: S,
+}
+
+impl<S: Sink> Watcher<S> {
     pub(crate) async fn run(self) -> Result<(), Exit> {
-        let mut version = None;
         let mut backoff = Backoff::new(secs(1), 2.0, secs(8));
         loop {
-            if let Err(cause) = self.follow(&mut version).await {
-                let cause = match cause {
-                    Exit::Failed(message) => message.to_string(),
-                    other => other.to_string(),
-                };
-                tracing::warn!("cannot watch the pods: {cause}");
-                self.bridge.apply(move |bridge, _| bridge.watch_error = Some(cause)).await?;
+            if let Err(cause) = self.follow().await {
+                let cause = mesos_daemon::describe(cause);
+                tracing::warn!("cannot watch the {:?}: {cause}", self.collection);
+                self.sink.deliver(self.collection, vec![Change::Failed(cause)]).await?;
             }
             self.node.sleep(backoff.fail(self.node.clock().now())).await;
+        }
+    }
+
+    /// Returns when a new list is needed.
+    async fn follow(&self) -> Result<(), Exit> {
+        let mut version = self.list().await?;
+        loop {
+            let timeout = self.node.clock().now() + secs(WATCH_SECONDS - 1);
+            match self.watch(&version).await? {
+                Some(latest) if self.node.clock().now() >= timeout => version = latest,
+                _ => return Ok(()),
+            }
         }
     }
 
@@ -51,84 +102,61 @@ impl Watcher {
         let mut listed = BTreeSet::new();
         let mut token = String::new();
         loop {
-            let mut fetch = self.client.request("GET", &format!("{BOUND_PODS}&limit={PAGE_SIZE}&continue={token}"), None);
+            let path = format!("{}limit={PAGE_SIZE}&continue={token}", self.collection.path());
+            let mut fetch = self.client.request("GET", &path, None);
             fetch.max_bytes = PAGE_SIZE * MAX_OBJECT_BYTES;
             fetch.timeout = secs(60);
-            let page = client::object(fetch.send().await).map_err(Exit::failed)?.filter(|page| page["kind"] == "PodList");
-            let page = page.ok_or_else(|| Exit::failed("the response is no list of pods; check --api_servers"))?;
-            let pods: Vec<Pod> = page["items"].as_array().into_iter().flatten().map(Pod::parse).collect::<Result<_, _>>()?;
-            listed.extend(pods.iter().map(Pod::key));
-            let applied = self.bridge.apply(|bridge, step| {
-                for pod in pods {
-                    bridge.on_pod(pod, step);
-                }
-            });
-            applied.await?;
+            let mut page = client::object(fetch.send().await).map_err(Exit::failed)?.unwrap_or_default();
+            if !text(&page["kind"]).ends_with("List") {
+                return Err(Exit::failed("the response is no list; check --api_servers"));
+            }
+            let mut changes = Vec::new();
+            for object in page["items"].as_array_mut().into_iter().flatten() {
+                let key = self.collection.key(object);
+                listed.insert(key.clone());
+                changes.push(Change::Put(key, object.take()));
+            }
+            self.sink.deliver(self.collection, changes).await?;
 
             // A page may be short or empty without being the last.
-            token = escape(page["metadata"]["continue"].as_str().unwrap_or_default());
+            token = escape(text(&page["metadata"]["continue"]));
             if token.is_empty() {
-                self.bridge.apply(move |bridge, step| bridge.on_listed(&listed, step)).await?;
-                return version_of(&page).ok_or_else(|| Exit::failed("the list of pods has no version"));
+                self.sink.deliver(self.collection, vec![Change::Listed(listed)]).await?;
+                return version_of(&page).ok_or_else(|| Exit::failed("the list has no version"));
             }
         }
     }
 
-    /// Runs one watch, after a list if there is no version.
-    async fn follow(&self, version: &mut Option<String>) -> Result<(), Exit> {
-        let from = match version {
-            Some(version) => escape(version),
-            None => escape(version.insert(self.list().await?)),
-        };
-        let query = format!("watch=true&allowWatchBookmarks=true&timeoutSeconds={WATCH_SECONDS}&resourceVersion={from}");
-        let mut fetch = self.client.request("GET", &format!("{BOUND_PODS}&{query}"), None);
+    /// Runs one watch, and returns the version of its last event.
+    async fn watch(&self, from: &str) -> Result<Option<String>, Exit> {
+        let query = format!("watch=true&allowWatchBookmarks=true&timeoutSeconds={WATCH_SECONDS}");
+        let path = format!("{}{query}&resourceVersion={}", self.collection.path(), escape(from));
+        let mut fetch = self.client.request("GET", &path, None);
         fetch.timeout = secs(WATCH_SECONDS + 30);
         let mut response = fetch.open().await.map_err(Exit::failed)?;
         if response.status != 200 {
-            // Status 504 says that the server is behind this version, as after a restore of etcd.
-            if matches!(response.status, GONE | 504) {
-                *version = None;
-            }
-            return client::object(Ok(response.read(MAX_OBJECT_BYTES).await)).map(drop).map_err(Exit::failed);
+            return client::object(Ok(response.read(MAX_OBJECT_BYTES).await)).map(|_| None).map_err(Exit::failed);
         }
-        self.bridge.apply(|bridge, _| bridge.watch_error = None).await?;
+        self.sink.deliver(self.collection, vec![Change::Watching]).await?;
 
         let mut lines = Lines::default();
+        let mut version = None;
         while let Some(chunk) = response.body.next().await {
-            let chunk = chunk.map_err(Exit::failed)?;
-            match self.deliver(&mut lines, &chunk).await {
-                Ok(None) => {}
-                Ok(latest) => *version = latest,
-                Err(cause) => {
-                    // Resuming would bring the same event again.
-                    *version = None;
-                    return Err(cause);
+            let mut changes = Vec::new();
+            for line in lines.push(&chunk.map_err(Exit::failed)?)? {
+                let mut event: Value = serde_json::from_slice(&line)?;
+                let object = event.get_mut("object").map(Value::take).unwrap_or_default();
+                version = version_of(&object);
+                match text(&event["type"]) {
+                    "ADDED" | "MODIFIED" => changes.push(Change::Put(self.collection.key(&object), object)),
+                    "DELETED" => changes.push(Change::Gone(self.collection.key(&object))),
+                    "BOOKMARK" => {}
+                    _ => return Err(Exit::failed(format!("{}; listing them again", object["message"]))),
                 }
             }
+            self.sink.deliver(self.collection, changes).await?;
         }
-        Ok(())
-    }
-
-    /// Applies the events that a chunk completes, and returns the version of the last.
-    async fn deliver(&self, lines: &mut Lines, chunk: &[u8]) -> Result<Option<String>, Exit> {
-        let mut version = None;
-        let mut changes = Vec::new();
-        for line in lines.push(chunk)? {
-            let event: Value = serde_json::from_slice(&line)?;
-            match event["type"].as_str() {
-                Some("ADDED" | "MODIFIED") => changes.push((Pod::parse(&event["object"])?, true)),
-                Some("DELETED") => changes.push((Pod::parse(&event["object"])?, false)),
-                Some("BOOKMARK") => {}
-                _ => return Err(Exit::failed(format!("{}; listing them again", event["object"]["message"]))),
-            }
-            version = version_of(&event["object"]);
-        }
-        let applied = self.bridge.apply(|bridge, step| {
-            for (pod, exists) in changes {
-                if exists { bridge.on_pod(pod, step) } else { bridge.on_pod_gone(&pod.key(), step) }
-            }
-        });
-        applied.await.map(|()| version)
+        Ok(version)
     }
 }
 

@@ -1,12 +1,9 @@
-//! An actor that runs one of the bridge's I/O loops, for as long as this instance leads.
+//! An actor that runs one I/O loop, for as long as its parent runs.
 
 use std::sync::Arc;
 
 use futures_util::{FutureExt, future::BoxFuture};
 use libprocess::{Actor, Context, Exit};
-use mesos_framework::Host;
-
-use crate::Kubernetes;
 
 struct Worker;
 
@@ -25,11 +22,11 @@ impl Actor for Worker {
     }
 }
 
-pub(crate) async fn start<A, F>(
+pub(crate) async fn start<A, F, Parent: Actor>(
     name: &'static str,
     args: A,
     run: fn(A) -> F,
-    ctx: &mut Context<Host<Kubernetes>>,
+    ctx: &mut Context<Parent>,
 ) -> Result<(), Exit>
 where
     A: Clone + Send + Sync + 'static,

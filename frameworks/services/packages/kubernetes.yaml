@@ -5,33 +5,39 @@ package:
   tags: [containers, k8s, scheduler]
   tested: Kubernetes 1.34.3 and etcd 3.4.16 from conda-forge
   notes: |
-    It needs a certificate authority. Whoever can run tasks in the stack's role can read that, and so administer Kubernetes:
-      openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=kubernetes -days 3650 -keyout - | mesos secret put services/kubernetes-ca
+    Whoever can run tasks in the stack's role can read its certificate authority, and so administer Kubernetes.
     Each API server has the administrator's configuration for kubectl in its sandbox, as admin.conf.
-    Agents need root, --image_providers=docker and the CNI plug-ins. Uninstalling leaves pods running, so delete them first.
+    Agents need root, --image_providers=docker, iptables, iproute2 and the CNI plug-ins. The stack's user must be root.
+    Only the namespace `default` runs pods, until you run `mesos kubernetes map NAMESPACE ROLE:USER`.
+    Uninstalling leaves pods running, so delete them first.
     In a cluster with users, an administrator must first create its principal, task/ROLE/STACK:
       mesos user add task/services/kubernetes --framework --no-password
     This package has no backups, and does not check that a change of version is one that Kubernetes or etcd allows.
     A host of etcd may return at another address while a majority of the members keeps running, but not several at once.
-    An `image` needs etcd, Kubernetes, bash, curl and openssl. The bridge runs outside it, with the agents' `mesos`.
+    An `image` needs etcd, Kubernetes, bash, curl and openssl. The services bridge and node run outside it, with the agents' `mesos`.
 
 options:
   version: { type: string, default: "1.34.3", description: "The version of Kubernetes to install. If you set it, PATH is not searched." }
   etcd_version: { type: string, default: "3.4.16", description: "The version of etcd to install. If you set it, PATH is not searched." }
-  ca_secret: { type: string, default: services/kubernetes-ca, description: The secret with the authority's PEM key and certificate }
+  ca_secret: { type: string, default: services/kubernetes-ca, description: "The secret with the authority's PEM key and certificate. It is generated if it is missing." }
   join_token_secret: { type: string, default: "", description: "A secret with a join token, for another principal than the task's" }
   master: { type: string, default: "127.0.0.1:5050", description: "Not needed, since the default stands for the task's own masters" }
-  namespaces: { type: map, default: {}, description: "For each namespace that may run pods: ROLE:USER[=UID],… If it is empty, `default` runs in the role * as the stack's user." }
-  network: { type: string, default: mesos-bridge, description: The CNI network of the pods }
+  namespaces: { type: map, default: {}, description: "For each namespace that may run pods: ROLE:USER[=UID],…[:GRANTS]. If it is empty, `default` runs in the role * as the stack's user." }
+  services: { type: boolean, default: true, description: "Run kube-proxy, cluster DNS and the pod network on every agent" }
+  network: { type: string, default: "", description: "Your own routed CNI network for the pods. The default is mesos-pods, or without services mesos-bridge." }
+  pod_cidr: { type: string, default: 10.244.0.0/14, description: "The addresses of mesos-pods, of which each host gets a /24. After a change, create all pods again." }
+  node_mem: { type: integer, default: 256, minimum: 128, description: Memory of kube-proxy and the DNS server on each agent in MiB }
   etcd_members: { type: integer, default: 3, minimum: 1, maximum: 7, description: Number of etcd members. A majority must be running. }
   replicas: { type: integer, default: 2, minimum: 1, maximum: 5, description: "Number of API servers, controller managers, schedulers and bridges" }
   cpus: { type: number, default: 0.2, minimum: 0.01, description: CPUs of each instance }
-  mem: { type: integer, default: 512, minimum: 128, description: Memory of each instance other than an API server in MiB }
+  mem: { type: integer, default: 512, minimum: 128, description: Memory of each instance of etcd and the control plane other than an API server in MiB }
   api_mem: { type: integer, default: 1024, minimum: 384, description: Memory of each API server in MiB }
   disk: { type: integer, default: 4096, minimum: 512, description: Size of each etcd volume in MiB }
   one_per_agent: { type: boolean, default: true, description: Never run two instances of a service on one agent }
   api_config: { type: map, default: {}, description: "Further flags of kube-apiserver, without dashes" }
   config: { type: map, default: {}, description: "Further flags of `mesos start kubernetes`, without dashes. A switch has an empty value." }
+
+security: { auth: true, authority: AUTHORITY }
 
 program:
   conda: ["kubernetes-server={{ options.version }}", openssl=3, curl=8]
@@ -102,6 +108,12 @@ services:
 
         call() { # name, address with path, further arguments of curl
           curl -sSf --noproxy '*' --max-time 10 --cacert ca.crt --cert "$1.pem" "https://$2" "${@:3}"
+        }
+
+        # Applies the object on stdin, at the chosen server.
+        apply() { # name, path
+          call "$1" "$(cat server)/apis/$2?fieldManager=mesos&force=true" \
+            --request PATCH --header 'Content-Type: application/apply-patch+yaml' --data-binary @- >/dev/null
         }
 
         # Waits for a ready API server, and writes its address to the file `server`.
@@ -254,23 +266,27 @@ services:
       common.sh: *common
       api.sh: |
         . ./common.sh
-        issue api /CN=kube-apiserver "IP:$SERVICE_HOST"
+        names=DNS:kubernetes,DNS:kubernetes.default,DNS:kubernetes.default.svc,DNS:kubernetes.default.svc.cluster.local
+        issue api /CN=kube-apiserver "IP:$SERVICE_HOST,IP:10.96.0.1,$names"
         issue etcd /CN=kube-apiserver-etcd-client DNS:etcd-client
         issue kubelet /CN=kube-apiserver-kubelet-client
         issue admin /O=system:masters/CN=admin
         kubeconfig admin "$SERVICE_HOST:$PORT"
         # All API servers must sign tokens with one key.
-        openssl pkey -out tokens.key <<<"$AUTHORITY"
+        openssl pkey -traditional -out tokens.key <<<"$AUTHORITY"
         etcd=({% for member in dependencies.etcd.instances %} https://{{ member.addresses.client }}{% endfor %} )
-        # The Service `kubernetes` gets no endpoints, because nothing routes to the addresses of Services.
+        # The built-in reconciler needs one port for all API servers, so endpoints.sh of the bridge replaces it.
+        # Node ports stay below those that agents offer. With externalIPs, a Service could take any address from the agents.
         # A Node is "unreachable" only while no bridge runs. Its pods are well then, so they stay for the failover timeout.
         exec kube-apiserver --bind-address="$SERVICE_HOST" --advertise-address="$SERVICE_HOST" --secure-port="$PORT" \
           --tls-cert-file=api.pem --tls-private-key-file=api.pem --client-ca-file=ca.crt \
           --anonymous-auth=false --authorization-mode=RBAC --profiling=false --shutdown-watch-termination-grace-period=2s \
           --etcd-servers="$(IFS=, && echo "${etcd[*]}")" --etcd-cafile=ca.crt --etcd-certfile=etcd.pem --etcd-keyfile=etcd.pem \
           --kubelet-certificate-authority=ca.crt --kubelet-client-certificate=kubelet.pem --kubelet-client-key=kubelet.pem \
+          --proxy-client-cert-file=kubelet.pem --proxy-client-key-file=kubelet.pem \
           --service-account-key-file=tokens.key --service-account-signing-key-file=tokens.key \
           --service-account-issuer=https://kubernetes.default.svc --service-cluster-ip-range=10.96.0.0/16 \
+          --service-node-port-range=30000-30999 --enable-admission-plugins=DenyServiceExternalIPs \
           --default-unreachable-toleration-seconds=604800 \
           {% for flag, value in options.api_config|items %}
           {{ "--" ~ flag ~ "=" ~ value }} \
@@ -355,30 +371,108 @@ services:
         kind: ClusterRole
         metadata: { name: mesos-bridge }
         rules:
-          - { apiGroups: [""], resources: [nodes], verbs: [create, patch, delete] }
+          - { apiGroups: [""], resources: [nodes], verbs: [list, create, patch, delete] }
           - { apiGroups: [""], resources: [pods], verbs: [list, watch, delete] }
           - { apiGroups: [""], resources: [nodes/status, pods/status], verbs: [patch] }
           - { apiGroups: [""], resources: [configmaps, secrets], verbs: [get] }
           - { apiGroups: [""], resources: [events, serviceaccounts/token], verbs: [create] }
+          - { apiGroups: [""], resources: [services], resourceNames: [mesos-metrics], verbs: [create, patch] }
+          - apiGroups: [apiregistration.k8s.io]
+            resources: [apiservices]
+            resourceNames: [v1beta1.metrics.k8s.io]
+            verbs: [create, patch]
+          - { apiGroups: [""], resources: [services], verbs: [list, watch] }
+          - { apiGroups: [""], resources: [persistentvolumeclaims], verbs: [list, watch, patch] }
+          - { apiGroups: [""], resources: [persistentvolumes], verbs: [list, watch, create, delete] }
+          - { apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [get] }
+          - { apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [list, watch] }
+          - apiGroups: [discovery.k8s.io]
+            resources: [endpointslices]
+            resourceNames: [kubernetes-0, kubernetes-1, kubernetes-2, kubernetes-3, kubernetes-4]
+            verbs: [create, patch]
       clusterrolebindings.yaml: |
         apiVersion: rbac.authorization.k8s.io/v1
         kind: ClusterRoleBinding
         metadata: { name: mesos-bridge }
         roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: mesos-bridge }
         subjects: [{ apiGroup: rbac.authorization.k8s.io, kind: User, name: mesos-bridge }]
+      node-clusterroles.yaml: |
+        apiVersion: rbac.authorization.k8s.io/v1
+        kind: ClusterRole
+        metadata: { name: mesos-node }
+        rules:
+          - { apiGroups: [""], resources: [nodes], verbs: [list, watch, patch] }
+          - { apiGroups: [""], resources: [services], verbs: [list, watch] }
+          - { apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list, watch] }
+      node-clusterrolebindings.yaml: |
+        apiVersion: rbac.authorization.k8s.io/v1
+        kind: ClusterRoleBinding
+        metadata: { name: mesos-node }
+        roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: mesos-node }
+        subjects: [{ apiGroup: rbac.authorization.k8s.io, kind: User, name: mesos-node }]
+      driver.yaml: |
+        apiVersion: storage.k8s.io/v1
+        kind: CSIDriver
+        metadata: { name: mesos.apache.org }
+        spec: { attachRequired: false }
+      class.yaml: |
+        apiVersion: storage.k8s.io/v1
+        kind: StorageClass
+        metadata: { name: mesos, annotations: { storageclass.kubernetes.io/is-default-class: "true" } }
+        provisioner: mesos.apache.org
+        volumeBindingMode: WaitForFirstConsumer
+      endpoints.sh: |
+        # Keeps the ready API servers behind the Service `kubernetes`. Each has its own port, and so its own slice.
+        . ./common.sh
+        IFS=, read -ra addresses <<<"$(cat servers)"
+
+        publish() { # index, ready address or nothing
+          local port="{ name: https, port: ${2##*:} }"
+          apply bridge "discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes-$1" <<END
+        apiVersion: discovery.k8s.io/v1
+        kind: EndpointSlice
+        metadata: { name: kubernetes-$1, labels: { kubernetes.io/service-name: kubernetes } }
+        addressType: IPv4
+        endpoints: [${2:+addresses: [${2%:*}]}]
+        ports: [${2:+$port}]
+        END
+        }
+
+        for ((round = 0; ; round++)); do
+          for index in 0 1 2 3 4; do
+            ready=${addresses[index]:-}
+            # Kubernetes refuses endpoints on loopback.
+            [[ $ready && $ready != 127.* ]] && call bridge "$ready/readyz" >/dev/null 2>&1 || ready=
+            # Another bridge, or a restore of etcd, may have changed the slice.
+            if ((round % 12 == 0)) || [ "${published[index]-unknown}" != "$ready" ]; then
+              choose_server bridge
+              publish $index "$ready" && published[index]=$ready
+            fi
+          done
+          sleep 5
+        done
       start.sh: |
         . ./common.sh
-        issue bridge /CN=mesos-bridge "IP:$SERVICE_HOST"
+        issue bridge /CN=mesos-bridge "IP:$SERVICE_HOST,DNS:mesos-metrics.kube-system.svc"
         issue admin /O=system:masters/CN=admin
         choose_server admin
         for kind in clusterroles clusterrolebindings; do
-          call admin "$(cat server)/apis/rbac.authorization.k8s.io/v1/$kind/mesos-bridge?fieldManager=mesos&force=true" \
-            --request PATCH --header 'Content-Type: application/apply-patch+yaml' --data-binary "@$kind.yaml" >/dev/null
+          apply admin "rbac.authorization.k8s.io/v1/$kind/mesos-bridge" <"$kind.yaml"
+          apply admin "rbac.authorization.k8s.io/v1/$kind/mesos-node" <"node-$kind.yaml"
         done
+        apply admin storage.k8s.io/v1/csidrivers/mesos.apache.org <driver.yaml
+        # An administrator may have changed the class.
+        class=storage.k8s.io/v1/storageclasses/mesos
+        call admin "$(cat server)/apis/$class" >/dev/null 2>&1 || apply admin $class <class.yaml
         rm admin.pem
+        bash endpoints.sh &
         # On `mesos local` it uses that cluster's key, which is in the home directory.
         export HOME="${HOME:-$(getent passwd "$(id -u)" | cut -d : -f 6)}"
-        exec mesos start kubernetes --master={{ options.master }} --pod_network={{ options.network }} \
+        exec mesos start kubernetes --master={{ options.master }} --provision_volumes \
+          --pod_network={{ options.network or ("mesos-pods" if options.services else "mesos-bridge") }} \
+          {% if options.services %}
+          --cluster_dns=10.96.0.10 {% if not options.network %} --pod_cidr={{ options.pod_cidr }} {% endif %} \
+          {% endif %}
           --api_servers="https://$(sed 's|,|,https://|g' servers)" --api_ca_file=ca.crt --api_cert_file=bridge.pem \
           {% for namespace, mapping in options.namespaces|items %}
           {{ "--pod_namespaces=" ~ namespace ~ "=" ~ mapping }} \
@@ -387,3 +481,69 @@ services:
           {{ "--" ~ flag ~ ("=" ~ value if value else "") }} \
           {% endfor %}
           --ip="$SERVICE_HOST" --port="$PORT" --framework_name={{ stack.name }}
+
+  node:
+    program:
+      image: ""
+      needs: [mesos, kube-proxy, openssl, curl, bash, flock]
+      provides: [kube-proxy, openssl, curl]
+      version_command: kube-proxy --version
+    instances: "{{ 'every_agent' if options.services else 0 }}"
+    mem: "{{ options.node_mem }}"
+    ports: [health]
+    depends_on: [api]
+    secrets: *authority
+    update: { surge: false, watch: 1s }
+    command: exec bash start.sh
+    ready:
+      command: test -e standby || curl -sSf --noproxy '*' "http://127.0.0.1:$PORT/healthz" >/dev/null
+      interval: 5s
+    files:
+      common.sh: *common
+      servers: *servers
+      proxy.sh: |
+        # kube-proxy knows only one API server. It restarts alone when that fails, so that DNS goes on.
+        . ./common.sh
+        until [ -e node-name ]; do sleep 0.5; done
+        while true; do
+          choose_server proxy
+          kubeconfig proxy "$(cat server)"
+          # Other frameworks share the host, so its settings for connection tracking and loopback stay as they are.
+          kube-proxy --kubeconfig=proxy.conf --hostname-override="$(cat node-name)" --proxy-mode=iptables \
+            {% if not options.network %}
+            --cluster-cidr={{ options.pod_cidr }} \
+            {% endif %}
+            --conntrack-max-per-core=0 --conntrack-tcp-timeout-established=0 --conntrack-tcp-timeout-close-wait=0 \
+            --iptables-localhost-nodeports=false --healthz-bind-address="127.0.0.1:$PORT" &
+          while sleep 5 && kill -0 $! && call proxy "$(cat server)/version" >/dev/null; do :; done
+          kill $! || true
+          wait
+        done
+      start.sh: |
+        . ./common.sh
+        export PATH=$PATH:/usr/sbin:/sbin
+        [ "$(id -u)" = 0 ] || fail "Services need root; install the package with --user root, or with --set services=false"
+        hash iptables ip bridge || fail "Services need iptables and iproute2; install them on this agent"
+
+        # One instance serves all agents of a host.
+        lock=/run/mesos-kubernetes.lock
+        exec 9>>$lock
+        if ! flock --wait 5 9; then
+          [ "$(cat $lock)" = {{ stack.name }} ] ||
+            fail "the stack $(cat $lock) runs kube-proxy on this host, and only one can; use --set services=false"
+          touch standby
+          flock 9
+          rm standby
+        fi
+        echo {{ stack.name }} >$lock
+
+        issue node /CN=mesos-node
+        issue proxy /CN=system:kube-proxy
+        bash proxy.sh &
+        mapfile -t resolvers < <(awk '$1 == "nameserver" && $2 !~ /%/ { print "--resolvers=" $2 }' /etc/resolv.conf)
+        exec mesos kubernetes node --agent_ip="$SERVICE_HOST" --cluster_dns=10.96.0.10 "${resolvers[@]}" \
+          --api_servers="https://$(sed 's|,|,https://|g' servers)" --api_ca_file=ca.crt --api_cert_file=node.pem \
+          {% if not options.network %}
+          --pod_cidr={{ options.pod_cidr }} \
+          {% endif %}
+          --arch="$(kube-proxy --version=raw | sed 's|.*"linux/\([a-z0-9]*\)".*|\1|')" --node_name_file=node-name

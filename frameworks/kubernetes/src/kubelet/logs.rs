@@ -1,20 +1,23 @@
 //! `GET /containerLogs/NAMESPACE/POD/CONTAINER`: the `stdout` and then the `stderr` of one run of a container.
+//! Options that need times read its `timed-log` instead.
 
 use std::{net::SocketAddr, time::Duration};
 
 use libprocess::{Node, http::Request};
 use mesos_framework::{Handle, prelude::*, sandbox};
 
-use crate::Kubernetes;
+use super::{
+    target::{Found, Name, stepped_down},
+    times::TimeFilter,
+};
+use crate::{Kubernetes, client::timestamp};
 
 const PIECE_BYTES: u64 = 64 << 10;
 const FOLLOW_INTERVAL: Duration = millis(500);
 
 #[derive(Clone)]
 struct Query {
-    /// The start of the pod's key.
-    prefix: String,
-    container: String,
+    name: Name,
     wants_previous: bool,
 }
 
@@ -23,19 +26,14 @@ struct Source {
     agent: SocketAddr,
     directory: String,
     has_ended: bool,
+    has_times: bool,
 }
 
 impl Query {
     fn find(&self, bridge: &Kubernetes, step: &Step) -> Result<Source, ApiError> {
-        let name = &self.container;
-        let framework = match step.framework_id() {
-            Some(framework) if bridge.has_listed => framework,
-            _ => return Err(ApiError::new(503, "the bridge is starting; retry shortly")),
-        };
-        let waiting = || ApiError::bad_request(format!("container {name} has not started; see `kubectl describe pod`"));
-        let pod = bridge.pods.range(self.prefix.clone()..).next().filter(|(key, _)| key.starts_with(&self.prefix));
-        let record = pod.and_then(|(key, _)| bridge.records.get(key)).ok_or_else(waiting)?;
-        let container = record.containers.iter().find(|container| container.name == *name).ok_or_else(waiting)?;
+        let Found { framework, record, container, .. } = self.name.find(bridge, step)?;
+        let name = &container.name;
+        let waiting = || self.name.not_running();
         let mut run = container.report.current.as_ref().ok_or_else(waiting)?;
         // Between two runs, Kubernetes calls the last one the previous.
         let is_between_runs = run.end.is_some() && container.result.is_none();
@@ -50,13 +48,14 @@ impl Query {
             agent: record.agent,
             directory: format!("{}/containers/{}", sandbox::directory(framework, &record.executor), run.container),
             has_ended: run.end.is_some(),
+            has_times: container.report.is_pod,
         })
     }
 
     async fn ask(&self, bridge: &Handle<Kubernetes>) -> Result<Source, ApiError> {
         let query = self.clone();
         let found = bridge.apply(move |bridge, step| query.find(bridge, step)).await;
-        found.map_err(|_| ApiError::new(503, "the bridge has stepped down; retry shortly"))?
+        found.map_err(stepped_down)?
     }
 }
 
@@ -74,23 +73,21 @@ pub(super) struct Log<'a> {
     source: Source,
     files: Vec<File>,
     follows: bool,
+    filter: Option<TimeFilter>,
     remaining_bytes: u64,
 }
 
 impl<'a> Log<'a> {
     pub(super) async fn open(
         request: &Request,
+        name: Name,
         node: &'a Node,
         bridge: &'a Handle<Kubernetes>,
     ) -> Result<Log<'a>, ApiError> {
-        let path = Vec::from_iter(request.path.split('/'));
-        let ("GET", ["", "containerLogs", namespace, pod, container]) = (request.method.as_str(), &path[..]) else {
-            return Err(ApiError::bad_request(
-                "Mesos supports only `kubectl logs`; to run a command in a pod, use `mesos exec`",
-            ));
-        };
         for name in request.query.keys() {
-            if !["follow", "previous", "tailLines", "limitBytes"].contains(&name.as_str()) {
+            if !["follow", "previous", "tailLines", "limitBytes", "timestamps", "sinceSeconds", "sinceTime"]
+                .contains(&name.as_str())
+            {
                 return Err(ApiError::bad_request(format!("Mesos does not support the log option {name}; leave it out")));
             }
         }
@@ -101,16 +98,27 @@ impl<'a> Log<'a> {
         };
         let tail_lines = number("tailLines")?;
         let remaining_bytes = number("limitBytes")?.unwrap_or(u64::MAX);
-        let query = Query {
-            prefix: format!("{namespace}/{pod}/"),
-            container: (*container).to_owned(),
-            wants_previous: is_set("previous"),
-        };
+        let query = Query { name, wants_previous: is_set("previous") };
         let source = query.ask(bridge).await?;
         let follows = is_set("follow") && !source.has_ended;
+        let since = match number("sinceSeconds")? {
+            Some(seconds) => Some(timestamp(node.clock().since_epoch().saturating_sub(secs(seconds)))),
+            None => request.query.get("sinceTime").cloned(),
+        };
+        let since = since
+            .map(|text| text.parse())
+            .transpose()
+            .map_err(|_| ApiError::bad_request("sinceTime must be in RFC 3339"))?;
+        let filter = (since.is_some() || is_set("timestamps")).then(|| TimeFilter::new(since, is_set("timestamps")));
+        if filter.is_some() && !source.has_times {
+            return Err(ApiError::bad_request(
+                "an older release has started this pod, so its log has no times; create it again",
+            ));
+        }
+        let names: &[&str] = if filter.is_some() { &["timed-log"] } else { &["stdout", "stderr"] };
 
-        let mut log = Log { node, bridge, query, source, files: Vec::new(), follows, remaining_bytes };
-        for name in ["stdout", "stderr"] {
+        let mut log = Log { node, filter, bridge, query, source, files: Vec::new(), follows, remaining_bytes };
+        for name in names {
             let path = format!("{}/{name}", log.source.directory);
             let size = sandbox::size(node, log.source.agent, &path).await?;
             let offset = match tail_lines {
@@ -128,16 +136,31 @@ impl<'a> Log<'a> {
 
     /// The next piece, which is not empty.
     pub(super) async fn read(&mut self) -> Result<Option<Vec<u8>>, ApiError> {
-        while self.remaining_bytes > 0 {
+        while self.remaining_bytes > 0
+            && let Some(mut piece) = self.read_file().await?
+        {
+            if let Some(filter) = &mut self.filter {
+                piece = filter.apply(&piece);
+            }
+            piece.truncate(self.remaining_bytes.try_into().unwrap_or(usize::MAX));
+            self.remaining_bytes -= piece.len() as u64;
+            if !piece.is_empty() {
+                return Ok(Some(piece));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn read_file(&mut self) -> Result<Option<Vec<u8>>, ApiError> {
+        loop {
             for file in &mut self.files {
-                let length = file.size.saturating_sub(file.offset).min(PIECE_BYTES).min(self.remaining_bytes);
+                let length = file.size.saturating_sub(file.offset).min(PIECE_BYTES);
                 if length == 0 {
                     continue;
                 }
                 let piece = sandbox::read(self.node, self.source.agent, &file.path, file.offset, length).await?;
                 if !piece.is_empty() {
                     file.offset += piece.len() as u64;
-                    self.remaining_bytes = self.remaining_bytes.saturating_sub(piece.len() as u64);
                     return Ok(Some(piece));
                 }
             }
@@ -152,6 +175,9 @@ impl<'a> Log<'a> {
                 if file.size < file.offset {
                     // The file has been rotated.
                     file.offset = 0;
+                    if let Some(filter) = &mut self.filter {
+                        filter.start_line();
+                    }
                 }
             }
         }

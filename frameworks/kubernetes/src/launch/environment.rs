@@ -8,7 +8,7 @@ use mesos_protocol::{
 };
 use serde_json::json;
 
-use super::{Budget, Launch, Reference};
+use super::{Budget, Launch, Reference, downward};
 use crate::model::Container;
 
 #[derive(Debug, PartialEq)]
@@ -26,10 +26,16 @@ pub(crate) struct Environment(pub(crate) BTreeMap<String, Text>);
 impl Environment {
     pub(super) fn of(launch: &Launch<'_>, container: &Container, budget: &mut Budget) -> Result<Environment, String> {
         let mut environment = Environment::default();
+        if container.tty {
+            environment.set("TERM", "xterm".into(), budget)?;
+        }
         environment.set("HOSTNAME", launch.hostname(), budget)?;
         if let Some(server) = launch.config.api_servers.first() {
             environment.set("KUBERNETES_SERVICE_HOST", server.host.trim_matches(['[', ']']).into(), budget)?;
             environment.set("KUBERNETES_SERVICE_PORT", server.port.to_string(), budget)?;
+        }
+        for (name, value) in launch.cluster.services.variables(launch.pod) {
+            environment.set(&name, value, budget)?;
         }
         for set in &container.env_from {
             let Some((reference, selector)) = Reference::either(&set.config_map_ref, &set.secret_ref) else { continue };
@@ -45,10 +51,14 @@ impl Environment {
                 environment.set_from(&variable.name, &reference, value, budget)?;
                 continue;
             }
+            if let Some(field) = &source.resource_field_ref {
+                environment.set(&variable.name, downward::resource(launch.pod, launch.agent, container, field)?, budget)?;
+                continue;
+            }
             let text = match source.field_ref.as_ref().map(|field| field.field_path.as_str()) {
                 Some("status.podIP" | "status.podIPs") => Text::PodAddress,
                 Some(path) => {
-                    environment.set(&variable.name, launch.field(path)?, budget)?;
+                    environment.set(&variable.name, downward::field(launch.pod, launch.agent, path)?, budget)?;
                     continue;
                 }
                 None => environment.expand(&variable.value, budget)?,

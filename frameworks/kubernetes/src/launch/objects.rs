@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 use super::Budget;
 use crate::model::{Pod, Selector};
 
+const LOGIN_KEY: &str = ".dockerconfigjson";
 const MAX_REFERENCES: usize = 64;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -23,7 +24,7 @@ pub(crate) enum Reference {
 
 impl Reference {
     /// The object that one of two alternative members names.
-    pub(super) fn either<'a>(
+    pub(crate) fn either<'a>(
         config_map: &'a Option<Selector>,
         secret: &'a Option<Selector>,
     ) -> Option<(Reference, &'a Selector)> {
@@ -99,7 +100,7 @@ impl Objects {
             Some(Ok(Some(object))) => Ok(object),
             Some(Err(cause)) => Err(format!("cannot get the {reference}: {cause}")),
             _ if is_optional => Ok(&Value::Null),
-            _ => Err(format!("the {reference} does not exist; the pod starts once it does")),
+            _ => Err(format!("the {reference} does not exist; create it")),
         }
     }
 
@@ -116,7 +117,7 @@ impl Objects {
                 BASE64_STANDARD.decode(encoded).map(Some).map_err(|_| format!("{key} in the {reference} is not base64"))
             }
             _ if is_optional => Ok(None),
-            _ => Err(format!("the {reference} has no key {key}; the pod starts once it has")),
+            _ => Err(format!("the {reference} has no key {key}; add it")),
         }
     }
 
@@ -125,12 +126,18 @@ impl Objects {
         Ok(token.ok_or("the API server has issued no token")?.into())
     }
 
+    /// The `imagePullSecrets` that do not exist, or are of another type. The pull is tried without them.
+    pub(crate) fn missing_logins<'a>(&self, pod: &'a Pod) -> Vec<&'a str> {
+        let names = pod.spec.image_pull_secrets.iter().map(|selector| selector.name.as_str());
+        names.filter(|name| self.value(&Reference::Secret((*name).to_owned()), LOGIN_KEY, true) == Ok(None)).collect()
+    }
+
     /// One Docker configuration with the logins of all `imagePullSecrets`. For each registry, the first one wins.
     pub(super) fn registry_login(&self, pod: &Pod, budget: &mut Budget) -> Result<Option<Secret>, String> {
         let mut logins = Map::new();
         for selector in pod.spec.image_pull_secrets.iter().rev() {
             let reference = Reference::Secret(selector.name.clone());
-            let text = self.value(&reference, ".dockerconfigjson", false)?.unwrap_or_default();
+            let Some(text) = self.value(&reference, LOGIN_KEY, true)? else { continue };
             budget.spend(text.len())?;
             let config: Value = serde_json::from_slice(&text).unwrap_or_default();
             let invalid = || format!("the {reference} has no logins; use `kubectl create secret docker-registry`");

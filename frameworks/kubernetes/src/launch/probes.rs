@@ -1,6 +1,6 @@
-//! Turns probes into the executor's checks.
+//! Turns probes and hooks into those of the executor.
 
-use mesos_executors::lifecycle::Lifecycle;
+use mesos_executors::lifecycle::{Headers, Hook, Lifecycle};
 use mesos_framework::prelude::*;
 use mesos_protocol::checks::{CheckInfo, CheckProbe, HealthCheck, HealthProbe, IpProtocol};
 
@@ -17,13 +17,24 @@ pub(super) fn add(
     lifecycle: &mut Lifecycle,
     budget: &mut Budget,
 ) -> Result<TaskDraft, String> {
+    let mut hook = |handler: &Probe| match (&handler.sleep, &handler.exec) {
+        (Some(sleep), _) => Ok(Hook::Sleep(secs(sleep.seconds))),
+        // A kubelet does not expand variables here.
+        (_, Some(exec)) => Ok(Hook::Probe(HealthProbe::Command(Box::new(program(exec.command.clone()))), Headers::new())),
+        _ => health_check(handler, container, environment, budget).map(|check| Hook::Probe(check.probe, headers(handler))),
+    };
+    lifecycle.post_start = container.lifecycle.post_start.as_ref().map(&mut hook).transpose()?;
+    lifecycle.pre_stop = container.lifecycle.pre_stop.as_ref().map(&mut hook).transpose()?;
     if let Some(probe) = &container.startup_probe {
+        lifecycle.startup_headers = headers(probe);
         lifecycle.startup_check = Some(health_check(probe, container, environment, budget)?);
     }
     if let Some(probe) = &container.liveness_probe {
+        lifecycle.health_headers = headers(probe);
         draft = draft.health_check(health_check(probe, container, environment, budget)?);
     }
     if let Some(probe) = &container.readiness_probe {
+        lifecycle.check_headers = headers(probe);
         lifecycle.check_successes = probe.success_threshold;
         lifecycle.check_failures = probe.failure_threshold;
         let HealthCheck { probe, delay, interval, timeout, .. } = health_check(probe, container, environment, budget)?;
@@ -38,6 +49,15 @@ pub(super) fn add(
         draft = draft.check(CheckInfo { probe, delay, interval, timeout });
     }
     Ok(draft)
+}
+
+fn headers(probe: &Probe) -> Headers {
+    probe
+        .http_get
+        .iter()
+        .flat_map(|http| &http.http_headers)
+        .map(|header| (header.name.clone(), header.value.clone()))
+        .collect()
 }
 
 fn health_check(

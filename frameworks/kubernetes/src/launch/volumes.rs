@@ -1,22 +1,35 @@
 //! A container's mounts. An `emptyDir` is in the executor's sandbox. Every other file travels as a secret, and stays in memory.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::Path};
 
+use mesos_executors::lifecycle::Volumes;
 use mesos_framework::container::volume;
 use mesos_protocol::container::{SandboxOwner, Secret, Volume, VolumeSource};
 
-use super::{Budget, Launch, Reference};
-use crate::model::{self, Container};
+use super::{Budget, Launch, files::Sources};
+use crate::model::Container;
 
 /// The master's limit.
 const MAX_VOLUMES: usize = 256;
 
-pub(super) fn of(launch: &Launch<'_>, container: &Container, budget: &mut Budget) -> Result<Vec<Volume>, String> {
-    let mut volumes = Vec::new();
-    for (index, mount) in container.volume_mounts.iter().enumerate() {
+#[derive(Default)]
+pub(super) struct Mounts {
+    pub(super) volumes: Vec<Volume>,
+    pub(super) modes: Volumes<u32>,
+    /// The mount points of `emptyDir`s.
+    pub(super) scratch: Vec<String>,
+    /// The types of `hostPath`s, by their mount points.
+    pub(super) host_paths: BTreeMap<String, String>,
+}
+
+pub(super) fn of(launch: &Launch<'_>, container: &Container, budget: &mut Budget) -> Result<Mounts, String> {
+    let sources = Sources { pod: launch.pod, agent: launch.agent, objects: launch.objects };
+    let mut mounts = Mounts::default();
+    let volumes = &mut mounts.volumes;
+    for mount in &container.volume_mounts {
         let source = launch.pod.spec.volumes.iter().find(|volume| volume.name == mount.name);
         let source = source.ok_or_else(|| format!("the pod has no volume {}", mount.name))?;
-        let target = format!("/{}", mount.mount_path.trim_matches('/'));
+        let target = mount.target();
         let sub_path = mount.sub_path.trim_matches('/');
         let directory = |whose, path, read_only| {
             volume(&target, read_only, None, Some(VolumeSource::SandboxPath { whose: Some(whose), path }))
@@ -25,52 +38,34 @@ pub(super) fn of(launch: &Launch<'_>, container: &Container, budget: &mut Budget
             volume(path, true, None, Some(VolumeSource::Secret(Secret::Value(content.into()))))
         };
 
-        let mut files = files(launch, source, budget)?;
+        let claim = source.persistent_volume_claim.as_ref();
+        let claimed_host_path = claim.and_then(|claim| launch.cluster.claims.host_path(launch.pod, claim));
+        let read_only = mount.read_only || claim.is_some_and(|claim| claim.read_only);
         if source.empty_dir.is_some() {
+            mounts.scratch.push(target.clone());
             volumes.push(directory(SandboxOwner::Parent, format!("volumes/{}/{sub_path}", mount.name), mount.read_only));
-        } else if let Some(content) = files.remove(sub_path) {
-            volumes.push(file(&target, content));
+        } else if let (Some(claim), None) = (claim, claimed_host_path) {
+            let path = format!("{}/{sub_path}", launch.cluster.claims.directory(launch.pod, claim)?);
+            volumes.push(directory(SandboxOwner::Parent, path, read_only));
+        } else if let Some(host) = source.host_path.as_ref().or(claimed_host_path) {
+            let (path, kind) = match sub_path {
+                "" => (host.path.clone(), host.r#type.clone()),
+                _ => (format!("{}/{sub_path}", host.path), String::new()),
+            };
+            mounts.host_paths.insert(target.clone(), kind);
+            volumes.push(volume(&target, read_only, None, Some(VolumeSource::HostPath { path, propagation: None })));
         } else {
-            // It hides what the image has there, and takes the files' mount points.
-            volumes.push(directory(SandboxOwner::This, format!("mounts/{index}"), false));
-            let prefix = if sub_path.is_empty() { String::new() } else { format!("{sub_path}/") };
-            for (path, content) in files {
-                volumes.extend(path.strip_prefix(&prefix).map(|below| file(&format!("{target}/{below}"), content)));
+            let modes = mounts.modes.entry(target.clone()).or_default();
+            for (path, found) in sources.files(container, source, budget)? {
+                let Ok(below) = Path::new(&path).strip_prefix(sub_path) else { continue };
+                let below = below.to_string_lossy().into_owned();
+                volumes.push(file(format!("{target}/{below}").trim_end_matches('/'), found.content));
+                modes.insert(below, found.mode);
             }
         }
         if volumes.len() > MAX_VOLUMES {
             return Err(format!("it may mount {MAX_VOLUMES} directories and files; select keys with `items`"));
         }
     }
-    Ok(volumes)
-}
-
-/// The contents by their paths in the volume.
-fn files(launch: &Launch<'_>, volume: &model::Volume, budget: &mut Budget) -> Result<BTreeMap<String, Vec<u8>>, String> {
-    let mut files = BTreeMap::new();
-    let mut add = |path: &String, content: Vec<u8>| {
-        let bytes = path.len() + content.len();
-        files.insert(path.clone(), content);
-        budget.spend(bytes)
-    };
-    for source in volume.sources() {
-        if let Some((reference, selector)) = Reference::either(&source.config_map, &source.secret) {
-            let mut items = Vec::from_iter(selector.items.iter().map(|item| (&item.key, &item.path)));
-            if items.is_empty() {
-                items.extend(launch.objects.keys(&reference, selector.optional)?.into_iter().map(|key| (key, key)));
-            }
-            for (key, path) in items {
-                if let Some(content) = launch.objects.value(&reference, key, selector.optional)? {
-                    add(path, content)?;
-                }
-            }
-        }
-        for item in &source.downward_api.items {
-            add(&item.path, launch.field(&item.field_ref.field_path)?.into_bytes())?;
-        }
-        if let Some(item) = &source.service_account_token {
-            add(&item.path, launch.objects.token()?)?;
-        }
-    }
-    Ok(files)
+    Ok(mounts)
 }
