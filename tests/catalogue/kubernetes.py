@@ -19,7 +19,7 @@ def container(script, name="main", **members):
 
 
 def pod(name, *containers, namespace="default", **spec):
-    spec = {"containers": containers, "restartPolicy": "Never", **spec}
+    spec = {"containers": containers, "restartPolicy": "Never", "terminationGracePeriodSeconds": 2, **spec}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": namespace}, "spec": spec}
 
 
@@ -49,7 +49,7 @@ def deployment(version):
         {"name": "config", "configMap": {"name": "web"}},
         {"name": "secret", "secret": {"secretName": "web"}},
     ]
-    spec = {"initContainers": [init], "containers": [server], "volumes": volumes}
+    spec = {"initContainers": [init], "containers": [server], "volumes": volumes, "terminationGracePeriodSeconds": 2}
     template = {"metadata": {"labels": {"app": "web"}}, "spec": spec}
     spec = {"replicas": 3, "selector": {"matchLabels": {"app": "web"}}, "template": template}
     return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": spec}
@@ -165,8 +165,8 @@ def jobs_and_logs():
     assert cluster.kubectl("logs", "job/count").split() == lines
     assert cluster.kubectl("logs", "job/count", "--tail=20000").split() == lines[10000:]
     assert cluster.kubectl("logs", "job/count", "--limit-bytes=4") == "1\n2\n"
-    assert "log option timestamps" in refusal(cluster.kubectl, "logs", "job/count", "--timestamps")
-    assert "mesos exec" in refusal(cluster.kubectl, "exec", "deployment/web", "--", "true")
+    assert sorted(cluster.kubectl("logs", "job/count", "--timestamps").split()[1::2]) == sorted(lines)
+    assert cluster.kubectl("exec", "deployment/web", "--", "pwd") == "/www\n"
     cluster.apply(pod("slow", container("echo first; sleep 5; echo last")))
     assert until("the followed log", lambda: cluster.kubectl("logs", "-f", "slow")) == "first\nlast\n"
 
@@ -197,7 +197,7 @@ def containers():
     expect_event("no-image", "missing:1")
     token = until("the token", lambda: curl(f"http://{cluster.agents[0].ip}:31999/token"))
     server = f"https://{cluster.endpoints('kubernetes.api')[0]}/api"
-    assert "v1" in curl("--cacert", cluster.directory / "ca.pem", "-H", f"Authorization: Bearer {token}", server)
+    assert "v1" in curl("--cacert", cluster.directory / "ca.crt", "-H", f"Authorization: Bearer {token}", server)
     cluster.kubectl("delete", "pod", "retries", "hangs", "greedy", "token", "no-image")
 
 
@@ -230,7 +230,7 @@ def rights():
 def authentication():
     step("etcd and the kubelet port take only the API server's certificates")
     node = cluster.read("nodes")["items"][0]["status"]
-    (ip,) = [each["address"] for each in node["addresses"] if each["type"] == "InternalIP"]
+    (ip,) = [each["address"] for each in node["addresses"] if each["type"] == "InternalDNS"]
     port = node["daemonEndpoints"]["kubeletEndpoint"]["Port"]
     urls = {
         "kubelet": f"https://{ip}:{port}/containerLogs/default/slow/main",
@@ -239,7 +239,7 @@ def authentication():
     for name, url in urls.items():
         own = cluster.directory / f"{name}.pem"
         own.write_text(cluster.mesos("cat", "--task", cluster.instance("kubernetes.api-0")["task"], "--file", own.name))
-        request = ["--cacert", cluster.directory / "ca.pem", url]
+        request = ["--cacert", cluster.directory / "ca.crt", url]
         assert curl(*request, "--cert", own)
         refusal(curl, *request)
         refusal(curl, *request, "--cert", cluster.directory / "admin.pem")
@@ -265,6 +265,9 @@ def restarts():
     cluster.start_master(0)
     cluster.wait_for_agents()
     assert until("logs from the new leader", lambda: cluster.kubectl("logs", "ended")) == "kept\n"
+    for each in serving(3, "v2"):
+        name = each["metadata"]["name"]
+        assert until("a session", lambda name=name: cluster.kubectl("exec", name, "--", "hostname")) == f"{name}\n"
     cluster.kubectl("scale", "deployment/web", "--replicas=4")
     assert [each["status"]["containerStatuses"][0]["restartCount"] for each in serving(4, "v2")] == [0] * 4
     assert before < web_tasks()

@@ -12,15 +12,8 @@ from mirror import use_mirror
 IMAGE = "busybox:1"
 
 
-class KubernetesCluster(Cluster):
-    def __init__(self, **arguments):
-        os.environ["PATH"] = f"{PROGRAM.parent}:{os.environ['PATH']}"
-        super().__init__(**arguments)
-        # The CNI plug-ins keep their state here. The test has its own mount namespace.
-        run("mount", "-t", "tmpfs", "tmpfs", "/run")
-        (use_images(self) / f"{IMAGE}.tar").write_bytes(busybox_image(IMAGE))
-        for agent in self.agents:
-            agent.flags += ["--isolation=cgroups/mem", f"--cgroups_root={self.directory.name}-{agent.name}"]
+class Pods:
+    """What the clusters with Kubernetes have in common."""
 
     def __exit__(self, *error):
         super().__exit__(*error)
@@ -37,18 +30,13 @@ class KubernetesCluster(Cluster):
         files[f"opt/{program.name}"] = program.read_bytes()
         (self.directory / f"images/{tag}.tar").write_bytes(busybox_image(tag, files))
 
-    def install_kubernetes(self, **options):
-        use_mirror(self)
-        authority = run(*"openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=kubernetes -keyout -".split())
-        (self.directory / "ca.pem").write_text(authority)
-        self.mesos("secret", "put", "services/kubernetes-ca", input=authority)
-        self.install("kubernetes", **self.enrol("kubernetes"), **options)
+    def connect(self):
         self.use_api_server("kubernetes.api-0")
         wait_for("the Nodes", lambda: self.kubectl("get", "nodes").count(" Ready ") == len(self.agents), interval=1)
         wait_for("the controllers", lambda: self.kubectl("get", "serviceaccount/default", "cm/kube-root-ca.crt"), interval=1)
 
     def use_api_server(self, instance):
-        for name in ("admin.conf", "admin.pem"):
+        for name in ("admin.conf", "admin.pem", "ca.crt"):
             (self.directory / name).write_text(self.mesos("cat", "--task", self.instance(instance)["task"], "--file", name))
 
     def kubectl(self, *arguments, **others):
@@ -59,3 +47,19 @@ class KubernetesCluster(Cluster):
 
     def read(self, *arguments):
         return json.loads(self.kubectl("get", "-o", "json", *arguments))
+
+
+class KubernetesCluster(Pods, Cluster):
+    def __init__(self, **arguments):
+        os.environ["PATH"] = f"{PROGRAM.parent}:{os.environ['PATH']}"
+        super().__init__(**arguments)
+        # The CNI plug-ins keep their state here. The test has its own mount namespace.
+        run("mount", "-t", "tmpfs", "tmpfs", "/run")
+        (use_images(self) / f"{IMAGE}.tar").write_bytes(busybox_image(IMAGE))
+        for agent in self.agents:
+            agent.flags += ["--isolation=cgroups/mem", f"--cgroups_root={self.directory.name}-{agent.name}"]
+
+    def install_kubernetes(self, **options):
+        use_mirror(self)
+        self.install("kubernetes", **self.enrol("kubernetes"), **options)
+        self.connect()

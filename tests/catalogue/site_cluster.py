@@ -50,13 +50,16 @@ class Site(Network):
         self.agent_token = join_token(printed, "agent")
         for agent in self.agents:
             mirror.configure(agent)
-            configure(agent, "/etc/mesos-slave", AGENT_FLAGS)
+            configure(agent, "/etc/mesos-slave", self.agent_flags(agent))
             self.join(agent)
         self.master.run("mesos user add member --role lab --run-as nobody --password-file -", input="battery staple")
         login = re.sub(r" --user \w+", "", re.search("mesos login .*", printed).group())
         self.laptop.run(f"{login} --user member --password-file -", input="battery staple")
         wait_for("the scheduler", lambda: self.mesos("service", "list", "--json"))
         self.master.run(f"mesos package repo add working-copy {PACKAGES}")
+
+    def agent_flags(self, agent):
+        return AGENT_FLAGS
 
     def join(self, agent):
         agent.run(f"{HIDE_PROGRAMS} mesos cluster join {self.agent_token} --ip {agent.ip}")

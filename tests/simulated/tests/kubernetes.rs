@@ -205,14 +205,14 @@ fn new_leader_restarts_no_pod() {
 }
 
 #[test]
-fn watch_resumes_and_lists_again_only_when_expired() {
+fn broken_watch_and_expired_page_start_a_new_list() {
     scenario(async |rig| {
         rig.api.lock().set_down(true);
         ["a", "b", "c", "d", "e"].into_iter().for_each(|name| rig.run(name, FOREVER));
         rig.api.lock().set_down(false);
         rig.pass(5).await;
         assert_eq!(rig.active().await.len(), 5);
-        assert_eq!(rig.api.lock().lists.len(), 1);
+        assert_eq!(rig.api.lock().lists.len(), 2);
 
         rig.api.lock().set_down(true);
         rig.run("f", FOREVER);
@@ -224,9 +224,42 @@ fn watch_resumes_and_lists_again_only_when_expired() {
             state.set_down(false);
         }
         rig.pass(20).await;
-        assert_eq!(rig.api.lock().lists.len(), 3);
+        assert_eq!(rig.api.lock().lists.len(), 4);
         assert_eq!(rig.active().await, ["a", "c", "d", "e", "f"]);
         assert_eq!(rig.cluster.tasks().await.len(), 6);
+    });
+}
+
+#[test]
+fn watch_resumes_after_its_timeout() {
+    scenario(async |rig| {
+        rig.run("a", FOREVER);
+        rig.pass(300).await;
+        rig.api.lock().end_watches();
+        rig.run("b", FOREVER);
+        rig.pass(5).await;
+        assert_eq!(rig.active().await, ["a", "b"]);
+        assert_eq!(rig.api.lock().lists.len(), 1);
+    });
+}
+
+#[test]
+fn pods_follow_a_restore_of_etcd() {
+    scenario(async |rig| {
+        rig.run("kept", FOREVER);
+        rig.pass(5).await;
+        let version = rig.api.lock().history.len();
+        rig.run("forgotten", FOREVER);
+        rig.pass(5).await;
+        {
+            let mut state = rig.api.lock();
+            state.history.truncate(version);
+            state.pods.remove("forgotten");
+            state.end_watches();
+        }
+        rig.run("new", FOREVER);
+        rig.pass(10).await;
+        assert_eq!(rig.active().await, ["kept", "new"]);
     });
 }
 

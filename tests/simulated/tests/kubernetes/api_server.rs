@@ -55,6 +55,10 @@ impl State {
 
     pub(super) fn set_down(&mut self, is_down: bool) {
         self.is_down = is_down;
+        self.end_watches();
+    }
+
+    pub(super) fn end_watches(&mut self) {
         self.watchers.clear();
     }
 

@@ -227,6 +227,8 @@ const RULES: &[(&str, Rule)] = &[
     ("/package", Scoped("view_tasks")),
     // Kubernetes.
     ("/v1/bridge", Listing("view_tasks")),
+    ("PUT /v1/bridge", Needs("administer")),
+    ("DELETE /v1/bridge", Needs("administer")),
     // Singularity.
     ("/singularity", Granted),
     ("/singularity/api/requests", Listing("view_tasks")),
