@@ -125,7 +125,7 @@ impl Kubernetes {
                 );
             } else {
                 if !old.has_begun() && Report::of(status).is_some_and(|report| !report.is_pod) {
-                    let message = "its agent is older than the bridge, and lacks hooks, sidecars and most of securityContext; upgrade it";
+                    let message = "its agent is too old for hooks, sidecars and most of securityContext; upgrade it";
                     self.warn(key, &Problem::new("Unsupported", message), step);
                 }
                 let mut new = old.clone();

@@ -111,6 +111,10 @@ fn run(main: ExecutorMain) -> io::Result<()> {
     if let Err(error) = killed.and(supervisor.copy_output()).and(clean_up(&layout)) {
         supervisor.exited.message.get_or_insert(error.to_string());
     }
+    if let Some(log) = supervisor.timed_log.take() {
+        // stdout and stderr have the same text.
+        let _ = log.finish();
+    }
     // Either copy is enough, and there is nobody to tell if both fail.
     let _ = record::append(&record, &Line::Exited(supervisor.exited.clone()));
     let _ = handover::write(&mut agent, &Report::Exited(supervisor.exited));

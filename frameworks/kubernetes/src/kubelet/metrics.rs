@@ -51,6 +51,14 @@ fn total<'a>(parts: impl IntoIterator<Item = &'a Usage>) -> Value {
     json!({ "cpu": format!("{:.0}u", cpus * 1e6), "memory": format!("{}Ki", bytes >> 10) })
 }
 
+fn discovery() -> Value {
+    let resources = json!([
+        { "name": "nodes", "kind": "NodeMetrics", "namespaced": false, "verbs": ["get", "list"] },
+        { "name": "pods", "kind": "PodMetrics", "namespaced": true, "verbs": ["get", "list"] },
+    ]);
+    json!({ "apiVersion": "v1", "kind": "APIResourceList", "groupVersion": VERSION, "resources": resources })
+}
+
 impl Subject {
     fn find(metadata: Value, bridge: &Kubernetes, step: &Step) -> Option<Subject> {
         let name = metadata["name"].as_str()?;
@@ -131,13 +139,7 @@ impl Kubelet {
             return Err(ApiError::new(405, "metrics can only be read and listed"));
         }
         let kind = match path {
-            [] => {
-                let resources = [("nodes", "NodeMetrics"), ("pods", "PodMetrics")]
-                    .map(|(name, kind)| json!({ "name": name, "kind": kind, "namespaced": name == "pods", "verbs": ["get", "list"] }));
-                return Ok(
-                    json!({ "apiVersion": "v1", "kind": "APIResourceList", "groupVersion": VERSION, "resources": resources }),
-                );
-            }
+            [] => return Ok(discovery()),
             ["nodes"] | ["nodes", _] => "NodeMetrics",
             ["pods"] | ["namespaces", _, "pods"] | ["namespaces", _, "pods", _] => "PodMetrics",
             _ => return Err(ApiError::not_found("only nodes and pods have metrics")),

@@ -49,7 +49,7 @@ mod tests {
         #![proptest_config(ProptestConfig { cases: 128, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
         #[test]
-        fn result_does_not_depend_on_pieces(text in "([a é]{0,40}\n){0,9}", since in 0..9i64, size in 1..80usize, shows: bool) {
+        fn pieces_do_not_matter(text in "([a é]{0,40}\n){0,9}", since in 0..9i64, size in 1..80usize, shows: bool) {
             let time = |second| jiff::Timestamp::from_second(second).unwrap();
             let mut log = String::new();
             let mut expected = String::new();

@@ -103,8 +103,8 @@ impl Isolator for CapabilityIsolator {
 }
 
 /// What containerd and Docker leave to root.
-const RUNTIME_DEFAULT: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE NET_RAW SETFCAP SETGID \
-                               SETPCAP SETUID SYS_CHROOT";
+const RUNTIME_DEFAULT: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE NET_RAW SETFCAP \
+                               SETGID SETPCAP SETUID SYS_CHROOT";
 
 /// Narrows the capabilities of a pod's container and of its sessions. Other users than root get none, as under a kubelet.
 pub(super) struct PodCapabilities;

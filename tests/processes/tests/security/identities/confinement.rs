@@ -209,6 +209,30 @@ fn framework_keeps_to_its_principal() {
         assert_eq!(status(&owner.0, agent, Request::get(path)), 403, "{path}");
     }
 
+    let api =
+        |kind: &str, body: Value| Request::post("/api/v1", &serde_json::json!({ "type": kind, kind.to_lowercase(): body }));
+    let first_container = |node: &Running| {
+        let response = wait(node.0.fetch(agent, api("GET_CONTAINERS", Value::Null), SOON)).unwrap();
+        serde_json::from_slice::<Value>(&response.body).unwrap()["get_containers"]["containers"][0]["container_id"].clone()
+    };
+    let parent = first_container(&owner);
+    assert!(first_container(&other).is_null());
+    let session = |user: Option<&str>| {
+        let id = serde_json::json!({ "value": "session", "parent": parent });
+        api(
+            "LAUNCH_NESTED_CONTAINER_SESSION",
+            serde_json::json!({ "container_id": id, "command": { "value": "true", "user": user } }),
+        )
+    };
+    let on_parent = |kind| api(kind, serde_json::json!({ "container_id": parent }));
+    for request in [session(None), on_parent("ATTACH_CONTAINER_OUTPUT"), on_parent("WAIT_CONTAINER")] {
+        assert_eq!(status(&other.0, agent, request), 403);
+    }
+    for request in [session(Some("root")), on_parent("KILL_CONTAINER"), api("GET_STATE", Value::Null)] {
+        assert_eq!(status(&owner.0, agent, request), 403);
+    }
+    assert_eq!(wait(owner.0.fetch_stream(agent, session(None), SOON)).unwrap().status, 200);
+
     let stolen = FrameworkInfo::named("thief").user("nobody").id(FrameworkId::new(framework).unwrap());
     for (name, info) in [("named", stolen.clone().principal("owner")), ("unnamed", stolen)] {
         let subscribe = master_scheduler::ToMaster::Subscribe { info: Box::new(info), suppressed_roles: Vec::new() };
