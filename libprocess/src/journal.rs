@@ -22,6 +22,8 @@ use std::{
 use futures_util::future::BoxFuture;
 use libprocess_wire::{Name, Pid, Reply, WireType, layout::Layouts};
 
+#[doc(hidden)]
+pub mod batches;
 pub mod contents;
 mod folder;
 mod format;

@@ -1,10 +1,13 @@
 //! Requests to other replicas.
 
+mod commits;
+
 use std::{borrow::Cow, collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::{
-    FutureExt,
+    FutureExt, Stream, StreamExt,
     future::{BoxFuture, Shared, select_ok},
+    stream::BoxStream,
 };
 use libprocess::{
     Address, AskError, ConnectError, Name, Node, Pid, Reply, Role, membership::Seed, os::names, time::secs,
@@ -13,10 +16,10 @@ use libprocess::{
 use openraft::{
     BasicNode, RaftNetworkFactory, RaftNetworkV2,
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
-    network::RPCOption,
+    network::{RPCOption, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-        VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
     type_config::alias::{SnapshotOf, VoteOf},
 };
@@ -285,6 +288,14 @@ impl RaftNetworkV2<Types> for Peer {
             Response::CurrentVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote.into())),
             other => Err(unexpected(&other).into()),
         }
+    }
+
+    fn stream_append<'s, S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>> {
+        stream_append_sequential(self, commits::piggyback(input).boxed(), option)
     }
 
     async fn vote(&mut self, rpc: VoteRequest<Types>, _: RPCOption) -> Result<VoteResponse<Types>, RPCError<Types>> {

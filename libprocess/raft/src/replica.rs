@@ -73,9 +73,11 @@ impl<S: StateMachine> Replica<S> {
     ///
     /// Concurrent proposals share disk syncs, and are applied in no guaranteed order.
     pub async fn propose(&self, command: S::Command) -> Result<S::Output, Error> {
-        let bytes =
+        let mut bytes =
             codec::encode(&command).map_err(|error| Error::Refused(format!("cannot encode the command: {error}")))?;
         drop(command);
+        // The log keeps it in memory.
+        bytes.shrink_to_fit();
         let command = Command { version: S::Command::VERSION, bytes: Arc::new(bytes.into()) };
         let output = self.handle.call(Call::Propose(command)).await?.value;
         Ok(*output.and_then(|output| output.into_inner().downcast().ok()).expect("`apply` returns an `S::Output`"))

@@ -1,13 +1,15 @@
-//! The durable state of a replica: the files `log`, `snapshot` and `layouts`, or memory.
+//! The durable state of a replica: the files `log`, `wal`, `snapshot` and `layouts`, or memory.
 //!
 //! Reads of the log are served from memory. Writes are collected there, and [`Store::write_batches`] commits all that are
 //! pending with one sync. A node belongs to a group if and only if it has a snapshot.
 
 mod database;
+mod file;
 mod format;
 mod layouts;
 mod log;
 mod snapshot;
+mod wal;
 
 use std::{
     collections::BTreeMap,
@@ -26,7 +28,10 @@ use libprocess::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use self::database::{Database, HardState};
+use self::{
+    database::{Changes, HardState, Stored},
+    wal::LogFiles,
+};
 pub(crate) use self::{
     format::Invalid,
     layouts::StoredTypes,
@@ -53,7 +58,7 @@ struct Directory {
     path: PathBuf,
     /// Holds the lock on the directory.
     disk: Arc<dyn Disk>,
-    database: Database,
+    log: tokio::sync::Mutex<LogFiles>,
 }
 
 pub(crate) struct Store {
@@ -86,13 +91,15 @@ impl Store {
             Some(path) => {
                 let disk = lock(node, path).await?;
                 let formed = disk.exists(&path.join(SNAPSHOT)).await?;
-                let (database, state, entries) = Database::open(&*disk, path.join(LOG), formed, schema.clone()).await?;
+                let (log, stored) = LogFiles::open(disk.clone(), path, formed).await?;
+                stored.check(&schema).map_err(|invalid| invalid.at(&path.join(LOG)))?;
+                let Stored { state, entries, .. } = stored;
                 if !formed && state.vote.is_some() {
                     return Err(Invalid::Missing.at(&path.join(SNAPSHOT)));
                 }
                 let layouts = journal::layouts::load(&*disk, path).await?;
                 let contents = Contents { state, entries, layouts, ..Contents::default() };
-                (Some(Directory { path: path.to_owned(), disk, database }), Arc::new(Mutex::new(contents)))
+                (Some(Directory { path: path.to_owned(), disk, log: log.into() }), Arc::new(Mutex::new(contents)))
             }
         };
         let store = Store {
@@ -123,7 +130,7 @@ impl Store {
             let id = 1 + node.random().below((1 << 53) - 1);
             let state = HardState { id, name: store.schema.name.clone(), ..HardState::default() };
             if let Some(directory) = &store.directory {
-                directory.database.commit(state.clone(), Arc::default()).await?;
+                directory.log.lock().await.commit(&state, &Changes::new()).await?;
             }
             store.contents.lock().state = state;
         }

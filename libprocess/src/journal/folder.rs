@@ -52,7 +52,7 @@ pub enum JournalError {
     #[error("the journal of this node has ended")]
     Ended,
     /// The actor called `persist` before `recover`.
-    #[error("{0} called persist before recovery: call ctx.recover first in start")]
+    #[error("{0} called persist before recovery or after forget: call ctx.recover first in start")]
     NotRecovered(Name),
 }
 

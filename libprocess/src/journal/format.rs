@@ -128,7 +128,7 @@ pub(super) struct Batch<'a> {
     pub(super) offset: u64,
     /// The offset up to which the segment was synced when this batch was written.
     pub(super) synced: u64,
-    records: &'a [u8],
+    pub(super) records: &'a [u8],
 }
 
 impl<'a> Batch<'a> {
@@ -237,20 +237,23 @@ impl fmt::Display for NotASegment {
 /// Reads a segment.
 pub(super) fn segment(number: u64, bytes: &[u8]) -> Result<Segment<'_>, NotASegment> {
     header(number, bytes)?;
+    Ok(batches_from(number, bytes, SEGMENT_HEADER))
+}
+
+pub(super) fn batches_from(number: u64, bytes: &[u8], mut at: usize) -> Segment<'_> {
     let mut batches = Vec::new();
-    let mut at = SEGMENT_HEADER;
     while let Some(batch) = Batch::read(number, bytes, at) {
         at = batch.end() as usize;
         batches.push(batch);
     }
     let end = at as u64;
     if bytes[at..].iter().all(|byte| *byte == 0) {
-        return Ok(Segment { batches, end, rest: Rest::Clean });
+        return Segment { batches, end, rest: Rest::Clean };
     }
     let behind = behind_damage(number, bytes, at);
     let synced = batches.iter().map(|batch| batch.synced).chain(behind).max().unwrap_or(0);
     let rest = if end < synced { Rest::Damaged(synced) } else { Rest::Tail };
-    Ok(Segment { batches, end, rest })
+    Segment { batches, end, rest }
 }
 
 fn header(number: u64, bytes: &[u8]) -> Result<(), NotASegment> {
@@ -275,7 +278,7 @@ fn header(number: u64, bytes: &[u8]) -> Result<(), NotASegment> {
 
 /// The synced offsets of the valid batches after a corrupt position.
 fn behind_damage(number: u64, bytes: &[u8], from: usize) -> impl Iterator<Item = u64> {
-    let starts = (from + 1..bytes.len()).filter(|at| bytes[*at..].starts_with(&BATCH_MAGIC));
+    let starts = (from + 1..bytes.len()).filter(|at| bytes[*at] == BATCH_MAGIC[0]);
     starts.filter_map(move |at| Batch::read(number, bytes, at)).map(|batch| batch.synced)
 }
 

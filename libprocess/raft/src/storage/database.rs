@@ -13,14 +13,18 @@ use libprocess::os::files::{Disk, RandomAccess};
 use parking_lot::Mutex;
 use redb::{ReadableDatabase, ReadableTable, TableDefinition};
 use serde::{Deserialize, Serialize};
-use tokio::sync::oneshot;
 
-use super::format::{self, Invalid};
-use crate::types::{Entry, LogId, Schema, Vote};
+use super::{
+    file,
+    format::{self, Invalid},
+};
+use crate::types::{Entry, LogId, NOBODY, Schema, Vote};
 
 /// The only table: redb writes several in hash order, which no seed controls.
 const TABLE: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
 const STATE_KEY: u64 = u64::MAX;
+/// Small, because entries are read only at start.
+const CACHE_BYTES: usize = 512 << 10;
 
 /// In redb's file format, a byte of flags follows the magic number.
 const FLAGS_OFFSET: usize = 9;
@@ -38,6 +42,24 @@ pub(crate) struct HardState {
 
 /// Entries to write, or to delete if `None`.
 pub(super) type Changes = BTreeMap<u64, Option<Entry>>;
+
+#[derive(Default)]
+pub(super) struct Stored {
+    pub(super) state: HardState,
+    pub(super) entries: BTreeMap<u64, Entry>,
+    /// The generation of the write-ahead log that continues the database.
+    pub(super) generation: Option<u64>,
+}
+
+impl Stored {
+    pub(super) fn check(&self, schema: &Schema) -> Result<(), Invalid> {
+        if self.state.id == NOBODY {
+            return Ok(());
+        }
+        let versions = self.entries.values().filter_map(|entry| Some(entry.command()?.version));
+        schema.check(&self.state.name, versions.max().unwrap_or(0))
+    }
+}
 
 struct Backend(Weak<dyn RandomAccess>);
 
@@ -70,8 +92,7 @@ impl redb::StorageBackend for Backend {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        // Drops the error kind: a failed sync is never retried, even if the cause is a full disk.
-        self.file()?.sync().map_err(|error| io::Error::other(format!("fsync failed: {error}; check the disk, then restart")))
+        file::sync(&*self.file()?)
     }
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
@@ -89,7 +110,7 @@ struct File {
 
 impl File {
     fn connect(&self) -> Result<redb::Database, redb::Error> {
-        Ok(redb::Builder::new().set_cache_size(4 << 20).create_with_backend(Backend(Arc::downgrade(&self.file)))?)
+        Ok(redb::Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(Backend(Arc::downgrade(&self.file)))?)
     }
 
     fn read_all(&self, formed: bool) -> Result<BTreeMap<u64, Vec<u8>>, redb::Error> {
@@ -119,7 +140,7 @@ impl File {
         table.iter()?.map(|row| Ok(row.map(|(key, value)| (key.value(), value.value().to_vec()))?)).collect()
     }
 
-    fn commit(&self, state: &HardState, changes: &Changes) -> Result<(), redb::Error> {
+    fn commit(&self, state: &HardState, generation: Option<u64>, changes: &Changes) -> Result<(), redb::Error> {
         let mut slot = self.redb.lock();
         let redb = slot.take().map_or_else(|| self.connect(), Ok)?;
         let transaction = redb.begin_write()?;
@@ -130,7 +151,7 @@ impl File {
                 None => table.remove(index)?,
             };
         }
-        table.insert(STATE_KEY, &*format::encode(state)?)?;
+        table.insert(STATE_KEY, &*format::encode_state(state, generation)?)?;
         drop(table);
         transaction.commit()?;
         *slot = Some(redb);
@@ -141,34 +162,27 @@ impl File {
 fn explain(path: &Path, verb: &str, error: redb::Error) -> io::Error {
     match error {
         redb::Error::Io(error) if !matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof) => {
-            io::Error::new(error.kind(), format!("cannot {verb} {}: {error}", path.display()))
+            file::cannot(verb, path, &error)
         }
         error => Invalid::damaged(error).at(path),
     }
 }
 
-fn decode(mut rows: BTreeMap<u64, Vec<u8>>, schema: &Schema) -> Result<(HardState, BTreeMap<u64, Entry>), Invalid> {
-    let state: HardState = format::decode(&rows.remove(&STATE_KEY).ok_or_else(|| Invalid::damaged("it has no member id"))?)?;
-    schema.check(&state.name, 0)?;
+fn decode(mut rows: BTreeMap<u64, Vec<u8>>) -> Result<Stored, Invalid> {
+    let state = rows.remove(&STATE_KEY).ok_or_else(|| Invalid::damaged("it has no member id"))?;
+    let (state, generation) = format::decode_state(&state)?;
     let mut entries = BTreeMap::new();
     for (index, bytes) in rows {
-        let entry: Entry = format::decode(&bytes)?;
-        schema.check(&state.name, entry.command().map_or(0, |command| command.version))?;
-        entries.insert(index, entry);
+        entries.insert(index, format::decode(&bytes)?);
     }
-    Ok((state, entries))
+    Ok(Stored { state, entries, generation })
 }
 
 pub(super) struct Database(Arc<File>);
 
 impl Database {
     /// Opens and verifies the file. Creates it unless the directory has `formed` a group.
-    pub(super) async fn open(
-        disk: &dyn Disk,
-        path: PathBuf,
-        formed: bool,
-        schema: Schema,
-    ) -> io::Result<(Database, HardState, BTreeMap<u64, Entry>)> {
+    pub(super) async fn open(disk: &dyn Disk, path: PathBuf, formed: bool) -> io::Result<(Database, Stored)> {
         if formed && !disk.exists(&path).await? {
             return Err(Invalid::Missing.at(&path));
         }
@@ -182,15 +196,16 @@ impl Database {
             if rows.is_empty() && !formed {
                 return Ok(Default::default());
             }
-            decode(rows, &schema).map_err(|invalid| invalid.at(&file.path))
+            decode(rows).map_err(|invalid| invalid.at(&file.path))
         };
-        let (state, entries) = database.run(load).await?;
-        Ok((database, state, entries))
+        let stored = database.run(load).await?;
+        Ok((database, stored))
     }
 
     /// Writes one atomic, durable transaction.
-    pub(super) async fn commit(&self, state: HardState, changes: Arc<Changes>) -> io::Result<()> {
-        self.run(move |file| file.commit(&state, &changes).map_err(|error| explain(&file.path, "write", error))).await
+    pub(super) async fn commit(&self, state: HardState, generation: Option<u64>, changes: Changes) -> io::Result<()> {
+        self.run(move |file| file.commit(&state, generation, &changes).map_err(|error| explain(&file.path, "write", error)))
+            .await
     }
 
     /// Marks the file as cleanly closed, so that damage to its last transaction is not mistaken for a torn write.
@@ -203,8 +218,7 @@ impl Database {
     }
 
     async fn run<T: Send + 'static>(&self, work: impl FnOnce(&File) -> io::Result<T> + Send + 'static) -> io::Result<T> {
-        let (file, (sender, result)) = (self.0.clone(), oneshot::channel());
-        self.0.file.run(Box::new(move || drop(sender.send(work(&file))))).await?;
-        result.await.map_err(io::Error::other)?
+        let database = self.0.clone();
+        file::run(&*self.0.file, move || work(&database)).await
     }
 }

@@ -5,9 +5,12 @@ use std::{io, path::Path};
 use libprocess::{codec, wire::layout::LayoutError};
 use serde::{Serialize, de::DeserializeOwned};
 
+use super::database::HardState;
 use crate::types::Schema;
 
 const FORMAT: u16 = 1;
+/// The format of the hard state while a write-ahead log continues the database. Releases without that log refuse it.
+const WITH_WAL: u16 = 2;
 
 const REPLACE: &str =
     "move its directory away, then restart to rejoin the other members, or restore a backup if there are none";
@@ -57,9 +60,30 @@ pub(super) fn encode(record: &impl Serialize) -> io::Result<Vec<u8>> {
 }
 
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Invalid> {
+    codec::decode(split_version(bytes, FORMAT)?.1).map_err(Invalid::damaged)
+}
+
+fn split_version(bytes: &[u8], known: u16) -> Result<(u16, &[u8]), Invalid> {
     let (version, record) = bytes.split_first_chunk().ok_or_else(|| Invalid::damaged("a record is empty"))?;
     match u16::from_le_bytes(*version) {
-        found if found > FORMAT => Err(Invalid::Newer { what: "format".to_owned(), found, known: FORMAT }),
-        _ => codec::decode(record).map_err(Invalid::damaged),
+        found if found > known => Err(Invalid::Newer { what: "format".to_owned(), found, known }),
+        found => Ok((found, record)),
+    }
+}
+
+pub(super) fn encode_state(state: &HardState, generation: Option<u64>) -> io::Result<Vec<u8>> {
+    match generation {
+        Some(generation) => codec::encode(&(WITH_WAL, state, generation)).map_err(io::Error::other),
+        None => encode(state),
+    }
+}
+
+pub(super) fn decode_state(bytes: &[u8]) -> Result<(HardState, Option<u64>), Invalid> {
+    match split_version(bytes, WITH_WAL)? {
+        (WITH_WAL, record) => {
+            let (state, generation) = codec::decode(record).map_err(Invalid::damaged)?;
+            Ok((state, Some(generation)))
+        }
+        _ => Ok((decode(bytes)?, None)),
     }
 }

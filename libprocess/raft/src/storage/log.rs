@@ -41,11 +41,11 @@ impl Store {
             }
             let batch = mem::take(&mut *self.pending.lock());
             if let Some(directory) = &self.directory {
-                let (state, changes) = (self.contents.lock().state.clone(), Arc::new(batch.changes));
+                let state = self.contents.lock().state.clone();
                 if let Err(error) = self.save_layouts().await {
                     return error;
                 }
-                let commit = || directory.database.commit(state.clone(), changes.clone());
+                let commit = || async { directory.log.lock().await.commit(&state, &batch.changes).await };
                 if let Err(error) = self.until_space(LOG, millis(500), commit).await {
                     return error;
                 }
@@ -69,8 +69,8 @@ impl Store {
     pub(crate) async fn close(&self) -> io::Result<()> {
         match &self.directory {
             Some(directory) if self.disk_full().is_none() => {
-                self.flush().await?;
-                directory.database.close().await
+                directory.log.lock().await.close();
+                self.flush().await
             }
             _ => Ok(()),
         }

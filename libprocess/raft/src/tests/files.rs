@@ -65,10 +65,10 @@ fn refuses_newer_formats() {
     let directory = copy_of_fixture();
     let database = redb::Database::open(directory.path().join("log")).unwrap();
     let write = database.begin_write().unwrap();
-    write.open_table(redb::TableDefinition::<u64, &[u8]>::new("log")).unwrap().insert(u64::MAX, &[2, 0][..]).unwrap();
+    write.open_table(redb::TableDefinition::<u64, &[u8]>::new("log")).unwrap().insert(u64::MAX, &[3, 0][..]).unwrap();
     write.commit().unwrap();
     drop(database);
-    assert_mentions(open::<1>(directory.path()), "/log was written by a newer release (format version 2");
+    assert_mentions(open::<1>(directory.path()), "/log was written by a newer release (format version 3");
 }
 
 #[test]
@@ -103,4 +103,41 @@ fn flipped_byte_is_refused_or_harmless() {
         }
         assert!(refused > 1);
     }
+}
+
+/// The same group, killed after it has appended 10, 11 and 12, which are only in its `wal`.
+fn killed_with(change_wal: impl FnOnce(&mut Vec<u8>)) -> tempfile::TempDir {
+    let directory = copy_of_fixture();
+    let mut wal = fixture("../v2/wal");
+    // The fixture omits the zeros at the end.
+    wal.resize(256 << 10, 0);
+    change_wal(&mut wal);
+    fs::write(directory.path().join("wal"), wal).unwrap();
+    fs::write(directory.path().join("log"), fixture("../v2/log")).unwrap();
+    directory
+}
+
+#[test]
+fn opens_version_2_and_closes_as_version_1() {
+    let directory = killed_with(|_| ());
+    assert_eq!(open::<1>(directory.path()), Ok(vec![1, 2, 3, 4, 5, 10, 11, 12, 6]));
+    fs::remove_file(directory.path().join("wal")).unwrap();
+    assert_eq!(open::<1>(directory.path()), Ok(vec![1, 2, 3, 4, 5, 10, 11, 12, 6, 6]));
+}
+
+#[test]
+fn refuses_missing_and_damaged_wal() {
+    let damages: [fn(&mut Vec<u8>); 4] = [Vec::clear, |wal| wal.truncate(4096), |wal| wal.fill(0), |wal| wal[200] ^= 1];
+    for damage in damages {
+        assert_mentions(open::<1>(killed_with(damage).path()), "/wal is damaged");
+    }
+    let directory = killed_with(|_| ());
+    fs::remove_file(directory.path().join("wal")).unwrap();
+    assert_mentions(open::<1>(directory.path()), "/wal is missing");
+}
+
+#[test]
+fn drops_torn_end_of_wal() {
+    let directory = killed_with(|wal| wal[fixture("../v2/wal").len() - 1] = 0);
+    assert_eq!(open::<1>(directory.path()), Ok(vec![1, 2, 3, 4, 5, 10, 11, 6]));
 }

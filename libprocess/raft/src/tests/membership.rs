@@ -81,7 +81,7 @@ async fn copy_directory(cluster: &Cluster, from: usize, to: usize) {
     cluster.kill(from);
     let (source, target) = (cluster.boot(from).await.disk(), cluster.boot(to).await.disk());
     target.create_dir_all(Path::new("/raft")).await.unwrap();
-    for file in ["/raft/log", "/raft/snapshot"].map(Path::new) {
+    for file in ["/raft/log", "/raft/wal", "/raft/snapshot"].map(Path::new) {
         target.write_atomic(file, source.read(file).await.unwrap()).await.unwrap();
     }
     cluster.kill(from);

@@ -60,6 +60,48 @@ fn power_cut_at_any_step_loses_nothing() {
 }
 
 #[test]
+fn power_cuts_around_checkpoints_lose_nothing() {
+    const PAD: usize = 100_000;
+    simulate(seeds(6), async |sim| {
+        let mut node = sim.node(&address(0)).start().await;
+        let acknowledged = Cell::new(0);
+        for round in 0..6 {
+            let replica = start(&node, on_disk()).await;
+            let found = replica.read(|list| list.padding.len() / PAD);
+            assert!((0..=1).contains(&(found - acknowledged.replace(found))));
+            let write = async {
+                for _ in 0..5 {
+                    replica.propose(Edit::Pad(vec![round; PAD].into())).await.unwrap();
+                    acknowledged.set(acknowledged.get() + 1);
+                }
+                node.shut_down(secs(20)).await;
+                sim.crash(&node);
+            };
+            race(sim.crash_at_step(&node, 1 + sim.random().below(16)), write).await;
+            node = sim.restart(&node).await;
+        }
+    });
+}
+
+#[test]
+fn busy_group_sends_one_request_per_write() {
+    simulate(seeds(2), async |sim| {
+        let (cluster, leader) = Cluster::formed(&sim).await;
+        let follower = (leader + 1) % 3;
+        let received = || cluster.node(follower).connections().iter().map(|link| link.messages_received).sum::<u64>();
+        let before = received();
+        for value in 2..102 {
+            cluster.push(value).await;
+            cluster.wait(millis(3)).await;
+        }
+        assert!(received() - before < 140, "{} messages", received() - before);
+        // Sooner than the next heartbeat would bring the last commit.
+        cluster.wait(millis(60)).await;
+        assert_eq!(values(&cluster.replica(follower)), Vec::from_iter(1..102));
+    });
+}
+
+#[test]
 fn concurrent_writes_share_syncs() {
     simulate(seeds(1), async |sim| {
         let node = sim.node(&address(0)).start().await;
@@ -100,7 +142,7 @@ fn failed_fsync_is_permanent() {
         sim.disk(&cluster.node(0)).fail_next_sync();
         assert_eq!(cluster.replica(0).propose(Edit::Push(2)).await, Err(Error::NotLeader));
         cluster.wait(mins(5)).await;
-        assert_mentions(cluster.status(0).waiting_for, "/raft/log: fsync failed");
+        assert_mentions(cluster.status(0).waiting_for, "/raft/wal: fsync failed");
         assert!(cluster.leaders().is_empty());
         cluster.crash(0);
         cluster.start(0, on_disk()).await;
