@@ -198,7 +198,9 @@ impl WorkDir {
         if record.symlink_metadata().is_err() {
             return;
         }
-        if id.parent().is_none() && !self.retired.lock().contains(id) {
+        // Held until the record is gone, so that `retire_exited` does not schedule the sandbox too.
+        let retired = self.retired.lock();
+        if id.parent().is_none() && !retired.contains(id) {
             self.gc.schedule(sandbox);
         }
         for path in fs::read_link(&record).into_iter().chain([record]) {
@@ -242,9 +244,13 @@ impl WorkDir {
     fn retire_exited(&self) -> BTreeSet<ContainerId> {
         let exited = self.table.select(|entry| entry.kind == Kind::Executor && entry.has_exited());
         let ids: BTreeSet<_> = exited.iter().map(|entry| entry.id.clone()).collect();
-        let earlier = std::mem::replace(&mut *self.retired.lock(), ids.clone());
+        let mut retired = self.retired.lock();
+        let earlier = std::mem::replace(&mut *retired, ids.clone());
         for entry in exited.iter().filter(|entry| !earlier.contains(&entry.id)) {
-            self.gc.schedule(entry.instance.sandbox());
+            let is_released = self.record(&entry.id).symlink_metadata().is_err();
+            if !is_released {
+                self.gc.schedule(entry.instance.sandbox());
+            }
         }
         ids
     }
