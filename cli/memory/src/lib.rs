@@ -62,10 +62,16 @@ unsafe impl GlobalAlloc for Allocator {
     }
 }
 
+/// From now on, allocates like a program without this crate.
+#[doc(hidden)]
+pub fn bypass() {
+    ALLOCATOR.uses_system.store(true, Relaxed);
+}
+
 /// For the container starter, before it starts a thread. mimalloc touches a page for each thread and size class, and every
 /// supervisor and executor would pay for those in page faults and memory.
 pub fn use_system_allocator() {
-    ALLOCATOR.uses_system.store(true, Relaxed);
+    bypass();
     // SAFETY: plain numbers for one of its options.
     #[cfg(target_env = "gnu")]
     unsafe {

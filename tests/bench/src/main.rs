@@ -45,6 +45,8 @@ enum Suite {
     Runtime,
     /// Actors of two processes.
     Remote,
+    /// Actors beside Erlang/OTP. Needs erl on PATH.
+    Erlang,
     /// Actors whose state is on the disk.
     Durable,
     /// Simulated nodes.

@@ -5,6 +5,7 @@ mod allocator;
 mod batch;
 mod containers;
 mod durable;
+mod erlang;
 mod events;
 mod ha;
 mod http;
@@ -73,6 +74,7 @@ pub(crate) fn run(suite: Suite, quick: bool, only: &str) -> Result<Vec<Figure>, 
         Suite::Ui => return ui::figures(quick).map(chosen).map_err(|error| error.to_string()),
         Suite::Runtime => [runtime::plans(quick), machine::plans()].concat(),
         Suite::Remote => remote::plans(quick),
+        Suite::Erlang => return erlang::figures(quick, only).map_err(|error| error.to_string()),
         Suite::Durable => durable::plans(quick),
         Suite::Services => return services::figures(quick, only),
         Suite::Sim => sim::plans(quick),
@@ -181,6 +183,9 @@ pub(crate) fn round(words: &[String]) -> Result<Vec<f64>, String> {
     let n = numbers.first().copied().unwrap_or(1);
     let with_daemons = ha::round(name, n).or_else(|| services::round(name, n)).or_else(|| platform::round(name, n));
     if let Some(values) = with_daemons.or_else(|| scale::round(words)).or_else(|| actors::round(words)) {
+        return values;
+    }
+    if let Some(values) = erlang::round(name, n) {
         return values;
     }
     runtime.block_on(async {

@@ -1,33 +1,27 @@
 //! High availability on real processes with default flags: failover time, replicated writes and agent recovery.
 
 pub(super) mod daemons;
+mod etcd;
 mod nomad;
+mod writes;
 
-use std::{
-    fs,
-    thread::sleep,
-    time::{Duration, Instant},
-};
+use std::{fs, thread::sleep, time::Instant};
 
-use futures_util::future::try_join_all;
 use libprocess::{
     os::blocking::wait,
     time::{millis, secs},
 };
 use nix::sys::signal::Signal;
 
-use super::durable;
 use crate::figure::{Figure, Goal, median};
 use daemons::{Cluster, Outcome, wait_for};
 
-const CLIENTS: usize = 64;
 const TASKS: usize = 200;
 
 pub(super) fn figures(quick: bool, only: &str) -> Result<Vec<Figure>, String> {
     let measurements = [
         ("failover", "s", Goal::WithinPeer(0.33), failover as fn(bool) -> Outcome<Measured>),
         ("failover_silent", "s", Goal::WithinPeer(0.33), failover_silent),
-        ("raft_writes", "/s", Goal::TimesPeer(3.0), raft_writes),
         ("agent_recovery", "s", Goal::WithinPeer(1.0), agent_recovery),
     ];
     let mut figures = Vec::new();
@@ -36,6 +30,10 @@ pub(super) fn figures(quick: bool, only: &str) -> Result<Vec<Figure>, String> {
         let goals = peer.iter().map(|_| goal).collect();
         figures.push(Figure { name: name.into(), ours, unit, peer, goals, growth: Vec::new(), setting: None });
     }
+    if super::may_select(only, "raft_") {
+        let writes = writes::figures(quick).map_err(|error| format!("replicated writes: {error}"))?;
+        figures.extend(writes.into_iter().filter(|figure| figure.name.starts_with(only)));
+    }
     Ok(figures)
 }
 
@@ -43,6 +41,7 @@ pub(super) fn round(name: &str, n: u64) -> Option<Result<Vec<f64>, String>> {
     let times = match name {
         nomad::KILLED => nomad::killed(n),
         nomad::FROZEN => nomad::frozen(n),
+        etcd::ROUND => etcd::round(secs(n)),
         _ => return None,
     };
     Some(times.map_err(|error| error.to_string()))
@@ -102,31 +101,6 @@ fn failover_silent(quick: bool) -> Outcome<Measured> {
 fn beside_nomad(times: Vec<f64>, round: &str) -> Outcome<Measured> {
     let theirs = super::nomad::measure(round, times.len() as u64)?;
     Ok((median(times), theirs.map(|times| ("nomad".to_owned(), median(times)))))
-}
-
-fn raft_writes(quick: bool) -> Outcome<Measured> {
-    let duration = secs(if quick { 1 } else { 4 });
-    let cluster = Cluster::start(3)?;
-    cluster.settled_leader()?;
-    let (mut ours, mut bare) = (Vec::new(), Vec::new());
-    for _ in 0..super::ROUNDS {
-        let started = Instant::now();
-        let counts = wait(try_join_all((0..CLIENTS).map(|client| write_for(&cluster, client, duration))))?;
-        ours.push(counts.iter().sum::<f64>() / started.elapsed().as_secs_f64());
-        bare.push(durable::bare(2_000)?);
-    }
-    Ok((median(ours), Some((format!("write+fdatasync on {}", durable::disk()), median(bare)))))
-}
-
-/// One client with one write in flight. Returns the number of writes.
-async fn write_for(cluster: &Cluster, client: usize, duration: Duration) -> Outcome<f64> {
-    let (store, key, started) = (cluster.store()?, client.to_string(), Instant::now());
-    let mut writes = 0.0;
-    while started.elapsed() < duration {
-        store.put(&key, [7; 256]).await?;
-        writes += 1.0;
-    }
-    Ok(writes)
 }
 
 fn agent_recovery(quick: bool) -> Outcome<Measured> {

@@ -108,9 +108,9 @@ async fn growth(many_keys: usize) -> Outcome<Vec<f64>> {
 async fn bytes(keys: usize) -> Outcome<Vec<f64>> {
     let cluster = Cluster::start(Some(secs(1))).await?;
     let load = Load::new(&cluster);
-    load.call_each(0..FEW_KEYS, BULK_CALLERS).await?;
+    load.call_each(0..FEW_KEYS, CALLERS).await?;
     let before = cluster.resident_bytes_asleep()?;
-    load.call_each(FEW_KEYS..FEW_KEYS + keys, BULK_CALLERS).await?;
+    load.call_each(FEW_KEYS..FEW_KEYS + keys, CALLERS).await?;
     let after = cluster.resident_bytes_asleep()?;
     let growth = after.iter().zip(before).map(|(after, before)| after - before);
     Ok(vec![super::worst(growth.collect()) / keys as f64])

@@ -53,6 +53,7 @@ pub(super) async fn round(name: &str, numbers: &[u64]) -> Option<Result<Vec<f64>
     Some(match name {
         "seen" => seen(n).await,
         "million" => million(n).await,
+        "spawn_each" => spawn_each(n).await,
         "tell_1to1" => tell(n, 1, true).await,
         "tell_same" => tell(n, 1, false).await,
         "tell_8to1" => tell(n, 8, true).await,
@@ -220,6 +221,36 @@ impl Actor for Parent {
         done.send(supervisor);
         Ok(())
     }
+}
+
+/// Starts children one at a time, and waits for each.
+struct SequentialParent;
+
+impl Actor for SequentialParent {
+    type Args = ();
+    type Message = Populate;
+
+    async fn start((): (), _ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        Ok(SequentialParent)
+    }
+
+    async fn handle(&mut self, Populate { count, done }: Populate, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        let supervisor = ctx.supervisor("many").start().await?;
+        for n in 0..count {
+            supervisor.child::<Receiver>(format!("actor-{n}"), ()).start().await?;
+        }
+        done.send(supervisor);
+        Ok(())
+    }
+}
+
+/// Actors started per second.
+async fn spawn_each(n: u64) -> Result<Vec<f64>, String> {
+    let (_folder, node, _) = scene(false).await?;
+    let parent = node.spawn::<SequentialParent>("parent", ()).await.map_err(|error| error.to_string())?;
+    let begun = Instant::now();
+    parent.ask(|done| Populate { count: n, done }, LONG).await.map_err(|error| error.to_string())?;
+    Ok(vec![n as f64 / begun.elapsed().as_secs_f64()])
 }
 
 /// Bytes per idle actor, actors started per second, megabytes at the peak, seconds to start a million actors, tell each one

@@ -22,10 +22,12 @@ pub(super) struct Settings {
 
 /// Runs until the process is killed.
 pub(super) async fn serve(arguments: &[String]) -> Outcome<Vec<f64>> {
+    // A program from `mesos new actors --keyed` has the system's allocator.
+    mesos_memory::bypass();
     let settings: Settings = serde_json::from_str(&arguments.concat())?;
     let address = settings.addresses[usize::from(settings.instance)];
     let builder = Node::builder().bind(address.to_string()).cluster_key(settings.key_file);
-    let node = builder.threads(1).when_idle(mesos_memory::give_back).start().await?;
+    let node = builder.threads(1).start().await?;
     node.join_cluster(settings.addresses.into_iter().filter(|seed| *seed != address))?;
 
     let site = SiteConfig::new(settings.instance.into(), NODES.into(), settings.directory);
