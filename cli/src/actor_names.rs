@@ -80,13 +80,13 @@ async fn running_key(cluster: &Remote, name: &str, nodes: Vec<TaskNode>, actor: 
         ))));
     }
     let path = mailbox_path(actor);
-    let replies = all(nodes.iter().map(|node| cluster.get(node.address, &path))).await;
+    let replies = all(nodes.iter().map(|node| cluster.json_if_found(node.address, &path))).await;
     let mut running = Vec::new();
     let mut unanswered = String::new();
     for (node, reply) in nodes.into_iter().zip(replies) {
         match reply {
-            Ok(_) => running.push(node),
-            Err(failure) if keyed::is_missing_actor(&failure) => {}
+            Ok(Some(_)) => running.push(node),
+            Ok(None) => {}
             Err(failure) => unanswered = format!("; {} could not be asked: {}", node.name, failure.why),
         }
     }

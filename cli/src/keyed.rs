@@ -7,24 +7,20 @@ use serde_json::Value;
 
 use crate::{commands::list, failure::Failure, remote::Remote, table::printable};
 
-/// Whether a node has replied that it has no such actor.
-pub(crate) fn is_missing_actor(failure: &Failure) -> bool {
-    failure.why.starts_with("no actor named ")
-}
-
 /// The first state in which every partition has a leader, so that a frozen node causes no delay. If there is none, the one
 /// with the most leaders, because a node that is cut off knows of none.
 pub(crate) async fn read_state(cluster: &Remote, nodes: &[SocketAddr]) -> Result<Value, Failure> {
-    let mut replies = FuturesUnordered::from_iter(nodes.iter().map(|node| cluster.json(*node, "/inspect/state/keyed")));
+    let mut replies =
+        FuturesUnordered::from_iter(nodes.iter().map(|node| cluster.json_if_found(*node, "/inspect/state/keyed")));
     let mut states = Vec::new();
     let mut why = "these nodes run no keyed actors; a service has them with `keyed: true`, once its program has called \
                    mesos_keyed::main"
         .to_owned();
     while let Some(reply) = replies.next().await {
         match reply {
-            Ok(state) if is_complete(&state) => return Ok(state),
-            Ok(state) if state["types"].is_array() => states.push(state),
-            Err(failure) if !is_missing_actor(&failure) => {
+            Ok(Some(state)) if is_complete(&state) => return Ok(state),
+            Ok(Some(state)) if state["types"].is_array() => states.push(state),
+            Err(failure) => {
                 why = format!("no instance reports its partitions: {}; `mesos tasks` shows which are running", failure.why);
             }
             _ => {}

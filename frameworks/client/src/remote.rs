@@ -233,15 +233,31 @@ impl Remote {
         if at == self.master && !self.is_node && request.path.starts_with("/master/") {
             return self.fetch_from_leader(request).await;
         }
-        let (to, request) = self.route(at, request);
         let path = request.path.clone();
-        if to != at {
-            let response = self.checked(to, &path, self.node.fetch(to, request, RELAYED_ANSWER_MAX).await);
+        self.checked(at, &path, Ok(self.fetch_any_status(at, request).await?))
+    }
+
+    async fn fetch_any_status(&self, at: SocketAddr, request: Request) -> Result<Response, Failure> {
+        let (to, request) = self.route(at, request);
+        let is_relayed = to != at;
+        let timeout =
+            if is_relayed || request.path.starts_with("/inspect/state/") { RELAYED_ANSWER_MAX } else { ANSWER_MAX };
+        let mut response = self.node.fetch(to, request, timeout).await.map_err(|error| self.unreached(to, error))?;
+        if is_relayed && !response.is_success() {
             // The task chooses the text of its errors.
-            return response.map_err(|failure| Failure::new(crate::table::printable(&failure.why)));
+            response.body = crate::table::printable(String::from_utf8_lossy(&response.body).trim()).into_bytes();
         }
-        let timeout = if path.starts_with("/inspect/state/") { RELAYED_ANSWER_MAX } else { ANSWER_MAX };
-        self.checked(at, &path, self.node.fetch(at, request, timeout).await)
+        Ok(response)
+    }
+
+    /// Like [`json`](Self::json), for a path below `/inspect`. `None` if the node has no such actor.
+    #[doc(hidden)]
+    pub async fn json_if_found(&self, at: SocketAddr, path: &str) -> Result<Option<Value>, Failure> {
+        let response = self.fetch_any_status(at, Request::get(path)).await?;
+        if response.status == 404 {
+            return Ok(None);
+        }
+        decoded(at, path, &self.checked(at, path, Ok(response))?).map(Some)
     }
 
     /// Sends a `GET` to a node.

@@ -152,6 +152,8 @@ const details = (node, actor) =>
 
 /** @param {string} node @param {string} id @param {string} [control] @returns {import("../lib/shell.js").View} */
 export function actorPage(node, id, control) {
+  // A node ignores a final slash, and would reply for another actor.
+  if (id.endsWith("/")) return { title: id, content: empty("An actor whose name ends with a slash cannot be inspected") };
   const view = (/** @type {string} */ name) => live(`${nodePath(node)}/${name}/${encodeURIComponent(id)}`);
   const entry = view("mailbox");
   const actor = entry.data?.actor;

@@ -159,7 +159,7 @@ fn message(service: &Service, index: u32, replica: &Replica, step: &Step) -> Opt
     if failure.is_none() && is_unready && (described.keyed || described.has_node_check()) {
         let library = if described.keyed { "mesos_keyed" } else { "mesos_task" };
         return Some(format!(
-            "waiting for its program to serve actors with {library}, or it is frozen or blocks its thread"
+            "waiting for its program to serve actors with {library}; if this lasts, it may be frozen or blocking its thread"
         ));
     }
     failure
