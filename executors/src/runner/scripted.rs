@@ -78,6 +78,7 @@ enum Step {
 
 fn parse(script: &str) -> Vec<Step> {
     let step = |text: &str| -> Step {
+        let text = text.strip_prefix("exec ").unwrap_or(text);
         let (word, rest) = text.split_once(' ').unwrap_or((text, ""));
         let rest = rest.trim();
         let seconds = || rest.parse().ok().map(Duration::from_secs);
@@ -193,7 +194,7 @@ mod tests {
 
     #[test]
     fn scripts_are_read_step_by_step() {
-        let steps = parse("echo hi  there; sleep 5; sleep 20ms; trap; exit 3");
+        let steps = parse("echo hi  there; exec sleep 5; sleep 20ms; trap; exit 3");
         let sleep = |millis| Step::Sleep(Duration::from_millis(millis));
         let echo = Step::Echo("hi  there\n".into());
         assert_eq!(steps, [echo, sleep(5000), sleep(20), Step::Trap, Step::End(3 << 8)]);

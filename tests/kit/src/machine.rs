@@ -354,11 +354,7 @@ struct Counting {
 }
 
 impl Runner for Counting {
-    fn start(&self, mut command: TaskCommand) -> runner::Boxed<Result<Started, String>> {
-        // A service's tasks end in this during a backup, and scripts have no step `exec`.
-        if let Some(script) = &mut command.command.value {
-            *script = script.replace("\nexec sleep ", "\nsleep ");
-        }
+    fn start(&self, command: TaskCommand) -> runner::Boxed<Result<Started, String>> {
         let running = Ends::begin(&self.ledger, &self.start, self.clock.clone());
         let started = self.scripted.start(command);
         Box::pin(async move {
