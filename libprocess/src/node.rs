@@ -230,6 +230,14 @@ impl Node {
         self.core.transport()?.peer_role(peer)
     }
 
+    /// Connects again now if `peer` has missed three heartbeats, or has no connection. For callers that poll it.
+    #[doc(hidden)]
+    pub fn redial_if_silent(&self, peer: std::net::SocketAddr) {
+        if let Some(transport) = self.core.transport() {
+            transport.redial_if_silent(peer, self.core.clock.now());
+        }
+    }
+
     /// Whether a connection to `peer` is established now.
     #[doc(hidden)]
     pub fn is_connected(&self, peer: std::net::SocketAddr) -> bool {

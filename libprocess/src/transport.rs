@@ -79,6 +79,8 @@ pub(crate) trait Transport: Send + Sync + 'static {
     fn peer_role(&self, address: SocketAddr) -> Option<crate::Role>;
     /// Whether there is an established link to this peer.
     fn is_linked(&self, address: SocketAddr) -> bool;
+    /// See [`peer::Peer::redial_if_silent`].
+    fn redial_if_silent(&self, address: SocketAddr, now: std::time::Duration);
     /// The underlying carrier.
     #[cfg(test)]
     fn carrier(&self) -> Arc<dyn carrier::Carrier>;

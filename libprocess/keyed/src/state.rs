@@ -5,6 +5,7 @@ mod reminders;
 
 use std::sync::Arc;
 
+use compact_str::CompactString;
 use indexmap::IndexMap;
 use libprocess::{WireType, codec, hosted::Event, prelude::*};
 use libprocess_raft::StateMachine;
@@ -98,7 +99,7 @@ pub(crate) struct Applied {
 pub(crate) struct State {
     epoch: u64,
     pub(crate) formats: Formats,
-    histories: IndexMap<Box<str>, History>,
+    histories: IndexMap<CompactString, History>,
     history_bytes: usize,
     pub(crate) reminders: Reminders,
 }

@@ -425,6 +425,13 @@ impl Transport for Network {
         Some(peer.role())
     }
 
+    fn redial_if_silent(&self, address: SocketAddr, now: Duration) {
+        let peer = self.peers.lock().get(&address).cloned();
+        if let Some(peer) = peer {
+            peer.redial_if_silent(now, self);
+        }
+    }
+
     fn is_linked(&self, address: SocketAddr) -> bool {
         let peer = self.peers.lock().get(&address).cloned();
         peer.is_some_and(|peer| peer.is_linked())

@@ -19,8 +19,6 @@ use crate::{
 
 /// A new instance is given partitions once it has been up for this long.
 pub(super) const STABLE_AFTER: Duration = secs(3);
-/// After a failure, clients may hold a dead connection to the same address until the transport gives it up.
-const RECONNECTED_AFTER: Duration = secs(12);
 
 /// Raft lists a member by its instance, in the form of `host:port`.
 pub(super) fn member_name(instance: u32) -> String {
@@ -112,6 +110,7 @@ impl Peers {
         addresses.extend(self.live().flat_map(|peer| peer.report.hosts.iter().cloned()));
         self.conflicts.retain(|address, _| addresses.contains(address));
         for address in addresses {
+            node.redial_if_silent(address.node);
             if address.node != node.address() && self.asked.insert(address.clone()) {
                 let report = node.pid(&address).ask(ToHost::Report, POLL_TIMEOUT);
                 ctx.pipe(report, |result| Message::Reported(address, result));
@@ -149,7 +148,6 @@ impl Peers {
         addresses.insert(report.instance, address.node);
         let stable_at = match self.known.get(&report.instance) {
             Some(peer) if peer.address == address && peer.stable_at.is_some() => peer.stable_at,
-            Some(peer) if peer.address.node == address.node && !peer.report.is_stopping => Some(now + RECONNECTED_AFTER),
             _ => Some(now + STABLE_AFTER),
         };
         self.known.insert(report.instance, Peer { address, report, stable_at });

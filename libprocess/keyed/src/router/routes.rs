@@ -89,10 +89,7 @@ impl Routes {
             self.next_search = now + (waited / 4).clamp(RETRY_INTERVAL, POLL_INTERVAL);
             self.poll(ctx);
         }
-        if now >= self.next_lookup {
-            self.next_lookup = Duration::MAX;
-            ctx.pipe((self.args.look_up)(), Message::Seeds);
-        }
+        self.look_up(ctx);
         if waited >= WARN_AFTER && now >= self.next_warning {
             let cause = match self.last_failure {
                 Some((node, cause)) => {
@@ -104,6 +101,13 @@ impl Routes {
         }
     }
 
+    fn look_up(&mut self, ctx: &mut Context<Router>) {
+        if ctx.clock().now() >= self.next_lookup {
+            self.next_lookup = Duration::MAX;
+            ctx.pipe((self.args.look_up)(), Message::Seeds);
+        }
+    }
+
     fn warn(&mut self, cause: &str, now: Duration) {
         if now >= self.next_warning {
             self.next_warning = now + WARNING_INTERVAL;
@@ -112,6 +116,10 @@ impl Routes {
     }
 
     pub(super) fn poll(&mut self, ctx: &mut Context<Router>) {
+        // Calls that wait at a silent owner do not search, but need another instance to name its successor.
+        if !self.instances.values().any(|instance| instance.has_answered) {
+            self.look_up(ctx);
+        }
         let nodes: Vec<SocketAddr> = self.instances.keys().copied().collect();
         for node in nodes {
             self.ask(node, ctx);
@@ -119,6 +127,7 @@ impl Routes {
     }
 
     fn ask(&mut self, node: SocketAddr, ctx: &mut Context<Router>) {
+        ctx.node().redial_if_silent(node);
         let instance = self.instances.entry(node).or_default();
         if instance.is_asked {
             return;

@@ -102,8 +102,6 @@ impl Bank {
             self.program.wait(random.duration(millis(500))).await;
             change.await;
             self.program.ready().await;
-            // The bound on stalls is for one fault at a time, and a fault lasts until the clients have reconnected.
-            join_all(self.clients.iter().map(|(client, _)| self.program.until_reached_by(client))).await;
             is_done.set(true);
         };
         join(change, join_all((0..self.clients.len()).map(client))).await;

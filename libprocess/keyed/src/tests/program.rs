@@ -8,10 +8,7 @@ use super::{
     account::{Account, Added, Event, Noted, UNCONVERTED, UP_AND_DOWN, UP_ONLY},
     *,
 };
-use crate::{
-    Keyed, Site, SiteConfig,
-    protocol::{ToHost, partition_of},
-};
+use crate::{Keyed, Site, SiteConfig, protocol::partition_of};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Release {
@@ -160,19 +157,6 @@ impl Program {
 
     pub(super) async fn ready(&self) {
         self.until("readiness", || self.sites.borrow().values().all(|site| site.waiting_for().is_none())).await;
-    }
-
-    pub(super) fn until_reached_by(&self, client: &Node) -> impl Future<Output = ()> + use<> {
-        let instances = self.count.get();
-        let client = client.clone();
-        async move {
-            for instance in 0..instances {
-                let host = client.pid(&Address::new("account", address(instance)));
-                while host.ask(ToHost::Report, secs(1)).await.is_err() {
-                    client.sleep(millis(100)).await;
-                }
-            }
-        }
     }
 
     pub(super) async fn until(&self, what: &str, check: impl Fn() -> bool) {

@@ -119,6 +119,20 @@ impl Peer {
         self.ring();
     }
 
+    /// Dials now unless the link is alive. A peer that has rebooted, or is back from a partition, may not answer on the old link
+    /// before the failure detector's timeout. If it is the same incarnation, the new link resumes without loss.
+    pub(crate) fn redial_if_silent(&self, now: Duration, network: &Network) {
+        let state = self.state.lock();
+        let interval = state.announced.theirs.unwrap_or(network.settings.heartbeat);
+        let link = state.session.as_ref().map(|session| session.number);
+        drop(state);
+        match link {
+            Some(_) if now.saturating_sub(self.heard()) < interval * ALIVE_BEATS => {}
+            Some(number) => self.broke(number, &Broken::new("the peer is silent on this connection")),
+            None => self.ring(),
+        }
+    }
+
     /// Whether `number` is the current link.
     pub(crate) fn is_current(&self, number: u64) -> bool {
         self.state.lock().session.as_ref().is_some_and(|session| session.number == number)
