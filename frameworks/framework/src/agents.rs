@@ -39,6 +39,8 @@ pub(crate) struct Agent {
 pub(crate) struct AgentList {
     /// `None` until a read has succeeded.
     pub(crate) connected: Option<BTreeMap<AgentId, Agent>>,
+    /// What no task used at the last read. A change of it runs no timer.
+    pub(crate) unused: BTreeMap<AgentId, Resources>,
     /// Increases with each change of `connected`.
     pub(crate) generation: u64,
     /// Why the last read has failed.
@@ -128,6 +130,7 @@ impl Step {
         self.agents.failure = result.as_ref().err().map(|cause| format!("cannot list the agents: {cause}"));
         let Ok(listed) = result else { return Vec::new() };
 
+        self.agents.unused.clear();
         let mut connected = BTreeMap::new();
         for agent in listed.into_iter().filter(|agent| agent.is_connected) {
             let is_offered = agent.is_active && (uses_gpus || agent.total.named(&Name::GPUS).is_empty());
@@ -138,6 +141,7 @@ impl Step {
                 address: agent.address,
                 total: agent.total,
             };
+            self.agents.unused.insert(agent.id.clone(), agent.unused);
             connected.insert(agent.id, described);
         }
         let takes_tasks = |agent: &AgentId| connected.get(agent).is_some_and(|agent| agent.takes_tasks);

@@ -18,6 +18,7 @@ pub struct Descriptor {
     pub(crate) routes: &'static [(&'static str, &'static str)],
     pub(crate) authorises_requests: bool,
     pub(crate) uses_gpus: bool,
+    pub(crate) uses_revocable: bool,
     pub(crate) runs_replicas: bool,
     pub(crate) ui: Option<Section>,
     #[doc(hidden)]
@@ -58,6 +59,7 @@ impl Descriptor {
             routes: &[],
             authorises_requests: false,
             uses_gpus: false,
+            uses_revocable: false,
             runs_replicas: false,
             ui: None,
             local_needs: LocalNeeds::Nothing,
@@ -85,6 +87,11 @@ impl Descriptor {
     /// Also gets offers from agents with GPUs, which the master withholds from other frameworks.
     pub const fn uses_gpus(self) -> Descriptor {
         Descriptor { uses_gpus: true, ..self }
+    }
+
+    /// Also gets offers of revocable resources, for the demands that [accept them](crate::offers::Demand::revocable).
+    pub const fn uses_revocable(self) -> Descriptor {
+        Descriptor { uses_revocable: true, ..self }
     }
 
     /// Answers inverse offers and looks after reservations, as [replicas](crate::replicas) need.

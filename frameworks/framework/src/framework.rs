@@ -1,5 +1,7 @@
 //! The trait that a framework implements.
 
+use std::time::Duration;
+
 use libprocess::{Context, Exit, http::Response};
 use mesos_protocol::{
     ids::{AgentId, ExecutorId},
@@ -67,6 +69,12 @@ pub trait Framework: Sized + Send + 'static {
     /// task. End the task when that is convenient. A new leader may ask again.
     fn on_preempt(&mut self, task: &Task, step: &mut Step) {
         step.kill(&task.id);
+    }
+
+    /// The time by which a task will have ended, if it has a limit. Backfill relies on it.
+    #[doc(hidden)]
+    fn ends_by(&self, _task: &Task, _step: &Step) -> Option<Duration> {
+        None
     }
 
     /// Runs before each commit, so that state which changes with many messages can be written once.

@@ -8,7 +8,8 @@
 //!
 //! # Holding offers
 //! Small tasks would starve a large demand, so a [gang](Demand::gang), or a demand that asks to, holds offers.
-//! - If it will fit once some of the framework's own tasks have ended, it keeps later demands off those agents.
+//! - If it will fit once some of the framework's own tasks have ended, it keeps later demands off those agents, except
+//!   for batch tasks whose time limit ends before then.
 //! - Otherwise it depends on other frameworks. A gang then collects the offers that no later demand uses, and returns them
 //!   after 5 to 10 s without progress, for a pause that doubles up to 2 minutes. So two gangs never deadlock, whether they
 //!   belong to one framework or to two.
@@ -47,8 +48,11 @@ mod avoided;
 mod class;
 #[cfg(test)]
 mod executor_tests;
+mod forecast;
 mod group;
+mod hold;
 mod matching;
+mod order;
 mod plan;
 mod pool;
 mod preemption;
@@ -77,9 +81,13 @@ use mesos_protocol::{
 use serde::{Deserialize, Serialize};
 
 pub use self::group::TaskGroup;
-#[doc(hidden)]
-pub use self::subscription::{RoleChange, Subscription, Work};
 pub use self::{avoided::Avoid, pool::AgentOffers};
+#[doc(hidden)]
+pub use self::{
+    forecast::{Forecast, Prospect},
+    order::Precedence,
+    subscription::{RoleChange, Subscription, Work},
+};
 pub(crate) use self::{
     matching::place,
     pool::{Pool, Reply},
@@ -102,6 +110,8 @@ pub struct Demand {
     excluded_agents: BTreeSet<AgentId>,
     holds_offers: bool,
     is_preemptible: bool,
+    pub(crate) is_revocable: bool,
+    time_limit: Option<Duration>,
     pub(crate) spreads_over_regions: bool,
     pools_gpus: bool,
     executor: Option<Arc<ExecutorInfo>>,
@@ -151,6 +161,8 @@ impl Demand {
             excluded_agents: BTreeSet::new(),
             holds_offers: false,
             is_preemptible: false,
+            is_revocable: false,
+            time_limit: None,
             spreads_over_regions: false,
             pools_gpus: false,
             executor: None,
@@ -183,6 +195,24 @@ impl Demand {
     /// Lets demands that come earlier in the queue [ask for](crate::Framework::on_preempt) the tasks' resources.
     pub fn preemptible(self) -> Demand {
         Demand { is_preemptible: true, ..self }
+    }
+
+    /// Uses revocable resources if no regular ones fit. It needs [`uses_revocable`](crate::Descriptor::uses_revocable), and
+    /// is not for replicas and task groups.
+    pub fn revocable(self) -> Demand {
+        Demand { is_revocable: true, ..self }
+    }
+
+    /// Lets a task use offers that are held for a demand which cannot start within this time. The framework must then end
+    /// the task by [`Placement::deadline`].
+    #[doc(hidden)]
+    pub fn time_limit(self, time_limit: Option<Duration>) -> Demand {
+        Demand { time_limit, ..self }
+    }
+
+    /// The needs, with revocable resources if the demand accepts them.
+    fn widest_needs(&self) -> Needs {
+        if self.is_revocable { self.needs.clone().or_revocable() } else { self.needs.clone() }
     }
 
     /// Uses only agents that have each constraint's field and satisfy it. `UNIQUE`, `MAX_PER`, `GROUP_BY` and `CLUSTER` count
@@ -270,7 +300,9 @@ impl Demand {
         if self.is_gang { self.count } else { 1 }
     }
 
-    fn unit_weight(&self) -> u64 {
+    /// What one task or gang adds to the use of its [share](Self::share), in thousandths of a CPU.
+    #[doc(hidden)]
+    pub fn unit_weight(&self) -> u64 {
         weight(self.needs.amount(&Name::CPUS), self.needs.amount(&Name::MEM)).saturating_mul(self.unit().into())
     }
 
@@ -305,10 +337,18 @@ pub struct Placement {
     pub rank: usize,
     /// Where the tasks of the gang run, with those of one agent next to each other. A single task is the only member.
     pub members: Arc<[Member]>,
+    /// Set for a backfilled task: an earlier demand needs the resources at this time.
+    #[doc(hidden)]
+    pub deadline: Option<Duration>,
     resources: Resources,
 }
 
 impl Placement {
+    /// The resources that the task gets.
+    pub fn resources(&self) -> &Resources {
+        &self.resources
+    }
+
     /// Where this task runs.
     pub fn member(&self) -> &Member {
         &self.members[self.rank]

@@ -105,6 +105,9 @@ pub struct Rollout {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_on_every_agent: bool,
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_revocable: bool,
     /// No old instance stops before a new one runs.
     #[doc(hidden)]
     pub surges: bool,
@@ -125,6 +128,7 @@ impl Rollout {
             constraints: demand.constraints,
             is_one_per_agent: false,
             is_on_every_agent: false,
+            is_revocable: demand.is_revocable,
             surges: false,
             instances: Vec::new(),
         }

@@ -77,6 +77,7 @@ impl Settings {
             .role(self.role.clone())
             .capability(FrameworkCapability::PartitionAware);
         let info = if descriptor.uses_gpus { info.capability(FrameworkCapability::GpuResources) } else { info };
+        let info = if descriptor.uses_revocable { info.capability(FrameworkCapability::RevocableResources) } else { info };
         FrameworkInfo {
             checkpoint: self.checkpoint,
             principal: self.principal.clone(),

@@ -155,6 +155,11 @@ impl Task {
         }
     }
 
+    /// The resources that it was launched with.
+    pub fn resources(&self) -> &Resources {
+        &self.resources
+    }
+
     fn usage(&self) -> u64 {
         if self.is_preempted { 0 } else { weight_of(&self.resources) }
     }
@@ -200,8 +205,9 @@ impl Tasks {
         self.usage.get(share).copied().unwrap_or(0)
     }
 
-    pub(crate) fn highest_usage(&self) -> u64 {
-        self.usage.values().copied().max().unwrap_or(0)
+    /// The shares whose usage is not zero.
+    pub(crate) fn shares(&self) -> impl Iterator<Item = &String> {
+        self.usage.keys()
     }
 
     pub(crate) fn insert(&mut self, task: Task) {

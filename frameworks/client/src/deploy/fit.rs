@@ -67,6 +67,7 @@ impl Agent {
             missing.push("it already has an instance".to_owned());
         }
         let needs = rollout.size.needs().roles(rollout.accepted_roles.iter().cloned());
+        let needs = if rollout.is_revocable { needs.or_revocable() } else { needs };
         match Available::from(self.free.allocatable_to(&rollout.role)).take(&needs, 0) {
             Ok(matched) if missing.is_empty() => self.free.subtract_what_is_there(&matched.resources),
             Ok(_) => {}

@@ -16,6 +16,7 @@ pub struct Needs {
     roles: Vec<Role>,
     reservation: Labels,
     reserved_last: bool,
+    may_borrow: bool,
 }
 
 impl Needs {
@@ -53,6 +54,11 @@ impl Needs {
         Needs { reserved_last: true, ..self }
     }
 
+    /// Takes a scalar from the revocable resources if the regular ones have too little of it.
+    pub fn or_revocable(self) -> Needs {
+        Needs { may_borrow: true, ..self }
+    }
+
     /// The amount of one scalar.
     pub fn amount(&self, name: &Name) -> Scalar {
         self.scalars.iter().find(|(known, _)| known == name).map_or(Scalar::ZERO, |(_, amount)| *amount)
@@ -65,7 +71,7 @@ impl Needs {
     }
 
     fn accepts(&self, resource: &Resource) -> bool {
-        let is_plain = resource.disk().is_none() && !resource.is_revocable();
+        let is_plain = resource.disk().is_none() && (self.may_borrow || !resource.is_revocable());
         let has_labels = resource.reservation().map_or(self.reservation.is_empty(), |made| made.labels == self.reservation);
         is_plain && (has_labels || self.reserved_last) && self.accepts_role(resource)
     }
@@ -138,7 +144,7 @@ impl Available {
 
     /// Takes one task's resources, by default reserved ones first. `random` picks the ports; pass `ctx.random().bits()`.
     ///
-    /// Volumes, disks with a source and revocable resources are never taken.
+    /// Volumes and disks with a source are never taken, and revocable resources only [on request](Needs::or_revocable).
     ///
     /// # Errors
     /// Everything that is missing, in the order of `needs` with ports last. Nothing is taken then.
@@ -152,7 +158,16 @@ impl Available {
         }
         let (mut resources, mut missing) = (Resources::none(), Vec::new());
         for (name, needed) in &needs.scalars {
-            let found = pick_scalar(&usable, name, *needed, needs.reserved_last);
+            // The master refuses a task that has one scalar both revocable and not.
+            let regular = usable.iter().filter(|resource| !resource.is_revocable());
+            let mut found = pick_scalar(regular, name, *needed, needs.reserved_last);
+            if needs.may_borrow {
+                let revocable = usable.iter().filter(|resource| resource.is_revocable());
+                let borrowed = pick_scalar(revocable, name, *needed, needs.reserved_last);
+                if borrowed.scalar(name) > found.scalar(name) {
+                    found = borrowed;
+                }
+            }
             let offered = found.scalar(name).unwrap_or(Scalar::ZERO);
             if offered < *needed {
                 missing.push(Missing::Resource { name: name.clone(), needed: *needed, offered });
@@ -179,8 +194,13 @@ impl Available {
     }
 }
 
-fn pick_scalar(usable: &Resources, name: &Name, mut needed: Scalar, reserved_last: bool) -> Resources {
-    let mut sources: Vec<_> = usable.iter().filter(|resource| resource.name() == name).collect();
+fn pick_scalar<'a>(
+    usable: impl Iterator<Item = &'a Resource>,
+    name: &Name,
+    mut needed: Scalar,
+    reserved_last: bool,
+) -> Resources {
+    let mut sources: Vec<_> = usable.filter(|resource| resource.name() == name).collect();
     sources.sort_by_key(|resource| resource.is_unreserved() != reserved_last);
     let part = |source: &Resource| {
         let part = source.clone().shrink(needed)?;

@@ -1,6 +1,6 @@
 //! What the demands of one class have in common.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use mesos_driver::placement::{Constraint, Needs};
 use mesos_protocol::{
@@ -21,6 +21,7 @@ pub(super) struct ClassKey {
     executor: Option<ExecutorId>,
     unit: u32,
     holds_offers: bool,
+    time_limit: Option<Duration>,
     constraints: Vec<Vec<String>>,
     lenient_constraints: Vec<Vec<String>>,
     agents: Option<BTreeSet<AgentId>>,
@@ -34,10 +35,11 @@ impl ClassKey {
             replica: demand.replica.clone().map(ReplicaKey::new),
             share: demand.share.clone(),
             role: role.clone(),
-            needs: demand.needs.clone(),
+            needs: demand.widest_needs(),
             executor: demand.executor.as_ref().map(|executor| executor.executor_id.clone()),
             unit: demand.unit(),
             holds_offers: demand.holds_offers,
+            time_limit: demand.time_limit,
             constraints: parts(&demand.constraints),
             lenient_constraints: parts(&demand.lenient_constraints),
             agents: demand.agents.clone(),

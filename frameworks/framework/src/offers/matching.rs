@@ -8,7 +8,7 @@ use std::{
 };
 
 use libprocess::time::{millis, mins, secs};
-use mesos_driver::placement::{Available, Matched, Missing, Placed};
+use mesos_driver::placement::{Available, Matched, Missing, Needs, Placed};
 use mesos_protocol::{
     executor::ExecutorInfo,
     ids::{AgentId, ExecutorId, TaskId},
@@ -20,7 +20,8 @@ use mesos_protocol::{
 
 use super::{
     AgentOffers, Member, Placement, Pool, Reply,
-    plan::plan,
+    hold::{Held, Hold},
+    plan::{Plan, plan},
     queue::{Cursor, Waiting},
 };
 use crate::{Framework, Step, tasks::Task};
@@ -73,16 +74,24 @@ pub(super) struct Slot {
 }
 
 impl Slot {
+    fn serves(&self, role: &Role) -> bool {
+        self.offers.offer().role == *role && !self.is_avoided
+    }
+
     fn cost_of(&self, executor: &ExecutorInfo) -> Resources {
         if self.executors.contains(&executor.executor_id) { Resources::none() } else { self.offers.cost_of(executor) }
+    }
+
+    fn add_executor(&mut self, executor: &ExecutorInfo) {
+        let cost = self.cost_of(executor);
+        self.offers.available.take_exactly(&cost);
+        self.executors.insert(executor.executor_id.clone());
     }
 
     /// An executor that the demand has not named is still counted against later tasks.
     fn add_task(&mut self, task: TaskInfo) {
         if let Some(executor) = &task.executor {
-            let cost = self.cost_of(executor);
-            self.offers.available.take_exactly(&cost);
-            self.executors.insert(executor.executor_id.clone());
+            self.add_executor(executor);
         }
         self.tasks.push(task);
     }
@@ -95,8 +104,8 @@ pub(super) struct Pass {
     pub(super) reservations: BTreeMap<String, (usize, Resources)>,
     /// The slot that a replica tried last.
     pub(super) position: u64,
-    /// Agents that are closed to later demands of a role.
-    held: BTreeSet<(AgentId, Role)>,
+    /// Agents that are closed to later demands of a role, except for backfill.
+    held: BTreeMap<(AgentId, Role), Held>,
     gangs: usize,
     pub(super) random: u64,
 }
@@ -137,14 +146,20 @@ fn match_offers<F: Framework>(framework: &mut F, pool: &mut Pool, step: &mut Ste
         is_collected: false,
     };
     let slots = merged.into_iter().map(slot).collect();
-    let mut pass = Pass { slots, reservations: BTreeMap::new(), position: random, held: BTreeSet::new(), gangs: 0, random };
+    let mut pass = Pass { slots, reservations: BTreeMap::new(), position: random, held: BTreeMap::new(), gangs: 0, random };
     if F::DESCRIPTOR.runs_replicas {
         pass.find_reservations(step);
     }
 
+    let mut cursor = Cursor::default();
+    while let Some(owner) = step.queue.next_where(&cursor, &step.tasks, |owner| step.queue.overtakes(owner, &step.tasks)) {
+        let waiting = step.queue.waiting[&owner].clone();
+        if !pass.serve(&owner, false, framework, step) {
+            cursor.pass(&owner, &waiting);
+        }
+    }
     let promoted = step.queue.promoted.clone();
     let failed = promoted.filter(|owner| !pass.serve(owner, true, framework, step));
-    let mut cursor = Cursor::default();
     while let Some(owner) = step.queue.next(&cursor, &step.tasks) {
         let waiting = step.queue.waiting[&owner].clone();
         if failed.as_ref() == Some(&owner) || !pass.serve(&owner, false, framework, step) {
@@ -154,7 +169,7 @@ fn match_offers<F: Framework>(framework: &mut F, pool: &mut Pool, step: &mut Ste
 
     let mut replies = Vec::new();
     for slot in pass.slots {
-        let is_kept = slot.is_collected || pass.held.contains(&key(&slot.offers));
+        let is_kept = slot.is_collected || pass.held.contains_key(&key(&slot.offers));
         let offers = slot.offers.offers().to_vec();
         if is_kept && slot.tasks.is_empty() && slot.operations.is_empty() {
             pool.offers.extend(offers.into_iter().map(|offer| (offer.id.clone(), offer)));
@@ -190,7 +205,10 @@ impl Pass {
             let Err(reason) = self.serve_replica(owner, &waiting, kind, framework, step) else { return true };
             Err(reason)
         } else {
-            self.fit(&waiting)
+            match self.fit(&waiting, &waiting.demand.needs, step.now) {
+                Err(_) if waiting.demand.is_revocable => self.fit(&waiting, &waiting.demand.widest_needs(), step.now),
+                fit => fit,
+            }
         };
         let mut reason = match fit {
             Ok(matches) => {
@@ -200,7 +218,7 @@ impl Pass {
             Err(reason) => reason,
         };
         if waiting.demand.holds_offers || is_promoted {
-            reason = self.hold(owner, &waiting, is_promoted, step).or(reason);
+            reason = self.hold(owner, &waiting, is_promoted, framework, step).or(reason);
         }
         if reason.is_some()
             && let Some(class) = step.queue.class_mut(&waiting)
@@ -210,23 +228,39 @@ impl Pass {
         false
     }
 
+    fn held(&self, slot: &Slot) -> Option<&Held> {
+        if self.held.is_empty() { None } else { self.held.get(&key(&slot.offers)) }
+    }
+
     pub(super) fn is_open(&self, slot: &Slot, role: &Role) -> bool {
-        let is_held = !self.held.is_empty() && self.held.contains(&key(&slot.offers));
-        slot.offers.offer().role == *role && !slot.is_avoided && !is_held
+        slot.serves(role) && self.held(slot).is_none()
+    }
+
+    /// The part of a slot that a demand can take without delaying an earlier one.
+    fn usable(&self, slot: &Slot, waiting: &Waiting, now: Duration) -> Option<Available> {
+        let demand = &waiting.demand;
+        if !slot.serves(&waiting.role) || !demand.allows_agent(&slot.offers.offer().agent_id) {
+            return None;
+        }
+        let available = &slot.offers.available;
+        match self.held(slot) {
+            None => Some(available.clone()),
+            Some(held) if held.deadline_for(demand, now).is_some() => Some(available.clone()),
+            Some(held) if demand.is_revocable && !held.includes_revocable => Some(available.resources().revocable().into()),
+            Some(_) => None,
+        }
     }
 
     /// Takes the resources of one task or gang, each from the first slot that has them. Otherwise describes the closest agent.
-    fn fit(&mut self, waiting: &Waiting) -> Result<Vec<(usize, Matched)>, Option<String>> {
+    fn fit(&mut self, waiting: &Waiting, needs: &Needs, now: Duration) -> Result<Vec<(usize, Matched)>, Option<String>> {
         let (demand, size) = (&waiting.demand, waiting.demand.unit() as usize);
         let mut placed = Placed::new(&demand.constraints, []);
-        let (mut matches, mut remainders) = (Vec::new(), Vec::<(usize, Available)>::new());
+        let mut matches = Vec::new();
         let (mut violated, mut closest) = (None, None::<(Vec<Missing>, usize)>);
         let mut unfit_executor = None;
-        for (index, slot) in self.slots.iter().enumerate().filter(|(_, slot)| self.is_open(slot, &waiting.role)) {
-            if !demand.allows_agent(&slot.offers.offer().agent_id) {
-                continue;
-            }
-            let (location, mut available) = (&slot.offers.location, slot.offers.available.clone());
+        for (index, slot) in self.slots.iter().enumerate() {
+            let Some(mut available) = self.usable(slot, waiting, now) else { continue };
+            let location = &slot.offers.location;
             if let Some(executor) = &demand.executor
                 && !available.take_exactly(&slot.cost_of(executor))
             {
@@ -238,7 +272,7 @@ impl Pass {
                     violated = Some(constraint);
                     break;
                 }
-                match available.take(&demand.needs, self.random) {
+                match available.take(needs, self.random) {
                     Ok(matched) => matches.push((index, matched)),
                     Err(missing) => {
                         if closest.as_ref().is_none_or(|(fewest, _)| missing.len() < fewest.len()) {
@@ -249,15 +283,13 @@ impl Pass {
                 }
                 placed.add(location);
             }
-            if matches.last().is_some_and(|(last, _)| *last == index) {
-                remainders.push((index, available));
-            }
             if matches.len() == size {
-                for (index, rest) in remainders {
-                    self.slots[index].offers.available = rest;
-                    self.slots[index]
-                        .executors
-                        .extend(demand.executor.as_ref().map(|executor| executor.executor_id.clone()));
+                for (index, matched) in &matches {
+                    let slot = &mut self.slots[*index];
+                    if let Some(executor) = &demand.executor {
+                        slot.add_executor(executor);
+                    }
+                    slot.offers.available.take_exactly(&matched.resources);
                 }
                 return Ok(matches);
             }
@@ -265,7 +297,7 @@ impl Pass {
         let cause = match (closest, violated) {
             (Some((missing, index)), _) => describe(&missing, &self.slots[index].offers),
             (None, Some(constraint)) => format!("no offered agent satisfies {:.200}", constraint.to_string()),
-            (None, None) if self.held.iter().any(|(_, role)| *role == waiting.role) => {
+            (None, None) if self.held.keys().any(|(_, role)| *role == waiting.role) => {
                 "the offers are held for work that comes earlier in the queue".to_owned()
             }
             (None, None) => {
@@ -277,7 +309,14 @@ impl Pass {
     }
 
     /// Keeps offers for a demand that does not fit yet. Returns the reason to show if it only waits for tasks to end.
-    fn hold(&mut self, owner: &str, waiting: &Waiting, is_promoted: bool, step: &mut Step) -> Option<String> {
+    fn hold(
+        &mut self,
+        owner: &str,
+        waiting: &Waiting,
+        is_promoted: bool,
+        framework: &impl Framework,
+        step: &mut Step,
+    ) -> Option<String> {
         let (is_gang, now) = (waiting.demand.is_gang, step.now);
         if is_gang && !is_promoted {
             if self.gangs == MAX_GANGS || now < step.queue.class_mut(waiting)?.collection.paused_until {
@@ -285,14 +324,18 @@ impl Pass {
             }
             self.gangs += 1;
         }
-        // A single task has nothing to hold on an agent without an offer.
-        let other_agents = step.tasks.agents().take_while(|_| is_gang);
-        let open = self.slots.iter().filter(|slot| self.is_open(slot, &waiting.role)).map(|slot| &slot.offers);
-        let may_end = |task: &Task| task.owner != owner && !self.held.contains(&(task.agent.clone(), task.role.clone()));
-        let found = plan(waiting, waiting.demand.unit(), open, other_agents, &step.tasks, may_end);
-        if found.fitting == waiting.demand.unit() {
-            self.held.extend(found.agents.into_iter().map(|agent| (agent, waiting.role.clone())));
-            return Some(format!("waiting for {} running tasks of this framework to end", found.ending.len()));
+        let is_unheld = |agent: &AgentId| !self.held.contains_key(&(agent.clone(), waiting.role.clone()));
+        let previous = step.queue.class_mut(waiting)?.hold.take().filter(|hold| hold.agents.iter().all(is_unheld));
+        let (found, hold) = self.renew_hold(previous, owner, waiting, framework, step);
+        if let Some(hold) = hold {
+            let held = Held { start: hold.start, includes_revocable: waiting.demand.is_revocable };
+            self.held.extend(hold.agents.iter().map(|agent| ((agent.clone(), waiting.role.clone()), held)));
+            let reason = match hold.ending {
+                1 => "waiting for 1 running task of this framework to end".to_owned(),
+                count => format!("waiting for {count} running tasks of this framework to end"),
+            };
+            step.queue.class_mut(waiting)?.hold = Some(hold);
+            return Some(reason);
         }
         if is_gang && step.queue.class_mut(waiting)?.collection.continues(found.fitting, now, self.random) {
             let agents = BTreeSet::from_iter(found.agents);
@@ -302,6 +345,44 @@ impl Pass {
             }
         }
         None
+    }
+
+    /// How much of a demand would fit once other owners' tasks have ended, and the agents to hold if all of it would.
+    fn renew_hold(
+        &self,
+        previous: Option<Hold>,
+        owner: &str,
+        waiting: &Waiting,
+        framework: &impl Framework,
+        step: &Step,
+    ) -> (Plan, Option<Hold>) {
+        let recent = previous.as_ref().filter(|hold| hold.is_recent(step.now));
+        if recent.is_some_and(|hold| hold.start.is_some()) {
+            return (Plan::default(), previous);
+        }
+        let size = waiting.demand.unit();
+        // A single task has nothing to hold on an agent without an offer.
+        let other_agents = || step.tasks.agents().take_while(|_| waiting.demand.is_gang);
+        let open = || self.slots.iter().filter(|slot| self.is_open(slot, &waiting.role)).map(|slot| &slot.offers);
+        let may_end = |task: &Task| task.owner != owner && !self.held.contains_key(&(task.agent.clone(), task.role.clone()));
+        let plan_with = |has_ended: &dyn Fn(&Task) -> bool| {
+            plan(waiting, size, open(), other_agents(), &step.tasks, |task| has_ended(task) && may_end(task))
+        };
+        let found = plan_with(&|_| true);
+        let hold = if found.fitting < size {
+            None
+        } else if let Some(recent) = recent {
+            Some(recent.moved_to(&found))
+        } else {
+            let agents = BTreeSet::from_iter(open().map(|offers| &offers.offer().agent_id).chain(other_agents()));
+            let tasks = agents.into_iter().flat_map(|agent| step.tasks.on_agent(agent));
+            let ends = tasks.filter_map(|task| Some((&task.id, framework.ends_by(task, step)?))).collect();
+            Some(Hold::earliest(&found, size, &ends, plan_with, step.now))
+        };
+        match previous {
+            Some(previous) => (found, previous.renew(hold, &step.tasks, step.now)),
+            None => (found, hold),
+        }
     }
 
     /// Returns false if the framework launched nothing.
@@ -320,6 +401,8 @@ impl Pass {
             Member { agent, hostname, address: offer.address.clone(), ports: matched.ports.clone(), location }
         };
         let members: Arc<[Member]> = matches.iter().map(member).collect();
+        let holds = matches.iter().filter_map(|(index, _)| self.held(&self.slots[*index]));
+        let deadline = holds.filter_map(|held| held.deadline_for(&waiting.demand, step.now)).min();
         let mut has_launched = false;
         let earlier: BTreeMap<_, _> = matches.iter().map(|(index, _)| (*index, self.slots[*index].tasks.len())).collect();
         for (rank, (index, matched)) in matches.into_iter().enumerate() {
@@ -328,6 +411,7 @@ impl Pass {
                 task_id: task_id(owner, step),
                 rank,
                 members: members.clone(),
+                deadline,
                 resources: matched.resources,
             };
             let (slot, agent) = (&mut self.slots[index], &members[rank].agent);
@@ -337,7 +421,7 @@ impl Pass {
                 resources,
                 share: waiting.demand.share.clone(),
                 rank: waiting.rank,
-                is_preemptible: waiting.demand.is_preemptible,
+                is_preemptible: waiting.demand.is_preemptible && deadline.is_none(),
                 ..Task::new(id.clone(), owner, agent.clone(), waiting.role.clone())
             };
             if waiting.demand.is_group {

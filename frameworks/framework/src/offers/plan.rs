@@ -35,6 +35,7 @@ pub(super) fn plan<'a>(
     let offers: BTreeMap<&AgentId, &AgentOffers> =
         offers.filter(|agent| agent.offer().role == waiting.role).map(|agent| (&agent.offer().agent_id, agent)).collect();
     let (demand, mut plan) = (&waiting.demand, Plan::default());
+    let needs = demand.widest_needs();
     let mut placed = Placed::new(&demand.constraints, []);
     for agent in offers.keys().copied().chain(other_agents.filter(|agent| !offers.contains_key(agent))) {
         if !demand.allows_agent(agent) {
@@ -55,7 +56,7 @@ pub(super) fn plan<'a>(
         let (before, mut ending) = (plan.fitting, Vec::new());
         while plan.fitting < wanted && demand.violated_at(location, &placed).is_none() {
             let mut available = Available::from(free);
-            let fits = available.take(&demand.needs, 0).is_ok();
+            let fits = available.take(&needs, 0).is_ok();
             free = available.resources().clone();
             if fits {
                 plan.fitting += 1;

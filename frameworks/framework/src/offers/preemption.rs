@@ -7,7 +7,7 @@ use libprocess::time::secs;
 use mesos_driver::placement::Location;
 use mesos_protocol::{ids::AgentId, offer::Offer};
 
-use super::{AgentOffers, Kind, Pool, plan::plan, queue::Cursor};
+use super::{AgentOffers, Kind, Pool, plan::plan, queue::Cursor, weight_of};
 use crate::{Step, tasks::Task};
 
 /// The number of demands that one round considers.
@@ -74,13 +74,18 @@ pub(crate) fn preempt(pool: &Pool, step: &mut Step) -> Vec<Task> {
         }
         candidates += 1;
         let (demand, tasks) = (&waiting.demand, &step.tasks);
-        let (usage, weight) = (tasks.usage(&demand.share), demand.unit_weight());
+        let weight = demand.unit_weight();
+        let own_past = step.queue.past_use(&demand.share);
         let comes_later = |task: &Task| {
             if task.share == demand.share {
                 return waiting.rank < task.rank;
             }
+            // Past use differs all the time. It counts in whole tasks, or two even shares would trade a task back and forth.
+            let unit = weight.max(weight_of(&task.resources));
+            let other_past = step.queue.past_use(&task.share);
+            let usage = tasks.usage(&demand.share) + own_past.saturating_sub(other_past) / unit * unit;
+            let other = tasks.usage(&task.share) + other_past.saturating_sub(own_past) / unit * unit;
             // A move that only swaps which share is ahead is made for an earlier demand alone, so it is not reversed.
-            let other = tasks.usage(&task.share);
             usage.saturating_add(weight) < other || (usage < other && waiting.rank < task.rank)
         };
         let may_end = |task: &Task| {
@@ -89,7 +94,8 @@ pub(crate) fn preempt(pool: &Pool, step: &mut Step) -> Vec<Task> {
         };
 
         // Half of the difference between two shares evens them out.
-        let evening = (tasks.highest_usage().saturating_sub(usage) / weight / 2).max(1);
+        let highest = tasks.shares().map(|share| step.queue.total_use(share, tasks)).max().unwrap_or(0);
+        let evening = (highest.saturating_sub(step.queue.total_use(&demand.share, tasks)) / weight / 2).max(1);
         let mut wanted = demand.count;
         let mut found = plan(waiting, wanted, offers.iter(), tasks.agents(), tasks, may_end);
         let takes_from_others = found.ending.iter().any(|id| tasks.get(id).is_some_and(|task| task.share != demand.share));
@@ -99,6 +105,11 @@ pub(crate) fn preempt(pool: &Pool, step: &mut Step) -> Vec<Task> {
         }
         if found.fitting < demand.unit() || found.ending.is_empty() {
             if let Some(class) = step.queue.class_mut(waiting) {
+                // Backfilled tasks are not preemptible, and must not cost the demand its promotion.
+                if promoted.is_some() && class.hold.as_ref().is_some_and(|hold| hold.start > Some(step.now)) {
+                    step.queue.promoted = promoted;
+                    break;
+                }
                 class.preempts_again_at = step.now + RETRY_INTERVAL;
             }
             continue;
@@ -109,6 +120,10 @@ pub(crate) fn preempt(pool: &Pool, step: &mut Step) -> Vec<Task> {
             // Offers that were declined on those agents are part of the plan.
             step.queue.to_revive.extend((!preempted.is_empty()).then(|| waiting.role.clone()));
             step.queue.promoted = Some(owner);
+            if promoted.is_none() {
+                step.queue.preempted_shares.clear();
+            }
+            step.queue.preempted_shares.extend(preempted.iter().map(|task| task.share.clone()));
         }
         for task in &preempted {
             step.tasks.insert(task.clone());

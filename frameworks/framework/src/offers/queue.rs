@@ -26,8 +26,12 @@ pub(crate) struct Queue {
     pub(super) roles: BTreeMap<Role, usize>,
     /// Roles with new work, which offers that were declined may fit.
     pub(super) to_revive: BTreeSet<Role>,
-    /// The owner for which tasks were preempted. It goes first, whatever its share uses.
+    /// The owner for which tasks were preempted. It goes first, whatever its share uses, unless it is overtaken.
     pub(super) promoted: Option<String>,
+    /// The shares that have lost tasks to that owner.
+    pub(super) preempted_shares: BTreeSet<String>,
+    /// See [`Step::set_past_use`](crate::Step::set_past_use).
+    pub(super) past_use: BTreeMap<String, u64>,
     /// A demand was added or removed since the last matching.
     pub(super) has_changed: bool,
     /// Why the master refuses roles.
@@ -49,6 +53,7 @@ pub(super) struct Class {
     members: BTreeSet<Position>,
     pub(super) reason: Option<String>,
     pub(super) collection: super::matching::Collection,
+    pub(super) hold: Option<super::hold::Hold>,
     pub(super) preempts_again_at: Duration,
 }
 
@@ -72,6 +77,8 @@ impl Queue {
             roles: BTreeMap::new(),
             to_revive: BTreeSet::new(),
             promoted: None,
+            preempted_shares: BTreeSet::new(),
+            past_use: BTreeMap::new(),
             has_changed: false,
             refused: BTreeMap::new(),
             avoided: Avoided::default(),
@@ -153,6 +160,7 @@ impl Queue {
         self.promoted.take_if(|promoted| promoted == owner);
         if let Some(class) = self.classes.get_mut(&waiting.class) {
             class.reason = None;
+            class.hold = None;
             class.collection = Default::default();
         }
         if waiting.demand.count > waiting.demand.unit() {
@@ -164,11 +172,16 @@ impl Queue {
 
     /// The first head of a class that the cursor has not passed.
     pub(super) fn next(&self, cursor: &Cursor, tasks: &Tasks) -> Option<String> {
+        self.next_where(cursor, tasks, |_| true)
+    }
+
+    /// Like [`next`](Self::next), among the shares whose next owner is eligible.
+    pub(super) fn next_where(&self, cursor: &Cursor, tasks: &Tasks, is_eligible: impl Fn(&str) -> bool) -> Option<String> {
         let candidates = self.heads.iter().filter_map(|(share, heads)| {
             let start = cursor.0.get(share).map_or(Bound::Unbounded, Bound::Excluded);
-            Some((tasks.usage(share), heads.range((start, Bound::Unbounded)).next()?))
+            Some((self.total_use(share, tasks), heads.range((start, Bound::Unbounded)).next()?))
         });
-        candidates.min().map(|(_, (_, owner))| owner.clone())
+        candidates.filter(|(_, (_, owner))| is_eligible(owner)).min().map(|(_, (_, owner))| owner.clone())
     }
 
     pub(super) fn take_revived(&mut self) -> BTreeSet<Role> {
