@@ -93,6 +93,18 @@ test("follow the output of a running task, and cancel it", async ({ page, cluste
   await expect(rows(page)).toContainText(["cancelled"]);
 });
 
+test("a waiting job shows its estimated start and the job ahead", async ({ page, batch }) => {
+  const spec = { command: "exec sleep 600", cpus: 3, time_limit: 600, constraints: [["hostname", "IS", "agent-1"]] };
+  const ids = [];
+  for (const name of ["holder", "second", "third"]) ids.push(await submit(batch, { ...spec, name }));
+  await page.goto(`${batch}/#/batch?search=third`);
+  await expect(rows(page)).toContainText([/starts in (19|20)/]);
+  await follow(page, "third");
+  await expect(page.locator(".notice")).toContainText(`behind job ${ids[1]} (submitted earlier)`);
+  await expect(page.getByText("Estimated start")).toBeVisible();
+  for (const id of ids.reverse()) await call("POST", `${batch}/v1/jobs/${id}/cancel`, {});
+});
+
 test("a million waiting tasks, by keyboard and on a phone", async ({ page, batch }) => {
   const id = await submit(batch, { name: "huge", command: "true", array: "1-1000000", cpus: 64 });
   await page.setViewportSize({ width: 390, height: 800 });

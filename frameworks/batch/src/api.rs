@@ -56,14 +56,14 @@ pub(crate) fn respond(batch: &mut Batch, call: &Call<'_>, step: &mut Step) -> Re
         }
         _ => return Err(call.no_route()),
     };
-    Ok(Response::json(&views::job(&batch.jobs[&id], step)))
+    Ok(Response::json(&views::job(batch, call.approver, &batch.jobs[&id], step)))
 }
 
 /// The jobs that the caller may see, newest first.
 fn summaries<'a>(batch: &'a Batch, call: &Call<'a>, step: &'a Step) -> impl Iterator<Item = JobView> + use<'a> {
     let approver = call.approver;
     let jobs = batch.jobs.values().rev().filter(move |job| approver.sees_workload(&workload(job)));
-    jobs.map(move |job| views::summary(job, step))
+    jobs.map(move |job| views::summary(batch, approver, job, step))
 }
 
 pub(crate) fn workload(job: &Job) -> Workload<'_> {
@@ -163,11 +163,11 @@ fn preview(batch: &Batch, call: &Call<'_>, step: &Step) -> Result<Response, ApiE
 fn submit(batch: &mut Batch, call: &Call<'_>, step: &mut Step) -> Result<Response, ApiError> {
     let definition = admit(call, step)?;
     if let Some(id) = definition.spec.token.as_ref().and_then(|token| batch.find_token(&definition.submitter, token)) {
-        return Ok(Response::json(&views::job(find(batch, call, &id.to_string())?, step)));
+        return Ok(Response::json(&views::job(batch, call.approver, find(batch, call, &id.to_string())?, step)));
     }
     check_dependencies(batch, call, &definition.spec)?;
     let id = batch.submit(definition, call.approver, step)?;
-    Ok(Response { status: 201, ..Response::json(&views::job(&batch.jobs[&id], step)) })
+    Ok(Response { status: 201, ..Response::json(&views::job(batch, call.approver, &batch.jobs[&id], step)) })
 }
 
 fn upload(batch: &mut Batch, call: &Call<'_>, id: &str, part: &str, step: &mut Step) -> Result<JobId, ApiError> {

@@ -7,6 +7,7 @@ mod hosts;
 mod launch;
 mod reports;
 mod slots;
+mod timing;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -61,6 +62,9 @@ pub(crate) struct State {
     /// Failed tasks that the last retry has left alone. They do not count towards `max_failures`.
     #[serde(default)]
     earlier_failures: u32,
+    /// The slots that agents or the master have taken back.
+    #[serde(default)]
+    pub(crate) evictions: u32,
     pub(crate) started: Option<Duration>,
     /// Once it is set, nothing more is started.
     pub(crate) verdict: Option<Verdict>,
@@ -69,6 +73,15 @@ pub(crate) struct State {
     executors: u32,
     /// Set from the placement of a gang until its last slot has ended.
     gang: Option<GangRun>,
+}
+
+impl State {
+    fn record_eviction(&mut self) {
+        self.evictions = self.evictions.saturating_add(1);
+        if let Some(gang) = &mut self.gang {
+            gang.was_evicted = true;
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -10,12 +10,14 @@
 mod api;
 #[doc(hidden)]
 pub mod commands;
+mod fair_share;
 mod input;
 mod job;
 #[doc(hidden)]
 pub mod model;
 mod outputs;
 mod progress;
+mod prospects;
 mod scheduler;
 mod storage;
 #[cfg(test)]

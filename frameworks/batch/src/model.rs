@@ -140,6 +140,9 @@ pub struct JobSpec {
     /// The tasks also get the variables of `sbatch`.
     #[serde(skip_serializing_if = "is_default")]
     pub slurm_variables: bool,
+    /// The tasks may run on revocable resources. An evicted task runs again, and uses no retry.
+    #[serde(skip_serializing_if = "is_default")]
+    pub revocable: bool,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -222,6 +225,7 @@ impl Default for JobSpec {
             signal: None,
             grace_period: None,
             slurm_variables: false,
+            revocable: false,
         }
     }
 }

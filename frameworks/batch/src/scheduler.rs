@@ -2,22 +2,28 @@
 
 mod dependencies;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use clap::{Args, value_parser};
 use libprocess::{Context, Exit, Pid};
 use mesos_driver::access::{Approver, Capacity};
 use mesos_executors::batch::protocol::{self, ToScheduler};
 use mesos_framework::{Handle, Host, prelude::*, table, workloads::WorkloadView};
-use mesos_protocol::{ids::ExecutorId, uploads::Files};
+use mesos_protocol::{ids::ExecutorId, units::parse_duration, uploads::Files};
 use serde_json::{Value, json};
 
 use self::dependencies::Dependencies;
 use crate::{
     api,
+    fair_share::FairShare,
     job::{Definition, Job, State},
     model::JobId,
     outputs,
+    prospects::CachedForecast,
     storage::{self, key},
 };
 
@@ -34,6 +40,9 @@ pub struct Config {
     /// Number of ended jobs that stay listed. Older ones are removed, with their input.
     #[arg(long = "keep_jobs", value_name = "NUMBER", default_value_t = 1000, value_parser = value_parser!(u32).range(1..=100_000))]
     keep_jobs: u32,
+    /// Time after which a submitter's past use counts half in the order of jobs. With 0secs, past use is forgotten.
+    #[arg(long = "fair_share_half_life", value_name = "DURATION", default_value = "7days", value_parser = parse_duration)]
+    fair_share_half_life: Duration,
 }
 
 impl Default for Config {
@@ -51,13 +60,15 @@ pub struct Batch {
     tokens: BTreeMap<(String, String), JobId>,
     dependencies: Dependencies,
     /// In order of their ends.
-    ended: BTreeSet<(std::time::Duration, JobId)>,
+    ended: BTreeSet<(Duration, JobId)>,
     /// Jobs whose task states may have changed since the last commit.
     changed: BTreeSet<JobId>,
     /// The sum of [`Job::reserved_bytes`].
     reserved_bytes: usize,
     /// The size of all jobs' pages of usage.
     usage_bytes: usize,
+    pub(crate) fair_share: FairShare,
+    pub(crate) forecast: RefCell<CachedForecast>,
     pub(crate) relay: Option<Pid<outputs::Message>>,
 }
 
@@ -65,13 +76,15 @@ impl Framework for Batch {
     type Config = Config;
 
     const DESCRIPTOR: Descriptor = Descriptor::new("batch", "Run batch jobs, arrays and gangs", crate::PORT)
-        .format(2)
+        .format(3)
         .routes(&[("/v1/jobs", "Submits, lists and controls batch jobs.")])
         .authorises_requests()
         .uses_gpus()
+        .uses_revocable()
         .ui("Batch", crate::ui::MAIN, crate::ui::ASSETS);
 
     fn load(config: &Config, stored: &Snapshot, step: &mut Step) -> Result<Batch, LoadError> {
+        let jobs = storage::load(stored, step)?;
         let mut batch = Batch {
             config: config.clone(),
             jobs: BTreeMap::new(),
@@ -82,10 +95,12 @@ impl Framework for Batch {
             changed: BTreeSet::new(),
             reserved_bytes: 0,
             usage_bytes: 0,
+            fair_share: FairShare::load(config.fair_share_half_life, stored, jobs.values(), step)?,
+            forecast: RefCell::default(),
             relay: None,
         };
         // A dependency has a lower number than its dependents, so it is settled before them.
-        for job in storage::load(stored, step)?.into_values() {
+        for job in jobs.into_values() {
             batch.insert(job, step);
             step.end_transaction();
         }
@@ -140,6 +155,10 @@ impl Framework for Batch {
         self.change(id, step, |job, step| job.release_slot(slot, step));
     }
 
+    fn ends_by(&self, slot: &Task, step: &Step) -> Option<Duration> {
+        self.job_of(&slot.owner)?.slot_ends_by(slot, step.now())
+    }
+
     fn before_commit(&mut self, step: &mut Step) {
         for id in std::mem::take(&mut self.changed) {
             let Some(job) = self.jobs.get_mut(&id) else { continue };
@@ -155,6 +174,7 @@ impl Framework for Batch {
                 step.end_transaction();
             }
         }
+        self.fair_share.before_commit(step);
         self.trim_usages(step);
         step.watch_agents(AGENTS, self.active_jobs() > 0);
     }
@@ -189,6 +209,10 @@ impl Framework for Batch {
 impl Batch {
     fn active_jobs(&self) -> usize {
         self.jobs.len() - self.ended.len()
+    }
+
+    pub(crate) fn job_of(&self, owner: &str) -> Option<&Job> {
+        self.jobs.get(&owner.parse().ok()?)
     }
 
     pub(crate) fn find_token(&self, submitter: &str, token: &str) -> Option<JobId> {
@@ -284,10 +308,12 @@ impl Batch {
     fn change_one<T>(&mut self, id: JobId, step: &mut Step, change: impl FnOnce(&mut Job, &mut Step) -> T) -> Option<T> {
         let job = self.jobs.get_mut(&id)?;
         let ended_before = job.state.ended;
+        let slots_before = job.executors.slots();
         self.reserved_bytes -= job.reserved_bytes();
         self.usage_bytes -= job.usages.bytes();
         let result = change(job, step);
         job.settle(step);
+        self.fair_share.on_change(job, slots_before, step);
         self.reserved_bytes += job.reserved_bytes();
         self.usage_bytes += job.usages.bytes();
         self.changed.insert(id);

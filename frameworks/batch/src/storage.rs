@@ -2,16 +2,18 @@
 //!
 //! | Key | Value |
 //! |---|---|
-//! | `format` | 2. Format 1 has fewer members, statuses and keys, and is read as it is. |
+//! | `format` | 3. Formats 1 and 2 have fewer members, statuses and keys, and are read as they are. |
 //! | `last_job` | The number of the last job that was submitted |
 //! | `job/<id>` | The [`Definition`]. It is deleted first, and keys of a job without it are removed at the next load. |
 //! | `state/<id>` | The [`State`] |
 //! | `input/<id>/<part>` | Bytes of the upload, until the job has succeeded |
 //! | `tasks/<id>/<page>` | A binary [page](crate::progress) of task states |
 //! | `sandbox/<id>/<number>` | Where an executor runs or ran |
+//! | `timing/<id>/<number>` | When a live executor's tasks started, if they have a time limit |
 //! | `tail/<id>/<position>` | The end of a failed task's output |
 //! | `usage/<id>/<page>` | A binary [page](crate::usage) of what tasks have used |
 //! | `max_usage/<id>` | The largest of those figures |
+//! | `share/<submitter>` | The submitter's [past use](crate::fair_share) |
 //! | `upload-references/v1/<id>` | The files that the masters keep for the job |
 
 use std::collections::BTreeMap;
@@ -34,9 +36,11 @@ pub(crate) const STATE: &str = "state";
 pub(crate) const INPUT: &str = "input";
 pub(crate) const TASKS: &str = "tasks";
 pub(crate) const SANDBOX: &str = "sandbox";
+pub(crate) const TIMING: &str = "timing";
 pub(crate) const TAIL: &str = "tail";
 pub(crate) const USAGE: &str = "usage";
 pub(crate) const MAX_USAGE: &str = "max_usage";
+pub(crate) const SHARE_PREFIX: &str = "share/";
 
 pub(crate) fn references_key(job: JobId) -> String {
     format!("{}{job}", mesos_protocol::uploads::REFERENCES_PREFIX)
@@ -52,7 +56,7 @@ pub(crate) fn item_key(kind: &str, job: JobId, number: u32) -> String {
 
 /// The bytes that are stored for a job.
 pub(crate) fn size(job: JobId, step: &Step) -> usize {
-    [DEFINITION, STATE, INPUT, TASKS, SANDBOX, TAIL].iter().map(|kind| step.stored_size(&key(kind, job))).sum()
+    [DEFINITION, STATE, INPUT, TASKS, SANDBOX, TIMING, TAIL].iter().map(|kind| step.stored_size(&key(kind, job))).sum()
 }
 
 /// A request for `bytes` more of the stored state.
@@ -66,7 +70,7 @@ pub(crate) fn load(stored: &Snapshot, step: &mut Step) -> Result<BTreeMap<JobId,
         let id = id.parse().map_err(|error| LoadError::new(format!("{DEFINITION}/{id}"), error))?;
         jobs.insert(id, load_job(id, definition, stored, step)?);
     }
-    for kind in [STATE, INPUT, TASKS, SANDBOX, TAIL, USAGE, MAX_USAGE] {
+    for kind in [STATE, INPUT, TASKS, SANDBOX, TIMING, TAIL, USAGE, MAX_USAGE] {
         for (rest, _) in stored.bytes(&format!("{kind}/")) {
             let id = rest.split('/').next().and_then(|id| id.parse().ok());
             let has_owner = id.and_then(|id| jobs.get(&id)).is_some_and(|job| kind != INPUT || !job.has_succeeded());
@@ -93,7 +97,7 @@ fn load_job(id: JobId, definition: Definition, stored: &Snapshot, step: &mut Ste
             job.accept_input(step);
         }
     }
-    job.restore_executors(assigned, step);
+    job.restore_executors(assigned, json_items(stored, TIMING, id)?, step);
     Ok(job)
 }
 

@@ -1,6 +1,7 @@
 //! The batch scheduler and its executors on a simulated cluster. The ledger shows what really ran.
 
 mod control;
+mod scheduling;
 
 use std::{
     collections::BTreeMap,

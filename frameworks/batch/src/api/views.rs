@@ -2,9 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use mesos_framework::prelude::{ApiError, Call, Step};
+use mesos_driver::access::Approver;
+use mesos_framework::{
+    offers::Prospect,
+    prelude::{ApiError, Call, Step},
+};
 
 use crate::{
+    Batch,
     job::{Job, dependencies},
     model::{Counts, JobState, JobView, MAX_PAGE, OutputPage, TaskPage, TaskState, TaskView},
     outputs,
@@ -13,28 +18,35 @@ use crate::{
 
 const DEFAULT_PAGE: usize = 100;
 
-pub(super) fn job(job: &Job, step: &Step) -> JobView {
-    JobView { spec: Some(job.spec().clone()), avoided: job.hosts.describe().collect(), ..summary(job, step) }
+pub(super) fn job(batch: &Batch, approver: &Approver, job: &Job, step: &Step) -> JobView {
+    JobView {
+        spec: Some(job.spec().clone()),
+        avoided: job.hosts.describe().collect(),
+        ..summary(batch, approver, job, step)
+    }
 }
 
-pub(super) fn summary(job: &Job, step: &Step) -> JobView {
+pub(super) fn summary(batch: &Batch, approver: &Approver, job: &Job, step: &Step) -> JobView {
     let (state, progress) = (job.stage(), &job.progress);
     let running = job.executors.running();
     let (waiting, cancelled) =
         if state.has_ended() { (0, progress.unfinished()) } else { (progress.unfinished() - running, 0) };
     let cancelled = cancelled + progress.count(Status::Cancelled);
     let (succeeded, failed) = (progress.count(Status::Succeeded), progress.failed());
+    let prospect = if state == JobState::Queued { batch.prospect(job, step) } else { Prospect::default() };
     JobView {
         id: job.id,
         name: job.spec().name.clone(),
         state,
-        message: message(job, step),
+        message: message(job, batch.why_behind(job, &prospect, approver), step),
         submitter: job.definition.submitter.clone(),
         role: job.definition.role.clone(),
         counts: Counts { total: job.spec().total(), waiting, running, succeeded, failed, cancelled },
         slots: job.executors.slots(),
         submitted: job.definition.submitted.as_secs_f64(),
         started: job.state.started.map(|time| time.as_secs_f64()),
+        estimated_start: prospect.start.map(|time| time.as_secs_f64()),
+        evictions: job.state.evictions,
         ended: job.state.ended.map(|time| time.as_secs_f64()),
         spec: None,
         max_usage: job.usages.max,
@@ -42,7 +54,7 @@ pub(super) fn summary(job: &Job, step: &Step) -> JobView {
     }
 }
 
-fn message(job: &Job, step: &Step) -> Option<String> {
+fn message(job: &Job, behind: Option<String>, step: &Step) -> Option<String> {
     let failure = job.executor_failure.as_ref().map(|cause| format!("an executor failed with {cause}"));
     match job.stage() {
         JobState::Uploading => Some(format!("{} bytes of input are missing", job.input.missing(&job.spec().input))),
@@ -54,9 +66,12 @@ fn message(job: &Job, step: &Step) -> Option<String> {
             Some(format!("its limit is 0 tasks; `mesos batch limit {} none` lets it go on", job.id))
         }
         JobState::Queued if !job.hosts.diverted_from().is_empty() => Some("its retries wait for another agent".to_owned()),
-        JobState::Queued => {
-            failure.or_else(|| Some(step.why_waiting(&job.owner).unwrap_or("waiting for offers").to_owned()))
-        }
+        JobState::Queued if failure.is_some() => failure,
+        JobState::Queued => match (behind, step.why_waiting(&job.owner)) {
+            (Some(behind), Some(reason)) => Some(format!("{behind}; {reason}")),
+            (Some(behind), None) => Some(behind),
+            (None, reason) => Some(reason.unwrap_or("waiting for offers").to_owned()),
+        },
         JobState::Running => failure,
         _ => job.state.verdict.as_ref()?.message.clone(),
     }

@@ -20,6 +20,9 @@ pub(super) struct GangRun {
     has_begun: bool,
     /// Why the attempt is being ended.
     failure: Option<String>,
+    /// A member was evicted. The others may have failed because of that, even before the eviction was reported.
+    #[serde(default)]
+    pub(super) was_evicted: bool,
 }
 
 impl GangRun {
@@ -37,6 +40,7 @@ impl GangRun {
                 .collect(),
             has_begun: false,
             failure: None,
+            was_evicted: false,
         }
     }
 
@@ -73,6 +77,9 @@ impl Job {
     pub(super) fn begin_gang(&mut self, step: &mut Step) {
         let size = self.spec().total();
         let Some(gang) = self.state.gang.as_mut().filter(|gang| !gang.has_begun && gang.failure.is_none()) else { return };
+        if self.executors.live.values().any(|executor| executor.timing.is_too_late(step.now())) {
+            return self.abort_gang("it was not ready in time to run ahead of another job".to_owned(), step);
+        }
         let are_ready = self.executors.live.values().all(|executor| executor.is_ready);
         let are_complete = self.executors.slots() == size && self.progress.count(Status::Assigned) == size;
         if are_ready && are_complete && step.tasks_of(&self.owner).all(|slot| slot.has_started) {
@@ -96,8 +103,8 @@ impl Job {
         if self.state.verdict.is_some() || self.progress.count(Status::Succeeded) == size {
             return;
         }
-        // An attempt in which no member started does not count.
-        let attempt = self.progress.get(0).attempt + u8::from(gang.has_begun);
+        // An attempt in which no member started, or one was evicted, does not count.
+        let attempt = self.progress.get(0).attempt + u8::from(gang.has_begun && !gang.was_evicted);
         if attempt > self.spec().retries {
             return self.stop(JobState::Failed, gang.failure, step);
         }

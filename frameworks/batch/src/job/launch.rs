@@ -22,7 +22,9 @@ impl Definition {
             Some(_) => Demand::new(needs.ports([0])).gang(count).pool_gpus(),
             None => Demand::new(needs).count(count).hold_offers().preemptible(),
         };
+        let demand = if spec.revocable { demand.revocable() } else { demand };
         demand
+            .time_limit(self.task_time())
             .constraints(spec.constraints.iter().cloned())
             .role(self.role.clone())
             .user(&self.user)
@@ -35,6 +37,7 @@ impl Definition {
 impl Job {
     pub(super) fn slot(&self, executor: ExecutorId) -> TaskDraft {
         let mut draft = TaskDraft::by(self.executor_info(executor)).name(format!("{} (job {})", self.spec().name, self.id));
+        draft = draft.charged_to(&self.spec().name, Some(&self.definition.submitter));
         if let Some(seconds) = self.spec().grace_period {
             draft = draft.kill_grace(Duration::from_secs_f64(seconds));
         }

@@ -16,6 +16,8 @@ use crate::{
 };
 
 const MAX_TAILS: usize = 100;
+/// The exit code after SIGKILL.
+const KILLED: u8 = 137;
 /// Bytes of lines in one reply, unless a single line or a gang needs more.
 const MAX_REPLY_BYTES: usize = 256 << 10;
 
@@ -50,13 +52,14 @@ impl Job {
             // A result is repeated if its acknowledgement was lost.
             if executor.items.contains(&result.position) && self.progress.get(result.position).attempt == result.attempt {
                 executor.items.remove(&result.position);
+                executor.timing.starts.remove(&result.position);
                 self.on_result(&mut executor, result, details.get(number), step);
             }
         }
         if executor.has_failed {
-            self.executors.close_to_new_slots(&executor.agent, id);
+            self.executors.close_to_new_slots(&executor.kind(), id);
         } else {
-            self.executors.by_agent.entry(executor.agent.clone()).or_insert_with(|| id.clone());
+            self.executors.open.entry(executor.kind()).or_insert_with(|| id.clone());
         }
         for position in report.returned.into_iter().filter(|position| executor.items.remove(position)) {
             self.progress.set_status(position, Status::Waiting);
@@ -65,6 +68,7 @@ impl Job {
         self.executors.running -= executor.running.len() as u32;
         executor.running = report.running.into_iter().filter(|position| executor.items.contains(position)).collect();
         self.executors.running += executor.running.len() as u32;
+        self.record_timing(&mut executor, step);
 
         let is_gang = self.spec().gang.is_some();
         let is_stopping = self.state.verdict.is_some();
@@ -107,6 +111,7 @@ impl Job {
         let is_over_limit = self.spec().max_running.is_some_and(|limit| self.executors.slots() > limit);
         is_over_limit
             || executor.is_broken
+            || executor.timing.is_too_late(step.now())
             || self.hosts.avoids(&executor.agent)
             || step.is_agent_deactivated(&executor.agent)
     }
@@ -117,7 +122,8 @@ impl Job {
         let slots = (executor.slots.len() - executor.release.len()) as u32;
         let waiting = self.progress.count(Status::Waiting);
         let part = u64::from(waiting) * u64::from(slots) / u64::from(self.executors.slots().max(1));
-        let ahead = (part / 2).min(MAX_QUEUED.into()) as u32;
+        // A task in a backfilled executor's queue could start too late.
+        let ahead = if executor.timing.last_start.is_some() { 0 } else { (part / 2).min(MAX_QUEUED.into()) as u32 };
         let count = wanted.min((slots + ahead).saturating_sub(executor.items.len() as u32)) as usize;
 
         let is_suitable = |position: &u32| !self.hosts.diverts(*position, &executor.agent, &self.definition, step);
@@ -144,6 +150,14 @@ impl Job {
         let is_gang = self.spec().gang.is_some();
         let last_line = format!("{:.200}", tail.trim_end().lines().last().unwrap_or("no output"));
         let status = match details.and_then(|details| details.cause) {
+            // Memory ran out before the agent could evict the borrower, so the kernel did.
+            Some(Cause::Executor) if exit_code == KILLED && !executor.borrowed.is_empty() => {
+                self.progress.set_status(position, Status::Waiting);
+                self.state.record_eviction();
+                executor.is_broken = true;
+                executor.has_failed = true;
+                return self.abort_gang(format!("rank {position} was evicted"), step);
+            }
             Some(Cause::Executor) if !is_gang => {
                 self.progress.set_status(position, Status::Waiting);
                 return self.on_broken(executor, last_line, step);

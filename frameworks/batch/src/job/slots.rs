@@ -4,9 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mesos_executors::batch::protocol::{self, ToExecutor};
 use mesos_framework::{offers::Member, prelude::*};
-use mesos_protocol::ids::ExecutorId;
+use mesos_protocol::{
+    ids::ExecutorId,
+    resources::{Name, Resources},
+    status::Reason,
+};
 
-use super::Job;
+use super::{Job, timing::Timing};
 use crate::{
     model::{JobId, JobState, Sandbox},
     progress::Status,
@@ -22,10 +26,18 @@ const MAX_SANDBOXES: usize = 4096;
 #[derive(Default)]
 pub(crate) struct Executors {
     pub(super) live: BTreeMap<ExecutorId, Executor>,
-    /// The executor that gets an agent's further slots. This leader has launched it or heard from it.
-    pub(super) by_agent: BTreeMap<AgentId, ExecutorId>,
+    /// The executor that gets further slots of a kind. This leader has launched it or heard from it.
+    pub(super) open: BTreeMap<SlotKind, ExecutorId>,
     slots: u32,
     pub(super) running: u32,
+}
+
+/// Only slots of one kind share an executor, because an eviction or a deadline applies to all of its slots.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct SlotKind {
+    agent: AgentId,
+    borrowed: BTreeSet<Name>,
+    is_backfilled: bool,
 }
 
 pub(super) struct Executor {
@@ -43,10 +55,13 @@ pub(super) struct Executor {
     pub(super) has_failed: bool,
     /// It could not start a task or store its output, and gets no more.
     pub(super) is_broken: bool,
+    /// The resources of its slots that are revocable.
+    pub(super) borrowed: BTreeSet<Name>,
+    pub(super) timing: Timing,
 }
 
 impl Executor {
-    fn new(number: u32, agent: AgentId) -> Executor {
+    fn new(number: u32, agent: AgentId, resources: &Resources, timing: Timing) -> Executor {
         Executor {
             number,
             agent,
@@ -57,6 +72,16 @@ impl Executor {
             is_ready: false,
             has_failed: false,
             is_broken: false,
+            borrowed: resources.revocable().iter().map(|resource| resource.name().clone()).collect(),
+            timing,
+        }
+    }
+
+    pub(super) fn kind(&self) -> SlotKind {
+        SlotKind {
+            agent: self.agent.clone(),
+            borrowed: self.borrowed.clone(),
+            is_backfilled: self.timing.last_start.is_some(),
         }
     }
 }
@@ -86,15 +111,15 @@ impl Executors {
         }
     }
 
-    pub(super) fn close_to_new_slots(&mut self, agent: &AgentId, id: &ExecutorId) {
-        if self.by_agent.get(agent) == Some(id) {
-            self.by_agent.remove(agent);
+    pub(super) fn close_to_new_slots(&mut self, kind: &SlotKind, id: &ExecutorId) {
+        if self.open.get(kind) == Some(id) {
+            self.open.remove(kind);
         }
     }
 }
 
 /// An executor's id is `<job>.<unique>`, and a slot's id is `<executor>.<unique>`.
-fn executor_of(slot: &TaskId) -> Option<ExecutorId> {
+pub(super) fn executor_of(slot: &TaskId) -> Option<ExecutorId> {
     ExecutorId::new(slot.as_str().rsplit_once('.')?.0).ok()
 }
 
@@ -104,13 +129,15 @@ impl Job {
     }
 
     /// Rebuilds the executors from the library's tasks. `assigned` has positions, each with its executor's number.
-    pub(crate) fn restore_executors(&mut self, assigned: Vec<(u32, u32)>, step: &Step) {
+    pub(crate) fn restore_executors(&mut self, assigned: Vec<(u32, u32)>, mut timings: BTreeMap<u32, Timing>, step: &Step) {
         let numbers: BTreeMap<&str, u32> =
             self.sandboxes.iter().map(|(number, sandbox)| (sandbox.executor_id.as_str(), *number)).collect();
         for slot in step.tasks_of(&self.owner) {
             let Some(id) = executor_of(&slot.id) else { continue };
             let Some(&number) = numbers.get(id.as_str()) else { continue };
-            let executor = self.executors.live.entry(id).or_insert_with(|| Executor::new(number, slot.agent.clone()));
+            let executor = self.executors.live.entry(id).or_insert_with(|| {
+                Executor::new(number, slot.agent.clone(), slot.resources(), timings.remove(&number).unwrap_or_default())
+            });
             executor.slots.insert(slot.id.clone());
             self.executors.slots += 1;
         }
@@ -130,9 +157,12 @@ impl Job {
         let member = placement.member();
         // An agent assigns GPUs to containers, so tasks that must not share theirs need one each.
         let is_shared = self.spec().gpus == 0 || self.spec().gang.is_some();
-        let id = match self.executors.by_agent.get(&member.agent) {
-            Some(id) if is_shared => id.clone(),
-            _ => self.add_executor(member, step)?,
+        let last_start = placement.deadline.zip(self.definition.task_time()).map(|(deadline, time)| deadline - time);
+        let timing = Timing { last_start, ..Timing::default() };
+        let new = Executor::new(self.state.executors + 1, member.agent.clone(), placement.resources(), timing);
+        let id = match self.executors.open.get(&new.kind()) {
+            Some(id) if is_shared && self.executors.live.get(id)?.timing.last_start == last_start => id.clone(),
+            _ => self.add_executor(new, member, step)?,
         };
         let slot = TaskId::new(format!("{id}.{}", step.new_id())).ok()?;
         self.executors.live.get_mut(&id)?.slots.insert(slot.clone());
@@ -144,7 +174,7 @@ impl Job {
         Some(self.slot(id).id(slot))
     }
 
-    fn add_executor(&mut self, member: &Member, step: &mut Step) -> Option<ExecutorId> {
+    fn add_executor(&mut self, executor: Executor, member: &Member, step: &mut Step) -> Option<ExecutorId> {
         let id = ExecutorId::new(format!("{}.{}", self.id, step.new_id())).ok()?;
         let sandbox = Sandbox {
             agent_id: member.agent.to_string(),
@@ -153,12 +183,15 @@ impl Job {
             framework_id: step.framework_id()?.to_string(),
             executor_id: id.to_string(),
         };
-        self.state.executors += 1;
-        let number = self.state.executors;
+        let number = executor.number;
+        self.state.executors = number;
         step.put(item_key(storage::SANDBOX, self.id, number), &sandbox);
         self.sandboxes.insert(number, sandbox);
-        self.executors.live.insert(id.clone(), Executor::new(number, member.agent.clone()));
-        self.executors.by_agent.insert(member.agent.clone(), id.clone());
+        if executor.timing.last_start.is_some() {
+            step.put(item_key(storage::TIMING, self.id, number), &executor.timing);
+        }
+        self.executors.open.insert(executor.kind(), id.clone());
+        self.executors.live.insert(id.clone(), executor);
 
         if self.sandboxes.len() > MAX_SANDBOXES + self.executors.live.len() {
             let is_live = |sandbox: &Sandbox| {
@@ -200,13 +233,21 @@ impl Job {
         executor.release.remove(&slot.id);
         self.executors.slots -= 1;
 
+        let is_evicted = status.reason == Some(Reason::ContainerPreempted);
+        if is_evicted {
+            self.state.record_eviction();
+        }
+        // An offer is rescinded whenever its agent has less to lend.
+        let was_rescinded = status.reason == Some(Reason::InvalidOffers) && !executor.borrowed.is_empty();
+        let is_expected = slot.is_killing || is_evicted || was_rescinded;
         // A slot that cannot be launched would be launched again at once, so that counts as a failure too.
-        let is_failure = matches!(outcome, Outcome::Failed | Outcome::NeverStarted) && !slot.is_killing;
+        let is_failure = matches!(outcome, Outcome::Failed | Outcome::NeverStarted) && !is_expected;
         let is_first_failure = is_failure && !std::mem::replace(&mut executor.has_failed, true);
         let lacks_slots = executor.items.len() > executor.slots.len();
         let is_empty = executor.slots.is_empty();
-        if is_empty || is_failure {
-            self.executors.close_to_new_slots(&slot.agent, &id);
+        if is_empty || is_failure || is_evicted {
+            let kind = executor.kind();
+            self.executors.close_to_new_slots(&kind, &id);
         }
         if is_empty {
             self.remove_executor(&id, step);
@@ -241,6 +282,9 @@ impl Job {
         self.executors.running -= executor.running.len() as u32;
         for position in executor.items {
             self.progress.set_status(position, Status::Waiting);
+        }
+        if self.definition.task_time().is_some() {
+            step.delete(item_key(storage::TIMING, self.id, executor.number));
         }
         step.shut_down_executor(&executor.agent, id);
     }

@@ -114,6 +114,8 @@ impl JobSpec {
         require(self.array.is_none() || (lines == 0 && self.gang.is_none()), "/array", "an array has no lines and no gang")?;
         if let Some(size) = self.gang {
             require((1..=MAX_GANG).contains(&size), "/gang", "expected 1 to 1,024 members")?;
+            let conflict = "members with GPUs share one container on each agent, so they cannot borrow; remove revocable";
+            require(!self.revocable || self.gpus == 0, "/revocable", conflict)?;
             return require(lines == 0 || lines == size, "/input/lines", "a gang needs one line for each member, or none");
         }
         for constraint in &self.constraints {

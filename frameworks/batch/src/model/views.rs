@@ -60,6 +60,12 @@ pub struct JobView {
     pub submitted: f64,
     /// When it first got resources after its submission or its last retry.
     pub started: Option<f64>,
+    /// When a queued job is expected to start, if the time limits of other jobs determine that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub estimated_start: Option<f64>,
+    /// How many of its slots were evicted since its submission or its last retry.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub evictions: u32,
     /// When it ended.
     pub ended: Option<f64>,
     /// The definition with its defaults. Listings leave it out.

@@ -5,7 +5,7 @@ use mesos_executors::batch::protocol::{Cause, Details, Usage};
 use super::*;
 
 impl Rig {
-    fn fail_with(&mut self, slot: &TaskInfo, cause: Cause) {
+    pub(super) fn fail_with(&mut self, slot: &TaskInfo, cause: Cause) {
         let item = self.take(slot, 1).remove(0);
         let usage = Usage { cpu: millis(1500), peak_memory: 200 << 20 };
         let details = Details { elapsed: secs(2), usage, cause: Some(cause) };

@@ -67,6 +67,7 @@ const SECTIONS = [
       { path: "time_limit", label: "Time limit (s)", type: "number", placeholder: "None" },
       { path: "role", label: "Role" },
       { path: "user", label: "User" },
+      { path: "revocable", label: "Borrow idle resources", type: "check" },
     ],
   },
 ];

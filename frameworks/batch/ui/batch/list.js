@@ -19,6 +19,9 @@ const meter = (job) =>
     progress(job),
   );
 
+/** @param {import("../lib/api.js").Row} job */
+const runTimeOrStart = (job) => (job.estimated_start ? ["starts ", time(job.estimated_start)] : duration(runTime(job)));
+
 /** @returns {import("../lib/shell.js").View} */
 export const jobList = () => ({
   title: "Batch",
@@ -36,7 +39,7 @@ export const jobList = () => ({
       { title: "Progress", sort: "counts.total", cell: meter },
       { title: "Message", class: "text wide", cell: (job) => muted(job.message) },
       { title: "Submitter", sort: "submitter", class: "wide", cell: (job) => job.submitter },
-      { title: "Run time", class: "number wide", cell: (job) => duration(runTime(job)) },
+      { title: "Run time", class: "number wide", cell: runTimeOrStart },
       { title: "Submitted", sort: "submitted", class: "number wide", cell: (job) => time(job.submitted) },
     ],
   }),

@@ -104,7 +104,7 @@ async fn list_tasks(client: &Client, id: JobId, state: Option<TaskState>, as_jso
 
 fn job_table(jobs: &[JobView], now: f64) -> Table {
     let mut table =
-        Table::new(&[">ID", "NAME", "SUBMITTER", "STATE", ">SUCCEEDED", ">FAILED", ">RUNNING", ">AGE", "MESSAGE"]);
+        Table::new(&[">ID", "NAME", "SUBMITTER", "STATE", ">SUCCEEDED", ">FAILED", ">RUNNING", ">AGE", ">START", "MESSAGE"]);
     for job in jobs {
         table.row([
             job.id.to_string(),
@@ -115,6 +115,7 @@ fn job_table(jobs: &[JobView], now: f64) -> Table {
             job.counts.failed.to_string(),
             job.counts.running.to_string(),
             since((now - job.submitted).max(0.0)),
+            job.estimated_start.map(|start| format!("in {}", since((start - now).max(0.0)))).unwrap_or_default(),
             job.message.clone().unwrap_or_default(),
         ]);
     }
@@ -129,11 +130,15 @@ fn details(job: &JobView) -> String {
         ("submitter", job.submitter.clone()),
         ("role", job.role.to_string()),
         ("submitted", time(job.submitted)),
+        ("est. start", job.estimated_start.map(time).unwrap_or_default()),
         ("started", job.started.map(time).unwrap_or_default()),
         ("ended", job.ended.map(time).unwrap_or_default()),
     ];
     fields.extend(job.spec.iter().flat_map(spec_fields));
     fields.extend(job.max_usage.map(|usage| ("most used", usage_text(usage))));
+    if job.evictions > 0 {
+        fields.push(("evictions", job.evictions.to_string()));
+    }
     for agent in &job.avoided {
         fields
             .push(("avoids", format!("{} ({}) until {}: {}", agent.host, agent.agent_id, time(agent.until), agent.reason)));
@@ -173,6 +178,7 @@ fn spec_fields(spec: &JobSpec) -> Vec<(&'static str, String)> {
         ("env", joined(spec.env.iter().map(|(name, value)| format!("{name}={value}")))),
         ("secrets", joined(spec.secrets.iter().map(|(name, secret)| format!("{name}={secret}")))),
         ("constraints", joined(&spec.constraints)),
+        ("revocable", joined(spec.revocable.then_some("yes"))),
         ("retries", unless_zero(spec.retries.into())),
         ("time limit", joined(spec.time_limit.map(|seconds| format!("{seconds} s")))),
         (

@@ -63,6 +63,9 @@ pub(crate) struct SubmitArgs {
     /// Run at most this many tasks at a time. `mesos batch limit` changes it.
     #[arg(long, value_name = "NUMBER")]
     max_running: Option<u32>,
+    /// Also run on idle resources that agents lend. An evicted task runs again, and uses no retry.
+    #[arg(long)]
+    revocable: bool,
     /// Stop the job when this many tasks have failed.
     #[arg(long, value_name = "NUMBER")]
     max_failures: Option<u32>,
@@ -162,6 +165,7 @@ impl SubmitArgs {
         spec.task_dir = self.task_dir;
         spec.wdir = self.wdir.clone();
         spec.max_running = self.max_running;
+        spec.revocable = self.revocable;
         spec.max_failures = self.max_failures;
         spec.signal = self.signal.clone();
         spec.grace_period = self.grace_period.map(|period| period.as_secs_f64());
