@@ -146,6 +146,9 @@ pub(crate) enum Command {
     /// List frameworks.
     #[command(after_help = "Example:\n  mesos frameworks --json")]
     Frameworks(RemoteFlags),
+    /// Show what was allocated and used over time.
+    #[command(after_help = "Examples:\n  mesos usage --by user --since 30days --csv\n  mesos usage --oversized")]
+    Usage(crate::commands::accounting::UsageArgs),
     #[command(flatten)]
     Operator(crate::commands::operator::Command),
     #[command(flatten)]

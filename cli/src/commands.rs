@@ -1,6 +1,7 @@
 //! Dispatches the commands that inspect or control a cluster, each in its own file.
 
 pub(crate) mod access;
+pub(crate) mod accounting;
 pub(crate) mod actor;
 mod agents;
 pub(crate) mod cluster;
@@ -112,6 +113,7 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
         Command::Secret(command) => secret::run(command, as_json),
         Command::Registry(command) => registry::run(&command, as_json),
         Command::Frameworks(remote) => on(&remote, async |cluster| frameworks::list(cluster, as_json).await),
+        Command::Usage(args) => on(&args.remote, async |cluster| accounting::print(cluster, &args, as_json).await),
         Command::Operator(command) => operator::run(command, as_json),
         Command::Access(command) => access::run(command, as_json),
         Command::Why(command) => why::run(command, as_json),

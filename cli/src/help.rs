@@ -14,7 +14,7 @@ const GROUPS: [(&str, &str); 9] = [
     ("Workloads", "list status tasks logs exec kill why agents frameworks"),
     ("Daemons", "local master agent start LEGACY lb dns"),
     ("Cluster", "cluster masters registry doctor config drain maintenance"),
-    ("Resources", "roles quota weights reserve volumes"),
+    ("Resources", "roles usage quota weights reserve volumes"),
     ("Access", "login logout context user grant revoke auth secret"),
     ("Actors", "tree top mailbox state trace exits connections deadletters actor partitions journal"),
     ("From Apache Mesos", "execute resolve ps cat tail"),

@@ -13,7 +13,7 @@ use crate::metrics::Metrics;
 use crate::replicated::Replica;
 use crate::scheduler_api::SchedulerApi;
 use crate::work_dir::WorkDir;
-use crate::{Flags, allocator, backups, framework_state, master_actor, registrar, start_failure, task_nodes};
+use crate::{Flags, allocator, backups, framework_state, master_actor, registrar, start_failure, task_nodes, usage};
 
 #[derive(Clone)]
 pub(crate) struct Args {
@@ -254,6 +254,9 @@ async fn start_leader(
     };
     leader.child::<allocator::Allocator>("allocator", args).spread().start().await.map_err(start_failure)?;
     leader.child::<framework_state::Server>(state::ACTOR, replica.clone()).start().await.map_err(start_failure)?;
+    // Summing up a year blocks its thread.
+    let accounting = leader.child::<usage::Server>(mesos_protocol::usage::ACTOR, replica.clone()).blocking();
+    accounting.start().await.map_err(start_failure)?;
     if let Some(settings) = backups {
         leader.child::<backups::Backups>("backups", (settings, replica)).start().await.map_err(start_failure)?;
     }

@@ -20,6 +20,7 @@
 //!        ├─ task-nodes  certificates, groups and stable names for the actor nodes of tasks
 //!        ├─ allocator   decides on offers
 //!        ├─ state       serves framework state
+//!        ├─ usage       /master/usage; stores what the agents report
 //!        └─ backups     writes periodic backups
 //! ```
 //!
@@ -63,6 +64,7 @@ mod scheduler_api;
 mod state;
 mod task_nodes;
 mod uploads;
+mod usage;
 mod validation;
 mod view;
 mod work_dir;

@@ -173,7 +173,7 @@ fn summarise(state: &Replicated) -> Option<BackupSummary> {
         cluster_id: registry.cluster_id.clone(),
         term: registry.term,
         agents: registry.agents.len(),
-        namespaces: state.store.namespaces().count(),
+        namespaces: state.store.namespaces().filter(|(name, ..)| *name != crate::usage::NAMESPACE).count(),
     })
 }
 

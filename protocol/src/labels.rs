@@ -75,6 +75,14 @@ pub enum TaskLabel {
     ///
     /// Set by any framework. In a cluster with users, an administrator must have created that principal.
     RunsFramework,
+    /// The workload that the task's usage is charged to.
+    ///
+    /// Set by any framework.
+    Workload,
+    /// The user that the task's usage is charged to.
+    ///
+    /// Set by any framework. The master ignores it if the framework belongs to a member.
+    Author,
 }
 
 impl TaskLabel {
@@ -87,6 +95,8 @@ impl TaskLabel {
             TaskLabel::Group => "mesos.group",
             TaskLabel::Reaches => "mesos.group.reaches",
             TaskLabel::RunsFramework => "mesos.group.framework",
+            TaskLabel::Workload => "mesos.workload",
+            TaskLabel::Author => "mesos.author",
         }
     }
 }

@@ -39,6 +39,8 @@ pub mod task;
 pub mod units;
 #[doc(hidden)]
 pub mod uploads;
+#[doc(hidden)]
+pub mod usage;
 pub mod values;
 
 #[cfg(test)]

@@ -10,8 +10,9 @@ import { badge, toneOf } from "./lib/widgets.js";
 
 /** @typedef {import("./lib/api.js").Row} Row */
 /** @typedef {import("./lib/shell.js").Section} Section */
+/** @typedef {import("./lib/icons.js").IconName} IconName */
 
-/** @type {[string, [import("./lib/icons.js").IconName, string, string][]][]} Route, label and shortcut. */
+/** @type {[string, [string, string, string, IconName?][]][]} Route, label, shortcut, and the icon if it has another name. */
 const GROUPS = [
   [
     "Cluster",
@@ -33,6 +34,7 @@ const GROUPS = [
     "Resources",
     [
       ["roles", "Roles and quota", "r"],
+      ["usage", "Usage", "h", "overview"],
       ["volumes", "Persistent volumes", "v"],
       ["offers", "Offers", "e"],
       ["maintenance", "Maintenance", "m"],
@@ -84,7 +86,7 @@ function announced(frameworks) {
  * @returns {[string, Section[]][]} */
 export const sections = (target, frameworks = []) =>
   GROUPS.map(([title, all]) => {
-    const fixed = all.map(([name, label, key]) => ({ name, label, key, icon: name }));
+    const fixed = all.map(([name, label, key, icon = /** @type {IconName} */ (name)]) => ({ name, label, key, icon }));
     const members = title === "Workloads" ? [...fixed, ...announced(frameworks)] : fixed;
     return [title, members.map((section) => ({ ...section, href: target(section.name) }))];
   });

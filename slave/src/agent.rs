@@ -13,6 +13,7 @@ macro_rules! task_span {
     }};
 }
 
+mod accounts;
 mod commit;
 mod containers;
 mod delivery;
@@ -23,6 +24,7 @@ mod executors;
 mod installations;
 mod kill;
 mod launch_queue;
+mod lending;
 mod manifests;
 mod operations;
 mod queries;
@@ -60,9 +62,11 @@ use crate::{
     archive::Archive,
     checkpoint,
     metrics::{Levels, Metrics},
+    sampler::Sampler,
     snapshot::{History, Query},
     state::State,
     status_updates::{self, News, TaskKey},
+    usage,
 };
 
 /// Capacity of the outbox to the master. Dropped messages are retried, or their loss is harmless.
@@ -95,6 +99,9 @@ pub(crate) struct Args {
     pub host: Host,
     /// `None` without `--log_archive`.
     pub archive: Option<Arc<Archive>>,
+    pub sampler: Sampler,
+    /// `None` if accounting is turned off.
+    pub usage: Option<Pid<usage::Message>>,
     /// Starts containers.
     pub containerizer: Pid<actors::Command>,
     /// The status update manager.
@@ -165,6 +172,8 @@ pub(crate) enum Message {
     WindDown(Reply<()>),
     /// From the endpoints and metrics.
     Query(Query),
+    /// From the resource estimator and the QoS controller.
+    Lending(crate::lending::Request),
     /// From the fetcher.
     Download(mesos_protocol::uploads::Download),
     /// An outbox can send again.
@@ -179,6 +188,7 @@ pub(crate) enum To {
     Runs,
     Containerizer,
     StatusUpdates,
+    Usage,
     /// The master's port for operations.
     Reports,
     /// The executor in this container.
@@ -227,12 +237,15 @@ pub(crate) struct Agent {
     pings: run_task::Pings,
     containerizer: Outbox<Agent, actors::Command>,
     status_updates: Outbox<Agent, status_updates::Message>,
+    usage: Outbox<Agent, usage::Message>,
     state: State,
     /// Terminal tasks, kept so that a late launch does not start them.
     over: BTreeMap<TaskKey, u64>,
     ending: ending::Ending,
     operations: operations::Operations,
     reports: Outbox<Agent, Report>,
+    /// The idle resources that are offered as revocable.
+    estimate: mesos_protocol::resources::Resources,
     metrics: Metrics,
 }
 
@@ -272,14 +285,17 @@ impl Actor for Agent {
             pings: run_task::Pings::default(),
             containerizer: Outbox::new(TO_OWN_MAX, outbox(To::Containerizer)).to(args.containerizer.clone()),
             status_updates: Outbox::new(TO_OWN_MAX, outbox(To::StatusUpdates)).to(args.status_updates.clone()),
+            usage: Outbox::new(TO_OWN_MAX, outbox(To::Usage)),
             state: State::counted_at(Levels::new(&ctx.node()), history),
             over: BTreeMap::new(),
             ending: ending::Ending::default(),
             operations,
             reports: Outbox::new(1, outbox(To::Reports)),
+            estimate: Default::default(),
             metrics: Metrics::new(&ctx.node()),
             args,
         };
+        agent.usage.point_at(agent.args.usage.clone());
         agent.recover(ctx).await?;
         crate::metrics::report_resources(&ctx.node(), ctx.me());
         Ok(agent)
@@ -324,6 +340,7 @@ impl Actor for Agent {
             Message::Drain(done) => self.on_drain(done),
             Message::WindDown(done) => self.on_wind_down(done, ctx),
             Message::Download(download) => self.relay_download(download, &ctx.node()),
+            Message::Lending(request) => self.on_lending(request, ctx),
             Message::Query(query) => self.on_query(query, ctx),
             Message::Room(to, room) => self.on_room(&to, room, ctx),
         }
@@ -376,6 +393,7 @@ impl Agent {
             To::Runs => self.runs.go_on(room, ctx),
             To::Containerizer => self.containerizer.go_on(room, ctx),
             To::StatusUpdates => self.status_updates.go_on(room, ctx),
+            To::Usage => self.usage.go_on(room, ctx),
             To::Reports => self.reports.go_on(room, ctx),
             To::Executor(container_id) => {
                 if let Some(executor) = self.state.executor_mut(container_id) {

@@ -12,7 +12,6 @@ mod legacy;
 mod operator;
 mod programs;
 mod sandbox_access;
-mod usage;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,6 +34,7 @@ use tokio::sync::Semaphore;
 use crate::{
     agent::{self, Agent},
     archive::Archive,
+    sampler::Sampler,
     snapshot::Query,
 };
 
@@ -89,7 +89,7 @@ pub(crate) async fn start(args: &agent::Args, ctx: &mut Context<Agent>) -> Resul
         switch_user: args.config.flags.switch_user,
         task_path: crate::environment::search_path(args.config.flags.executor_environment_variables.as_ref()),
         heartbeat_interval: args.config.api.http_heartbeat_interval,
-        usage: usage::Cache::default(),
+        sampler: args.sampler.clone(),
         sessions: attach::Claims::default(),
         inputs: attach::Claims::default(),
         launched_by: Mutex::default(),
@@ -113,7 +113,7 @@ struct Api {
     /// The `PATH` of tasks.
     task_path: String,
     heartbeat_interval: Duration,
-    usage: usage::Cache,
+    sampler: Sampler,
     sessions: attach::Claims,
     /// Containers whose input is attached.
     inputs: attach::Claims,
@@ -158,7 +158,7 @@ impl Api {
 }
 
 /// The output of `work`, or `None` if `stop` completes first.
-async fn until<T>(stop: impl Future, work: impl Future<Output = T>) -> Option<T> {
+pub(crate) async fn until<T>(stop: impl Future, work: impl Future<Output = T>) -> Option<T> {
     match select(pin!(work), pin!(stop)).await {
         Either::Left((output, _)) => Some(output),
         Either::Right(_) => None,

@@ -28,11 +28,15 @@ pub struct Config {
     #[arg(long = "oversubscribed_resources", env = "MESOS_OVERSUBSCRIBED_RESOURCES", value_name = "RESOURCES",
           value_parser = crate::resources::oversubscribed)]
     pub(crate) oversubscribed_resources: Option<mesos_protocol::resources::Resources>,
+    #[command(flatten)]
+    pub(crate) lending: crate::lending::LendingFlags,
     /// The agent's region and zone: REGION/ZONE, or the JSON of a DomainInfo.
     #[arg(long, env = "MESOS_DOMAIN", value_name = "DOMAIN", value_parser = mesos_v1::convert::parse_domain)]
     pub(crate) domain: Option<mesos_protocol::agent::Domain>,
     #[command(flatten)]
     pub(crate) api: ApiFlags,
+    #[command(flatten)]
+    pub(crate) usage: UsageFlags,
 }
 
 #[derive(clap::Args, Clone, Debug)]
@@ -129,6 +133,22 @@ fn parse_fraction(text: &str) -> Result<f64, &'static str> {
     text.parse().ok().filter(|value| (0.0..=1.0).contains(value)).ok_or("expected a number from 0 to 1, such as 0.1")
 }
 
+#[derive(clap::Args, Clone, Copy, Debug)]
+pub(crate) struct UsageFlags {
+    /// Interval between reports for `mesos usage`. Containers are sampled six times as often. 0secs turns accounting off.
+    #[arg(long = "usage_report_interval", env = "MESOS_USAGE_REPORT_INTERVAL", value_name = "DURATION",
+          default_value = "1mins", value_parser = parse_report_interval)]
+    pub(crate) usage_report_interval: Duration,
+}
+
+fn parse_report_interval(text: &str) -> Result<Duration, String> {
+    let interval = parse_duration(text)?;
+    match interval.is_zero() || (1..=3600).contains(&interval.as_secs()) {
+        true => Ok(interval),
+        false => Err("expected 1secs to 1hrs, or 0secs to turn accounting off".into()),
+    }
+}
+
 pub(crate) fn parse_interval(text: &str) -> Result<Duration, String> {
     let interval = parse_duration(text).map_err(|error| error.to_string())?;
     if interval.is_zero() { Err("expected a positive duration, such as 1mins".into()) } else { Ok(interval) }
@@ -172,7 +192,9 @@ impl From<Flags> for Config {
             gc: defaults(),
             archive: defaults(),
             api: defaults(),
+            usage: defaults(),
             oversubscribed_resources: None,
+            lending: defaults(),
             domain: None,
         }
     }

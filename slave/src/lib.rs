@@ -1,7 +1,7 @@
 //! The agent: offers the resources of a machine and runs tasks on it.
 //!
 //! ```text
-//!  agent node (one_for_all): checkpoint, status_updates, containers, gc, agent, task-nodes
+//!  agent node (one_for_all): checkpoint, status_updates, containers, gc, usage, agent, task-nodes
 //!
 //!              doors   ┌────────────────────────────┐ Launch, Destroy     ┌───────────────┐
 //!   master ───────────▶│ agent                      │────────────────────▶│ containerizer │─▶ container(id)
@@ -24,8 +24,10 @@
 //! | Where are the values of secrets? | `agent/secrets.rs` |
 //! | What happens after a restart? | `agent/recover.rs` |
 //! | How does a task's actor node reach the master? | `task_nodes.rs` |
+//! | How is usage measured and reported? | `usage.rs`, `agent/accounts.rs` |
 //! | How are logs archived? | `archive.rs` |
 //! | What does the agent offer? | `resources.rs` |
+//! | How are idle resources lent and taken back? | `lending.rs` |
 //! | What does an executor find in its environment? | `environment.rs` |
 //!
 //! Invariants: no message handler waits for another actor. Each task starts at most once and gets exactly one terminal update,
@@ -41,14 +43,17 @@ mod credential;
 mod environment;
 mod flags;
 mod gc;
+mod lending;
 mod metrics;
 mod ownership;
 mod reservations;
 mod resources;
+mod sampler;
 mod snapshot;
 mod state;
 mod status_updates;
 mod task_nodes;
+mod usage;
 
 use std::{sync::Arc, time::Duration};
 
@@ -100,6 +105,7 @@ async fn start_actors(node: &Node, config: Config, launcher: Arc<dyn Launcher>) 
     let config = Arc::new(config);
     let flags = &config.flags;
     let (master, work_dir) = flags.check().map_err(Exit::failed)?;
+    config.check_lending().map_err(Exit::failed)?;
     let detector = Detector::new(&master).map_err(Exit::failed)?;
     let host = Host::open(launcher, &work_dir).await?;
     let archive = archive::Archive::open(node, &config, &host, &work_dir).await?;
@@ -110,6 +116,7 @@ async fn start_actors(node: &Node, config: Config, launcher: Arc<dyn Launcher>) 
     };
     let info = Arc::new(describe(node, &config, &machine, host.system.gpus(), name)?);
     metrics::report_containers(node, &host.containers);
+    let sampler = sampler::Sampler::new(node.clone(), host.containers.clone());
     let durable = host.actors.keeps_containers();
     if durable {
         checkpoint::open_journal(node, &work_dir, config.recovery.strict).await?;
@@ -136,7 +143,11 @@ async fn start_actors(node: &Node, config: Config, launcher: Arc<dyn Launcher>) 
         if let Some(archive) = archive.clone() {
             archive.start(&supervisor).await?;
         }
+        let file = durable.then(|| work_dir.join(usage::FILE));
+        let args = usage::Args { sampler: sampler.clone(), file, report_interval: config.usage.usage_report_interval };
+        let usage = usage::start(&supervisor, args).await?;
         let (config, boot_id) = (config.clone(), host.system.boot_id());
+        let lending = config.lending.clone();
         let args = agent::Args {
             config,
             detector,
@@ -148,8 +159,11 @@ async fn start_actors(node: &Node, config: Config, launcher: Arc<dyn Launcher>) 
             status_updates,
             checkpoint,
             archive,
+            sampler: sampler.clone(),
+            usage,
         };
         let agent = supervisor.child::<agent::Agent>("agent", args).start().await?;
+        lending::start(&supervisor, &lending, agent.clone(), sampler.clone()).await?;
         supervisor.child::<task_nodes::Relay>(mesos_protocol::messages::task_nodes::ACTOR, agent).start().await
     };
     if let Err(why) = started.await {

@@ -244,7 +244,7 @@ impl Job {
         let task = Task { id, agent, host, launched: now, phase: Phase::Launched, elements: 0 };
         let draft = self.definition.task(run, &task, &member.ports);
         run.task = Some(task);
-        Some(draft)
+        Some(draft.charged_to(&self.definition.name, self.state.author.as_deref()))
     }
 
     /// Ignores a task without a run: its result has been reported, or it belongs to a deleted job of the same name.

@@ -67,6 +67,7 @@ pub(crate) struct Spec {
     pub(crate) stack: Arc<Identity>,
     pub(crate) name: String,
     pub(crate) revision: u64,
+    pub(crate) author: Option<String>,
     pub(crate) service: Service,
     pub(crate) program: Program,
     pub(crate) uploads: Vec<Upload>,
@@ -133,6 +134,7 @@ impl Revision {
                 stack: stack.clone(),
                 name: name.clone(),
                 revision: number,
+                author: record.author.clone(),
                 constraints: constraints
                     .collect::<Result<_, _>>()
                     .map_err(|why| at(format!("placement.constraints: {why}")))?,

@@ -93,7 +93,7 @@ pub(crate) struct Store {
 }
 
 /// What a key counts towards the size limits.
-pub(super) fn footprint(key: &str, value: &[u8]) -> usize {
+pub(crate) fn footprint(key: &str, value: &[u8]) -> usize {
     key.len() + value.len() + 64
 }
 
@@ -150,7 +150,7 @@ impl Store {
         }
     }
 
-    pub(super) fn get(&self, namespace: &str, key: &str) -> Option<Entry> {
+    pub(crate) fn get(&self, namespace: &str, key: &str) -> Option<Entry> {
         self.namespaces.get(namespace)?.keys.get_key_value(key).map(entry)
     }
 
@@ -169,12 +169,17 @@ impl Store {
         (page, false)
     }
 
+    /// The keys of one namespace that start with `prefix`, in ascending order, with their values.
+    pub(crate) fn scan<'a>(&'a self, namespace: &'a str, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a Blob)> {
+        let range = (Bound::Included(prefix), Bound::Unbounded);
+        let keys =
+            self.namespaces.get(namespace).into_iter().flat_map(move |namespace| namespace.keys.range::<str, _>(range));
+        keys.take_while(move |(key, _)| key.starts_with(prefix)).map(|(key, stored)| (key.as_str(), &stored.value))
+    }
+
     /// The values whose keys start with `prefix`, each with the name of its namespace.
     pub(crate) fn values_with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a Blob)> {
-        self.namespaces.iter().flat_map(move |(name, namespace)| {
-            let keys = namespace.keys.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
-            keys.take_while(move |(key, _)| key.starts_with(prefix)).map(|(_, stored)| (name.as_str(), &stored.value))
-        })
+        self.namespaces.keys().flat_map(move |name| self.scan(name, prefix).map(move |(_, value)| (name.as_str(), value)))
     }
 
     pub(super) fn lease(&self, namespace: &str) -> Option<&Lease> {

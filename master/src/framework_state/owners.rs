@@ -41,6 +41,7 @@ pub(super) fn decide(
 ) -> Result<Option<Prerequisite>, StateError> {
     let is_empty = || state.store.bytes_of(namespace).is_none() && !has_uncommitted();
     let decision = match (client, state.identities.owners.get(namespace)) {
+        _ if namespace == crate::usage::NAMESPACE => for_usage(client, namespace, request),
         (Client::Member(name) | Client::Owner(name), Some(owner)) if name != owner => Err(format!(
             "the namespace {namespace:?} belongs to another principal than {name}; use another namespace or its owner's \
              token, or run `mesos cluster disown`"
@@ -49,6 +50,14 @@ pub(super) fn decide(
         _ => for_others(state, client, namespace, request, is_empty),
     };
     decision.map_err(StateError::Invalid)
+}
+
+/// Only the leader writes the usage. Operators may read and delete it.
+fn for_usage(client: &Client, namespace: &str, request: &Request) -> Decision {
+    if matches!(client, Client::Operator) && !puts(request) && !matches!(request, Request::Acquire { .. }) {
+        return Ok(None);
+    }
+    Err(format!("the namespace {namespace:?} holds the records of `mesos usage`; use another namespace"))
 }
 
 fn for_member(state: &Replicated, name: &str, namespace: &str, request: &Request, is_empty: impl Fn() -> bool) -> Decision {

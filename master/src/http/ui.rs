@@ -23,6 +23,7 @@ pub(super) const RESERVATIONS: &str = "/master/reservations";
 const LABEL_MAX: usize = 64;
 
 const ASSETS: &[Asset] = ui_assets![
+    "cluster/accounting.js",
     "cluster/actions.js",
     "cluster/actors.js",
     "cluster/agents.js",

@@ -4,6 +4,7 @@ import { followLeader } from "../failover.js";
 import { route } from "../lib/router.js";
 import { start } from "../lib/shell.js";
 import { sectionOf, sections } from "../navigation.js";
+import { usagePage } from "./accounting.js";
 import { actorSection } from "./actors.js";
 import { agents } from "./agents.js";
 import { attentionPage } from "./attention.js";
@@ -39,6 +40,7 @@ start({
     jobs: () => handoff("jobs", "Jobs", "Chronos"),
     sections: announcedHandoff,
     roles,
+    usage: usagePage,
     offers,
     maintenance,
     volumes,

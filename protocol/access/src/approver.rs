@@ -335,9 +335,14 @@ impl Approver {
 
     /// For a framework's API: checks the keys of the labels that a caller wants on its tasks.
     #[doc(hidden)]
-    pub fn check_labels<'a>(&self, mut keys: impl Iterator<Item = &'a str>) -> Result<(), Denied> {
+    pub fn check_labels<'a>(&self, keys: impl Iterator<Item = &'a str>) -> Result<(), Denied> {
+        let keys = Vec::from_iter(keys);
+        let author = TaskLabel::Author.key();
+        if keys.contains(&author) && !self.serves_all_roles() {
+            return Err(Denied(format!("remove the label {author}, which would charge the usage to another user")));
+        }
         let drain = TaskLabel::Drain.key();
-        if !keys.any(|key| key == drain) {
+        if !keys.contains(&drain) {
             return Ok(());
         }
         self.check_all(Action::DrainAgents)

@@ -151,6 +151,13 @@ impl TaskDraft {
         self
     }
 
+    /// Names the workload and the user that `mesos usage` charges for the task.
+    #[doc(hidden)]
+    pub fn charged_to(mut self, workload: &str, author: Option<&str>) -> TaskDraft {
+        self.labels = crate::usage::charged_to(self.labels, workload, author);
+        self
+    }
+
     /// Adds the [labels of a group](crate::labels::group) to the task, and to its executor if it has one.
     #[doc(hidden)]
     pub fn group_labels(mut self, labels: &Labels) -> TaskDraft {

@@ -30,6 +30,7 @@ mod control;
 mod dir;
 mod docker;
 mod files;
+mod final_usage;
 mod flags;
 mod gc;
 mod gpu;
@@ -84,6 +85,8 @@ pub use control::{
     Usage,
 };
 pub use files::{Chunk, Entry, FileError, READ_MAX};
+#[doc(hidden)]
+pub use final_usage::FinalUsage;
 pub use flags::ContainerFlags;
 pub use launcher::{
     Boxed, Collected, ContainerConfig, Credential, Ended, Ending, LaunchError, Launcher, Machine, Recovered, Run, Sandbox,

@@ -63,8 +63,8 @@ pub(crate) struct Monitor {
 }
 
 impl From<Exited> for Outcome {
-    fn from(Exited { status, message, task, limitation }: Exited) -> Outcome {
-        Outcome { ended: Ended { status, message, destroyed: false }, limitation, saved_status: task }
+    fn from(Exited { status, message, task, limitation, usage }: Exited) -> Outcome {
+        Outcome { ended: Ended { status, message, destroyed: false }, limitation, saved_status: task, usage }
     }
 }
 

@@ -13,7 +13,7 @@ use libprocess::os::process::ProcessId;
 use mesos_protocol::status::TaskStatus;
 use serde::{Deserialize, Serialize};
 
-use crate::{control::Limitation, plan::Layout};
+use crate::{control::Limitation, final_usage::FinalUsage, plan::Layout};
 
 /// Release 0.1.0 wrote version 1, which has no version field.
 const VERSION: u32 = 4;
@@ -54,6 +54,8 @@ pub(crate) struct Exited {
     /// The task's terminal status update.
     pub(crate) task: Option<Box<TaskStatus>>,
     pub(crate) limitation: Option<Limitation>,
+    /// Supervisors of release 0.3.0 do not write it, and its agents ignore it.
+    pub(crate) usage: Option<FinalUsage>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -18,6 +18,7 @@ use crate::{
     actors::{Transfers, table::State},
     container::Launched,
     control::{ContainerError, ContainerIo, Limitation, Privileges, Usage},
+    final_usage::FinalUsage,
     launcher::{Boxed, Ended, LaunchError, Recovered, unsupported},
     order::Order,
     plan::{Allocation, Kind},
@@ -32,6 +33,8 @@ pub struct Outcome {
     pub limitation: Option<Limitation>,
     /// The terminal status update that its executor left behind.
     pub saved_status: Option<Box<TaskStatus>>,
+    /// What it has used, if that is known.
+    pub usage: Option<FinalUsage>,
 }
 
 /// A container that an earlier agent launched.

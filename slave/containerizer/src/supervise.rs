@@ -47,6 +47,7 @@ use nix::{
 };
 
 use crate::{
+    final_usage::FinalUsage,
     handover::{self, Handover, Program, Report},
     init,
     isolator::refuse,
@@ -94,7 +95,10 @@ fn run(main: ExecutorMain) -> io::Result<()> {
     })?;
     // `watch` notices an agent that is gone.
     let _ = handover::write(&mut agent, &Report::Started(supervisor.processes));
-    if !supervisor.watch(&agent)? {
+    let has_exited = supervisor.watch(&agent)?;
+    // A failure only makes the exit slower.
+    let _ = crate::isolator::cgroups_cpu::raise_weight_for_exit(&layout);
+    if !has_exited {
         if layout.namespaces.pid == Namespace::Parent {
             // Orphans would pass to the parent container, so the tree is frozen first.
             kill_descendants(me()?, KILL_TIMEOUT)?;
@@ -103,6 +107,7 @@ fn run(main: ExecutorMain) -> io::Result<()> {
     }
     supervisor.exited.status.get_or_insert(executor.wait()?.into_raw());
     let killed = kill_all();
+    supervisor.exited.usage = FinalUsage::measure(&layout);
     while supervisor.serve_executor() {}
     if supervisor.terminal.is_some() {
         let _ = fs::remove_file(supervisor.sockets.join(sockets::terminal(supervisor.processes.executor)));

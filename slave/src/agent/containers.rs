@@ -233,6 +233,7 @@ impl Agent {
                 self.master.post(ToMaster::ExecutorExited { agent_id, framework_id, executor_id, status }, ctx);
             }
         }
+        self.account(crate::usage::Event::Ended(container_id.clone(), outcome.usage), ctx);
         self.end_tasks(&framework_id, &executor_id, &verdict, limitation, saved, ctx);
         self.tidy(&framework_id);
     }

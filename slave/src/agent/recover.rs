@@ -73,6 +73,7 @@ impl Agent {
             let _span = task_span!("recover", self, key);
             self.restore_task(&key, task, stored.groups.get(&key).cloned(), ctx);
         }
+        self.account_for_recovered(found.containers.iter().cloned().collect(), ctx);
         for container_id in wanted {
             let Some(executor) = self.state.executor_mut(&container_id) else { continue };
             (executor.checkpointed, executor.used) = (true, true);

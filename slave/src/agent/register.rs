@@ -66,6 +66,7 @@ impl Agent {
         self.enter(Phase::Recovering);
         self.membership = Membership::default();
         self.state.clear();
+        self.account(crate::usage::Event::Remaining(Default::default()), ctx);
         self.commits.reset();
         self.launches = Default::default();
         self.over.clear();
@@ -203,7 +204,7 @@ impl Agent {
 
     /// Builds the registration or reregistration message.
     fn introduction(&self) -> ToMaster {
-        let info = AgentInfo { resources: self.total_resources().clone(), ..AgentInfo::clone(&self.args.info) };
+        let info = AgentInfo { resources: self.lasting_resources().clone(), ..AgentInfo::clone(&self.args.info) };
         let (info, version) = (Box::new(info), API_VERSION.to_owned());
         let (Some(agent_id), Some(cluster_id)) = (self.membership.agent_id.clone(), self.membership.cluster_id.clone())
         else {
@@ -312,6 +313,9 @@ impl Agent {
                 boot_id: self.args.boot_id.clone(),
             }));
         }
+        if let Some(leader) = self.leader {
+            self.account(crate::usage::Event::Registered(agent_id.clone(), leader), ctx);
+        }
         self.membership = Membership { term, cluster_id: Some(cluster_id), agent_id: Some(agent_id) };
         self.enter(Phase::Running);
         self.ping_timeout = ping_timeout;
@@ -367,6 +371,7 @@ impl Agent {
         self.master.waiting().retain(|waiting| !matches!(waiting, ToMaster::Pong { .. }));
         let tasks = self.state.report().into_iter().chain(self.operations.held_tasks()).collect();
         self.master.post(ToMaster::Pong { agent_id, seq, tasks }, ctx);
+        self.report_estimate(ctx);
         if self.phase == Phase::Running {
             ctx.after(self.ping_timeout, SILENCE, Message::Silence);
             let other = self.watched.as_ref().is_some_and(|(_, watched)| watched != from);

@@ -265,7 +265,7 @@ impl Agent {
         admitted: &Admitted,
         container_id: &ContainerId,
         checkpointed: bool,
-        ctx: &Context<Self>,
+        ctx: &mut Context<Self>,
     ) -> Result<(), String> {
         let Admitted { framework_id, framework, tasks, is_group } = admitted;
         let group = is_group.then(|| tasks[0].task_id.clone());
@@ -282,6 +282,7 @@ impl Agent {
             if let Some(entry) = self.state.task_mut(&key) {
                 (entry.checkpointed, entry.task.user) = (checkpointed, user.clone());
             }
+            self.account_for_task(&key, ctx);
             if checkpointed {
                 let (acknowledged, pending) = Default::default();
                 let (framework, info, container_id) = (framework.clone(), task.clone(), container_id.clone());

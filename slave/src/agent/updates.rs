@@ -89,6 +89,9 @@ impl Agent {
             self.metrics.count_final(status.state);
             let container_id = status.container_status.as_ref().and_then(|container| container.container_id.clone());
             self.archive_manifest(key, container_id, ctx);
+            if status.state.is_terminal() {
+                self.account_for_task(key, ctx);
+            }
             self.enqueue(key, status, ctx);
         }
     }

@@ -79,7 +79,7 @@ impl Api {
 
     async fn with_usage(&self, containers: &[ExecutorContainer]) -> Vec<Value> {
         let ids = containers.iter().map(|container| container.id.clone()).collect();
-        let usage = self.measure(ids).await;
+        let usage = self.sampler.measure(ids).await;
         let entries = containers.iter().map(|ExecutorContainer { id, framework_id, executor_id, name, source, .. }| {
             let entry =
                 json!({ "executor_id": executor_id, "executor_name": name, "framework_id": framework_id, "source": source });

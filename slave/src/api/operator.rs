@@ -128,7 +128,7 @@ impl Api {
                 statuses.insert(container.id, status);
             }
         }
-        let usage = self.measure(statuses.keys().cloned().collect()).await;
+        let usage = self.sampler.measure(statuses.keys().cloned().collect()).await;
         let containers = statuses.iter().map(|(id, status)| {
             let executor = executors.get(&root_of(id));
             let statistics = usage.get(id).and_then(|usage| v1::json::decode(&serde_json::to_vec(usage).ok()?).ok());

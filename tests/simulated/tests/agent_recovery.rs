@@ -123,7 +123,7 @@ fn crash_at_every_journal_write() {
 
 #[test]
 fn tasks_survive_panics_of_every_actor() {
-    for actor in ["agent", "checkpoint", "status_updates", "containerizer", "gc"] {
+    for actor in ["agent", "checkpoint", "status_updates", "containerizer", "gc", "usage"] {
         simulate(some_seeds(2), async |sim| {
             let scene = Scene::running(&sim, checkpointing(), &["sleep 65; exit 3"]).await;
             let node = &scene.cluster.agent(0).node;

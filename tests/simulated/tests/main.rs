@@ -23,6 +23,7 @@ mod policy;
 mod services;
 mod shared_cluster;
 mod silence;
+mod usage;
 
 /// The guarantees must also hold with a mailbox capacity of one.
 const CAPACITIES: [usize; 2] = [1, 1024];

@@ -19,7 +19,7 @@ fn fixture(name: &str) -> Vec<u8> {
 }
 
 /// Calls `/master/users/CHANGE` with the cluster key, on whichever of these masters leads.
-async fn edit(cluster: &Cluster, masters: &[Node], change: &str, body: Value) {
+pub(crate) async fn edit(cluster: &Cluster, masters: &[Node], change: &str, body: Value) {
     let request = Request { role: Some(Role::Operator), ..Request::post(&format!("/master/users/{change}"), &body) };
     let is_accepted = async |_: &Cluster| {
         for master in masters {
@@ -47,7 +47,7 @@ async fn assert_users_after(sim: &Sim, seconds: u64, nodes: &[Node], expected: &
     }
 }
 
-fn as_bob(mut request: Request) -> Request {
+pub(crate) fn as_bob(mut request: Request) -> Request {
     let headers = [("authorization", BOB), ("content-type", "application/json"), ("accept", "application/json")];
     request.headers.extend(headers.map(|(name, value)| (name.to_owned(), value.to_owned())));
     request

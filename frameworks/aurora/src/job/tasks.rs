@@ -108,7 +108,7 @@ impl Job {
         };
         let draft = self.replicas.on_placed(placement, step, describe)?;
         self.set_status(instance, ScheduleStatus::Assigned, None, step);
-        Some(draft)
+        Some(draft.charged_to(&self.state.key.to_string(), self.state.author.as_deref()))
     }
 
     pub(crate) fn on_task(

@@ -16,6 +16,7 @@ use mesos_protocol::{
     prelude::*,
     resources::{Name, ResourceLimits},
     task::{KillPolicy, TaskDraft, Uri},
+    usage::charged_to,
     values::Labels,
 };
 
@@ -178,7 +179,11 @@ impl Launch<'_> {
             check: checks::check(app, task, &command).map(Box::new),
             limits: limits(app),
             kill_policy: app.task_kill_grace_period_seconds.map(|seconds| KillPolicy::grace(secs(seconds.into()))),
-            labels: mesos_labels(&app.labels),
+            labels: charged_to(
+                mesos_labels(&app.labels),
+                &self.definition.id.to_string(),
+                self.definition.author.as_deref(),
+            ),
             discovery: Some(Box::new(discovery(app, task, &name))),
             name,
             ..TaskDraft::new(command).on(self.agent.offer().agent_id.clone(), task.id.clone())

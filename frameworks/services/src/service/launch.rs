@@ -150,6 +150,7 @@ impl Rendered {
         let service = &spec.service;
         let mut draft = TaskDraft::new(self.command(spec, member, dependencies))
             .name(format!("{}-{}", spec.group(), member.index))
+            .charged_to(&spec.group(), spec.author.as_deref())
             .kill_grace(service.kill_grace())
             .discovery(discovery(spec, member))
             .label(requests::LABEL, "true");

@@ -144,7 +144,9 @@ impl Entry {
             is_healthy: false,
             skips_checks: self.record.skips_checks || skips_for_deploy,
         };
-        let draft = draft(&task, request, deploy);
+        let mut markers = self.record.active.iter().chain(self.record.pending.iter().map(|pending| &pending.marker));
+        let author = markers.find(|marker| marker.deploy_id == deploy.id).and_then(|marker| marker.by.user.as_deref());
+        let draft = draft(&task, request, deploy).charged_to(&request.id, author);
         Some((task, draft))
     }
 }

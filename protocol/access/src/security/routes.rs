@@ -105,7 +105,8 @@ fn check_master_or_agent(security: &Security, approver: &Approver, route: &str, 
             actions.into_iter().try_for_each(|action| approver.acls_only().check_all(action))
         }
         // An explanation names the frameworks and roles that hold the resources. The handler filters it by role only.
-        "/master/why" => {
+        // The stored usage has no Unix users, which the ACLs refer to. Its handler too filters by role only.
+        "/master/usage" | "/master/why" => {
             require_any_grant(approver, request)?;
             [Action::ViewFrameworks, Action::ViewRoles].into_iter().try_for_each(|view| approver.acls_only().check_all(view))
         }

@@ -8,6 +8,7 @@ use crate::{
         state, task_nodes,
     },
     uploads::Download,
+    usage::Submit,
 };
 
 #[test]
@@ -29,6 +30,7 @@ fn all_protocols_have_a_layout() {
         WireType::of::<task_nodes::ToAgent>(),
         WireType::of::<task_nodes::ToMaster>(),
         WireType::of::<Download>(),
+        WireType::of::<Submit>(),
     ];
     for protocol in protocols {
         protocol.layout().unwrap();

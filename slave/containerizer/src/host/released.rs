@@ -235,7 +235,7 @@ impl Instance for Executor {
             let ended = ended.await;
             let Executor { launcher, sandbox, .. } = &*executor;
             let limitation = launcher.limitation(sandbox).filter(|_| !executor.is_released_by_caller);
-            Outcome { ended, limitation, saved_status: launcher.saved_status(sandbox).map(Box::new) }
+            Outcome { ended, limitation, saved_status: launcher.saved_status(sandbox).map(Box::new), usage: None }
         })
     }
 

@@ -7,6 +7,7 @@ mod fleet;
 mod policy;
 mod scheduler;
 mod site;
+pub(super) mod usage;
 
 use std::{
     ffi::OsStr,

@@ -1,5 +1,6 @@
 //! Other cluster managers on agents that they share through Mesos.
 
+mod lending;
 mod pods;
 
 use std::{fs, process::Command};
@@ -19,6 +20,12 @@ pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
     }
     if "pod_start".starts_with(only) {
         figures.push(pods::figure(quick)?);
+    }
+    if "lent_work".starts_with(only) || "lent_latency".starts_with(only) {
+        figures.extend(lending::figures(quick)?);
+    }
+    if "usage_cost".starts_with(only) {
+        figures.push(super::scale::usage::figure(quick)?);
     }
     Ok(figures)
 }

@@ -8,6 +8,7 @@ mod limits;
 mod networks;
 mod security;
 mod services;
+mod usage;
 mod volumes;
 
 use std::path::Path;

@@ -28,6 +28,7 @@ use tokio::sync::Semaphore;
 use super::{TASKS_PER_AGENT, fleet::Shared};
 
 const REGISTER: Key = Key("register");
+const USAGE: Key = Key("usage");
 const VERSION: &str = "1.11.0";
 
 #[derive(Debug)]
@@ -40,6 +41,8 @@ pub(super) enum Message {
     Invited(Sender, Invitation),
     /// The oldest running task exits.
     FinishOne,
+    /// With the interval between reports.
+    ReportUsage(Duration),
 }
 
 struct Entry {
@@ -91,6 +94,9 @@ impl Actor for Agent {
             frameworks: BTreeMap::new(),
         };
         ctx.after(secs(0), REGISTER, Message::Search);
+        if let Some(interval) = agent.shared.usage_interval {
+            ctx.after(ctx.random().duration(interval), USAGE, Message::ReportUsage(interval));
+        }
         Ok(agent)
     }
 
@@ -115,6 +121,12 @@ impl Actor for Agent {
                     self.identity.as_ref().is_some_and(|(_, cluster, term)| invitation.supersedes(cluster, *term));
                 if is_newer && sender.address != self.leader_node() {
                     self.on_found(sender.address, ctx).await;
+                }
+            }
+            Message::ReportUsage(interval) => {
+                ctx.after(interval, USAGE, Message::ReportUsage(interval));
+                if let Some((leader, (agent_id, ..))) = self.leader_node().zip(self.identity.clone()) {
+                    super::usage::report(&ctx.node(), leader, agent_id, interval);
                 }
             }
             Message::FinishOne => match self.tasks.iter().position(|entry| entry.task.state == TaskState::Running) {

@@ -10,7 +10,7 @@ use std::{
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
         mpsc,
     },
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use libprocess::{SharedThread, keys::ClusterKey, metrics::Counter, os::blocking::wait, prelude::*};
@@ -66,6 +66,7 @@ pub(super) struct Shared {
     pub(super) disconnections: Counter,
     pub(super) finished: Counter,
     pub(super) faults: Counter,
+    pub(super) usage_interval: Option<Duration>,
     started: Counter,
     agents: OnceLock<Vec<Pid<Message>>>,
     next: AtomicUsize,
@@ -114,6 +115,8 @@ pub(super) struct Shape {
     /// If each agent has its own, they all run on one thread. Otherwise each node has a thread.
     pub(super) nodes: usize,
     pub(super) follows_policy: bool,
+    /// How often each agent reports usage.
+    pub(super) usage_interval: Option<Duration>,
 }
 
 /// Starts the nodes and their agents.
@@ -131,6 +134,7 @@ fn start(masters: &str, key: &ClusterKey, shape: Shape) -> Outcome<(Arc<Shared>,
         disconnections: Counter::default(),
         finished: Counter::default(),
         faults: Counter::default(),
+        usage_interval: shape.usage_interval,
         started: Counter::default(),
         agents: OnceLock::new(),
         next: AtomicUsize::new(0),

@@ -54,15 +54,26 @@ impl Sample {
 impl Site {
     /// Returns once every agent is full of running tasks. The agents are spread over `nodes` nodes.
     pub(super) fn start(agents: usize, nodes: usize, frameworks: usize) -> Outcome<Site> {
-        Site::start_with(agents, nodes, frameworks, None)
+        Site::start_with(agents, nodes, frameworks, None, None)
+    }
+
+    /// The agents report usage at this interval.
+    pub(super) fn start_reporting(agents: usize, nodes: usize, frameworks: usize, interval: Duration) -> Outcome<Site> {
+        Site::start_with(agents, nodes, frameworks, None, Some(interval))
     }
 
     /// The frameworks have a join token instead of the key, and the agents follow the policy, which has this many users.
     pub(super) fn start_enrolled(agents: usize, nodes: usize, frameworks: usize, users: usize) -> Outcome<Site> {
-        Site::start_with(agents, nodes, frameworks, Some(users))
+        Site::start_with(agents, nodes, frameworks, Some(users), None)
     }
 
-    fn start_with(agents: usize, nodes: usize, frameworks: usize, users: Option<usize>) -> Outcome<Site> {
+    fn start_with(
+        agents: usize,
+        nodes: usize,
+        frameworks: usize,
+        users: Option<usize>,
+        usage_interval: Option<Duration>,
+    ) -> Outcome<Site> {
         let cluster = Cluster::start(3)?;
         let seen = Arc::<Seen>::default();
         let (leader, detector) = (cluster.settled_leader()?, Detector::new(cluster.list())?);
@@ -89,7 +100,7 @@ impl Site {
         let fleets = nodes.div_ceil(NODES_PER_FLEET);
         for n in 0..fleets {
             let (ip, follows_policy) = ([127, 0, 1, n as u8 + 1].into(), users.is_some() || nodes == agents);
-            let shape = Shape { ip, agents: agents / fleets, nodes: nodes / fleets, follows_policy };
+            let shape = Shape { ip, agents: agents / fleets, nodes: nodes / fleets, follows_policy, usage_interval };
             site.fleets.push(Fleet::start(&site.cluster, shape)?);
             site.agents += (agents / fleets) as u64;
             site.settle()?;
@@ -184,6 +195,11 @@ impl Site {
         latencies.sort_by(f64::total_cmp);
         let p99_ms = latencies.get(latencies.len() * 99 / 100).copied().unwrap_or(f64::NAN);
         Ok(Sample { tasks_per_s: finished as f64 / seconds, cores: cpu / seconds, p99_ms })
+    }
+
+    /// The allocated CPU hours that the masters have stored.
+    pub(super) fn accounted_cpu_hours(&self) -> Option<f64> {
+        self.cluster.get(self.leader, "/master/usage")?["total"]["cpu_hours_allocated"].as_f64()
     }
 
     /// Fails unless the frameworks depend on their grant, which it revokes.

@@ -37,6 +37,7 @@ fn requests_belong_to_roles() {
     expect("bob", "POST deploys", deploy("user", json!("root")), 403, "--run-as root");
     let volumes = json!({ "type": "MESOS", "volumes": [{ "containerPath": "host", "hostPath": "/" }] });
     expect("bob", "POST deploys", deploy("containerInfo", volumes), 403, "host volume");
+    expect("bob", "POST deploys", deploy("labels", json!({ "mesos.author": "ada" })), 403, "to another user");
     expect("bob", "POST deploys", deploy("labels", json!({ "mesos.drain": "cooperative" })), 403, "holds up drains");
     expect("bob", "POST deploys", deploy("runImmediately", json!({ "runAsUserOverride": "root" })), 403, "--run-as root");
     expect("bob", "POST deploys", deploy("version", json!("1")), 200, "activeDeploy");

@@ -99,6 +99,7 @@ const RULES: &[(&str, Rule)] = &[
     ("/master/reservations", Internal),
     ("/master/weights", Listing("view_roles")),
     ("/master/offers", Scoped("view_frameworks")),
+    ("/master/usage", Scoped("view_frameworks")),
     ("/master/why", Scoped("view_frameworks")),
     ("/files", Needs("access_mesos_logs")),
     ("/master/agent", Needs("access_sandboxes")),

@@ -1,14 +1,17 @@
 //! Measures containers, each at most twice a second however many clients ask.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, future::Shared, stream::FuturesUnordered};
-use libprocess::time::{millis, secs};
-use mesos_containerizer::{Boxed, Usage};
+use libprocess::{
+    Node,
+    time::{millis, secs},
+};
+use mesos_containerizer::{Boxed, Usage, host::Containers};
 use mesos_protocol::ids::ContainerId;
 use parking_lot::Mutex;
 
-use super::{Api, until};
+use crate::api::until;
 
 const MAX_AGE: Duration = millis(500);
 
@@ -21,12 +24,24 @@ const CONCURRENCY: usize = 4;
 type Measurement = Shared<Boxed<(ContainerId, Option<Usage>)>>;
 
 /// Recent measurements and their start times.
-pub(super) type Cache = Mutex<BTreeMap<ContainerId, (Duration, Measurement)>>;
+type Cache = Mutex<BTreeMap<ContainerId, (Duration, Measurement)>>;
 
-impl Api {
-    pub(super) async fn measure(&self, mut ids: Vec<ContainerId>) -> BTreeMap<ContainerId, Usage> {
+/// Clones share their measurements.
+#[derive(Clone)]
+pub(crate) struct Sampler {
+    node: Node,
+    containers: Arc<dyn Containers>,
+    cache: Arc<Cache>,
+}
+
+impl Sampler {
+    pub(crate) fn new(node: Node, containers: Arc<dyn Containers>) -> Sampler {
+        Sampler { node, containers, cache: Arc::default() }
+    }
+
+    pub(crate) async fn measure(&self, mut ids: Vec<ContainerId>) -> BTreeMap<ContainerId, Usage> {
         let now = self.node.clock().now();
-        self.usage.lock().retain(|_, (started, _)| now < *started + MAX_AGE);
+        self.cache.lock().retain(|_, (started, _)| now < *started + MAX_AGE);
         let (mut running, mut measured) = (FuturesUnordered::new(), BTreeMap::new());
         let all = async {
             loop {
@@ -44,9 +59,9 @@ impl Api {
     }
 
     fn measurement(&self, id: ContainerId) -> Measurement {
-        let mut cache = self.usage.lock();
+        let mut cache = self.cache.lock();
         let (_, measurement) = cache.entry(id.clone()).or_insert_with(|| {
-            let usage = self.host.containers.usage(&id);
+            let usage = self.containers.usage(&id);
             (self.node.clock().now(), usage.map(move |usage| (id, usage.ok())).boxed().shared())
         });
         measurement.clone()
