@@ -21,7 +21,7 @@ start_agent() {
     mesos agent --master=127.0.0.1 --work_dir=agent '--resources=cpus:4;mem:800;disk:200' \
         --isolation=cgroups/cpu,cgroups/mem,cgroups/pids,cgroups/devices,namespaces/pid \
         --cgroups_enable_cfs --cgroups_pids_limit=64 \
-        --image_providers=docker --docker_registry="$PWD/images" >>agent.log 2>&1 &
+        --image_providers=docker --docker_registry="$PWD/images" "$@" >>agent.log 2>&1 &
     agent=$!
     eventually grep -q registered agent.log
 }
@@ -127,3 +127,18 @@ eventually test -e /tmp/started
 expect '/leaf/main$' mesos exec "$(mesos tasks | awk '/TASK_RUNNING/ {print $1}')" cat /proc/self/cgroup
 mesos batch cancel 3
 eventually no_cgroups
+
+# A borrower has the lowest priority, and is evicted when an owner needs the memory.
+kill -9 $agent
+wait $agent
+start_agent --resource_estimator=usage --qos_controller=usage
+mesos execute --task='{"name": "borrower", "task_id": {"value": "borrower"},
+    "command": {"value": "cat /proc/self/oom_score_adj >/tmp/score; sleep 600"}, "resources": [
+    {"name": "cpus", "type": "SCALAR", "scalar": {"value": 1}, "revocable": {}},
+    {"name": "mem", "type": "SCALAR", "scalar": {"value": 560}, "revocable": {}}]}' >borrower.log 2>&1 &
+eventually grep -qs 1000 /tmp/score
+borrower=$(cgroups)
+expect '^1 0$' echo "$(cat "$borrower/cpu.idle") $(cat "$borrower/memory.low")"
+expect TASK_FINISHED mesos execute --name=owner '--resources=cpus:1;mem:300' \
+    --command="dd if=/dev/zero bs=220M count=1 | while [ -d $borrower ]; do sleep 1; done"
+eventually grep -q REASON_CONTAINER_PREEMPTED borrower.log

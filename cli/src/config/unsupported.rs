@@ -74,7 +74,7 @@ const AGENT: &[Group] = &[
     group(Ignored, KEY, "authentication_backoff_factor authentication_timeout_max authentication_timeout_min"),
     group(Only(&["local"]), ACLS, "authorizer"),
     group(Refused, MODULES, "secret_resolver"),
-    group(Ignored, MODULES, "disk_profile_adaptor qos_controller resource_estimator"),
+    group(Ignored, MODULES, "disk_profile_adaptor"),
     group(Ignored, "modules cannot be loaded; --container_log_max_size rotates logs", "container_logger"),
     group(
         Refused,
@@ -120,7 +120,7 @@ const AGENT: &[Group] = &[
     ),
     group(
         Ignored,
-        "oversubscription is fixed by --oversubscribed_resources, and there are no resource providers",
+        "idle resources are measured every second, and there are no resource providers",
         "csi_plugin_config_dir oversubscribed_resources_interval qos_correction_interval_min \
          resource_provider_config_dir",
     ),

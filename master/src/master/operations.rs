@@ -120,11 +120,13 @@ impl Master {
                 false
             }
         });
-        if total != agent.info.resources {
+        if total.non_revocable() != agent.info.resources.non_revocable() {
             tracing::warn!(agent = %id, %total, "correcting the agent's resources from its report");
             agent.operations.corrected = true;
             self.rescind_agent(&id);
             self.set_total(&id, total);
+        } else if total != agent.info.resources {
+            self.update_estimate(&id, total);
         }
         self.abandon_operations(&id, unknown, OperationState::Dropped, "the agent did not receive the operation");
         let acknowledged: Vec<_> = operations.into_iter().filter_map(|record| self.on_result(&id, record)).collect();

@@ -124,6 +124,15 @@ impl Master {
         Ok((conversion, total))
     }
 
+    /// Takes a total that differs only in its revocable resources. Offers that still fit stay valid.
+    pub(super) fn update_estimate(&mut self, id: &AgentId, total: Resources) {
+        let Some(agent) = self.state.agents.get(id) else { return };
+        let mut withdrawn = agent.info.resources.revocable();
+        withdrawn.subtract_what_is_there(&total);
+        self.rescind_conflicting(id, &withdrawn);
+        self.set_total(id, total);
+    }
+
     /// Rescinds offers until `needed` is free, and no offer has a copy of a shared volume in it.
     fn rescind_conflicting(&mut self, id: &AgentId, needed: &Resources) {
         let Some(agent) = self.state.agents.get(id).filter(|_| !needed.is_empty()) else { return };

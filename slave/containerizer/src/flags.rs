@@ -51,7 +51,7 @@ pub struct ContainerFlags {
           value_name = "COUNT", value_parser = clap::value_parser!(u64).range(16..=1 << 22))]
     pub(crate) cgroups_pids_limit: Option<u64>,
 
-    /// Give containers with revocable CPUs a hundredth of the usual CPU weight.
+    /// Give containers with revocable CPUs the lowest CPU weight.
     #[arg(long = "revocable_cpu_low_priority", env = "MESOS_REVOCABLE_CPU_LOW_PRIORITY",
           value_name = "BOOL", default_value_t = true,
           num_args = 0..=1, default_missing_value = "true", action = ArgAction::Set)]
@@ -181,6 +181,12 @@ impl ContainerFlags {
     /// The image flags, for changing them.
     pub fn images_mut(&mut self) -> &mut mesos_images::ImageFlags {
         &mut self.images
+    }
+
+    /// Whether both `cgroups/cpu` and `cgroups/mem` are on.
+    #[doc(hidden)]
+    pub fn isolates_cpu_and_memory(&self) -> bool {
+        isolator::parse(&self.isolation).is_ok_and(|names| names.contains("cgroups/cpu") && names.contains("cgroups/mem"))
     }
 
     /// Whether CPU or memory limits are enforced.

@@ -1,6 +1,7 @@
 //! Detects that a cgroup has run out of memory. The supervisor does this, so it works while the agent is down.
 
 use std::{
+    cell::Cell,
     fs::File,
     io,
     os::{
@@ -27,7 +28,39 @@ pub(crate) struct OomWatch {
     /// In v2, the event is counted where the limit was hit, which can be the cgroup or its leaf.
     files: Vec<File>,
     /// Only in v1.
-    event: Option<EventFd>,
+    event: Option<OomEvents>,
+}
+
+/// In v1, a cgroup is also notified when an ancestor runs out of memory. Its parent is then notified too, and earlier.
+struct OomEvents {
+    own: EventFd,
+    parent: EventFd,
+    /// Notifications of the parent that the cgroup has yet to get.
+    inherited: Cell<u64>,
+}
+
+impl OomEvents {
+    fn open(directory: &Path) -> io::Result<OomEvents> {
+        let own = subscribe(directory)?;
+        let parent = subscribe(&directory.join(".."))?;
+        Ok(OomEvents { own, parent, inherited: Cell::new(0) })
+    }
+
+    /// Consumes the notifications, and returns whether one was not for an ancestor.
+    fn take_own(&self) -> bool {
+        let Ok(count) = self.own.read() else { return false };
+        let inherited = self.inherited.get() + self.parent.read().unwrap_or(0);
+        self.inherited.set(inherited.saturating_sub(count));
+        count > inherited
+    }
+}
+
+fn subscribe(directory: &Path) -> io::Result<EventFd> {
+    let path = directory.join("memory.oom_control");
+    let control = File::open(&path).map_err(cannot("open", &path))?;
+    let event = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
+    cgroup::write(&directory.join("cgroup.event_control"), &format!("{} {}", event.as_raw_fd(), control.as_raw_fd()))?;
+    Ok(event)
 }
 
 impl OomWatch {
@@ -37,18 +70,13 @@ impl OomWatch {
         let path = cgroup.file(name);
         let mut files = vec![open(&path)?];
         files.extend(cgroup.limited_leaf().map(|leaf| open(&leaf.file(name))).transpose()?);
-        let event = (!cgroup.unified).then(|| EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK));
-        let event = event.transpose()?;
-        if let Some(event) = &event {
-            let subscription = format!("{} {}", event.as_raw_fd(), files[0].as_raw_fd());
-            cgroup::write(&path.with_file_name("cgroup.event_control"), &subscription)?;
-        }
+        let event = (!cgroup.unified).then(|| OomEvents::open(&cgroup.directory("memory"))).transpose()?;
         Ok(OomWatch { cgroup: cgroup.clone(), files, event })
     }
 
     pub(crate) fn pollables(&self) -> Vec<PollFd<'_>> {
         match &self.event {
-            Some(event) => vec![PollFd::new(event.as_fd(), PollFlags::POLLIN)],
+            Some(event) => vec![PollFd::new(event.own.as_fd(), PollFlags::POLLIN)],
             None => self.files.iter().map(|file| PollFd::new(file.as_fd(), PollFlags::POLLPRI)).collect(),
         }
     }
@@ -59,10 +87,10 @@ impl OomWatch {
         let limit = || cgroup.number(cgroup.by_version("memory.limit_in_bytes", "memory.max"));
         let peak = || cgroup.number(cgroup.by_version("memory.max_usage_in_bytes", "memory.peak")).or_else(limit);
         let exceeded = match &self.event {
-            // The event also fires for the limit of an ancestor.
+            // The event also fires when the cgroup is removed.
             Some(event) => {
                 let failed = |file| cgroup.number(file) > Some(0);
-                event.read().is_ok() && (failed("memory.failcnt") || failed("memory.memsw.failcnt") || peak() >= limit())
+                event.take_own() && (failed("memory.failcnt") || failed("memory.memsw.failcnt") || peak() >= limit())
             }
             None => self.files.iter().any(|file| oom_events(file) > Some(0)),
         };

@@ -100,6 +100,10 @@ impl Allocation {
         self.resources.scalar(name)
     }
 
+    pub(crate) fn is_revocable(&self, name: &Name) -> bool {
+        self.resources.iter().any(|resource| resource.name() == name && resource.is_revocable())
+    }
+
     /// The limit, which defaults to the request. `None` is unlimited.
     pub(crate) fn limit(&self, name: &Name) -> Option<Scalar> {
         self.limits.get(name).or(self.request(name)).filter(|limit| *limit != Scalar::MAX)

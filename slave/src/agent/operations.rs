@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use libprocess::prelude::*;
 use mesos_access::secrets::Values;
 use mesos_protocol::{
-    ids::{AgentId, UpdateUuid},
+    ids::{AgentId, ContainerId, UpdateUuid},
     messages::{
         executors,
         master_agent::ToAgent,
@@ -88,7 +88,12 @@ impl Operations {
 
 impl Agent {
     /// All resources, including reservations, volumes and revocable resources.
-    pub(super) fn total_resources(&self) -> &Resources {
+    pub(super) fn total_resources(&self) -> Resources {
+        self.lasting_resources().clone() + &self.estimate
+    }
+
+    /// All resources except for the estimate, which does not belong in the masters' registry.
+    pub(super) fn lasting_resources(&self) -> &Resources {
         self.operations.reservations.total()
     }
 
@@ -136,16 +141,21 @@ impl Agent {
         (self.operations.reservations, self.operations.is_writing) = (next, false);
         if self.membership.agent_id.as_ref() == Some(&agent_id) {
             self.operations.applied = position;
-            let (total, operations) = (self.total_resources().clone(), self.operation_records().to_vec());
-            // The newest report supersedes those that are still queued.
-            self.reports.waiting().clear();
-            self.reports.post(Report { agent_id, position, total, operations }, ctx);
+            self.report_resources(ctx);
         }
         let applied = self.operations.applied;
         while let Some(held) = self.operations.held.pop_front_if(|held| held.position <= applied) {
             self.release_held(held, ctx);
         }
         self.apply_queued(ctx);
+    }
+
+    pub(super) fn report_resources(&mut self, ctx: &mut Context<Self>) {
+        let Some(agent_id) = self.membership.agent_id.clone() else { return };
+        let (total, operations) = (self.total_resources(), self.operation_records().to_vec());
+        // The newest report supersedes those that are still queued.
+        self.reports.waiting().clear();
+        self.reports.post(Report { agent_id, position: self.operations.applied, total, operations }, ctx);
     }
 
     /// Holds a launch until the operations before it are applied, and keeps later launches and kills behind it.
@@ -193,7 +203,7 @@ impl Agent {
     }
 
     fn release_held(&mut self, Held { launch, message, values, .. }: Held, ctx: &mut Context<Self>) {
-        if let Some(missing) = launch.needs.iter().find(|one| !self.total_resources().contains_one(one)) {
+        if let Some(missing) = launch.needs.iter().find(|one| !self.lasting_resources().contains_one(one)) {
             let why = format!("the agent does not have {missing}, because its operation failed or was dropped");
             let state = if launch.is_partition_aware { TaskState::Dropped } else { TaskState::Lost };
             for key in launch.tasks {
@@ -215,10 +225,22 @@ impl Agent {
         let Some(task) = framework.tasks.get(&key.1).filter(|task| !task.is_over()) else { return };
         let Some(executor) = framework.executors.get_mut(&task.executor_id) else { return };
         let message = format!("The executor was destroyed because it did not kill task {} within the grace period", key.1);
-        executor.verdict.get_or_insert(Verdict { state: TaskState::Killed, reason: Reason::ContainerPreempted, message });
-        self.metrics.executors_preempted.add(u64::from(!executor.destroying));
         let container_id = executor.container_id.clone();
-        self.destroy(&container_id, ctx);
+        self.preempt_container(&container_id, TaskState::Killed, message, ctx);
+    }
+
+    /// Destroys a container. Its tasks end in `state`.
+    pub(super) fn preempt_container(
+        &mut self,
+        id: &ContainerId,
+        state: TaskState,
+        message: String,
+        ctx: &mut Context<Self>,
+    ) {
+        let Some(executor) = self.state.executor_mut(id) else { return };
+        executor.verdict.get_or_insert(Verdict { state, reason: Reason::ContainerPreempted, message });
+        self.metrics.executors_preempted.add(u64::from(!executor.destroying));
+        self.destroy(id, ctx);
     }
 
     fn terminate(&mut self, reason: &str, ctx: &mut Context<Self>) {

@@ -32,7 +32,7 @@ impl Agent {
             Query::Snapshot(reply) => reply.send(self.snapshot()),
             Query::Containers(reply) => reply.send(self.executor_containers(ctx.node().address().ip())),
             Query::Origin(container_id, reply) => reply.send(self.origin(&container_id)),
-            Query::Resources(reply) => reply.send((self.total_resources().clone(), self.state.used())),
+            Query::Resources(reply) => reply.send((self.total_resources(), self.state.used())),
         }
     }
 
@@ -69,7 +69,7 @@ impl Agent {
         let history = &self.state.history;
         Snapshot {
             info: AgentInfo { id: self.membership.agent_id.clone(), ..AgentInfo::clone(&self.args.info) },
-            total: self.total_resources().clone(),
+            total: self.total_resources(),
             used: self.state.used(),
             master: self.master_name(),
             operations: self.operation_records().to_vec(),

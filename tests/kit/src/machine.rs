@@ -5,7 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     net::{IpAddr, SocketAddr},
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::ExitStatus,
     sync::{
         Arc,
@@ -16,8 +16,8 @@ use std::{
 
 use libprocess::{prelude::*, testing::Sim};
 use mesos_containerizer::{
-    Boxed, Chunk, ContainerConfig, ContainerSpec, Ended, Ending, Entry, ExecutorProgram, FileError, LaunchError, Launcher,
-    Recovered, Run, Sandbox, SandboxPath, actors::Transfer,
+    Boxed, Chunk, ContainerConfig, ContainerError, ContainerSpec, Ended, Ending, Entry, ExecutorProgram, FileError,
+    LaunchError, Launcher, Recovered, Run, Sandbox, SandboxPath, Usage, actors::Transfer,
 };
 use mesos_executors::{
     batch,
@@ -87,6 +87,22 @@ struct Process {
     waiters: Mutex<Vec<Reply<Ended>>>,
     spec: Mutex<ContainerSpec>,
     saved: SavedStatus,
+    load: Mutex<Load>,
+}
+
+/// What a container uses.
+#[derive(Default)]
+struct Load {
+    cpus: f64,
+    usage: Usage,
+}
+
+impl Load {
+    fn advance(&mut self, sim: &Sim) {
+        let now = sim.test_node().clock().since_epoch().as_secs_f64();
+        self.usage.cpus_user_time_secs += self.cpus * (now - self.usage.timestamp);
+        self.usage.timestamp = now;
+    }
 }
 
 type SavedStatus = Arc<Mutex<Option<TaskStatus>>>;
@@ -183,6 +199,16 @@ impl Machine {
         self.running().iter().find(|process| process.task.as_str() == executor_id).map(|process| process.spec.lock().clone())
     }
 
+    /// Sets what a running executor's container uses from now on. A new container uses nothing.
+    pub fn set_load(&self, executor_id: &str, cpus: f64, mem_mb: u64) {
+        for process in self.running().iter().filter(|process| process.task.as_str() == executor_id) {
+            let mut load = process.load.lock();
+            load.advance(&self.0.sim);
+            load.cpus = cpus;
+            load.usage.mem_rss_bytes = mem_mb << 20;
+        }
+    }
+
     /// The nodes of executors that run.
     pub fn executors(&self) -> Vec<Node> {
         self.running().iter().map(|process| process.node.clone()).collect()
@@ -251,6 +277,7 @@ impl Machine {
             waiters,
             saved,
             spec: contents.into(),
+            load: Mutex::default(),
         });
         self.0.containers.lock().insert(config.container_id, process.clone());
         let watched = process.clone();
@@ -468,6 +495,18 @@ impl Launcher for Machine {
             (spec.resources, spec.limits) = (resources, limits);
         }
         Box::pin(async { Ok(()) })
+    }
+
+    fn usage(&self, _work_dir: &Path, id: &ContainerId) -> Boxed<Result<Usage, ContainerError>> {
+        let usage = match self.0.containers.lock().get(id) {
+            Some(process) if process.runs() => {
+                let mut load = process.load.lock();
+                load.advance(&self.0.sim);
+                Ok(load.usage.clone())
+            }
+            _ => Err(ContainerError::NotFound(id.clone())),
+        };
+        Box::pin(async { usage })
     }
 
     fn boot_id(&self) -> Option<String> {

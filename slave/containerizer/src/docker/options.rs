@@ -14,7 +14,7 @@ use mesos_protocol::{
 use super::Request;
 use crate::{
     flags::ContainerFlags,
-    isolator::{capabilities, posix::host_memory, refuse, reveal, rlimits, seccomp},
+    isolator::{capabilities, cgroups_cpu, cgroups_mem, posix::host_memory, refuse, reveal, rlimits, seccomp},
     plan::{Allocation, bytes},
     spec::ContainerSpec,
 };
@@ -47,8 +47,7 @@ impl Options {
         let Request { flags, layout, command, .. } = request;
         let allocation = &inner_allocation(&layout.allocation, request.executor_environment.is_none());
         let (mut arguments, mut env_file) = (limits(flags, allocation, None), String::new());
-        let burstable = allocation.request(&Name::MEM).filter(|mem| allocation.limits.get(&Name::MEM) > Some(*mem));
-        let score = burstable.map(|mem| 1000 - bytes(mem).min(host_memory()) * 1000 / host_memory());
+        let score = cgroups_mem::oom_score_adj(allocation);
         arguments.extend(score.map(|score| format!("--oom-score-adj={score}")));
         arguments.extend(flags.cgroups_pids_limit.map(|limit| format!("--pids-limit={limit}")));
         arguments.extend(docker.privileged.then(|| "--privileged".to_owned()));
@@ -151,7 +150,7 @@ pub(super) fn user(account: &Account) -> String {
 
 /// The options that `docker update` takes too. `current` is a running container's memory limit, which is never lowered.
 pub(super) fn limits(flags: &ContainerFlags, allocation: &Allocation, current: Option<u64>) -> Vec<String> {
-    let cpus = allocation.request(&Name::CPUS).map_or(0.0, |cpus| cpus.as_f64());
+    let cpus = cgroups_cpu::weight(flags, allocation);
     let is_capped = flags.cgroups_enable_cfs || allocation.limits.get(&Name::CPUS).is_some();
     let quota =
         allocation.limit(&Name::CPUS).filter(|_| is_capped).map(|cpus| ((cpus.as_f64() * 1e5).round() as i64).max(1000));

@@ -5,7 +5,12 @@ use std::io;
 use mesos_protocol::{resources::Name, values::Scalar};
 
 use super::{Container, Isolator, posix::ticks_per_second};
-use crate::{cgroup::Cgroup, control::Usage, plan::Allocation};
+use crate::{
+    cgroup::Cgroup,
+    control::Usage,
+    flags::ContainerFlags,
+    plan::{Allocation, Layout},
+};
 
 /// The kernel's default period.
 const PERIOD_MICROS: f64 = 100_000.0;
@@ -20,13 +25,13 @@ impl Isolator for Cpu {
     fn update(&self, container: &Container, previous: Option<&Allocation>) -> io::Result<()> {
         let Some(cgroup) = container.cgroup("cpu") else { return Ok(()) };
         let Container { allocation, flags, .. } = container;
-        let mut cpus = allocation.request(&Name::CPUS).map_or(0.0, |cpus| cpus.as_f64());
-        if flags.revocable_cpu_low_priority && allocation.resources.revocable().scalar(&Name::CPUS).is_some() {
-            cpus /= 100.0;
+        // The kernel refuses to set the weight of an idle cgroup.
+        if previous.is_some() {
+            set_idle(cgroup, false)?;
         }
-        match cgroup.unified {
-            true => cgroup.set("cpu.weight", ((cpus * 100.0).round() as u64).clamp(1, 10_000))?,
-            false => cgroup.set("cpu.shares", ((cpus * 1024.0) as u64).max(2))?,
+        set_weight(cgroup, weight(flags, allocation))?;
+        if has_low_priority(flags, allocation) {
+            set_idle(cgroup, true)?;
         }
         let capped = flags.cgroups_enable_cfs || allocation.limits.get(&Name::CPUS).is_some();
         let limit = allocation.limit(&Name::CPUS).filter(|_| capped);
@@ -58,6 +63,41 @@ impl Isolator for Cpu {
         usage.cpus_nr_throttled = stat.get("nr_throttled").map(|count| count as u32);
         let (key, unit) = cgroup.by_version(("throttled_time", 1e9), ("throttled_usec", 1e6));
         usage.cpus_throttled_time_secs = stat.get(key).map(|time| time as f64 / unit);
+    }
+}
+
+fn has_low_priority(flags: &ContainerFlags, allocation: &Allocation) -> bool {
+    flags.revocable_cpu_low_priority && allocation.is_revocable(&Name::CPUS)
+}
+
+/// A container's weight in CPUs. Zero stands for the lowest weight.
+pub(crate) fn weight(flags: &ContainerFlags, allocation: &Allocation) -> f64 {
+    match allocation.request(&Name::CPUS) {
+        Some(cpus) if !has_low_priority(flags, allocation) => cpus.as_f64(),
+        _ => 0.0,
+    }
+}
+
+fn set_weight(cgroup: &Cgroup, cpus: f64) -> io::Result<()> {
+    match cgroup.unified {
+        true => cgroup.set("cpu.weight", ((cpus * 100.0).round() as u64).clamp(1, 10_000)),
+        false => cgroup.set("cpu.shares", ((cpus * 1024.0) as u64).max(2)),
+    }
+}
+
+/// An idle cgroup loses the CPU as soon as a sibling wakes up. Linux has this since 5.15.
+fn set_idle(cgroup: &Cgroup, is_idle: bool) -> io::Result<()> {
+    if cgroup.file("cpu.idle").exists() { cgroup.set("cpu.idle", u8::from(is_idle)) } else { Ok(()) }
+}
+
+/// A killed process needs CPU time to exit and free its memory. At the lowest weight, it gets almost none on a busy host.
+pub(crate) fn raise_weight_for_exit(layout: &Layout) -> io::Result<()> {
+    match layout.own_cgroup() {
+        Some(cgroup) if cgroup.has("cpu") && layout.allocation.is_revocable(&Name::CPUS) => {
+            set_idle(cgroup, false)?;
+            set_weight(cgroup, 1.0)
+        }
+        _ => Ok(()),
     }
 }
 

@@ -21,11 +21,9 @@ impl Isolator for Memory {
         &["memory"]
     }
 
-    /// When the host runs out of memory, containers that may exceed their request are killed first.
-    fn prepare(&self, _new: &NewContainer, plan: &mut Plan) -> io::Result<()> {
-        let allocation = &plan.layout.allocation;
-        let burstable = allocation.request(&Name::MEM).filter(|request| allocation.limits.get(&Name::MEM) > Some(*request));
-        plan.oom_score_adj = burstable.map(|request| 1000 - bytes(request).min(host_memory()) * 1000 / host_memory());
+    fn prepare(&self, new: &NewContainer, plan: &mut Plan) -> io::Result<()> {
+        let borrowing_parent = new.parent.filter(|parent| is_borrower(&parent.allocation));
+        plan.oom_score_adj = oom_score_adj(&borrowing_parent.unwrap_or(&plan.layout).allocation);
         Ok(())
     }
 
@@ -36,7 +34,8 @@ impl Isolator for Memory {
         // Linux is removing the soft limit of v1.
         let soft = cgroup.by_version("memory.soft_limit_in_bytes", "memory.low");
         if cgroup.file(soft).exists() {
-            cgroup.set_limit(soft, Some(request))?;
+            // Borrowed memory is reclaimed first.
+            cgroup.set_limit(soft, Some(if allocation.is_revocable(&Name::MEM) { 0 } else { request }))?;
         }
         let extra = if container.layout.item_limits.is_some() { item_cgroups::EXTRA_BYTES } else { 0 };
         let limit = match allocation.limits.get(&Name::MEM) {
@@ -60,6 +59,20 @@ impl Isolator for Memory {
         usage.mem_cache_bytes = usage.mem_file_bytes;
         usage.mem_rss_bytes = usage.mem_anon_bytes.unwrap_or(0);
     }
+}
+
+fn is_borrower(allocation: &Allocation) -> bool {
+    allocation.is_revocable(&Name::CPUS) || allocation.is_revocable(&Name::MEM)
+}
+
+/// When the host runs out of memory, borrowers are killed first, and then containers that may exceed their request.
+pub(crate) fn oom_score_adj(allocation: &Allocation) -> Option<u64> {
+    if is_borrower(allocation) {
+        return Some(1000);
+    }
+    let request = allocation.request(&Name::MEM).filter(|request| allocation.limits.get(&Name::MEM) > Some(*request))?;
+    // The kernel adds the thousandths of memory in use. Rounding up keeps a container within its request below any borrower.
+    Some(1000 - (bytes(request).min(host_memory()) * 1000).div_ceil(host_memory()))
 }
 
 fn hard_limit_file(cgroup: &Cgroup) -> &'static str {

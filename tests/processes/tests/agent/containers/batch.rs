@@ -1,5 +1,7 @@
 //! The batch executor in real containers, driven through the batch scheduler's REST API.
 
+mod lending;
+
 use libprocess::http::{Client, Request};
 use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 
