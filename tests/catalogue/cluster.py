@@ -92,6 +92,15 @@ def settings(options):
     return words
 
 
+def remove_cgroups(prefix):
+    """Removes the cgroup roots named PREFIX-*, which killed agents leave behind."""
+    mount = Path("/sys/fs/cgroup")
+    for root in [*mount.glob(f"{prefix}-*"), *mount.glob(f"*/{prefix}-*")]:
+        for directory, _, _ in os.walk(root, topdown=False):
+            os.rmdir(directory)
+    return True
+
+
 class Agent:
     """An agent in a PID namespace of its own, so that its tasks end with it, as when its host crashes."""
 

@@ -4,7 +4,7 @@ import os
 import time
 from pathlib import Path
 
-from cluster import MASTER, PROGRAM, step, wait_for
+from cluster import MASTER, PROGRAM, remove_cgroups, step, wait_for
 from hadoop import CONFIG, CONTAINER_MEM, JAVA_OPTIONS, ON_WORKERS, ROLE, Yarn, cluster_with_workers, finish
 
 TASKS = int(os.environ["MAKESPAN_TASKS"])
@@ -54,15 +54,6 @@ def compare(cluster):
     yarn.wait_for_nodes(1)
     split = makespan(cluster, yarn, "split", "worker2")
     Path(os.environ["MAKESPAN_RESULT"]).write_text(f"{shared} {split}")
-
-
-def remove_cgroups(prefix):
-    """The agents were killed, so theirs are left."""
-    mount = Path("/sys/fs/cgroup")
-    for root in [*mount.glob(f"{prefix}-*"), *mount.glob(f"*/{prefix}-*")]:
-        for directory, _, _ in os.walk(root, topdown=False):
-            os.rmdir(directory)
-    return True
 
 
 cluster = cluster_with_workers(2, round(UNITS * UNIT_CPUS, 2))
