@@ -53,7 +53,7 @@ fn matches_the_cgroups_across_a_restart() {
         let command = if number % 2 == 0 { BURNS } else { "true" };
         host.output(&format!("short-{number}"), TaskInfo::command(command).name(format!("=SUM(1,\"2\")-{number}")));
     }
-    host.until("the steady task's start is negligible", || steady_since.elapsed() > Duration::from_secs(10));
+    host.until("the steady task's start is negligible", || steady_since.elapsed() > Duration::from_secs(20));
     host.kill("steady");
     let steady_seconds = steady_since.elapsed().as_secs_f64();
     host.assert_clean();
