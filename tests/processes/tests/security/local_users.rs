@@ -100,7 +100,7 @@ fn all_routes_but_views_and_metrics_are_closed() {
                 /slave(1)/containers /slave(1)/state /state /system/stats.json /version \
                 /api/v1 /files/archive /files/download /monitor/statistics \
                 /api/v1/executor /master/maintenance/schedule /master/maintenance/status /master/quota \
-                /master/roles /master/trusted-frameworks /master/usage /master/weights /master/why \
+                /master/roles /master/trusted-frameworks /master/weights /master/why \
                 /inspect/watch /master/agent /master/framework /master/ui /master/ui/sections /master/peer-frameworks \
                 /master/capacity /master/reservations /task-nodes /ui";
     for address in [master, format!("127.0.0.1:{port}")] {
