@@ -1,6 +1,6 @@
 //! What the demands of one class have in common.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use mesos_driver::placement::{Constraint, Needs};
 use mesos_protocol::{
@@ -22,6 +22,7 @@ pub(super) struct ClassKey {
     unit: u32,
     holds_offers: bool,
     per_offer: Option<(String, u32)>,
+    time_limit: Option<Duration>,
     constraints: Vec<Vec<String>>,
     lenient_constraints: Vec<Vec<String>>,
     agents: Option<BTreeSet<AgentId>>,
@@ -36,11 +37,12 @@ impl ClassKey {
             replica: demand.replica.clone().map(ReplicaKey::new),
             share: demand.share.clone(),
             role: role.clone(),
-            needs: demand.needs.clone(),
+            needs: demand.widest_needs(),
             executor: demand.executor.as_ref().map(|executor| executor.executor_id.clone()),
             unit: demand.unit(),
             holds_offers: demand.holds_offers,
             per_offer: demand.per_offer.clone(),
+            time_limit: demand.time_limit,
             constraints: parts(&demand.constraints),
             lenient_constraints: parts(&demand.lenient_constraints),
             agents: demand.agents.clone(),

@@ -1,6 +1,9 @@
 //! Volumes that are reserved without CPUs and memory, and that task groups use one after another.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use mesos_driver::placement::{Matched, Needs};
 use mesos_protocol::{ids::AgentId, resources::Resources, roles::Role};
@@ -65,7 +68,11 @@ impl Pass {
         Ok(home)
     }
 
-    pub(super) fn fit_with_volumes(&mut self, waiting: &Waiting) -> Result<Vec<(usize, Matched)>, Option<String>> {
+    pub(super) fn fit_with_volumes(
+        &mut self,
+        waiting: &Waiting,
+        now: Duration,
+    ) -> Result<Vec<(usize, Matched)>, Option<String>> {
         let is_usable = |index: usize| {
             let offer = self.slots[index].offers.offer();
             offer.role == waiting.role && waiting.demand.allows_agent(&offer.agent_id)
@@ -75,7 +82,7 @@ impl Pass {
                 return Err(Some(format!("the volume {id} is not offered; it serves one task group at a time")));
             }
         }
-        let mut matches = self.fit(waiting)?;
+        let mut matches = self.fit(waiting, &waiting.demand.needs, now)?;
         for id in &waiting.demand.volumes {
             if let Some((_, volume)) = self.reservations.remove(id) {
                 matches[0].1.resources.add(&volume);
