@@ -49,6 +49,7 @@ impl Batch {
             Precedence::Preemption => "running jobs are giving up slots for it".to_owned(),
             Precedence::Priority => "higher priority".to_owned(),
             Precedence::Age => "submitted earlier".to_owned(),
+            _ => return Some(format!("behind job {owner}")),
         };
         Some(format!("behind job {owner} ({reason})"))
     }

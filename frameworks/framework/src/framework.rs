@@ -72,7 +72,6 @@ pub trait Framework: Sized + Send + 'static {
     }
 
     /// The time by which a task will have ended, if it has a limit. Backfill relies on it.
-    #[doc(hidden)]
     fn ends_by(&self, _task: &Task, _step: &Step) -> Option<Duration> {
         None
     }

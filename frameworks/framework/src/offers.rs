@@ -82,12 +82,12 @@ use mesos_protocol::{
 use serde::{Deserialize, Serialize};
 
 pub use self::group::TaskGroup;
-pub use self::{avoided::Avoid, pool::AgentOffers};
 #[doc(hidden)]
+pub use self::subscription::{RoleChange, Subscription, Work};
+pub use self::{avoided::Avoid, pool::AgentOffers};
 pub use self::{
     forecast::{Forecast, Prospect},
     order::Precedence,
-    subscription::{RoleChange, Subscription, Work},
 };
 pub(crate) use self::{
     matching::place,
@@ -214,7 +214,6 @@ impl Demand {
 
     /// Lets a task use offers that are held for a demand which cannot start within this time. The framework must then end
     /// the task by [`Placement::deadline`].
-    #[doc(hidden)]
     pub fn time_limit(self, time_limit: Option<Duration>) -> Demand {
         Demand { time_limit, ..self }
     }
@@ -316,7 +315,6 @@ impl Demand {
     }
 
     /// What one task or gang adds to the use of its [share](Self::share), in thousandths of a CPU.
-    #[doc(hidden)]
     pub fn unit_weight(&self) -> u64 {
         weight(self.needs.amount(&Name::CPUS), self.needs.amount(&Name::MEM)).saturating_mul(self.unit().into())
     }
@@ -353,7 +351,6 @@ pub struct Placement {
     /// Where the tasks of the gang run, with those of one agent next to each other. A single task is the only member.
     pub members: Arc<[Member]>,
     /// Set for a backfilled task: an earlier demand needs the resources at this time.
-    #[doc(hidden)]
     pub deadline: Option<Duration>,
     resources: Resources,
 }

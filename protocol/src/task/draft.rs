@@ -152,7 +152,6 @@ impl TaskDraft {
     }
 
     /// Names the workload and the user that `mesos usage` charges for the task.
-    #[doc(hidden)]
     pub fn charged_to(mut self, workload: &str, author: Option<&str>) -> TaskDraft {
         self.labels = crate::usage::charged_to(self.labels, workload, author);
         self

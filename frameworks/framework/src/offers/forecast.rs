@@ -17,6 +17,7 @@ const UNKNOWN: Duration = Duration::MAX;
 
 /// The prospects of all demands.
 #[derive(Debug, Default)]
+#[non_exhaustive]
 pub struct Forecast {
     /// By owner.
     pub prospects: BTreeMap<String, Prospect>,
@@ -26,6 +27,7 @@ pub struct Forecast {
 
 /// Where one demand stands.
 #[derive(Clone, Debug, Default)]
+#[non_exhaustive]
 pub struct Prospect {
     /// The owner just ahead of it in its role.
     pub behind: Option<(String, Precedence)>,
@@ -34,8 +36,9 @@ pub struct Prospect {
 }
 
 impl Step {
+    /// Estimates when each demand starts. It needs [`watch_agents`](Self::watch_agents).
+    ///
     /// `end_of` says when a task ends, and `run_time` how long each queued task of an owner runs.
-    #[doc(hidden)]
     pub fn forecast(
         &self,
         end_of: impl Fn(&Task) -> Option<Duration>,

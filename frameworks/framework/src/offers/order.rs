@@ -5,6 +5,7 @@ use crate::{Step, tasks::Tasks};
 
 /// Why one demand is ahead of another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Precedence {
     /// Tasks have been preempted for it.
     Preemption,
@@ -20,7 +21,6 @@ pub enum Precedence {
 
 impl Step {
     /// Orders a share as if it used this many more thousandths of a CPU. `None` forgets the share. This is not stored.
-    #[doc(hidden)]
     pub fn set_past_use(&mut self, share: &str, weight: Option<u64>) {
         match weight {
             Some(weight) => self.queue.past_use.insert(share.to_owned(), weight),

@@ -128,15 +128,19 @@ fn jobs_start_when_estimated() {
         rig.queue(timed(30, json!({"array": "1-8", "cpus": 2}))).await;
         let too_large = rig.queue(timed(10, json!({"cpus": 5}))).await;
         let mut estimates = Vec::new();
-        for spec in [json!({"gang": 8}), json!({"array": "1-4", "cpus": 4}), json!({})] {
+        for spec in [json!({"gang": 8}), json!({"array": "1-4", "cpus": 4})] {
             let job = rig.queue(timed(20, spec)).await;
             estimates.push((job, rig.estimate(job).await.unwrap()));
         }
+        let small = rig.queue(timed(20, json!({}))).await;
+        let latest_start = rig.estimate(small).await.unwrap();
         assert_eq!(rig.estimate(too_large).await, None);
         for (job, estimate) in estimates {
             let error = rig.ends(job, "succeeded").await["started"].as_f64().unwrap() - estimate;
             assert!(error.abs() < 4.0, "job {job} started {error} s late");
         }
+        // The array holds only one agent, so this job may start early on the other.
+        assert!(rig.ends(small, "succeeded").await["started"].as_f64().unwrap() < latest_start + 4.0);
     });
 }
 
