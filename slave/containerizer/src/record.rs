@@ -147,6 +147,14 @@ mod tests {
     }
 
     #[test]
+    fn reads_the_optional_members_of_version_4() {
+        let record = parse(include_str!("../fixtures/record-v4-pod"), "boot-1").unwrap();
+        let layout = record.layout.unwrap();
+        assert!(layout.takes_input() && layout.pod_files().is_some());
+        assert_eq!(record.exited.unwrap().usage.unwrap().peak_bytes, 4096);
+    }
+
+    #[test]
     fn reboot_voids_pids_but_not_the_exit() {
         let record = parse(V2, "boot-2").unwrap();
         assert_eq!((record.executor, record.processes, record.exited.unwrap().status), (None, None, Some(256)));

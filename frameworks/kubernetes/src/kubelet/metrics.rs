@@ -119,7 +119,9 @@ impl Kubelet {
                 self.apply(&format!("/apis/apiregistration.k8s.io/v1/apiservices/{API_SERVICE}"), &api).await
             };
             let failure = applied.await.err();
-            if let Some(cause) = failure.as_ref().filter(|_| failure != reported) {
+            if let Some(cause) = &failure
+                && failure != reported
+            {
                 tracing::warn!("cannot register the API for `kubectl top`: {cause}");
             }
             reported = failure;
