@@ -105,6 +105,8 @@ class Manifests(Namespace):
         usage = r"busy-\S+ +main +[1-9]\d*m +\d+Mi"
         until("its usage", lambda: re.search(usage, self.kubectl("top", "pods", "--containers", "-l", "app=busy")))
         assert len(re.findall(r"\d+m +\d+%", self.kubectl("top", "nodes"))) == len(self.site.agents)
+        self.kubectl("create", "rolebinding", "team", "--clusterrole=edit", "--user=team")
+        until("a member's view", lambda: "busy-" in self.kubectl("top", "pods", "--as=team"))
 
     def capabilities(self, pod):
         self.prints(pod, "grep -h CapEff /proc/1/status /proc/self/status", "CapEff: 0000000000001000 " * 2)
@@ -272,6 +274,11 @@ def exec_cp_and_port_forward(space):
 
 
 def attach_and_logs(space):
+    # busybox's cat splices its input to its output.
+    options = {"stdin": True, "stdinOnce": True, "securityContext": {"runAsUser": 1200}}
+    space.start("copy", "httpd -p 80 && exec cat", options)
+    space.ready("copy")
+    assert space.kubectl("attach", "-i", "copy", input="line\n" * 50_000) == "line\n" * 50_000
     space.start("filter", "echo early >&2; sleep 2; tr a-z A-Z", {"stdin": True, "stdinOnce": True})
     space.ready("filter")
     assert space.kubectl("attach", "-i", "filter", input="late\n") == "LATE\n"

@@ -76,6 +76,7 @@ class Guestbook:
         )
         assert self.in_frontend("seq 100000 | redis-cli -h redis-leader -x echo | grep -c .") == "100000\n"
         assert f"6379 redis-0.members.{DOMAIN}" in self.in_frontend(f"nslookup -type=srv _client._tcp.members.{DOMAIN}")
+        assert self.kubectl("exec", "redis-0", "--", "hostname", "-f") == f"redis-0.members.{DOMAIN}\n"
         assert "NXDOMAIN" in self.in_frontend(f"nslookup absent.{DOMAIN} || true")
         assert "ada" in self.in_frontend("wget -qO- http://frontend/cgi-bin/sign?ada")
 

@@ -239,7 +239,7 @@ impl Launch<'_> {
             policy => policy,
         };
         let mounts = volumes::of(self, container, budget)?;
-        let mut options = security::options(self.pod, container, user);
+        let mut options = security::options(self.pod, container);
         options["scratch"] = json!(mounts.scratch);
         options["host_paths"] = json!(mounts.host_paths);
         options["confines_host_paths"] = json!(!self.mapping.allows_host_path("/"));

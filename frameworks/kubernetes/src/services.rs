@@ -14,6 +14,8 @@ use crate::{cluster::below, model::Pod, status::Problem, watch::Change};
 pub(crate) const DOMAIN: &str = "cluster.local";
 /// The agent writes the container's `/etc/resolv.conf` from this label of its network.
 const DNS_LABEL: &str = "mesos.dns";
+/// With this one, it puts the fully qualified name into `/etc/hosts`.
+const DOMAIN_LABEL: &str = "mesos.domain";
 
 /// The spec of a Service.
 #[derive(Default, Deserialize)]
@@ -40,6 +42,7 @@ pub(crate) struct Port {
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Naming {
     enable_service_links: Option<bool>,
+    subdomain: Option<String>,
     dns_policy: String,
     dns_config: Option<DnsConfig>,
 }
@@ -151,8 +154,16 @@ impl Services {
         variables
     }
 
-    /// Without a label, the pod gets the agent's default resolver.
     pub(crate) fn network_labels(&self, pod: &Pod) -> Labels {
+        let labels = self.resolver_label(pod);
+        match &pod.spec.naming.subdomain {
+            Some(subdomain) => labels.with(DOMAIN_LABEL, format!("{subdomain}.{}.svc.{DOMAIN}", pod.metadata.namespace)),
+            None => labels,
+        }
+    }
+
+    /// Without a label, the pod gets the agent's default resolver.
+    fn resolver_label(&self, pod: &Pod) -> Labels {
         let mut nameservers = Vec::new();
         let mut search = Vec::new();
         let mut options = BTreeMap::new();

@@ -410,6 +410,11 @@ services:
         metadata: { name: mesos-node }
         roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: mesos-node }
         subjects: [{ apiGroup: rbac.authorization.k8s.io, kind: User, name: mesos-node }]
+      metrics-reader.yaml: |
+        apiVersion: rbac.authorization.k8s.io/v1
+        kind: ClusterRole
+        metadata: { name: mesos-metrics-reader, labels: { rbac.authorization.k8s.io/aggregate-to-view: "true" } }
+        rules: [{ apiGroups: [metrics.k8s.io], resources: [pods, nodes], verbs: [get, list] }]
       driver.yaml: |
         apiVersion: storage.k8s.io/v1
         kind: CSIDriver
@@ -460,6 +465,7 @@ services:
           apply admin "rbac.authorization.k8s.io/v1/$kind/mesos-bridge" <"$kind.yaml"
           apply admin "rbac.authorization.k8s.io/v1/$kind/mesos-node" <"node-$kind.yaml"
         done
+        apply admin rbac.authorization.k8s.io/v1/clusterroles/mesos-metrics-reader <metrics-reader.yaml
         apply admin storage.k8s.io/v1/csidrivers/mesos.apache.org <driver.yaml
         # An administrator may have changed the class.
         class=storage.k8s.io/v1/storageclasses/mesos

@@ -190,7 +190,8 @@ impl Networks {
         }
         let hostname = hostname(id, info);
         let own = networks.iter().flat_map(|network| &network.ip_addresses).filter_map(|address| address.ip.as_ref());
-        let hosts: String = own.map(|ip| format!("{ip} {hostname}\n")).collect();
+        let names = dns::host_names(&hostname, &networks)?;
+        let hosts: String = own.map(|ip| format!("{ip} {names}\n")).collect();
         for (name, text) in [
             ("hosts", format!("127.0.0.1 localhost\n::1 localhost\n{hosts}")),
             ("hostname", format!("{hostname}\n")),
@@ -275,6 +276,8 @@ fn create(directory: &Path) -> io::Result<()> {
     let create = move || {
         unshare(CloneFlags::CLONE_NEWNET)?;
         sys::enable_loopback()?;
+        // As under Docker, every user may bind low ports here. An agent in a container may have a read-only /proc/sys.
+        let _ = fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0");
         Ok(mount(Some("/proc/thread-self/ns/net"), &path, None::<&str>, MsFlags::MS_BIND, None::<&str>)?)
     };
     // The thread ends in the namespace.

@@ -3,6 +3,7 @@
 //! The options come from a task's label, which the masters do not check. So none may give more than the task's user has.
 
 pub(crate) mod files;
+pub(crate) mod input;
 pub(crate) mod log;
 pub(crate) mod user;
 pub(crate) mod volumes;
@@ -19,7 +20,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Options {
-    /// Replaces the image's user. The task's user must be root.
+    /// Replaces the image's user. The task's user must be root, or have this uid.
     uid: Option<u32>,
     /// The image's user replaces root, and must not be root too.
     non_root: bool,

@@ -55,7 +55,7 @@ use crate::{
     oom::OomWatch,
     output::Pipe,
     plan::{Kind, Layout, Namespace},
-    pod::log::TimedLog,
+    pod::{input::Input, log::TimedLog},
     record::{self, Exited, Line, Processes},
     sockets, sys,
 };
@@ -182,8 +182,7 @@ struct Supervisor {
     /// stdout and stderr. A session has neither.
     output: Vec<Pipe>,
     timed_log: Option<TimedLog>,
-    /// The other end of a standard input that is no terminal. It is a socket, so that any copy can end the input.
-    input: Option<UnixStream>,
+    input: Option<Input>,
     /// The socket to the executor, until it closes.
     control: Option<UnixStream>,
     line: Vec<u8>,
@@ -208,9 +207,9 @@ impl Supervisor {
         let timed_log = plan.layout.pod.as_ref().map(|_| TimedLog::create(&plan.layout.sandbox)).transpose()?;
         let mut input = None;
         if plan.layout.takes_input() && plan.layout.tty.is_none() {
-            let (ours, theirs) = UnixStream::pair()?;
+            let (ours, theirs) = Input::open(plan.layout.user.as_ref().map(|user| user.uid))?;
             input = Some(ours);
-            stdin = theirs.into();
+            stdin = theirs;
         }
         let watched = plan.layout.cgroup.as_ref().filter(|cgroup| cgroup.has("memory") && plan.layout.item_limits.is_none());
         let oom = watched.map(OomWatch::open).transpose()?;
@@ -281,6 +280,7 @@ impl Supervisor {
             ];
             let readable = sources.iter().flatten().chain(&pipes).map(|fd| PollFd::new(*fd, PollFlags::POLLIN));
             let mut fds: Vec<_> = readable.chain(self.oom.iter().flat_map(OomWatch::pollables)).collect();
+            fds.extend(self.input.as_ref().and_then(Input::pollable));
             match poll(&mut fds, timeout) {
                 Err(Errno::EINTR) => continue,
                 polled => polled?,
@@ -307,8 +307,11 @@ impl Supervisor {
                 self.serve_executor();
             }
             if let Some(listener) = self.terminal.as_ref().filter(|_| attached) {
-                let input = self.input.as_ref().map_or(self.output[0].reader(), AsFd::as_fd);
+                let input = self.input.as_ref().map_or(self.output[0].reader(), Input::for_agents);
                 let _ = listener.accept().and_then(|(agent, _)| descriptors::send(&agent, input));
+            }
+            if let Some(input) = &mut self.input {
+                input.copy();
             }
             // A failed write is retried in the next round.
             let _ = self.copy_output();

@@ -36,11 +36,11 @@ pub(super) fn user<'a>(pod: &Pod, container: &Container, mapping: &'a Mapping) -
 }
 
 /// The agent's options for a container, without those for its volumes.
-pub(super) fn options(pod: &Pod, container: &Container, user: Option<&User>) -> Value {
+pub(super) fn options(pod: &Pod, container: &Container) -> Value {
     let own = &container.security_context;
     let shared = &pod.spec.security_context;
     json!({
-        "uid": own.run_as_user.or(shared.run_as_user).filter(|uid| user.is_some_and(|user| user.uid != Some(*uid))),
+        "uid": own.run_as_user.or(shared.run_as_user),
         "non_root": own.run_as_non_root.or(shared.run_as_non_root) == Some(true),
         "gid": own.run_as_group.or(shared.run_as_group),
         "groups": shared.supplemental_groups,

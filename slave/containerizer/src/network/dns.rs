@@ -11,6 +11,9 @@ use crate::isolator::refuse;
 /// The label of a `NetworkInfo` with the container's own [`Dns`], as JSON.
 const LABEL: &str = "mesos.dns";
 
+/// The label with the domain of the container's host name.
+const DOMAIN_LABEL: &str = "mesos.domain";
+
 /// The servers behind systemd-resolved, whose own address is on the host's loopback.
 const UPSTREAM_FILE: &str = "/run/systemd/resolve/resolv.conf";
 
@@ -117,6 +120,17 @@ pub(super) fn apply_label(default: String, networks: &[NetworkInfo]) -> io::Resu
         Ok(_) => refuse(format!("the label {LABEL} needs nameservers, and its names and options cannot have spaces")),
         Err(error) => refuse(format!("the label {LABEL} must be JSON with nameservers, search and options: {error}")),
     }
+}
+
+/// The container's names in `/etc/hosts`. `hostname -f` prints the first.
+pub(super) fn host_names(hostname: &str, networks: &[NetworkInfo]) -> io::Result<String> {
+    let Some(domain) = networks.iter().find_map(|network| network.labels.get(DOMAIN_LABEL)) else {
+        return Ok(hostname.to_owned());
+    };
+    if !domain.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte)) {
+        return refuse(format!("the label {DOMAIN_LABEL} may have only letters, digits, dots and dashes"));
+    }
+    Ok(format!("{hostname}.{domain} {hostname}"))
 }
 
 fn host_file() -> String {

@@ -26,7 +26,13 @@ pub(crate) fn choose(
     rootfs: &Path,
 ) -> io::Result<Account> {
     let mut user = match (options.uid, of_image) {
-        (Some(uid), _) if authorized.uid != 0 => return refuse(format!("only a task of root may choose the uid {uid}")),
+        (Some(uid), _) if uid == authorized.uid && uid == current.uid => current,
+        (Some(uid), _) if authorized.uid != 0 => {
+            return refuse(format!(
+                "{} has the uid {} on this agent, not {uid}; map a user with that uid, and create the pod again",
+                authorized.name, authorized.uid
+            ));
+        }
         (Some(uid), _) => look_up(uid, rootfs)?,
         (None, Some(of_image)) if options.non_root && current.uid == 0 => of_image.clone(),
         (None, _) => current,
