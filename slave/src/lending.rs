@@ -20,6 +20,8 @@ pub(crate) use self::flags::LendingFlags;
 use self::{controller::Controller, estimator::Estimator};
 use crate::{agent, sampler::Sampler};
 
+const CONTROLLER: &str = "qos_controller";
+
 /// To the agent.
 #[derive(Debug)]
 pub(crate) enum Request {
@@ -58,11 +60,11 @@ pub(crate) async fn start(
         return Ok(());
     }
     // The backoff keeps the restart rate below the intensity.
-    let supervisor = parent.supervisor("lending").intensity(100, mins(1)).backoff(secs(1)..=secs(10)).start().await?;
-    let controller = match flags.evicts() {
-        true => Some(supervisor.child::<Controller>("qos_controller", agent.clone()).start().await?),
-        false => None,
-    };
-    supervisor.child::<Estimator>("resource_estimator", estimator::Args { agent, controller, sampler }).start().await?;
+    let mut supervisor = parent.supervisor("lending").intensity(100, mins(1)).backoff(secs(1)..=secs(10));
+    // Only static children come back when the supervisor restarts with the agent.
+    if flags.evicts() {
+        supervisor = supervisor.with::<Controller>(CONTROLLER, agent.clone(), |child| child);
+    }
+    supervisor.with::<Estimator>("resource_estimator", estimator::Args { agent, sampler }, |child| child).start().await?;
     Ok(())
 }

@@ -190,7 +190,7 @@ impl Networks {
         }
         let hostname = hostname(id, info);
         let own = networks.iter().flat_map(|network| &network.ip_addresses).filter_map(|address| address.ip.as_ref());
-        let names = dns::host_names(&hostname, &networks)?;
+        let names = dns::host_names(hostname, &networks)?;
         let hosts: String = own.map(|ip| format!("{ip} {names}\n")).collect();
         for (name, text) in [
             ("hosts", format!("127.0.0.1 localhost\n::1 localhost\n{hosts}")),

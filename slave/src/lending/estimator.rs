@@ -10,7 +10,7 @@ use mesos_containerizer::Usage;
 use mesos_protocol::{ids::ContainerId, resources::Resources, values::MiB};
 
 use super::{
-    Holdings, Request,
+    CONTROLLER, Holdings, Request,
     load::{Load, Meter, ResourceLoad},
 };
 use crate::{agent, sampler::Sampler};
@@ -30,7 +30,6 @@ const HEADROOM_STEPS: f64 = 2.0;
 #[derive(Clone)]
 pub(super) struct Args {
     pub(super) agent: Pid<agent::Message>,
-    pub(super) controller: Option<Pid<Load>>,
     pub(super) sampler: Sampler,
 }
 
@@ -42,6 +41,7 @@ pub(super) enum Message {
 
 pub(super) struct Estimator {
     args: Args,
+    controller: Option<Pid<Load>>,
     meter: Meter,
     recent: VecDeque<Load>,
 }
@@ -52,7 +52,7 @@ impl Actor for Estimator {
 
     async fn start(args: Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.after(INTERVAL, Key("measure"), Message::Measure);
-        Ok(Estimator { args, meter: Meter::default(), recent: VecDeque::new() })
+        Ok(Estimator { args, controller: ctx.node().find(CONTROLLER), meter: Meter::default(), recent: VecDeque::new() })
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
@@ -88,7 +88,7 @@ impl Estimator {
         self.recent.push_back(load.clone());
         // The estimate goes first, so that the master does not offer an evicted task's resources again.
         let _ = self.args.agent.tell(agent::Message::Lending(Request::Estimate(self.estimate())));
-        if let Some(controller) = &self.args.controller {
+        if let Some(controller) = &self.controller {
             let _ = controller.tell(load);
         }
     }

@@ -181,7 +181,10 @@ impl ExecutorData {
     /// The words of the line, if it needs no shell.
     pub(crate) fn words(&self) -> Option<Vec<String>> {
         let line = self.line();
-        shlex::split(&line).filter(|_| !line.contains(['$', '`', ';', '&', '|', '<', '>']))
+        if line.contains(['$', '`', ';', '&', '|', '<', '>']) {
+            return None;
+        }
+        shlex::split(&line)
     }
 }
 

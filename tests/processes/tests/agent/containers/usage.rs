@@ -37,6 +37,7 @@ fn matches_the_cgroups_across_a_restart() {
     let agent = host.agent(flags);
     // `dd` blocks on the pipe with its buffer filled.
     let holds_memory = "dd if=/dev/zero bs=24M count=1 | sleep 600 &";
+    let submitted = Instant::now();
     host.submit("steady", TaskInfo::command(format!("{holds_memory} sleep 600")).name("steady"));
     host.reaches("steady", TaskState::Running);
     host.until("the task has its memory", || host.cgroups.gibibytes() > 24.0 / 1024.0);
@@ -53,7 +54,9 @@ fn matches_the_cgroups_across_a_restart() {
         let command = if number % 2 == 0 { BURNS } else { "true" };
         host.output(&format!("short-{number}"), TaskInfo::command(command).name(format!("=SUM(1,\"2\")-{number}")));
     }
-    host.until("the steady task's start is negligible", || steady_since.elapsed() > Duration::from_secs(20));
+    // Samples cannot tell when in its start the task got its memory, so the start must be a small part of its life.
+    let lifetime = Duration::from_secs(20) + 30 * (steady_since - submitted);
+    std::thread::sleep(lifetime.saturating_sub(steady_since.elapsed()));
     host.kill("steady");
     let steady_seconds = steady_since.elapsed().as_secs_f64();
     host.assert_clean();
