@@ -259,7 +259,9 @@ fn built_in_packages_are_valid_with_their_defaults() {
             .iter()
             .filter(|(_, one)| one["default"].is_null() && one["type"] != "map" || is_secret(&one["default"]));
         let options: BTreeMap<_, _> = required.map(|(name, _)| (name, "eng/x")).collect();
-        rig.send(json!({ "package": name, "options": options })).unwrap_or_else(|why| panic!("{name}: {why}"));
+        // Generating a certificate authority needs a cluster.
+        let request = json!({ "package": name, "options": options, "dry_run": name == "kubernetes" });
+        rig.send(request).unwrap_or_else(|why| panic!("{name}: {why}"));
     }
 }
 
