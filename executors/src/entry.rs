@@ -172,7 +172,9 @@ async fn start_node(agent: SocketAddr, mut credential: Vec<u8>, has_own_network:
     let builder = Node::builder().role(Role::Executor).minimal();
     // A container's network need not have a route to the agent.
     let builder = match has_own_network {
-        true => builder.socket(supervisor::bind_on_host(agent.ip()).map_err(|error| error.to_string())?),
+        true => builder
+            .socket(supervisor::bind_on_host(agent.ip()).map_err(|error| error.to_string())?)
+            .probe_sockets(supervisor::tcp_socket_on_host),
         false => builder.bind(SocketAddr::new(agent.ip(), 0).to_string()),
     };
     builder.executor(proof.map_err(|error| error.to_string())?).start().await.map_err(|error| error.to_string())

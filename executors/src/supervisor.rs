@@ -6,7 +6,7 @@ use std::{
     fs::File,
     io::{self, BufRead, BufReader, Read, Write},
     net::{IpAddr, UdpSocket},
-    os::unix::net::UnixStream,
+    os::{fd::OwnedFd, unix::net::UnixStream},
     sync::OnceLock,
     time::Duration,
 };
@@ -45,19 +45,25 @@ pub(crate) fn flush_output() -> io::Result<()> {
 
 /// A new connection for running nested containers. It is already closed if the agent is down. Blocks.
 pub(crate) fn connect_to_agent() -> io::Result<UnixStream> {
-    let mut socket = SOCKET.get().ok_or(io::ErrorKind::NotConnected)?.lock();
-    socket.get_mut().write_all(b"connect\n")?;
-    Ok(libprocess::os::descriptors::receive(socket.get_ref())?.ok_or(io::ErrorKind::UnexpectedEof)?.into())
+    request_socket("connect\n").map(UnixStream::from)
 }
 
 /// A UDP socket on an address of the host, for an executor in another network namespace. Blocks.
 pub(crate) fn bind_on_host(ip: IpAddr) -> io::Result<UdpSocket> {
-    let mut socket = SOCKET.get().ok_or(io::ErrorKind::NotConnected)?.lock();
-    socket.get_mut().write_all(format!("bind {ip}\n").as_bytes())?;
-    let bound =
-        UdpSocket::from(libprocess::os::descriptors::receive(socket.get_ref())?.ok_or(io::ErrorKind::UnexpectedEof)?);
+    let bound = UdpSocket::from(request_socket(&format!("bind {ip}\n"))?);
     bound.local_addr().map_err(|_| io::Error::other(format!("the supervisor cannot bind a socket to {ip}")))?;
     Ok(bound)
+}
+
+/// An unconnected TCP socket in the host's network, of the address family of `ip`. Blocks.
+pub(crate) fn tcp_socket_on_host(ip: IpAddr) -> io::Result<OwnedFd> {
+    request_socket(if ip.is_ipv4() { "tcp 4\n" } else { "tcp 6\n" })
+}
+
+fn request_socket(line: &str) -> io::Result<OwnedFd> {
+    let mut socket = SOCKET.get().ok_or(io::ErrorKind::NotConnected)?.lock();
+    socket.get_mut().write_all(line.as_bytes())?;
+    Ok(libprocess::os::descriptors::receive(socket.get_ref())?.ok_or(io::ErrorKind::UnexpectedEof)?)
 }
 
 /// Replaces the cgroup of a batch executor's runner, and returns its control files by name, if there are any. Blocks.

@@ -163,14 +163,7 @@ impl Executor {
         self.checks.lifecycle = Lifecycle::of(task).ok().flatten().unwrap_or_default();
         match &self.checks.lifecycle.startup_check {
             Some(check) => {
-                self.checks.health_probe = Some(self.schedule(
-                    task,
-                    check.probe.clone(),
-                    self.checks.health_headers(),
-                    check.delay,
-                    check.timeout,
-                    ctx,
-                ));
+                self.checks.health_probe = Some(self.schedule_health(task, check, check.delay, ctx));
             }
             None => self.start_regular_checks(ctx),
         }
@@ -180,14 +173,7 @@ impl Executor {
         let Some(task) = self.task.as_ref().map(|task| &task.info) else { return };
         if let Some(check) = &task.health_check {
             self.checks.grace_ends = ctx.clock().now().saturating_add(check.grace_period);
-            self.checks.health_probe = Some(self.schedule(
-                task,
-                check.probe.clone(),
-                self.checks.health_headers(),
-                check.delay,
-                check.timeout,
-                ctx,
-            ));
+            self.checks.health_probe = Some(self.schedule_health(task, check, check.delay, ctx));
         }
         if let Some(check) = &task.check {
             self.checks.status = Some(no_result(&check.probe));
@@ -238,6 +224,10 @@ impl Executor {
                 }
             }
         })
+    }
+
+    fn schedule_health(&self, task: &TaskInfo, check: &HealthCheck, delay: Duration, ctx: &mut Context<Self>) -> Probe {
+        self.schedule(task, check.probe.clone(), self.checks.health_headers(), delay, check.timeout, ctx)
     }
 
     fn schedule(
@@ -292,14 +282,7 @@ impl Executor {
         }
         let startup_check = self.checks.lifecycle.startup_check.clone();
         if let Some((outcome, check)) = health.zip(startup_check.as_ref().or(task.health_check.as_deref())) {
-            self.checks.health_probe = Some(self.schedule(
-                &task,
-                check.probe.clone(),
-                self.checks.health_headers(),
-                check.interval,
-                check.timeout,
-                ctx,
-            ));
+            self.checks.health_probe = Some(self.schedule_health(&task, check, check.interval, ctx));
             if !matches!(outcome, Outcome::Skipped) {
                 self.on_health(&task, check, outcome.failure(), ctx);
             }

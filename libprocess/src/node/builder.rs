@@ -18,7 +18,7 @@ use crate::{
         bind::{Bound, adopt, bind},
         interval::IntervalRole,
         network::{Network, Settings},
-        quic::Quic,
+        quic::{ProbeSockets, Quic},
         renewal,
         tls::{self, Trust},
     },
@@ -43,6 +43,7 @@ pub struct Builder {
     pub(crate) bind: Option<String>,
     port_flag: String,
     socket: Option<std::net::UdpSocket>,
+    probe_sockets: Option<ProbeSockets>,
     pub(crate) advertise: Option<SocketAddr>,
     pub(crate) role: Role,
     pub(crate) threads: Option<usize>,
@@ -73,6 +74,7 @@ impl Builder {
             bind: None,
             port_flag: "--port".to_owned(),
             socket: None,
+            probe_sockets: None,
             advertise: None,
             role: Role::Anyone,
             threads: None,
@@ -121,6 +123,13 @@ impl Builder {
     #[doc(hidden)]
     pub fn socket(mut self, socket: std::net::UdpSocket) -> Self {
         self.socket = Some(socket);
+        self
+    }
+
+    /// Sets where the TCP sockets come from that watch peers. They must be in the network namespace of [`Builder::socket`].
+    #[doc(hidden)]
+    pub fn probe_sockets(mut self, create: ProbeSockets) -> Self {
+        self.probe_sockets = Some(create);
         self
     }
 
@@ -432,7 +441,9 @@ impl Builder {
                 let identity = Identity::new(core, trust.clone(), stored, self.identity, valid);
                 core.identity.get_or_init(|| identity.clone());
                 let io_threads = self.io_threads.unwrap_or(1);
-                let carrier = Quic::start(threads, io_threads, purpose, core, udp, identity.configure(&trust)?).await?;
+                let carrier =
+                    Quic::start(threads, io_threads, purpose, core, udp, self.probe_sockets, identity.configure(&trust)?)
+                        .await?;
                 identity.join(carrier.clone(), self.role != Role::Operator).await?;
                 let network = Network::start(core, carrier, self.settings);
                 identity.refresh(core, &network);

@@ -48,9 +48,15 @@ pub(super) async fn watch_over(network: Arc<Network>, peer: Arc<Peer>, number: u
         (Some(Role::Agent), Role::Master) => Probe::AgentToMaster,
         _ => Probe::Other,
     };
+    let mut was_connected = false;
     loop {
         let watched = network.carrier.watch(peer.reach(), probe).await;
         let Some(core) = network.core() else { return };
+        was_connected |= watched == Watched::Closed;
+        // An executor in a container's network has only a UDP socket on the host, so the failure detector decides.
+        if watched == Watched::Refused && !was_connected && peer.role() == Role::Executor {
+            return;
+        }
         if watched == Watched::Declined || !peer.is_current(number) {
             return;
         }

@@ -16,8 +16,8 @@ mod listener;
 use std::{
     future::{Future, poll_fn},
     io,
-    net::{SocketAddr, UdpSocket},
-    os::fd::{AsRawFd, RawFd},
+    net::{IpAddr, SocketAddr, UdpSocket},
+    os::fd::{AsRawFd, OwnedFd, RawFd},
     pin::pin,
     sync::{
         Arc, Weak,
@@ -36,7 +36,7 @@ use quinn::{
 use rustls::pki_types::CertificateDer;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
+    net::{TcpSocket, TcpStream},
     sync::{mpsc, oneshot},
     time::{Instant, sleep, timeout},
 };
@@ -80,6 +80,9 @@ const WATCH_ASKS: Duration = Duration::from_secs(30);
 /// Maximum number of stream chunks per read.
 const PIECES: usize = 16;
 
+/// Creates an unconnected TCP socket that can reach this address.
+pub(crate) type ProbeSockets = fn(IpAddr) -> io::Result<OwnedFd>;
+
 /// QUIC over one socket.
 pub(crate) struct Quic {
     /// The first one runs the endpoint.
@@ -87,6 +90,7 @@ pub(crate) struct Quic {
     endpoint: Endpoint,
     /// Open for as long as `endpoint` exists.
     descriptor: RawFd,
+    probe_sockets: Option<ProbeSockets>,
     shown: Arc<Mutex<Arc<QuicConfigs>>>,
     role: Role,
     reader: IdentityReader,
@@ -101,6 +105,7 @@ impl Quic {
         role: Role,
         core: &Arc<NodeCore>,
         socket: UdpSocket,
+        probe_sockets: Option<ProbeSockets>,
         configs: Configs,
     ) -> io::Result<Arc<Quic>> {
         let descriptor = socket.as_raw_fd();
@@ -138,6 +143,7 @@ impl Quic {
             workers,
             endpoint,
             descriptor,
+            probe_sockets,
             shown,
             role,
             reader,
@@ -214,6 +220,7 @@ impl Carrier for Quic {
     fn dial(&self, node: SocketAddr) -> Boxed<Result<Arc<dyn Link>, DialError>> {
         let (endpoint, client) = (self.endpoint.clone(), self.shown.lock().client(node));
         let reader = self.reader.clone();
+        let probe_sockets = self.probe_sockets;
         Box::pin(async move {
             let connecting = endpoint.connect_with(client, node, SERVER_NAME);
             let connecting = connecting.map_err(|error| DialError::Unreachable(error.to_string()))?;
@@ -222,7 +229,7 @@ impl Carrier for Quic {
                 let mut hold = ASK_AGAIN_MAX;
                 loop {
                     let asked = Instant::now();
-                    match TcpStream::connect(node).await {
+                    match connect_probe(probe_sockets, node).await {
                         // A dying process closes its sockets one by one, so it may accept the probe and be gone a moment
                         // later.
                         Ok(mut stream) => {
@@ -254,13 +261,14 @@ impl Carrier for Quic {
     }
 
     fn watch(&self, node: SocketAddr, probe: Probe) -> Boxed<Watched> {
+        let probe_sockets = self.probe_sockets;
         Box::pin(async move {
             let (budget, exhausted) = match probe {
                 Probe::MasterToAgent => (&limits::PROBES_OF_AGENTS, Watched::Declined),
                 _ => (&limits::PROBES, Watched::Unknown),
             };
             let Some(_permit) = budget.acquire() else { return exhausted };
-            match TcpStream::connect(node).await {
+            match connect_probe(probe_sockets, node).await {
                 Ok(stream) => watch(stream, node, probe == Probe::AgentToMaster).await,
                 Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => Watched::Refused,
                 Err(_) => Watched::Unknown,
@@ -282,6 +290,13 @@ impl Carrier for Quic {
             endpoint.wait_idle().await;
         })
     }
+}
+
+async fn connect_probe(sockets: Option<ProbeSockets>, node: SocketAddr) -> io::Result<TcpStream> {
+    let Some(create) = sockets else { return TcpStream::connect(node).await };
+    let socket = std::net::TcpStream::from(create(node.ip())?);
+    socket.set_nonblocking(true)?;
+    TcpSocket::from_std_stream(socket).connect(node).await
 }
 
 /// Keeps the connection open and waits until the other side closes it.

@@ -8,6 +8,7 @@
 //! - An empty line asks for the output so far to be written to the sandbox. The reply is a line with the error, if any.
 //! - `connect` asks for a connection to `group_service.rs`. The reply is a socket, which is closed if the agent is down.
 //! - `bind IP` asks for a UDP socket in the host's network. The reply is that socket, or one of another kind on failure.
+//! - `tcp 4` or `tcp 6` asks likewise for an unconnected TCP socket, with which the executor watches its agent.
 //! - `cgroup JSON` asks for a new cgroup for a batch item. See `item_cgroups.rs`.
 //! - A number is the wait status of init's program.
 //! - A `TaskStatus` in JSON is recorded with the exit status.
@@ -41,6 +42,7 @@ use nix::{
     sys::{
         signal::{SigSet, kill},
         signalfd::{SfdFlags, SignalFd},
+        socket::{AddressFamily, SockFlag, SockType, socket},
         wait::{WaitPidFlag, waitpid},
     },
     unistd::Pid,
@@ -130,8 +132,18 @@ fn run(main: ExecutorMain) -> io::Result<()> {
 fn bind(ip: &[u8]) -> io::Result<OwnedFd> {
     match UdpSocket::bind((&*String::from_utf8_lossy(ip), 0)) {
         Ok(socket) => Ok(socket.into()),
-        Err(_) => UnixStream::pair().map(|(closed, _)| closed.into()),
+        Err(_) => closed_socket(),
     }
+}
+
+fn tcp_socket(version: &[u8]) -> io::Result<OwnedFd> {
+    let family = if version == b"6" { AddressFamily::Inet6 } else { AddressFamily::Inet };
+    socket(family, SockType::Stream, SockFlag::SOCK_CLOEXEC, None).or_else(|_| closed_socket())
+}
+
+/// The reply to a request for a socket that has failed.
+fn closed_socket() -> io::Result<OwnedFd> {
+    UnixStream::pair().map(|(closed, _)| closed.into())
 }
 
 /// Leaves no secret, mount or cgroup even if the agent never returns. The agent repeats this, and deletes the images' files.
@@ -350,10 +362,12 @@ impl Supervisor {
                 }
                 b'\n' => {
                     if self.line == b"connect" {
-                        let socket = self.connect().or_else(|_| UnixStream::pair().map(|(closed, _)| closed));
+                        let socket = self.connect().map(OwnedFd::from).or_else(|_| closed_socket());
                         let _ = socket.and_then(|socket| descriptors::send(&control, socket));
                     } else if let Some(ip) = self.line.strip_prefix(b"bind ") {
                         let _ = bind(ip).and_then(|socket| descriptors::send(&control, socket));
+                    } else if let Some(version) = self.line.strip_prefix(b"tcp ") {
+                        let _ = tcp_socket(version).and_then(|socket| descriptors::send(&control, socket));
                     } else if let Some(request) = self.line.strip_prefix(b"cgroup ") {
                         let _ = item_cgroups::serve(self.item_cgroups.as_ref(), request, &control);
                     } else if let Ok(status) = serde_json::from_slice(&self.line) {

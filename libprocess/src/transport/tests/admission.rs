@@ -132,6 +132,42 @@ async fn an_executor_reaches_the_doors_for_executors_of_its_own_agent_only() {
     end(&[&executor, &agent, &other, &master]).await;
 }
 
+/// Blocks its thread for as long as a message says.
+struct Blocker;
+
+impl Actor for Blocker {
+    type Args = ();
+    type Message = Duration;
+
+    async fn start((): (), _ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        Ok(Blocker)
+    }
+
+    #[allow(clippy::disallowed_methods, reason = "it stands in for a busy machine")]
+    async fn handle(&mut self, time: Duration, _ctx: &mut Context<Self>) -> Result<(), Exit> {
+        std::thread::sleep(time);
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn slow_executor_without_tcp_is_not_lost() {
+    let agent = Node::builder().bind("127.0.0.1:0").key(ClusterKey::generate()).role(Role::Agent).start().await.unwrap();
+    let credential = keys::executor_credential(&agent, "e1/run-1").unwrap();
+    let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let executor = Node::builder().socket(socket).executor(credential).minimal().start().await.unwrap();
+    executor.spawn::<Notebook>("notebook", ()).await.unwrap();
+    let blocker = executor.spawn::<Blocker>("blocker", ()).await.unwrap();
+
+    agent.spawn::<Guarded>("agent", Role::Executor).await.unwrap();
+    executor.connect::<Word>(at("agent", &agent)).await.unwrap();
+    let notebook = agent.connect::<Word>(at("notebook", &executor)).await.unwrap();
+    // Longer than the pause between two TCP probes.
+    blocker.tell(Duration::from_millis(1300)).unwrap();
+    assert_eq!(notes(&notebook).await, [0; 0]);
+    end(&[&executor, &agent]).await;
+}
+
 /// Links itself to others, and fails at its first message.
 struct Linked;
 
