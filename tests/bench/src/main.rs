@@ -10,7 +10,7 @@ mod plot;
 mod rounds;
 mod suites;
 
-use std::process::ExitCode;
+use std::{path::PathBuf, process::ExitCode};
 
 use clap::{Parser, ValueEnum};
 
@@ -22,25 +22,46 @@ struct Arguments {
     /// One line per figure, separated by tabs: name, ours, unit, peer, its figure, ratio ours/peer.
     #[arg(long)]
     tsv: bool,
-    /// Fewer and shorter rounds: a suite in at most 45 s.
+    /// Fewer and shorter rounds.
     #[arg(long)]
     quick: bool,
-    /// End with an error if a promised figure is missed.
+    /// Fail if a figure misses its goal, or with --against, if it is more than a tenth worse.
     #[arg(long)]
     check: bool,
     /// Only figures whose names begin so.
     #[arg(long, default_value = "")]
     only: String,
-    /// Write an SVG plot of the figures that were measured at several sizes.
+    /// Write an SVG plot: of the ratios for headline, and of the growth with size for scale and allocator.
     #[arg(long, value_name = "FILE")]
-    plot: Option<std::path::PathBuf>,
+    plot: Option<PathBuf>,
+    /// For headline: compare with this `mesos` of an earlier release, and the `mesos-bench` beside it, instead of the peers.
+    #[arg(long, value_name = "PROGRAM")]
+    against: Option<PathBuf>,
     /// Used by this program itself: one round of one figure.
     #[arg(long, hide = true, num_args = 1.., allow_hyphen_values = true)]
     round: Option<Vec<String>>,
 }
 
+impl Arguments {
+    /// Refuses flags that would have no effect.
+    fn validate(&self) -> Result<(), &'static str> {
+        if self.against.is_some() && self.suite != Suite::Headline {
+            return Err("--against applies only to the suite headline");
+        }
+        if self.check && self.suite == Suite::Headline && self.against.is_none() {
+            return Err("headline --check needs --against; to check a figure's goal, run its own suite");
+        }
+        if self.plot.is_some() && !matches!(self.suite, Suite::Headline | Suite::Scale | Suite::Allocator) {
+            return Err("--plot applies only to the suites headline, scale and allocator");
+        }
+        Ok(())
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Suite {
+    /// The README's figures, beside the peers that are installed or an earlier release.
+    Headline,
     /// Actors in one process.
     Runtime,
     /// Actors of two processes.
@@ -103,22 +124,32 @@ fn main() -> ExitCode {
             }
         };
     }
-    match suites::run(arguments.suite, arguments.quick, &arguments.only) {
-        Ok(figures) => {
-            let status = report(&figures, &arguments);
-            match arguments.plot.map_or(Ok(()), |file| std::fs::write(file, plot::svg(&figures))) {
-                Ok(()) => status,
-                Err(error) => {
-                    eprintln!("mesos-bench: cannot write the file of --plot: {error}");
-                    ExitCode::FAILURE
-                }
-            }
-        }
-        Err(error) => {
-            eprintln!("mesos-bench: {error}");
-            ExitCode::FAILURE
-        }
+    run(&arguments).unwrap_or_else(|error| {
+        eprintln!("mesos-bench: {error}");
+        ExitCode::FAILURE
+    })
+}
+
+fn run(arguments: &Arguments) -> Result<ExitCode, String> {
+    arguments.validate()?;
+    if arguments.suite != Suite::Headline {
+        let figures = suites::run(arguments.suite, arguments.quick, &arguments.only)?;
+        let status = report(&figures, arguments);
+        write_plot(&plot::growth(&figures), arguments)?;
+        return Ok(status);
     }
+    let results = suites::headline::run(arguments.quick, &arguments.only, arguments.against.as_deref())?;
+    let status = report(&results.figures, arguments);
+    write_plot(&plot::ratios(&results.bars), arguments)?;
+    if !results.failed.is_empty() {
+        return Err(format!("these measurements failed, see above: {}", results.failed.join(", ")));
+    }
+    Ok(status)
+}
+
+fn write_plot(svg: &str, arguments: &Arguments) -> Result<(), String> {
+    let Some(file) = &arguments.plot else { return Ok(()) };
+    std::fs::write(file, svg).map_err(|error| format!("cannot write the plot {}: {error}", file.display()))
 }
 
 fn report(figures: &[figure::Figure], arguments: &Arguments) -> ExitCode {
@@ -136,4 +167,18 @@ fn report(figures: &[figure::Figure], arguments: &Arguments) -> ExitCode {
         }
     }
     if arguments.check && missed { ExitCode::FAILURE } else { ExitCode::SUCCESS }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refuses_flags_without_effect() {
+        let validate = |line: &str| Arguments::parse_from(format!("mesos-bench {line}").split(' ')).validate();
+        assert!(validate("headline --against=old --check --plot=file").is_ok());
+        for line in ["ha --against=old", "ha --plot=file", "headline --check"] {
+            assert!(validate(line).is_err(), "{line}");
+        }
+    }
 }

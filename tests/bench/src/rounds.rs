@@ -1,11 +1,15 @@
 //! Rounds: one process each, ours and the peers' in turn.
 
-use std::{path::PathBuf, process::Command};
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 /// A benchmark participant: its name, and the command of one round, which prints its numbers on a line.
 pub(crate) struct Contestant {
     pub(crate) name: String,
     command: Vec<String>,
+    variables: Vec<(&'static str, PathBuf)>,
 }
 
 impl Contestant {
@@ -13,21 +17,32 @@ impl Contestant {
     pub(crate) fn called(self, name: &str) -> Contestant {
         Contestant { name: name.to_owned(), ..self }
     }
+
+    /// With an environment variable.
+    pub(crate) fn with_variable(mut self, name: &'static str, value: &Path) -> Contestant {
+        self.variables.push((name, value.into()));
+        self
+    }
 }
 
 /// One round of our own: this program in another process.
 pub(crate) fn ours(words: &[&str]) -> Result<Contestant, String> {
     let program = std::env::current_exe().map_err(|error| format!("this program's own path is not known: {error}"))?;
+    Ok(of_program(&program, words))
+}
+
+/// One round of any build of `mesos-bench`.
+pub(crate) fn of_program(program: &Path, words: &[&str]) -> Contestant {
     let mut command = vec![program.display().to_string(), "runtime".into(), "--round".into()];
     command.extend(words.iter().map(|word| (*word).to_owned()));
-    Ok(Contestant { name: "ours".into(), command })
+    Contestant { name: "ours".into(), command, variables: Vec::new() }
 }
 
 /// A peer's round.
 pub(crate) fn peer(name: &str, words: &[&str]) -> Result<Contestant, String> {
     let mut command = vec![peers_program()?.display().to_string()];
     command.extend(words.iter().map(|word| (*word).to_owned()));
-    Ok(Contestant { name: name.into(), command })
+    Ok(Contestant { name: name.into(), command, variables: Vec::new() })
 }
 
 /// The program under `peers/`, built when it is missing or older than its sources.
@@ -66,6 +81,7 @@ pub(crate) fn is_on_path(program: &str) -> bool {
 pub(crate) fn run(contestant: &Contestant) -> Result<Vec<f64>, String> {
     let output = Command::new(&contestant.command[0])
         .args(&contestant.command[1..])
+        .envs(contestant.variables.clone())
         .output()
         .map_err(|error| format!("{} does not start: {error}", contestant.command[0]))?;
     let text = String::from_utf8_lossy(&output.stdout);

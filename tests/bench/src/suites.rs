@@ -8,6 +8,7 @@ mod durable;
 mod erlang;
 mod events;
 mod ha;
+pub(crate) mod headline;
 mod http;
 mod isolation;
 mod keyed;
@@ -60,6 +61,9 @@ const OURSELVES: &str = "ourselves";
 /// multiple of ours.
 const WITHIN: &str = "within";
 
+/// How every release reports a round that it does not have.
+const UNKNOWN_ROUND: &str = "there is no figure";
+
 /// Rounds of each figure.
 const ROUNDS: usize = 5;
 
@@ -67,6 +71,7 @@ const ROUNDS: usize = 5;
 pub(crate) fn run(suite: Suite, quick: bool, only: &str) -> Result<Vec<Figure>, String> {
     let chosen = |figures: Vec<Figure>| figures.into_iter().filter(|figure| figure.name.starts_with(only)).collect();
     let plans = match suite {
+        Suite::Headline => unreachable!("headline::run measures this suite, with its own options"),
         Suite::V1 => return v1::figures(quick).map(chosen),
         Suite::Ha => return ha::figures(quick, only),
         Suite::Containers => return containers::figures(quick, only),
@@ -185,7 +190,7 @@ pub(crate) fn round(words: &[String]) -> Result<Vec<f64>, String> {
     if let Some(values) = with_daemons.or_else(|| scale::round(words)).or_else(|| actors::round(words)) {
         return values;
     }
-    if let Some(values) = erlang::round(name, n) {
+    if let Some(values) = erlang::round(name, n).or_else(|| headline::round(name, n)) {
         return values;
     }
     runtime.block_on(async {
@@ -216,6 +221,6 @@ pub(crate) fn round(words: &[String]) -> Result<Vec<f64>, String> {
         if let Some(value) = allocator::round(name, n).or_else(|| resources::round(name, n)) {
             return value.map(|value| vec![value]);
         }
-        tasks::round(name, n).unwrap_or_else(|| Err(format!("there is no figure {name}")))
+        tasks::round(name, n).unwrap_or_else(|| Err(format!("{UNKNOWN_ROUND} {name}")))
     })
 }

@@ -1,6 +1,6 @@
 //! Short tasks on real daemons with default flags: batch jobs beside HyperQueue and xargs, and ordinary tasks in few slots.
 
-mod hyperqueue;
+pub(super) mod hyperqueue;
 mod site;
 
 use std::{fs, process::Command, time::Instant};
@@ -10,7 +10,7 @@ use super::{ROUNDS, ha::daemons::Outcome, http::interleaved, may_select, tasks};
 use crate::figure::{Figure, Goal, median};
 
 /// Tasks that run at once.
-const SLOTS: u32 = 2;
+pub(super) const SLOTS: u32 = 2;
 const SMALL_FILE_BYTES: u64 = 1024;
 
 struct Sizes {
@@ -32,7 +32,7 @@ pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
     let sizes = if quick { QUICK } else { FULL };
     let mut figures = Vec::new();
     if may_select(only, "batch_rate") || may_select(only, "batch_limit") {
-        figures.extend(rates(&sizes, may_select(only, "batch_rate") && hyperqueue::is_installed())?);
+        figures.extend(rates(&sizes, may_select(only, "batch_rate") && hyperqueue::check_installed())?);
     }
     if may_select(only, "batch_isolated") {
         if nix::unistd::geteuid().is_root() {
@@ -61,12 +61,9 @@ pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
 }
 
 fn rates(sizes: &Sizes, with_hyperqueue: bool) -> Outcome<[Figure; 2]> {
-    let site = Site::start()?;
-    let _agent = site.start_agent(SLOTS)?;
-    warm_up(&site)?;
     let (mut ours, mut peer, mut limit) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..sizes.rounds {
-        ours.push(site.run_array(sizes.tasks, "true")?);
+        ours.push(array(sizes.tasks)?);
         limit.push(xargs(sizes.tasks)?);
         if with_hyperqueue {
             peer.push(hyperqueue::run(sizes.tasks, SLOTS)?);
@@ -79,6 +76,14 @@ fn rates(sizes: &Sizes, with_hyperqueue: bool) -> Outcome<[Figure; 2]> {
         rate = rate.beside("hyperqueue", per_second(peer)).goal(Goal::TimesPeer(4.0));
     }
     Ok([rate, Figure::new("batch_limit", ours, "/s").beside("xargs", per_second(limit)).goal(Goal::TimesPeer(1.0))])
+}
+
+/// Seconds for an array of `true` tasks on new daemons.
+pub(super) fn array(tasks: u64) -> Outcome<f64> {
+    let site = Site::start()?;
+    let _agent = site.start_agent(SLOTS)?;
+    warm_up(&site)?;
+    site.run_array(tasks, "true")
 }
 
 /// `true` leaves no trace, so this job shows that every task that is counted has run once.
@@ -94,7 +99,7 @@ fn warm_up(site: &Site) -> Outcome<()> {
 }
 
 /// Seconds for this many `true` processes.
-fn xargs(tasks: u64) -> Outcome<f64> {
+pub(super) fn xargs(tasks: u64) -> Outcome<f64> {
     let begun = Instant::now();
     let status = Command::new("sh").arg("-c").arg(format!("seq {tasks} | xargs -P{SLOTS} -n1 true")).status()?;
     if !status.success() {
@@ -185,10 +190,7 @@ fn slot_rate(sizes: &Sizes) -> Outcome<Figure> {
     let sides = [tasks::daemons(SLOTS)?, tasks::daemons(64)?];
     let [few, many] = interleaved(sizes.rounds, |side| {
         let (cluster, _) = &sides[side];
-        let begun = Instant::now();
-        // It fails unless every instance has succeeded.
-        cluster.run(sizes.instances, "true")?.succeed()?;
-        Ok(sizes.instances as f64 / begun.elapsed().as_secs_f64())
+        tasks::rate(cluster, sizes.instances)
     })?;
     for (cluster, agent) in sides {
         let finished = cluster.get(0, "/metrics/snapshot").and_then(|metrics| metrics["master/tasks_finished"].as_f64());

@@ -19,6 +19,9 @@ use crate::figure::{Figure, Goal, median};
 
 const TIMEOUT: Duration = Duration::from_secs(300);
 
+const NO_DOCKER: &str = "install docker.io";
+const NO_BUSYBOX: &str = "install busybox-static";
+
 const POSIX: &str = "--isolation=posix/cpu,posix/mem";
 const CGROUPS: &str = "--isolation=cgroups/cpu,cgroups/mem";
 
@@ -37,12 +40,16 @@ pub(super) fn figures(quick: bool, only: &str) -> Result<Vec<Figure>, String> {
     ];
     let mut figures = Vec::new();
     for (name, unit, goal, measure) in measurements.into_iter().filter(|(name, ..)| name.starts_with(only)) {
-        let room = Room::new(&Mesos::at(Path::new(tasks::mesos()?.get_program())));
+        let room = new_room()?;
         let (ours, peer) = measure(&room, quick).map_err(|error| format!("{name}: {error}"))?;
         let peer = peer.map(|(name, theirs)| (name.to_owned(), theirs));
         figures.push(Figure { name: name.into(), ours, unit, peer, goals: vec![goal], growth: Vec::new(), setting: None });
     }
     Ok(figures)
+}
+
+fn new_room() -> Result<Room, String> {
+    Ok(Room::new(&Mesos::at(Path::new(tasks::mesos()?.get_program()))))
 }
 
 /// A master and one agent.
@@ -84,9 +91,9 @@ impl Drop for Cluster<'_> {
     }
 }
 
-/// The median seconds of two commands, which take turns after one run each to warm up.
-fn race(rounds: usize, mut commands: [Command; 2]) -> Result<[f64; 2], String> {
-    let mut times = [Vec::new(), Vec::new()];
+/// The median seconds of commands, which take turns after one run each to warm up.
+fn race<const N: usize>(rounds: usize, mut commands: [Command; N]) -> Result<[f64; N], String> {
+    let mut times = [const { Vec::new() }; N];
     for round in 0..=rounds {
         for (command, times) in commands.iter_mut().zip(&mut times) {
             let started = Instant::now();
@@ -117,16 +124,43 @@ fn bridge_start(room: &Room, quick: bool) -> Measured {
 
 /// Both times are of the whole client command.
 fn start_times(room: &Room, quick: bool, engine: Option<Engine>, theirs: &str, ours: &[&str]) -> Measured {
-    let (image, engine) = Image::busybox().zip(engine).ok_or("install busybox-static and docker.io")?;
-    engine.load("busybox", &image);
-    image.save(&room.path("home"), "busybox");
+    let engine = engine.ok_or(NO_DOCKER)?;
+    let docker = docker_run(&engine, theirs)?;
+    let (_cluster, run) = mesos_run(room, ours)?;
+    let [ours, theirs] = race(if quick { 3 } else { 21 }, [run, docker])?;
+    Ok((ours, Some(("docker run", theirs))))
+}
+
+/// Our side of `image_start` alone.
+pub(super) fn our_image_start(runs: usize) -> Result<f64, String> {
+    let room = new_room()?;
+    let (_cluster, run) = mesos_run(&room, &[])?;
+    let [seconds] = race(runs, [run])?;
+    Ok(seconds)
+}
+
+/// Docker's side of `image_start` alone.
+pub(super) fn docker_image_start(runs: usize) -> Result<f64, String> {
+    let room = new_room()?;
+    let engine = Engine::start(&room).ok_or(NO_DOCKER)?;
+    let [seconds] = race(runs, [docker_run(&engine, "--network=host")?])?;
+    Ok(seconds)
+}
+
+/// Loads the image, and returns the command that runs `true` in it.
+fn docker_run(engine: &Engine, network: &str) -> Result<Command, String> {
+    engine.load("busybox", &Image::busybox().ok_or(NO_BUSYBOX)?);
+    Ok(engine.command(&["run", "--rm", network, "busybox", "true"]))
+}
+
+/// A cluster that has the image, and the command that runs `true` in it.
+fn mesos_run<'a>(room: &'a Room, flags: &[&str]) -> Result<(Cluster<'a>, Command), String> {
+    Image::busybox().ok_or(NO_BUSYBOX)?.save(&room.path("home"), "busybox");
     let registry = format!("--docker_registry={}", room.path("home").display());
     let isolation = format!("{CGROUPS},filesystem/linux,docker/runtime,namespaces/pid,namespaces/ipc");
     let cluster = Cluster::start(room, 64, &[&isolation, "--image_providers=docker", &registry, "--docker_store_dir=store"]);
-    let docker = engine.command(&["run", "--rm", theirs, "busybox", "true"]);
-    let run = cluster.run(&[ours, &["--image=busybox", "true"]].concat());
-    let [ours, theirs] = race(if quick { 3 } else { 21 }, [run, docker])?;
-    Ok((ours, Some(("docker run", theirs))))
+    let run = cluster.run(&[flags, &["--image=busybox", "true"]].concat());
+    Ok((cluster, run))
 }
 
 fn isolated_rate(room: &Room, quick: bool) -> Measured {

@@ -12,9 +12,9 @@ use crate::{
     rounds,
 };
 
-const TELL: &str = "erlang_tell";
-const ASK: &str = "erlang_ask";
-const SPAWN: &str = "erlang_spawn";
+pub(super) const TELL: &str = "erlang_tell";
+pub(super) const ASK: &str = "erlang_ask";
+pub(super) const SPAWN: &str = "erlang_spawn";
 
 struct Comparison {
     name: &'static str,

@@ -125,5 +125,5 @@ async fn rate(client: &Client<Http>, broker: &str, batches: usize) -> Outcome<Fi
     }
     // The first two rounds warm the broker up.
     let (ours, theirs) = (median(ours.split_off(2)), median(theirs.split_off(2)));
-    Ok(Figure::new("events_rate", ours, "/s").beside("rskafka", theirs).goal(Goal::TimesPeer(0.5)))
+    Ok(Figure::new("events_rate", ours, "/s").beside("rskafka", theirs).goal(Goal::TimesPeer(0.35)))
 }

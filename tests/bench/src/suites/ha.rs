@@ -1,9 +1,9 @@
 //! High availability on real processes with default flags: failover time, replicated writes and agent recovery.
 
 pub(super) mod daemons;
-mod etcd;
-mod nomad;
-mod writes;
+pub(super) mod etcd;
+pub(super) mod nomad;
+pub(super) mod writes;
 
 use std::{fs, thread::sleep, time::Instant};
 
@@ -50,9 +50,16 @@ pub(super) fn round(name: &str, n: u64) -> Option<Result<Vec<f64>, String>> {
 /// Our figure, and the peer's name and figure.
 type Measured = (f64, Option<(String, f64)>);
 
-/// Seconds from SIGKILL of the leader to the next committed write.
 fn failover(quick: bool) -> Outcome<Measured> {
-    let rounds = if quick { 3 } else { 10 };
+    beside_nomad(kill_leaders(if quick { 3 } else { 10 })?, nomad::KILLED)
+}
+
+fn failover_silent(quick: bool) -> Outcome<Measured> {
+    beside_nomad(freeze_leaders(if quick { 1 } else { 3 })?, nomad::FROZEN)
+}
+
+/// Seconds from SIGKILL of the leader to the next committed write.
+pub(super) fn kill_leaders(rounds: u64) -> Outcome<Vec<f64>> {
     let mut cluster = Cluster::start(3)?;
     let store = cluster.store()?;
     let mut times = Vec::new();
@@ -67,14 +74,12 @@ fn failover(quick: bool) -> Outcome<Measured> {
         times.push(killed.elapsed().as_secs_f64());
         cluster.start_master(leader)?;
     }
-    drop(cluster);
-    beside_nomad(times, nomad::KILLED)
+    Ok(times)
 }
 
 /// Seconds from SIGSTOP of the leader until a task that is submitted then has started. Unlike a killed process, a frozen one
 /// does not close its connections, so this is what a crashed host or a network partition costs.
-fn failover_silent(quick: bool) -> Outcome<Measured> {
-    let rounds = if quick { 1 } else { 3 };
+pub(super) fn freeze_leaders(rounds: u64) -> Outcome<Vec<f64>> {
     let cluster = Cluster::start(3)?;
     let agent = cluster.start_agent()?;
     let mut times = Vec::new();
@@ -94,7 +99,7 @@ fn failover_silent(quick: bool) -> Outcome<Measured> {
         sleep(secs(3));
     }
     drop((agent, cluster));
-    beside_nomad(times, nomad::FROZEN)
+    Ok(times)
 }
 
 /// The median of our times, and that of as many rounds of Nomad.

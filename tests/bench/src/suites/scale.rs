@@ -154,7 +154,7 @@ fn growth(sizes: Sizes) -> Outcome<Vec<Figure>> {
             .goal(Goal::TimesPeer(0.004)),
         figure("master_memory", "MB", 2, |point| point.megabytes).goal(Goal::AtMost(4000.0)),
         figure("master_idle", "cores", 2, |point| point.idle.cores),
-        compared("reregister_growth", "s", 12.0, |point| point.failover),
+        compared("reregister_growth", "s", 10.0, |point| point.failover),
     ])
 }
 
@@ -191,7 +191,9 @@ fn separate(sizes: Sizes) -> Outcome<Vec<Figure>> {
         idle,
         figure("separate_memory", "MB", |point| point.megabytes).goal(Goal::AtMost(2500.0)),
         figure("separate_standby", "MB", |point| point.standby_megabytes),
-        compared("separate_latency", "ms", |point| point.paced.p99_ms),
+        // At the smaller size, because the larger one overloads two cores.
+        Figure { ours: points[0].paced.p99_ms, ..compared("separate_latency", "ms", |point| point.paced.p99_ms) }
+            .goal(Goal::WithinPeer(3.0)),
         compared("separate_launch", "µs", |point| point.full.micros_per_task()).goal(Goal::WithinPeer(2.0)),
         compared("separate_reregister", "s", |point| point.failover).goal(Goal::WithinPeer(2.0)),
     ])

@@ -93,7 +93,7 @@ pub(super) fn started(file: &Path, count: u64) -> Outcome<Vec<i32>> {
     Err("timed out waiting for the instances to start".into())
 }
 
-fn deploy(submit: Submit<'_>, file: &Path, instances: u64) -> Outcome<f64> {
+pub(super) fn deploy(submit: Submit<'_>, file: &Path, instances: u64) -> Outcome<f64> {
     let begun = Instant::now();
     submit(instances, &format!("echo $$ >> '{}'; exec sleep 600", file.display()))?;
     started(file, instances)?;
@@ -146,7 +146,7 @@ impl Marathon {
         call(&self.client, self.port, "PUT", "/v2/apps", &apps.into_iter().map(app).collect())
     }
 
-    fn run(&self, scenario: Scenario, size: u64) -> Outcome<f64> {
+    pub(super) fn run(&self, scenario: Scenario, size: u64) -> Outcome<f64> {
         let _agent = self.cluster.start_agent()?;
         self.cluster.wait_for_agent(0)?;
         scenario(&|instances, command| self.put([0], instances, command).map(drop), &self.cluster.path("pids"), size)

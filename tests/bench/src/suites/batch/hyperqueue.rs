@@ -11,7 +11,8 @@ const VERSION: &str = "0.27.0";
 /// The worker and the client reach the server by the host name, which must resolve to loopback.
 const ISOLATED: &str = r#"ip link set lo up && hostname localhost && exec python3 -c "$@""#;
 
-pub(super) fn is_installed() -> bool {
+/// Returns whether the package is installed, and warns if it is not.
+pub(crate) fn check_installed() -> bool {
     let output =
         Command::new("python3").args(["-c", "import importlib.metadata as m; print(m.version('hyperqueue'))"]).output();
     let is_installed = output.is_ok_and(|output| output.stdout.trim_ascii() == VERSION.as_bytes());
@@ -22,7 +23,7 @@ pub(super) fn is_installed() -> bool {
 }
 
 /// Seconds for a job of `true` tasks on a new server and worker. Fails unless all tasks have succeeded.
-pub(super) fn run(tasks: u64, slots: u32) -> Outcome<f64> {
+pub(crate) fn run(tasks: u64, slots: u32) -> Outcome<f64> {
     let directory = durable::folder()?;
     let output = Command::new("unshare")
         .args(["--net", "--uts", "--map-root-user", "sh", "-c", ISOLATED, "sh", include_str!("hyperqueue_round.py")])

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::suites::{durable, isolation};
 
-pub(super) const ROUND: &str = "etcd_writes";
+pub(crate) const ROUND: &str = "etcd_writes";
 
 const MEMBERS: u16 = 3;
 /// A gRPC message follows a compression flag and its length.

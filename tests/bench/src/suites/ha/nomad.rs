@@ -17,8 +17,8 @@ use serde_json::{Value, json};
 use super::daemons::{Outcome, Process, wait_for, wait_within};
 use crate::suites::{durable, isolation, nomad};
 
-pub(super) const KILLED: &str = "nomad_failover";
-pub(super) const FROZEN: &str = "nomad_failover_silent";
+pub(crate) const KILLED: &str = "nomad_failover";
+pub(crate) const FROZEN: &str = "nomad_failover_silent";
 
 const SERVERS: usize = 3;
 

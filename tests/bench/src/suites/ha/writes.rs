@@ -19,8 +19,6 @@ pub(super) const VALUE: [u8; 256] = [7; 256];
 const CLIENTS: usize = 64;
 
 pub(super) fn figures(quick: bool) -> Outcome<[Figure; 2]> {
-    // Fails if a sync reaches no disk.
-    durable::bare(100)?;
     let has_etcd = rounds::is_on_path("etcd");
     if !has_etcd {
         eprintln!("raft_writes_etcd, raft_latency_etcd: no comparison, because etcd is not on PATH");
@@ -44,7 +42,9 @@ pub(super) fn figures(quick: bool) -> Outcome<[Figure; 2]> {
     ])
 }
 
-fn our_round(duration: Duration) -> Outcome<Vec<f64>> {
+pub(crate) fn our_round(duration: Duration) -> Outcome<Vec<f64>> {
+    // Fails if a sync reaches no disk.
+    durable::bare(100)?;
     let cluster = Cluster::start(3)?;
     cluster.settled_leader()?;
     let stores = (0..CLIENTS).map(|_| cluster.store()).collect::<Outcome<Vec<_>>>()?;

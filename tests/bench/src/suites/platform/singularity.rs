@@ -130,7 +130,7 @@ fn request_growth(few: u64, many: u64) -> Outcome<Figure> {
     let among_few = grow_and_redeploy(&cluster, &scheduler, 0, few)?;
     let among_many = grow_and_redeploy(&cluster, &scheduler, few, many)?;
     let figure = Figure::new("request_growth", among_many, "ms");
-    Ok(figure.beside(format!("{few} requests"), among_few).goal(Goal::WithinPeer(2.0)))
+    Ok(figure.beside(format!("{few} requests"), among_few).goal(Goal::WithinPeer(1.5)))
 }
 
 /// Adds requests with one running instance each, and returns the median time of a further deploy of one.
