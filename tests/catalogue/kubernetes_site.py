@@ -55,10 +55,10 @@ class KubernetesSite(Pods, Site):
     def instance(self, name):
         return self.json("service", "ps", name)[0]
 
-    def install_kubernetes(self, **options):
+    def install_kubernetes(self, user="root", **options):
         step("install kubernetes")
         self.mesos("user", "add", "task/services/kubernetes", "--framework", "--no-password")
-        self.mesos("package", "install", "kubernetes", "--user", "root", *settings(options), "--wait")
+        self.mesos("package", "install", "kubernetes", "--user", user, *settings(options), "--wait")
         self.connect()
 
 

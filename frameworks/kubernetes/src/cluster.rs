@@ -40,10 +40,10 @@ impl Cluster {
 /// Each with the name of its actor. Without the flags, the bridge's ClusterRole may allow only pods.
 pub(crate) fn watched(config: &Config) -> Vec<(&'static str, Collection)> {
     let mut all = vec![("pods", Collection::BoundPods)];
-    if config.cluster_dns.is_some() {
+    if config.cluster_dns.is_some() || config.no_services {
         all.push(("services", Collection::Services));
     }
-    if config.pod_cidr.is_some() {
+    if config.pod_cidr.is_some() || config.no_services {
         all.push(("network-policies", Collection::NetworkPolicies));
     }
     if config.provision_volumes {
@@ -75,13 +75,14 @@ impl Sink for Handle<Kubernetes> {
 impl Kubernetes {
     pub(crate) fn on_change(&mut self, collection: Collection, change: Change, step: &mut Step) {
         if let Change::Put(_, object) = &change
-            && let Some((subject, message)) = unsupported(collection, object)
+            && let Some((subject, message)) = unsupported(collection, object, &self.config)
         {
             let event = self.client.warn_about(&subject, &Problem::new("Unsupported", message), step.now());
             step.fetch(format!("event {}", text(&subject["uid"])), event);
         }
         match collection {
             Collection::BoundPods => self.on_pod_change(change, step),
+            Collection::Services if self.config.no_services => {}
             Collection::Services => self.cluster.services.apply(change),
             Collection::Claims => self.cluster.claims.on_claim(change),
             Collection::Volumes => self.cluster.claims.on_volume(change, step),
@@ -104,12 +105,16 @@ impl Kubernetes {
 }
 
 /// The subject and message of an event, for an object that would silently do nothing.
-fn unsupported(collection: Collection, object: &Value) -> Option<(Value, &'static str)> {
+fn unsupported(collection: Collection, object: &Value, config: &Config) -> Option<(Value, &'static str)> {
     let awaits_balancer = object["spec"]["type"] == "LoadBalancer" && object["status"]["loadBalancer"]["ingress"].is_null();
     match collection {
         Collection::NetworkPolicies => Some((
             subject("networking.k8s.io/v1", "NetworkPolicy", object),
             "Mesos does not enforce network policies; every pod can reach every other",
+        )),
+        Collection::Services if config.no_services && !object["spec"]["selector"].is_null() => Some((
+            subject("v1", "Service", object),
+            "this cluster has no kube-proxy or DNS; for Services, install the package with --user root --set services=true",
         )),
         Collection::Services if awaits_balancer => Some((
             subject("v1", "Service", object),

@@ -47,6 +47,9 @@ pub struct Config {
     /// Give pods this DNS server and the variables of Services. Each agent needs kube-proxy and `mesos kubernetes node`.
     #[arg(long = "cluster_dns", value_name = "IP")]
     pub(crate) cluster_dns: Option<Ipv4Addr>,
+    /// No kube-proxy runs on the agents. Each Service gets an event that says so.
+    #[arg(long = "no_services", conflicts_with = "cluster_dns")]
+    pub(crate) no_services: bool,
     /// Create persistent volumes for the claims whose provisioner is mesos.apache.org.
     #[arg(long = "provision_volumes")]
     pub(crate) provision_volumes: bool,

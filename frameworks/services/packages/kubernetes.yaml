@@ -7,7 +7,7 @@ package:
   notes: |
     Whoever can run tasks in the stack's role can read its certificate authority, and so administer Kubernetes.
     Each API server has the administrator's configuration for kubectl in its sandbox, as admin.conf.
-    Agents need root, --image_providers=docker, iptables, iproute2 and the CNI plug-ins. The stack's user must be root.
+    Agents need root, --image_providers=docker, iptables, iproute2 and the CNI plug-ins. Services need the stack's user to be root.
     Only the namespace `default` runs pods, until you run `mesos kubernetes map NAMESPACE ROLE:USER`.
     Uninstalling leaves pods running, so delete them first.
     In a cluster with users, an administrator must first create its principal, task/ROLE/STACK:
@@ -23,7 +23,7 @@ options:
   join_token_secret: { type: string, default: "", description: "A secret with a join token, for another principal than the task's" }
   master: { type: string, default: "127.0.0.1:5050", description: "Not needed, since the default stands for the task's own masters" }
   namespaces: { type: map, default: {}, description: "For each namespace that may run pods: ROLE:USER[=UID],…[:GRANTS]. If it is empty, `default` runs in the role * as the stack's user." }
-  services: { type: boolean, default: true, description: "Run kube-proxy, cluster DNS and the pod network on every agent" }
+  services: { type: string, default: auto, choices: [auto, "true", "false"], description: "Run kube-proxy, cluster DNS and the pod network on every agent. `auto` does so if the stack's user is root." }
   network: { type: string, default: "", description: "Your own routed CNI network for the pods. The default is mesos-pods, or without services mesos-bridge." }
   pod_cidr: { type: string, default: 10.244.0.0/14, description: "The addresses of mesos-pods, of which each host gets a /24. After a change, create all pods again." }
   node_mem: { type: integer, default: 256, minimum: 128, description: Memory of kube-proxy and the DNS server on each agent in MiB }
@@ -475,9 +475,11 @@ services:
         # On `mesos local` it uses that cluster's key, which is in the home directory.
         export HOME="${HOME:-$(getent passwd "$(id -u)" | cut -d : -f 6)}"
         exec mesos start kubernetes --master={{ options.master }} --provision_volumes \
-          --pod_network={{ options.network or ("mesos-pods" if options.services else "mesos-bridge") }} \
-          {% if options.services %}
+          {% if options.services == 'true' or (options.services == 'auto' and stack.user in ['root', '']) %}
+          --pod_network={{ options.network or "mesos-pods" }} \
           --cluster_dns=10.96.0.10 {% if not options.network %} --pod_cidr={{ options.pod_cidr }} {% endif %} \
+          {% else %}
+          --pod_network={{ options.network or "mesos-bridge" }} --no_services \
           {% endif %}
           --api_servers="https://$(sed 's|,|,https://|g' servers)" --api_ca_file=ca.crt --api_cert_file=bridge.pem \
           {% for namespace, mapping in options.namespaces|items %}
@@ -494,7 +496,7 @@ services:
       needs: [mesos, kube-proxy, openssl, curl, bash, flock]
       provides: [kube-proxy, openssl, curl]
       version_command: kube-proxy --version
-    instances: "{{ 'every_agent' if options.services else 0 }}"
+    instances: "{{ 'every_agent' if options.services == 'true' or (options.services == 'auto' and stack.user in ['root', '']) else 0 }}"
     mem: "{{ options.node_mem }}"
     ports: [health]
     depends_on: [api]

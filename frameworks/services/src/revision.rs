@@ -36,6 +36,12 @@ pub(crate) struct Identity {
     pub(crate) uses_image_user: bool,
 }
 
+impl Identity {
+    pub(crate) fn for_templates(&self) -> serde_json::Value {
+        json!({ "name": self.name, "id": self.id, "user": self.user })
+    }
+}
+
 /// The stored part of a revision.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Record {
@@ -102,7 +108,7 @@ impl Revision {
                     options[name].as_str().ok_or(format!("the option {name} chooses the program, so it is text"))?.into();
             }
         }
-        let context = Serde(json!({ "options": options, "stack": { "name": stack.name, "id": stack.id } })).into();
+        let context = Serde(json!({ "options": options, "stack": stack.for_templates() })).into();
         let mut security = file.security.clone();
         if let Some(security) = &mut security {
             security.resolve(&context)?;

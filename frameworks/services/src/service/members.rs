@@ -128,7 +128,7 @@ impl Surroundings {
             json!({ "name": spec.name, "cpus": number(spec.service.cpus.get()), "mem": number(spec.service.mem.get()) });
         let mut values = BTreeMap::from([
             ("options", Serde(&spec.options).into()),
-            ("stack", Serde(json!({ "name": spec.stack.name, "id": spec.stack.id })).into()),
+            ("stack", Serde(spec.stack.for_templates()).into()),
             ("service", Serde(service).into()),
             ("dependencies", Serde(dependencies).into()),
         ]);
@@ -150,7 +150,9 @@ impl Surroundings {
     /// Volumes that were restored from another stack have its id in their data.
     pub(crate) fn with_data_id(mut self, spec: &Spec, id: Option<&String>) -> Surroundings {
         if let Some(id) = id {
-            self.values.insert("stack", Serde(json!({ "name": spec.stack.name, "id": id })).into());
+            let mut stack = spec.stack.for_templates();
+            stack["id"] = json!(id);
+            self.values.insert("stack", Serde(stack).into());
         }
         self
     }

@@ -53,10 +53,10 @@ def time_run(cluster, listener):
 
 with KubernetesCluster(agents=1) as cluster, socket.create_server(("", PORT)) as listener:
     listener.settimeout(TIMEOUT)
-    cluster.install_kubernetes(etcd_members=1, replicas=1)
+    cluster.install_kubernetes(etcd_members=1, replicas=1, services="false")
     node = cluster.read("nodes")["items"][0]["metadata"]["name"]
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    tls.load_verify_locations(cluster.directory / "ca.pem")
+    tls.load_verify_locations(cluster.directory / "ca.crt")
     tls.load_cert_chain(cluster.directory / "admin.pem")
     api = http.client.HTTPSConnection(cluster.endpoints("kubernetes.api")[0], context=tls)
     pods = []
