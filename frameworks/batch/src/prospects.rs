@@ -31,6 +31,9 @@ impl Batch {
     }
 
     pub(crate) fn why_behind(&self, job: &Job, prospect: &Prospect, approver: &Approver) -> Option<String> {
+        if prospect.exceeds_cluster {
+            return Some("it is too large even for the idle cluster".to_owned());
+        }
         let (owner, precedence) = prospect.behind.as_ref()?;
         let ahead = self.job_of(owner)?;
         if !approver.sees_workload(&api::workload(ahead)) {

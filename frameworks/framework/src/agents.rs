@@ -16,7 +16,11 @@ use mesos_protocol::{
     resources::{Name, Resources},
 };
 
-use crate::{Step, capacity, offers::Demand};
+use crate::{
+    Step, capacity,
+    offers::{Demand, Waiting},
+    preview::Size,
+};
 
 pub(crate) const READ_INTERVAL: Duration = secs(5);
 /// While the framework itself watches, the list of a small cluster is read more often.
@@ -39,8 +43,8 @@ pub(crate) struct Agent {
 pub(crate) struct AgentList {
     /// `None` until a read has succeeded.
     pub(crate) connected: Option<BTreeMap<AgentId, Agent>>,
-    /// What no task used at the last read. A change of it runs no timer.
-    pub(crate) unused: BTreeMap<AgentId, Resources>,
+    /// What other frameworks did not use at the last read, if the framework itself watches. A change of it runs no timer.
+    pub(crate) left_by_others: BTreeMap<AgentId, Resources>,
     /// Increases with each change of `connected`.
     pub(crate) generation: u64,
     /// Why the last read has failed.
@@ -123,6 +127,29 @@ impl Step {
         agents.filter(move |(id, agent)| demand.allows_agent(id) && fits(agent)).map(|(id, _)| id)
     }
 
+    /// Whether a task or gang would not fit even if all listed agents were idle. False while there is no current list.
+    pub(crate) fn exceeds_cluster(&self, waiting: &Waiting) -> bool {
+        let demand = &waiting.demand;
+        let Some(agents) = &self.agents.connected else { return false };
+        // Lent resources come on top of the agents' totals.
+        if !self.agents.is_watched_by_framework || agents.is_empty() || demand.is_revocable {
+            return false;
+        }
+        // The list of agents has no ports.
+        let needs = Size { ports: Vec::new(), ..Size::of(demand) }.needs();
+        let mut missing = demand.unit();
+        for agent in agents.values() {
+            let mut available = Available::from(agent.total.allocatable_to(&waiting.role));
+            while missing > 0 && available.take(&needs, 0).is_ok() {
+                missing -= 1;
+            }
+            if missing == 0 {
+                return false;
+            }
+        }
+        true
+    }
+
     /// A failed read keeps the previous list. Returns the agents whose drain or maintenance is over.
     pub(crate) fn on_agents(&mut self, result: Result<Vec<capacity::Agent>, Exit>, uses_gpus: bool) -> Vec<AgentId> {
         self.agents.is_reading = false;
@@ -130,7 +157,7 @@ impl Step {
         self.agents.failure = result.as_ref().err().map(|cause| format!("cannot list the agents: {cause}"));
         let Ok(listed) = result else { return Vec::new() };
 
-        self.agents.unused.clear();
+        self.agents.left_by_others.clear();
         let mut connected = BTreeMap::new();
         for agent in listed.into_iter().filter(|agent| agent.is_connected) {
             let is_offered = agent.is_active && (uses_gpus || agent.total.named(&Name::GPUS).is_empty());
@@ -141,7 +168,10 @@ impl Step {
                 address: agent.address,
                 total: agent.total,
             };
-            self.agents.unused.insert(agent.id.clone(), agent.unused);
+            if self.agents.is_watched_by_framework {
+                let left = self.tasks.on_agent(&agent.id).fold(agent.unused, |sum, task| sum + &task.unallocated_scalars());
+                self.agents.left_by_others.insert(agent.id.clone(), left);
+            }
             connected.insert(agent.id, described);
         }
         let takes_tasks = |agent: &AgentId| connected.get(agent).is_some_and(|agent| agent.takes_tasks);

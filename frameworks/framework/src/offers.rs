@@ -93,7 +93,7 @@ pub(crate) use self::{
     matching::place,
     pool::{Pool, Reply},
     preemption::preempt,
-    queue::Queue,
+    queue::{Queue, Waiting},
     spread::Spread,
     subscription::update_roles,
 };
@@ -310,7 +310,7 @@ impl Demand {
     }
 
     /// The number of tasks that are launched together.
-    fn unit(&self) -> u32 {
+    pub(crate) fn unit(&self) -> u32 {
         if self.is_gang { self.count } else { 1 }
     }
 

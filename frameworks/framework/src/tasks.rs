@@ -135,6 +135,13 @@ pub struct Task {
 }
 
 impl Task {
+    /// Its resources as the list of agents describes them.
+    pub(crate) fn unallocated_scalars(&self) -> Resources {
+        let mut resources = self.resources.scalars();
+        resources.unallocate();
+        resources
+    }
+
     /// A task that has not started, for [`Framework::stored_tasks`](crate::Framework::stored_tasks). Set the other fields after.
     pub fn new(id: TaskId, owner: &str, agent: AgentId, role: Role) -> Task {
         Task {

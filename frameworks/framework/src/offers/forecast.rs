@@ -33,6 +33,8 @@ pub struct Prospect {
     pub behind: Option<(String, Precedence)>,
     /// When its next task or its gang starts, if time limits determine that.
     pub start: Option<Duration>,
+    /// It would not fit even if all agents were idle.
+    pub exceeds_cluster: bool,
 }
 
 impl Step {
@@ -49,12 +51,16 @@ impl Step {
         let mut last = BTreeMap::new();
         for (owner, waiting) in self.queue.in_order(&self.tasks) {
             let start = cluster.place(waiting, run_time(owner).unwrap_or(UNKNOWN));
+            if start.is_none() && self.exceeds_cluster(waiting) {
+                prospects.insert(owner.clone(), Prospect { exceeds_cluster: true, ..Prospect::default() });
+                continue;
+            }
             // A demand that cannot fit is passed over, so it is neither ahead of nor behind those that can.
             let ahead = last.insert((&waiting.role, start.is_some()), (owner, waiting));
             let behind = ahead.map(|(other, ahead)| (other.clone(), self.queue.precedence(ahead, waiting, &self.tasks)));
             // A demand that fits now waits for something else, such as a quota.
             let start = start.filter(|start| self.now < *start && *start < UNKNOWN);
-            prospects.insert(owner.clone(), Prospect { behind, start });
+            prospects.insert(owner.clone(), Prospect { behind, start, exceeds_cluster: false });
         }
         Forecast { cost: cluster.visits + prospects.len() + self.tasks.iter().len(), prospects }
     }
@@ -106,11 +112,11 @@ impl<'a> Cluster<'a> {
     fn new(step: &'a Step, end_of: impl Fn(&Task) -> Option<Duration>) -> Cluster<'a> {
         let mut agents = Vec::new();
         for (id, listed) in step.agents.connected.iter().flatten().filter(|(_, listed)| listed.takes_tasks) {
-            let free = step.agents.unused.get(id).cloned().unwrap_or_default();
+            let free = step.agents.left_by_others.get(id).cloned().unwrap_or_default();
             let mut agent = Agent { id, location: &listed.location, time: step.now, free, releases: BTreeMap::new() };
             for task in step.tasks.on_agent(id) {
-                let mut resources = task.resources.scalars();
-                resources.unallocate();
+                let resources = task.unallocated_scalars();
+                agent.free.subtract_what_is_there(&resources);
                 agent.release(end_of(task).unwrap_or(UNKNOWN), &resources);
             }
             agents.push(agent);

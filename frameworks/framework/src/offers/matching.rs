@@ -315,6 +315,15 @@ impl Pass {
                 return Ok(matches);
             }
         }
+        // A constraint is not the cause if a held agent satisfies it.
+        let is_held_for_others = |slot: &Slot| {
+            slot.serves(&waiting.role)
+                && self.held(slot).is_some()
+                && demand.violated_at(&slot.offers.location, &placed).is_none()
+        };
+        if violated.is_some() && self.slots.iter().any(is_held_for_others) {
+            violated = None;
+        }
         let cause = match (closest, violated) {
             (Some((missing, index)), _) => describe(&missing, &self.slots[index].offers),
             (None, Some(constraint)) => format!("no offered agent satisfies {:.200}", constraint.to_string()),
@@ -358,7 +367,10 @@ impl Pass {
             step.queue.class_mut(waiting)?.hold = Some(hold);
             return Some(reason);
         }
-        if is_gang && step.queue.class_mut(waiting)?.collection.continues(found.fitting, now, self.random) {
+        if is_gang
+            && !step.exceeds_cluster(waiting)
+            && step.queue.class_mut(waiting)?.collection.continues(found.fitting, now, self.random)
+        {
             let agents = BTreeSet::from_iter(found.agents);
             for slot in &mut self.slots {
                 let offer = slot.offers.offer();

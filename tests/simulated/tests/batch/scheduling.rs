@@ -122,6 +122,17 @@ fn without_a_time_limit_there_is_no_gap_and_no_estimate() {
 }
 
 #[test]
+fn job_that_exceeds_the_cluster_says_so() {
+    simulate(seeds(5).quick(1), async |sim| {
+        let rig = Rig::new(&sim, 2).await;
+        for spec in [json!({"cpus": 5}), json!({"gang": 9})] {
+            let job = rig.queue(timed(1, spec)).await;
+            rig.assert_message(job, "it is too large even for the idle cluster").await;
+        }
+    });
+}
+
+#[test]
 fn jobs_start_when_estimated() {
     simulate(seeds(10).quick(1), async |sim| {
         let rig = Rig::new(&sim, 2).await;
