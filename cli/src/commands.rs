@@ -180,6 +180,15 @@ pub(crate) fn lasting(what: &str, ms: Option<f64>) -> String {
 
 /// An amount of a resource, in thousandths at most.
 fn amount(of: &Value, field: &str, resource: &str) -> String {
-    let amount = of[field][resource].as_f64().unwrap_or(0.0);
+    rounded(of[field][resource].as_f64().unwrap_or(0.0))
+}
+
+/// Like [`amount`], with the revocable part.
+fn amount_held(of: &Value, field: &str, resource: &str) -> String {
+    let part = |name: &str| of[field][name].as_f64().unwrap_or(0.0);
+    rounded(part(resource) + part(&format!("{resource}_revocable")))
+}
+
+fn rounded(amount: f64) -> String {
     ((amount * 1000.0).round() / 1000.0).to_string()
 }

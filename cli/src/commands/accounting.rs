@@ -74,9 +74,12 @@ pub(super) async fn print(cluster: &Remote, args: &UsageArgs, as_json: bool) -> 
     if !as_json && let Ok(from) = jiff::Timestamp::from_second(usage["from"].as_i64().unwrap_or_default()) {
         eprintln!("Since {} UTC", from.strftime("%Y-%m-%d %H:%M"));
     }
+    if args.oversized && !as_json && !rows.is_empty() {
+        eprintln!("Peaks leave out cached files and can miss short spikes, so try a new size on one instance first.");
+    }
     let nothing = match args.oversized {
         true => "no workload that ran for 10 minutes holds twice what it needs",
-        false => "no usage in this time; agents report it about once a minute",
+        false => "no usage in this time in the roles that you may see; agents report it about once a minute",
     };
     show(as_json, &usage, || table(&columns, &rows), nothing)
 }

@@ -12,6 +12,12 @@ pub(super) async fn list(cluster: &Remote, as_json: bool) -> Result<(), Failure>
 
 fn table(agents: &Value) -> Table {
     let mut columns = vec!["ID", "STATE", "HOST", "ADDRESS", ">CPUS", ">MEM", ">DISK?"];
+    let mut kinds = vec!["cpus", "mem", "disk"];
+    let lent = ["cpus_revocable", "mem_revocable"];
+    if entries(agents, "slaves").any(|agent| lent.iter().any(|kind| agent["resources"][kind].is_number())) {
+        columns.extend([">LENT_CPUS", ">LENT_MEM?"]);
+        kinds.extend(lent);
+    }
     if entries(agents, "slaves").any(|agent| !agent["attributes"]["name"].is_null()) {
         columns.push("NAME");
     }
@@ -21,16 +27,10 @@ fn table(agents: &Value) -> Table {
     };
     for agent in entries(agents, "slaves") {
         let state = if agent["active"] == false { "inactive" } else { "active" };
-        table.row([
-            text(agent, "id"),
-            state.to_owned(),
-            text(agent, "hostname"),
-            text(agent, "agent_address"),
-            share(agent, "cpus"),
-            share(agent, "mem"),
-            share(agent, "disk"),
-            text(&agent["attributes"], "name"),
-        ]);
+        let mut cells = vec![text(agent, "id"), state.to_owned(), text(agent, "hostname"), text(agent, "agent_address")];
+        cells.extend(kinds.iter().map(|kind| share(agent, kind)));
+        cells.push(text(&agent["attributes"], "name"));
+        table.row(cells);
     }
     table
 }
@@ -39,6 +39,13 @@ fn table(agents: &Value) -> Table {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn shows_lent_resources() {
+        let agent = json!({ "resources": { "cpus_revocable": 1.8 }, "used_resources": { "cpus_revocable": 0.5 } });
+        let text = table(&json!({ "slaves": [agent] })).text(false);
+        assert!(text.contains("LENT_CPUS") && text.contains("0.5/1.8"), "{text}");
+    }
 
     #[test]
     fn an_agent_shows_what_is_used_of_what_it_has() {

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{amount, list as entries, show, text};
+use super::{amount_held, list as entries, show, text};
 use crate::{failure::Failure, remote::Remote, table::Table};
 
 pub(super) async fn list(cluster: &Remote, as_json: bool) -> Result<(), Failure> {
@@ -22,8 +22,8 @@ fn table(frameworks: &Value) -> Table {
             text(framework, "user"),
             roles.join(","),
             entries(framework, "tasks").count().to_string(),
-            amount(framework, "used_resources", "cpus"),
-            amount(framework, "used_resources", "mem"),
+            amount_held(framework, "used_resources", "cpus"),
+            amount_held(framework, "used_resources", "mem"),
         ]);
     }
     table

@@ -6,7 +6,7 @@ use clap::Args;
 use mesos_protocol::units::parse_duration;
 use serde_json::{Value, json};
 
-use super::{amount, list, show, text, usage};
+use super::{amount_held, list, show, text, usage};
 use crate::{
     failure::Failure,
     remote::{Remote, RemoteFlags},
@@ -47,9 +47,9 @@ pub(super) async fn print(cluster: &Remote, args: &PsArgs, as_json: bool) -> Res
             text(framework, "name"),
             text(task, "name"),
             agent,
-            format!("{} MB/{} MB", usage::memory(task), amount(task, "resources", "mem")),
+            format!("{} MB/{} MB", usage::memory(task), amount_held(task, "resources", "mem")),
             usage::cpu_time(task),
-            amount(task, "resources", "cpus"),
+            amount_held(task, "resources", "cpus"),
         ]);
     }
     show(as_json, &json!({ "tasks": tasks }), || table, "no active tasks")

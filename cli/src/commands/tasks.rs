@@ -7,7 +7,7 @@ use std::{
 
 use serde_json::{Value, json};
 
-use super::{amount, show, text, usage};
+use super::{amount_held, show, text, usage};
 use crate::{
     args::TasksArgs,
     failure::Failure,
@@ -44,8 +44,8 @@ fn table(tasks: &[Value], frameworks: &Names, agents: &Names) -> Table {
         table.row([
             text(task, "id"),
             text(task, "state"),
-            amount(task, "resources", "cpus"),
-            amount(task, "resources", "mem"),
+            amount_held(task, "resources", "cpus"),
+            amount_held(task, "resources", "mem"),
             text(task, "name"),
             frameworks.of(&text(task, "framework_id")),
             agents.of(&text(task, "slave_id")),
@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn a_task_is_one_line() {
-        let task = json!({ "id": "run.1", "state": "TASK_RUNNING", "resources": { "cpus": 0.1, "mem": 32.0 },
+        let task = json!({ "id": "run.1", "state": "TASK_RUNNING", "resources": { "cpus": 0, "cpus_revocable": 0.1, "mem": 32.0 },
             "name": "run", "framework_id": "c-0000", "slave_id": "c-S0",
             "statistics": { "cpus_user_time_secs": 3660.0, "cpus_system_time_secs": 1.5, "mem_rss_bytes": 3 << 19 } });
         let text = table(&[task], &Names::default(), &Names::default()).text(false);

@@ -54,7 +54,7 @@ function history(usage, title, field) {
     h("div.plot", h("svg", { viewBox: `0 0 ${periods.length} 100`, preserveAspectRatio: "none" }, grid, bars)),
     h("div.axis", h("span", absolute(usage.from)), h("span", "now")),
   );
-  return card(label, h("div.padded", figure), muted(describe(usage.total)));
+  return card(label, h("div.padded", figure, h("div.detail", describe(usage.total))));
 }
 
 /** @param {Row} row */
@@ -94,7 +94,7 @@ function oversized(rows) {
     { title: "Instance hours", class: "number wide", cell: (row) => hours(row.instance_hours) },
   ];
   const none = empty("No suggestions", "A workload is listed if it has run for 10 minutes and holds twice what it needs.");
-  const legend = muted("Allocated → suggested, for one instance");
+  const legend = muted("Allocated → suggested, for one instance. Peaks leave out cached files and can miss short spikes.");
   return card("Oversized workloads", rows.length > 0 ? table(columns, rows) : none, legend);
 }
 

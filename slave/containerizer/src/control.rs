@@ -169,6 +169,14 @@ pub struct Usage {
     pub disk_limit_bytes: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk_used_bytes: Option<u64>,
+    /// Shared memory and tmpfs. The kernel counts them as cached files, but cannot drop them.
+    #[serde(skip)]
+    #[doc(hidden)]
+    pub mem_shared_bytes: u64,
+    /// The cgroup's high-water mark, less the files that it has cached now.
+    #[serde(skip)]
+    #[doc(hidden)]
+    pub mem_peak_bytes: u64,
 }
 
 /// A piece of a container's output. A terminal has only `Stdout`.

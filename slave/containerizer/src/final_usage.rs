@@ -8,7 +8,7 @@ use nix::sys::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{cgroup::Cgroup, plan::Layout};
+use crate::{cgroup::Cgroup, isolator::cgroups_mem::peak_bytes, plan::Layout};
 
 /// What a container had used when its last process exited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,10 +46,4 @@ fn cpu_time(cgroup: &Cgroup) -> Option<Duration> {
         true => cgroup.table("cpu.stat").get("usage_usec").map(Duration::from_micros),
         false => cgroup.number("cpuacct.usage").map(Duration::from_nanos),
     }
-}
-
-fn peak_bytes(cgroup: &Cgroup) -> Option<u64> {
-    let peak = cgroup.number(cgroup.by_version("memory.max_usage_in_bytes", "memory.peak"))?;
-    let cached = cgroup.table("memory.stat").get(cgroup.by_version("total_cache", "file"))?;
-    Some(peak.saturating_sub(cached))
 }

@@ -41,6 +41,9 @@ struct Meter {
     mem: Option<f64>,
     /// The most instances since the last sample.
     instances: u32,
+    /// The same since the agent's start.
+    #[serde(skip)]
+    most_instances: f64,
 }
 
 /// Sorted by hour and account.
@@ -109,7 +112,8 @@ impl Ledger {
         meter.charge_allocation(now, &mut self.backlog);
         if let Some(usage) = usage {
             let cpu_seconds = usage.cpus_user_time_secs + usage.cpus_system_time_secs;
-            meter.charge_use(cpu_seconds, usage.mem_rss_bytes as f64 / MIB, now, &mut self.backlog);
+            let mem = (usage.mem_rss_bytes + usage.mem_shared_bytes) as f64 / MIB;
+            meter.charge_use(cpu_seconds, mem, usage.mem_peak_bytes as f64 / MIB, now, &mut self.backlog);
         }
     }
 
@@ -120,7 +124,7 @@ impl Ledger {
         if meter.cpu_seconds.is_some() {
             let cpu_seconds = last.map_or(0.0, |last| last.cpu.as_secs_f64());
             let peak = last.map_or(0.0, |last| last.peak_bytes as f64 / MIB);
-            meter.charge_use(cpu_seconds, meter.mem.unwrap_or(peak), ended, &mut self.backlog);
+            meter.charge_use(cpu_seconds, meter.mem.unwrap_or(peak), peak, ended, &mut self.backlog);
         }
     }
 
@@ -137,7 +141,16 @@ impl Ledger {
 impl Meter {
     fn new(account: Account, size: Size, start: f64) -> Meter {
         let instances = size.instances;
-        Meter { account, size, allocated_until: start, sampled_at: start, cpu_seconds: Some(0.0), mem: None, instances }
+        Meter {
+            account,
+            size,
+            allocated_until: start,
+            sampled_at: start,
+            cpu_seconds: Some(0.0),
+            mem: None,
+            instances,
+            most_instances: 0.0,
+        }
     }
 
     fn charge_allocation(&mut self, now: f64, backlog: &mut Backlog) {
@@ -154,12 +167,14 @@ impl Meter {
         self.allocated_until = now;
     }
 
-    fn charge_use(&mut self, cpu_seconds: f64, mem: f64, now: f64, backlog: &mut Backlog) {
+    fn charge_use(&mut self, cpu_seconds: f64, mem: f64, lifetime_peak: f64, now: f64, backlog: &mut Backlog) {
         let before = self.cpu_seconds.unwrap_or(cpu_seconds);
         // Without cgroups, a sample can miss a process.
         let used = (cpu_seconds - before).max(0.0);
         let elapsed = now - self.sampled_at;
         let instances = f64::from(self.instances.max(1));
+        self.most_instances = self.most_instances.max(instances);
+        let mem_peak = (mem / instances).max(lifetime_peak / self.most_instances);
         let mean_mem = mem.midpoint(self.mem.unwrap_or(mem));
         let parts = split_by_hour(self.sampled_at, now);
         if parts.is_empty() {
@@ -171,7 +186,7 @@ impl Meter {
                 mem_used: mean_mem * seconds,
                 // Clock ticks distort the rate of a shorter time.
                 cpus_peak: used / elapsed.max(1.0) / instances,
-                mem_peak: mem / instances,
+                mem_peak,
                 ..Amounts::default()
             };
             backlog.add(hour, &self.account, &amounts);

@@ -80,3 +80,20 @@ fn matches_the_cgroups_across_a_restart() {
     assert_eq!(csv.matches(r#""'=SUM(1,""2"")","test","*",0.0"#).count(), 1, "{csv}");
     assert!(usage(&[]).lines().any(|line| line.starts_with("steady ")));
 }
+
+#[test]
+fn suggestion_covers_shared_memory_and_spikes() {
+    let Some(host) = Host::new() else { return };
+    let _agent = host.agent("--isolation=cgroups/all --usage_report_interval=1secs");
+    let holds_shared_memory = "file=$(mktemp -p /dev/shm); exec 3>$file; rm $file; head -c 20M /dev/zero >&3";
+    let spikes = "dd if=/dev/zero of=/dev/null bs=20M count=1";
+    let task = TaskInfo::command(format!("{holds_shared_memory}; {spikes}; sleep 600"));
+    host.submit("database", task.cpus(0.1).mem(MiB(256)));
+    host.until("both are counted", || {
+        let reply = mesos_conformance::http::get(&host.master, "/master/usage?min_runtime=1secs", TIMEOUT).unwrap();
+        let usage: Value = serde_json::from_str(&reply.body).unwrap();
+        let mem = &usage["oversized"][0]["mem"];
+        mem["mean"].as_f64() > Some(15.0) && mem["peak"].as_f64() > Some(40.0) && mem["suggested"] == 64.0
+    });
+    host.kill("database");
+}
