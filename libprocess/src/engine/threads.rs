@@ -33,6 +33,13 @@ const TIMER_PASSES: u32 = 16;
 /// Minimum and maximum time for which an idle thread spins before it sleeps.
 const LINGER: (Duration, Duration) = (Duration::from_micros(10), Duration::from_micros(80));
 
+/// What a thread of actors does when it has no work.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Idling {
+    SpinFirst,
+    Sleep,
+}
+
 /// Maximum number of threads for blocking actors. Further actors share them.
 const BLOCKING_THREADS_MAX: usize = 64;
 
@@ -106,6 +113,7 @@ pub(crate) struct Threads {
     owner: Option<SharedThread>,
     /// Sleep whenever possible, since a machine may run hundreds of such processes.
     frugal: bool,
+    idling: Idling,
     watchdog_interval: Duration,
 }
 
@@ -267,8 +275,8 @@ impl Threads {
     ///
     /// # Errors
     /// The operating system cannot create a thread.
-    pub(crate) fn start(shared: Option<usize>, frugal: bool) -> std::io::Result<Arc<Threads>> {
-        let mut threads = Threads::without_workers(frugal, None)?;
+    pub(crate) fn start(shared: Option<usize>, frugal: bool, idling: Idling) -> std::io::Result<Arc<Threads>> {
+        let mut threads = Threads { idling, ..Threads::without_workers(frugal, None)? };
         for _ in 0..shared.unwrap_or_else(cores).max(1) {
             let worker = threads.arbiter(Some(Placement::Spread))?;
             threads.shared.push(worker);
@@ -302,6 +310,7 @@ impl Threads {
             system_thread,
             owner,
             frugal,
+            idling: Idling::Sleep,
             watchdog_interval: LOOK,
         })
     }
@@ -328,7 +337,7 @@ impl Threads {
         }
         let host = worker.clone();
         // On a thread that serves sockets, replies come through the kernel, and polling the queue only delays them.
-        let linger = kind.is_some() && !self.frugal;
+        let linger = kind.is_some() && !self.frugal && self.idling == Idling::SpinFirst;
         arbiter.spawn_fn(move || {
             Host { worker: host, linger }.start();
         });
@@ -537,7 +546,7 @@ mod tests {
 
     #[test]
     fn a_new_thread_is_made_while_the_systems_own_thread_looks_at_all_of_them() {
-        let threads = Threads::start(Some(1), false).unwrap();
+        let threads = Threads::start(Some(1), false, Idling::SpinFirst).unwrap();
         let (looking, (made, is_made)) = (threads.clone(), std::sync::mpsc::sync_channel(1));
         // The scan is queued first, and reads the thread list while the thread creation waits behind it.
         threads.system.arbiter().spawn_fn(move || {
@@ -553,7 +562,8 @@ mod tests {
     #[test]
     fn actors_that_are_placed_at_the_same_moment_get_each_a_thread_of_its_own() {
         const TOGETHER: usize = 4;
-        let (threads, moment) = (Threads::start(Some(1), false).unwrap(), std::sync::Barrier::new(TOGETHER));
+        let (threads, moment) =
+            (Threads::start(Some(1), false, Idling::SpinFirst).unwrap(), std::sync::Barrier::new(TOGETHER));
         let place = || {
             let mut indexes = Vec::new();
             for _ in 0..2000 {

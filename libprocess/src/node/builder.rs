@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 
 use crate::{
     engine::{
-        threads::{SharedThread, Threads, cores},
+        threads::{Idling, SharedThread, Threads, cores},
         time_slice::Slice,
     },
     http::{self, RateLimit, routes::AnonymousAccess},
@@ -394,9 +394,11 @@ impl Builder {
             if purpose == Role::Master {
                 self.io_threads.get_or_insert((1 + cores() / 2).min(IO_THREADS_MAX));
             }
+            // These daemons wait for sockets and disks, whose threads need the core on which an actor's thread would spin.
+            let idling = if matches!(purpose, Role::Master | Role::Agent) { Idling::Sleep } else { Idling::SpinFirst };
             let threads = match self.minimal {
                 true => Threads::start_minimal(self.shared_thread.take())?,
-                false => Threads::start(self.threads, role == Role::Executor && !self.identity.is_task)?,
+                false => Threads::start(self.threads, role == Role::Executor && !self.identity.is_task, idling)?,
             };
             self.http.is_silent = self.minimal || role == Role::Executor;
             self.http.runs_task = self.identity.is_task && !self.minimal;

@@ -129,6 +129,8 @@ impl Inbox {
 
     fn begin_anew(&self) -> Reading {
         let mut reading = self.reading.lock();
+        // Each failed attempt to connect gets here, and must not copy the names of an earlier connection again.
+        reading.receivers.retain(|_, receiver| receiver.strong_count() > 0);
         let before = std::mem::take(&mut *reading);
         for Decoding { channel, behind } in &before.decoding {
             channel.receiver.behind.fetch_sub(behind.len(), Ordering::Release);

@@ -4,6 +4,7 @@ use std::{io, net::SocketAddr, sync::Arc};
 
 use quinn::{
     ClientConfig, ConnectionId, ConnectionIdGenerator, MtuDiscoveryConfig, ServerConfig, TransportConfig, VarInt,
+    congestion::CubicConfig,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
 use quinn_proto::RandomConnectionIdGenerator;
@@ -79,6 +80,12 @@ impl Kind {
             .max_concurrent_bidi_streams(VarInt::from_u32(2))
             .max_concurrent_uni_streams(VarInt::from_u32(0))
             .datagram_receive_buffer_size(None);
+        if self == Kind::Loopback {
+            // The default window holds only one of these datagrams, and a single one is acknowledged after 25 ms.
+            let mut congestion = CubicConfig::default();
+            congestion.initial_window(10 * u64::from(mtu));
+            config.congestion_controller_factory(Arc::new(congestion));
+        }
         Arc::new(config)
     }
 }

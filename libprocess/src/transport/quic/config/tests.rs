@@ -100,3 +100,14 @@ fn kind_follows_the_number_of_connections() {
     assert_eq!(kinds("127.0.0.1:1"), [Kind::Loopback, Kind::Loopback, Kind::Remote, Kind::Remote, Kind::Crowded]);
     assert_eq!(kinds("10.0.0.1:1"), [Kind::Remote, Kind::Remote, Kind::Remote, Kind::Remote, Kind::Crowded]);
 }
+
+#[test]
+fn first_window_holds_several_datagrams() {
+    for address in ["127.0.0.1:5050", "10.0.0.1:5050"] {
+        let address = address.parse().unwrap();
+        let mut client = End::new("127.0.0.1:5051", Role::Framework);
+        let config = client.configs.client(address);
+        let (_, connection) = client.endpoint.connect(Instant::now(), config, address, SERVER_NAME).unwrap();
+        assert!(connection.congestion_state().window() >= 4 * u64::from(connection.current_mtu()), "{address}");
+    }
+}
