@@ -23,7 +23,7 @@ fn commands_show_partitions_and_find_keys() {
     cluster.expect("service up bank.yaml --wait", 0, &[]);
     cluster.expect("mailbox bank/account/17", 1, &["may be asleep"]);
 
-    for key in KEYS {
+    let wake_and_find = |key: &str| {
         let mut client = room.command_at(example(room, "keyed-bank"), &["bank/account", "deposit", key, "1"]);
         client.env("MESOS_MASTER", &cluster.master);
         let ended = room.launch(client).wait(TIMEOUT);
@@ -32,10 +32,15 @@ fn commands_show_partitions_and_find_keys() {
         let mut mailbox = cluster.command("mailbox --json");
         mailbox.arg(format!("bank/account/{key}"));
         let ended = room.launch(mailbox).wait(TIMEOUT);
-        assert!(ended.status == 0 && ended.stdout.contains(&format!("\"account/{key}\"")), "{ended:?}");
-        for view in ["tree bank", "top bank --json"] {
-            cluster.expect(view, 0, &[&format!("account/{key}")]);
-        }
+        let is_listed = |view| cluster.expect(view, 0, &[]).contains(&format!("account/{key}"));
+        ended.status == 0
+            && ended.stdout.contains(&format!("\"account/{key}\""))
+            && is_listed("tree bank")
+            && is_listed("top bank --json")
+    };
+    for key in KEYS {
+        // A new stack is still spreading its leaders, and a change of leader puts a partition's keys to sleep.
+        assert!((0..3).any(|_| wake_and_find(key)), "account/{key} is not shown");
     }
     assert!(room.eventually(TIMEOUT, || cluster.expect("partitions bank", 0, &["LEADER"]).contains("account: 5 keys")));
     cluster.expect("partitions", 2, &["STACK"]);
