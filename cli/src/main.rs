@@ -46,6 +46,7 @@ fn main() -> ExitCode {
     // The starter forks, so it must run before any descriptor is opened or thread started.
     if first.as_ref().is_some_and(|word| word == "starter") {
         mesos_memory::use_system_allocator();
+        mesos_executors::preload();
         return mesos_containerizer::start_containers(mesos_executors::main);
     }
     mesos_daemon::set_idle_hook(mesos_memory::give_back);

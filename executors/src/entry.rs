@@ -8,13 +8,13 @@ use std::{
 };
 
 use libprocess::{
-    Address, Exit, Node, Role,
+    Address, Exit, Node, Role, WireType,
     keys::ExecutorCredential,
     os::process::{Signal, become_subreaper, forbid_dumping, kill_descendants, me},
 };
 use mesos_protocol::{
     ids::{ContainerId, ExecutorId, FrameworkId},
-    messages::agent_executor::ToAgent,
+    messages::agent_executor::{ToAgent, ToExecutor},
 };
 use nix::sys::signal::SigSet;
 
@@ -40,6 +40,15 @@ const ORPHANED: i32 = 143;
 const REDIAL_AFTER: Duration = Duration::from_millis(200);
 
 static NODE: OnceLock<Node> = OnceLock::new();
+
+/// Does the work that is the same for all executors. Call it in the process from which they are forked.
+#[doc(hidden)]
+pub fn preload() {
+    for protocol in [WireType::of::<ToAgent>(), WireType::of::<ToExecutor>()] {
+        // The result is cached, and a connection reports an error in it.
+        let _ = protocol.layout();
+    }
+}
 
 /// The entry point of a command executor process. `credential` authenticates it to the agent. Returns the exit status.
 ///

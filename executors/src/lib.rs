@@ -34,7 +34,7 @@ mod supervisor;
 #[doc(hidden)]
 pub mod thermos;
 
-pub use entry::main;
+pub use entry::{main, preload};
 
 /// The names that an executor written as an actor needs.
 pub mod prelude {

@@ -1,8 +1,8 @@
 //! The requests and responses of the HTTP API. Their comments are also its OpenAPI description.
 
-use std::{fmt, time::Duration};
+use std::{fmt, sync::LazyLock, time::Duration};
 
-use base64::{Engine, engine::general_purpose::STANDARD};
+use base64::{Engine, engine::general_purpose};
 use libprocess::time::secs;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -99,7 +99,7 @@ impl Write {
         text.reserve(events.iter().map(|event| event.0.len() * 4 / 3 + 8).sum());
         for (index, event) in events.iter().enumerate() {
             text.push_str(if index == 0 { "\"" } else { ",\"" });
-            STANDARD.encode_string(&event.0, &mut text);
+            BASE64.encode_string(&event.0, &mut text);
             text.push('"');
         }
         (text + "]}").into_bytes()
@@ -112,6 +112,11 @@ impl Write {
 pub(crate) struct Position {
     pub(crate) cookie: String,
 }
+
+#[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
+static BASE64: LazyLock<base64::engine::Simd> = LazyLock::new(|| base64::engine::Simd::standard(general_purpose::PAD));
+#[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+static BASE64: LazyLock<general_purpose::GeneralPurpose> = LazyLock::new(|| general_purpose::STANDARD);
 
 /// The bytes of an event, as Base64 in JSON.
 #[derive(Clone, PartialEq, Eq, JsonSchema)]
@@ -126,7 +131,7 @@ impl fmt::Debug for Payload {
 
 impl Serialize for Payload {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(&STANDARD.encode(&self.0))
+        serializer.serialize_str(&BASE64.encode(&self.0))
     }
 }
 
@@ -147,7 +152,7 @@ impl de::Visitor<'_> for Base64Visitor {
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<Payload, E> {
-        STANDARD.decode(text).map(Payload).map_err(|error| E::custom(format!("an event must be Base64: {error}")))
+        BASE64.decode(text).map(Payload).map_err(|error| E::custom(format!("an event must be Base64: {error}")))
     }
 }
 

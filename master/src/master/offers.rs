@@ -113,21 +113,25 @@ impl Master {
 
     fn make_offer(&mut self, allocated: &mesos_allocator::Allocated) -> Option<Offer> {
         let connected = self.state.frameworks.get(&allocated.framework).filter(|framework| framework.connected);
-        connected.filter(|framework| framework.info.roles.contains(&allocated.role))?;
+        let framework = connected.filter(|framework| framework.info.roles.contains(&allocated.role))?;
         let agent = self.state.agents.get_hidden_mut(&allocated.agent).filter(|agent| agent.is_active())?;
         let id: OfferId = given(format!("{}-O{}", self.settings.master_id, self.offers_made))?;
         self.offers_made += 1;
         agent.offers.insert(id.clone());
-        let mine = agent.tasks.iter().filter(|(framework, _)| *framework == allocated.framework);
-        let commands = mine.filter(|(_, task)| {
-            connected.and_then(|framework| framework.tasks.get(task)).is_some_and(|active| active.task.executor_id.is_none())
-        });
-        let executors = agent.executors.keys().filter(|key| key.0 == allocated.framework).map(|key| key.1.clone());
-        let executor_ids = commands.map(|(_, task)| task.clone().into()).chain(executors).collect();
+        let uses_library = framework.info.labels.get(FrameworkLabel::Kind.key()).is_some();
+        let mut executor_ids = Vec::new();
+        // No task can join a command executor, so the framework library has no use for their ids.
+        if !uses_library {
+            let own = agent.tasks.iter().filter(|key| key.0 == allocated.framework).map(|key| &key.1);
+            let commands =
+                own.filter(|task| framework.tasks.get(*task).is_some_and(|active| active.task.executor_id.is_none()));
+            executor_ids.extend(commands.map(|task| task.clone().into()));
+        }
+        executor_ids.extend(agent.executors.keys().filter(|key| key.0 == allocated.framework).map(|key| key.1.clone()));
         let mut attributes = agent.info.attributes.clone();
         if let (Some(own), Some(other)) = (&self.settings.domain, &agent.info.domain)
             && own.region != other.region
-            && connected.is_some_and(|framework| framework.info.labels.get(FrameworkLabel::Kind.key()).is_some())
+            && uses_library
             && let Ok(mark) = Attribute::new(Offer::MASTER_REGION, own.region.as_str())
         {
             attributes.push(mark);

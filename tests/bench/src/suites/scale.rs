@@ -112,8 +112,11 @@ pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
     }
     let wanted = |prefixes: &[&str]| prefixes.iter().any(|prefix| super::may_select(only, prefix));
     let mut figures = Vec::new();
-    if wanted(&["launch_growth", "launch_latency_growth", "launch_rate", "master_", "reregister_"]) {
+    if wanted(&["launch_growth", "launch_latency_growth", "launch_rate", "master_"]) {
         figures.extend(growth(sizes)?);
+    } else if wanted(&["reregister_growth"]) {
+        let measure = |agents| Outcome::Ok((agents, Site::start(agents, SHARED_NODES, sizes.frameworks)?.failover()?));
+        figures.push(reregister_growth(vec![measure(sizes.agents[0])?, measure(sizes.agents[1])?]));
     }
     if wanted(&["launch_with_policy"]) {
         figures.push(with_policy(sizes)?);
@@ -123,7 +126,10 @@ pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
         eprintln!("overload: {seconds:.1} s");
         figures.push(Figure::new("overload", seconds, "s"));
     }
-    if wanted(&["separate_"]) {
+    if wanted(&["separate_latency"]) {
+        figures.push(separate_latency(sizes)?);
+    }
+    if wanted(&["separate_idle", "separate_memory", "separate_standby", "separate_launch", "separate_reregister"]) {
         figures.extend(separate(sizes)?);
     }
     if wanted(&["burst_separate"]) {
@@ -154,8 +160,15 @@ fn growth(sizes: Sizes) -> Outcome<Vec<Figure>> {
             .goal(Goal::TimesPeer(0.004)),
         figure("master_memory", "MB", 2, |point| point.megabytes).goal(Goal::AtMost(4000.0)),
         figure("master_idle", "cores", 2, |point| point.idle.cores),
-        compared("reregister_growth", "s", 10.0, |point| point.failover),
+        reregister_growth(points.iter().map(|point| (point.agents, point.failover)).collect()),
     ])
+}
+
+/// Takes the number of agents and the seconds of each failover, and compares the second with the first.
+fn reregister_growth(growth: Vec<(usize, f64)>) -> Figure {
+    let (agents, seconds) = growth[0];
+    let figure = Figure::new("reregister_growth", growth[1].1, "s").beside(format!("{agents} agents"), seconds);
+    Figure { growth, ..figure.goal(Goal::WithinPeer(10.0)) }
 }
 
 /// Fresh clusters with and without users take turns, so that neither profits from its age or from the machine's drift.
@@ -191,12 +204,20 @@ fn separate(sizes: Sizes) -> Outcome<Vec<Figure>> {
         idle,
         figure("separate_memory", "MB", |point| point.megabytes).goal(Goal::AtMost(2500.0)),
         figure("separate_standby", "MB", |point| point.standby_megabytes),
-        // At the smaller size, because the larger one overloads two cores.
-        Figure { ours: points[0].paced.p99_ms, ..compared("separate_latency", "ms", |point| point.paced.p99_ms) }
-            .goal(Goal::WithinPeer(3.0)),
         compared("separate_launch", "µs", |point| point.full.micros_per_task()).goal(Goal::WithinPeer(2.0)),
         compared("separate_reregister", "s", |point| point.failover).goal(Goal::WithinPeer(2.0)),
     ])
+}
+
+/// At the smaller size, because the larger one overloads two cores.
+fn separate_latency(sizes: Sizes) -> Outcome<Figure> {
+    let agents = sizes.separate[0];
+    let measure =
+        |nodes| Site::start(agents, nodes, sizes.frameworks)?.sample(Load::Paced(sizes.launches_per_s), sizes.time);
+    let separate = measure(agents)?;
+    let shared = measure(SHARED_NODES)?;
+    eprintln!("separate: {separate:.3?}, shared: {shared:.3?}");
+    Ok(Figure::new("separate_latency", separate.p99_ms, "ms").beside("shared", shared.p99_ms).goal(Goal::WithinPeer(3.0)))
 }
 
 /// The idle cores of release 0.2.0 with 5,000 connections, as its own benchmark measures them.
