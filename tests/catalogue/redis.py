@@ -70,6 +70,8 @@ def cut_the_power():
     cluster.kill_agent_of(behind["name"])
     assert ask(lost["address"], "set late-1 1", "set late-2 2", "wait 1 60000") == ["OK", "OK", "1"]
     written.update({"late-1": "1", "late-2": "2"})
+    # WAIT confirms only the receipt. During a slow fsync, Redis postpones its writes to the file.
+    wait_for("the replica's file", lambda: "aof_buffer_length:0" in ask(ahead["address"], "info persistence"))
     for node in (ahead, lost):
         agents[node["name"]].kill()
     dead = {lost["name"]}
