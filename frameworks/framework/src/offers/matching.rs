@@ -367,10 +367,15 @@ impl Pass {
             step.queue.class_mut(waiting)?.hold = Some(hold);
             return Some(reason);
         }
-        if is_gang
-            && !step.exceeds_cluster(waiting)
-            && step.queue.class_mut(waiting)?.collection.continues(found.fitting, now, self.random)
-        {
+        if is_gang && step.exceeds_cluster(waiting) {
+            // It must neither be planned in every pass, nor take the place of a gang that can start.
+            step.queue.class_mut(waiting)?.collection.paused_until = now + COLLECTION_TIME;
+            if !is_promoted {
+                self.gangs -= 1;
+            }
+            return None;
+        }
+        if is_gang && step.queue.class_mut(waiting)?.collection.continues(found.fitting, now, self.random) {
             let agents = BTreeSet::from_iter(found.agents);
             for slot in &mut self.slots {
                 let offer = slot.offers.offer();

@@ -133,6 +133,21 @@ fn job_that_exceeds_the_cluster_says_so() {
 }
 
 #[test]
+fn gangs_that_exceed_the_cluster_starve_no_other() {
+    simulate(seeds(5).quick(1), async |sim| {
+        let rig = Rig::new(&sim, 1).await;
+        for size in 5..15 {
+            rig.queue(timed(1, json!({"gang": size}))).await;
+        }
+        rig.queue(json!({"command": "sleep 20"})).await;
+        let gang = rig.queue(timed(1, json!({"gang": 4}))).await;
+        let later = rig.queue(json!({"command": "sleep 30"})).await;
+        rig.ends(later, "succeeded").await;
+        assert!(rig.start_of(gang) < rig.start_of(later));
+    });
+}
+
+#[test]
 fn jobs_start_when_estimated() {
     simulate(seeds(10).quick(1), async |sim| {
         let rig = Rig::new(&sim, 2).await;
