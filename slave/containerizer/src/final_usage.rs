@@ -32,10 +32,11 @@ impl FinalUsage {
         let reaped = getrusage(UsageWho::RUSAGE_CHILDREN).ok()?;
         let reaped_cpu = Duration::from_micros((reaped.user_time() + reaped.system_time()).num_microseconds() as u64);
         let cgroup = |controller| layout.own_cgroup().filter(|cgroup| cgroup.has(controller));
+        let peak = cgroup("memory").and_then(|cgroup| peak_bytes(cgroup, &cgroup.table("memory.stat")));
         Some(FinalUsage {
             time,
             cpu: cgroup("cpu").and_then(cpu_time).unwrap_or(reaped_cpu),
-            peak_bytes: cgroup("memory").and_then(peak_bytes).unwrap_or((reaped.max_rss() as u64) << 10),
+            peak_bytes: peak.unwrap_or((reaped.max_rss() as u64) << 10),
         })
     }
 }
