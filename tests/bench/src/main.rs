@@ -51,9 +51,6 @@ impl Arguments {
         if self.check && self.suite == Suite::Headline && self.against.is_none() {
             return Err("headline --check needs --against; to check a figure's goal, run its own suite");
         }
-        if self.plot.is_some() && !matches!(self.suite, Suite::Headline | Suite::Scale | Suite::Allocator) {
-            return Err("--plot applies only to the suites headline, scale and allocator");
-        }
         Ok(())
     }
 }
@@ -135,6 +132,9 @@ fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     if arguments.suite != Suite::Headline {
         let figures = suites::run(arguments.suite, arguments.quick, &arguments.only)?;
         let status = report(&figures, arguments);
+        if arguments.plot.is_some() && figures.iter().all(|figure| figure.growth.len() < 2) {
+            eprintln!("mesos-bench: the plot is empty, because no figure was measured at several sizes");
+        }
         write_plot(&plot::growth(&figures), arguments)?;
         return Ok(status);
     }
@@ -177,7 +177,7 @@ mod tests {
     fn refuses_flags_without_effect() {
         let validate = |line: &str| Arguments::parse_from(format!("mesos-bench {line}").split(' ')).validate();
         assert!(validate("headline --against=old --check --plot=file").is_ok());
-        for line in ["ha --against=old", "ha --plot=file", "headline --check"] {
+        for line in ["ha --against=old", "headline --check"] {
             assert!(validate(line).is_err(), "{line}");
         }
     }
