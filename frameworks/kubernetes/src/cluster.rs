@@ -114,7 +114,7 @@ fn unsupported(collection: Collection, object: &Value, config: &Config) -> Optio
         )),
         Collection::Services if config.no_services && !object["spec"]["selector"].is_null() => Some((
             subject("v1", "Service", object),
-            "this cluster has no kube-proxy or DNS; for Services, install the package with --user root --set services=true",
+            "this cluster has no kube-proxy or DNS; Services need a stack that was installed with --user root, without services=false",
         )),
         Collection::Services if awaits_balancer => Some((
             subject("v1", "Service", object),
