@@ -9,7 +9,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use libprocess::os::files::{Disk, RandomAccess};
+use libprocess::os::files::{Disk, Io, RandomAccess};
 use parking_lot::Mutex;
 use redb::{ReadableDatabase, ReadableTable, TableDefinition};
 use serde::{Deserialize, Serialize};
@@ -47,7 +47,7 @@ pub(super) type Changes = BTreeMap<u64, Option<Entry>>;
 pub(super) struct Stored {
     pub(super) state: HardState,
     pub(super) entries: BTreeMap<u64, Entry>,
-    /// The generation of the write-ahead log that continues the database.
+    /// The first generation of the write-ahead log that continues the database.
     pub(super) generation: Option<u64>,
 }
 
@@ -202,10 +202,9 @@ impl Database {
         Ok((database, stored))
     }
 
-    /// Writes one atomic, durable transaction.
-    pub(super) async fn commit(&self, state: HardState, generation: Option<u64>, changes: Changes) -> io::Result<()> {
+    /// Starts one atomic, durable transaction.
+    pub(super) fn commit(&self, state: HardState, generation: Option<u64>, changes: Changes) -> Io<()> {
         self.run(move |file| file.commit(&state, generation, &changes).map_err(|error| explain(&file.path, "write", error)))
-            .await
     }
 
     /// Marks the file as cleanly closed, so that damage to its last transaction is not mistaken for a torn write.
@@ -217,8 +216,8 @@ impl Database {
         .await
     }
 
-    async fn run<T: Send + 'static>(&self, work: impl FnOnce(&File) -> io::Result<T> + Send + 'static) -> io::Result<T> {
+    fn run<T: Send + 'static>(&self, work: impl FnOnce(&File) -> io::Result<T> + Send + 'static) -> Io<T> {
         let database = self.0.clone();
-        file::run(&*self.0.file, move || work(&database)).await
+        file::run(&*self.0.file, move || work(&database))
     }
 }

@@ -2,16 +2,20 @@
 
 use std::{io, path::Path};
 
-use libprocess::os::files::RandomAccess;
+use libprocess::os::files::{Io, RandomAccess};
 use tokio::sync::oneshot;
 
-pub(super) async fn run<T: Send + 'static>(
+/// Starts the work at once.
+pub(super) fn run<T: Send + 'static>(
     file: &dyn RandomAccess,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
+) -> Io<T> {
     let (sender, result) = oneshot::channel();
-    file.run(Box::new(move || drop(sender.send(work())))).await?;
-    result.await.map_err(io::Error::other)?
+    let running = file.run(Box::new(move || drop(sender.send(work()))));
+    Box::pin(async {
+        running.await?;
+        result.await.map_err(io::Error::other)?
+    })
 }
 
 /// Drops the error kind: a failed sync is never retried, even if the cause is a full disk.

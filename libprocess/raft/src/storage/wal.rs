@@ -1,18 +1,20 @@
 //! The file `wal`: a write-ahead log in front of the database, whose own commits write several scattered pages.
 //!
-//! It has a fixed size, so that a sync changes no metadata. When it is full, a *checkpoint* moves its changes into the database
-//! together with a new generation number, which invalidates all its batches.
+//! It has a fixed size, so that a sync changes no metadata. Its two segments take turns, and each turn has a new *generation*,
+//! which invalidates the segment's old batches. When a segment is full, a *checkpoint* moves its changes into the database,
+//! while writes go on in the other one. The database names the first generation that it lacks.
 
 use std::{
     collections::BTreeMap,
-    io,
+    io, mem,
+    ops::Range,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use libprocess::{
     journal::batches,
-    os::files::{Disk, RandomAccess},
+    os::files::{Disk, Io, RandomAccess},
 };
 
 use super::{
@@ -24,7 +26,8 @@ use super::{
 use crate::types::Entry;
 
 const MAGIC: &[u8] = b"LPRAFTWL";
-const SIZE: usize = 256 << 10;
+const SEGMENT: usize = 512 << 10;
+const SIZE: usize = 2 * SEGMENT;
 const PAGE: usize = 4096;
 
 pub(super) struct LogFiles {
@@ -32,12 +35,32 @@ pub(super) struct LogFiles {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     wal: Option<Arc<dyn RandomAccess>>,
-    /// The generation that the database names. `None` if the database is complete by itself.
+    /// The last generation that may have batches. `None` if the database is complete by itself.
     generation: Option<u64>,
-    /// The offset of the next batch. `None` if a checkpoint must come first.
-    end: Option<usize>,
+    /// `None` if a checkpoint must complete before the next batch.
+    tail: Option<Tail>,
+    /// The changes that no checkpoint has taken yet.
     since_checkpoint: Changes,
+    background: Option<Checkpoint>,
     is_closed: bool,
+}
+
+/// The end of the current generation.
+struct Tail {
+    offset: usize,
+    state: HardState,
+    /// The number of the next batch. It runs on across segments, so that recovery notices a damaged end of the earlier one.
+    sequence: u64,
+}
+
+struct Checkpoint {
+    changes: Changes,
+    result: Io<()>,
+}
+
+/// Where the batches of a generation go.
+fn segment(generation: u64) -> Range<usize> {
+    if generation % 2 == 1 { MAGIC.len()..SEGMENT } else { SEGMENT..SIZE }
 }
 
 impl LogFiles {
@@ -49,9 +72,10 @@ impl LogFiles {
             disk,
             path: directory.join("wal"),
             wal: None,
-            generation: stored.generation,
-            end: None,
+            generation: stored.generation.map(|first| first + 1),
+            tail: None,
             since_checkpoint: Changes::new(),
+            background: None,
             is_closed: false,
         };
         if let Some(generation) = stored.generation {
@@ -70,8 +94,9 @@ impl LogFiles {
 
     /// Writes one atomic, durable transaction. It may be repeated after an error.
     pub(super) async fn commit(&mut self, state: &HardState, changes: &Changes) -> io::Result<()> {
+        let is_durable = self.append(state, changes).await?;
         self.since_checkpoint.extend(changes.iter().map(|(index, entry)| (*index, entry.clone())));
-        if self.append(state, changes).await? {
+        if is_durable {
             return Ok(());
         }
         if self.is_closed {
@@ -81,35 +106,64 @@ impl LogFiles {
         if self.generation.is_none() {
             self.clear().await?;
         }
-        self.checkpoint(state, Some(self.generation.unwrap_or(0) + 1)).await?;
-        self.end = Some(MAGIC.len());
+        let generation = self.generation.unwrap_or(0) + 1;
+        self.checkpoint(state, Some(generation)).await?;
+        self.tail = Some(Tail { offset: segment(generation).start, state: state.clone(), sequence: 0 });
         Ok(())
     }
 
     /// From now on, each commit leaves a complete and cleanly closed database, which earlier releases can read too.
     pub(super) fn close(&mut self) {
         self.is_closed = true;
-        self.end = None;
+        self.tail = None;
     }
 
     /// False if the transaction needs a checkpoint.
     async fn append(&mut self, state: &HardState, changes: &Changes) -> io::Result<bool> {
-        // Only success puts `end` back, so nothing is ever written behind a partial batch or an unfinished checkpoint.
-        let (Some(offset), Some(generation)) = (self.end.take(), self.generation) else { return Ok(false) };
-        if changes.values().flatten().map(Entry::size).sum::<usize>() > SIZE {
+        // Only success puts the tail back, so nothing is ever written behind a partial batch or a failed checkpoint.
+        let (Some(tail), Some(mut generation)) = (self.tail.take(), self.generation) else { return Ok(false) };
+        if changes.values().flatten().map(Entry::size).sum::<usize>() > SEGMENT {
             return Ok(false);
         }
-        let batch = batches::encode(generation, offset as u64, &format::encode(&(state, changes))?);
+        let payload = format::encode(&(tail.sequence, state, changes))?;
+        let mut offset = tail.offset;
+        let mut batch = batches::encode(generation, offset as u64, &payload);
+        if offset + batch.len() > segment(generation).end {
+            if batch.len() > SEGMENT - MAGIC.len() {
+                return Ok(false);
+            }
+            generation += 1;
+            self.start_checkpoint(tail.state, generation).await?;
+            offset = segment(generation).start;
+            batch = batches::encode(generation, offset as u64, &payload);
+        }
         let end = offset + batch.len();
-        if end > SIZE {
-            return Ok(false);
-        }
         self.write(move |wal| wal.write(offset as u64, &batch)).await?;
-        self.end = Some(end);
+        self.tail = Some(Tail { offset: end, state: state.clone(), sequence: tail.sequence + 1 });
         Ok(true)
     }
 
+    /// Returns as soon as the segment of `generation` may be overwritten.
+    async fn start_checkpoint(&mut self, state: HardState, generation: u64) -> io::Result<()> {
+        self.finish_background().await?;
+        let changes = mem::take(&mut self.since_checkpoint);
+        let result = self.database.commit(state, Some(generation), changes.clone());
+        self.background = Some(Checkpoint { changes, result });
+        self.generation = Some(generation);
+        Ok(())
+    }
+
+    /// The changes of a failed checkpoint go to the next one.
+    async fn finish_background(&mut self) -> io::Result<()> {
+        let Some(Checkpoint { mut changes, result }) = self.background.take() else { return Ok(()) };
+        result.await.inspect_err(|_| {
+            changes.append(&mut self.since_checkpoint);
+            self.since_checkpoint = changes;
+        })
+    }
+
     async fn checkpoint(&mut self, state: &HardState, generation: Option<u64>) -> io::Result<()> {
+        self.finish_background().await?;
         self.database.commit(state.clone(), generation, self.since_checkpoint.clone()).await?;
         self.since_checkpoint.clear();
         self.generation = generation;
@@ -141,16 +195,26 @@ impl LogFiles {
     }
 }
 
-/// Updates `state`, and returns the changes of all batches.
-fn replay(generation: u64, bytes: &[u8], state: &mut HardState) -> Result<Changes, Invalid> {
+/// Updates `state`, and returns the changes of the generation `first` and the next.
+fn replay(first: u64, bytes: &[u8], state: &mut HardState) -> Result<Changes, Invalid> {
     if bytes.len() != SIZE || !bytes.starts_with(MAGIC) {
         return Err(Invalid::damaged("it is truncated or not a write-ahead log"));
     }
     let mut all = Changes::new();
-    for payload in batches::decode(generation, MAGIC.len(), bytes).ok_or_else(|| Invalid::damaged("checksum mismatch"))? {
-        let (newer, changes): (HardState, Changes) = format::decode(payload)?;
-        *state = newer;
-        all.extend(changes);
+    let mut next_sequence = None;
+    for generation in [first, first + 1] {
+        let Range { start, end } = segment(generation);
+        let payloads = batches::decode(generation, start, &bytes[..end]);
+        for payload in payloads.ok_or_else(|| Invalid::damaged("checksum mismatch"))? {
+            let (sequence, newer, changes): (u64, HardState, Changes) = format::decode(payload)?;
+            // A generation begins in the background only after a batch of the previous one.
+            if !next_sequence.map_or(generation == first, |next| next == sequence) {
+                return Err(Invalid::damaged("a batch is missing"));
+            }
+            next_sequence = Some(sequence + 1);
+            *state = newer;
+            all.extend(changes);
+        }
     }
     Ok(all)
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use libprocess::os::blocking;
+use libprocess::{journal::batches, os::blocking};
 
 use super::*;
 
@@ -109,8 +109,8 @@ fn flipped_byte_is_refused_or_harmless() {
 fn killed_with(change_wal: impl FnOnce(&mut Vec<u8>)) -> tempfile::TempDir {
     let directory = copy_of_fixture();
     let mut wal = fixture("../v2/wal");
-    // The fixture omits the zeros at the end.
-    wal.resize(256 << 10, 0);
+    // The fixture ends with the last batch.
+    wal.resize(1 << 20, 0);
     change_wal(&mut wal);
     fs::write(directory.path().join("wal"), wal).unwrap();
     fs::write(directory.path().join("log"), fixture("../v2/log")).unwrap();
@@ -138,6 +138,34 @@ fn refuses_missing_and_damaged_wal() {
 
 #[test]
 fn drops_torn_end_of_wal() {
-    let directory = killed_with(|wal| wal[fixture("../v2/wal").len() - 1] = 0);
+    let directory = killed_with(|wal| wal[fixture("../v2/wal").len() - 1] ^= 1);
     assert_eq!(open::<1>(directory.path()), Ok(vec![1, 2, 3, 4, 5, 10, 11, 6]));
+}
+
+/// Moves the last batch to the second segment, as if a checkpoint of the first had begun. Returns the first one's new end.
+fn rotate(wal: &mut [u8]) -> usize {
+    const SECOND: usize = 512 << 10;
+    let last = batches::encode(2, SECOND as u64, batches::decode(1, 8, wal).unwrap().last().unwrap());
+    let end = fixture("../v2/wal").len() - last.len();
+    wal[end..].fill(0);
+    wal[SECOND..][..last.len()].copy_from_slice(&last);
+    end
+}
+
+#[test]
+fn replays_both_segments() {
+    let directory = killed_with(|wal| _ = rotate(wal));
+    assert_eq!(open::<1>(directory.path()), Ok(vec![1, 2, 3, 4, 5, 10, 11, 12, 6]));
+}
+
+#[test]
+fn refuses_gap_between_segments() {
+    let damages: [fn(&mut [u8]); 2] = [|batches| *batches.last_mut().unwrap() ^= 1, |batches| batches.fill(0)];
+    for damage in damages {
+        let directory = killed_with(|wal| {
+            let end = rotate(wal);
+            damage(&mut wal[8..end]);
+        });
+        assert_mentions(open::<1>(directory.path()), "/wal is damaged (a batch is missing)");
+    }
 }

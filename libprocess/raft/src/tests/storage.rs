@@ -61,7 +61,7 @@ fn power_cut_at_any_step_loses_nothing() {
 
 #[test]
 fn power_cuts_around_checkpoints_lose_nothing() {
-    const PAD: usize = 100_000;
+    const PAD: usize = 200_000;
     simulate(seeds(6), async |sim| {
         let mut node = sim.node(&address(0)).start().await;
         let acknowledged = Cell::new(0);
@@ -80,6 +80,32 @@ fn power_cuts_around_checkpoints_lose_nothing() {
             race(sim.crash_at_step(&node, 1 + sim.random().below(16)), write).await;
             node = sim.restart(&node).await;
         }
+    });
+}
+
+#[test]
+fn full_disk_during_background_checkpoint_loses_nothing() {
+    const PAD: usize = 300_000;
+    simulate(seeds(2), async |sim| {
+        let node = sim.node(&address(0)).start().await;
+        let (replica, disk) = (start(&node, on_disk()).await, sim.disk(&node));
+        let pad = async || replica.propose(Edit::Pad(vec![7; PAD].into())).await.unwrap();
+        pad().await;
+        // Each of these fills a segment, and starts the checkpoint of the one before.
+        let write = async {
+            for _ in 0..3 {
+                pad().await;
+            }
+        };
+        disk.limit(Some(0));
+        let free_space = async {
+            node.sleep(secs(2)).await;
+            assert!(replica.status().disk_full.is_some());
+            disk.limit(None);
+        };
+        futures_util::future::join(write, free_space).await;
+        sim.crash(&node);
+        assert_eq!(start(&sim.restart(&node).await, on_disk()).await.read(|list| list.padding.len()), 4 * PAD);
     });
 }
 
