@@ -86,6 +86,7 @@ pub struct Event {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Write {
     pub(crate) cookie: String,
+    #[serde(deserialize_with = "events_from_json")]
     pub(crate) events: Vec<Payload>,
     /// Also does what `acknowledge` does.
     #[serde(default)]
@@ -141,6 +142,19 @@ impl<'de> Deserialize<'de> for Payload {
     }
 }
 
+/// Reads the strings as bytes. serde_json then skips its own validation, which takes three times as long as decoding them.
+fn events_from_json<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Payload>, D::Error> {
+    struct Element(Payload);
+
+    impl<'de> Deserialize<'de> for Element {
+        fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Element, D::Error> {
+            deserializer.deserialize_bytes(Base64Visitor).map(Element)
+        }
+    }
+
+    Ok(Vec::deserialize(deserializer)?.into_iter().map(|Element(payload)| payload).collect())
+}
+
 /// Decodes straight from the body, without a copy of the text.
 struct Base64Visitor;
 
@@ -152,6 +166,10 @@ impl de::Visitor<'_> for Base64Visitor {
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<Payload, E> {
+        self.visit_bytes(text.as_bytes())
+    }
+
+    fn visit_bytes<E: de::Error>(self, text: &[u8]) -> Result<Payload, E> {
         BASE64.decode(text).map(Payload).map_err(|error| E::custom(format!("an event must be Base64: {error}")))
     }
 }
