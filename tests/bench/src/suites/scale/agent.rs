@@ -207,18 +207,21 @@ impl Agent {
         let Some(address) = found else {
             return self.search_after(millis(200) + ctx.random().duration(millis(400)), ctx);
         };
-        self.leader = Some(ctx.node().pid(&Address::new("master", address)));
+        let leader = self.leader.insert(ctx.node().pid(&Address::new("master", address))).clone();
         self.attempts += 1;
+        // A real agent does not queue for a connection, so that time must not count towards the retry.
+        let _turn = self.turns.acquire().await;
         self.retry_later(ctx);
         let (info, version) = (self.info.clone(), VERSION.to_owned());
         let Some((agent_id, cluster_id, term)) = self.identity.clone() else {
-            return self.send(ToMaster::Register { info, version }).await;
+            let _ = leader.send(ToMaster::Register { info, version }).await;
+            return;
         };
         let tasks: Vec<_> = self.tasks.iter().map(|entry| entry.task.clone()).collect();
         let ids = BTreeSet::from_iter(tasks.iter().map(|task| &task.framework_id));
         let frameworks = ids.into_iter().map(|id| FrameworkInfo::clone(&self.frameworks[id])).collect();
-        self.send(ToMaster::HeardTerm { cluster_id: cluster_id.clone(), term }).await;
-        self.send(ToMaster::Reregister { agent_id, cluster_id, info, version, tasks, frameworks }).await;
+        let _ = leader.send(ToMaster::HeardTerm { cluster_id: cluster_id.clone(), term }).await;
+        let _ = leader.send(ToMaster::Reregister { agent_id, cluster_id, info, version, tasks, frameworks }).await;
     }
 
     async fn on_master(&mut self, message: ToAgent, ctx: &mut Context<Self>) -> Result<(), Exit> {
