@@ -51,6 +51,8 @@ pub(crate) enum Placement {
     Blocking,
     /// On the thread that serves inspection, which the program's actors cannot block.
     Runtime,
+    /// On the I/O thread that receives the node's datagrams. Like `Pinned` if the node has no such thread.
+    Network,
 }
 
 /// The workers of a node: threads, or the simulator.

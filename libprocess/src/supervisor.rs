@@ -283,6 +283,14 @@ impl<A: Actor> NewChild<A> {
         self
     }
 
+    /// Runs the actor on the thread that receives the node's datagrams, which saves each remote message a thread switch. Its
+    /// handlers must be short.
+    #[doc(hidden)]
+    pub fn on_network_thread(mut self) -> Self {
+        self.policy.placement = Placement::Network;
+        self
+    }
+
     /// As in [`ChildPolicy::blocking`].
     pub fn blocking(mut self) -> Self {
         self.policy = self.policy.blocking();

@@ -3,6 +3,8 @@
 //! Writes that arrive during a commit share the next log entry, and reads share the next leadership check. Only one entry of
 //! bounded size is in flight, so frameworks cannot starve the registrar. Leases expire by the leader's monotonic clock,
 //! through a log entry.
+//!
+//! The actor shares the network thread with the Raft replica. Reads run on another thread, because listings can take long.
 
 mod access;
 pub(crate) mod data;
@@ -44,8 +46,8 @@ pub(crate) enum Message {
     Claimed,
     /// The entry in flight was applied.
     Committed(Result<Vec<Outcome>, Error>),
-    /// A majority confirmed this master's leadership.
-    Confirmed(Result<(), Error>),
+    /// The reads in flight have their replies.
+    Served,
     /// The entry in flight is taking long.
     Stalled,
     BatchDue,
@@ -65,7 +67,7 @@ pub(crate) struct Server {
     /// The namespace and the caller of each operation in flight.
     committing: Vec<(String, Respond)>,
     reads: Vec<Read>,
-    confirming: Vec<Read>,
+    is_serving_reads: bool,
     /// By namespace, the renewal for which an expiry timer runs.
     timed: BTreeMap<String, u64>,
     /// The namespace whose claim is in flight.
@@ -86,7 +88,7 @@ impl Actor for Server {
             batch_target: 0,
             committing: Vec::new(),
             reads: Vec::new(),
-            confirming: Vec::new(),
+            is_serving_reads: false,
             timed: BTreeMap::new(),
             claiming: None,
         };
@@ -104,7 +106,7 @@ impl Actor for Server {
                 }
                 Message::Claimed => self.claiming = None,
                 Message::Committed(outcomes) => self.on_committed(outcomes, ctx),
-                Message::Confirmed(outcome) => self.on_confirmed(outcome),
+                Message::Served => self.is_serving_reads = false,
                 Message::Stalled => self.on_stalled(),
                 Message::BatchDue => self.batch_target = 0,
                 Message::LeaseDue { namespace, renewed } => {
@@ -113,7 +115,7 @@ impl Actor for Server {
                 }
             }
             self.commit_next(ctx);
-            self.confirm_next(ctx);
+            self.serve_reads(ctx);
         });
         Ok(())
     }
@@ -274,19 +276,23 @@ impl Server {
         }
     }
 
-    fn confirm_next(&mut self, ctx: &mut Context<Self>) {
-        if self.confirming.is_empty() && !self.reads.is_empty() {
-            self.confirming = std::mem::take(&mut self.reads);
-            let replica = self.replica.clone();
-            ctx.pipe(async move { replica.barrier().await }, Message::Confirmed);
+    fn serve_reads(&mut self, ctx: &mut Context<Self>) {
+        if self.is_serving_reads || self.reads.is_empty() {
+            return;
         }
-    }
-
-    fn on_confirmed(&mut self, outcome: Result<(), Error>) {
-        let outcome = outcome.map_err(state_error);
-        for read in self.confirming.drain(..) {
-            self.replica.read(|state| read(outcome.clone().map(|()| &state.store)));
-        }
+        self.is_serving_reads = true;
+        let (node, replica, reads) = (ctx.node(), self.replica.clone(), std::mem::take(&mut self.reads));
+        let serve = async move {
+            let confirmed = replica.barrier().await.map_err(state_error);
+            let read_all = move || {
+                for read in reads {
+                    replica.read(|state| read(confirmed.clone().map(|()| &state.store)));
+                }
+            };
+            node.offload(read_all).await
+        };
+        // If the work fails, its replies are dropped, and the clients retry.
+        ctx.pipe(serve, |_| Message::Served);
     }
 
     /// Ensures that an expiry timer runs for the latest renewal of the namespace's lease.

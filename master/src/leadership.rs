@@ -253,7 +253,8 @@ async fn start_leader(
         revocation: policy.revocation,
     };
     leader.child::<allocator::Allocator>("allocator", args).spread().start().await.map_err(start_failure)?;
-    leader.child::<framework_state::Server>(state::ACTOR, replica.clone()).start().await.map_err(start_failure)?;
+    let framework_state = leader.child::<framework_state::Server>(state::ACTOR, replica.clone()).on_network_thread();
+    framework_state.start().await.map_err(start_failure)?;
     // Summing up a year blocks its thread.
     let accounting = leader.child::<usage::Server>(mesos_protocol::usage::ACTOR, replica.clone()).blocking();
     accounting.start().await.map_err(start_failure)?;

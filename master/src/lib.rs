@@ -113,7 +113,7 @@ pub async fn start_with(node: &Node, config: Config) -> Result<Supervisor, Exit>
 async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Result<(), Exit> {
     let flags = config.flags().clone();
     let work_dir = flags.work_dir.clone().map(|path| WorkDir::new(node, path));
-    let mut raft = config.raft();
+    let mut raft = config.raft().on_network_thread();
     let mut recovered_cluster = None;
     if let Some(work_dir) = &work_dir {
         raft = raft.directory(work_dir.raft());

@@ -12,6 +12,14 @@ use openraft::{SnapshotPolicy, StepDownPolicy};
 /// Finds the node of a member that is listed by a name of the application's.
 pub(crate) type Resolver = Arc<dyn Fn(&str) -> Option<SocketAddr> + Send + Sync>;
 
+/// Where a replica runs.
+#[derive(Clone, Copy)]
+pub(crate) enum Thread {
+    Own,
+    Supervisor,
+    Network,
+}
+
 /// The settings of a [`Replica`](crate::Replica).
 #[derive(Clone)]
 #[must_use]
@@ -24,7 +32,7 @@ pub struct Config {
     pub(crate) election_timeout: Duration,
     pub(crate) snapshot_every: u64,
     pub(crate) roles: Option<Vec<Role>>,
-    pub(crate) shares_thread: bool,
+    pub(crate) thread: Thread,
     pub(crate) own_name: Option<String>,
     pub(crate) resolver: Option<Resolver>,
 }
@@ -47,7 +55,7 @@ impl Config {
             election_timeout: secs(3),
             snapshot_every: 10_000,
             roles: None,
-            shares_thread: false,
+            thread: Thread::Own,
             own_name: None,
             resolver: None,
         }
@@ -97,7 +105,14 @@ impl Config {
     /// Runs on the supervisor's thread, which must have no busy actors.
     #[doc(hidden)]
     pub fn share_thread(mut self) -> Self {
-        self.shares_thread = true;
+        self.thread = Thread::Supervisor;
+        self
+    }
+
+    /// Runs on the thread that receives the node's datagrams. Each command must be quick to apply.
+    #[doc(hidden)]
+    pub fn on_network_thread(mut self) -> Self {
+        self.thread = Thread::Network;
         self
     }
 

@@ -7,6 +7,7 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
+    time::Duration,
 };
 
 use futures_util::{Stream, TryStreamExt};
@@ -22,6 +23,12 @@ use crate::{
     storage::{Header, Image, Store, StoredTypes},
     types::{Command, Entry, Output, Payload, Types},
 };
+
+/// While it applies a backlog, a replica leaves its thread to heartbeats and sockets at this interval.
+const APPLY_SLICE: Duration = millis(20);
+
+/// Behind a long read, a replica alternates between blocking and sleeping for this time.
+const READER_WAIT: Duration = millis(10);
 
 /// State that every member builds by applying the same commands in the same order.
 pub trait StateMachine: Default + Send + Sync + 'static {
@@ -66,7 +73,7 @@ impl<S: StateMachine> Machine for RwLock<S> {
     }
 
     fn await_readers(&self) -> bool {
-        self.try_write_for(millis(10)).is_some()
+        self.try_write_for(READER_WAIT).is_some()
     }
 
     fn apply(&self, command: &Command) -> Result<Box<dyn Any + Send>, codec::CodecError> {
@@ -153,9 +160,9 @@ impl Applier {
             Payload::Blank => {}
             Payload::Membership(membership) => self.applied.set_membership(entry.id, membership),
             Payload::Command(command) => {
-                // Blocking on a long read would stop the heartbeats.
+                // Blocking on a long read would stop the heartbeats, and the sockets of this thread.
                 while !self.machine.await_readers() {
-                    self.store.node.sleep(millis(1)).await;
+                    self.store.node.sleep(READER_WAIT).await;
                 }
                 let result = self.machine.apply(&command).map_err(|error| {
                     let index = entry.id.index;
@@ -200,7 +207,13 @@ impl RaftStateMachine<Types> for Applier {
     where
         S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,
     {
+        let clock = self.store.node.clock();
+        let mut pause_at = clock.now() + APPLY_SLICE;
         while let Some((entry, responder)) = entries.try_next().await? {
+            if clock.now() >= pause_at {
+                self.store.node.sleep(millis(1)).await;
+                pause_at = clock.now() + APPLY_SLICE;
+            }
             let output = self.apply_entry(Entry::from(entry)).await?;
             if let Some(responder) = responder {
                 responder.send(output);

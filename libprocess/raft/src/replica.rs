@@ -10,6 +10,7 @@ use tokio::sync::{Semaphore, oneshot};
 use crate::{
     Config, StateMachine, Status,
     actor::{Message, ReplicaActor, Shared},
+    config::Thread,
     group::Call,
     machine::Machine,
     types::{Command, Output},
@@ -167,11 +168,15 @@ impl Handle {
         Box::pin(async move {
             config.validate()?;
             let alone = config.peers.is_empty();
-            let own_thread = !config.shares_thread && (!alone || config.directory.is_some());
+            let thread = if alone && config.directory.is_none() { Thread::Supervisor } else { config.thread };
             let shared = Arc::new(Shared::new(node, config, machine));
             let child = supervisor.child::<ReplicaActor>(name, shared.clone()).capacity(2 * MAX_CALLS);
-            // On its own thread, busy neighbours cannot delay heartbeats.
-            let child = if own_thread { child.pinned() } else { child };
+            let child = match thread {
+                // Busy neighbours cannot delay heartbeats.
+                Thread::Own => child.pinned(),
+                Thread::Network => child.on_network_thread(),
+                Thread::Supervisor => child,
+            };
             let pid = child.start().await.map_err(|error| match error {
                 SpawnError::Failed(exit) => exit,
                 error => error.into(),

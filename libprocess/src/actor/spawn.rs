@@ -199,7 +199,7 @@ impl Options {
         // A name keeps its mailbox, and therefore its thread, while that mailbox is referenced.
         let slot = core.registry.former(&name, slot_type).unwrap_or_else(|| {
             let beside = parent_slot.as_ref().map_or_else(|| core.engine.main_worker(), |slot| &slot.head().worker);
-            let tenant = matches!(placement, Placement::Pinned | Placement::Blocking);
+            let tenant = matches!(placement, Placement::Pinned | Placement::Blocking | Placement::Network);
             let worker = match placement {
                 Placement::Runtime => core.inspection_worker(),
                 _ => core.engine.worker(placement, beside),

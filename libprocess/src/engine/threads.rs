@@ -48,7 +48,7 @@ struct Arbiter {
     arbiter: actix::ArbiterHandle,
     /// Number of actors on a dedicated thread. The thread is created for the first one.
     tenants: AtomicUsize,
-    /// `None` for the runtime's I/O thread, which has no actors.
+    /// `None` for an I/O thread.
     kind: Option<Placement>,
 }
 
@@ -365,6 +365,10 @@ impl Threads {
         found.or_else(|| self.arbiter(Some(kind)).ok()).unwrap_or_else(|| self.shared[0].clone())
     }
 
+    fn first_io_thread(&self) -> Option<Arc<Worker>> {
+        Some(self.arbiters.read().iter().find(|arbiter| arbiter.kind.is_none())?.worker.clone())
+    }
+
     pub(crate) fn clock(&self) -> &Arc<ClockSource> {
         &self.clock
     }
@@ -372,7 +376,7 @@ impl Threads {
     /// Decrements the actor count of a dedicated thread.
     pub(crate) fn leave(&self, worker: &Worker) {
         if let Some(arbiter) = self.arbiters.read().get(worker.index as usize)
-            && arbiter.kind != Some(Placement::Spread)
+            && matches!(arbiter.kind, Some(Placement::Pinned | Placement::Blocking))
         {
             arbiter.tenants.fetch_sub(1, Ordering::Relaxed);
         }
@@ -450,6 +454,7 @@ impl Engine for Threads {
     fn worker(&self, placement: Placement, parent: &Arc<Worker>) -> Arc<Worker> {
         match placement {
             Placement::Beside | Placement::Runtime => parent.clone(),
+            Placement::Network => self.first_io_thread().unwrap_or_else(|| self.own(Placement::Pinned)),
             Placement::Spread => {
                 let next = self.next.fetch_add(1, Ordering::Relaxed);
                 self.shared[next % self.shared.len()].clone()

@@ -37,18 +37,23 @@ impl Sessions {
     }
 
     pub(super) fn record(&mut self, id: CommitId, revision: u64, outcome: Outcome) {
-        let mut session = self.remove(id.session).unwrap_or_default();
+        let session = self.by_id.entry(id.session).or_default();
+        if !session.results.is_empty() {
+            self.by_last_use.remove(&session.last_used);
+        }
+        self.by_last_use.insert(revision, id.session);
+        self.results -= session.results.len();
         session.last_used = revision;
         session.completed_below = session.completed_below.max(id.completed_below);
         while let Some(completed) = session.results.first_entry().filter(|first| *first.key() < session.completed_below) {
             drop(completed.remove());
         }
         session.results.insert(id.sequence, outcome);
-        self.insert(id.session, session);
+        self.results += session.results.len();
         while self.results > MAX_RESULTS
             && let Some((_, oldest)) = self.by_last_use.pop_first()
         {
-            self.remove(oldest);
+            self.results -= self.by_id.remove(&oldest).map_or(0, |session| session.results.len());
         }
     }
 
@@ -56,13 +61,6 @@ impl Sessions {
         self.results += session.results.len();
         self.by_last_use.insert(session.last_used, id);
         self.by_id.insert(id, session);
-    }
-
-    fn remove(&mut self, id: u128) -> Option<Session> {
-        let session = self.by_id.remove(&id)?;
-        self.by_last_use.remove(&session.last_used);
-        self.results -= session.results.len();
-        Some(session)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&u128, &Session)> {

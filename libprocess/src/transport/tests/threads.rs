@@ -87,6 +87,23 @@ async fn agents_are_spread_over_the_io_threads() {
 }
 
 #[tokio::test]
+async fn actor_on_the_network_thread_needs_no_other_thread() {
+    let mut cluster = Cluster { key: ClusterKey::generate(), thread: SharedThread::start().unwrap(), nodes: Vec::new() };
+    let master = cluster.builder(Role::Master).threads(2).io_threads(2).start().await.unwrap();
+    let supervisor = master.supervisor("top").start().await.unwrap();
+    supervisor.child::<Notebook>("notebook", ()).on_network_thread().start().await.unwrap();
+    cluster.nodes.push(master.clone());
+    let pid = cluster.join(Role::Framework).await;
+    let worker = master.core.registry.get("notebook").unwrap().head().worker.index;
+    assert_eq!(worker, cluster.last_peer().worker().unwrap().index);
+
+    let release = block(master.core.engine.main_worker()).await;
+    echo(&pid).await;
+    drop(release);
+    cluster.end().await;
+}
+
+#[tokio::test]
 async fn masters_and_frameworks_are_served_while_the_thread_of_the_agents_is_stuck() {
     let (mut cluster, master, pids) = Cluster::start(2).await;
     let release = block(&cluster.last_peer().worker().unwrap()).await;
