@@ -14,6 +14,8 @@
 //! and *room* is capacity.
 
 mod actor;
+#[doc(hidden)]
+pub mod backoff;
 #[cfg(test)]
 mod changed_types;
 mod durable;

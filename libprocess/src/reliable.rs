@@ -234,7 +234,7 @@ impl<M: Clone> Outgoing<M> {
         let new = self.sent.min(window)..window;
         self.sent = window;
         if window > 0 && self.again.is_none() {
-            let wait = RESEND_FIRST.saturating_mul(1 << self.times.min(6)).min(RESEND_MAX);
+            let wait = crate::backoff::doubled_times(RESEND_FIRST, self.times, RESEND_MAX);
             self.again = Some(now + wait);
         }
         let number = |at: usize| self.first + at as u64;

@@ -18,7 +18,7 @@ use futures_util::{
     lock,
 };
 use libprocess::{
-    Node, Reply,
+    Node, Reply, backoff,
     os::blocking,
     time::{millis, mins, secs},
 };
@@ -204,7 +204,7 @@ impl Transfer {
                 Err(ReadError::Failed(why)) => return Err(why),
                 Err(ReadError::Unavailable(why)) => why,
             };
-            timeout = (2 * timeout).min(MAX_TIMEOUT);
+            timeout = backoff::doubled(timeout, MAX_TIMEOUT);
             if node.clock().now() >= deadline {
                 return Err(why);
             }

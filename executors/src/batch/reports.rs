@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use libprocess::time::{millis, secs};
+use libprocess::{
+    backoff,
+    time::{millis, secs},
+};
 
 use super::protocol::{Details, ItemResult, Report};
 
@@ -108,7 +111,7 @@ impl Reports {
 
     /// Begins the next report. The caller adds what it holds and wants.
     pub(super) fn begin(&mut self, now: Duration) -> Report {
-        let timeout = self.in_flight.as_ref().map_or(RESEND_MIN, |lost| (2 * lost.timeout).min(RESEND_MAX));
+        let timeout = self.in_flight.as_ref().map_or(RESEND_MIN, |lost| backoff::doubled(lost.timeout, RESEND_MAX));
         self.in_flight = Some(InFlight { results: self.results.len(), returned: self.returned.len(), timeout });
         self.sequence += 1;
         self.sent_at = now;

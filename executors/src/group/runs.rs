@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use libprocess::time::{mins, secs};
+use libprocess::{
+    backoff,
+    time::{mins, secs},
+};
 use mesos_protocol::status::{TaskState, TaskStatus};
 
 use crate::lifecycle::{End, Lifecycle, Report, Restart, Run};
@@ -61,7 +64,7 @@ impl Runs {
             };
             if restarts && !is_killing {
                 let was_stable = run.started_at.is_some_and(|start| now >= start + STABLE_AFTER);
-                self.delay = if was_stable { FIRST_DELAY } else { (self.delay * 2).clamp(FIRST_DELAY, MAX_DELAY) };
+                self.delay = if was_stable { FIRST_DELAY } else { backoff::doubled(self.delay, MAX_DELAY).max(FIRST_DELAY) };
                 delay = Some(self.delay);
                 status.state = TaskState::Starting;
                 status.reason = None;

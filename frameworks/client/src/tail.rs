@@ -8,7 +8,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use libprocess::{
-    Actor, AskError, Context, Exit, Key, Pid, Reply,
+    Actor, AskError, Context, Exit, Key, Pid, Reply, backoff,
     http::{Request, Response},
     time::{millis, secs},
 };
@@ -218,7 +218,7 @@ impl Tail {
 
     fn later(&mut self, ctx: &mut Context<Self>) {
         ctx.after(self.pause, READ, Message::Read);
-        self.pause = (self.pause * 2).min(PAUSE_MAX);
+        self.pause = backoff::doubled(self.pause, PAUSE_MAX);
     }
 
     fn on_finish(&mut self, retry: Duration, ctx: &mut Context<Self>) {

@@ -9,7 +9,7 @@ use std::{
 
 use clap::Args;
 use libprocess::{
-    Actor, Context, Exit, Key, Node, Role,
+    Actor, Context, Exit, Key, Node, Role, backoff,
     http::{Https, Request},
     time::{hours, millis, mins, secs},
 };
@@ -91,7 +91,7 @@ impl Actor for Upkeep {
                 self.record(outcome, now);
                 // There are few masters, but there may be thousands of agents.
                 let longest = if node.role() == Role::Master { secs(5) } else { mins(1) };
-                self.delay = longest.min(2 * self.delay);
+                self.delay = backoff::doubled(self.delay, longest);
                 ctx.after(self.delay, ROUND, Message::RoundDue);
             }
         }

@@ -23,8 +23,7 @@ impl Backoff {
         if now > self.until.saturating_add(self.max) {
             self.reset();
         }
-        let seconds = self.initial.as_secs_f64() * self.factor.powf(self.failures.into()).min(f64::MAX);
-        let delay = Duration::try_from_secs_f64(seconds).map_or(self.max, |delay| delay.min(self.max));
+        let delay = libprocess::backoff::exponential(self.initial, self.factor, self.failures, self.max);
         self.failures = self.failures.saturating_add(1);
         self.until = now.saturating_add(delay);
         delay

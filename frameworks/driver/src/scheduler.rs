@@ -7,7 +7,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use libprocess::{
-    Actor, Address, Context, Exit, ExitNotice, Inspection, Key, Life, Name, Outbox, Pid, Relation, Room, Sender,
+    Actor, Address, Context, Exit, ExitNotice, Inspection, Key, Life, Name, Outbox, Pid, Relation, Room, Sender, backoff,
     time::{mins, secs},
 };
 use mesos_detector::Detector;
@@ -315,7 +315,7 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Scheduler<M> {
     fn schedule_retry(&mut self, retries: u32, ctx: &mut Context<Self>) {
         if self.retries.is_none() && self.session.has_unanswered() {
             self.retries = Some(retries);
-            ctx.after(secs(2u64.saturating_pow(retries)).min(RETRY_MAX), RETRY, Message::RetryDue);
+            ctx.after(backoff::doubled_times(secs(1), retries, RETRY_MAX), RETRY, Message::RetryDue);
         }
     }
 
@@ -434,6 +434,6 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Scheduler<M> {
 
 /// The pause after the attempt of that number, counted from 0: between half and all of 250 ms, 500 ms, … 2 s.
 fn pause(attempt: u32, chance: f64) -> Duration {
-    let longest = PAUSE_MIN.saturating_mul(1u32.checked_shl(attempt.min(16)).unwrap_or(u32::MAX)).min(PAUSE_MAX);
+    let longest = backoff::doubled_times(PAUSE_MIN, attempt, PAUSE_MAX);
     longest.mul_f64(0.5 + chance / 2.0)
 }

@@ -4,7 +4,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use libprocess::{membership::Seed, prelude::*};
+use libprocess::{backoff, membership::Seed, prelude::*};
 use mesos_protocol::{
     ids::ContainerId,
     messages::task_nodes::{POLL_INTERVAL, Refusal, Request, Response, Roster, Stage, Sync, ToAgent, Version},
@@ -180,7 +180,7 @@ impl Keeper {
         }
         self.refusal = Some(refusal);
         let delay = self.retry_delay + ctx.random().duration(self.retry_delay);
-        self.retry_delay = MAX_RETRY_DELAY.min(2 * self.retry_delay);
+        self.retry_delay = backoff::doubled(self.retry_delay, MAX_RETRY_DELAY);
         ctx.on_own_time(|ctx| ctx.after(delay, RETRY, Message::SyncDue));
     }
 

@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures_util::{FutureExt, future::join_all};
-use libprocess::{Node, time::millis};
+use libprocess::{Node, backoff, time::millis};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -206,7 +206,7 @@ impl Formation {
                 Err(reason) => self.report(reason),
             }
             sleep(pause).await;
-            pause = (pause * 2).min(self.shared.config.heartbeat());
+            pause = backoff::doubled(pause, self.shared.config.heartbeat());
         }
     }
 

@@ -4,7 +4,7 @@ use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
 use super::{JournalError, NewLayouts, check_end};
 use crate::{
-    Node,
+    Node, backoff,
     os::files::{Appender, Disk},
 };
 
@@ -71,7 +71,7 @@ impl Write {
 async fn stall(node: &Node, on_stall: &OnStall, error: &io::Error, backoff: &mut Duration) {
     on_stall(node, error);
     node.sleep(*backoff).await;
-    *backoff = (*backoff * 2).min(BACKOFF_MAX);
+    *backoff = backoff::doubled(*backoff, BACKOFF_MAX);
 }
 
 fn is_exhaustion(error: &io::Error) -> bool {

@@ -15,6 +15,7 @@ use crate::{
         lifecycle::KeptMailbox,
         spawn::{Spawn, Starting},
     },
+    backoff,
     engine::Placement,
     mailbox::{Overflow, Parent},
     node::NodeCore,
@@ -219,7 +220,7 @@ pub(super) struct Backoff {
 impl Backoff {
     /// The delay after this many consecutive failures (from 1), before jitter removes up to half.
     pub(super) fn after(&self, failures: u32) -> Duration {
-        self.least.saturating_mul(1 << failures.saturating_sub(1).min(20)).min(self.most)
+        backoff::doubled_times(self.least, failures.saturating_sub(1).min(20), self.most)
     }
 }
 

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{ConnectError, http::Credential, prelude::*};
+use libprocess::{ConnectError, backoff, http::Credential, prelude::*};
 use mesos_detector::Detector;
 use serde_json::json;
 
@@ -235,7 +235,7 @@ impl Follower {
     fn retry(&mut self, ctx: &mut Context<Self>) {
         self.leader = None;
         let delay = self.retry_delay + ctx.random().duration(self.retry_delay);
-        self.retry_delay = RETRY_DELAY.min(2 * self.retry_delay);
+        self.retry_delay = backoff::doubled(self.retry_delay, RETRY_DELAY);
         // In a large cluster, the agent reports the new leader. A node without a policy cannot wait for that.
         let least = self.known.map(|_| self.args.detector.search_delay(&ctx.node(), &ctx.random()));
         let delay = delay.max(least.unwrap_or_default());

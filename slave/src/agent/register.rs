@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
-use libprocess::{Reply, prelude::*};
+use libprocess::{Reply, backoff, prelude::*};
 use mesos_access::secrets::Values;
 use mesos_containerizer::actors::Command;
 use mesos_detector::LeaderCheck;
@@ -47,7 +47,7 @@ pub(super) struct Attempts {
 /// The delay before attempt `k`, from 0: random up to `factor * 2^k`, at most a minute. A zero factor disables jitter and
 /// the initial delay.
 fn wait_before(k: u32, factor: Duration, random: impl FnOnce(Duration) -> Duration) -> Duration {
-    let grown = |first: Duration| first.saturating_mul(1 << k.min(20)).min(REGISTER_RETRY_MAX);
+    let grown = |first| backoff::doubled_times(first, k.min(20), REGISTER_RETRY_MAX);
     match (factor.is_zero(), k) {
         (false, _) => random(grown(factor)),
         (true, 0) => Duration::ZERO,

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{os::blocking, prelude::*};
+use libprocess::{backoff, os::blocking, prelude::*};
 use mesos_containerizer::log_spool::{LogFile, Waiting};
 use mesos_fetcher::objects::{OBJECT_MAX, list_files};
 use mesos_protocol::ids::ContainerId;
@@ -209,7 +209,7 @@ impl Uploader {
         ctx.node().metrics().counter("log_archive/failures").add(1);
         self.last_error = Some(error.to_string());
         scan_after(self.retry_delay, ctx);
-        self.retry_delay = (self.retry_delay * 2).min(RETRY_MAX);
+        self.retry_delay = backoff::doubled(self.retry_delay, RETRY_MAX);
     }
 }
 

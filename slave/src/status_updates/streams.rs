@@ -102,7 +102,7 @@ impl Streams {
     /// Resends the update in flight.
     pub(crate) fn retry(&mut self, key: &TaskKey) -> Option<Effect> {
         let stream = self.streams.get_mut(key).filter(|_| !self.paused)?;
-        stream.interval = stream.interval.saturating_mul(2).min(RETRY_MAX);
+        stream.interval = libprocess::backoff::doubled(stream.interval, RETRY_MAX);
         stream.send()
     }
 

@@ -7,7 +7,10 @@ use std::{
     time::Duration,
 };
 
-use libprocess::time::{millis, mins, secs};
+use libprocess::{
+    backoff,
+    time::{millis, mins, secs},
+};
 use mesos_driver::placement::{Available, Matched, Missing, Needs, Placed};
 use mesos_protocol::{
     executor::ExecutorInfo,
@@ -52,7 +55,7 @@ impl Collection {
             self.deadline = Some(now + COLLECTION_TIME + millis(random % COLLECTION_TIME.as_millis() as u64));
         }
         if self.deadline.take_if(|deadline| *deadline <= now).is_some() {
-            self.paused_until = now + (COLLECTION_TIME * 2u32.pow(self.attempts.min(8))).min(MAX_PAUSE);
+            self.paused_until = now + backoff::doubled_times(COLLECTION_TIME, self.attempts, MAX_PAUSE);
             self.best = 0;
             self.attempts = self.attempts.saturating_add(1);
         }

@@ -5,7 +5,7 @@
 use std::{convert::Infallible, future::pending, io, net::SocketAddr, time::Duration};
 
 use futures_util::FutureExt;
-use libprocess::time::millis;
+use libprocess::{backoff, time::millis};
 use openraft::{errors::Fatal, raft::TransferLeaderRequest, rt::WatchReceiver};
 
 use super::{Contact, Group};
@@ -127,7 +127,7 @@ impl Driver<'_> {
         }
         if now() >= campaign.next {
             campaign.next = jitter(campaign.pause);
-            campaign.pause = (campaign.pause * 2).min(self.lease / 2);
+            campaign.pause = backoff::doubled(campaign.pause, self.lease / 2);
             // While a vote is being written, the metrics are stale and another attempt would only raise the term.
             let voting = store.contents.lock().state.vote != Some(Vote::from(metrics.vote));
             if self.group.available() && !voting {

@@ -3,7 +3,10 @@
 use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
-use libprocess::time::{millis, mins};
+use libprocess::{
+    backoff,
+    time::{millis, mins},
+};
 use openraft::{BasicNode, ChangeMembers, errors::ClientWriteError};
 
 use super::Group;
@@ -159,7 +162,7 @@ impl Group {
         let (deadline, mut pause) = (now() + CATCH_UP_TIMEOUT, millis(10));
         loop {
             sleep(pause).await;
-            pause = (pause * 2).min(self.shared.config.heartbeat());
+            pause = backoff::doubled(pause, self.shared.config.heartbeat());
             self.promote_learners().await?;
             match self.members().iter().find(|member| member.id == id) {
                 Some(member) if member.voter => return Ok(()),

@@ -6,7 +6,7 @@ use super::{
     super::{carrier::DialError, handshake, interval::IntervalRole, network::Network},
     Loss, Peer,
 };
-use crate::node::NodeCore;
+use crate::{backoff, node::NodeCore};
 
 /// The initial and maximum backoff between dial attempts.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
@@ -16,7 +16,7 @@ const BUSY_PAUSE_MAX: Duration = Duration::from_secs(8);
 
 fn next_pause(pause: Duration, error: &DialError, role: IntervalRole) -> Duration {
     let longest = if *error == DialError::Busy && role != IntervalRole::Fixed { BUSY_PAUSE_MAX } else { PAUSES.1 };
-    (pause * 2).min(longest)
+    backoff::doubled(pause, longest)
 }
 
 enum Step {

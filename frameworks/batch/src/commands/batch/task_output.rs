@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use libprocess::{AskError, http::Request, time::millis};
+use libprocess::{AskError, backoff, http::Request, time::millis};
 use mesos_client::{
     failure::Failure,
     logs::archive::{self, Archived, OwnAgent},
@@ -300,6 +300,6 @@ pub(crate) async fn follow(
             return Ok(task);
         }
         client.node().sleep(pause).await;
-        pause = (pause * 2).min(MAX_PAUSE);
+        pause = backoff::doubled(pause, MAX_PAUSE);
     }
 }
