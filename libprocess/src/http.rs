@@ -20,7 +20,7 @@ mod gate;
 mod guards;
 mod help;
 mod jwt;
-pub(crate) mod limit;
+mod limit;
 mod local_users;
 mod page;
 mod pipe;

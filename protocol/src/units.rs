@@ -2,29 +2,10 @@
 
 use std::time::Duration;
 
-/// Units of time by name, in nanoseconds, smallest first; the first name of each length is the one that is written.
-const TIMES: [(&str, u64); 17] = [
-    ("ns", 1),
-    ("us", 1_000),
-    ("ms", 1_000_000),
-    ("secs", 1_000_000_000),
-    ("sec", 1_000_000_000),
-    ("s", 1_000_000_000),
-    ("mins", 60_000_000_000),
-    ("min", 60_000_000_000),
-    ("m", 60_000_000_000),
-    ("hrs", 3_600_000_000_000),
-    ("hr", 3_600_000_000_000),
-    ("hours", 3_600_000_000_000),
-    ("h", 3_600_000_000_000),
-    ("days", 86_400_000_000_000),
-    ("day", 86_400_000_000_000),
-    ("weeks", 604_800_000_000_000),
-    ("week", 604_800_000_000_000),
-];
+use libprocess_wire::units::{self, TIMES, Unit};
 
 /// Units of size by name, in bytes, smallest first. As in Mesos, each is 1024 times the one before.
-const SIZES: [(&str, u64); 5] = [("B", 1), ("KB", 1 << 10), ("MB", 1 << 20), ("GB", 1 << 30), ("TB", 1 << 40)];
+const SIZES: &[Unit] = &[(&["B"], 1), (&["KB"], 1 << 10), (&["MB"], 1 << 20), (&["GB"], 1 << 30), (&["TB"], 1 << 40)];
 
 /// Reads a duration: a number, which may have decimals, and a unit without a space between them.
 ///
@@ -40,7 +21,7 @@ const SIZES: [(&str, u64); 5] = [("B", 1), ("KB", 1 << 10), ("MB", 1 << 20), ("G
 /// assert!(parse_duration("5").unwrap_err().contains("5secs"));
 /// ```
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let nanos = parse(text, &TIMES, "duration", "use a value such as 500ms, 5secs, 10mins, 2hrs, 1days or 3weeks")?;
+    let nanos = parse(text, TIMES, "duration", "use a value such as 500ms, 5secs, 10mins, 2hrs, 1days or 3weeks")?;
     Ok(Duration::from_nanos(nanos))
 }
 
@@ -51,13 +32,7 @@ pub fn display_duration(duration: Duration) -> String {
     if nanos == 0 {
         return "0secs".into();
     }
-    let unit = TIMES.iter().rev().filter(|(name, _)| is_written(name)).find(|(_, unit)| nanos.is_multiple_of(*unit));
-    // The smallest unit divides everything.
-    unit.map_or_else(|| format!("{nanos}ns"), |(name, unit)| format!("{}{name}", nanos / unit))
-}
-
-fn is_written(name: &str) -> bool {
-    matches!(name, "ns" | "us" | "ms" | "secs" | "mins" | "hrs" | "days" | "weeks")
+    display(nanos, TIMES)
 }
 
 /// Reads a size in bytes: a number, which may have decimals, and `B`, `KB`, `MB`, `GB` or `TB`, each 1024 times the last.
@@ -72,42 +47,26 @@ fn is_written(name: &str) -> bool {
 /// assert!(parse_bytes("12 parsecs").is_err());
 /// ```
 pub fn parse_bytes(text: &str) -> Result<u64, String> {
-    parse(text, &SIZES, "size", "use a value such as 4KB, 512MB or 2GB")
+    parse(text, SIZES, "size", "use a value such as 4KB, 512MB or 2GB")
 }
 
 /// Writes a size in the largest unit that needs no decimals; [`parse_bytes`] reads it back.
 pub fn display_bytes(bytes: u64) -> String {
-    let unit = SIZES.iter().rev().find(|(_, unit)| bytes != 0 && bytes.is_multiple_of(*unit));
-    unit.map_or_else(|| format!("{bytes}B"), |(name, unit)| format!("{}{name}", bytes / unit))
+    display(bytes, SIZES)
+}
+
+fn display(value: u64, units: &[Unit]) -> String {
+    let largest = units.iter().rfind(|(_, multiple)| value != 0 && value.is_multiple_of(*multiple));
+    let (names, multiple) = largest.unwrap_or(&units[0]);
+    format!("{}{}", value / multiple, names[0])
 }
 
 /// Reads `number unit` into multiples of the smallest unit.
-fn parse(text: &str, units: &[(&str, u64)], what: &str, advice: &str) -> Result<u64, String> {
-    let trimmed = text.trim();
-    let refused = |why: &str| Err(format!("{trimmed:?} is not a {what}: {why}; {advice}"));
-    let at = trimmed.find(|c: char| !c.is_ascii_digit() && !matches!(c, '.' | '-' | '+')).unwrap_or(trimmed.len());
-    let (number, unit) = trimmed.split_at(at);
-    if number.is_empty() {
-        return refused("it does not begin with a number");
-    }
-    if unit.is_empty() {
-        return refused("it has no unit");
-    }
-    let Some((_, unit)) = units.iter().find(|(name, _)| *name == unit) else {
-        return refused(&format!("{unit:?} is not a valid unit"));
-    };
-    if number.starts_with('-') {
-        return refused("it is negative");
-    }
-    // Whole numbers exactly; only decimals go through floating point.
-    if let Ok(whole) = number.parse::<u64>() {
-        return whole.checked_mul(*unit).map_or_else(|| refused("it is too large"), Ok);
-    }
-    match number.parse::<f64>() {
-        Ok(decimal) if decimal * (*unit as f64) < u64::MAX as f64 => Ok((decimal * (*unit as f64)).round() as u64),
-        Ok(_) => refused("it is too large"),
-        Err(_) => refused(&format!("{number:?} is not a number")),
-    }
+fn parse(text: &str, units: &[Unit], what: &str, advice: &str) -> Result<u64, String> {
+    let refusal = |why: &str| format!("{:?} is not a {what}: {why}; {advice}", text.trim());
+    let (number, unit) = units::split(text);
+    let value = units::convert(number, unit, units).map_err(|why| refusal(&why))?;
+    u64::try_from(value).map_err(|_| refusal("it is too large"))
 }
 
 #[cfg(test)]
@@ -126,6 +85,8 @@ mod tests {
             ("1.5hrs", 5400.0),
             ("2days", 172_800.0),
             ("1weeks", 604_800.0),
+            ("7d", 604_800.0),
+            ("1w", 604_800.0),
             ("10s", 10.0),
             ("3us", 0.000_003),
             ("7ns", 0.000_000_007),

@@ -2,6 +2,7 @@
 
 use std::{collections::VecDeque, str::FromStr, time::Duration};
 
+use libprocess_wire::units::lenient_duration;
 use parking_lot::Mutex;
 
 /// Requests that would be queued for longer are rejected.
@@ -30,28 +31,9 @@ impl FromStr for RateLimit {
         let wrong = || format!("invalid rate {text:?}: use a count and a period, such as 5/1secs");
         let (count, period) = text.split_once('/').ok_or_else(wrong)?;
         let count = count.trim().parse().ok().filter(|count| *count > 0).ok_or_else(wrong)?;
-        let period = duration(period.trim()).filter(|period| !period.is_zero()).ok_or_else(wrong)?;
+        let period = lenient_duration(period).filter(|period| !period.is_zero()).ok_or_else(wrong)?;
         Ok(RateLimit { count, period })
     }
-}
-
-/// Parses a Mesos duration: `500ms`, `1.5secs`, `10mins`.
-pub(crate) fn duration(text: &str) -> Option<Duration> {
-    let unit_at = text.find(|c: char| c.is_ascii_alphabetic())?;
-    let (number, unit) = text.split_at(unit_at);
-    let number: f64 = number.trim().parse().ok()?;
-    let seconds = match unit {
-        "ns" => 1e-9,
-        "us" => 1e-6,
-        "ms" => 1e-3,
-        "s" | "sec" | "secs" => 1.0,
-        "min" | "mins" => 60.0,
-        "hr" | "hrs" => 3600.0,
-        "day" | "days" => 86_400.0,
-        "week" | "weeks" => 604_800.0,
-        _ => return None,
-    };
-    Duration::try_from_secs_f64(number * seconds).ok()
 }
 
 /// Schedules requests according to a [`RateLimit`].

@@ -26,6 +26,8 @@ pub mod primitives;
 mod reply;
 mod scope;
 #[doc(hidden)]
+pub mod units;
+#[doc(hidden)]
 pub mod waits;
 mod wire_type;
 
