@@ -4,12 +4,15 @@ mod directory;
 
 use std::{
     fs::{self, File},
-    io::{self, Read, Write},
+    io::{self, Read},
     path::{Path, PathBuf},
 };
 
 use clap::Subcommand;
-use libprocess::http::Request;
+use libprocess::{
+    http::Request,
+    os::files::{self, Durability, FileAccess},
+};
 use mesos_master::{BackupSummary, RecoverySummary};
 use serde_json::json;
 
@@ -104,12 +107,7 @@ fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     if fs::symlink_metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
         return Err(io::Error::other("it is not a regular file; choose another name"));
     }
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let mut temporary = tempfile::NamedTempFile::new_in(directory)?;
-    temporary.write_all(bytes)?;
-    temporary.as_file().sync_all()?;
-    temporary.persist(path)?;
-    File::open(directory)?.sync_all()
+    files::replace(path, bytes, FileAccess::Private, Durability::Synced)
 }
 
 fn report(verb: &str, path: &Path, summary: &BackupSummary, as_json: bool) -> Result<(), Failure> {

@@ -2,17 +2,19 @@
 
 use std::{
     fs::{self, File, Permissions},
-    io::{self, Write},
+    io,
     os::unix::fs::PermissionsExt,
     path::Path,
 };
 
+use libprocess::os::files::{self, Durability, FileAccess};
+
 pub fn write_public(path: &Path, text: &str) -> Result<(), String> {
-    write(path, text, 0o644)
+    write(path, text, FileAccess::Public)
 }
 
 pub fn write_secret(path: &Path, text: &str) -> Result<(), String> {
-    write(path, text, 0o600)
+    write(path, text, FileAccess::Private)
 }
 
 /// Like [`write_secret`], but keeps a different key that is there as `NAME.old-N`.
@@ -53,20 +55,12 @@ pub fn create_directory(path: &Path) -> Result<(), String> {
     Ok(())
 }
 
-fn write(path: &Path, text: &str, mode: u32) -> Result<(), String> {
+fn write(path: &Path, text: &str, access: FileAccess) -> Result<(), String> {
     let path = std::path::absolute(path).map_err(|error| cannot_write(path, &error))?;
     let directory = path.parent().unwrap_or(Path::new("/"));
     create_directory(directory)?;
-    let replace = || -> io::Result<()> {
-        // The draft has mode 0600, and its name starts with a dot, so the configuration loader skips it.
-        let mut draft = tempfile::NamedTempFile::new_in(directory)?;
-        draft.write_all(text.as_bytes())?;
-        draft.as_file().set_permissions(Permissions::from_mode(mode))?;
-        draft.as_file().sync_all()?;
-        draft.persist(&path)?;
-        File::open(directory)?.sync_all()
-    };
-    replace().map_err(|error| cannot_write(&path, &error))
+    // The temporary file's name starts with a dot, so the configuration loader skips it.
+    files::replace(&path, text.as_bytes(), access, Durability::Synced).map_err(|error| cannot_write(&path, &error))
 }
 
 fn cannot_write(path: &Path, error: &io::Error) -> String {

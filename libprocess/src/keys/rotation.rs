@@ -1,13 +1,9 @@
 //! Replaces the cluster key in three steps. In between, the key file has a second line with a key that is also accepted.
 
-use std::{
-    fs, io,
-    os::unix::fs::{MetadataExt, chown},
-    path::Path,
-};
+use std::{fs, io, os::unix::fs::MetadataExt, path::Path};
 
 use super::{ClusterKey, trouble};
-use crate::transport::tls;
+use crate::os::files::{self, Durability, FileAccess};
 
 /// A step of a key rotation. Every holder of the key must have one step before any holder gets the next.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -52,13 +48,8 @@ impl ClusterKey {
     /// Keeps the file's owner, and a symbolic link to it.
     fn replace(&self, path: &Path) -> io::Result<()> {
         let path = fs::canonicalize(path)?;
-        let (owner, draft) = (fs::metadata(&path)?, path.with_file_name(format!(".cluster-key-{:x}", tls::random_u64())));
-        let replaced = self.write(&draft).and_then(|()| {
-            chown(&draft, Some(owner.uid()), Some(owner.gid()))?;
-            fs::rename(&draft, &path)
-        });
-        replaced.inspect_err(|_| drop(fs::remove_file(&draft)))?;
-        path.parent().map_or(Ok(()), |directory| fs::File::open(directory)?.sync_all())
+        let old = fs::metadata(&path)?;
+        files::replace(&path, self.to_text().as_bytes(), FileAccess::PrivateTo(old.uid(), old.gid()), Durability::Synced)
     }
 
     /// The signing key, and the second one during a rotation.

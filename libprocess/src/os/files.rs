@@ -12,9 +12,12 @@ use std::{
 };
 
 mod real;
+mod replacement;
 pub(crate) mod simulated;
 
 pub(crate) use real::RealDisk;
+#[doc(hidden)]
+pub use replacement::{Durability, FileAccess, replace, replace_via};
 
 /// The future of a disk operation.
 pub type Io<T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send>>;

@@ -169,7 +169,7 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 /// 64 random bits of the operating system.
 pub(crate) fn random_u64() -> u64 {
     let mut bytes = [0; 8];
-    // A failure is harmless: this only names files, and a collision is reported there.
+    // This only names temporary files, so a failure is not reported.
     let _ = provider().secure_random.fill(&mut bytes);
     u64::from_le_bytes(bytes)
 }

@@ -15,7 +15,7 @@
 use std::{
     collections::BTreeSet,
     fs::{self, File},
-    io::{self, Write},
+    io,
     os::unix::{
         ffi::OsStrExt,
         fs::{DirBuilderExt, MetadataExt, symlink},
@@ -23,6 +23,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use libprocess::os::files::{self, Durability, FileAccess};
 use mesos_fetcher::{context, paths};
 use serde::{Deserialize, Serialize};
 
@@ -81,10 +82,8 @@ impl Store {
 
     pub(crate) fn put_image(&self, key: &Digest, image: &StoredImage) -> io::Result<()> {
         let _lock = self.lock(File::lock_shared)?;
-        let mut file = tempfile::NamedTempFile::new_in(self.0.join("images"))?;
-        file.write_all(&serde_json::to_vec(image)?)?;
-        file.persist(self.0.join("images").join(key.hex()))?;
-        Ok(())
+        let path = self.0.join("images").join(key.hex());
+        files::replace(&path, &serde_json::to_vec(image)?, FileAccess::Private, Durability::Unsynced)
     }
 
     /// Protects `layers` from pruning while the directory `holder` exists.

@@ -1,9 +1,9 @@
 //! The user's saved logins, in `~/.config/mesos/contexts.json`.
 
 use std::{
-    fs::{self, DirBuilder, File},
-    io::{self, Read, Write},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt},
+    fs::{DirBuilder, File},
+    io::{self, Read},
+    os::unix::fs::{DirBuilderExt, PermissionsExt},
     path::{Path, PathBuf},
     time::{Duration, SystemTime},
 };
@@ -11,6 +11,7 @@ use std::{
 use libprocess::{
     Role,
     identity::{ClusterAuthority, JoinToken},
+    os::files::{self, Durability, FileAccess},
 };
 use mesos_detector::Detector;
 use serde::{Deserialize, Serialize};
@@ -206,13 +207,8 @@ impl Contexts {
     }
 
     fn write(&self, path: &Path) -> io::Result<()> {
-        let draft = path.with_extension("new");
-        // A draft that a crash has left may have another mode. If it cannot be removed, the next call says why.
-        let _ = fs::remove_file(&draft);
-        let mut file = File::options().write(true).create_new(true).mode(0o600).open(&draft)?;
-        writeln!(file, "{}", serde_json::to_string_pretty(self)?)?;
-        file.sync_all()?;
-        fs::rename(&draft, path)
+        let text = serde_json::to_string_pretty(self)? + "\n";
+        files::replace_via(path, &path.with_extension("new"), text.as_bytes(), FileAccess::Private, Durability::Synced)
     }
 
     /// All contexts, ordered by name.
@@ -309,6 +305,8 @@ impl Contexts {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     const FIXTURE: &str = include_str!("../../../../tests/fixtures/contexts-1.json");

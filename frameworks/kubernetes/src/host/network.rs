@@ -6,7 +6,13 @@
 use std::{fs, net::Ipv4Addr, path::Path};
 
 use ipnet::Ipv4Net;
-use libprocess::{Exit, os::process::Launch};
+use libprocess::{
+    Exit,
+    os::{
+        files::{self, Durability, FileAccess},
+        process::Launch,
+    },
+};
 use mesos_fetcher::subprocess;
 use serde_json::{Value, json};
 
@@ -118,8 +124,7 @@ pub(super) fn replace_file(path: &Path, content: &str) -> Result<(), Exit> {
     let write = || {
         let temporary = path.with_extension("new~");
         fs::create_dir_all(path.parent().unwrap_or(path))?;
-        fs::write(&temporary, content)?;
-        fs::rename(&temporary, path)
+        files::replace_via(path, &temporary, content.as_bytes(), FileAccess::Umask, Durability::Unsynced)
     };
     write().map_err(|error| Exit::failed(format!("cannot write {}: {error}", path.display())))
 }

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     fs::{self, File, OpenOptions},
-    io::{self, Read, Seek, SeekFrom, Write},
+    io::{self, Read, Seek, SeekFrom},
     os::unix::fs::{FileExt, OpenOptionsExt},
     path::{Path, PathBuf},
     sync::{Arc, Weak},
@@ -11,7 +11,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-use super::{Appender, Disk, Entry, Io, RandomAccess, temporary, told};
+use super::{Appender, Disk, Durability, Entry, FileAccess, Io, RandomAccess, replace_via, temporary, told};
 use crate::os::{blocking, folder_lock::FolderLock};
 
 /// The machine's disk; every call runs where it may block.
@@ -64,7 +64,7 @@ impl RealDisk {
     }
 }
 
-fn sync_folder_of(path: &Path) -> io::Result<()> {
+pub(super) fn sync_folder_of(path: &Path) -> io::Result<()> {
     match path.parent().filter(|folder| !folder.as_os_str().is_empty()) {
         Some(folder) => File::open(folder)?.sync_all(),
         None => File::open(".")?.sync_all(),
@@ -85,22 +85,6 @@ fn create_dir_all(path: &Path) -> io::Result<()> {
     }
 }
 
-fn write_atomic(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let new = temporary(path);
-    let written = (|| {
-        let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(&new, path)
-    })();
-    if written.is_err() {
-        // Remove the temporary file, and report the original error.
-        let _ = fs::remove_file(&new);
-    }
-    written?;
-    sync_folder_of(path)
-}
-
 impl Disk for RealDisk {
     fn create_dir_all(&self, path: &Path) -> Io<()> {
         self.on(path, "made", create_dir_all)
@@ -112,7 +96,7 @@ impl Disk for RealDisk {
             // Serialise the writes, because they share the temporary file's name.
             let mut done = done.lock();
             if number > *done {
-                write_atomic(path, &bytes)?;
+                replace_via(path, &temporary(path), &bytes, FileAccess::Private, Durability::Synced)?;
                 *done = number;
             }
             Ok(())

@@ -5,13 +5,13 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File},
-    io::{self, Write},
+    fs, io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     time::SystemTime,
 };
 
+use libprocess::os::files::{self, Durability, FileAccess};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -71,14 +71,9 @@ fn load(work_dir: &Path) -> io::Result<Stored> {
 fn save(work_dir: &Path, stored: &Stored) -> io::Result<()> {
     let path = work_dir.join(FILE);
     let write = || {
-        let meta = work_dir.join("meta");
-        fs::create_dir_all(&meta)?;
-        let temporary = path.with_extension("tmp");
-        let mut file = File::create(&temporary)?;
-        file.write_all(&serde_json::to_vec(stored)?)?;
-        file.sync_all()?;
-        fs::rename(temporary, &path)?;
-        File::open(meta)?.sync_all()
+        fs::create_dir_all(work_dir.join("meta"))?;
+        let bytes = serde_json::to_vec(stored)?;
+        files::replace_via(&path, &path.with_extension("tmp"), &bytes, FileAccess::Umask, Durability::Synced)
     };
     write().map_err(cannot("write", &path))
 }

@@ -16,6 +16,7 @@ use std::{
     time::Duration,
 };
 
+use libprocess::os::files::{self, Durability, FileAccess};
 use mesos_protocol::roles::Role;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -133,13 +134,12 @@ impl Store {
         fs::set_permissions(&self.root, Permissions::from_mode(0o755))?;
         let new = self.root.join("holder.new");
         let holder = Holder { version: VERSION, path: path.to_owned(), program: key.map(str::to_owned) };
-        fs::write(&new, serde_json::to_vec(&holder)?)?;
-        File::open(&new)?.sync_all()?;
-        fs::rename(new, self.holder_file(path))?;
+        let bytes = serde_json::to_vec(&holder)?;
+        files::replace_via(&self.holder_file(path), &new, &bytes, FileAccess::Umask, Durability::Synced)?;
         if let Some(key) = key {
             paths::remove(&self.directory(key).with_extension(UNUSED))?;
         }
-        File::open(holders)?.sync_all()
+        Ok(())
     }
 
     pub(super) fn collect(&self, delay: Duration) -> io::Result<()> {
