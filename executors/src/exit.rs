@@ -21,16 +21,17 @@ pub fn exit_code(status: ExitStatus) -> Option<i32> {
 
 /// The terminal state for a command's exit status. `Err` explains why the status is unknown.
 pub(crate) fn conclude(
+    subject: &str,
     ended: &Result<ExitStatus, String>,
     circumstances: Circumstances,
 ) -> (TaskState, Option<Reason>, String) {
     let status = match ended {
         Ok(status) => *status,
         Err(why) => {
-            return (TaskState::Failed, None, format!("Failed to get exit status for Command: {why}"));
+            return (TaskState::Failed, None, format!("Failed to get exit status for {subject}: {why}"));
         }
     };
-    let message = format!("Command {}", describe_status(status));
+    let message = format!("{subject} {}", describe_status(status));
     if circumstances.timed_out {
         (TaskState::Failed, Some(Reason::MaxCompletionTimeReached), message)
     } else if circumstances.killed {
@@ -74,7 +75,7 @@ mod tests {
                 "Command terminated with signal Segmentation fault (core dumped)",
             ),
         ] {
-            assert_eq!(conclude(&end, circumstances), (state, reason, message.to_owned()));
+            assert_eq!(conclude("Command", &end, circumstances), (state, reason, message.to_owned()));
         }
     }
 }

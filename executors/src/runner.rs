@@ -98,6 +98,12 @@ pub trait Runner: Send + Sync + 'static {
         None
     }
 
+    /// The subject of the terminal status message, as in "Command exited with status 0".
+    #[doc(hidden)]
+    fn exit_subject(&self) -> &'static str {
+        "Command"
+    }
+
     /// Completes each status update of the task, for example with its container's addresses or the limit that it exceeded.
     fn annotate(&self, _status: &mut TaskStatus) {}
 

@@ -29,6 +29,8 @@ use std::{
 use parking_lot::Mutex;
 use serde::Serialize;
 
+#[doc(hidden)]
+pub use self::enrolment::EnrolmentError;
 pub use self::{
     login::{ClusterAuthority, LOGIN_LIFETIME, LoginError},
     token::{JoinToken, check_principal},

@@ -53,8 +53,33 @@ impl fmt::Debug for ClusterKey {
     }
 }
 
-fn trouble(path: &Path, what: &str, error: &io::Error) -> io::Error {
-    io::Error::new(error.kind(), format!("the cluster key {} {what}: {error}", path.display()))
+/// Why a key file cannot be used. It travels inside an [`io::Error`].
+#[derive(Debug, thiserror::Error)]
+#[error("{}", self.describe("cluster key"))]
+pub(crate) enum KeyFileError {
+    Io { path: PathBuf, what: &'static str, cause: String },
+    Exposed { path: PathBuf, mode: u32 },
+    Malformed { path: PathBuf },
+}
+
+impl KeyFileError {
+    /// `noun` names the key, because a node's own key has the same format as the cluster's.
+    pub(crate) fn describe(&self, noun: &str) -> String {
+        match self {
+            KeyFileError::Io { path, what, cause } => format!("the {noun} {} {what}: {cause}", path.display()),
+            KeyFileError::Exposed { path, mode } => {
+                format!("the {noun} {0} can be read by others (its mode is {mode:o}); run `chmod 600 {0}`", path.display())
+            }
+            KeyFileError::Malformed { path } => format!(
+                "{} is not a {noun} (one line of 64 hexadecimal digits); create one with `mesos cluster new-key FILE`",
+                path.display()
+            ),
+        }
+    }
+}
+
+fn trouble(path: &Path, what: &'static str, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), KeyFileError::Io { path: path.into(), what, cause: error.to_string() })
 }
 
 impl ClusterKey {
@@ -78,21 +103,14 @@ impl ClusterKey {
         let file = fs::File::open(path).map_err(|error| trouble(path, "cannot be read", &error))?;
         let mode = file.metadata().map_err(|error| trouble(path, "cannot be read", &error))?.permissions().mode();
         if mode & 0o077 != 0 {
-            let (shown, path) = (mode & 0o777, path.display());
-            let why =
-                format!("the cluster key {path} can be read by others (its mode is {shown:o}); run `chmod 600 {path}`");
+            let why = KeyFileError::Exposed { path: path.into(), mode: mode & 0o777 };
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
         }
         let mut text = String::new();
         file.take(FILE_MAX).read_to_string(&mut text).map_err(|error| trouble(path, "cannot be read", &error))?;
         let key = ClusterKey::from_text(&text);
-        key.map(|key| ClusterKey { file: std::path::absolute(path).ok(), ..key }).ok_or_else(|| {
-            let why = format!(
-                "{} is not a cluster key (one line of 64 hexadecimal digits); create one with `mesos cluster new-key FILE`",
-                path.display()
-            );
-            io::Error::new(io::ErrorKind::InvalidData, why)
-        })
+        key.map(|key| ClusterKey { file: std::path::absolute(path).ok(), ..key })
+            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, KeyFileError::Malformed { path: path.into() }))
     }
 
     fn parse(text: &str) -> Option<ClusterKey> {

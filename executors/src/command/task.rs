@@ -170,10 +170,11 @@ impl Executor {
             return self.finish(TaskState::Gone, Some(Reason::ExecutorReregistrationTimeout), message, ctx);
         }
         let circumstances = Circumstances { timed_out: task.timed_out, killed: task.kill.is_some() };
-        let (state, reason, message) = match (conclude(outcome, circumstances), self.runner.output_error()) {
+        let subject = self.runner.exit_subject();
+        let (state, reason, message) = match (conclude(subject, outcome, circumstances), self.runner.output_error()) {
             // The task wrote to a pipe, so it could not see the error itself.
             ((TaskState::Finished, ..), Some(error)) => {
-                (TaskState::Failed, None, format!("Command succeeded, but its output is incomplete: {error}"))
+                (TaskState::Failed, None, format!("{subject} succeeded, but its output is incomplete: {error}"))
             }
             (concluded, _) => concluded,
         };

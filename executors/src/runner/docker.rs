@@ -19,7 +19,7 @@ use std::{
 
 use futures_util::future::{Either, select};
 use libprocess::{
-    Node,
+    Node, backoff,
     os::{
         blocking,
         process::{Child, Launch, Output, ProcessId, Signal, look, signal},
@@ -140,7 +140,7 @@ impl DockerRunner {
         let (client, mut pause) = (self.attach(&["start", "--attach"]).await?, START_POLL.0);
         let container = loop {
             self.node.sleep(pause).await;
-            pause = (pause * 3 / 2).min(START_POLL.1);
+            pause = backoff::exponential(pause, 1.5, 1, START_POLL.1);
             let is_starting = is_alive(client.id());
             let container = self.inspect().await?;
             if container["State"]["Status"] != "created" {
@@ -284,6 +284,10 @@ impl Runner for DockerRunner {
         ProcessRunner.save_status(status);
     }
 
+    fn exit_subject(&self) -> &'static str {
+        "Container"
+    }
+
     fn annotate(&self, status: &mut TaskStatus) {
         let mut state = self.state.lock();
         if !state.network.ip_addresses.is_empty() {
@@ -293,7 +297,6 @@ impl Runner for DockerRunner {
             status.data = Some(description.into_bytes().into());
         }
         if let Some(message) = status.message.as_mut().filter(|_| status.state.is_terminal()) {
-            *message = message.replacen("Command", "Container", 1);
             if state.out_of_memory && status.state == TaskState::Failed && status.reason.is_none() {
                 message.insert_str(0, "Memory limit exceeded: ");
                 status.reason = Some(Reason::ContainerLimitationMemory);

@@ -12,7 +12,7 @@ use std::{
 use libprocess::{
     Builder, Node, Role,
     http::Credential,
-    identity::{ClusterAuthority, JoinToken},
+    identity::{ClusterAuthority, EnrolmentError, JoinToken},
     keys::ClusterKey,
 };
 use mesos_detector::Detector;
@@ -223,8 +223,9 @@ impl Login {
             }
             Login::Saved(context) => match enrol(builder, masters, context.token(role)?).await {
                 Ok(node) => Ok(node),
-                // A failed enrolment has this kind, and an error of the socket has its own.
-                Err(error) if error.kind() == io::ErrorKind::Other => Err(explain(context, masters, &error).await),
+                Err(error) if error.get_ref().is_some_and(|inner| inner.is::<EnrolmentError>()) => {
+                    Err(explain(context, masters, &error).await)
+                }
                 Err(error) => Err(error.to_string()),
             },
         }

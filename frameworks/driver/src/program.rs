@@ -139,12 +139,7 @@ pub async fn exit_reason<M: 'static>(node: &Node, actor: &Pid<M>) -> Exit {
     if reason != Exit::NoSuchActor {
         return reason;
     }
-    let name = actor.address().name;
-    let exits = node.exits().all_within(Duration::MAX);
-    let Some(record) = exits.iter().rfind(|record| record.id == *name) else { return reason };
-    // The record has the reason only as text.
-    let plain = [Exit::Normal, Exit::Shutdown, Exit::Killed].into_iter().find(|exit| exit.to_string() == record.reason);
-    plain.unwrap_or_else(|| Exit::failed(record.reason.strip_prefix("failed: ").unwrap_or(&record.reason)))
+    node.exits().last_reason(&actor.address().name).unwrap_or(reason)
 }
 
 #[cfg(test)]
@@ -176,7 +171,7 @@ mod tests {
     fn reason_is_known_after_the_exit() {
         simulate(seeds(3), async |sim| {
             let node = sim.node("10.0.0.1:5050").start().await;
-            for reason in [Exit::failed("refused"), Exit::Normal, Exit::Shutdown] {
+            for reason in [Exit::failed("refused"), Exit::Panic("bug".into()), Exit::Normal, Exit::Shutdown] {
                 let actor = node.spawn::<Quitter>("quitter", ()).await.unwrap();
                 actor.tell(reason.clone()).unwrap();
                 sim.clock().advance(secs(1)).await;

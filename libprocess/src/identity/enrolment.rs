@@ -31,6 +31,11 @@ struct Request {
     key: PublicKey,
 }
 
+/// No master has issued a starting node's certificate. It travels inside an [`io::Error`].
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct EnrolmentError(String);
+
 fn denied(why: impl Into<String>) -> Broken {
     Broken { why: why.into(), denied: true }
 }
@@ -92,7 +97,7 @@ impl Identity {
                     return Ok(());
                 }
                 Err(error) if !error.denied && core.clock.now() < deadline => core.sleep(RETRY_DELAY).await,
-                Err(error) => return Err(io::Error::other(error.why)),
+                Err(error) => return Err(io::Error::other(EnrolmentError(error.why))),
             }
         }
     }

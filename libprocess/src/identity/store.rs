@@ -1,16 +1,18 @@
 //! A node's identity directory: its own key in `key`, and its certificate and the revocations in `identity.json`.
 
-use std::{
-    fs,
-    io::{self, Write},
-    os::unix::fs::{OpenOptionsExt, PermissionsExt},
-    path::Path,
-};
+use std::{fs, io, os::unix::fs::PermissionsExt, path::Path};
 
 use serde::{Deserialize, Serialize};
 
 use super::{Identity, Revocations};
-use crate::{keys::ClusterKey, os::blocking, transport::tls::enrolment::Grant};
+use crate::{
+    keys::{ClusterKey, KeyFileError},
+    os::{
+        blocking,
+        files::{self, Durability, FileAccess},
+    },
+    transport::tls::enrolment::Grant,
+};
 
 const KEY: &str = "key";
 const STATE: &str = "identity.json";
@@ -49,7 +51,10 @@ impl Stored {
             Ok(Stored { secret, grant, revoked })
         };
         read().map_err(|error| {
-            let cause = error.to_string().replace("cluster key", "node key");
+            let cause = match error.get_ref().and_then(|inner| inner.downcast_ref::<KeyFileError>()) {
+                Some(error) => error.describe("node key"),
+                None => error.to_string(),
+            };
             let fix = "repair the directory, or remove it to start with a new identity";
             io::Error::new(error.kind(), format!("cannot use the identity in {}: {cause}; {fix}", directory.display()))
         })
@@ -81,16 +86,25 @@ impl Identity {
         let (grant, revoked) = (self.grant().map(|(grant, _)| grant), self.admission.lock().revoked.clone());
         let bytes = serde_json::to_vec(&State { version: VERSION, grant, revoked })?;
         blocking::run(move || {
-            let (draft, path) = (directory.join("identity.new"), directory.join(STATE));
-            let write = || -> io::Result<()> {
-                let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft)?;
-                file.write_all(&bytes)?;
-                file.sync_all()?;
-                fs::rename(&draft, &path)?;
-                fs::File::open(&directory)?.sync_all()
-            };
-            write().map_err(|error| io::Error::new(error.kind(), format!("cannot write {}: {error}", path.display())))
+            let path = directory.join(STATE);
+            files::replace_via(&path, &directory.join("identity.new"), &bytes, FileAccess::Private, Durability::Synced)
+                .map_err(|error| io::Error::new(error.kind(), format!("cannot write {}: {error}", path.display())))
         })
         .await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn error_names_the_node_key_and_keeps_its_path() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = root.path().join("cluster key");
+        Stored::open(&directory).unwrap();
+        fs::write(directory.join(KEY), "damaged").unwrap();
+        let error = Stored::open(&directory).err().unwrap();
+        assert!(error.to_string().contains("cluster key/key is not a node key"), "{error}");
     }
 }

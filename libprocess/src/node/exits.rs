@@ -141,6 +141,12 @@ impl Exits {
         self.ended_within(time).iter().map(|ended| self.record(ended)).collect()
     }
 
+    /// The reason of the latest exit of an actor with this name.
+    #[doc(hidden)]
+    pub fn last_reason(&self, name: &str) -> Option<Exit> {
+        self.ended_within(Duration::MAX).into_iter().rfind(|ended| *ended.name == *name).map(|ended| ended.why)
+    }
+
     fn ended_within(&self, time: Duration) -> Vec<Ended> {
         let since = self.clock.since_epoch().saturating_sub(time);
         let kept = self.kept.lock();

@@ -26,7 +26,7 @@ use std::{
 };
 
 use libprocess::os::blocking;
-use mesos_fetcher::{SingleFlight, context, subprocess};
+use mesos_fetcher::{SingleFlight, context, docker::Missing, subprocess};
 use mesos_images::{DockerConfig, PULL_LOG};
 use mesos_protocol::{
     container::{ContainerInfo, ContainerKind, ImageSource},
@@ -167,7 +167,7 @@ impl Docker {
             let create = create.args(&mounts).args(&arguments).dir(&request.layout.sandbox);
             self.client.run(create, env_file.clone().into(), CREATE_TIMEOUT).await
         };
-        let is_missing = |error: &io::Error| error.to_string().contains("No such image");
+        let is_missing = |error: &io::Error| Missing::of(error) == Some(Missing::Image);
         let first = if info.force_pull_image { None } else { Some(create().await) };
         let created = match first.filter(|first| !first.as_ref().is_err_and(is_missing)) {
             Some(created) => created,

@@ -7,6 +7,8 @@ mod attributes;
 mod cache;
 mod checksum;
 pub mod compression;
+#[doc(hidden)]
+pub mod docker;
 mod extract;
 mod flags;
 pub mod http;

@@ -6,6 +6,7 @@ use libprocess::{
     os::process::{Child, Signal},
     time::{mins, secs},
 };
+use mesos_fetcher::docker::Missing;
 use serde_json::Value;
 
 use super::{DockerRunner, ENGINE_TIMEOUT, before, is_alive};
@@ -73,7 +74,7 @@ impl DockerRunner {
             self.state.lock().is_engine_down = inspected.is_err();
             let error = match inspected {
                 Ok(container) => return Ok(Some(container)),
-                Err(error) if error.to_string().contains("No such container") => return Err(error),
+                Err(error) if Missing::of(&error) == Some(Missing::Container) => return Err(error),
                 Err(error) => error,
             };
             let process = self.process();

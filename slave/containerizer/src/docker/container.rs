@@ -3,6 +3,7 @@
 use std::{fs, io, path::PathBuf, sync::Arc, time::Duration};
 
 use libprocess::os::process::{Launch, look};
+use mesos_fetcher::docker::Missing;
 use mesos_protocol::{task::CommandInfo, units::display_duration};
 use serde::{Deserialize, Serialize};
 
@@ -96,7 +97,7 @@ impl DockerContainer {
         let removed = self.client.call_blocking(&["rm", "--force", "--volumes", &self.name], Duration::ZERO);
         volumes::release(&self.directory)?;
         match removed {
-            Err(error) if !error.to_string().contains("No such container") => {
+            Err(error) if Missing::of(&error) != Some(Missing::Container) => {
                 refuse(format!("cannot remove the Docker container {}: {error}", self.name))
             }
             _ => mesos_fetcher::paths::remove(&self.directory),

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use mesos_fetcher::docker::Missing;
 use serde::Deserialize;
 
 use super::client::Client;
@@ -37,7 +38,7 @@ impl HostPaths {
                 Ok(HostPaths(Some(serde_json::from_str::<Option<_>>(&mounts)?.unwrap_or_default())))
             }
             // The engine runs in the same container.
-            Err(error) if error.to_string().contains("No such container") => Ok(HostPaths(None)),
+            Err(error) if Missing::of(&error) == Some(Missing::Container) => Ok(HostPaths(None)),
             Err(error) => Err(error),
         }
     }
