@@ -13,10 +13,11 @@ use libprocess::os::{
     blocking,
     process::{Launch, Output, ProcessId, Signal, kill_tree},
 };
+use mesos_http_client::Proxy;
 use nix::{sys::signal::killpg, unistd::Pid};
 use reqwest::{
     Method,
-    blocking::{Client, ClientBuilder, Response},
+    blocking::{ClientBuilder, Response},
 };
 
 use super::process::KILL_MAX;
@@ -66,9 +67,7 @@ async fn run(launch: Launch) -> io::Result<ExitStatus> {
 
 /// A client for servers on this host. It uses no proxy and verifies no certificates.
 pub(crate) fn local_client() -> ClientBuilder {
-    // This fails only if a provider is already installed.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    Client::builder().http1_only().no_proxy().tls_danger_accept_invalid_certs(true)
+    mesos_http_client::blocking_builder(Proxy::None).tls_danger_accept_invalid_certs(true)
 }
 
 /// Returns the status after following redirects. Blocks.

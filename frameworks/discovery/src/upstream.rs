@@ -20,6 +20,7 @@ use libprocess::{
 };
 use mesos_access::{Approver, Caller, acl::Action, policy::Grant, security::awaits_policy};
 use mesos_detector::Detector;
+use mesos_http_client::Proxy;
 use reqwest::{Client, Url};
 use serde_json::Value;
 
@@ -122,9 +123,7 @@ impl Upstream {
         credentials: Option<(String, String)>,
         balances_all: bool,
     ) -> Result<Upstream, Exit> {
-        // Fails only if a provider is installed already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let client = Client::builder().http1_only().no_proxy().connect_timeout(secs(3)).build()?;
+        let client = mesos_http_client::builder(Proxy::None).http1_only().connect_timeout(secs(3)).build()?;
         Ok(Upstream::Framework { kind, instances, current: Arc::default(), client, credentials, balances_all })
     }
 

@@ -46,6 +46,7 @@ use std::{
 
 use futures_util::{StreamExt, TryStreamExt, stream::BoxStream};
 use mesos_driver::access::{Slot, Slots};
+use mesos_http_client::Proxy;
 use mesos_protocol::roles::Role;
 use reqwest::{Client, ClientBuilder, Method, Url, redirect::Policy};
 use serde_json::Value;
@@ -199,9 +200,7 @@ impl Opened {
 }
 
 fn builder() -> ClientBuilder {
-    // Fails only if a provider is installed already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    Client::builder().no_proxy().redirect(Policy::none())
+    mesos_http_client::builder(Proxy::None).redirect(Policy::none())
 }
 
 fn client(is_insecure: bool, is_http2: bool) -> Result<Client, String> {

@@ -80,8 +80,7 @@ fn checked_server(server: &str) -> Result<String, Failure> {
 impl MailFlags {
     /// The mailer for these flags, or `None` without a server. `hostname` replaces the name of this host in the greeting.
     pub fn mailer(&self, hostname: Option<&str>) -> Result<Option<Mailer>, String> {
-        // Fails only if a provider is installed already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        mesos_http_client::install_tls_provider();
         let (Some(server), Some(from)) = (&self.mail_server, self.mail_from.clone()) else { return Ok(None) };
         let login = self.mail_user.clone().zip(self.mail_password.clone());
         let mailer = Mailer::new(server, from, login.map(Into::into), self.mail_ssl, hostname);

@@ -81,7 +81,7 @@ pub async fn run_reporting(launch: Launch, input: Vec<u8>, stdout: File, progres
 pub fn serve<R: DeserializeOwned>(handle: impl FnOnce(R) -> io::Result<()>) -> ExitCode {
     // If a download exhausts memory, the kernel should kill this process and no task.
     let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    mesos_http_client::install_tls_provider();
     umask(Mode::from_bits_truncate(0o022));
     let request = serde_json::from_reader(io::stdin().lock());
     let Err(error) = request.map_err(crate::context("this command is internal to the agent")).and_then(handle) else {

@@ -16,10 +16,11 @@ const EDGES: &[(&str, &[&str])] = &[
     ("protocol", &["libprocess/wire"]),
     ("protocol/detector", &["protocol", "libprocess"]),
     ("protocol/access", &["protocol/detector", "protocol", "libprocess"]),
+    ("protocol/http/client", &[]),
     ("protocol/v1", &["protocol"]),
     ("master/allocator", &["protocol"]),
     ("slave/containerizer", &["slave/fetcher", "slave/images", "protocol", "libprocess"]),
-    ("executors", &["frameworks/task", "slave/fetcher", "protocol/v1", "protocol", "libprocess"]),
+    ("executors", &["frameworks/task", "slave/fetcher", "protocol/v1", "protocol/http/client", "protocol", "libprocess"]),
     (
         "slave",
         &[
@@ -60,6 +61,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "frameworks/task",
             "frameworks/daemon",
             "frameworks/driver",
+            "protocol/http/client",
             "protocol",
             "libprocess",
         ],
@@ -141,12 +143,23 @@ const EDGES: &[(&str, &[&str])] = &[
     ),
     (
         "frameworks/chronos",
-        &["frameworks/client", "frameworks/framework", "frameworks/driver", "libprocess/raft", "protocol", "libprocess"],
+        &[
+            "frameworks/client",
+            "frameworks/framework",
+            "frameworks/driver",
+            "libprocess/raft",
+            "protocol/http/client",
+            "protocol",
+            "libprocess",
+        ],
     ),
     ("protocol/http", &["protocol/access", "protocol/v1", "protocol", "libprocess"]),
-    ("slave/fetcher", &["protocol", "libprocess"]),
+    ("slave/fetcher", &["protocol/http/client", "protocol", "libprocess"]),
     ("slave/images", &["slave/fetcher", "protocol", "libprocess"]),
-    ("frameworks/discovery", &["frameworks/driver", "protocol/access", "protocol/detector", "protocol", "libprocess"]),
+    (
+        "frameworks/discovery",
+        &["frameworks/driver", "protocol/access", "protocol/detector", "protocol/http/client", "protocol", "libprocess"],
+    ),
     (
         "frameworks/events",
         &[
@@ -199,6 +212,7 @@ const EVERYTHING: &[&str] = &[
     "slave/images",
     "slave/fetcher",
     "protocol/http",
+    "protocol/http/client",
     "protocol/access",
     "cli/features",
     "cli/memory",
@@ -360,7 +374,7 @@ fn frameworks_and_cli_use_plain_statements() {
     let mut wrong = Vec::new();
     for file in files {
         let path = file.strip_prefix(&root).unwrap().to_string_lossy().into_owned();
-        // A released example may not change.
+        // Another test limits this example to 40 lines.
         if path == "frameworks/driver/examples/hello.rs" {
             continue;
         }

@@ -2,7 +2,8 @@
 
 use clap::Args;
 use mesos_framework::notify::{self, Failure, MailFlags, Mailer, TIMEOUT};
-use reqwest::{Url, blocking::Client, redirect::Policy};
+use mesos_http_client::Proxy;
+use reqwest::{Url, redirect::Policy};
 use serde_json::{Value, json};
 
 use super::Notification;
@@ -83,7 +84,8 @@ impl Channel {
 }
 
 fn post(url: &Url, credentials: Option<&str>, body: &Value) -> Result<(), Failure> {
-    let client = Client::builder().http1_only().timeout(TIMEOUT).redirect(Policy::none()).build()?;
+    let client =
+        mesos_http_client::blocking_builder(Proxy::FromEnvironment).timeout(TIMEOUT).redirect(Policy::none()).build()?;
     let mut request = client.post(url.clone()).json(body);
     if let Some(credentials) = credentials {
         let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));

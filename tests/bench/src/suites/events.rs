@@ -9,6 +9,7 @@ use mesos_events::{
     Payload,
     client::{Client, Http, Start},
 };
+use mesos_http_client::Proxy;
 use rskafka::{
     client::{
         ClientBuilder,
@@ -38,9 +39,7 @@ pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
     let _api = start("events api", api_port, &[&backends, "--payload_key", &"k".repeat(32)])?;
     wait_for("the API node", || TcpStream::connect(("127.0.0.1", api_port)).ok())?;
 
-    // Fails only if a provider is installed already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    let http = reqwest::Client::builder().no_proxy().build()?;
+    let http = mesos_http_client::builder(Proxy::None).build()?;
     let client = Client::new(Http::new(http, [format!("http://127.0.0.1:{api_port}")]));
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let mut figures = Vec::new();

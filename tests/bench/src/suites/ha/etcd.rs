@@ -3,6 +3,7 @@
 use std::{path::Path, process::Command, time::Duration};
 
 use libprocess::time::{millis, secs};
+use mesos_http_client::Proxy;
 use prost::Message;
 
 use super::{
@@ -67,9 +68,7 @@ fn start(directory: &Path, member: u16) -> Outcome<Process> {
 }
 
 async fn measure(duration: Duration) -> Outcome<Vec<f64>> {
-    // Fails only if a provider is installed already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    let http = reqwest::Client::builder().no_proxy().http2_prior_knowledge().timeout(secs(10)).build()?;
+    let http = mesos_http_client::builder(Proxy::None).http2_prior_knowledge().timeout(secs(10)).build()?;
     let leader = find_leader(&http).await?;
     let put = async |client: usize| {
         call(&http, leader, "KV/Put", Put { key: client.to_string(), value: writes::VALUE.into() }).await.map(drop)

@@ -9,6 +9,7 @@ use std::{
 };
 
 use libprocess::time::{millis, mins};
+use mesos_http_client::Proxy;
 use serde_json::{Value, json};
 
 use super::{
@@ -63,9 +64,7 @@ impl Servers {
         for index in 0..NODES {
             processes.push(start_server(directory.path(), index)?);
         }
-        // Fails only if a provider is installed already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let client = reqwest::Client::builder().no_proxy().http2_prior_knowledge().timeout(CALL_TIMEOUT).build()?;
+        let client = mesos_http_client::builder(Proxy::None).http2_prior_knowledge().timeout(CALL_TIMEOUT).build()?;
         let servers = Servers { client, processes, _directory: directory };
 
         let deployment = json!({ "uri": format!("http://{HANDLER_ADDRESS}") });
