@@ -122,10 +122,10 @@ impl Transfer {
     pub(crate) async fn run(self, node: Node, task: TaskCommand) -> io::Result<String> {
         let secret = variable(&task.environment, SECRET_VARIABLE).unwrap_or_default().to_owned();
         let target = blocking::run(move || target(&self.location, &secret).map_err(io::Error::other)).await?;
-        let store = Store::new(target, node.disk());
+        let store = Store::with_retries(target, node);
         let backup = &self.backup;
         let mark = format!("{backup}.started");
-        let part_at = |number| Part::new(&node, &store, backup, number);
+        let part_at = |number| Part::new(&store, backup, number);
         match self.action {
             Action::Begin { stack_id } => {
                 if list(&store, ".json").await?.contains(backup) {

@@ -6,13 +6,9 @@ use std::{
 };
 
 use futures_util::future::try_join;
-use libprocess::{
-    Node,
-    os::{
-        blocking,
-        process::{Launch, Output, describe_status},
-    },
-    time::secs,
+use libprocess::os::{
+    blocking,
+    process::{Launch, Output, describe_status},
 };
 use mesos_fetcher::objects::{OBJECT_MAX, Store};
 use serde::{Deserialize, Serialize};
@@ -21,8 +17,6 @@ use sha2::{Digest, Sha256};
 use crate::runner::{TaskCommand, probes};
 
 const SUMMARY: &str = "summary.json";
-/// The seconds to wait before a request is repeated, so that one lost connection does not fail a long transfer.
-const RETRY_DELAYS: [u64; 3] = [1, 4, 15];
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Summary {
@@ -32,7 +26,6 @@ pub(super) struct Summary {
 }
 
 pub(super) struct Part<'a> {
-    node: &'a Node,
     store: &'a Store,
     directory: String,
 }
@@ -58,28 +51,16 @@ async fn run(launch: Launch, task: TaskCommand) -> io::Result<()> {
 }
 
 impl<'a> Part<'a> {
-    pub(super) fn new(node: &'a Node, store: &'a Store, backup: &str, number: u32) -> Part<'a> {
-        Part { node, store, directory: format!("{backup}/{number}") }
-    }
-
-    /// Errors of the file system have their own kinds, and are not worth repeating.
-    async fn with_retries<T, F: Future<Output = io::Result<T>>>(&self, request: impl Fn() -> F) -> io::Result<T> {
-        for delay in RETRY_DELAYS {
-            match request().await {
-                Err(error) if error.kind() == io::ErrorKind::Other => {}
-                result => return result,
-            }
-            self.node.sleep(secs(delay)).await;
-        }
-        request().await
+    pub(super) fn new(store: &'a Store, backup: &str, number: u32) -> Part<'a> {
+        Part { store, directory: format!("{backup}/{number}") }
     }
 
     async fn put(&self, name: &str, data: Vec<u8>) -> io::Result<()> {
-        self.with_retries(|| self.store.put(&self.directory, name, data.clone())).await
+        self.store.put(&self.directory, name, data).await
     }
 
     async fn get(&self, name: &str) -> io::Result<Vec<u8>> {
-        self.with_retries(|| self.store.get(&self.directory, name)).await
+        self.store.get(&self.directory, name).await
     }
 
     pub(super) async fn summary(&self) -> io::Result<Summary> {

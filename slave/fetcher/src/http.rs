@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use mesos_http_client::Proxy;
 use mesos_protocol::units::display_duration;
 use reqwest::{
     Method,
@@ -16,6 +17,7 @@ use reqwest::{
 };
 
 use crate::context;
+pub(crate) use retry::is_temporary_status;
 pub use retry::{Failure, retry};
 
 /// Follows redirects, and tells temporary failures from permanent ones. Its errors contain no URLs.
@@ -30,9 +32,8 @@ impl Client {
     /// # Errors
     /// The client's thread cannot be started.
     pub fn new(stall_timeout: Option<Duration>, unverified_host: Option<&str>) -> io::Result<Client> {
-        let builder = reqwest::blocking::Client::builder()
+        let builder = mesos_http_client::blocking_builder(Proxy::FromEnvironment)
             .user_agent("mesos-fetcher")
-            .http1_only()
             // The blocking client applies its timeout to each read.
             .timeout(stall_timeout)
             // The query of the previous URL may be a signature.
@@ -75,10 +76,14 @@ impl Client {
             let timeout = display_duration(timeout);
             return io::Error::other(format!("{what}: no data for {timeout}; see --fetcher_stall_timeout")).into();
         }
-        let is_permanent = error.is_builder() || error.is_redirect() || is_refused_by_tls(&error);
+        let is_permanent = is_permanent_error(&error);
         let error = context(what)(error);
         if is_permanent { error.into() } else { Failure::temporary(error) }
     }
+}
+
+pub(crate) fn is_permanent_error(error: &reqwest::Error) -> bool {
+    error.is_builder() || error.is_redirect() || is_refused_by_tls(error)
 }
 
 fn is_refused_by_tls(error: &(dyn Error + 'static)) -> bool {

@@ -6,14 +6,22 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
-use libprocess::os::{blocking, files::Disk};
+use libprocess::{
+    Node,
+    os::{blocking, files::Disk},
+    time::secs,
+};
 
 pub use self::s3::{Keys, S3, SettingNames, parse_location};
+use crate::http::Failure;
 
 /// The size of the largest object. One is held in memory whole.
 pub const OBJECT_MAX: u64 = 4 << 20;
+
+const RETRY_DELAYS: [Duration; 3] = [secs(1), secs(4), secs(15)];
 
 #[derive(Clone)]
 pub enum Target {
@@ -24,11 +32,33 @@ pub enum Target {
 pub struct Store {
     target: Target,
     disk: Arc<dyn Disk>,
+    /// The node that times the retries, if there are any.
+    retry_node: Option<Node>,
 }
 
 impl Store {
     pub fn new(target: Target, disk: Arc<dyn Disk>) -> Store {
-        Store { target, disk }
+        Store { target, disk, retry_node: None }
+    }
+
+    /// A store that repeats a request to S3 after a temporary failure, for a caller that cannot resume its work later.
+    pub fn with_retries(target: Target, node: Node) -> Store {
+        Store { target, disk: node.disk(), retry_node: Some(node) }
+    }
+
+    async fn request<T: Send + 'static>(&self, send: Arc<dyn Fn() -> Result<T, Failure> + Send + Sync>) -> io::Result<T> {
+        let mut delays = RETRY_DELAYS.into_iter();
+        loop {
+            let send = send.clone();
+            let failure = match blocking::run(move || Ok(send())).await? {
+                Ok(reply) => return Ok(reply),
+                Err(failure) => failure,
+            };
+            match (&self.retry_node, delays.next()) {
+                (Some(node), Some(delay)) if failure.is_temporary() => node.sleep(delay).await,
+                _ => return Err(failure.into_error()),
+            }
+        }
     }
 
     /// Fails without the root, which must be neither recreated nor taken for an empty archive.
@@ -49,7 +79,7 @@ impl Store {
             }
             Target::S3(s3) => {
                 let key = format!("{directory}/{name}");
-                blocking::run(move || s3.put(&key, data)).await
+                self.request(Arc::new(move || s3.put(&key, data.clone()))).await
             }
         }
     }
@@ -58,7 +88,7 @@ impl Store {
         let key = format!("{directory}/{name}");
         match self.target.clone() {
             Target::Directory(root) => self.disk.read_at(&root.join(key), 0, OBJECT_MAX as usize).await,
-            Target::S3(s3) => blocking::run(move || s3.get(&key)).await,
+            Target::S3(s3) => self.request(Arc::new(move || s3.get(&key))).await,
         }
     }
 
@@ -67,7 +97,7 @@ impl Store {
         let key = format!("{directory}/{name}");
         match self.target.clone() {
             Target::Directory(root) => self.disk.remove(&root.join(key)).await,
-            Target::S3(s3) => blocking::run(move || s3.remove(&key)).await,
+            Target::S3(s3) => self.request(Arc::new(move || s3.remove(&key))).await,
         }
     }
 
@@ -91,7 +121,7 @@ impl Store {
             }
             Target::S3(s3) => {
                 let directory = directory.to_owned();
-                blocking::run(move || s3.list(&directory, limit)).await?
+                self.request(Arc::new(move || s3.list(&directory, limit))).await?
             }
         };
         objects.sort();
@@ -116,4 +146,46 @@ pub fn list_files(directory: &Path) -> io::Result<Vec<(String, u64)>> {
         }
     }
     Ok(files)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        io::{BufRead, BufReader, Write},
+        net::TcpListener,
+    };
+
+    use super::*;
+
+    /// A bucket that answers one request with each status.
+    fn bucket(statuses: &'static [u16]) -> Target {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = format!("http://{}", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            for status in statuses {
+                let (mut stream, _) = listener.accept().unwrap();
+                assert!(BufReader::new(&stream).lines().any(|line| line.unwrap() == "data"));
+                write!(stream, "HTTP/1.1 {status} Status\r\nConnection: close\r\n\r\n").unwrap();
+            }
+        });
+        let keys = || Ok(Keys { access_key_id: "a".into(), secret_access_key: "b".into(), session_token: None });
+        let names = &SettingNames { endpoint: "S3", keys_and_region: "the keys" };
+        Target::S3(Arc::new(S3::new(("backups", String::new()), &endpoint, None, names, keys).unwrap()))
+    }
+
+    #[test]
+    fn only_temporary_failures_are_retried() {
+        blocking::wait(async {
+            let node = Node::builder().start().await.unwrap();
+            let put = async |store: Store| store.put("index", "name.json", b"data\n".into()).await;
+            put(Store::with_retries(bucket(&[503, 200]), node.clone())).await.unwrap();
+
+            let error = put(Store::with_retries(bucket(&[403]), node.clone())).await.unwrap_err();
+            assert!(error.to_string().contains("replied 403"), "{error}");
+
+            let error = put(Store::new(bucket(&[503]), node.disk())).await.unwrap_err();
+            assert!(error.to_string().contains("replied 503"), "{error}");
+            node.shut_down(secs(1)).await;
+        });
+    }
 }

@@ -6,6 +6,7 @@ use std::{
 };
 
 use reqwest::{
+    StatusCode,
     blocking::Response,
     header::{HeaderMap, RETRY_AFTER},
 };
@@ -32,15 +33,23 @@ impl Failure {
     /// services through the agent.
     #[expect(clippy::disallowed_methods, reason = "runs in a worker process, which has no node")]
     pub fn status(server: &str, response: &Response) -> Failure {
-        let is_temporary = matches!(response.status().as_u16(), 408 | 429 | 500 | 502 | 503 | 504);
         Failure {
             error: io::Error::other(format!("{server} replied {}", response.status())),
-            retry_after: is_temporary.then(|| retry_after(response.headers(), SystemTime::now()).unwrap_or_default()),
+            retry_after: is_temporary_status(response.status())
+                .then(|| retry_after(response.headers(), SystemTime::now()).unwrap_or_default()),
         }
     }
 
-    pub(super) fn temporary(error: io::Error) -> Failure {
+    pub(crate) fn temporary(error: io::Error) -> Failure {
         Failure { error, retry_after: Some(Duration::ZERO) }
+    }
+
+    pub(crate) fn is_temporary(&self) -> bool {
+        self.retry_after.is_some()
+    }
+
+    pub(crate) fn into_error(self) -> io::Error {
+        self.error
     }
 }
 
@@ -48,6 +57,10 @@ impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Failure {
         Failure { error, retry_after: None }
     }
+}
+
+pub(crate) fn is_temporary_status(status: StatusCode) -> bool {
+    matches!(status.as_u16(), 408 | 429 | 500 | 502 | 503 | 504)
 }
 
 /// `Retry-After` holds seconds or a date.
@@ -77,7 +90,7 @@ fn retry_with<T>(mut attempt: impl FnMut() -> Result<T, Failure>, mut sleep: imp
             Err(failure) => failure,
         };
         let Some(retry_after) = retry_after else { return Err(error) };
-        let delay = retry_after.max(FIRST_DELAY * (1 << attempts));
+        let delay = retry_after.max(libprocess::backoff::doubled_times(FIRST_DELAY, attempts, WAIT_MAX));
         attempts += 1;
         if retry_after > time_left {
             return Err(io::Error::other(format!("{error}, and asks to wait {} seconds", retry_after.as_secs())));

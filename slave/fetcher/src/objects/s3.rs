@@ -15,7 +15,7 @@ use serde::Deserialize;
 use xmlparser::{Token, Tokenizer};
 
 use super::OBJECT_MAX;
-use crate::http::Client;
+use crate::http::{Client, Failure, is_permanent_error, is_temporary_status};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -87,7 +87,7 @@ impl S3 {
         })
     }
 
-    pub(super) fn put(&self, key: &str, data: Vec<u8>) -> io::Result<()> {
+    pub(super) fn put(&self, key: &str, data: Vec<u8>) -> Result<(), Failure> {
         let (credentials, key) = (self.credentials()?, format!("{}{key}", self.prefix));
         let checksum = BASE64_STANDARD.encode(Md5::digest(&data));
         let mut action = self.bucket.put_object(Some(&credentials), &key);
@@ -95,12 +95,12 @@ impl S3 {
         self.send(Method::PUT, action.sign(SIGNATURE_LIFETIME), Some(Body { data, checksum })).map(drop)
     }
 
-    pub(super) fn get(&self, key: &str) -> io::Result<Vec<u8>> {
+    pub(super) fn get(&self, key: &str) -> Result<Vec<u8>, Failure> {
         let (credentials, key) = (self.credentials()?, format!("{}{key}", self.prefix));
         self.send(Method::GET, self.bucket.get_object(Some(&credentials), &key).sign(SIGNATURE_LIFETIME), None)
     }
 
-    pub(super) fn remove(&self, key: &str) -> io::Result<()> {
+    pub(super) fn remove(&self, key: &str) -> Result<(), Failure> {
         let credentials = self.credentials()?;
         let key = format!("{}{key}", self.prefix);
         let url = self.bucket.delete_object(Some(&credentials), &key).sign(SIGNATURE_LIFETIME);
@@ -108,7 +108,7 @@ impl S3 {
     }
 
     /// See [`Store::list`](super::Store::list).
-    pub(super) fn list(&self, directory: &str, limit: usize) -> io::Result<Vec<(String, u64)>> {
+    pub(super) fn list(&self, directory: &str, limit: usize) -> Result<Vec<(String, u64)>, Failure> {
         let (credentials, prefix) = (self.credentials()?, format!("{}{directory}/", self.prefix));
         let mut action = self.bucket.list_objects_v2(Some(&credentials));
         action.with_prefix(&prefix);
@@ -128,7 +128,7 @@ impl S3 {
         }
     }
 
-    fn send(&self, method: Method, url: Url, body: Option<Body>) -> io::Result<Vec<u8>> {
+    fn send(&self, method: Method, url: Url, body: Option<Body>) -> Result<Vec<u8>, Failure> {
         let SettingNames { endpoint, keys_and_region } = self.names;
         let client = match self.client.get() {
             Some(client) => client,
@@ -138,11 +138,15 @@ impl S3 {
         if let Some(Body { data, checksum }) = body {
             request = request.header(CHECKSUM, checksum).body(data);
         }
-        let response = request.send().map_err(|error| no_reply(endpoint, &error.without_url()))?;
+        let response = request.send().map_err(|error| {
+            let is_permanent = is_permanent_error(&error);
+            let error = no_reply(endpoint, &error.without_url());
+            if is_permanent { error.into() } else { Failure::temporary(error) }
+        })?;
         let status = response.status();
         // A redirect may have turned a PUT into a GET that succeeds.
         if *response.url() != url {
-            return Err(io::Error::other(format!("{endpoint} redirects; set it to the bucket's own endpoint")));
+            return Err(io::Error::other(format!("{endpoint} redirects; set it to the bucket's own endpoint")).into());
         }
         if !status.is_success() {
             let advice = match status {
@@ -150,11 +154,14 @@ impl S3 {
                 StatusCode::NOT_FOUND => "; check that the bucket exists",
                 _ => "",
             };
-            let cause = cause(&io::read_to_string(response.take(ERROR_MAX)).unwrap_or_default());
-            return Err(io::Error::other(format!("{endpoint} replied {status} to a {method}{cause}{advice}")));
+            let body = io::read_to_string(response.take(ERROR_MAX)).unwrap_or_default();
+            let error = io::Error::other(format!("{endpoint} replied {status} to a {method}{}{advice}", cause(&body)));
+            // S3 reports a stalled upload with the status 400, not 408.
+            let is_temporary = is_temporary_status(status) || body.contains("<Code>RequestTimeout</Code>");
+            return Err(if is_temporary { Failure::temporary(error) } else { error.into() });
         }
         let mut reply = Vec::new();
-        response.take(OBJECT_MAX).read_to_end(&mut reply).map_err(|error| no_reply(endpoint, &error))?;
+        response.take(OBJECT_MAX).read_to_end(&mut reply).map_err(|error| Failure::temporary(no_reply(endpoint, &error)))?;
         Ok(reply)
     }
 }
@@ -223,7 +230,7 @@ mod tests {
         let keys = Keys { access_key_id: "a".into(), secret_access_key: "b".into(), session_token: Some("hidden".into()) };
         let names = &SettingNames { endpoint: "S3", keys_and_region: "the keys" };
         let s3 = S3::new(("logs", String::new()), &endpoint, None, names, move || Ok(keys.clone())).unwrap();
-        let error = s3.put("key", b"a\n".into()).unwrap_err();
+        let error = s3.put("key", b"a\n".into()).unwrap_err().into_error();
         assert_eq!(error.to_string(), "S3 replied 400 Bad Request to a PUT: ExpiredToken: Too old");
         let request = server.join().unwrap();
         for part in ["X-Amz-Security-Token=hidden", "SignedHeaders=content-md5", "YLcl8QychccNl4gN/oGRsw=="] {
