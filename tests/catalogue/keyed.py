@@ -16,6 +16,7 @@ from cluster import PROGRAM, ROOT, Failed, run, step, wait_for
 from hosts import NEW_BOOT_ID, join_token
 from site_cluster import AGENT_FLAGS, MASTER_FLAGS, Site, configure
 
+CHECKER = f"{PROGRAM.parent}/bank-checker"
 ACCOUNTS = int(os.environ.get("KEYED_ACCOUNTS", "100000"))
 OPENING_BALANCE = 1000
 MAX_STALL_SECONDS = 5
@@ -298,7 +299,7 @@ def balances(stack):
 
 
 def check_linearizable(calls):
-    return run(os.environ["BANK_CHECKER"], input="".join(f"{json.dumps(call)}\n" for call in calls)).strip()
+    return run(CHECKER, input="".join(f"{json.dumps(call)}\n" for call in calls)).strip()
 
 
 def check_history():
@@ -317,7 +318,7 @@ def check_history():
     deposit = {"key": 0, "amount": 5, "balance": 5, "start": 1, "end": 2}
     stale_read = {"key": 0, "amount": 0, "balance": 0, "start": 3, "end": 4}
     history = f"{json.dumps(deposit)}\n{json.dumps(stale_read)}\n"
-    laptop.refuses(f"'{os.environ['BANK_CHECKER']}'", "not linearizable", input=history)
+    laptop.refuses(f"'{CHECKER}'", "not linearizable", input=history)
 
 
 def restore_into_a_new_stack(backup):
