@@ -28,6 +28,8 @@ mod keyed;
 mod logging;
 mod node_flags;
 mod password;
+#[cfg(test)]
+mod released;
 mod run;
 mod security_flags;
 mod setup;

@@ -32,6 +32,22 @@ pub fn connect(address: &str, limit: Duration) -> io::Result<TcpStream> {
 pub fn get(address: &str, path: &str, limit: Duration) -> io::Result<Answer> {
     let mut stream = connect(address, limit)?;
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n")?;
+    read_answer(stream)
+}
+
+/// Sends one request with a JSON body, which may be empty.
+///
+/// # Errors
+/// Socket errors, or a malformed response.
+pub fn request(address: &str, method: &str, path: &str, body: &str, limit: Duration) -> io::Result<Answer> {
+    let mut stream = connect(address, limit)?;
+    let head = format!("{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n");
+    let request = format!("{head}Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    stream.write_all(request.as_bytes())?;
+    read_answer(stream)
+}
+
+fn read_answer(mut stream: TcpStream) -> io::Result<Answer> {
     let mut bytes = Vec::new();
     stream.read_to_end(&mut bytes)?;
     let text = String::from_utf8_lossy(&bytes).into_owned();

@@ -1,5 +1,8 @@
 //! Files and programs of earlier releases keep working. The files in `tests/fixtures` must never be regenerated.
 
+mod release_0_4_0;
+mod routes;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -67,6 +70,11 @@ fn master_log_1_and_backup_2_open() {
     }
 }
 
+fn unpack(name: &str, room: &Room) {
+    let archive = fs::File::open(fixture(name)).unwrap();
+    tar::Archive::new(flate2::read::GzDecoder::new(archive)).unpack(room.path("")).unwrap();
+}
+
 /// Unpacks a release's `cluster.tar.gz`. The files name the default ports, so the test runs again in a network namespace,
 /// and gets the directory only there.
 fn unpack_cluster(release: &str, from_backup: bool) -> Option<Room> {
@@ -74,11 +82,14 @@ fn unpack_cluster(release: &str, from_backup: bool) -> Option<Room> {
         return None;
     }
     let room = Room::new(binary::mesos());
-    let archive = fs::File::open(fixture(release).join("cluster.tar.gz")).unwrap();
-    tar::Archive::new(flate2::read::GzDecoder::new(archive)).unpack(room.path("")).unwrap();
+    unpack(&format!("{release}/cluster.tar.gz"), &room);
     if from_backup {
-        fs::remove_dir_all(room.path("master")).unwrap();
+        fs::rename(room.path("master"), room.path("lost")).unwrap();
         assert_eq!(room.run(&["registry", "restore", "backup", "--work_dir=master"], TIMEOUT).status, 0);
+        // A backup has only the checksums of uploads.
+        if room.path("lost/uploads").exists() {
+            fs::rename(room.path("lost/uploads"), room.path("master/uploads")).unwrap();
+        }
     }
     Some(room)
 }

@@ -1,0 +1,168 @@
+//! Opens the archives that `tests/fixtures/0.4.0/README.md` describes.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use mesos_conformance::clusters::Local;
+use serde_json::{Value, json};
+
+use super::{AGENT, MASTER, TIMEOUT, column, poll, running, unpack, unpack_cluster};
+
+const BATCH: &str = "127.0.0.1:7070";
+const SERVICES: &str = "127.0.0.1:7080";
+const KEY: &str = "--cluster-key=key";
+
+/// 2027-01-01 22:00 UTC, when all files were written and the reminder was due.
+const WRITTEN: Duration = Duration::from_secs(1_798_840_800);
+const USAGE_RETENTION: Duration = Duration::from_hours(53 * 7 * 24);
+
+/// `None` if this machine's clock is earlier.
+fn fixture_age() -> Option<Duration> {
+    SystemTime::now().duration_since(UNIX_EPOCH + WRITTEN).ok()
+}
+
+#[test]
+fn cluster_opens() {
+    open_cluster(false);
+}
+
+#[test]
+fn cluster_backup_opens() {
+    open_cluster(true);
+}
+
+/// To the agent, this is a reboot.
+fn open_cluster(from_backup: bool) {
+    let Some(room) = unpack_cluster("0.4.0", from_backup) else { return };
+    let until = |address: &str, path: &str, holds: &dyn Fn(&Value) -> bool| poll(&room, &[], address, path, holds);
+    let get = |address: &str, path: &str| until(address, path, &|_| true);
+    let mesos = |words: &[&str]| {
+        let ended = room.run(&[words, &[KEY]].concat(), TIMEOUT);
+        assert_eq!(ended.status, 0, "{ended:?}");
+    };
+    let wait_for_log = |text: &str| {
+        let read_log = || room.run(&["logs", "ping", KEY], TIMEOUT);
+        assert!(room.eventually(2 * TIMEOUT, || read_log().stdout.contains(text)), "{:?}", read_log());
+    };
+
+    let _master = room.start(&["master", KEY, "--work_dir=master"]);
+    assert_eq!(get(MASTER, "/master/state")["cluster_id"], "d7173475-dba0-403d-8540-cfd0932c091c");
+    assert_eq!(column(&get(MASTER, "/master/uploads")["uploads"], "/size"), json!([109, 57, 2560, 57]));
+    // This comes before the agent starts, which would add to the usage.
+    assert_usage(&get(MASTER, "/master/usage?since=53weeks&by=workload"));
+
+    let _daemons = [
+        room.start(&[
+            "agent",
+            KEY,
+            "--master",
+            MASTER,
+            "--work_dir=agent",
+            "--hostname=node1",
+            "--resources=cpus:4;mem:2048;disk:1000",
+        ]),
+        room.start(&["start", "services", KEY, "--master", MASTER]),
+        room.start(&["start", "batch", KEY, "--master", MASTER]),
+    ];
+    // The agent reports the task in its journal as gone, and the scheduler replaces it.
+    let tasks = until(MASTER, "/master/tasks", &|tasks| running(tasks).len() == 1 && tasks["tasks"][1].is_object());
+    let old = tasks["tasks"].as_array().unwrap().iter().find(|task| task["id"] == "ping-node-0.9700624aa499-6");
+    assert_eq!(old.unwrap()["state"], "TASK_GONE");
+    assert_eq!(get(AGENT, "/state")["id"], "55c91ce0-0430-41ce-8f42-74f95a60f758-S0");
+    let ids = json!(["73499fb1-a11e-8170-805d-e9fcf9f3a713-0000", "942a1e4a-1292-81cc-a348-e062631e7e2f-0000"]);
+    until(MASTER, "/master/frameworks", &|all| column(&all["frameworks"], "/id") == ids);
+
+    // Each revision's line needs its uploaded script and the uploaded directory.
+    let ping = get(SERVICES, "/v1/stacks/ping");
+    assert_eq!(column(&ping["revisions"], "/created"), json!([1_798_836_437, 1_798_836_441]));
+    assert_eq!(ping["services"][0]["every_agent"], true);
+    wait_for_log("two Zürich");
+    mesos(&["service", "rollback", "ping", "--to=1", "--detach"]);
+
+    let jobs = get(BATCH, "/v1/jobs");
+    assert_eq!(column(&jobs["jobs"], "/name"), json!(["held", "squares"]));
+    assert_eq!(column(&jobs["jobs"], "/state"), json!(["queued", "succeeded"]));
+    let squares = get(BATCH, "/v1/jobs/1/tasks");
+    assert_eq!(column(&squares["tasks"], "/exit_code"), json!([0, 0, 0]));
+    assert_eq!(column(&squares["tasks"], "/usage/seconds"), json!([2.014, 2.023, 2.012]));
+    assert_eq!(get(BATCH, "/v1/jobs/1/outputs")["sandboxes"]["1"]["executor_id"], "1.ea38b53986b7-2");
+
+    // With fewer CPUs, the waiting job runs its uploaded script and collects the result.
+    mesos(&["batch", "cancel", "held"]);
+    mesos(&["batch", "retry", "held", "--cpus=1", "--wait"]);
+    mesos(&["batch", "get", "held"]);
+    assert_eq!(fs::read_to_string(room.path("out/7.txt")).unwrap(), "49\n");
+    wait_for_log("one Zürich");
+}
+
+/// The master shows the records only until they expire.
+fn assert_usage(usage: &Value) {
+    if fixture_age().is_none_or(|age| age > USAGE_RETENTION) {
+        return;
+    }
+    assert_eq!(column(&usage["rows"], "/name"), json!(["ping.node", "squares"]));
+    let cpu_seconds = [0, 1].map(|row| (usage["rows"][row]["cpu_hours_allocated"].as_f64().unwrap() * 3600.0).round());
+    assert_eq!(cpu_seconds, [29.0, 6.0]);
+}
+
+/// Three instances of the example `keyed-bank`, which has the types of the program that wrote `keyed.tar.gz`.
+struct Bank {
+    cluster: Local,
+    program: PathBuf,
+}
+
+impl Bank {
+    fn start(from_volumes: bool) -> Bank {
+        let cluster = Local::start(3, &["--with=services", "--services_port=0", "--resources=cpus:4;mem:2048;disk:1024"]);
+        let room = &cluster.room;
+        let program = Path::new(&room.mesos()).with_file_name("examples/keyed-bank");
+        assert!(program.exists(), "run `cargo build --workspace --example keyed-bank` first");
+        unpack("0.4.0/keyed.tar.gz", room);
+        let mut command = format!("exec {program:?}");
+        if from_volumes {
+            let volumes = room.path("keyed-sample");
+            command = format!("[ -e data/keyed ] || mv {volumes:?}/node-$SERVICE_INDEX/* data/; {command}");
+        }
+        let node = json!({ "command": command, "keyed": true, "instances": 3, "mem": 256, "volume": 256 });
+        fs::write(room.path("bank.yaml"), json!({ "name": "bank", "services": { "node": node } }).to_string()).unwrap();
+        cluster.expect("service up bank.yaml --wait", 0, &[]);
+        Bank { cluster, program }
+    }
+
+    /// Runs the example's client, and returns its output.
+    fn call(&self, words: &[&str]) -> String {
+        let room = &self.cluster.room;
+        let mut client = room.command_at(&self.program, &["bank/account"]);
+        client.args(words).env("MESOS_MASTER", &self.cluster.master);
+        let ended = room.launch(client).wait(2 * TIMEOUT);
+        assert_eq!(ended.status, 0, "{ended:?}");
+        ended.stdout
+    }
+
+    fn assert_accounts(&self, balance_of_bob: u64) {
+        // Both accounts remember transfer number 1, so repeating it changes nothing.
+        self.call(&["transfer", "ann", "bob", "30", "1"]);
+        for (account, balance) in [("ann", 70), ("bob", balance_of_bob), ("zoë/x", 7)] {
+            assert_eq!(self.call(&["balance", account]), format!("{account} has {balance}\n"));
+        }
+        if fixture_age().is_some() {
+            let is_booked = || self.call(&["balance", "cy"]) == "cy has 5\n";
+            assert!(self.cluster.room.eventually(TIMEOUT, is_booked), "the stored reminder was not delivered");
+        }
+        assert_eq!(self.call(&["deposit", "ann", "1"]), "ann has 71\n");
+    }
+}
+
+#[test]
+fn keyed_volumes_open() {
+    Bank::start(true).assert_accounts(42);
+}
+
+#[test]
+fn keyed_backup_opens() {
+    let bank = Bank::start(false);
+    let backup = bank.cluster.room.path("keyed-sample/backup");
+    bank.cluster.expect(&format!("service restore bank --from {} --destroy-data", backup.display()), 0, &[]);
+    bank.assert_accounts(30);
+}
