@@ -118,6 +118,24 @@ find_nextest() {
     cargo nextest --version >/dev/null 2>&1 || need_conda cargo-nextest 0.9.132
 }
 
+need_actionlint() {
+    if command -v actionlint >/dev/null || need_conda actionlint 1.7.12; then
+        return
+    fi
+    echo "tests/run: actionlint is missing; install it, or install micromamba to get it from conda-forge" >&2
+    return 1
+}
+
+# Each version reads the rustdoc JSON of only a few Rust releases, so a newer Rust may need a newer version.
+need_semver_checks() {
+    local version=0.51.0
+    if cargo semver-checks --version >/dev/null 2>&1 || need_conda cargo-semver-checks $version; then
+        return
+    fi
+    echo "tests/run: cannot install cargo-semver-checks from conda-forge; run: cargo install --locked cargo-semver-checks@$version" >&2
+    return 1
+}
+
 need_python() {
     if ! cmp -s tests/clients/requirements.txt "$venv/requirements.txt"; then
         /usr/bin/python3 -c 'import ensurepip' 2>/dev/null || need_debian /usr/share/doc/python3-venv=python3-venv || return
