@@ -143,6 +143,11 @@ fn from_0_3_0() {
     rolling_upgrade("0.3.0");
 }
 
+#[test]
+fn from_0_4_0() {
+    rolling_upgrade("0.4.0");
+}
+
 /// A rolling upgrade: one master at a time, then the agent under its running tasks, then Marathon and Chronos.
 /// Users can be added once no master of 0.2.0 remains.
 fn rolling_upgrade(release: &str) {
@@ -222,10 +227,19 @@ fn rolling_upgrade(release: &str) {
     site.finish_long_task(task);
 }
 
-/// Upgrades a cluster that has a user and a secret, under the running tasks of services, batch and Singularity.
 #[test]
 fn frameworks_and_users_of_0_3_0() {
-    let Some(site) = &Site::new("0.3.0") else { return };
+    upgrade_frameworks_and_users("0.3.0");
+}
+
+#[test]
+fn frameworks_and_users_of_0_4_0() {
+    upgrade_frameworks_and_users("0.4.0");
+}
+
+/// Upgrades a cluster that has a user and a secret, under the running tasks of services, batch and Singularity.
+fn upgrade_frameworks_and_users(release: &str) {
+    let Some(site) = &Site::new(release) else { return };
     let Site { old, new, room, .. } = site;
     let master = &site.address(0);
     let [services_port, batch_port, singularity_port] = [(); 3].map(|()| ports::free());
