@@ -32,7 +32,9 @@ const RESERVED: &[&str] =
 #[derive(Subcommand, Debug)]
 pub(crate) enum NewCommand {
     /// Create a Rust crate with actors that run on every agent, their stack file, a client and tests.
-    #[command(after_help = "Examples:\n  mesos new actors ping && cd ping && cargo test\n  mesos new actors bank --keyed")]
+    #[command(
+        after_help = "Examples:\n  mesos new actors ping && cd ping && cargo build --release\n  mesos new actors bank --keyed"
+    )]
     Actors {
         #[command(flatten)]
         args: NewArgs,
@@ -79,9 +81,14 @@ pub(super) fn run(command: NewCommand, as_json: bool) -> Result<(), Failure> {
     files.push(("Cargo.lock".to_owned(), lock));
     files.push((".rustfmt.toml".to_owned(), sources.read(".rustfmt.toml")?));
     create(Path::new(name), &files)?;
+    let next = match command {
+        // The stack file uploads the optimised program, and a second profile would compile the libraries twice.
+        NewCommand::Actors { .. } => "cargo build --release",
+        NewCommand::Framework(_) => "cargo test",
+    };
     match as_json {
         true => output::json(&json!({ "directory": name, "program": program })),
-        false => output::line(format!("Created the crate {program}. Next: cd {name} && cargo test")),
+        false => output::line(format!("Created the crate {program}. Next: cd {name} && {next}")),
     }
 }
 

@@ -162,7 +162,8 @@ fn blocks(readme: &str) -> Vec<String> {
             _ => {}
         }
     }
-    blocks.retain(|block| block.lines().any(|line| line.starts_with("mesos ") || line.starts_with("cargo run -- ")));
+    let programs = ["mesos ", "target/debug/mesos ", "cargo run -- "];
+    blocks.retain(|block| block.lines().any(|line| programs.iter().any(|program| line.starts_with(program))));
     blocks
 }
 
@@ -176,16 +177,14 @@ fn commands_of_the_readme_work_as_typed() {
     let readme = fs::read_to_string(workspace::root().join("README.md")).unwrap().replace("127.0.0.1:5050", &address);
     let blocks = blocks(&readme);
     assert!(blocks.len() >= 3, "the README shows how to start: {blocks:?}");
+    assert_eq!(blocks.concat().matches("cargo ").count(), 1, "the README compiles once: {blocks:?}");
     // The program is already built, so stub the README's build tool.
     let tools = room.path("bin");
     fs::create_dir(&tools).unwrap();
-    symlink(&mesos.path, tools.join("mesos")).unwrap();
+    fs::create_dir_all(room.path("target/debug")).unwrap();
+    symlink(&mesos.path, room.path("target/debug/mesos")).unwrap();
     let cargo = tools.join("cargo");
-    fs::write(
-        &cargo,
-        "#!/bin/sh\n[ \"$1\" = run ] || exit 0\nwhile [ \"$1\" != -- ]; do shift; done\nshift\nexec mesos \"$@\"\n",
-    )
-    .unwrap();
+    fs::write(&cargo, "#!/bin/sh -e\n[ \"$1 $2\" = 'run --' ]\nshift 2\nexec target/debug/mesos \"$@\"\n").unwrap();
     fs::set_permissions(&cargo, fs::Permissions::from_mode(0o755)).unwrap();
     let path = format!("{}:{}", tools.display(), std::env::var("PATH").unwrap());
     let mut cluster: Option<Program> = None;
