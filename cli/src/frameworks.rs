@@ -28,7 +28,7 @@ pub(crate) use self::{
 pub(crate) static BUILT_IN: &[BuiltIn] = &[
     legacy::MARATHON.with(mesos_marathon::commands::COMMANDS),
     legacy::CHRONOS.with(mesos_chronos::commands::COMMANDS),
-    BuiltIn::of::<mesos_batch::Batch>().with(mesos_batch::commands::COMMANDS),
+    BuiltIn::started_by::<mesos_batch::Batch, BatchFlags>().with(mesos_batch::commands::COMMANDS),
     BuiltIn::of::<mesos_services::Services>().with(mesos_services::commands::COMMANDS),
     BuiltIn::of::<mesos_singularity::Singularity>(),
     BuiltIn::of::<mesos_aurora::Aurora>(),
@@ -76,14 +76,26 @@ impl<F: Framework> Flags for LibraryFlags<F> {
     }
 }
 
+#[derive(Args)]
+struct BatchFlags {
+    #[command(flatten)]
+    flags: LibraryFlags<mesos_batch::Batch>,
+}
+
+impl Flags for BatchFlags {
+    async fn start_on(self, node: Node, masters: String) -> Result<Pid, Exit> {
+        mesos_batch::start(self.flags, node, masters).await
+    }
+}
+
 impl BuiltIn {
     const fn of<F: Framework>() -> BuiltIn {
+        BuiltIn::started_by::<F, LibraryFlags<F>>()
+    }
+
+    const fn started_by<F: Framework, T: Flags>() -> BuiltIn {
         let Descriptor { name, about, port, local_needs, records_authors, .. } = F::DESCRIPTOR;
-        BuiltIn {
-            local_needs,
-            records_authors,
-            ..BuiltIn::new::<LibraryFlags<F>>(name, about, port, || daemon::routes(&F::DESCRIPTOR))
-        }
+        BuiltIn { local_needs, records_authors, ..BuiltIn::new::<T>(name, about, port, || daemon::routes(&F::DESCRIPTOR)) }
     }
 
     const fn new<T: Flags>(

@@ -16,7 +16,7 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::{Node, os::blocking};
+use libprocess::{Node, collections::Collect, os::blocking};
 use mesos_fetcher::objects::{Keys, S3, SettingNames, Store, Target, parse_location};
 use serde::{Deserialize, Serialize};
 
@@ -182,7 +182,7 @@ async fn list(store: &Store, ending: &str) -> io::Result<Vec<String>> {
 }
 
 fn choose<'a>(names: &'a [String], wanted: &str, service: &str) -> Result<&'a str, String> {
-    let newest = BTreeMap::from_iter(names.iter().map(|name| (service_of(name), name.as_str())));
+    let newest = names.iter().map(|name| (service_of(name), name.as_str())).collect_map();
     let without_stack = |service: &str| service.rsplit('.').next().map(str::to_owned);
     let similar = Vec::from_iter(newest.iter().filter(|(other, _)| without_stack(other) == without_stack(service)));
     let found = if !wanted.is_empty() {

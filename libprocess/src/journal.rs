@@ -41,6 +41,7 @@ use recall::Recall;
 
 use crate::{
     Actor, Context, Exit, Inspection, Node,
+    collections::Collect,
     mailbox::AnySlot,
     os::files::{Appender, Disk},
 };
@@ -202,7 +203,7 @@ impl Journal {
             place,
             disk,
             head: Head { segment, offset, file: None },
-            by_name: found.streams.iter().map(|(id, stream)| (stream.name.clone(), *id)).collect(),
+            by_name: found.streams.iter().map(|(id, stream)| (stream.name.clone(), *id)).collect_map(),
             streams: found.streams,
             next_stream,
             layouts: EventLayouts::new(layouts),

@@ -18,6 +18,8 @@ mod actor;
 pub mod backoff;
 #[cfg(test)]
 mod changed_types;
+#[doc(hidden)]
+pub mod collections;
 mod durable;
 mod engine;
 pub mod groups;

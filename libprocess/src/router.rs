@@ -54,6 +54,7 @@ pub use self::requests::Asked;
 use self::{requests::Record, waiters::Waiting};
 use crate::{
     Node,
+    collections::Collect,
     mailbox::{AnySlot, LocalActor},
     node::NodeCore,
 };
@@ -221,7 +222,8 @@ fn follow<M: 'static>(
     members: &[Address],
     typed: impl Fn(&Address) -> Option<Pid<M>>,
 ) -> Vec<Target<M>> {
-    let mut former: BTreeMap<Address, Target<M>> = former.into_iter().map(|target| (target.pid.address(), target)).collect();
+    let mut former: BTreeMap<Address, Target<M>> =
+        former.into_iter().map(|target| (target.pid.address(), target)).collect_map();
     let target = |member: &Address| former.remove(member).or_else(|| typed(member).map(Target::new));
     members.iter().filter_map(target).collect()
 }

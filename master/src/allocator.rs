@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use libprocess::metrics::Timer;
 use libprocess::prelude::*;
+use libprocess::{collections::Collect, metrics::Timer};
 use mesos_allocator::{Allocated, Draws, InverseOffer, Options, Victim};
 use mesos_protocol::resources::{ResourceQuantities, Resources};
 use mesos_protocol::roles::Role;
@@ -342,7 +342,7 @@ impl Known {
     pub(crate) fn decide(&mut self, now: Duration, batch: bool, draws: &mut dyn Draws) -> Option<Allocation> {
         let victims = if batch { self.victims(now) } else { Vec::new() };
         let top_level = victims.iter().filter_map(|victim| Role::new(victim.role.top_level()).ok());
-        let consumed = top_level.map(|role| (role.clone(), self.allocator.consumed_quota(&role))).collect();
+        let consumed = top_level.map(|role| (role.clone(), self.allocator.consumed_quota(&role))).collect_map();
         let run = if batch { self.allocator.run_all(now, draws) } else { self.allocator.run(now, draws) };
         if run.allocated.is_empty() && run.inverse_offers.is_empty() && victims.is_empty() {
             return None;

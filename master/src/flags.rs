@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{ArgAction, ValueEnum};
+use libprocess::collections::Collect;
 use mesos_allocator::constraints::PatternLimits;
 use mesos_allocator::policy::{self, Hierarchical, Order, Policy, PolicySettings, Refused};
 use mesos_protocol::flags;
@@ -184,12 +185,12 @@ impl Flags {
     /// # Errors
     /// A name that no policy has, or priorities for a policy that knows none.
     pub fn policy(&self) -> Result<Arc<dyn Policy>, String> {
-        let priorities = |all: &[(String, u32)]| all.iter().cloned().collect();
+        let priorities = |all: &[(String, u32)]| all.iter().cloned().collect_map();
         let settings = PolicySettings {
             fair: Hierarchical {
                 roles: self.role_sorter,
                 frameworks: self.framework_sorter,
-                excluded: self.fair_sharing_excluded_resource_names.iter().cloned().collect(),
+                excluded: self.fair_sharing_excluded_resource_names.iter().cloned().collect_set(),
             },
             role_priorities: priorities(&self.strict_priority_roles),
             framework_priorities: priorities(&self.strict_priority_frameworks),

@@ -36,7 +36,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::time::Duration;
 
-use libprocess::Address;
+use libprocess::{Address, collections::LookupMap};
 use mesos_allocator::AgentFacts;
 use mesos_allocator::constraints::PatternLimits;
 use mesos_protocol::ids::{AgentId, ClusterId, FrameworkId, InvalidId, OfferId, OperationId, Term, UpdateUuid};
@@ -213,7 +213,7 @@ pub(crate) struct Master {
     replaced: BTreeSet<AgentId>,
     effects: Vec<Effect>,
     /// Pending reconciliation requests, by framework.
-    questions: BTreeMap<FrameworkId, reconcile::Questions>,
+    questions: LookupMap<FrameworkId, reconcile::Questions>,
     /// The allocator incarnation that received the full state; 0 before the first.
     generation: u64,
     /// The sequence number of the latest fact for the allocator.
@@ -230,7 +230,7 @@ pub(crate) struct Master {
     pub(crate) closing: bool,
     commands_sent: u64,
     /// Locates the unacknowledged operations that have an id.
-    operation_ids: BTreeMap<FrameworkId, BTreeMap<OperationId, (AgentId, UpdateUuid)>>,
+    operation_ids: LookupMap<FrameworkId, BTreeMap<OperationId, (AgentId, UpdateUuid)>>,
     /// One entry for each policy edit and `MarkGone` that is being stored, with the operator request behind it.
     tickets: VecDeque<Option<u64>>,
     /// Agents that are being stored as drained.

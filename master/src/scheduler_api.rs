@@ -9,9 +9,9 @@ pub(crate) mod stream;
 
 use std::collections::BTreeMap;
 
-use libprocess::Shutdown;
 use libprocess::http::{Access, Request, Response};
 use libprocess::prelude::*;
+use libprocess::{Shutdown, collections::LookupMap};
 use mesos_access::shares::{Slot, Slots};
 use mesos_http::RecordStream;
 use mesos_http::acl::Approver;
@@ -44,7 +44,7 @@ struct Subscription {
 pub(crate) struct SchedulerApi {
     master: Pid<master_actor::Message>,
     /// By stream id.
-    subscriptions: BTreeMap<String, Subscription>,
+    subscriptions: LookupMap<String, Subscription>,
     /// Stream ids by actor name. The ids authorise calls, so they stay out of names and logs.
     ids: BTreeMap<String, String>,
     opened: u64,
@@ -58,7 +58,7 @@ impl Actor for SchedulerApi {
     async fn start(master: Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.route("/master/api/v1/scheduler", Access::Write, "POST: the v1 scheduler API", Message::Call);
         let slots = Slots::new("scheduler streams", STREAMS_MAX);
-        Ok(SchedulerApi { master, slots, subscriptions: BTreeMap::new(), ids: BTreeMap::new(), opened: 0 })
+        Ok(SchedulerApi { master, slots, subscriptions: LookupMap::new(), ids: BTreeMap::new(), opened: 0 })
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {

@@ -6,6 +6,7 @@ pub(crate) mod operation;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use libprocess::collections::Collect;
 use mesos_allocator::constraints::{Constraints, PatternLimits};
 use mesos_protocol::agent::AgentInfo;
 use mesos_protocol::checks::{CheckProbe, HealthProbe};
@@ -74,7 +75,7 @@ pub(crate) fn returning(agent: &Returning) -> Result<(), String> {
 pub(crate) fn framework(info: &FrameworkInfo, suppressed: &[Role], root_submissions: bool) -> Result<(), String> {
     let name = &info.name;
     runs_as(&info.user, root_submissions).map_err(|why| format!("framework {name:?} {why}"))?;
-    let roles: BTreeSet<&Role> = info.roles.iter().collect();
+    let roles: BTreeSet<&Role> = info.roles.iter().collect_set();
     if roles.is_empty() && !info.has(FrameworkCapability::MultiRole) {
         return Err(format!(
             "framework {name:?} has no role; give it \"*\", or the capability MULTI_ROLE to name roles later"

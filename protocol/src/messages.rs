@@ -7,6 +7,26 @@
 /// The default master port.
 pub const MASTER_PORT: u16 = 5050;
 
+/// In an `impl Wire`, compiles the type's codec in this crate, instead of in each crate that sends or receives the type.
+macro_rules! precompiled_codec {
+    () => {
+        #[inline(never)]
+        fn __encode(&self, out: &mut Vec<u8>) -> Result<(), libprocess_wire::codec::CodecError> {
+            libprocess_wire::codec::encode_into(self, out)
+        }
+
+        #[inline(never)]
+        fn __decode(bytes: &[u8]) -> Result<Self, libprocess_wire::codec::CodecError> {
+            libprocess_wire::codec::decode(bytes)
+        }
+
+        #[inline(never)]
+        fn __describe() -> libprocess_wire::WireType {
+            libprocess_wire::WireType::describe::<Self>()
+        }
+    };
+}
+
 pub mod agent_executor;
 pub mod authentication;
 pub mod executors;

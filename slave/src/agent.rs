@@ -38,10 +38,11 @@ mod tests;
 mod updates;
 mod uploads;
 
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use libprocess::{
     Outbox, Phase as Phases, Room,
+    collections::LookupMap,
     http::{Request, Response},
     prelude::*,
 };
@@ -240,7 +241,7 @@ pub(crate) struct Agent {
     usage: Outbox<Agent, usage::Message>,
     state: State,
     /// Terminal tasks, kept so that a late launch does not start them.
-    over: BTreeMap<TaskKey, u64>,
+    over: LookupMap<TaskKey, u64>,
     ending: ending::Ending,
     operations: operations::Operations,
     reports: Outbox<Agent, Report>,
@@ -287,7 +288,7 @@ impl Actor for Agent {
             status_updates: Outbox::new(TO_OWN_MAX, outbox(To::StatusUpdates)).to(args.status_updates.clone()),
             usage: Outbox::new(TO_OWN_MAX, outbox(To::Usage)),
             state: State::counted_at(Levels::new(&ctx.node()), history),
-            over: BTreeMap::new(),
+            over: LookupMap::new(),
             ending: ending::Ending::default(),
             operations,
             reports: Outbox::new(1, outbox(To::Reports)),

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use libprocess::{
     Node, Pid,
+    collections::Collect,
     metrics::{Counter, Gauge},
     time::secs,
 };
@@ -28,7 +29,7 @@ pub(crate) fn report_containers(node: &Node, containers: &Arc<dyn Containers>) {
     let containers = Arc::downgrade(containers);
     node.metrics().ask_all("containerizer/", move || {
         let values = containers.upgrade().map(|containers| containers.metrics()).unwrap_or_default();
-        std::future::ready(Ok(values.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()))
+        std::future::ready(Ok(values.into_iter().map(|(name, value)| (name.to_owned(), value)).collect_map()))
     });
 }
 

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::Reply;
+use libprocess::{Reply, collections::Collect};
 use mesos_containerizer::SandboxPath;
 use mesos_protocol::{
     container::ContainerStatus, executor::ExecutorInfo, messages::operations::Record, messages::task_nodes::Refusal,
@@ -188,11 +188,11 @@ impl History {
     }
 
     pub(crate) fn active_framework(&self, id: &FrameworkId, framework: &Framework) -> FrameworkView {
-        let mut executors: BTreeMap<_, _> = framework
+        let mut executors = framework
             .executors
             .iter()
             .map(|(executor_id, executor)| (executor_id, ExecutorView::new(id, executor)))
-            .collect();
+            .collect_map();
         for entry in framework.tasks.values() {
             executors.entry(&entry.executor_id).and_modify(|executor| executor.add(entry));
         }

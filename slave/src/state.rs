@@ -1,11 +1,11 @@
 //! The agent's state: frameworks, their tasks, and the executors that run them.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, VecDeque},
     sync::Arc,
 };
 
-use libprocess::{Address, Outbox, Pid};
+use libprocess::{Address, Outbox, Pid, collections::Collect};
 use mesos_containerizer::{ContainerConfig, ExecutorProgram, Sandbox, actors::Client};
 use mesos_protocol::{
     container::ContainerStatus,
@@ -440,8 +440,7 @@ impl State {
     /// for each forgotten executor.
     pub(crate) fn tidy(&mut self, framework_id: &FrameworkId, release: impl Fn(&Sandbox)) {
         let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
-        let busy: BTreeSet<_> =
-            framework.tasks.values().filter(|entry| entry.sequence > 0).map(|entry| &entry.executor_id).collect();
+        let busy = framework.tasks.values().filter(|entry| entry.sequence > 0).map(|entry| &entry.executor_id).collect_set();
         let (containers, speakers) = (&mut self.containers, &mut self.speakers);
         framework.executors.retain(|executor_id, executor| {
             let stays = executor.phase != Phase::Terminated || busy.contains(executor_id);

@@ -1,7 +1,6 @@
 //! `mesos partitions`: the partitions of keyed actors, with their leaders, replicas, sizes and lag.
 
-use std::collections::BTreeSet;
-
+use libprocess::collections::Collect;
 use serde_json::Value;
 
 use super::{connections::size, list, text};
@@ -14,7 +13,7 @@ use crate::{
 
 pub(super) async fn show(cluster: &Remote, as_json: bool) -> Result<(), Failure> {
     let nodes = cluster.nodes().await?;
-    let roles = BTreeSet::from_iter(nodes.iter().filter_map(|node| Some(cluster.task_node(*node)?.role)));
+    let roles = nodes.iter().filter_map(|node| Some(cluster.task_node(*node)?.role)).collect_set();
     if let (Some(name), [role, _, ..]) = (&cluster.only_tasks, &Vec::from_iter(roles)[..]) {
         let why = format!("several roles have nodes named {name}; put a role in front, as in {role}:{name}");
         return Err(Failure::new(printable(&why)));

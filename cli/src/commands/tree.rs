@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, net::SocketAddr};
 
-use libprocess::{http::Request, time::secs};
+use libprocess::{collections::Collect, http::Request, time::secs};
 use serde_json::{Value, json};
 
 use super::{doing, list, list_of, text};
@@ -84,7 +84,7 @@ async fn other_frameworks(cluster: &Remote, known: &[(SocketAddr, Value)]) -> Ve
     let summary: Value = summary.ok().and_then(|response| serde_json::from_slice(&response.body).ok()).unwrap_or_default();
     let connected = list(&summary, "frameworks").filter(|framework| framework["connected"] == true);
     let mut nodes: BTreeSet<SocketAddr> =
-        connected.filter_map(|framework| framework["pid"].as_str()?.rsplit_once('@')?.1.parse().ok()).collect();
+        connected.filter_map(|framework| framework["pid"].as_str()?.rsplit_once('@')?.1.parse().ok()).collect_set();
     nodes.retain(|node| known.iter().all(|(known, _)| known != node));
     all(nodes.into_iter().map(|node| async move { (node, tree_at(cluster, node, "/inspect/tree").await) })).await
 }

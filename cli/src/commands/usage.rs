@@ -1,13 +1,9 @@
 //! The resource usage of tasks, collected from their agents.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::SocketAddr,
-    time::Duration,
-};
+use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use futures_util::{StreamExt, stream};
-use libprocess::http::Request;
+use libprocess::{collections::Collect, http::Request};
 use serde_json::Value;
 
 use super::text;
@@ -25,7 +21,7 @@ pub(super) async fn add(cluster: &Remote, mut tasks: Vec<Task>, timeout: Duratio
             response.and_then(|response| serde_json::from_slice(&response.body).ok()).unwrap_or_default();
         stream::iter(executors.into_iter().map(move |mut executor| (key(agent, &executor), executor["statistics"].take())))
     };
-    let agents: BTreeSet<_> = tasks.iter().filter_map(agent).collect();
+    let agents = tasks.iter().filter_map(agent).collect_set();
     let replies =
         stream::iter(agents).map(fetch).buffer_unordered(CONCURRENT_REQUESTS).take_until(cluster.node.sleep(timeout));
     let usage: BTreeMap<_, _> = replies.flatten().collect().await;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use libprocess::collections::Collect;
 use mesos_protocol::resources::{Name, Resources};
 use serde_json::Value;
 
@@ -41,7 +42,7 @@ impl Cluster {
     fn holders(&self, agents: &BTreeSet<&str>, own_id: Option<&str>) -> Vec<String> {
         let offers = list(&self.offers, "offers").filter(|offer| agents.contains(text(offer, "slave_id").as_str()));
         let ids: BTreeSet<&str> =
-            offers.filter_map(|offer| offer["framework_id"].as_str()).filter(|id| Some(*id) != own_id).collect();
+            offers.filter_map(|offer| offer["framework_id"].as_str()).filter(|id| Some(*id) != own_id).collect_set();
         let describe = |id: &str| match list(&self.summary, "frameworks").find(|framework| framework["id"] == id) {
             Some(framework) => format!("{:?} ({id})", text(framework, "name")),
             None => id.to_owned(),
@@ -116,7 +117,7 @@ fn advice(needs: &Resources, agents: &[Agent], own_id: Option<&str>, cluster: &C
     }
     let fits = |has: &Amounts| wanted.iter().zip(has).all(|(wanted, has)| wanted <= has);
     let suitable: BTreeSet<&str> =
-        agents.iter().filter(|agent| agent.active && fits(&agent.free)).map(|agent| agent.id.as_str()).collect();
+        agents.iter().filter(|agent| agent.active && fits(&agent.free)).map(|agent| agent.id.as_str()).collect_set();
     let holders = cluster.holders(&suitable, own_id);
     if !holders.is_empty() {
         return format!(

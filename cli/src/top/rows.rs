@@ -3,6 +3,7 @@
 use std::{cmp::Ordering, collections::BTreeMap, net::SocketAddr};
 
 use clap::ValueEnum;
+use libprocess::collections::Collect;
 use serde_json::{Value, json};
 
 use crate::commands::{connections::size, lasting, list, text};
@@ -84,7 +85,7 @@ pub(crate) fn by_node(answers: Vec<(SocketAddr, Value)>) -> BTreeMap<String, Val
 pub(crate) fn compare(node: &str, before: Option<&Value>, after: &Value, seconds: f64) -> Vec<Row> {
     let number = |actor: &Value, field: &str| actor[field].as_u64().unwrap_or(0);
     let known: BTreeMap<String, &Value> =
-        list(before.unwrap_or(after), "actors").map(|actor| (text(actor, "id"), actor)).collect();
+        list(before.unwrap_or(after), "actors").map(|actor| (text(actor, "id"), actor)).collect_map();
     let row = |actor: &Value| {
         // One that was left out the last time has no rates yet, unless it is new.
         let is_new = || number(actor, "age_secs") as f64 <= seconds;

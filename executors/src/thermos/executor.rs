@@ -1,14 +1,9 @@
 //! The executor's actor: takes its one task, starts its processes and checks its health. `stopping.rs` ends the task.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    process::ExitStatus,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::VecDeque, process::ExitStatus, sync::Arc, time::Duration};
 
 use futures_util::future::{AbortHandle, abortable};
-use libprocess::{os::process::describe_status, prelude::*};
+use libprocess::{collections::Collect, os::process::describe_status, prelude::*};
 use mesos_protocol::{
     container::Secret,
     ids::TaskId,
@@ -153,7 +148,7 @@ impl Actor for ThermosExecutor {
 
     fn inspect(&self) -> Inspection {
         let Some(task) = &self.task else { return Inspection(serde_json::json!({ "task": null })) };
-        let processes: BTreeMap<_, _> = task.plan.entries.iter().map(|entry| (&entry.process.name, entry)).collect();
+        let processes = task.plan.entries.iter().map(|entry| (&entry.process.name, entry)).collect_map();
         Inspection(serde_json::json!({
             "task": task.id.as_str(),
             "phase": format!("{:?}", task.phase).to_lowercase(),

@@ -1,7 +1,8 @@
 //! The hosts that an operator has taken out of use through the API, and the tasks on each host.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use libprocess::collections::{Collect, LookupMap};
 use mesos_framework::{offers::Avoid, prelude::*, replicas::group_of};
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +28,7 @@ pub(crate) struct Drain {
 pub(crate) struct Maintenance {
     hosts: Table<Host>,
     /// The owners of the tasks on each host.
-    tasks: BTreeMap<String, BTreeSet<String>>,
+    tasks: LookupMap<String, BTreeSet<String>>,
 }
 
 fn avoid(host: &str, is_avoided: bool, step: &mut Step) {
@@ -40,7 +41,7 @@ impl Maintenance {
         for host in hosts.rows().keys() {
             avoid(host, true, step);
         }
-        Ok(Maintenance { hosts, tasks: BTreeMap::new() })
+        Ok(Maintenance { hosts, tasks: LookupMap::new() })
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -59,7 +60,7 @@ impl Maintenance {
 
     /// The groups of the jobs with tasks on a host.
     pub(crate) fn jobs_on(&self, host: &str) -> BTreeSet<String> {
-        self.tasks.get(host).into_iter().flatten().map(|owner| group_of(owner).to_owned()).collect()
+        self.tasks.get(host).into_iter().flatten().map(|owner| group_of(owner).to_owned()).collect_set()
     }
 
     pub(crate) fn drain_of(&self, host: &str) -> Option<&Drain> {

@@ -15,6 +15,7 @@ use std::{
     time::Duration,
 };
 
+use libprocess::collections::Collect;
 use mesos_driver::access::Workload;
 use mesos_framework::{
     prelude::*,
@@ -179,7 +180,7 @@ impl Job {
         }
         let group =
             |(version, instances)| ConfigGroup { config: self.config(version).clone(), instances: ranges(instances) };
-        by_version.into_iter().map(group).collect()
+        by_version.into_iter().map(group).collect_set()
     }
 
     fn next_number(&mut self) -> u64 {
@@ -188,7 +189,7 @@ impl Job {
     }
 
     fn used_versions(&self) -> BTreeSet<u64> {
-        let mut used: BTreeSet<u64> = self.state.instances.values().copied().collect();
+        let mut used: BTreeSet<u64> = self.state.instances.values().copied().collect_set();
         used.extend(self.state.cron.iter().map(|cron| cron.version));
         used.extend(self.update.iter().flat_map(Update::versions));
         used.extend(self.tasks.values().map(|task| task.version));

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use libprocess::collections::Collect;
 use mesos_framework::{
     prelude::*,
     replicas::{group_of, index_of},
@@ -130,7 +131,7 @@ impl Preemptor {
     fn find_victims(&self, job: &Job, instance: u32, jobs: &BTreeMap<String, Job>, step: &mut Step) -> Vec<Task> {
         let candidate = job.config(job.tasks[&instance].version);
         // What is free on these agents has been promised already.
-        let promised: BTreeSet<&AgentId> = self.victims.values().flatten().map(|victim| &victim.agent).collect();
+        let promised: BTreeSet<&AgentId> = self.victims.values().flatten().map(|victim| &victim.agent).collect_set();
         let may_end = |task: &Task| {
             let victim = jobs.get(group_of(&task.owner)).zip(index_of(&task.owner));
             let config = victim.and_then(|(job, instance)| Some(job.config(job.tasks.get(&instance)?.version)));

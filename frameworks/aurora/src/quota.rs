@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use libprocess::collections::Collect;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -39,7 +40,7 @@ impl Amounts {
     pub(crate) fn aggregate(self) -> ResourceAggregate {
         let [_, ram, disk, gpus] = self.0.map(|amount| amount / 1000);
         let plain = [Resource::NumCpus(Double(self.in_units()[0])), Resource::RamMb(ram), Resource::DiskMb(disk)];
-        ResourceAggregate { resources: plain.into_iter().chain((gpus > 0).then_some(Resource::NumGpus(gpus))).collect() }
+        ResourceAggregate { resources: plain.into_iter().chain((gpus > 0).then_some(Resource::NumGpus(gpus))).collect_set() }
     }
 
     fn combine(self, other: Amounts, operation: fn(u64, u64) -> u64) -> Amounts {

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use libprocess::collections::Collect;
 use mesos_framework::{fetch::Fetched, prelude::*, replicas::group_of, workloads::WorkloadView};
 use mesos_protocol::{offer::Offer, units::parse_duration};
 use serde_json::{Value, json};
@@ -83,7 +84,7 @@ impl Framework for Aurora {
         }
         Ok(Aurora {
             config: config.clone(),
-            changed: jobs.keys().cloned().collect(),
+            changed: jobs.keys().cloned().collect_set(),
             jobs,
             quotas: Table::load(stored, storage::QUOTAS)?,
             maintenance,

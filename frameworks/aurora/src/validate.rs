@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, mem::discriminant, sync::Arc};
 
+use libprocess::collections::Collect;
 use mesos_executors::thermos::Description;
 use mesos_framework::fetch::check_url;
 
@@ -126,7 +127,7 @@ fn task(config: &mut TaskConfig) -> Result<(), String> {
     config.executor_config.take_if(|executor| executor.name.is_empty() && executor.data.is_empty());
     executor(config)?;
     // Whatever would fail at the launch fails now.
-    let ports = launch::port_names(config).cloned().zip(31000..).collect();
+    let ports = launch::port_names(config).cloned().zip(31000..).collect_map();
     launch::task(config, 0, "task", "localhost", &ports).map(drop)
 }
 

@@ -25,7 +25,18 @@ mod tests;
 mod ui;
 mod usage;
 
+use futures_util::future::LocalBoxFuture;
+use libprocess::{Exit, Node, Pid};
+use mesos_framework::daemon::LibraryFlags;
 pub use scheduler::{Batch, Config};
 
 /// The default HTTP port.
 pub const PORT: u16 = 7070;
+
+/// Starts the scheduler. Calling this, instead of the generic function, compiles its actors with this crate's optimisation
+/// level and not the caller's.
+#[doc(hidden)]
+#[inline(never)]
+pub fn start(flags: LibraryFlags<Batch>, node: Node, masters: String) -> LocalBoxFuture<'static, Result<Pid, Exit>> {
+    Box::pin(async move { flags.start(&node, &masters).await })
+}

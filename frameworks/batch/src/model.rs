@@ -22,7 +22,7 @@ mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use libprocess::os::process::Signal;
+use libprocess::{collections::Collect, os::process::Signal};
 use mesos_driver::placement::Constraint;
 pub use mesos_executors::batch::protocol::Upload;
 use mesos_protocol::{roles::Role, uploads};
@@ -256,7 +256,7 @@ impl JobSpec {
     /// All jobs that this one waits for, in any way.
     pub fn dependencies(&self) -> BTreeSet<JobId> {
         let lists = [&self.after, &self.after_any, &self.after_failure, &self.after_each, &self.input_from];
-        lists.into_iter().flatten().copied().collect()
+        lists.into_iter().flatten().copied().collect_set()
     }
 
     /// Whether each task runs in a directory of its own.

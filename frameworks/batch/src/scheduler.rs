@@ -9,7 +9,7 @@ use std::{
 };
 
 use clap::{Args, value_parser};
-use libprocess::{Context, Exit, Pid};
+use libprocess::{Context, Exit, Pid, collections::Collect};
 use mesos_driver::access::{Approver, Capacity};
 use mesos_executors::batch::protocol::{self, ToScheduler};
 use mesos_framework::{Handle, Host, prelude::*, table, workloads::WorkloadView};
@@ -270,7 +270,7 @@ impl Batch {
         step.try_put(key(storage::DEFINITION, job.id), &job.definition)?;
         step.put(key(storage::STATE, job.id), &job.state);
         if !job.spec().uploads.is_empty() {
-            let files = job.spec().uploads.iter().map(|upload| upload.content.clone()).collect();
+            let files = job.spec().uploads.iter().map(|upload| upload.content.clone()).collect_set();
             step.put(storage::references_key(job.id), &Files { role: job.definition.role.clone(), files });
         }
         job.block_tasks(step);

@@ -8,6 +8,7 @@ use std::{
     mem::take,
 };
 
+use libprocess::collections::Collect;
 use mesos_executors::batch::protocol::Details;
 use mesos_framework::prelude::*;
 use mesos_protocol::values::Blob;
@@ -33,7 +34,7 @@ pub(crate) struct Usages {
 impl Usages {
     pub(crate) fn load(pages: BTreeMap<u32, Blob>, max: Option<TaskUsage>) -> Usages {
         let bytes = pages.values().map(|page| page.len()).sum();
-        let pages = pages.into_iter().map(|(number, page)| (number, page.to_vec())).collect();
+        let pages = pages.into_iter().map(|(number, page)| (number, page.to_vec())).collect_map();
         Usages { pages, changed: BTreeSet::new(), bytes, max }
     }
 

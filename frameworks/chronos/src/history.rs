@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use libprocess::collections::LookupMap;
 use mesos_framework::{Step, table};
 use serde::{Deserialize, Serialize};
 
@@ -41,7 +42,7 @@ impl Entry {
 #[derive(Default)]
 pub(crate) struct History {
     /// Each job's entries with their sequence numbers, oldest first.
-    entries: BTreeMap<String, VecDeque<(u64, Entry)>>,
+    entries: LookupMap<String, VecDeque<(u64, Entry)>>,
     /// The job and stored size of each sequence number.
     order: BTreeMap<u64, (String, usize)>,
     bytes: usize,

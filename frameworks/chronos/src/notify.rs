@@ -6,6 +6,7 @@ mod tests;
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
+use libprocess::collections::Collect;
 use mesos_driver::prelude::*;
 use mesos_framework::notify::{self, Delivery, Notifier};
 use mesos_framework::prelude::Role;
@@ -52,7 +53,7 @@ impl Notification {
             message,
             owners: job.definition.owners().map(str::to_owned).collect(),
             role: job.definition.role(config).clone(),
-            fields: fields.collect(),
+            fields: fields.collect_map(),
         }
     }
 

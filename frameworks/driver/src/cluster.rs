@@ -3,10 +3,11 @@
 //! Receives `Join` when a driver is created, and `Subscribed` and `Left` from drivers. Replies to `Join` with the masters,
 //! the operator's flags, and the id of the framework's previous incarnation.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use libprocess::{
     Actor, Context, Exit, Name, Node, Reply,
+    collections::LookupMap,
     http::{Request, Response},
     time::secs,
 };
@@ -116,7 +117,7 @@ pub async fn call_master(node: &Node, request: Request, timeout: Duration) -> Re
 pub(crate) struct Cluster {
     flags: Arc<Flags>,
     detector: Detector,
-    known: BTreeMap<Name, Identity>,
+    known: LookupMap<Name, Identity>,
 }
 
 impl Actor for Cluster {
@@ -124,7 +125,7 @@ impl Actor for Cluster {
     type Message = Message;
 
     async fn start((flags, detector): Self::Args, _ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        Ok(Cluster { flags, detector, known: BTreeMap::new() })
+        Ok(Cluster { flags, detector, known: LookupMap::new() })
     }
 
     async fn handle(&mut self, message: Message, _ctx: &mut Context<Self>) -> Result<(), Exit> {

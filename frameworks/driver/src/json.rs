@@ -68,15 +68,22 @@ pub fn text(bytes: &[u8]) -> Result<String, Error> {
 
 /// Converts a parsed document leniently.
 pub fn from_value<T: DeserializeOwned>(value: &Value) -> Result<T, Error> {
-    serde_path_to_error::deserialize(lenient::Lenient(value, None)).map_err(|error| {
-        let step = |segment: &Segment| match segment {
-            Segment::Seq { index } => format!("({index})"),
-            Segment::Map { key } => format!("/{key}"),
-            Segment::Enum { .. } | Segment::Unknown => String::new(),
-        };
-        let path: String = error.path().iter().map(step).collect();
-        Error::at(format!("/{}", path.trim_start_matches('/')), error.inner())
-    })
+    deserialize(value, None)
+}
+
+/// Every lenient read goes through here, so that each model is compiled for only one lenient deserializer.
+fn deserialize<T: DeserializeOwned>(value: &Value, members: Option<&Members<'_>>) -> Result<T, Error> {
+    serde_path_to_error::deserialize(lenient::Lenient(value, members)).map_err(with_path)
+}
+
+fn with_path(error: serde_path_to_error::Error<serde_json::Error>) -> Error {
+    let step = |segment: &Segment| match segment {
+        Segment::Seq { index } => format!("({index})"),
+        Segment::Map { key } => format!("/{key}"),
+        Segment::Enum { .. } | Segment::Unknown => String::new(),
+    };
+    let path: String = error.path().iter().map(step).collect();
+    Error::at(format!("/{}", path.trim_start_matches('/')), error.inner())
 }
 
 #[cfg(test)]

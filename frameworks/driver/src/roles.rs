@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::time::secs;
+use libprocess::{collections::Collect, time::secs};
 use mesos_protocol::roles::Role;
 
 use crate::Event;
@@ -103,7 +103,7 @@ impl RoleSet {
         self.refused.retain(|role, refusal| wanted.contains(role) && now < refusal.retry_at);
         let limit = if self.next_probe.is_some() { 1 } else { usize::MAX };
         let missing = wanted.difference(&self.current).filter(|role| !self.refused.contains_key(*role));
-        let missing: BTreeSet<Role> = missing.take(limit).cloned().collect();
+        let missing: BTreeSet<Role> = missing.take(limit).cloned().collect_set();
         let keeps_probing = self.next_probe.is_some() && !missing.is_empty();
         self.next_probe = if keeps_probing { Some(now + PROBE_INTERVAL) } else { None };
 

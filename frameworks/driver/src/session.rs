@@ -14,6 +14,7 @@ mod reconcile;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use libprocess::collections::LookupMap;
 use mesos_protocol::{
     constraints::OfferConstraints,
     framework::FrameworkInfo,
@@ -98,11 +99,11 @@ pub(crate) struct Session {
     tasks: BTreeMap<TaskId, Known>,
     over: Over,
     /// Updates delivered but not yet handled.
-    shown: BTreeMap<UpdateUuid, (TaskId, AgentId)>,
+    shown: LookupMap<UpdateUuid, (TaskId, AgentId)>,
     kills: BTreeMap<TaskId, Kill>,
     unanswered: BTreeMap<TaskId, reconcile::Unanswered>,
     /// Tasks whose terminal status came without a uuid and is not handled yet, with the acknowledgement that waits for that.
-    unhandled_ends: BTreeMap<TaskId, Option<(AgentId, UpdateUuid)>>,
+    unhandled_ends: LookupMap<TaskId, Option<(AgentId, UpdateUuid)>>,
     effects: Vec<Effect>,
     planted: Planted,
 }
@@ -124,10 +125,10 @@ impl Session {
             offers: BTreeMap::new(),
             tasks: BTreeMap::new(),
             over: Over::default(),
-            shown: BTreeMap::new(),
+            shown: LookupMap::new(),
             kills: BTreeMap::new(),
             unanswered: BTreeMap::new(),
-            unhandled_ends: BTreeMap::new(),
+            unhandled_ends: LookupMap::new(),
             effects: Vec::new(),
             planted: Planted::default(),
             info,

@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{Phase, prelude::*};
+use libprocess::{Phase, collections::Collect, prelude::*};
 use serde_json::json;
 use tokio::sync::Semaphore;
 
@@ -267,7 +267,7 @@ impl Backend {
             ("events/read_buffer_free_bytes", self.shared.read_memory.available_permits()),
             ("events/write_buffer_free_bytes", self.shared.write_memory.available_permits()),
         ];
-        self.sessions.values().map(lag).chain(totals.map(|(name, value)| (name.to_owned(), value as f64))).collect()
+        self.sessions.values().map(lag).chain(totals.map(|(name, value)| (name.to_owned(), value as f64))).collect_map()
     }
 }
 

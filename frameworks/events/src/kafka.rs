@@ -10,7 +10,10 @@ use std::{
 };
 
 use async_trait::async_trait;
-use libprocess::time::{millis, secs};
+use libprocess::{
+    collections::Collect,
+    time::{millis, secs},
+};
 use mesos_protocol::values::Blob;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
@@ -57,7 +60,7 @@ async fn within<T>(timeout: Duration, request: impl Future<Output = Result<T, Fa
 
 /// By the brokers' ids.
 fn addresses(metadata: &MetadataResponse) -> BTreeMap<i32, String> {
-    metadata.brokers.iter().map(|broker| (broker.node_id.0, format!("{}:{}", broker.host.0, broker.port.0))).collect()
+    metadata.brokers.iter().map(|broker| (broker.node_id.0, format!("{}:{}", broker.host.0, broker.port.0))).collect_map()
 }
 
 impl Kafka {

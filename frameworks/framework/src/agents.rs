@@ -8,6 +8,7 @@ use std::{
 
 use libprocess::{
     Exit,
+    collections::LookupMap,
     time::{millis, secs},
 };
 use mesos_driver::placement::{Available, Location};
@@ -44,7 +45,7 @@ pub(crate) struct AgentList {
     /// `None` until a read has succeeded.
     pub(crate) connected: Option<BTreeMap<AgentId, Agent>>,
     /// What other frameworks did not use at the last read, if the framework itself watches. A change of it runs no timer.
-    pub(crate) left_by_others: BTreeMap<AgentId, Resources>,
+    pub(crate) left_by_others: LookupMap<AgentId, Resources>,
     /// Increases with each change of `connected`.
     pub(crate) generation: u64,
     /// Why the last read has failed.

@@ -1,16 +1,18 @@
 //! A queue in which teams take turns, so that one team's backlog does not delay the others.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
+
+use libprocess::collections::LookupMap;
 
 pub(crate) struct FairQueue<T> {
-    by_team: BTreeMap<String, VecDeque<T>>,
+    by_team: LookupMap<String, VecDeque<T>>,
     /// The teams that have items. The first has the next turn.
     turns: VecDeque<String>,
 }
 
 impl<T> FairQueue<T> {
     pub(crate) fn new() -> FairQueue<T> {
-        FairQueue { by_team: BTreeMap::new(), turns: VecDeque::new() }
+        FairQueue { by_team: LookupMap::new(), turns: VecDeque::new() }
     }
 
     pub(crate) fn push(&mut self, team: &str, item: T) {

@@ -39,12 +39,12 @@
 mod service;
 
 use std::{
-    collections::BTreeMap,
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use futures_util::{StreamExt, TryStreamExt, stream::BoxStream};
+use libprocess::collections::LookupMap;
 use mesos_driver::access::{Slot, Slots};
 use mesos_http_client::Proxy;
 use mesos_protocol::roles::Role;
@@ -229,14 +229,14 @@ const NO_TEAM: &str = "";
 /// The requests that wait or run, at most one for each key.
 pub(crate) struct Fetches {
     /// A request has a slot while it runs.
-    by_key: BTreeMap<String, Option<Slot>>,
+    by_key: LookupMap<String, Option<Slot>>,
     waiting: FairQueue<(String, Fetch)>,
     running: Slots,
 }
 
 impl Default for Fetches {
     fn default() -> Fetches {
-        Fetches { by_key: BTreeMap::new(), waiting: FairQueue::new(), running: Slots::new("requests", MAX_RUNNING) }
+        Fetches { by_key: LookupMap::new(), waiting: FairQueue::new(), running: Slots::new("requests", MAX_RUNNING) }
     }
 }
 

@@ -45,6 +45,7 @@
 //! ```
 
 mod avoided;
+mod callbacks;
 mod class;
 #[cfg(test)]
 mod executor_tests;
@@ -71,6 +72,7 @@ use std::{
     time::Duration,
 };
 
+use libprocess::collections::Collect;
 use mesos_driver::placement::{Constraint, Location, Needs, Placed};
 use mesos_protocol::{
     executor::ExecutorInfo,
@@ -244,7 +246,7 @@ impl Demand {
 
     /// Uses none of these agents. It is not for replicas.
     pub fn excluding(self, agents: impl IntoIterator<Item = AgentId>) -> Demand {
-        Demand { excluded_agents: agents.into_iter().collect(), ..self }
+        Demand { excluded_agents: agents.into_iter().collect_set(), ..self }
     }
 
     pub(crate) fn allows_agent(&self, agent: &AgentId) -> bool {
@@ -271,7 +273,7 @@ impl Demand {
 
     /// Like [`task_group`](Self::task_group), on any of these agents. It is not for replicas.
     pub fn task_group_on_any(self, agents: impl IntoIterator<Item = AgentId>) -> Demand {
-        Demand { is_group: true, agents: Some(agents.into_iter().collect()), ..self }
+        Demand { is_group: true, agents: Some(agents.into_iter().collect_set()), ..self }
     }
 
     /// Like [`task_group`](Self::task_group), wherever the constraints allow.

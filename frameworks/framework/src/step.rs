@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, fmt::Display, time::Duration};
 
-use libprocess::time::mins;
+use libprocess::{
+    collections::{Collect, LookupMap},
+    time::mins,
+};
 use mesos_driver::{
     access::{Approver, Capacity},
     state::Write,
@@ -65,7 +68,7 @@ pub struct Step {
     pub(crate) stores_tasks: bool,
     pub(crate) queue: Queue,
     /// For each group of replicas that waits for a place.
-    pub(crate) spreads: BTreeMap<String, Spread>,
+    pub(crate) spreads: LookupMap<String, Spread>,
     pub(crate) claims: Claims,
     pub(crate) maintenance: Maintenance,
     pub(crate) agents: AgentList,
@@ -92,7 +95,7 @@ pub(crate) enum Effect {
 
 impl Step {
     pub(crate) fn new(descriptor: &Descriptor, settings: Settings, stored: &Snapshot, now: Duration, random: u64) -> Step {
-        let sizes: BTreeMap<_, _> = stored.0.iter().map(|(key, value)| (key.clone(), stored_size(key, value))).collect();
+        let sizes = stored.0.iter().map(|(key, value)| (key.clone(), stored_size(key, value))).collect_map();
         Step {
             now,
             queue: Queue::new(settings.role.clone()),
@@ -101,7 +104,7 @@ impl Step {
             tasks: Tasks::default(),
             ended: EndedTasks::default(),
             stores_tasks: true,
-            spreads: BTreeMap::new(),
+            spreads: LookupMap::new(),
             claims: Claims::new(descriptor.name),
             maintenance: Maintenance::new(MAINTENANCE_LEAD),
             agents: AgentList::default(),

@@ -42,6 +42,7 @@ mod batches;
 
 use std::collections::BTreeMap;
 
+use libprocess::collections::Collect;
 use mesos_driver::state::Entry;
 use mesos_protocol::values::Blob;
 use serde::{Serialize, de::DeserializeOwned};
@@ -75,7 +76,7 @@ pub struct Snapshot(pub(crate) BTreeMap<String, Blob>);
 
 impl FromIterator<Entry> for Snapshot {
     fn from_iter<I: IntoIterator<Item = Entry>>(entries: I) -> Snapshot {
-        Snapshot(entries.into_iter().map(|entry| (entry.key, entry.value)).collect())
+        Snapshot(entries.into_iter().map(|entry| (entry.key, entry.value)).collect_map())
     }
 }
 

@@ -9,6 +9,7 @@ mod provision;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use libprocess::collections::{Collect, LookupMap};
 use mesos_framework::{capacity::Agent, prelude::*};
 use serde::Deserialize;
 use serde_json::Value;
@@ -48,7 +49,7 @@ pub(crate) struct Claims {
     requests: BTreeMap<String, Request>,
     volumes: BTreeMap<String, Volume>,
     /// The PersistentVolumes that are a `hostPath`.
-    host_paths: BTreeMap<String, HostPath>,
+    host_paths: LookupMap<String, HostPath>,
     /// The PersistentVolumes to delete, whose destruction is recorded.
     destroyed: BTreeSet<String>,
 }
@@ -98,7 +99,7 @@ impl Claims {
             bound: BTreeMap::new(),
             requests: BTreeMap::new(),
             volumes: BTreeMap::new(),
-            host_paths: BTreeMap::new(),
+            host_paths: LookupMap::new(),
             destroyed: BTreeSet::new(),
         }
     }
@@ -205,7 +206,9 @@ impl Claims {
     pub(crate) fn add_to(&self, demand: Demand, pod: &Pod) -> Demand {
         let volumes = Vec::from_iter(claims_of(pod).filter_map(|claim| self.find(pod, claim).ok()));
         match volumes.first() {
-            Some(first) => demand.role(first.role.clone()).volumes(volumes.iter().map(|volume| volume.id.clone()).collect()),
+            Some(first) => {
+                demand.role(first.role.clone()).volumes(volumes.iter().map(|volume| volume.id.clone()).collect_set())
+            }
             None => demand,
         }
     }

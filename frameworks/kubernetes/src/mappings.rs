@@ -1,5 +1,6 @@
 //! Combines the namespaces of `--pod_namespaces` with those that administrators map while the bridge runs.
 
+use libprocess::collections::Collect;
 use mesos_framework::prelude::*;
 use serde::Deserialize;
 use serde_json::json;
@@ -38,8 +39,8 @@ impl Kubernetes {
             all.push(parse(namespace, text)?);
         }
         all.extend(self.config.pod_namespaces.clone());
-        self.namespaces = all.into_iter().map(|mapping| (mapping.name.clone(), mapping)).collect();
-        self.nodes.roles = self.namespaces.values().map(|mapping| mapping.role.clone()).collect();
+        self.namespaces = all.into_iter().map(|mapping| (mapping.name.clone(), mapping)).collect_map();
+        self.nodes.roles = self.namespaces.values().map(|mapping| mapping.role.clone()).collect_set();
         Ok(())
     }
 

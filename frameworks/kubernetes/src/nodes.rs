@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use libprocess::collections::Collect;
 use mesos_framework::{capacity::Agent, prelude::*};
 use mesos_protocol::resources::Name;
 use serde_json::{Value, json};
@@ -122,7 +123,7 @@ impl Nodes {
             roles: BTreeSet::new(),
             has_services: config.cluster_dns.is_some() || config.pod_cidr.is_some(),
             subnets: Subnets::load(config.pod_cidr, stored)?,
-            by_name: stored.list::<()>(KEY_PREFIX)?.into_keys().map(|name| (name, Node::new(step.now()))).collect(),
+            by_name: stored.list::<()>(KEY_PREFIX)?.into_keys().map(|name| (name, Node::new(step.now()))).collect_map(),
             names: BTreeMap::new(),
         })
     }
@@ -141,8 +142,8 @@ impl Nodes {
         agents.retain(|agent| agent.total.scalar(&Name::GPUS).is_none());
         // A host may be listed under an old id too. The later entry wins.
         agents.sort_by_key(|agent| agent.is_connected);
-        let mut agents = BTreeMap::from_iter(agents.into_iter().map(|agent| (name_of(&agent), agent)));
-        self.names = agents.iter().map(|(name, agent)| (agent.id.clone(), name.clone())).collect();
+        let mut agents = agents.into_iter().map(|agent| (name_of(&agent), agent)).collect_map();
+        self.names = agents.iter().map(|(name, agent)| (agent.id.clone(), name.clone())).collect_map();
         for (name, agent) in &agents {
             if agent.is_connected && !self.by_name.contains_key(name) && self.by_name.len() < MAX_NODES {
                 step.put(format!("{KEY_PREFIX}{name}"), &());

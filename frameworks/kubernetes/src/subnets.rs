@@ -1,8 +1,9 @@
 //! Gives each host a subnet for its pods. The bridge stores them, so they outlast a deleted Node and a restore of etcd.
 
-use std::{collections::BTreeSet, net::Ipv4Addr};
+use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
+use libprocess::collections::Collect;
 use mesos_framework::prelude::*;
 
 /// The annotation of a Node that has its subnet.
@@ -51,7 +52,7 @@ impl Subnets {
     }
 
     fn first_free(&self) -> Option<Ipv4Net> {
-        let used = BTreeSet::from_iter(self.assigned.rows().values());
+        let used = self.assigned.rows().values().collect_set();
         self.range?.subnets(PREFIX_LENGTH).ok()?.find(|subnet| !used.contains(&subnet.network()))
     }
 }

@@ -22,6 +22,7 @@ mod workloads;
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
 use libprocess::{
+    collections::Collect,
     http::{Request, Response},
     prelude::*,
 };
@@ -252,7 +253,7 @@ impl Call {
     /// Checks that the caller may change an app or pod, and the versions that launched `instances`.
     fn check_controls(&self, id: &Id, instances: &[Instance], destroys_volumes: bool) -> Result<()> {
         let catalog = &self.state.catalog;
-        let versions: BTreeSet<Time> = instances.iter().map(|one| one.version).chain([catalog.head.version]).collect();
+        let versions: BTreeSet<Time> = instances.iter().map(|one| one.version).chain([catalog.head.version]).collect_set();
         for version in versions {
             // The snapshot does not know the users of a newer version.
             if version > catalog.head.version && self.rights.is_enforcing() {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use clap::{ArgAction, Args, value_parser};
-use libprocess::{Node, os::process::Account};
+use libprocess::{Node, collections::Collect, os::process::Account};
 use mesos_driver::prelude::*;
 use mesos_protocol::{flags, framework::FrameworkCapability};
 
@@ -208,7 +208,7 @@ impl Config {
             hostname: self.hostname.clone(),
             webui_url: Some(self.webui_url.clone().unwrap_or_else(|| self.url(node))),
             failover_timeout: secs(self.failover_timeout.into()),
-            capabilities: [PartitionAware, RegionAware, TaskKillingState].into_iter().chain(gpus).collect(),
+            capabilities: [PartitionAware, RegionAware, TaskKillingState].into_iter().chain(gpus).collect_set(),
             ..crate::DESCRIPTOR.announce(FrameworkInfo::named(&self.framework_name).role(self.mesos_role.clone()))
         }
     }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Display};
 
-use libprocess::http::Response;
+use libprocess::{collections::Collect, http::Response};
 use mesos_driver::{access::Denied, json};
 use serde_json::{Value, json};
 
@@ -47,7 +47,9 @@ impl Error {
     pub(crate) fn within(self, prefix: &str) -> Error {
         let join = |path: String| format!("{prefix}{}", path.trim_end_matches('/'));
         match self {
-            Error::Invalid(details) => Error::Invalid(details.into_iter().map(|(path, all)| (join(path), all)).collect()),
+            Error::Invalid(details) => {
+                Error::Invalid(details.into_iter().map(|(path, all)| (join(path), all)).collect_map())
+            }
             Error::Json(json::Error::Value { path, message }) => json::Error::at(join(path), message).into(),
             other => other,
         }

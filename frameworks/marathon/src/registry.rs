@@ -11,7 +11,7 @@ use std::{
 };
 
 use imbl::OrdMap;
-use libprocess::prelude::*;
+use libprocess::{collections::Collect, prelude::*};
 use mesos_protocol::roles::Role;
 use serde_json::json;
 
@@ -63,7 +63,7 @@ impl Snapshot {
     /// The roles of top-level groups that are used by apps which exist or still have instances.
     pub(crate) fn group_roles(&self) -> BTreeSet<Role> {
         let used = self.catalog.group_roles.iter().filter(|(id, _)| self.apps.contains_key(*id));
-        used.filter_map(|(_, role)| Role::new(role).ok()).collect()
+        used.filter_map(|(_, role)| Role::new(role).ok()).collect_set()
     }
 
     /// The deployment that locks an app or pod.

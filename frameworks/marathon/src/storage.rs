@@ -15,7 +15,7 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::Exit;
+use libprocess::{Exit, collections::Collect};
 use mesos_driver::state::{Store, Write};
 use mesos_framework::table::{self, LoadError, Snapshot};
 use serde::{Deserialize, Serialize};
@@ -114,7 +114,7 @@ pub(crate) async fn load(store: &Store) -> Result<State, Exit> {
 }
 
 fn read_apps(stored: &Snapshot, definitions: &[Arc<Definition>]) -> Result<BTreeMap<Id, AppState>, LoadError> {
-    let defined: BTreeSet<&Id> = definitions.iter().map(|definition| &definition.id).collect();
+    let defined: BTreeSet<&Id> = definitions.iter().map(|definition| &definition.id).collect_set();
     let mut apps = BTreeMap::new();
     for (rest, _) in stored.bytes("app/") {
         let error = |why: String| LoadError::new(format!("app/{rest}"), why);

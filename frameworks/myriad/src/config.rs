@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use clap::{Args, value_parser};
+use libprocess::collections::Collect;
 use mesos_framework::{
     fetch::{Service, check_url},
     prelude::*,
@@ -85,7 +86,7 @@ pub struct Config {
 impl Config {
     pub(crate) fn profiles(&self) -> BTreeMap<&str, Size> {
         let added = self.profiles.iter().map(|(name, size)| (name.as_str(), *size));
-        BUILT_IN_PROFILES.into_iter().chain(added).collect()
+        BUILT_IN_PROFILES.into_iter().chain(added).collect_map()
     }
 
     pub(crate) fn profile(&self, name: &str) -> Result<Size, String> {

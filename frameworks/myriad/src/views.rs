@@ -1,8 +1,6 @@
 //! The responses that show Myriad's state, and the section of the web UI that reads them.
 
-use std::collections::BTreeMap;
-
-use libprocess::{ui::Asset, ui_assets};
+use libprocess::{collections::Collect, ui::Asset, ui_assets};
 use mesos_framework::{prelude::*, replicas::Run, workloads::State};
 use serde_json::{Value, json};
 
@@ -60,7 +58,7 @@ impl Myriad {
             "frameworkName": framework_name(step),
             "frameworkRole": step.settings().role,
             "frameworkUser": step.settings().user,
-            "profiles": BTreeMap::from_iter(flags.profiles().into_iter().map(profile)),
+            "profiles": flags.profiles().into_iter().map(profile).collect_map(),
             "nodemanager": { "cpus": flags.node_cpus, "mem": flags.node_mem, "disk": flags.node_disk },
             "vcoreCpus": flags.vcore_cpus,
             "scaling": {

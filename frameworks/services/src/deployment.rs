@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use libprocess::collections::Collect;
 use mesos_driver::access::Workload;
 use mesos_framework::{prelude::*, replicas::Replicas};
 use serde::{Deserialize, Serialize};
@@ -202,7 +203,7 @@ impl Deployment {
 
     /// Deletes the old revisions that nothing needs.
     pub(crate) fn prune(&mut self, step: &mut Step) {
-        let mut kept: BTreeSet<u64> = self.revisions.keys().rev().take(KEPT_REVISIONS).copied().collect();
+        let mut kept: BTreeSet<u64> = self.revisions.keys().rev().take(KEPT_REVISIONS).copied().collect_set();
         kept.extend(self.state.fallback.into_iter().chain([self.state.revision]));
         for service in self.services.values() {
             kept.insert(service.spec.revision);

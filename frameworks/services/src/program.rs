@@ -4,8 +4,7 @@ pub(crate) mod preflight;
 pub(crate) mod status;
 mod task;
 
-use std::collections::BTreeSet;
-
+use libprocess::collections::Collect;
 use mesos_fetcher::programs::Request;
 use minijinja::Value;
 use schemars::JsonSchema;
@@ -93,8 +92,7 @@ impl Program {
         if let Some(image) = &service.image {
             program.image.clone_from(image);
         }
-        let mentions =
-            BTreeSet::from_iter(program.conda.iter().chain(&program.maven).flat_map(|entry| template::mentions(entry)));
+        let mentions = program.conda.iter().chain(&program.maven).flat_map(|entry| template::mentions(entry)).collect_set();
         let chosen = Vec::from_iter(set.keys().filter(|name| mentions.contains(&format!("options.{name}"))).cloned());
         resolver.list("program.conda", &mut program.conda)?;
         resolver.list("program.maven", &mut program.maven)?;

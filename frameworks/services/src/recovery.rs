@@ -14,6 +14,7 @@ use std::{
     sync::Arc,
 };
 
+use libprocess::collections::{Collect, LookupMap};
 use mesos_framework::{
     prelude::*,
     replicas::Replicas,
@@ -36,7 +37,7 @@ pub(crate) struct Search {
     /// The instances that must not be placed or started now.
     pub(crate) waiting: BTreeSet<u32>,
     /// What a user has to know about an instance.
-    pub(crate) messages: BTreeMap<u32, String>,
+    pub(crate) messages: LookupMap<u32, String>,
 }
 
 /// The stack, the service and the index that a volume was made for.
@@ -71,7 +72,7 @@ fn was_in_service(volume: &Unknown) -> bool {
 fn latest_by_index(volumes: impl IntoIterator<Item = Unknown>) -> BTreeMap<u32, Unknown> {
     let mut volumes = Vec::from_iter(volumes);
     volumes.sort_by_key(recency);
-    volumes.into_iter().filter_map(|volume| Some((parse(&volume.reserved.owner)?.2, volume))).collect()
+    volumes.into_iter().filter_map(|volume| Some((parse(&volume.reserved.owner)?.2, volume))).collect_map()
 }
 
 impl Identity {
@@ -120,7 +121,7 @@ impl Deployment {
             let replicas = Replicas::new(&service.spec.group());
             std::mem::replace(&mut service.replicas, replicas).remove(false, step);
             if service.spec.service.volume.is_some() {
-                service.change(step, |state| state.missing = (0..state.count).collect());
+                service.change(step, |state| state.missing = (0..state.count).collect_set());
             }
         }
         self.take_id_of(volume, step);
@@ -201,7 +202,7 @@ impl Service {
             let count = self.state.count.max(last.map_or(0, |(index, _)| index + 1));
             self.change(step, |state| {
                 state.count = count;
-                state.missing = (0..count).collect();
+                state.missing = (0..count).collect_set();
             });
         }
         for (index, volume) in found.range(..self.state.count) {

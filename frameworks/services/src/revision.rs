@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use libprocess::collections::Collect;
 use mesos_driver::placement::{Constraint, Needs};
 use mesos_framework::{offers::Demand, replicas::Policy};
 use mesos_protocol::{roles::Role, uploads::Upload};
@@ -145,7 +146,7 @@ impl Revision {
                     .collect::<Result<_, _>>()
                     .map_err(|why| at(format!("placement.constraints: {why}")))?,
                 policy: policy(&service),
-                mentions: task_templates(&service).flat_map(|text| template::mentions(&text.0)).collect(),
+                mentions: task_templates(&service).flat_map(|text| template::mentions(&text.0)).collect_set(),
                 count_mentions,
                 volume_option,
                 uses_peers: false,

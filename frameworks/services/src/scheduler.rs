@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use libprocess::collections::{Collect, LookupMap};
 use mesos_framework::{
     http::Answer,
     prelude::*,
@@ -35,7 +36,7 @@ pub struct Services {
     pub(crate) stacks: BTreeMap<String, Deployment>,
     pub(crate) catalogue: Catalogue,
     /// For each service, those that depend on it. All are named `STACK.SERVICE`.
-    pub(crate) dependents: BTreeMap<String, BTreeSet<String>>,
+    pub(crate) dependents: LookupMap<String, BTreeSet<String>>,
     /// The services that have to be advanced before the next commit.
     changed: BTreeSet<String>,
     /// The framework's name in Mesos.
@@ -61,7 +62,7 @@ impl Framework for Services {
         let mut services = Services {
             stacks: BTreeMap::new(),
             catalogue: Catalogue::load(stored)?,
-            dependents: BTreeMap::new(),
+            dependents: LookupMap::new(),
             changed: BTreeSet::new(),
             name: step.settings().name.clone().unwrap_or_else(|| Self::DESCRIPTOR.name.to_owned()),
         };
@@ -222,7 +223,7 @@ impl Services {
             Some(service) => Dependency { instances: service.members(), dns: service.spec.dns_name(&self.name) },
             None => Dependency { instances: Vec::new(), dns: String::new() },
         };
-        spec.service.depends_on.0.iter().map(|(alias, group)| (alias.clone(), describe(group))).collect()
+        spec.service.depends_on.0.iter().map(|(alias, group)| (alias.clone(), describe(group))).collect_map()
     }
 
     fn surroundings(&self, service: &Service, versions: impl IntoIterator<Item = u64>) -> BTreeMap<u64, Surroundings> {
@@ -230,7 +231,7 @@ impl Services {
             let spec = service.spec_of(version);
             (version, service.surroundings(spec, &self.dependencies(spec)))
         };
-        BTreeSet::from_iter(versions).into_iter().map(describe).collect()
+        BTreeSet::from_iter(versions).into_iter().map(describe).collect_map()
     }
 
     fn conditions(&self, stack: &Deployment, service: &Service) -> Conditions {

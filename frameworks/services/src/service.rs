@@ -15,6 +15,7 @@ use std::{
     time::Duration,
 };
 
+use libprocess::collections::{Collect, LookupMap};
 use mesos_framework::{
     prelude::*,
     replicas::{Autoscaler, Replicas, Run, Site, Target, index_of},
@@ -91,7 +92,7 @@ pub(crate) struct Service {
     /// Of the members, to notice changes.
     digest: Option<u64>,
     /// The agent of each instance's last launch under this leader, by owner.
-    pub(crate) agents: BTreeMap<String, SocketAddr>,
+    pub(crate) agents: LookupMap<String, SocketAddr>,
     pub(crate) last_failure: Option<Failure>,
 }
 
@@ -112,7 +113,7 @@ impl Service {
             search: Search::default(),
             autoscaler: Autoscaler::default(),
             digest: None,
-            agents: BTreeMap::new(),
+            agents: LookupMap::new(),
             last_failure: None,
         }
     }
@@ -176,7 +177,7 @@ impl Service {
         target.data_set = Some(&spec.stack.id);
         target.waiting.clone_from(&self.search.waiting);
         if let Some(role) = &spec.service.update.last {
-            target.last = self.with_role(role).collect();
+            target.last = self.with_role(role).collect_set();
         }
         self.replicas.advance(&target, step);
         self.has_converged = self.replicas.has_converged(&target);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use libprocess::collections::Collect;
 use mesos_framework::replicas::VOLUME_PATH;
 use mesos_protocol::{
     roles::Role,
@@ -19,7 +20,7 @@ pub(crate) type Uploads = BTreeMap<String, Upload>;
 impl StackFile {
     /// The paths that its services upload.
     pub fn upload_paths(&self) -> BTreeSet<String> {
-        self.services.values().flat_map(|service| service.upload.iter().cloned()).collect()
+        self.services.values().flat_map(|service| service.upload.iter().cloned()).collect_set()
     }
 }
 
@@ -55,5 +56,5 @@ pub(crate) fn check(spec: &Spec) -> Result<(), String> {
 
 /// The value that keeps the masters from deleting the files.
 pub(crate) fn references(role: &Role, uploads: &Uploads) -> Files {
-    Files { role: role.clone(), files: uploads.values().map(|upload| upload.content.clone()).collect() }
+    Files { role: role.clone(), files: uploads.values().map(|upload| upload.content.clone()).collect_set() }
 }

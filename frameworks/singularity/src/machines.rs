@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use libprocess::collections::LookupMap;
 use mesos_driver::placement::Location;
 use mesos_framework::{offers::Avoid, prelude::*};
 use mesos_protocol::offer::Offer;
@@ -60,7 +61,7 @@ impl Machine {
 pub(crate) struct Machines {
     all: BTreeMap<Kind, BTreeMap<String, Machine>>,
     /// The agents of each rack.
-    members: BTreeMap<String, BTreeSet<String>>,
+    members: LookupMap<String, BTreeSet<String>>,
     /// The agents that take tasks, by rack. No set is empty.
     usable: BTreeMap<String, BTreeSet<String>>,
     /// The number of usable racks has changed.
@@ -72,7 +73,7 @@ impl Machines {
     pub(crate) fn load(config: &Config, stored: &Snapshot, step: &mut Step) -> Result<Machines, LoadError> {
         let mut machines = Machines {
             all: BTreeMap::from([(Kind::Agent, stored.list(storage::AGENTS)?), (Kind::Rack, stored.list(storage::RACKS)?)]),
-            members: BTreeMap::new(),
+            members: LookupMap::new(),
             usable: BTreeMap::new(),
             have_racks_changed: false,
             rack_attribute: config.rack_attribute.clone(),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use libprocess::collections::Collect;
 use mesos_framework::prelude::*;
 use serde_json::{Value, json};
 
@@ -18,7 +19,7 @@ pub(crate) struct Reconciliation {
 
 impl Reconciliation {
     pub(crate) fn begin(tasks: impl Iterator<Item = TaskId>, step: &Step) -> Reconciliation {
-        Reconciliation { started_at: now(step), unanswered: tasks.collect(), delays: Vec::new() }
+        Reconciliation { started_at: now(step), unanswered: tasks.collect_set(), delays: Vec::new() }
     }
 
     pub(crate) fn on_update(&mut self, task: &TaskId, step: &Step) {

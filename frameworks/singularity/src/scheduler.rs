@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::{Context, Exit};
+use libprocess::{Context, Exit, collections::Collect};
 use mesos_framework::{Host, fetch::Fetched, http::Answer, notify, prelude::*, replicas::group_of, workloads::WorkloadView};
 use mesos_protocol::offer::Offer;
 use serde_json::{Value, json};
@@ -53,7 +53,7 @@ impl Framework for Singularity {
             entries.insert(id, Entry::load(record, stored, step)?);
         }
         Ok(Singularity {
-            changed: entries.keys().cloned().collect(),
+            changed: entries.keys().cloned().collect_set(),
             entries,
             shared: Shared { config: config.clone(), journal, machines },
             rack_sensitive: BTreeSet::new(),

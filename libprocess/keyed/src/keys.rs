@@ -2,7 +2,6 @@
 
 use std::{
     any::Any,
-    collections::BTreeMap,
     marker::PhantomData,
     net::SocketAddr,
     sync::Arc,
@@ -12,7 +11,9 @@ use std::{
 
 use futures_util::FutureExt;
 use libprocess::{
-    Life, WireType, codec, hosted,
+    Life, WireType, codec,
+    collections::LookupMap,
+    hosted,
     prelude::*,
     wire::{self, AnyRoute, Route, Runtime, Term},
 };
@@ -111,7 +112,7 @@ impl Drop for Gateway {
 #[derive(Default)]
 struct Usage {
     total: Budget,
-    by_key: BTreeMap<Arc<str>, Budget>,
+    by_key: LookupMap<Arc<str>, Budget>,
 }
 
 #[derive(Default)]

@@ -3,15 +3,10 @@
 //! The founder writes the first snapshot, which names the ids of all members. Every other node is blank until a member sends
 //! a Raft request to its id; it then downloads that member's snapshot. Both are one atomic write. A blank node never votes.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    io,
-    net::SocketAddr,
-    sync::Arc,
-};
+use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc};
 
 use futures_util::{FutureExt, future::join_all};
-use libprocess::{Node, backoff, time::millis};
+use libprocess::{Node, backoff, collections::Collect, time::millis};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -257,7 +252,7 @@ fn decide(
     }
     let listed = members.contains_key(&me.id);
     let holders: Vec<_> = found.iter().filter(|(_, peer)| holds_state(peer)).collect();
-    let groups: BTreeSet<_> = found.iter().filter_map(|(_, peer)| peer.group).collect();
+    let groups = found.iter().filter_map(|(_, peer)| peer.group).collect_set();
     let adopted = |seed| found.iter().any(|(_, peer)| peer.group.is_some() && peer.seed == Some(seed));
     let seeds = found.iter().filter_map(|(_, peer)| peer.seed).filter(|seed| !adopted(*seed)).count();
     if groups.len() + seeds > 1 || (held.is_some() && holders.len() > 1) {

@@ -9,6 +9,7 @@ use std::{
     sync::Arc,
 };
 
+use libprocess::collections::Collect;
 use openraft::{
     BasicNode, EntryPayload,
     type_config::alias::{EntryOf, LogIdOf, VoteOf},
@@ -110,7 +111,7 @@ impl Membership {
         if self.voters.is_empty() {
             return Ok(openraft::Membership::default());
         }
-        let nodes: BTreeMap<_, _> = self.addresses.iter().map(|(id, address)| (*id, BasicNode::new(address))).collect();
+        let nodes = self.addresses.iter().map(|(id, address)| (*id, BasicNode::new(address))).collect_map();
         openraft::Membership::new(self.voters.clone(), nodes).map_err(io::Error::other)
     }
 }

@@ -15,6 +15,7 @@ use libprocess_wire::Reply;
 use tokio::sync::mpsc;
 
 use super::{Request, Response};
+use crate::collections::Collect;
 
 /// Capacity of the request queue to the client's thread. Further callers wait.
 const WAITING_MAX: usize = 64;
@@ -144,7 +145,7 @@ async fn answer(pool: &Pool, url: &str, request: Request) -> Result<Response, St
         .headers()
         .iter()
         .filter_map(|(name, value)| Some((name.as_str().to_owned(), value.to_str().ok()?.to_owned())))
-        .collect();
+        .collect_map();
     let content_type = headers.get("content-type").cloned().unwrap_or_default();
     Ok(Response { status: response.status().as_u16(), content_type, headers, body, stream: None })
 }

@@ -13,7 +13,7 @@ use base64::Engine as _;
 use parking_lot::RwLock;
 
 use super::{Access, Request, Response, trimmed};
-use crate::node::Node;
+use crate::{collections::Collect, node::Node};
 
 /// An authenticated identity: a name, claims, or both.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -66,7 +66,7 @@ pub struct Basic {
 impl Basic {
     /// Accepts these user names and passwords.
     pub fn new(realm: &str, credentials: impl IntoIterator<Item = (String, String)>) -> Basic {
-        Basic { realm: realm.to_owned(), credentials: credentials.into_iter().collect() }
+        Basic { realm: realm.to_owned(), credentials: credentials.into_iter().collect_map() }
     }
 
     fn check(&self, request: &Request) -> Option<Principal> {

@@ -1,14 +1,12 @@
 //! JSON web tokens (RFC 7519) signed with a shared secret: `Authorization: Bearer <token>`.
 
-use std::collections::BTreeMap;
-
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use hmac::{Hmac, Mac};
 use serde_json::{Map, Value};
 use sha2::Sha256;
 
 use super::{Authentication, Authenticator, Deciding, Principal, Request};
-use crate::Clock;
+use crate::{Clock, collections::Collect};
 
 /// Minimum secret length. RFC 7518 requires at least the hash size.
 const SECRET_MIN: usize = 32;
@@ -77,7 +75,7 @@ impl Jwt {
             Value::String(text) => text,
             other => other.to_string(),
         };
-        let claims: BTreeMap<_, _> = claims.into_iter().map(|(name, value)| (name, text(value))).collect();
+        let claims = claims.into_iter().map(|(name, value)| (name, text(value))).collect_map();
         if claims.is_empty() {
             return Err("the token has no claims");
         }

@@ -1,11 +1,10 @@
 //! Renders the JSON of `/inspect/` as HTML.
 
-use std::collections::BTreeSet;
-
 use libprocess_wire::address::escape;
 use serde_json::{Map, Value};
 
 use super::Response;
+use crate::collections::Collect;
 
 /// Larger responses stay JSON: the page would be unreadable, and rendering it would delay other requests.
 const ANSWER_MAX: usize = 4 << 20;
@@ -101,7 +100,7 @@ fn write_table(html: &mut String, rows: &[Value]) {
     let rows: Vec<&Map<String, Value>> = rows.iter().filter_map(Value::as_object).collect();
     let fields = rows.iter().flat_map(|row| row.iter());
     let names = fields.filter(|(_, value)| !is_nothing(value) && !is_table(value)).map(|(name, _)| name.as_str());
-    let mut columns: Vec<&str> = names.collect::<BTreeSet<_>>().into_iter().collect();
+    let mut columns: Vec<&str> = names.collect_set().into_iter().collect();
     // Put the id column first.
     columns.sort_by_key(|name| *name != "id");
     let head: String = columns.iter().map(|name| format!("<th>{}</th>", escaped(name))).collect();

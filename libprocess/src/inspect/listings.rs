@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use super::{ActorInfo, Branch, SHOWN_MAX, grow, info, listed, node_info, parent, taken_by};
 use crate::{
+    collections::Collect,
     http::{Request, Response, fetch::body_max},
     inspect::preview::STOPPING,
     mailbox::AnySlot,
@@ -190,7 +191,7 @@ fn is_living(slot: &Arc<dyn AnySlot>) -> bool {
 /// `/__processes__`. As in Mesos, it omits terminating actors.
 pub(super) fn processes(core: &Arc<NodeCore>, request: &Request) -> Response {
     shown(core, request, |core, all, limit| {
-        let names: BTreeMap<u64, &Name> = all.iter().map(|slot| (slot.counter(), &slot.head().name)).collect();
+        let names: BTreeMap<u64, &Name> = all.iter().map(|slot| (slot.counter(), &slot.head().name)).collect_map();
         let mut texts = 0;
         let process = |slot: &Arc<dyn AnySlot>| {
             let waiting = if texts < TEXTS_MAX { slot.peek(SHOWN_MAX) } else { Vec::new() };

@@ -10,6 +10,7 @@ use libprocess_wire::Reply;
 
 use super::types;
 use crate::{
+    collections::Collect,
     http::{Access, Request, Response},
     node::NodeCore,
 };
@@ -85,7 +86,7 @@ fn stats() -> BTreeMap<&'static str, f64> {
         ("mem_total_bytes", memory("MemTotal:")),
         ("mem_free_bytes", memory("MemAvailable:")),
     ];
-    values.into_iter().filter(|(_, value)| value.is_finite()).collect()
+    values.into_iter().filter(|(_, value)| value.is_finite()).collect_map()
 }
 
 fn cpus() -> f64 {

@@ -14,6 +14,7 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use crate::{
+    collections::Collect,
     http::{Access, Request, Response},
     node::{Node, NodeCore, restarts::RESTARTING, role::Role},
     ui::Listing,
@@ -160,7 +161,7 @@ fn as_data(response: Response) -> Response {
 /// All nodes, or the one that `wanted` names. An agent comes with its executors.
 async fn targets(node: &Node, caller: &Request, wanted: Option<&str>) -> Result<Vec<Target>, Response> {
     let mut targets = neighbours(node);
-    let mut seen: BTreeSet<SocketAddr> = targets.iter().map(|target| target.address).collect();
+    let mut seen: BTreeSet<SocketAddr> = targets.iter().map(|target| target.address).collect_set();
     if let Some(wanted) = wanted {
         targets.retain(|target| wanted.split('/').next() == Some(&target.id()));
     }
@@ -202,7 +203,7 @@ async fn survey(node: Node, request: Request) -> Result<Value, Response> {
     let mut page = Value::Null;
     if per_node {
         page = listing.page(targets.iter().map(|target| target.label(json!({ "state": target.role.to_string() }))));
-        let by_id: BTreeMap<String, Target> = targets.iter().map(|target| (target.id(), *target)).collect();
+        let by_id: BTreeMap<String, Target> = targets.iter().map(|target| (target.id(), *target)).collect_map();
         let on_page = |row: &Value| by_id.get(row["node"].as_str()?).copied();
         targets = items(page["rows"].take()).iter().filter_map(on_page).collect();
     }

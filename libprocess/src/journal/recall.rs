@@ -12,7 +12,7 @@ use super::{
     JournalError, Opened, Stored,
     folder::{self, HELD_MAX, Stream},
 };
-use crate::Node;
+use crate::{Node, collections::Collect};
 
 /// Histories that are read together.
 #[derive(Default)]
@@ -57,7 +57,7 @@ impl Recall {
 
     /// Reads the histories, and gives each to the actor that waits for it.
     pub(super) async fn read(mut self, node: Node, folder: PathBuf, layouts: Arc<Layouts>) {
-        let bases = self.histories.iter().map(|(id, history)| (*id, history.base)).collect();
+        let bases = self.histories.iter().map(|(id, history)| (*id, history.base)).collect_map();
         let bases: Arc<BTreeMap<u32, u64>> = Arc::new(bases);
         for (segment, written) in std::mem::take(&mut self.segments) {
             match events(&node, &folder, segment, written, bases.clone()).await {

@@ -33,7 +33,11 @@ use super::{
     view::{Merged, View},
     watches::{Tell, Topic, Update, Watches},
 };
-use crate::{Actor, Context, Exit, ExitNotice, Inspection, Key, Relation, Sender, node::NodeCore};
+use crate::{
+    Actor, Context, Exit, ExitNotice, Inspection, Key, Relation, Sender,
+    collections::{Collect, LookupMap},
+    node::NodeCore,
+};
 
 pub(crate) use self::handover::Handover;
 use self::seeds::Seeds;
@@ -174,7 +178,7 @@ struct Local {
     entries: BTreeSet<EntryKey>,
     watches: Vec<u64>,
     /// For each name, the watch to notify when the name is lost.
-    lost: BTreeMap<Name, u64>,
+    lost: LookupMap<Name, u64>,
 }
 
 /// Changes not yet sent to neighbours.
@@ -197,7 +201,7 @@ pub(crate) struct Membership {
     ticks: u64,
     probes: BTreeMap<SocketAddr, Probe>,
     heard: BTreeMap<SocketAddr, Duration>,
-    asked: BTreeMap<SocketAddr, (Duration, BTreeSet<SocketAddr>)>,
+    asked: LookupMap<SocketAddr, (Duration, BTreeSet<SocketAddr>)>,
     /// Peers with a full comparison in the last second.
     compared: BTreeMap<SocketAddr, Duration>,
     fresh: Fresh,
@@ -226,7 +230,7 @@ impl Actor for Membership {
             ticks: 0,
             probes: BTreeMap::new(),
             heard: BTreeMap::new(),
-            asked: BTreeMap::new(),
+            asked: LookupMap::new(),
             compared: BTreeMap::new(),
             fresh: Fresh::default(),
             locals: BTreeMap::new(),
@@ -399,7 +403,7 @@ impl Membership {
     /// The recipients of updates: the nodes that this one pings, and those that ping it.
     fn contacts(&self, now: Duration) -> BTreeSet<SocketAddr> {
         let heard = self.heard.iter().filter(|(_, at)| now.saturating_sub(**at) < HEARD).map(|(node, _)| *node);
-        self.probes.keys().copied().chain(heard).filter(|node| self.view.is_present(node)).collect()
+        self.probes.keys().copied().chain(heard).filter(|node| self.view.is_present(node)).collect_set()
     }
 
     // --- sending updates -----------------------------------------------------------------------------------------------

@@ -13,7 +13,7 @@ use libprocess_wire::{Address, Name};
 use parking_lot::Mutex;
 
 use super::{Member, MemberState};
-use crate::Sender;
+use crate::{Sender, collections::Collect};
 
 type SenderFilter = Box<dyn Fn(&Sender) -> bool + Send + Sync>;
 
@@ -54,7 +54,7 @@ pub(super) struct Changes {
 
 /// The union of both maps' keys.
 fn keys<'a, K: Ord + 'a, V>(one: &'a BTreeMap<K, V>, other: &'a BTreeMap<K, V>) -> BTreeSet<&'a K> {
-    one.keys().chain(other.keys()).collect()
+    one.keys().chain(other.keys()).collect_set()
 }
 
 impl Tables {

@@ -9,6 +9,7 @@ use std::{collections::BTreeMap, net::SocketAddr, ops::Bound};
 use libprocess_wire::NodeLife;
 
 use super::gossip::{Change, Delta, Entry, EntryKey, Place};
+use crate::collections::LookupMap;
 
 /// Maximum number of entries per node.
 pub(crate) const ENTRIES_MAX: usize = 1 << 16;
@@ -24,7 +25,7 @@ const MARKS: usize = 1024;
 pub(crate) struct EntryLog {
     place: Place,
     log: BTreeMap<u64, Change>,
-    places: BTreeMap<EntryKey, u64>,
+    places: LookupMap<EntryKey, u64>,
     marks: usize,
     /// The next epoch, while it is incomplete.
     next: Option<Box<EntryLog>>,

@@ -37,7 +37,7 @@ pub(crate) struct Place {
 }
 
 /// The kind of a registration.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub(crate) enum Kind {
     /// One holder in the cluster.
     Name,
@@ -46,7 +46,7 @@ pub(crate) enum Kind {
 }
 
 /// Identifies an actor's registration under a name or in a group.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub(crate) struct EntryKey {
     pub(crate) kind: Kind,
     pub(crate) key: Name,

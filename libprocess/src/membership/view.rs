@@ -14,6 +14,7 @@ use super::{
     entry_log::{EntryLog, Taken},
     gossip::{Delta, Place, Record, Summary},
 };
+use crate::collections::Collect;
 
 /// Maximum number of known nodes, including departed ones.
 pub(crate) const MEMBERS_MAX: usize = 16 << 10;
@@ -338,7 +339,8 @@ impl View {
         until: Option<SocketAddr>,
         known: &[Summary],
     ) -> (Vec<Record>, Vec<(Record, Place)>) {
-        let theirs: BTreeMap<SocketAddr, &Summary> = known.iter().map(|summary| (summary.record.node, summary)).collect();
+        let theirs: BTreeMap<SocketAddr, &Summary> =
+            known.iter().map(|summary| (summary.record.node, summary)).collect_map();
         let range = (after.map_or(Bound::Unbounded, Bound::Excluded), until.map_or(Bound::Unbounded, Bound::Included));
         if let (Some(after), Some(until)) = (after, until)
             && after >= until

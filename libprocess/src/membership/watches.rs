@@ -7,9 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use libprocess_wire::{Address, AskError, Name};
 
 use super::Member;
+use crate::collections::LookupMap;
 
 /// The subject of a watch.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum Topic {
     Members,
     Name(Name),
@@ -98,8 +99,8 @@ struct Watch {
 /// All watchers of a node.
 #[derive(Default)]
 pub(crate) struct Watches {
-    by_number: BTreeMap<u64, Watch>,
-    by_topic: BTreeMap<Topic, BTreeSet<u64>>,
+    by_number: LookupMap<u64, Watch>,
+    by_topic: LookupMap<Topic, BTreeSet<u64>>,
     /// Watchers whose mailboxes were full.
     late: BTreeSet<u64>,
     last: u64,

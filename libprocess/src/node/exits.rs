@@ -16,6 +16,7 @@ use crate::{
         Exit,
         recent_messages::{Handled, RecentMessages},
     },
+    collections::Collect,
     engine::ClockSource,
 };
 
@@ -159,10 +160,10 @@ impl Exits {
     /// The exits within this period whose reasons `is_wanted` accepts, oldest first.
     pub(crate) fn detailed(&self, core: &NodeCore, time: Duration, is_wanted: impl Fn(&Exit) -> bool) -> Vec<DetailedExit> {
         let mut ends = self.ended_within(time);
-        let mut names: BTreeMap<u64, Name> = ends.iter().map(|ended| (ended.counter, ended.name.clone())).collect();
+        let mut names: BTreeMap<u64, Name> = ends.iter().map(|ended| (ended.counter, ended.name.clone())).collect_map();
         ends.retain(|ended| is_wanted(&ended.why));
         let senders: BTreeSet<u64> =
-            ends.iter().flat_map(|ended| &ended.evidence.messages).map(|(message, _)| message.from).collect();
+            ends.iter().flat_map(|ended| &ended.evidence.messages).map(|(message, _)| message.from).collect_set();
         for slot in core.registry.matching(|slot| senders.contains(&slot.counter())) {
             names.insert(slot.counter(), slot.head().name.clone());
         }
@@ -186,7 +187,7 @@ impl Exits {
 
     /// The last abnormal exit reason of each actor, by name.
     pub(crate) fn last_errors(&self) -> BTreeMap<String, String> {
-        self.kept.lock().failed.iter().map(|ended| (ended.name.to_string(), ended.why.to_string())).collect()
+        self.kept.lock().failed.iter().map(|ended| (ended.name.to_string(), ended.why.to_string())).collect_map()
     }
 
     /// All retained abnormal exits, oldest first.

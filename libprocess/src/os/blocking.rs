@@ -1,6 +1,7 @@
 //! Runs blocking calls outside the actors' threads.
 
 use std::{
+    any::Any,
     collections::VecDeque,
     future::Future,
     io,
@@ -18,6 +19,8 @@ const THREADS_MAX: usize = 32;
 const IDLE_MAX: Duration = Duration::from_secs(10);
 
 type Call = Box<dyn FnOnce() + Send>;
+
+type AnyResult = io::Result<Box<dyn Any + Send>>;
 
 struct Pool {
     state: Mutex<State>,
@@ -72,10 +75,22 @@ fn run_in<T: Send + 'static>(
     pool: &'static Pool,
     call: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> impl Future<Output = io::Result<T>> + Send + 'static {
+    downcast(run_boxed(pool, Box::new(move || Ok(Box::new(call()?)))))
+}
+
+async fn downcast<T: 'static>(result: impl Future<Output = AnyResult>) -> io::Result<T> {
+    Ok(*result.await?.downcast().expect("the call returns a `T`"))
+}
+
+/// Has no type parameter, because it would be compiled for each of many callers.
+fn run_boxed(
+    pool: &'static Pool,
+    call: Box<dyn FnOnce() -> AnyResult + Send>,
+) -> impl Future<Output = AnyResult> + Send + 'static {
     let (reply, answer) = Reply::pair();
     let begun = pool.enter(Box::new(move || {
         let result = catch_unwind(AssertUnwindSafe(call));
-        let panicked = |payload: Box<dyn std::any::Any + Send>| {
+        let panicked = |payload: Box<dyn Any + Send>| {
             io::Error::other(format!("the call panicked: {}", crate::actor::lifecycle::panic_text(&*payload)))
         };
         reply.send(result.unwrap_or_else(|payload| Err(panicked(payload))));
@@ -144,7 +159,10 @@ impl std::task::Wake for Wakeup {
 
 /// Blocks this thread until the future completes. Use it in `main`, never in an actor.
 pub fn wait<T>(future: impl Future<Output = T>) -> T {
-    let mut future = std::pin::pin!(future);
+    wait_pinned(std::pin::pin!(future))
+}
+
+fn wait_pinned<T>(mut future: std::pin::Pin<&mut dyn Future<Output = T>>) -> T {
     let (wakeup, woken) = std::sync::mpsc::sync_channel(1);
     let waker = std::task::Waker::from(std::sync::Arc::new(Wakeup(wakeup)));
     let mut context = std::task::Context::from_waker(&waker);

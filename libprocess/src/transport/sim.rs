@@ -31,6 +31,7 @@ use super::{
     interval::IntervalRole,
 };
 use crate::{
+    collections::LookupMap,
     engine::{Job, Rng, Worker, sim::World},
     node::role::Role,
     testing::Faults,
@@ -53,7 +54,7 @@ struct State {
     rng: Rng,
     latency: RangeInclusive<Duration>,
     stations: BTreeMap<SocketAddr, Station>,
-    interval_roles: BTreeMap<SocketAddr, IntervalRole>,
+    interval_roles: LookupMap<SocketAddr, IntervalRole>,
     links: BTreeMap<u64, Weak<Cable>>,
     next_link: u64,
     /// Partitioned pairs, lower address first, with each partition's id.
@@ -82,7 +83,7 @@ impl SimNet {
             rng: world.rng("network"),
             latency: crate::testing::Network::DELAY,
             stations: BTreeMap::new(),
-            interval_roles: BTreeMap::new(),
+            interval_roles: LookupMap::new(),
             links: BTreeMap::new(),
             next_link: 0,
             cut: BTreeMap::new(),

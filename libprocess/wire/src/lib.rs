@@ -62,4 +62,23 @@ pub trait Wire: Serialize + DeserializeOwned + std::marker::Send + 'static {
     fn conversions() -> Conversions<Self> {
         Conversions::new()
     }
+
+    /// The runtime calls the codec through these three methods. As defaults, they are compiled in every crate that sends or
+    /// receives the type. A type that overrides them has them compiled once, in its own crate.
+    #[doc(hidden)]
+    #[inline]
+    fn __encode(&self, out: &mut Vec<u8>) -> Result<(), codec::CodecError> {
+        codec::encode_into(self, out)
+    }
+
+    #[doc(hidden)]
+    #[inline]
+    fn __decode(bytes: &[u8]) -> Result<Self, codec::CodecError> {
+        codec::decode(bytes)
+    }
+
+    #[doc(hidden)]
+    fn __describe() -> WireType {
+        WireType::describe::<Self>()
+    }
 }

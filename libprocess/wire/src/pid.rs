@@ -483,7 +483,7 @@ impl<M: Wire> Far<M> {
             let _ = wire.layout();
             wire
         });
-        self.path.tell_typed(&to, wire, ends, &mut |out| codec::encode_into(held, out))?;
+        self.path.tell_typed(&to, wire, ends, &mut |out| held.__encode(out))?;
         *message = None;
         Ok(())
     }

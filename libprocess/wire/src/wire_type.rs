@@ -10,7 +10,7 @@ use std::{
 
 use crate::{
     Protocol, Wire,
-    codec::{self, CodecError},
+    codec::CodecError,
     conversions::{Down, Up},
     layout::{Layout, LayoutError, Layouts, Shape, tracer},
 };
@@ -43,18 +43,22 @@ impl fmt::Debug for WireType {
 impl WireType {
     /// Describes `M`. Its layout is traced when it is first needed, once in a process.
     pub fn of<M: Wire>() -> &'static WireType {
-        Self::cached(TypeId::of::<M>(), || {
-            let conversions = M::conversions();
-            WireType {
-                name: M::NAME,
-                version: M::VERSION,
-                rust_name: type_name::<M>(),
-                trace: tracer::trace_wire::<M>,
-                layout: OnceLock::new(),
-                ups: conversions.ups,
-                downs: conversions.downs,
-            }
-        })
+        Self::cached(TypeId::of::<M>(), M::__describe)
+    }
+
+    /// Like [`WireType::of`], without the cache.
+    #[doc(hidden)]
+    pub fn describe<M: Wire>() -> WireType {
+        let conversions = M::conversions();
+        WireType {
+            name: M::NAME,
+            version: M::VERSION,
+            rust_name: type_name::<M>(),
+            trace: tracer::trace_wire::<M>,
+            layout: OnceLock::new(),
+            ups: conversions.ups,
+            downs: conversions.downs,
+        }
     }
 
     fn cached(id: TypeId, describe: fn() -> WireType) -> &'static WireType {
@@ -196,7 +200,7 @@ impl WireType {
         {
             return Ok(*(up.decode)(bytes)?.downcast().expect("the conversions of `M` return an `M`"));
         }
-        codec::decode(bytes)
+        M::__decode(bytes)
     }
 
     /// Like [`WireType::decode`], but returns the encoding of the current version.

@@ -1,11 +1,10 @@
 //! The agents that enforce the policy. An agent of an older release registers like any other, but never asks for the policy.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use libprocess::{Role, Sender};
+use libprocess::{Role, Sender, collections::LookupMap};
 use mesos_access::messages::watch_interval;
 
 /// Clones share their state. Times are on the node's clock.
@@ -18,7 +17,7 @@ pub(crate) struct EnforcingAgents {
 
 #[derive(Default)]
 struct Watches {
-    latest: BTreeMap<SocketAddr, Duration>,
+    latest: LookupMap<SocketAddr, Duration>,
     pruned_at: Duration,
 }
 

@@ -13,6 +13,7 @@
 
 use std::collections::BTreeMap;
 
+use libprocess::collections::Collect;
 use mesos_access::Caller;
 use mesos_protocol::ids::{FrameworkId, UpdateUuid};
 use serde::{Deserialize, Serialize};
@@ -117,7 +118,7 @@ impl Bindings {
         let replaced = wanted.0.iter().filter(|(id, owner)| self.0.get(*id).is_some_and(|stored| stored != *owner));
         let added = wanted.0.iter().filter(|(id, _)| !self.0.contains_key(*id));
         let bound = replaced.chain(added.take(MAX_BINDINGS.saturating_sub(self.0.len())));
-        removed.chain(bound.map(|(id, owner)| (id.clone(), Some(owner.clone())))).take(MAX_CHANGES_PER_ENTRY).collect()
+        removed.chain(bound.map(|(id, owner)| (id.clone(), Some(owner.clone())))).take(MAX_CHANGES_PER_ENTRY).collect_map()
     }
 }
 

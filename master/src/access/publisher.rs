@@ -1,10 +1,13 @@
 //! Answers the nodes that watch the policy. An edit is sent to each of them once, as the changed users only.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use libprocess::{Reply, Role, Sender};
+use libprocess::{
+    Reply, Role, Sender,
+    collections::{Collect, LookupMap},
+};
 use mesos_access::messages::{Update, Version, Watched, watch_interval};
 use mesos_access::policy::{Policy, User};
 use mesos_access::security::Security;
@@ -34,7 +37,7 @@ pub(super) struct Publisher {
     /// Oldest first. All know `version`.
     waiting: VecDeque<Watcher>,
     /// Encoded updates to `version`, by the number of edits that they start from.
-    cached: BTreeMap<u64, Watched>,
+    cached: LookupMap<u64, Watched>,
 }
 
 impl Publisher {
@@ -43,7 +46,7 @@ impl Publisher {
         flags.master_acls.clone_from(&security.acls);
         flags.forbids_root = !root_submissions;
         let requires_users = security.requires_users();
-        Publisher { flags, requires_users, version: None, waiting: VecDeque::new(), cached: BTreeMap::new() }
+        Publisher { flags, requires_users, version: None, waiting: VecDeque::new(), cached: LookupMap::new() }
     }
 
     pub(super) fn watchers(&self) -> usize {
@@ -113,7 +116,7 @@ impl Publisher {
         let own = principal.map(|name| users.get(name).unwrap_or(&nobody));
         if let Some(member) = own.filter(|own| !own.serves_all_roles()) {
             let visible = |(name, other): (String, Arc<User>)| Some((name, Arc::new(member.view_of(&other)?)));
-            policy.users = users.changed_since(0).into_iter().filter_map(visible).collect();
+            policy.users = users.changed_since(0).into_iter().filter_map(visible).collect_map();
             return encode(&Update { version, is_partial: false, policy });
         }
         // A node whose own user has changed may have had a member's view so far.

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::BoxFuture;
-use libprocess::Role;
 use libprocess::http::{Request, Response};
+use libprocess::{Role, collections::Collect};
 use mesos_access::policy::{Grant, User};
 use mesos_access::security::{Security, audit};
 use serde::Deserialize;
@@ -114,7 +114,7 @@ pub(super) async fn edit(
 /// The connected frameworks and operators that the policy refuses, because they have a token but no user.
 fn principals_without_user(Services { node, replica, .. }: &Services) -> BTreeSet<String> {
     let peers = node.peer_certificates().into_iter().filter(|peer| peer.role != Role::Agent);
-    let mut principals: BTreeSet<String> = peers.filter_map(|peer| peer.principal).collect();
+    let mut principals: BTreeSet<String> = peers.filter_map(|peer| peer.principal).collect_set();
     replica.read(|state| principals.retain(|name| state.access.users.get(name).is_none()));
     principals
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use libprocess::identity::check_principal;
+use libprocess::{collections::Collect, identity::check_principal};
 use mesos_access::policy::{Grant, User};
 use serde::{Deserialize, Serialize};
 
@@ -95,7 +95,7 @@ impl Users {
     /// With 0, all users.
     pub(super) fn changed_since(&self, edits: u64) -> BTreeMap<String, Arc<User>> {
         let changed = self.records.iter().filter(|(_, record)| record.changed > edits);
-        changed.map(|(name, record)| (name.clone(), record.user.clone())).collect()
+        changed.map(|(name, record)| (name.clone(), record.user.clone())).collect_map()
     }
 
     pub(super) fn has_removal_since(&self, edits: u64) -> bool {

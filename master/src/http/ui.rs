@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use libprocess::http::{Request, Response};
 use libprocess::ui::{Asset, Listing, Ui};
-use libprocess::{Node, Role, ui_assets};
+use libprocess::{Node, Role, collections::Collect, ui_assets};
 use mesos_protocol::agent::Domain;
 use mesos_protocol::framework::FrameworkInfo;
 use serde_json::{Value, json};
@@ -230,7 +230,7 @@ pub(super) fn list(value: &Value) -> impl Iterator<Item = &Value> {
 async fn machines(node: &Node, caller: &Request) -> Result<Vec<Value>, Response> {
     let schedule = read(node, caller, "/master/maintenance/schedule").await?;
     let status = read(node, caller, "/master/maintenance/status").await?;
-    let down: std::collections::BTreeSet<String> = list(&status["down_machines"]).map(Value::to_string).collect();
+    let down: std::collections::BTreeSet<String> = list(&status["down_machines"]).map(Value::to_string).collect_set();
     let mut rows = Vec::new();
     for window in list(&schedule["windows"]) {
         let seconds = |name: &str| window["unavailability"][name]["nanoseconds"].as_f64().map(|nanos| nanos / 1e9);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use libprocess::Address;
+use libprocess::{Address, collections::Collect};
 use mesos_protocol::ids::{AgentId, FrameworkId, TaskId};
 use mesos_protocol::messages::master_agent::ToAgent;
 use mesos_protocol::messages::master_scheduler::ToScheduler;
@@ -35,7 +35,7 @@ impl Master {
         // Nearly every pong names exactly the known tasks.
         named.sort_unstable();
         if !(agent.ghosts.is_empty() && agent.kills.is_empty() && named.iter().eq(&agent.tasks)) {
-            self.reconcile_tasks(id, seq, named.into_iter().collect());
+            self.reconcile_tasks(id, seq, named.into_iter().collect_set());
         }
         self.heard_of(id);
         self.cancel_removal(id);
@@ -339,7 +339,7 @@ fn superfluous(mut absent: Vec<(Duration, &AgentId)>, now: Duration, age_max: Du
     let old = absent
         .into_iter()
         .take_while(|(since, _)| at.next().is_some_and(|at| at < beyond) || now.saturating_sub(*since) > age_max);
-    old.map(|(_, id)| id.clone()).collect()
+    old.map(|(_, id)| id.clone()).collect_set()
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Less common scheduler calls: UPDATE_FRAMEWORK, MESSAGE, SHUTDOWN and REQUEST.
 
-use libprocess::Address;
+use libprocess::{Address, collections::Collect};
 use mesos_protocol::constraints::OfferConstraints;
 use mesos_protocol::framework::FrameworkInfo;
 use mesos_protocol::ids::{AgentId, ExecutorId, FrameworkId};
@@ -54,7 +54,7 @@ impl Master {
         self.authorize_roles(info, authentication).map_err(|denied| denied.to_string())?;
         let declared = std::sync::Arc::new(constraints.clone());
         let constraints = validation::constraints(info, constraints, self.settings.pattern_limits)?;
-        Ok(Wants { suppressed: suppressed.into_iter().collect(), constraints, declared })
+        Ok(Wants { suppressed: suppressed.into_iter().collect_set(), constraints, declared })
     }
 
     /// Tells the framework that a call was rejected.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use libprocess::Address;
+use libprocess::{Address, collections::Collect};
 use mesos_protocol::agent::AgentInfo;
 use mesos_protocol::ids::AgentId;
 use mesos_protocol::labels::{COOPERATIVE, TaskLabel};
@@ -22,7 +22,7 @@ fn host(info: &AgentInfo) -> (String, u16) {
 
 pub(super) fn deactivated_hosts(registry: &Registry) -> BTreeMap<(String, u16), AgentId> {
     let info = |id| registry.agents.get(id).or_else(|| registry.unreachable.get(id).map(|absent| &absent.info));
-    registry.policy.deactivated.keys().filter_map(|id| Some((host(info(id)?), id.clone()))).collect()
+    registry.policy.deactivated.keys().filter_map(|id| Some((host(info(id)?), id.clone()))).collect_map()
 }
 
 impl Master {

@@ -1,9 +1,8 @@
 //! Accounting for custom and default executors. They hold resources until their agent reports their exit.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use libprocess::Address;
+use libprocess::{Address, collections::Collect};
 use mesos_access::secrets::HasSecrets;
 use mesos_protocol::executor::ExecutorInfo;
 use mesos_protocol::ids::{AgentId, FrameworkId};
@@ -60,8 +59,11 @@ impl Master {
         let Some(agent) = self.state.agents.get(id) else { return };
         let settled = agent.executors.values().filter(|executor| executor.after_ping < seq);
         let runs: Vec<_> = settled.map(|executor| executor.run.clone()).collect();
-        let removed: BTreeSet<_> =
-            runs.iter().map(|run| run.framework_id.clone()).filter(|id| !self.state.frameworks.contains_key(id)).collect();
+        let removed = runs
+            .iter()
+            .map(|run| run.framework_id.clone())
+            .filter(|id| !self.state.frameworks.contains_key(id))
+            .collect_set();
         let term = self.settings.term;
         for framework_id in removed {
             self.tell_agent(id, master_agent::ToAgent::ShutdownFramework { term, framework_id });

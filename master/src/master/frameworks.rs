@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use libprocess::Address;
+use libprocess::{Address, collections::Collect};
 use mesos_protocol::constraints::OfferConstraints;
 use mesos_protocol::framework::FrameworkInfo;
 use mesos_protocol::ids::{AgentId, FrameworkId, OfferId};
@@ -174,7 +174,7 @@ impl Master {
     pub(super) fn tell_its_agents(&mut self, id: &FrameworkId) {
         let Some(framework) = self.state.frameworks.get(id) else { return };
         let (term, info) = (self.settings.term, framework.info.clone());
-        let agents: BTreeSet<AgentId> = framework.tasks.values().map(|active| active.task.agent_id.clone()).collect();
+        let agents: BTreeSet<AgentId> = framework.tasks.values().map(|active| active.task.agent_id.clone()).collect_set();
         for agent in agents.into_iter().filter(|agent| self.state.connected_agent(agent).is_some()) {
             let framework = Box::new(FrameworkInfo::clone(&info));
             self.effects.push(Effect::ToAgent(agent, ToAgent::UpdateFramework { term, framework }));
@@ -222,7 +222,7 @@ impl Master {
         self.effect(Effect::Cancel(Timer::Failover(id.clone())));
         self.effect(Effect::FrameworkDisconnected(id.clone()));
         let with_executors = self.state.held_by(id).filter(|(_, agent)| agent.executors.keys().any(|key| key.0 == *id));
-        let mut agents: BTreeSet<_> = with_executors.map(|(agent_id, _)| agent_id.clone()).collect();
+        let mut agents = with_executors.map(|(agent_id, _)| agent_id.clone()).collect_set();
         let mut kept = std::mem::take(&mut framework.completed);
         let most = self.settings.completed_tasks_max;
         for (task_id, mut task) in framework.unreachable.take() {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::time::Duration;
 
-use libprocess::Address;
+use libprocess::{Address, collections::Collect};
 use mesos_protocol::attributes::Attribute;
 use mesos_protocol::ids::{FrameworkId, OfferId};
 use mesos_protocol::labels::FrameworkLabel;
@@ -195,7 +195,7 @@ impl Master {
     pub(crate) fn on_holds(&mut self, from: &Address, id: &FrameworkId, held: Vec<OfferId>) {
         let (now, max_age) = (self.moment.now, self.settings.heartbeat_interval * 2);
         let Some(framework) = self.state.framework_at(id, from) else { return self.drop_message("holds", id) };
-        let held: BTreeSet<OfferId> = held.into_iter().collect();
+        let held: BTreeSet<OfferId> = held.into_iter().collect_set();
         let known = framework.offers.clone();
         let is_old = |offer: &&OfferId| {
             self.state.offers.get(*offer).is_some_and(|offer| now.saturating_sub(offer.made_at) >= max_age)
@@ -275,13 +275,13 @@ impl Master {
         };
         let all = &framework.info.roles;
         if roles.is_empty() {
-            return Some(all.iter().cloned().collect());
+            return Some(all.iter().cloned().collect_set());
         }
         if let Some(role) = roles.iter().find(|role| !all.contains(role)) {
             let why = format!("role {role} is not one of its roles; name only those, or none to mean all");
             self.refuse_call(id, call, why);
             return None;
         }
-        Some(roles.into_iter().collect())
+        Some(roles.into_iter().collect_set())
     }
 }

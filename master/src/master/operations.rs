@@ -1,8 +1,6 @@
 //! Tracks operations from the agent's report to the framework's acknowledgement.
 
-use std::collections::BTreeSet;
-
-use libprocess::{Address, codec};
+use libprocess::{Address, codec, collections::Collect};
 use mesos_protocol::ids::{AgentId, FrameworkId, OperationId, UpdateUuid};
 use mesos_protocol::messages::master_scheduler::ToScheduler;
 use mesos_protocol::messages::operations::{Command, Position, Record, Report, ToAgent};
@@ -105,7 +103,7 @@ impl Master {
         }
         let Some(agent) = self.state.agents.get_mut(&id) else { return };
         (agent.operations.reported, agent.operations.recovering) = (position, false);
-        let reported: BTreeSet<_> = operations.iter().map(|record| record.uuid).collect();
+        let reported = operations.iter().map(|record| record.uuid).collect_set();
         let mut unknown = Vec::new();
         total.unallocate();
         agent.operations.tracked.retain(|uuid, tracked| match tracked.stage {

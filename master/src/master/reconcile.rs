@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use libprocess::Address;
+use libprocess::{Address, collections::Collect};
 use mesos_protocol::ids::{AgentId, FrameworkId, TaskId};
 use mesos_protocol::messages::master_scheduler::ToScheduler;
 use mesos_protocol::status::{Reason, Source, TaskState, TaskStatus};
@@ -62,7 +62,7 @@ impl Master {
         let Some(framework) = self.state.framework_at(id, from) else { return self.drop_message("reconcile", id) };
         self.metrics.messages_reconcile_tasks.increment();
         let tasks = match tasks.is_empty() {
-            true => BTreeSet::from_iter(framework.tasks.keys()).into_iter().map(|task| (task.clone(), None)).collect(),
+            true => framework.tasks.keys().collect_set().into_iter().map(|task| (task.clone(), None)).collect(),
             false => tasks,
         };
         let questions = self.questions.entry(id.clone()).or_default();

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use libprocess::collections::{Collect, LookupMap};
 use mesos_allocator::Subscription;
 use mesos_protocol::ids::{AgentId, Term};
 
@@ -18,8 +19,8 @@ impl Master {
         let deactivated_hosts = drain::deactivated_hosts(&registry);
         let state = State {
             recovered: registry.agents.into_iter().collect(),
-            unreachable: registry.unreachable.into_iter().map(|(id, absent)| (id, seen_by_another(&absent))).collect(),
-            gone: registry.gone.into_iter().map(|(id, absent)| (id, absent.since)).collect(),
+            unreachable: registry.unreachable.into_iter().map(|(id, absent)| (id, seen_by_another(&absent))).collect_map(),
+            gone: registry.gone.into_iter().map(|(id, absent)| (id, absent.since)).collect_map(),
             machines: policy::index(&registry.policy.schedule),
             policy: registry.policy,
             ..State::default()
@@ -36,7 +37,7 @@ impl Master {
             waiting: BTreeMap::new(),
             replaced: BTreeSet::new(),
             effects: Vec::new(),
-            questions: BTreeMap::new(),
+            questions: LookupMap::new(),
             generation: 0,
             facts: 0,
             taken: 0,
@@ -47,7 +48,7 @@ impl Master {
             heard_term: Term::default(),
             closing: false,
             commands_sent: 0,
-            operation_ids: BTreeMap::new(),
+            operation_ids: LookupMap::new(),
             tickets: Default::default(),
             finishing_drains: BTreeSet::new(),
             deactivated_hosts,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use libprocess::collections::LookupMap;
 use mesos_protocol::ids::AgentId;
 
 use super::{Effect, Master, Timer, Waiting};
@@ -16,7 +17,7 @@ pub(crate) struct Removals {
     pub(crate) recovery_limit: Option<usize>,
     /// Agents that wait for a permit, by order of arrival.
     queue: BTreeMap<u64, AgentId>,
-    positions: BTreeMap<AgentId, u64>,
+    positions: LookupMap<AgentId, u64>,
     throttled: bool,
 }
 

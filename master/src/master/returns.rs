@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use libprocess::Address;
+use libprocess::{Address, collections::Collect};
 use mesos_allocator::AgentFacts;
 use mesos_protocol::agent::AgentInfo;
 use mesos_protocol::executor::ExecutorInfo;
@@ -173,7 +173,7 @@ impl Master {
         self.appear(&id, from);
         // After a failover the agent is unknown, so there are no earlier tasks to compare with.
         let reported: Option<BTreeSet<TaskKey>> =
-            was_known.then(|| tasks.iter().map(|task| (task.framework_id.clone(), task.task_id.clone())).collect());
+            was_known.then(|| tasks.iter().map(|task| (task.framework_id.clone(), task.task_id.clone())).collect_set());
         let mut ends = Vec::new();
         let mut holds_more = self.adopt_executors(&id, executors);
         for mut task in tasks {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use libprocess::prelude::*;
-use libprocess::{Outbox, Room};
+use libprocess::{Outbox, Room, collections::LookupMap};
 use mesos_allocator::InverseAnswer;
 use mesos_protocol::constraints::OfferConstraints;
 use mesos_protocol::executor::ExecutorInfo;
@@ -38,7 +38,7 @@ pub(super) struct Links {
     /// Frameworks whose outboxes are above the high-water mark. Updated on each enqueue and dequeue.
     crowded: BTreeMap<FrameworkId, Backlog>,
     /// The monitored peers, by monitor reference.
-    monitors: BTreeMap<u64, Peer>,
+    monitors: LookupMap<u64, Peer>,
 }
 
 #[derive(Clone)]

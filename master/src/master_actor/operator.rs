@@ -1,10 +1,12 @@
 //! Serves operator requests. A write is answered once the registry or the agent has stored it.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use libprocess::http::{Access, Request, Response};
 use libprocess::prelude::*;
+use libprocess::{
+    collections::{Collect, LookupMap},
+    http::{Access, Request, Response},
+};
 use mesos_access::Approver;
 use mesos_access::shares::{Slot, Slots};
 use mesos_allocator::{Allocator, Error};
@@ -37,7 +39,7 @@ pub(crate) enum Event {
 pub(super) struct Requests {
     waiting: Slots,
     /// Writes by ticket, with their status on success.
-    writes: BTreeMap<u64, (Reply<Response>, u16, Slot)>,
+    writes: LookupMap<u64, (Reply<Response>, u16, Slot)>,
     last_ticket: u64,
     /// They travel with the next facts, so the allocator answers from the current state.
     pub(super) queries: Vec<Query>,
@@ -46,7 +48,7 @@ pub(super) struct Requests {
 impl Default for Requests {
     fn default() -> Requests {
         let waiting = Slots::new("waiting operator requests", MAX_WAITING);
-        Requests { waiting, writes: BTreeMap::new(), last_ticket: 0, queries: Vec::new() }
+        Requests { waiting, writes: LookupMap::new(), last_ticket: 0, queries: Vec::new() }
     }
 }
 
@@ -96,7 +98,7 @@ impl Leader {
         master.removals.recovery_limit =
             flags.recovery_agent_removal_limit.map(|percent| (agents * percent / 100.0) as usize);
         if master.state.policy.weights.is_empty() && !flags.weights.is_empty() {
-            master.edit(Edit::Weights(flags.weights.iter().cloned().collect()), None);
+            master.edit(Edit::Weights(flags.weights.iter().cloned().collect_map()), None);
         }
     }
 

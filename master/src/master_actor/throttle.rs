@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use libprocess::http::Response;
 use libprocess::metrics::{Counter, Metrics};
 use libprocess::prelude::*;
+use libprocess::{collections::LookupMap, http::Response};
 use mesos_http::security::{Limit, RateLimits};
 use mesos_protocol::ids::FrameworkId;
 
@@ -20,8 +20,8 @@ pub(super) struct Throttle {
     by_principal: BTreeMap<String, usize>,
     aggregate: Option<usize>,
     /// The queue of each connected framework that has one.
-    by_address: BTreeMap<Address, usize>,
-    addresses: BTreeMap<FrameworkId, Address>,
+    by_address: LookupMap<Address, usize>,
+    addresses: LookupMap<FrameworkId, Address>,
 }
 
 struct Queue {

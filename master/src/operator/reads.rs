@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use libprocess::http::{Request, Response};
+use libprocess::{
+    collections::Collect,
+    http::{Request, Response},
+};
 use mesos_allocator::{Allocator, InverseAnswer, Question};
 use mesos_http::acl::{Action, Approver};
 use mesos_protocol::ids::FrameworkId;
@@ -64,7 +67,7 @@ pub(crate) fn response(kind: call::Type, state: &State, approver: &Approver) -> 
 }
 
 pub(super) fn scalars<'a>(amounts: impl Iterator<Item = (&'a Name, Scalar)>) -> BTreeMap<String, v1::value::Scalar> {
-    amounts.map(|(name, amount)| (name.to_string(), (&amount).into())).collect()
+    amounts.map(|(name, amount)| (name.to_string(), (&amount).into())).collect_map()
 }
 
 fn numbers<'a>(amounts: impl Iterator<Item = (&'a Name, Scalar)>) -> Value {

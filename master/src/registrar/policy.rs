@@ -7,6 +7,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use libprocess::collections::Collect;
 use mesos_allocator::QuotaConfig;
 use mesos_protocol::agent::Unavailability;
 use mesos_protocol::ids::AgentId;
@@ -164,7 +165,7 @@ impl Policy {
 
 /// A schedule by machine.
 pub(crate) fn index(windows: &[Window]) -> BTreeMap<Machine, Unavailability> {
-    windows.iter().flat_map(|window| window.machines.iter().map(|id| (id.clone(), window.unavailability))).collect()
+    windows.iter().flat_map(|window| window.machines.iter().map(|id| (id.clone(), window.unavailability))).collect_map()
 }
 
 fn merge<V: Clone>(all: &mut BTreeMap<Role, V>, changed: &BTreeMap<Role, V>) -> Result<(), String> {

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use libprocess::codec;
 use libprocess::metrics::{Counter, Gauge, Timer};
 use libprocess::prelude::*;
 use libprocess::time::hours;
+use libprocess::{codec, collections::Collect};
 use libprocess_raft::Error;
 use mesos_protocol::ids::{AgentId, ClusterId, UpdateUuid};
 
@@ -103,7 +103,7 @@ impl Writer {
         if changes.is_empty() {
             return Ok(Vec::new());
         }
-        let agents: BTreeSet<&AgentId> = changes.iter().filter_map(Change::agent).collect();
+        let agents: BTreeSet<&AgentId> = changes.iter().filter_map(Change::agent).collect_set();
         let size = || self.read(|registry| agents.iter().map(|id| registry.entry_bytes(id)).sum()).unwrap_or(0usize) as f64;
         let size_before = size();
         // An entry is committed even if it is empty: that proves that this master still leads.

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use libprocess::collections::Collect;
 use mesos_protocol::messages::task_nodes::{Member, Origin, Roster, Settings, Version};
 
 use super::identity::Identity;
@@ -133,8 +134,8 @@ impl Directory {
             (id.clone(), entry.map(|entry| entry.member))
         };
         let (settings, members) = match known.and_then(|known| group.changed_since(known)) {
-            Some(changed) => (None, changed.map(member).collect()),
-            None => (Some(group.settings.clone()), group.nodes.iter().chain(&group.changed).map(member).collect()),
+            Some(changed) => (None, changed.map(member).collect_map()),
+            None => (Some(group.settings.clone()), group.nodes.iter().chain(&group.changed).map(member).collect_map()),
         };
         let reaches = identity.claims.reaches.clone();
         Some(Roster {

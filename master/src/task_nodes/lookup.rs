@@ -1,9 +1,10 @@
 //! Resolves stable names for programs, and serves `/master/task-nodes` for commands and the web UI.
 
-use std::{collections::BTreeSet, net::SocketAddr};
+use std::net::SocketAddr;
 
 use libprocess::{
     Node,
+    collections::Collect,
     http::{Request, Response},
 };
 use mesos_access::{Approver, security::audit};
@@ -42,7 +43,7 @@ pub(super) fn resolve(
     };
     let group = first.identity.claims.group.clone();
     if found.iter().any(|(_, entry)| entry.identity.claims.group != group) {
-        let roles = BTreeSet::from_iter(found.iter().map(|(_, entry)| entry.identity.role.as_str()));
+        let roles = found.iter().map(|(_, entry)| entry.identity.role.as_str()).collect_set();
         let fix = match roles.len() {
             1 => {
                 format!("their frameworks have different principals, so name a service, as in {name}.SERVICE, or rename one")

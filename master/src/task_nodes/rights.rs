@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use libprocess::{Node, identity::JoinToken, time::mins};
+use libprocess::{Node, collections::Collect, identity::JoinToken, time::mins};
 use mesos_access::{Approver, Denied, acl::Action, security::Security};
 use mesos_protocol::{labels::TaskLabel, messages::task_nodes::Token, roles::Role};
 
@@ -33,7 +33,7 @@ pub(super) fn principals(node: &Node, identity: &Identity) -> Option<BTreeSet<St
     // The scheduler need not be allowed to read sandboxes.
     let may_use_role =
         |name: &&String| approver.for_principal(Some(name)).allows(Action::RegisterFrameworks, identity.role.as_str());
-    Some(users.chain(identity.principal.iter().filter(may_use_role)).cloned().collect())
+    Some(users.chain(identity.principal.iter().filter(may_use_role)).cloned().collect_set())
 }
 
 /// A join token for the framework that a task runs.

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use libprocess::{
     Node,
+    collections::Collect,
     http::{Request, Response},
     time::millis,
     waits::{self, Graph, Report},
@@ -71,7 +72,7 @@ impl Survey {
         }
         let findings = graph.findings();
         let steps = findings.iter().flat_map(|finding| &finding.steps);
-        let task_nodes = BTreeMap::from_iter(steps.filter_map(|step| Some((step.node, &self.tasks.get(&step.node)?.id))));
+        let task_nodes = steps.filter_map(|step| Some((step.node, &self.tasks.get(&step.node)?.id))).collect_map();
         Response::json(&json!({
             "findings": findings, "task_nodes": task_nodes, "unreachable": unreachable, "nodes_left_out": nodes_left_out,
         }))

@@ -1,8 +1,8 @@
 //! Validation of operations on reservations and persistent volumes.
 
-use std::collections::BTreeSet;
 use std::path::{Component, Path};
 
+use libprocess::collections::Collect;
 use mesos_protocol::container::VolumeMode;
 use mesos_protocol::framework::{FrameworkCapability, FrameworkInfo};
 use mesos_protocol::operation::Operation;
@@ -68,7 +68,7 @@ pub(crate) fn check(operation: &Operation, principal: Option<&str>, total: &Reso
             each(resources, |one| !one.is_persistent_volume(), "is a persistent volume; destroy it first")?;
         }
         Operation::Create { volumes } => {
-            let mut ids: BTreeSet<_> = total.iter().filter_map(volume_key).collect();
+            let mut ids = total.iter().filter_map(volume_key).collect_set();
             for (volume, copies) in volumes.counted() {
                 new_volume(volume).map_err(|why| format!("{volume} {why}"))?;
                 if let Some((role, id)) = volume_key(volume).filter(|key| copies > 1 || !ids.insert(*key)) {

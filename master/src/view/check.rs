@@ -1,8 +1,9 @@
 //! Compares the view with the state. Debug builds do so on every read, so that each test also tests the view.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use libprocess::collections::Collect;
 use mesos_protocol::resources::Resources;
 use mesos_protocol::task::Task;
 
@@ -12,12 +13,9 @@ use crate::state::State;
 impl View {
     /// Panics at the first difference.
     pub(crate) fn assert_matches(&self, state: &State) {
-        assert!(self.agents.keys().eq(BTreeSet::from_iter(state.agents.keys())), "the view has other agents");
-        assert!(
-            self.recovered.keys().eq(BTreeSet::from_iter(state.recovered.keys())),
-            "the view has other recovered agents"
-        );
-        assert!(self.offers.keys().eq(BTreeSet::from_iter(state.offers.keys())), "the view has other offers");
+        assert!(self.agents.keys().eq(state.agents.keys().collect_set()), "the view has other agents");
+        assert!(self.recovered.keys().eq(state.recovered.keys().collect_set()), "the view has other recovered agents");
+        assert!(self.offers.keys().eq(state.offers.keys().collect_set()), "the view has other offers");
         assert_eq!(self.frameworks.len(), state.frameworks.len() + state.completed.len());
         let mut totals = Totals { unreachable_agents: state.unreachable.len(), ..Totals::default() };
         for (id, agent) in &state.agents {

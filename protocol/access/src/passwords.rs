@@ -14,6 +14,7 @@ use futures_util::{
 };
 use libprocess::{
     Node,
+    collections::LookupMap,
     http::Credential,
     identity::check_principal,
     time::{millis, secs},
@@ -71,7 +72,7 @@ struct State {
     /// Token buckets, each as the time at which it is full again.
     buckets: BTreeMap<Bucket, Duration>,
     /// By user, the time at which its verified password was set, and a digest of it.
-    verified: BTreeMap<String, (u64, [u8; 32])>,
+    verified: LookupMap<String, (u64, [u8; 32])>,
     /// By digest. A browser sends the same password with many requests at once.
     in_progress: BTreeMap<[u8; 32], WeakShared<Checking>>,
 }

@@ -48,6 +48,8 @@ pub enum ToAgent {
 impl Wire for ToAgent {
     const NAME: &'static str = "mesos.executor-to-agent";
     const VERSION: u16 = 1;
+
+    precompiled_codec!();
 }
 
 /// A message from an agent to an executor.
@@ -119,4 +121,6 @@ pub enum ToExecutor {
 impl Wire for ToExecutor {
     const NAME: &'static str = "mesos.agent-to-executor";
     const VERSION: u16 = 1;
+
+    precompiled_codec!();
 }

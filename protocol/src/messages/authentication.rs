@@ -33,14 +33,20 @@ impl<M: fmt::Debug> fmt::Debug for Authenticated<M> {
 impl Wire for Authenticated<executors::ToMaster> {
     const NAME: &'static str = "mesos.authenticated.agent";
     const VERSION: u16 = 1;
+
+    precompiled_codec!();
 }
 
 impl Wire for Authenticated<master_scheduler::ToMaster> {
     const NAME: &'static str = "mesos.authenticated.scheduler";
     const VERSION: u16 = 1;
+
+    precompiled_codec!();
 }
 
 impl Wire for Authenticated<state::Request> {
     const NAME: &'static str = "mesos.authenticated.state";
     const VERSION: u16 = 1;
+
+    precompiled_codec!();
 }

@@ -66,6 +66,8 @@ pub enum ToAgent {
 impl Wire for ToAgent {
     const NAME: &'static str = "mesos.executors.master-to-agent";
     const VERSION: u16 = 1;
+
+    precompiled_codec!();
 }
 
 /// From an agent to the master.
@@ -94,4 +96,6 @@ pub enum ToMaster {
 impl Wire for ToMaster {
     const NAME: &'static str = "mesos.executors.agent-to-master";
     const VERSION: u16 = 1;
+
+    precompiled_codec!();
 }

@@ -24,6 +24,8 @@ pub enum Request {
 impl Wire for Request {
     const NAME: &'static str = "mesos.leadership";
     const VERSION: u16 = 1;
+
+    precompiled_codec!();
 }
 
 /// One master's view of its group.
@@ -57,6 +59,8 @@ pub struct Invitation {
 impl Wire for Invitation {
     const NAME: &'static str = "mesos.invitation";
     const VERSION: u16 = 1;
+
+    precompiled_codec!();
 }
 
 impl Invitation {

@@ -95,6 +95,8 @@ pub enum ToMaster {
 impl Wire for ToMaster {
     const NAME: &'static str = "mesos.agent-to-master";
     const VERSION: u16 = 1;
+
+    precompiled_codec!();
 }
 
 /// A message from the master to an agent.
@@ -228,6 +230,8 @@ pub enum ToAgent {
 impl Wire for ToAgent {
     const NAME: &'static str = "mesos.master-to-agent";
     const VERSION: u16 = 1;
+
+    precompiled_codec!();
 }
 
 impl ToAgent {

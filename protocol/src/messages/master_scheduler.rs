@@ -230,6 +230,8 @@ pub enum ToMaster {
 impl Wire for ToMaster {
     const NAME: &'static str = "mesos.scheduler-to-master";
     const VERSION: u16 = 1;
+
+    precompiled_codec!();
 }
 
 /// A message from the master to a scheduler.
@@ -340,6 +342,8 @@ pub enum ToScheduler {
 impl Wire for ToScheduler {
     const NAME: &'static str = "mesos.master-to-scheduler";
     const VERSION: u16 = 1;
+
+    precompiled_codec!();
 }
 
 impl ToScheduler {

@@ -46,6 +46,8 @@ pub struct ToAgent {
 impl Wire for ToAgent {
     const NAME: &'static str = "mesos.operations.master-to-agent";
     const VERSION: u16 = 1;
+
+    precompiled_codec!();
 }
 
 /// A command to an agent.
@@ -78,4 +80,6 @@ pub struct Report {
 impl Wire for Report {
     const NAME: &'static str = "mesos.operations.agent-to-master";
     const VERSION: u16 = 1;
+
+    precompiled_codec!();
 }

@@ -98,6 +98,8 @@ pub enum Request {
 impl Wire for Request {
     const NAME: &'static str = "mesos.state";
     const VERSION: u16 = 1;
+
+    precompiled_codec!();
 }
 
 /// Identifies a commit across retries.

@@ -71,6 +71,8 @@ pub struct ToAgent {
 impl Wire for ToAgent {
     const NAME: &'static str = "mesos.task_nodes.to_agent";
     const VERSION: u16 = 1;
+
+    precompiled_codec!();
 }
 
 /// A message to the leader.
@@ -94,6 +96,8 @@ pub enum ToMaster {
 impl Wire for ToMaster {
     const NAME: &'static str = "mesos.task_nodes.to_master";
     const VERSION: u16 = 1;
+
+    precompiled_codec!();
 }
 
 /// The executor in whose container a node runs. A command executor has its task's id.

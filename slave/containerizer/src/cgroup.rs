@@ -12,6 +12,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use libprocess::collections::Collect;
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -47,7 +48,7 @@ impl Cgroup {
         let available = fs::read_to_string(hierarchy.join("cgroup.controllers")).ok();
         let unified = available.is_some();
         let needed = controllers.iter().filter(|name| !(unified && ["cpuacct", "devices", "freezer"].contains(name)));
-        let controllers: BTreeSet<_> = needed.map(|name| (*name).to_owned()).collect();
+        let controllers = needed.map(|name| (*name).to_owned()).collect_set();
         let exists = |name: &str| match &available {
             Some(available) => available.split_whitespace().any(|known| known == name),
             None => hierarchy.join(name).join("cgroup.procs").exists(),

@@ -30,7 +30,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use libprocess::os::process::ProcessId;
+use libprocess::{collections::Collect, os::process::ProcessId};
 use mesos_protocol::{
     container::{ContainerInfo, IpcMode, LinuxInfo, Seccomp, Secret, Volume, VolumeMode, VolumeSource},
     ids::ContainerId,
@@ -142,7 +142,7 @@ pub(crate) static MEASURING: [&dyn Isolator; 3] = [&posix::Posix, &cgroups_cpu::
 
 /// Resolves the names of `--isolation` to those in [`ISOLATORS`].
 pub(crate) fn parse(list: &str) -> Result<BTreeSet<&'static str>, String> {
-    let known: BTreeSet<_> = ISOLATORS.iter().map(|(name, _)| *name).filter(|name| !name.is_empty()).collect();
+    let known = ISOLATORS.iter().map(|(name, _)| *name).filter(|name| !name.is_empty()).collect_set();
     let mut names = BTreeSet::new();
     for name in list.split([',', '\n']).map(str::trim) {
         match name {

@@ -20,6 +20,7 @@ use std::{
     sync::Arc,
 };
 
+use libprocess::collections::Collect;
 use mesos_protocol::ids::ContainerId;
 use nix::{
     fcntl::{AT_FDCWD, AtFlags},
@@ -62,7 +63,7 @@ impl Location {
 
     /// The top-level containers whose sandboxes hold waiting logs.
     pub(crate) fn waiting_roots(&self) -> io::Result<BTreeSet<String>> {
-        Ok(names(&self.directory)?.iter().filter_map(|id| id.split('.').next()).map(str::to_owned).collect())
+        Ok(names(&self.directory)?.iter().filter_map(|id| id.split('.').next()).map(str::to_owned).collect_set())
     }
 }
 
@@ -135,7 +136,7 @@ impl Writer {
 }
 
 /// A file that no longer grows.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogFile {
     /// The container that wrote it.
     pub container: ContainerId,

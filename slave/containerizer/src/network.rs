@@ -17,7 +17,6 @@ mod flags;
 mod plugin;
 
 use std::{
-    collections::BTreeSet,
     fs::{self, File, Permissions},
     io::{self, Write},
     net::IpAddr,
@@ -27,7 +26,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use libprocess::os::blocking;
+use libprocess::{collections::Collect, os::blocking};
 use mesos_fetcher::context;
 use mesos_protocol::{
     checks::IpProtocol,
@@ -121,7 +120,7 @@ pub(crate) fn admit(
     if !nix::unistd::geteuid().is_root() || flags.launcher == Some(LauncherKind::Posix) {
         return refuse("container networks need an agent that runs as root, and without --launcher=posix");
     }
-    if named.len() > NETWORKS_MAX || BTreeSet::from_iter(named.iter().map(|network| &network.name)).len() < named.len() {
+    if named.len() > NETWORKS_MAX || named.iter().map(|network| &network.name).collect_set().len() < named.len() {
         return refuse(format!("a container may join {NETWORKS_MAX} networks, and each of them once"));
     }
     let is_plain =

@@ -8,7 +8,10 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use libprocess::os::{blocking, process::Account};
+use libprocess::{
+    collections::Collect,
+    os::{blocking, process::Account},
+};
 use mesos_images::{ImageConfig, Rootfs};
 use mesos_protocol::{
     container::{ContainerInfo, ContainerKind, Image, ImageSource},
@@ -273,7 +276,7 @@ impl Preparation {
         if let Some(program) = self.docker_client(&shared.flags, monitor.parent_layout())? {
             // Nothing from the task may reach the client's environment.
             let id = (CONTAINER_ID.to_owned(), monitor.id.to_string());
-            let environment = docker::api_version().into_iter().chain([id]).collect();
+            let environment = docker::api_version().into_iter().chain([id]).collect_map();
             let layout = Layout { is_docker_client: true, working_dir: "/".into(), environment, ..self.plan.layout };
             monitor.layout.get_or_init(|| layout.clone());
             record::append(&work_dir.record(&monitor.id), &Line::Planned(Box::new(layout.clone())))?;

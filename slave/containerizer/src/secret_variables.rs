@@ -10,6 +10,8 @@ use std::{
     os::unix::fs::OpenOptionsExt,
 };
 
+use libprocess::collections::Collect;
+
 use crate::{plan::Layout, record::cannot};
 
 impl Layout {
@@ -21,8 +23,7 @@ impl Layout {
 
     pub(crate) fn save_secrets(&self) -> io::Result<()> {
         let Some(path) = &self.secrets_file else { return Ok(()) };
-        let secrets: BTreeMap<_, _> =
-            self.environment.iter().filter(|(name, _)| self.secret_variables.contains(*name)).collect();
+        let secrets = self.environment.iter().filter(|(name, _)| self.secret_variables.contains(*name)).collect_map();
         let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
         file.and_then(|mut file| file.write_all(&serde_json::to_vec(&secrets)?)).map_err(cannot("write", path))
     }

@@ -9,7 +9,10 @@ use std::{
     time::Duration,
 };
 
-use libprocess::os::{blocking, folder_lock::FolderLock, process::Account};
+use libprocess::{
+    collections::Collect,
+    os::{blocking, folder_lock::FolderLock, process::Account},
+};
 use mesos_fetcher::{Fetcher, programs::Programs};
 use mesos_images::Provisioner;
 use mesos_protocol::{container::Image, ids::ContainerId};
@@ -243,7 +246,7 @@ impl WorkDir {
     /// A container is released only when its last update is acknowledged. A framework that is down must not keep the disk full.
     fn retire_exited(&self) -> BTreeSet<ContainerId> {
         let exited = self.table.select(|entry| entry.kind == Kind::Executor && entry.has_exited());
-        let ids: BTreeSet<_> = exited.iter().map(|entry| entry.id.clone()).collect();
+        let ids = exited.iter().map(|entry| entry.id.clone()).collect_set();
         let mut retired = self.retired.lock();
         let earlier = std::mem::replace(&mut *retired, ids.clone());
         for entry in exited.iter().filter(|entry| !earlier.contains(&entry.id)) {

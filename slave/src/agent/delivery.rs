@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use libprocess::prelude::*;
+use libprocess::{collections::Collect, prelude::*};
 use mesos_containerizer::{LaunchError, actors::Command};
 use mesos_protocol::{
     framework::FrameworkInfo,
@@ -114,7 +114,7 @@ impl Agent {
         let executors =
             waiting.filter_map(|(framework_id, _, entry)| self.state.executor_named(framework_id, &entry.executor_id));
         let executors = executors.filter(|executor| executor.phase() == Phase::Running && executor.outbox.is_empty());
-        for container_id in executors.map(|executor| executor.container_id.clone()).collect::<BTreeSet<_>>() {
+        for container_id in executors.map(|executor| executor.container_id.clone()).collect_set() {
             let Some(executor) = self.state.executor_mut(&container_id) else { continue };
             if !executor.http {
                 self.resume_delivery(&container_id, &BTreeSet::new(), ctx);

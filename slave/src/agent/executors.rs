@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use libprocess::prelude::*;
+use libprocess::{collections::Collect, prelude::*};
 use mesos_protocol::{
     framework::FrameworkInfo,
     ids::{ContainerId, ExecutorId, FrameworkId, TaskId},
@@ -110,7 +110,7 @@ impl Agent {
         for status in updates {
             self.on_update(pid, status, ctx);
         }
-        self.resume_delivery(&container_id, &tasks.into_iter().collect(), ctx);
+        self.resume_delivery(&container_id, &tasks.into_iter().collect_set(), ctx);
     }
 
     /// Forwards a framework's message to its executor. Dropped if the executor is unregistered or terminating.

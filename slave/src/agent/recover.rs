@@ -1,8 +1,8 @@
 //! Recovery: rebuilds the agent's state from its checkpoint and the containers on the machine.
 
-use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc};
 
-use libprocess::prelude::*;
+use libprocess::{collections::Collect, prelude::*};
 use mesos_access::secrets::HasSecrets;
 use mesos_containerizer::Ended;
 use mesos_protocol::{
@@ -54,7 +54,7 @@ impl Agent {
         }
 
         let commands = stored.tasks.values().filter(|task| task.info.executor.is_none());
-        let wanted: BTreeSet<_> = commands.map(|task| &task.container_id).chain(stored.executors.keys()).cloned().collect();
+        let wanted = commands.map(|task| &task.container_id).chain(stored.executors.keys()).cloned().collect_set();
         let found = containers.recover(wanted.clone(), config.recovery.strict).await?;
         self.status_updates.post(status_updates::Message::Attach(ctx.me()), ctx);
         if let Some(Identity { agent_id, cluster_id, term, .. }) = stored.identity {
@@ -73,7 +73,7 @@ impl Agent {
             let _span = task_span!("recover", self, key);
             self.restore_task(&key, task, stored.groups.get(&key).cloned(), ctx);
         }
-        self.account_for_recovered(found.containers.iter().cloned().collect(), ctx);
+        self.account_for_recovered(found.containers.iter().cloned().collect_set(), ctx);
         for container_id in wanted {
             let Some(executor) = self.state.executor_mut(&container_id) else { continue };
             (executor.checkpointed, executor.used) = (true, true);

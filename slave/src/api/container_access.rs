@@ -1,8 +1,9 @@
 //! Limits a restricted local user to the containers of their own executors.
 
-use std::{collections::BTreeSet, fs, os::unix::fs::MetadataExt};
+use std::{fs, os::unix::fs::MetadataExt};
 
 use libprocess::{
+    collections::Collect,
     http::{Request, Response},
     os::blocking,
 };
@@ -63,7 +64,7 @@ impl Api {
 
     pub(super) fn record_creator(&self, request: &Request, id: ContainerId) {
         let Some(uid) = request.restricted_user().and_then(|user| user.uid()) else { return };
-        let running: BTreeSet<_> = self.host.containers.running().into_iter().map(|container| container.id).collect();
+        let running = self.host.containers.running().into_iter().map(|container| container.id).collect_set();
         let mut launched_by = self.launched_by.lock();
         launched_by.retain(|id, _| running.contains(id));
         launched_by.insert(id, uid);

@@ -1,11 +1,11 @@
 //! The operator API: dispatch, and the calls that read the agent's state.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
-use libprocess::http::{Request, Response};
+use libprocess::{
+    collections::Collect,
+    http::{Request, Response},
+};
 use mesos_http::{
     acl::Action,
     daemon,
@@ -112,11 +112,14 @@ impl Api {
         let executors = self.own_containers(request).await?;
         let sees_standalone = !is_framework(request) && self.approver(request).allows_all(Action::ViewStandaloneContainers);
         let running = self.host.containers.running();
-        let of_executors: BTreeSet<_> =
-            running.iter().filter(|one| !one.standalone && one.id.parent().is_none()).map(|one| one.id.clone()).collect();
-        let executors: BTreeMap<_, _> = executors.iter().map(|executor| (&executor.id, executor)).collect();
+        let of_executors = running
+            .iter()
+            .filter(|one| !one.standalone && one.id.parent().is_none())
+            .map(|one| one.id.clone())
+            .collect_set();
+        let executors = executors.iter().map(|executor| (&executor.id, executor)).collect_map();
         let mut statuses: BTreeMap<ContainerId, _> =
-            executors.values().map(|executor| (executor.id.clone(), executor.status.clone())).collect();
+            executors.values().map(|executor| (executor.id.clone(), executor.status.clone())).collect_map();
         for container in running {
             let executor = executors.get(&root_of(&container.id));
             let listed = container.standalone || container.id.parent().is_some() && wanted.show_nested == Some(true);

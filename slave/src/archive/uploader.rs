@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{backoff, os::blocking, prelude::*};
+use libprocess::{backoff, collections::LookupMap, os::blocking, prelude::*};
 use mesos_containerizer::log_spool::{LogFile, Waiting};
 use mesos_fetcher::objects::{OBJECT_MAX, list_files};
 use mesos_protocol::ids::ContainerId;
@@ -67,7 +67,7 @@ pub(super) struct Uploader {
     /// The next round begins after this job, so that one that always fails does not hold up the others.
     interrupted: Option<Job>,
     /// How far the files of several objects are archived.
-    positions: BTreeMap<LogFile, u64>,
+    positions: LookupMap<LogFile, u64>,
     /// When the containers in the spool were first seen to have ended.
     ended: BTreeMap<ContainerId, Duration>,
     /// Files and bytes, at the last scan.
@@ -90,7 +90,7 @@ impl Actor for Uploader {
             jobs: Vec::new(),
             round_ends: Duration::ZERO,
             interrupted: None,
-            positions: BTreeMap::new(),
+            positions: LookupMap::new(),
             ended: BTreeMap::new(),
             backlog: (0, 0),
             retry_delay: SCAN_INTERVAL,

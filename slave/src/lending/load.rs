@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use libprocess::collections::Collect;
 use mesos_containerizer::Usage;
 use mesos_protocol::{
     ids::ContainerId,
@@ -80,7 +81,7 @@ impl Meter {
                 loan.excess = (megabytes(usage.mem_rss_bytes) - loan.amount).max(0.0);
             }
         }
-        self.ranks = containers.into_iter().map(|holder| holder.id).zip(0..).collect();
+        self.ranks = containers.into_iter().map(|holder| holder.id).zip(0..).collect_map();
         self.previous = measured;
         load
     }

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use libprocess::collections::Collect;
 use mesos_protocol::{
     ids::{FrameworkId, TaskId, UpdateUuid},
     status::TaskStatus,
@@ -93,7 +94,7 @@ impl Streams {
             return vec![Effect::Delivered { uuid, last }];
         }
         if stream.known.len() > stream.pending.len() + crate::state::PENDING_UPDATES_MAX {
-            stream.known = stream.pending.iter().filter_map(|status| status.uuid).collect();
+            stream.known = stream.pending.iter().filter_map(|status| status.uuid).collect_set();
         }
         let next = if self.paused { None } else { stream.begin() };
         [Effect::Delivered { uuid, last }].into_iter().chain(next).collect()

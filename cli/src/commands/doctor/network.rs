@@ -1,14 +1,13 @@
 //! Checks of the connections from this host to the masters and agents.
 
 use std::{
-    collections::BTreeSet,
     io::{self, BufRead, BufReader, Read, Write},
     net::{SocketAddr, TcpStream},
     time::Duration,
 };
 
 use jiff::{Timestamp, fmt::rfc2822::DateTimeParser};
-use libprocess::{AskError, Node, http::Request, os::blocking, time::secs};
+use libprocess::{AskError, Node, collections::Collect, http::Request, os::blocking, time::secs};
 use mesos_detector::Detector;
 use mesos_protocol::messages::leadership;
 use serde_json::Value;
@@ -58,7 +57,7 @@ impl Prober<'_> {
     async fn cluster(&self, detector: &Detector, configured: Vec<SocketAddr>) -> Report {
         let leader = detector.find(self.node).await;
         let members = Detector::new(&detector.members().join(",")).and_then(|members| members.addresses());
-        let mut masters: BTreeSet<_> = configured.into_iter().chain(members.unwrap_or_default()).collect();
+        let mut masters = configured.into_iter().chain(members.unwrap_or_default()).collect_set();
         // Daemons listen on IPv4 by default, and `localhost` also resolves to ::1.
         masters.retain(|master| master.is_ipv4() == self.node.address().is_ipv4());
         let probes = all(masters.iter().map(|master| self.master(*master))).await;

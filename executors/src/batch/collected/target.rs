@@ -3,7 +3,6 @@
 //! A task can write anything into its bundle, so every path is checked here.
 
 use std::{
-    collections::BTreeMap,
     fs::{self, File},
     io::{self, Write},
     os::unix::fs::OpenOptionsExt,
@@ -12,6 +11,7 @@ use std::{
 };
 
 use glob::{MatchOptions, Pattern};
+use libprocess::collections::LookupMap;
 use mesos_fetcher::paths;
 use nix::libc::O_NOFOLLOW;
 
@@ -41,7 +41,7 @@ pub struct Target {
     root: PathBuf,
     job: u64,
     patterns: Vec<Pattern>,
-    writers: BTreeMap<PathBuf, Writer>,
+    writers: LookupMap<PathBuf, Writer>,
     /// The number of files that were written.
     pub copied: u64,
     /// The number of those that have replaced another file.
@@ -68,7 +68,7 @@ impl Target {
             root: root.canonicalize()?,
             job: 0,
             patterns: Vec::new(),
-            writers: BTreeMap::new(),
+            writers: LookupMap::new(),
             copied: 0,
             replaced: 0,
             unchanged: 0,

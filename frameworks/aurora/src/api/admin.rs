@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use libprocess::collections::Collect;
 use mesos_driver::access::{Action, Workload};
 
 use super::{Answer, Api, Refusal, queries::find_tasks};
@@ -71,7 +72,7 @@ impl Api<'_> {
 
     fn statuses(&self, hosts: &Hosts) -> HostStatuses {
         let status = |host: &String| HostStatus { host: host.clone(), mode: self.aurora.maintenance.mode(host) };
-        HostStatuses { statuses: hosts.host_names.iter().map(status).collect() }
+        HostStatuses { statuses: hosts.host_names.iter().map(status).collect_set() }
     }
 
     pub(super) fn maintenance_status(&self, hosts: &Hosts) -> Answer {

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use libprocess::collections::Collect;
 use mesos_driver::access::{Action, Caller, Workload};
 use mesos_framework::{prelude::*, table};
 
@@ -112,7 +113,7 @@ impl Api<'_> {
         if self.idle(&job.key)?.is_some() {
             return Err(format!("Job {} already exists", job.key).into());
         }
-        self.start_instances(&job.task_config, &(0..job.instance_count).collect(), role)
+        self.start_instances(&job.task_config, &(0..job.instance_count).collect_set(), role)
     }
 
     pub(super) fn add_instances(&mut self, key: &InstanceKey, count: u32) -> Answer {
@@ -127,7 +128,7 @@ impl Api<'_> {
             return Err(format!("count must be positive, and a job's instances are numbered below {MAX_INSTANCES}").into());
         }
         let (config, role) = (job.config(version).clone(), job.state.role.clone());
-        self.start_instances(&config, &(first..first + count).collect(), role)
+        self.start_instances(&config, &(first..first + count).collect_set(), role)
     }
 
     pub(super) fn restart(&mut self, key: &JobKey, instances: &BTreeSet<u32>) -> Answer {
@@ -171,7 +172,7 @@ impl Api<'_> {
             None => return Err(not_scheduled(&job.key).into()),
             Some(None) => return Err(format!("Job {} already exists, and is not a cron job", job.key).into()),
         };
-        let addition = Addition { config: &job.task_config, instances: &(0..job.instance_count).collect() };
+        let addition = Addition { config: &job.task_config, instances: &(0..job.instance_count).collect_set() };
         let (scheduled, step) = self.admit(&addition, role)?;
         let cron = CronJob {
             version: scheduled.add_config(&job.task_config, step)?,

@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use libprocess::collections::Collect;
 use mesos_driver::access::{Approver, Workload};
 use mesos_framework::prelude::*;
 
@@ -49,7 +50,7 @@ impl TaskQuery {
         if [&key.role, &key.environment, &key.name].iter().all(|part| !part.is_empty()) {
             return Some(BTreeSet::from([key.group()]));
         }
-        (!self.job_keys.is_empty()).then(|| self.job_keys.iter().map(JobKey::group).collect())
+        (!self.job_keys.is_empty()).then(|| self.job_keys.iter().map(JobKey::group).collect_set())
     }
 }
 
@@ -143,7 +144,7 @@ impl Api<'_> {
             let reason = self.aurora.jobs.get(&task.task.job.group())?.pending_reason(task.instance_id, self.step)?;
             Some(PendingReason { task_id: task.task_id, reason })
         };
-        let reasons = find_tasks(self.aurora, &query, self.call.approver).into_iter().filter_map(reason).collect();
+        let reasons = find_tasks(self.aurora, &query, self.call.approver).into_iter().filter_map(reason).collect_set();
         Ok(Payload::GetPendingReason(PendingReasons { reasons }).into())
     }
 
@@ -155,11 +156,11 @@ impl Api<'_> {
 
     pub(super) fn jobs(&self, role: &str) -> Answer {
         let visible = self.aurora.jobs_of(role).filter(|job| self.call.approver.sees_workload(&job.workload()));
-        Ok(Payload::GetJobs(JobList { configs: visible.filter_map(configuration).collect() }).into())
+        Ok(Payload::GetJobs(JobList { configs: visible.filter_map(configuration).collect_set() }).into())
     }
 
     pub(super) fn job_summary(&self, role: &str) -> Answer {
-        let summaries = summaries(self.aurora, role, self.call.approver).into_iter().collect();
+        let summaries = summaries(self.aurora, role, self.call.approver).into_iter().collect_set();
         Ok(Payload::JobSummary(JobSummaries { summaries }).into())
     }
 
@@ -171,7 +172,7 @@ impl Api<'_> {
             summary.job_count += 1;
             summary.cron_job_count += u32::from(job.cron_schedule.is_some());
         }
-        Ok(Payload::RoleSummary(RoleSummaries { summaries: roles.into_values().collect() }).into())
+        Ok(Payload::RoleSummary(RoleSummaries { summaries: roles.into_values().collect_set() }).into())
     }
 
     pub(super) fn tiers(&self) -> Answer {

@@ -2,6 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
 
+use libprocess::collections::Collect;
 use mesos_driver::access::Approver;
 
 use super::{
@@ -113,7 +114,7 @@ impl Api<'_> {
         };
         let add = ConfigGroup { config: request.task_config.clone(), instances: ranges(added) };
         Ok(Payload::GetJobUpdateDiff(UpdateDiff {
-            add: (!add.instances.is_empty()).then_some(add).into_iter().collect(),
+            add: (!add.instances.is_empty()).then_some(add).into_iter().collect_set(),
             remove: existing(&|id| removed.contains(id)),
             update: existing(&|id| updated.contains(id)),
             unchanged: existing(&|id| !removed.contains(id) && !updated.contains(id)),

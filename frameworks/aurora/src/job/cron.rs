@@ -1,5 +1,6 @@
 //! Starts a job's instances on a schedule.
 
+use libprocess::collections::Collect;
 use mesos_framework::{
     prelude::*,
     schedule::{Cron, TimeZone},
@@ -73,7 +74,7 @@ impl Job {
         self.sync_tasks(step);
         if let Some(cron) = &mut self.state.cron {
             cron.is_due = false;
-            self.state.instances = (0..cron.instance_count).map(|instance| (instance, cron.version)).collect();
+            self.state.instances = (0..cron.instance_count).map(|instance| (instance, cron.version)).collect_map();
         }
         self.save(step);
     }

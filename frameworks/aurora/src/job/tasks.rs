@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use libprocess::collections::Collect;
 use mesos_framework::{
     prelude::*,
     replicas::{Replicas, Site, index_of},
@@ -51,7 +52,7 @@ impl Job {
             slave_id: task.agent.as_ref().map(ToString::to_string),
             slave_host: task.host.clone(),
             task: self.config(task.version).clone(),
-            assigned_ports: task.ports.iter().map(|(name, port)| (name.clone(), (*port).into())).collect(),
+            assigned_ports: task.ports.iter().map(|(name, port)| (name.clone(), (*port).into())).collect_map(),
             instance_id: instance,
         };
         ScheduledTask {
@@ -100,7 +101,7 @@ impl Job {
         let task = self.tasks.get_mut(&instance)?;
         let describe = |_: &Replicas, _, version, site: &Site| {
             let config = &self.versions[&version].config;
-            let ports: BTreeMap<_, _> = launch::port_names(config).cloned().zip(site.ports.iter().copied()).collect();
+            let ports = launch::port_names(config).cloned().zip(site.ports.iter().copied()).collect_map();
             let hostname = site.location.hostname();
             let draft = launch::task(config, instance, &task.id, hostname, &ports)?;
             task.agent = Some(site.agent.clone());

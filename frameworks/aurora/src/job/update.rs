@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use libprocess::collections::Collect;
 use mesos_framework::prelude::*;
 use serde::{Deserialize, Serialize};
 
@@ -53,7 +54,7 @@ impl Difference {
         let scope = &request.settings.update_only_these_instances;
         let is_in_scope = |id: &u32| scope.is_empty() || scope.iter().any(|range| (range.first..=range.last).contains(id));
         let mut difference =
-            Difference { added: (0..request.instance_count).filter(is_in_scope).collect(), ..Self::default() };
+            Difference { added: (0..request.instance_count).filter(is_in_scope).collect_set(), ..Self::default() };
         let Some(job) = job else { return difference };
         let same = job.versions.iter().find(|(_, version)| version.config == request.task_config).map(|(number, _)| number);
         for (instance, version) in job.state.instances.iter().filter(|(instance, _)| is_in_scope(instance)) {

@@ -6,6 +6,8 @@ use std::{
     sync::Arc,
 };
 
+use libprocess::collections::Collect;
+
 use crate::wire::{Double, enums, structs, unions};
 
 structs! {
@@ -174,5 +176,5 @@ pub(crate) fn ranges(instances: impl IntoIterator<Item = u32>) -> BTreeSet<Range
             _ => ranges.push(Range { first: instance, last: instance }),
         }
     }
-    ranges.into_iter().collect()
+    ranges.into_iter().collect_set()
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use libprocess::collections::Collect;
 use mesos_driver::access::Approver;
 use mesos_framework::{
     offers::Prospect,
@@ -87,8 +88,9 @@ pub(super) fn outputs(job: &Job, call: &Call<'_>) -> Result<OutputPage, ApiError
     let with_failed = with_failed.map_err(|_| ApiError::bad_request("failed: expected true or false"))?;
     let is_wanted = |status: Status| status == Status::Succeeded || (with_failed && status.is_failure());
     let listing = outputs::list(job, number(call, "from")?.unwrap_or(0), outputs::LISTING_TASKS, is_wanted);
-    let executors = BTreeSet::from_iter(listing.runs.iter().map(|run| run.executor));
-    let sandboxes = executors.into_iter().filter_map(|number| Some((number, job.sandboxes.get(&number)?.clone()))).collect();
+    let executors = listing.runs.iter().map(|run| run.executor).collect_set();
+    let sandboxes =
+        executors.into_iter().filter_map(|number| Some((number, job.sandboxes.get(&number)?.clone()))).collect_map();
     Ok(OutputPage { listing, sandboxes })
 }
 

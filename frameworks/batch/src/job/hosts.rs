@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use libprocess::collections::LookupMap;
 use mesos_framework::prelude::*;
 
 use super::{Definition, Job, slots::Executor};
@@ -23,10 +24,10 @@ const MAX_REMEMBERED_AGENTS: usize = 4;
 
 #[derive(Default)]
 pub(crate) struct Hosts {
-    records: BTreeMap<AgentId, Record>,
+    records: LookupMap<AgentId, Record>,
     avoided: BTreeMap<AgentId, Avoidance>,
     /// Where each task that is being retried has failed, latest first.
-    failed_on: BTreeMap<u32, Vec<AgentId>>,
+    failed_on: LookupMap<u32, Vec<AgentId>>,
     diversion: Option<Diversion>,
     /// A few agents that fit the job and are not avoided. `None` after a change.
     candidates: Option<Vec<AgentId>>,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use libprocess::collections::Collect;
 use mesos_executors::batch::protocol::{
     self, Cause, Details, ItemResult, MAX_QUEUED, MAX_TAIL_BYTES, Reply, Report, ToExecutor, ToScheduler,
 };
@@ -66,7 +67,7 @@ impl Job {
             self.abort_gang(format!("rank {position} was killed"), step);
         }
         self.executors.running -= executor.running.len() as u32;
-        executor.running = report.running.into_iter().filter(|position| executor.items.contains(position)).collect();
+        executor.running = report.running.into_iter().filter(|position| executor.items.contains(position)).collect_set();
         self.executors.running += executor.running.len() as u32;
         self.record_timing(&mut executor, step);
 

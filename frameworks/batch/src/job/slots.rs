@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use libprocess::collections::{Collect, LookupMap};
 use mesos_executors::batch::protocol::{self, ToExecutor};
 use mesos_framework::{offers::Member, prelude::*};
 use mesos_protocol::{
@@ -27,13 +28,13 @@ const MAX_SANDBOXES: usize = 4096;
 pub(crate) struct Executors {
     pub(super) live: BTreeMap<ExecutorId, Executor>,
     /// The executor that gets further slots of a kind. This leader has launched it or heard from it.
-    pub(super) open: BTreeMap<SlotKind, ExecutorId>,
+    pub(super) open: LookupMap<SlotKind, ExecutorId>,
     slots: u32,
     pub(super) running: u32,
 }
 
 /// Only slots of one kind share an executor, because an eviction or a deadline applies to all of its slots.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct SlotKind {
     agent: AgentId,
     borrowed: BTreeSet<Name>,
@@ -72,7 +73,7 @@ impl Executor {
             is_ready: false,
             has_failed: false,
             is_broken: false,
-            borrowed: resources.revocable().iter().map(|resource| resource.name().clone()).collect(),
+            borrowed: resources.revocable().iter().map(|resource| resource.name().clone()).collect_set(),
             timing,
         }
     }
@@ -97,7 +98,7 @@ impl Executors {
     }
 
     pub(crate) fn running_positions(&self) -> BTreeSet<u32> {
-        self.live.values().flat_map(|executor| &executor.running).copied().collect()
+        self.live.values().flat_map(|executor| &executor.running).copied().collect_set()
     }
 
     pub(crate) fn runs_on(&self, id: &ExecutorId, agent: &AgentId) -> bool {
@@ -131,7 +132,7 @@ impl Job {
     /// Rebuilds the executors from the library's tasks. `assigned` has positions, each with its executor's number.
     pub(crate) fn restore_executors(&mut self, assigned: Vec<(u32, u32)>, mut timings: BTreeMap<u32, Timing>, step: &Step) {
         let numbers: BTreeMap<&str, u32> =
-            self.sandboxes.iter().map(|(number, sandbox)| (sandbox.executor_id.as_str(), *number)).collect();
+            self.sandboxes.iter().map(|(number, sandbox)| (sandbox.executor_id.as_str(), *number)).collect_map();
         for slot in step.tasks_of(&self.owner) {
             let Some(id) = executor_of(&slot.id) else { continue };
             let Some(&number) = numbers.get(id.as_str()) else { continue };
@@ -142,7 +143,7 @@ impl Job {
             self.executors.slots += 1;
         }
         let mut by_number: BTreeMap<u32, &mut Executor> =
-            self.executors.live.values_mut().map(|executor| (executor.number, executor)).collect();
+            self.executors.live.values_mut().map(|executor| (executor.number, executor)).collect_map();
         for (position, number) in assigned {
             match by_number.get_mut(&number) {
                 Some(executor) => _ = executor.items.insert(position),

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use libprocess::collections::Collect;
 use mesos_executors::kill_policy::GRACE_DEFAULT;
 use mesos_framework::prelude::*;
 use serde::{Deserialize, Serialize};
@@ -54,7 +55,7 @@ impl Job {
         let now = step.now();
         let start_of = |position: &u32| (*position, executor.timing.starts.get(position).copied().unwrap_or(now));
         let mut timing =
-            Timing { last_start: executor.timing.last_start, starts: executor.running.iter().map(start_of).collect() };
+            Timing { last_start: executor.timing.last_start, starts: executor.running.iter().map(start_of).collect_map() };
         if executor.is_ready && self.spec().gang.is_none() {
             timing.last_start = timing.last_start.map(|last_start| last_start.min(now + BACKFILL_PERIOD));
         }

@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, iter::successors};
 
 use libprocess::{
+    collections::Collect,
     http::{Request, Response},
     ui::{Asset, Listing},
     ui_assets,
@@ -30,7 +31,7 @@ pub(super) fn page(jobs: View<'_>, view: &str, request: &Request) -> Response {
         Ok(listing) => listing,
         Err(refusal) => return refusal,
     };
-    let parents: BTreeSet<&String> = jobs.iter().flat_map(|job| jobs.parents(job)).collect();
+    let parents: BTreeSet<&String> = jobs.iter().flat_map(|job| jobs.parents(job)).collect_set();
     let wanted = |job: &&Job| {
         let name = &job.definition.name;
         request.query.get("name").is_none_or(|wanted| wanted == name)

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use libprocess::collections::Collect;
 use mesos_driver::{
     access::{Approver, Capacity},
     json::Error,
@@ -102,7 +103,7 @@ impl Jobs {
         if consumed.is_empty() || consumed.iter().any(|(parent, seen)| self.completions(parent) <= *seen) {
             return;
         }
-        let consumed = consumed.keys().map(|parent| (parent.clone(), self.completions(parent))).collect();
+        let consumed = consumed.keys().map(|parent| (parent.clone(), self.completions(parent))).collect_map();
         self.change(name, step, |job, change| {
             job.state.consumed = consumed;
             if !job.definition.disabled {
@@ -121,7 +122,7 @@ impl Jobs {
         parents
             .iter()
             .map(|parent| (parent.clone(), kept.get(parent).copied().unwrap_or(self.completions(parent))))
-            .collect()
+            .collect_map()
     }
 
     fn check_parents(&self, job: &Definition) -> Result<(), Error> {

@@ -5,6 +5,7 @@ use std::{
     fmt,
 };
 
+use libprocess::collections::Collect;
 use mesos_driver::placement::{Available, Location, Placed};
 use mesos_framework::{
     offers::Demand,
@@ -140,7 +141,7 @@ fn place_on_every_agent(agents: &mut Agents, rollout: &Rollout, occupied: &BTree
 fn place(agents: &mut Agents, rollout: &Rollout, wanted: u32) -> Fit {
     let staying = rollout.instances.iter().filter(|instance| instance.frees.is_none()).map(|one| one.agent.to_string());
     let mut placed = Placed::new(&rollout.constraints, staying.clone().filter_map(|id| Some(&agents.get(&id)?.location)));
-    let mut occupied: BTreeSet<String> = staying.collect();
+    let mut occupied: BTreeSet<String> = staying.collect_set();
     if rollout.is_on_every_agent {
         return place_on_every_agent(agents, rollout, &occupied);
     }

@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use libprocess::collections::Collect;
 use serde_json::Value;
 
 use super::{
@@ -65,7 +66,7 @@ pub(super) struct Environment {
 /// The host names of the schedulers that use HTTP. They have no PID.
 pub(super) fn scheduler_hosts(state: &Value) -> BTreeSet<String> {
     let without_pid = items(&state["frameworks"]).iter().filter(|framework| address(&framework["pid"]).is_none());
-    without_pid.map(|framework| text(&framework["hostname"]).to_owned()).filter(|host| !host.is_empty()).collect()
+    without_pid.map(|framework| text(&framework["hostname"]).to_owned()).filter(|host| !host.is_empty()).collect_set()
 }
 
 fn seconds(time: &Value) -> u64 {
@@ -91,9 +92,9 @@ impl Zone {
         let domain = &config.domain;
         zone.insert(format!("{}.", config.soamname.to_lowercase()), Data::Address(*own_ip));
         let agents = items(&state["slaves"]).iter().filter_map(|agent| Some((text(&agent["id"]), address(&agent["pid"])?)));
-        let agents: BTreeMap<&str, SocketAddr> = agents.collect();
+        let agents: BTreeMap<&str, SocketAddr> = agents.collect_map();
         let leader = Vec::from_iter(address(&state["leader"]));
-        let masters = BTreeSet::from_iter(masters.iter().chain(&leader).copied());
+        let masters = masters.iter().chain(&leader).copied().collect_set();
         for (number, master) in masters.iter().enumerate() {
             zone.insert(format!("master{number}.{domain}."), Data::Address(master.ip()));
         }
@@ -128,7 +129,7 @@ impl Zone {
             }
             schedulers.push((seconds(&framework["registered_time"]), owner, records));
         }
-        let recovering: BTreeSet<_> = items(&state["recovered_slaves"]).iter().map(|agent| text(&agent["id"])).collect();
+        let recovering = items(&state["recovered_slaves"]).iter().map(|agent| text(&agent["id"])).collect_set();
         zone.tasks.extend(previous.tasks.iter().filter(|task| recovering.contains(task.agent_id.as_str())).cloned());
         zone.publish(schedulers);
         zone

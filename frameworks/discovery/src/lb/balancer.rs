@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::prelude::*;
+use libprocess::{collections::Collect, prelude::*};
 use serde_json::{Value, json};
 
 use super::{
@@ -74,7 +74,7 @@ impl Actor for Balancer {
                 self.config = self.config.for_snapshots(self.snapshots.values());
                 let apps = self.snapshots.values().flat_map(|snapshot| items(&snapshot["apps"]));
                 let selection = services::select(apps, &self.config, &self.claims);
-                let mut warnings = selection.warnings.iter().map(ToString::to_string).collect();
+                let mut warnings = selection.warnings.iter().map(ToString::to_string).collect_set();
                 self.claims = selection.claims;
                 let applied = self.apply(selection.services, &mut warnings);
                 for warning in warnings.difference(&self.warnings) {

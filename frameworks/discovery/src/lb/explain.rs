@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::{Args, Command, FromArgMatches};
+use libprocess::collections::Collect;
 use serde_json::Value;
 
 use super::{
@@ -25,7 +26,7 @@ pub fn label_problems(snapshot: &Value, id: &str) -> Vec<String> {
     }
     let mut lists = vec![text(&app["labels"]["HAPROXY_GROUP"]).to_owned()];
     lists.extend((0..definitions(app).len()).map(|index| AppPort { app, index }.groups().to_owned()));
-    let mut groups: BTreeSet<_> = lists.iter().flat_map(|list| list.split(',')).map(str::trim).collect();
+    let mut groups = lists.iter().flat_map(|list| list.split(',')).map(str::trim).collect_set();
     groups.remove("");
     let mut problems = BTreeSet::new();
     if groups.is_empty() {

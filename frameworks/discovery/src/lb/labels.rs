@@ -6,6 +6,7 @@ use std::{
     str::FromStr,
 };
 
+use libprocess::collections::Collect;
 use serde_json::Value;
 
 use super::{
@@ -191,7 +192,7 @@ impl AppPort<'_> {
             stripped_prefix: stripped_prefix.map(|prefix| word(PROXYPASS, &format!("/{prefix}"), "/._~-@")).transpose()?,
             sticky: self.flag("STICKY", false)?,
             hsts: self.flag("USE_HSTS", false)?,
-            servers: items(&self.app["tasks"]).iter().filter_map(|task| self.server(task, config, warn)).collect(),
+            servers: items(&self.app["tasks"]).iter().filter_map(|task| self.server(task, config, warn)).collect_set(),
             overrides: BTreeMap::new(),
             access,
             is_http,

@@ -1,6 +1,8 @@
 //! Renders `haproxy.cfg`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+
+use libprocess::collections::Collect;
 
 use super::{
     Config,
@@ -108,7 +110,7 @@ fn vhost_rules(services: &[Service], claims: &Claims) -> Vec<String> {
     const HOST: &str = "req.hdr(host),field(1,:)";
     let mut rules = BTreeSet::new();
     let routes = services.iter().flat_map(|service| service.routes.iter().map(|route| (route, service.name.as_str())));
-    let backends: BTreeMap<_, _> = routes.collect();
+    let backends = routes.collect_map();
     for grant in claims.grants() {
         let Claim::Route(route) = &grant.claim else { continue };
         let mut conditions = Vec::new();

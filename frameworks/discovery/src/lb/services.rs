@@ -6,6 +6,7 @@ use std::{
     net::SocketAddr,
 };
 
+use libprocess::collections::Collect;
 use serde_json::Value;
 
 use super::{
@@ -125,9 +126,8 @@ impl Service {
 
 /// Apps keep their `previous` claims. Of two new claims, that of the older definition wins.
 pub(super) fn select<'a>(apps: impl IntoIterator<Item = &'a Value>, config: &Config, previous: &Claims) -> Selection {
-    let holders: BTreeSet<_> = previous.grants().map(|grant| grant.app.as_str()).collect();
-    let leaders: BTreeSet<_> =
-        previous.grants().filter(|grant| !grant.is_follower).map(|grant| grant.app.as_str()).collect();
+    let holders = previous.grants().map(|grant| grant.app.as_str()).collect_set();
+    let leaders = previous.grants().filter(|grant| !grant.is_follower).map(|grant| grant.app.as_str()).collect_set();
     let mut apps: Vec<_> = apps.into_iter().collect();
     apps.sort_by_cached_key(|&app| {
         let changed = app["versionInfo"]["lastConfigChangeAt"].as_str().unwrap_or(text(&app["version"]));
@@ -228,7 +228,7 @@ impl Selection {
         }
         let mut holders = BTreeMap::new();
         let sharing = self.services.iter().filter(|service| service.admits_other_roles);
-        let sharing: BTreeSet<String> = sharing.flat_map(|service| service.apps.clone()).collect();
+        let sharing: BTreeSet<String> = sharing.flat_map(|service| service.apps.clone()).collect_set();
         let requests =
             held.into_iter().map(|request| (request, false)).chain(new.into_iter().map(|request| (request, true)));
         for ((position, claim), is_new) in requests {

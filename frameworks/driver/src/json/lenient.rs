@@ -11,7 +11,26 @@ use super::Members;
 /// A value, and where to record the member names of the structs that are read from it.
 pub(super) struct Lenient<'a>(pub(super) &'a Value, pub(super) Option<&'a Members<'a>>);
 
-impl Lenient<'_> {
+impl<'a> Lenient<'a> {
+    /// The iterators are built outside the generic methods, so that all visitors share their types and their code.
+    fn items(self) -> Result<impl Iterator<Item = Lenient<'a>>, Error> {
+        let items = self.0.as_array().ok_or_else(|| self.expected("an array"))?;
+        Ok(items.iter().map(move |item| Lenient(item, self.1)))
+    }
+
+    fn present_members(self) -> Result<impl Iterator<Item = (&'a str, Lenient<'a>)>, Error> {
+        let members = self.0.as_object().ok_or_else(|| self.expected("an object"))?;
+        let present = members.iter().filter(|(_, value)| !value.is_null());
+        Ok(present.map(move |(key, value)| (key.as_str(), Lenient(value, self.1))))
+    }
+
+    fn variant(&self, text: &str, variants: &[&'static str]) -> Result<&'static str, Error> {
+        match variants.iter().find(|variant| variant.eq_ignore_ascii_case(text.trim())) {
+            Some(variant) => Ok(variant),
+            None => Err(self.expected(&format!("one of {}", variants.join(", ")))),
+        }
+    }
+
     fn text(&self) -> Option<String> {
         match self.0 {
             Value::String(text) => Some(text.clone()),
@@ -106,8 +125,7 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        let items = self.0.as_array().ok_or_else(|| self.expected("an array"))?;
-        SeqDeserializer::new(items.iter().map(|item| Lenient(item, self.1))).deserialize_any(visitor)
+        SeqDeserializer::new(self.items()?).deserialize_any(visitor)
     }
 
     fn deserialize_tuple<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, Error> {
@@ -115,9 +133,7 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        let members = self.0.as_object().ok_or_else(|| self.expected("an object"))?;
-        let present = members.iter().filter(|(_, value)| !value.is_null());
-        MapDeserializer::new(present.map(|(key, value)| (key.as_str(), Lenient(value, self.1)))).deserialize_any(visitor)
+        MapDeserializer::new(self.present_members()?).deserialize_any(visitor)
     }
 
     fn deserialize_struct<V: Visitor<'de>>(
@@ -139,10 +155,7 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
         visitor: V,
     ) -> Result<V::Value, Error> {
         let Some(text) = self.text() else { return self.0.deserialize_enum(name, variants, visitor) };
-        match variants.iter().find(|variant| variant.eq_ignore_ascii_case(text.trim())) {
-            Some(variant) => visitor.visit_enum(StrDeserializer::new(variant)),
-            None => Err(self.expected(&format!("one of {}", variants.join(", ")))),
-        }
+        visitor.visit_enum(StrDeserializer::new(self.variant(&text, variants)?))
     }
 
     serde::forward_to_deserialize_any! { char bytes byte_buf unit unit_struct tuple_struct identifier ignored_any }

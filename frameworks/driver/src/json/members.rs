@@ -5,8 +5,6 @@ use std::{cell::RefCell, collections::BTreeMap, fmt, ptr};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::lenient::Lenient;
-
 const MAX_UNKNOWN: usize = 100;
 const MIN_SIMILARITY: f64 = 0.75;
 /// Members with these prefixes are comments, or holders of YAML anchors.
@@ -53,7 +51,7 @@ impl<'a> Members<'a> {
     /// Allows all that `T` reads from a part of the document.
     pub fn read<T: DeserializeOwned>(&self, part: &Value) {
         // Invalid values are reported when the document is read for use.
-        let _ = T::deserialize(Lenient(part, Some(self)));
+        let _ = super::deserialize::<T>(part, Some(self));
     }
 
     /// Allows these members in one of the document's objects.

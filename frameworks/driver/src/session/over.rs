@@ -1,7 +1,8 @@
 //! The final states of recent terminal tasks.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
+use libprocess::collections::LookupMap;
 use mesos_protocol::{ids::TaskId, status::TaskState};
 
 /// Maximum terminal tasks kept. The last updates of older ones were acknowledged long ago.
@@ -10,7 +11,7 @@ const REMEMBERED_MAX: usize = 50_000;
 /// The final states of recent terminal tasks.
 #[derive(Debug, Default)]
 pub(super) struct Over {
-    states: BTreeMap<TaskId, (u64, TaskState)>,
+    states: LookupMap<TaskId, (u64, TaskState)>,
     /// Oldest first. An entry with an outdated sequence number belongs to an earlier task with the same id.
     order: VecDeque<(u64, TaskId)>,
     ended: u64,

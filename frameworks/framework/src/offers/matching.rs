@@ -9,6 +9,7 @@ use std::{
 
 use libprocess::{
     backoff,
+    collections::{Collect, LookupMap},
     time::{millis, mins, secs},
 };
 use mesos_driver::placement::{Available, Matched, Missing, Needs, Placed};
@@ -23,11 +24,12 @@ use mesos_protocol::{
 
 use super::{
     AgentOffers, Demand, Member, Placement, Pool, Reply,
+    callbacks::Callbacks,
     hold::{Held, Hold},
     plan::{Plan, plan},
     queue::{Cursor, Waiting},
 };
-use crate::{Framework, Step, tasks::Task};
+use crate::{Step, tasks::Task};
 
 /// The number of gangs that may hold offers at one time.
 const MAX_GANGS: usize = 8;
@@ -117,7 +119,7 @@ pub(super) struct Pass {
     /// Sorted by agent and role.
     pub(super) slots: Vec<Slot>,
     /// The offered reservations of replicas, each with its slot.
-    pub(super) reservations: BTreeMap<String, (usize, Resources)>,
+    pub(super) reservations: LookupMap<String, (usize, Resources)>,
     /// The slot that a replica tried last.
     pub(super) position: u64,
     /// Agents that are closed to later demands of a role, except for backfill.
@@ -127,13 +129,14 @@ pub(super) struct Pass {
 }
 
 /// Launches what fits, and returns the answers to all offers that are not held.
-pub(crate) fn place<F: Framework>(framework: &mut F, pool: &mut Pool, step: &mut Step, random: u64) -> Vec<Reply> {
+pub(crate) fn place(framework: &mut dyn Callbacks, pool: &mut Pool, step: &mut Step, random: u64) -> Vec<Reply> {
     let sample = pool.spares.sample(step.queue.len(), random);
     if !sample.is_empty() {
         pool.add(sample);
     }
     let mut replies = match_offers(framework, pool, step, random);
-    let keeps_spares = F::DESCRIPTOR.runs_replicas && step.queue.len() == 0 && pool.spares.keep(&mut replies, step.now);
+    let keeps_spares =
+        framework.descriptor().runs_replicas && step.queue.len() == 0 && pool.spares.keep(&mut replies, step.now);
     if !keeps_spares {
         // A revival does not bring offers that the framework holds, so they are matched before they are declined.
         let released = pool.spares.release();
@@ -145,7 +148,7 @@ pub(crate) fn place<F: Framework>(framework: &mut F, pool: &mut Pool, step: &mut
     replies
 }
 
-fn match_offers<F: Framework>(framework: &mut F, pool: &mut Pool, step: &mut Step, random: u64) -> Vec<Reply> {
+fn match_offers(framework: &mut dyn Callbacks, pool: &mut Pool, step: &mut Step, random: u64) -> Vec<Reply> {
     let queue_has_changed = take(&mut step.queue.has_changed);
     let pool_has_changed = take(&mut pool.has_changed);
     if pool.offers.is_empty() || !(queue_has_changed || pool_has_changed) {
@@ -163,8 +166,8 @@ fn match_offers<F: Framework>(framework: &mut F, pool: &mut Pool, step: &mut Ste
         is_collected: false,
     };
     let slots = merged.into_iter().map(slot).collect();
-    let mut pass = Pass { slots, reservations: BTreeMap::new(), position: random, held: BTreeMap::new(), gangs: 0, random };
-    if F::DESCRIPTOR.uses_volumes {
+    let mut pass = Pass { slots, reservations: LookupMap::new(), position: random, held: BTreeMap::new(), gangs: 0, random };
+    if framework.descriptor().uses_volumes {
         pass.find_reservations(step);
     }
 
@@ -214,7 +217,7 @@ pub(super) fn describe(missing: &[Missing], offers: &AgentOffers) -> String {
 
 impl Pass {
     /// Launches one task or gang of an owner. Returns false if it has to wait.
-    fn serve<F: Framework>(&mut self, owner: &str, is_promoted: bool, framework: &mut F, step: &mut Step) -> bool {
+    fn serve(&mut self, owner: &str, is_promoted: bool, framework: &mut dyn Callbacks, step: &mut Step) -> bool {
         let Some(waiting) = step.queue.waiting.get(owner).cloned() else { return false };
         let fit = if !step.can_record(waiting.demand.unit()) {
             Err(Some("the framework's stored state is full; wait for tasks to end, or remove old work".to_owned()))
@@ -347,7 +350,7 @@ impl Pass {
         owner: &str,
         waiting: &Waiting,
         is_promoted: bool,
-        framework: &impl Framework,
+        framework: &dyn Callbacks,
         step: &mut Step,
     ) -> Option<String> {
         let (is_gang, now) = (waiting.demand.is_gang, step.now);
@@ -394,7 +397,7 @@ impl Pass {
         previous: Option<Hold>,
         owner: &str,
         waiting: &Waiting,
-        framework: &impl Framework,
+        framework: &dyn Callbacks,
         step: &Step,
     ) -> (Plan, Option<Hold>) {
         let recent = previous.as_ref().filter(|hold| hold.is_recent(step.now));
@@ -417,7 +420,7 @@ impl Pass {
         } else {
             let agents = BTreeSet::from_iter(open().map(|offers| &offers.offer().agent_id).chain(other_agents()));
             let tasks = agents.into_iter().flat_map(|agent| step.tasks.on_agent(agent));
-            let ends = tasks.filter_map(|task| Some((&task.id, framework.ends_by(task, step)?))).collect();
+            let ends = tasks.filter_map(|task| Some((&task.id, framework.ends_by(task, step)?))).collect_map();
             Some(Hold::earliest(&found, size, &ends, plan_with, step.now))
         };
         match previous {
@@ -427,12 +430,12 @@ impl Pass {
     }
 
     /// Returns false if the framework launched nothing.
-    pub(super) fn launch<F: Framework>(
+    pub(super) fn launch(
         &mut self,
         owner: &str,
         waiting: &Waiting,
         matches: Vec<(usize, Matched)>,
-        framework: &mut F,
+        framework: &mut dyn Callbacks,
         step: &mut Step,
     ) -> bool {
         let member = |(index, matched): &(usize, Matched)| {
@@ -445,7 +448,7 @@ impl Pass {
         let holds = matches.iter().filter_map(|(index, _)| self.held(&self.slots[*index]));
         let deadline = holds.filter_map(|held| held.deadline_for(&waiting.demand, step.now)).min();
         let mut has_launched = false;
-        let earlier: BTreeMap<_, _> = matches.iter().map(|(index, _)| (*index, self.slots[*index].tasks.len())).collect();
+        let earlier = matches.iter().map(|(index, _)| (*index, self.slots[*index].tasks.len())).collect_map();
         for (rank, (index, matched)) in matches.into_iter().enumerate() {
             self.slots[index].count(&waiting.demand);
             let placement = Placement {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use libprocess::collections::Collect;
 use mesos_driver::placement::{Available, Location, Placed};
 use mesos_protocol::{
     ids::{AgentId, TaskId},
@@ -32,8 +33,10 @@ pub(super) fn plan<'a>(
     tasks: &Tasks,
     may_end: impl Fn(&Task) -> bool,
 ) -> Plan {
-    let offers: BTreeMap<&AgentId, &AgentOffers> =
-        offers.filter(|agent| agent.offer().role == waiting.role).map(|agent| (&agent.offer().agent_id, agent)).collect();
+    let offers: BTreeMap<&AgentId, &AgentOffers> = offers
+        .filter(|agent| agent.offer().role == waiting.role)
+        .map(|agent| (&agent.offer().agent_id, agent))
+        .collect_map();
     let (demand, mut plan) = (&waiting.demand, Plan::default());
     let needs = demand.widest_needs();
     let mut placed = Placed::new(&demand.constraints, []);

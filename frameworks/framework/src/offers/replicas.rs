@@ -11,11 +11,12 @@ use mesos_protocol::{
 
 use super::{
     AgentOffers, Claim, Kind,
+    callbacks::Callbacks,
     matching::{Pass, describe},
     queue::Waiting,
 };
 use crate::{
-    Framework, Step,
+    Step,
     maintenance::Phase,
     replicas::{Home, Site, VOLUME_PATH},
     volumes::{NewVolume, data_set_labels},
@@ -42,12 +43,12 @@ impl Pass {
     }
 
     /// Places one replica. The error is the reason to show.
-    pub(super) fn serve_replica<F: Framework>(
+    pub(super) fn serve_replica(
         &mut self,
         owner: &str,
         waiting: &Waiting,
         kind: &Kind,
-        framework: &mut F,
+        framework: &mut dyn Callbacks,
         step: &mut Step,
     ) -> Result<(), Option<String>> {
         let needs = &waiting.demand.needs;

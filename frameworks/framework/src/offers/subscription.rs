@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::time::mins;
+use libprocess::{collections::Collect, time::mins};
 use mesos_driver::{Driver, Event, RoleSet};
 use mesos_protocol::{constraints::OfferConstraints, framework::FrameworkInfo, roles::Role};
 
@@ -98,7 +98,7 @@ impl Subscription {
     pub fn update(&mut self, work: Work, now: Duration) -> Vec<RoleChange> {
         self.last_used.extend(work.used.into_iter().map(|role| (role, now)));
         self.last_used.retain(|_, used| now < *used + ROLE_RETENTION);
-        let has_changed = self.roles.next_update(&self.last_used.keys().cloned().collect(), now).is_some();
+        let has_changed = self.roles.next_update(&self.last_used.keys().cloned().collect_set(), now).is_some();
         let roles = self.roles.current();
         let (busy, idle): (BTreeSet<Role>, BTreeSet<Role>) =
             roles.iter().cloned().partition(|role| work.waiting.contains(role));
@@ -124,10 +124,10 @@ impl Subscription {
 
 /// Updates the subscription with the library's own queue and tasks, and tells the queue which roles are refused.
 pub(crate) fn update_roles(subscription: &mut Subscription, step: &mut Step, now: Duration) -> Vec<RoleChange> {
-    let waiting: BTreeSet<Role> = step.queue.roles.keys().cloned().collect();
-    let used = waiting.iter().chain(step.tasks.roles()).cloned().collect();
+    let waiting: BTreeSet<Role> = step.queue.roles.keys().cloned().collect_set();
+    let used = waiting.iter().chain(step.tasks.roles()).cloned().collect_set();
     let calls = subscription.update(Work { used, waiting, new: step.queue.take_revived() }, now);
     let refusal = |(role, why): (&Role, &str)| (role.clone(), format!("the master refuses the role {role}: {why}"));
-    step.queue.refused = subscription.roles.refused().map(refusal).collect();
+    step.queue.refused = subscription.roles.refused().map(refusal).collect_map();
     calls
 }

@@ -5,7 +5,10 @@ use std::{
     time::Duration,
 };
 
-use libprocess::time::{mins, secs};
+use libprocess::{
+    collections::{Collect, LookupMap},
+    time::{mins, secs},
+};
 use mesos_protocol::{labels::ReservationLabel, offer::Offer, operation::Operation, roles::Role};
 
 use super::{LabelKeys, Reserved, Unknown, UnknownVolumes, lost::Lost, requests};
@@ -23,7 +26,7 @@ const WATCH_TIME: Duration = secs(30);
 pub(crate) struct Claims {
     pub(crate) keys: LabelKeys,
     /// The reservations that replicas own, each with whether its replica is in service.
-    owned: BTreeMap<String, bool>,
+    owned: LookupMap<String, bool>,
     /// When each request to destroy a reservation expires.
     requests: BTreeMap<String, Duration>,
     pub(super) unknown: UnknownVolumes,
@@ -39,7 +42,7 @@ impl Claims {
     pub(crate) fn new(framework: &'static str) -> Claims {
         Claims {
             keys: LabelKeys::new(ReservationLabel::FrameworkId.key(), framework),
-            owned: BTreeMap::new(),
+            owned: LookupMap::new(),
             requests: BTreeMap::new(),
             unknown: UnknownVolumes::default(),
             lost: Lost::default(),
@@ -50,9 +53,9 @@ impl Claims {
     }
 
     pub(crate) fn load(&mut self, stored: &Snapshot) -> Result<(), LoadError> {
-        self.roles = stored.list(ROLE_PREFIX)?.into_values().collect();
+        self.roles = stored.list(ROLE_PREFIX)?.into_values().collect_set();
         let expiry = |(owner, value): (&str, &[u8])| Some((owner.to_owned(), requests::expiry(value)?));
-        self.requests = stored.bytes(requests::PREFIX).filter_map(|(owner, value)| expiry((owner, value))).collect();
+        self.requests = stored.bytes(requests::PREFIX).filter_map(|(owner, value)| expiry((owner, value))).collect_map();
         self.lost.load(stored);
         Ok(())
     }

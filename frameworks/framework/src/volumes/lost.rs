@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::Exit;
+use libprocess::{Exit, collections::Collect};
 use mesos_protocol::ids::TaskId;
 
 use super::{
@@ -36,7 +36,7 @@ pub(crate) struct Lost {
 impl Lost {
     pub(super) fn load(&mut self, stored: &Snapshot) {
         let records = stored.bytes(RELEASED_PREFIX);
-        self.released = records.filter_map(|(id, value)| Some((id.to_owned(), requests::expiry(value)?))).collect();
+        self.released = records.filter_map(|(id, value)| Some((id.to_owned(), requests::expiry(value)?))).collect_map();
     }
 
     /// Whether a group must not reserve now, because it may be about to find a volume.
@@ -153,7 +153,7 @@ impl Step {
         for reservation in listing.reservations {
             self.on_listed(reservation);
         }
-        let kept = BTreeSet::from_iter(self.claims.lost.strays.values().flatten().cloned());
+        let kept = self.claims.lost.strays.values().flatten().cloned().collect_set();
         for task in unknown_tasks.iter().filter(|task| !kept.contains(*task)) {
             self.kill(task);
         }

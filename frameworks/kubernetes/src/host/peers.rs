@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, net::Ipv4Addr};
 
 use ipnet::Ipv4Net;
+use libprocess::collections::Collect;
 use serde_json::Value;
 
 use super::ARCH_LABEL;
@@ -80,7 +81,7 @@ impl Peers {
         Some(View {
             name: name.clone(),
             subnet: current.subnet,
-            routes: others.filter_map(|peer| peer.subnet.zip(peer.ip)).collect(),
+            routes: others.filter_map(|peer| peer.subnet.zip(peer.ip)).collect_map(),
             unlabelled: own.filter(|(_, peer)| peer.arch != arch).map(|(name, _)| name.clone()).collect(),
         })
     }

@@ -8,7 +8,7 @@ use std::{
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use futures_util::{StreamExt, stream};
-use libprocess::{Exit, http::Request};
+use libprocess::{Exit, collections::Collect, http::Request};
 use mesos_framework::prelude::*;
 use mesos_v1::{
     ResourceStatistics,
@@ -69,12 +69,12 @@ impl Subject {
             }
             None => {
                 let agent = bridge.nodes.get(name)?.agent.as_ref()?;
-                (agent.address, step.tasks_on(&agent.id).map(|task| task.owner.clone()).collect())
+                (agent.address, step.tasks_on(&agent.id).map(|task| task.owner.clone()).collect_set())
             }
         };
         let all = pods.iter().filter_map(|key| bridge.records.get(key)).flat_map(|record| &record.containers);
         let containers =
-            all.filter_map(|container| Some((container.running()?.to_owned(), container.name.clone()))).collect();
+            all.filter_map(|container| Some((container.running()?.to_owned(), container.name.clone()))).collect_map();
         Some(Subject { metadata, agent, containers })
     }
 
@@ -151,7 +151,7 @@ impl Kubelet {
             _ => (path, None),
         };
         let subjects = self.select(collection, name, request).await?;
-        let agents = BTreeSet::from_iter(subjects.iter().map(|subject| subject.agent));
+        let agents = subjects.iter().map(|subject| subject.agent).collect_set();
         let measuring = stream::iter(agents)
             .map(|agent| async move { (agent, until(self.node.sleep(AGENT_TIMEOUT), self.measure(agent)).await.flatten()) });
         let usage: BTreeMap<_, _> = measuring.buffer_unordered(CONCURRENT_AGENTS).collect().await;
@@ -192,7 +192,7 @@ impl Kubelet {
             let cpus = (seconds(&now)? - seconds(before)?) / (now.timestamp? - before.timestamp?);
             Some((name, Usage { cpus: cpus.max(0.0), bytes: now.mem_rss_bytes? }))
         };
-        Some(self.sample(agent).await?.into_iter().filter_map(usage).collect())
+        Some(self.sample(agent).await?.into_iter().filter_map(usage).collect_map())
     }
 
     async fn sample(&self, agent: SocketAddr) -> Option<BTreeMap<String, Box<ResourceStatistics>>> {
@@ -206,7 +206,7 @@ impl Kubelet {
                 .containers
                 .into_iter()
                 .filter_map(|each| each.container_id?.value.zip(each.resource_statistics))
-                .collect(),
+                .collect_map(),
         )
     }
 }

@@ -6,6 +6,7 @@ use std::{
 };
 
 use base64::{Engine, prelude::BASE64_STANDARD};
+use libprocess::collections::Collect;
 use mesos_protocol::container::Secret;
 use serde_json::{Map, Value, json};
 
@@ -47,8 +48,7 @@ impl fmt::Display for Reference {
 }
 
 fn references(pod: &Pod) -> BTreeSet<Reference> {
-    let mut all =
-        BTreeSet::from_iter(pod.spec.image_pull_secrets.iter().map(|secret| Reference::Secret(secret.name.clone())));
+    let mut all = pod.spec.image_pull_secrets.iter().map(|secret| Reference::Secret(secret.name.clone())).collect_set();
     let mut selected = Vec::new();
     for container in pod.spec.all_containers() {
         for set in &container.env_from {

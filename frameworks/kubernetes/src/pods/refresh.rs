@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{Exit, Node};
+use libprocess::{Exit, Node, collections::LookupMap};
 use mesos_executors::lifecycle::{FileUpdate, Receipt};
 use mesos_framework::{Handle, fetch::Fetch, prelude::*};
 use mesos_protocol::ids::ExecutorId;
@@ -26,7 +26,7 @@ const INTERVAL: Duration = secs(10);
 #[derive(Default)]
 pub(super) struct Delivered {
     /// The version of each task's files that its executor has confirmed.
-    versions: BTreeMap<TaskId, u64>,
+    versions: LookupMap<TaskId, u64>,
     /// The subject of the last event.
     errors: Vec<String>,
 }

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::http::Response;
+use libprocess::{collections::Collect, http::Response};
 use serde_json::{Value, json};
 
 use super::{
@@ -135,7 +135,7 @@ impl Tree {
 }
 
 fn removal(catalog: &Catalog, id: &Id) -> Edits {
-    catalog.subtree(id).map(|member| (member.id.clone(), Edit::remove())).collect()
+    catalog.subtree(id).map(|member| (member.id.clone(), Edit::remove())).collect_map()
 }
 
 pub(super) fn edit_group(catalog: &Catalog, rights: &Rights, id: &Id, body: &Value) -> Result<Edits> {
@@ -155,11 +155,11 @@ pub(super) fn edit_group(catalog: &Catalog, rights: &Rights, id: &Id, body: &Val
             catalog.find("group", id)?;
         }
         let scaled = |spec: &Spec| spec.with_instances((f64::from(spec.instances()) * factor - 1e-9).ceil() as u32);
-        return Ok(catalog.subtree(id).map(|member| (member.id.clone(), Edit::put(scaled(&member.spec)))).collect());
+        return Ok(catalog.subtree(id).map(|member| (member.id.clone(), Edit::put(scaled(&member.spec)))).collect_map());
     }
     let mut reader = Reader { catalog, rights, puts: Edits::new(), removals: Edits::new(), enforce_role: BTreeMap::new() };
     reader.read(id, body)?;
-    Ok(reader.removals.into_iter().chain(reader.puts).collect())
+    Ok(reader.removals.into_iter().chain(reader.puts).collect_map())
 }
 
 /// Reads a group's tree. A list of apps or groups that is present replaces the current members of that kind.

@@ -1,6 +1,6 @@
 //! `GET /framework`: the queue, the tasks and the workloads of a user, in the form that all frameworks have.
 
-use libprocess::http::Response;
+use libprocess::{collections::Collect, http::Response};
 use mesos_framework::{http::Overview, tasks::Task};
 use serde_json::json;
 
@@ -27,7 +27,7 @@ impl Call {
             let ids = ids.clone();
             let scale_to_zero = move |catalog: &Catalog, _: &Rights| {
                 let current = ids.iter().filter_map(|id| catalog.get(id));
-                Ok(current.map(|one| (one.id.clone(), Edit::put(one.spec.with_instances(0)))).collect())
+                Ok(current.map(|one| (one.id.clone(), Edit::put(one.spec.with_instances(0)))).collect_map())
             };
             self.change_with(true, false, scale_to_zero).await?;
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use libprocess::http::Request;
+use libprocess::{collections::Collect, http::Request};
 use serde_json::{Value, json};
 
 use super::Call;
@@ -21,11 +21,11 @@ impl Embed {
     pub(super) fn new(request: &Request, always: &[&str]) -> Embed {
         let asked = request.query_values("embed").join(",");
         let mut names: BTreeSet<&str> =
-            asked.split(',').filter_map(|name| name.rsplit('.').next()).chain(always.iter().copied()).collect();
+            asked.split(',').filter_map(|name| name.rsplit('.').next()).chain(always.iter().copied()).collect_set();
         for (name, implied) in [("failures", "lastTaskFailure"), ("failures", "tasks"), ("tasks", "deployments")] {
             names.extend(names.contains(name).then_some(implied));
         }
-        Embed(names.into_iter().map(String::from).collect())
+        Embed(names.into_iter().map(String::from).collect_set())
     }
 
     pub(super) fn has(&self, name: &str) -> bool {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use libprocess::{Context, Exit, time::secs};
+use libprocess::{Context, Exit, collections::Collect, time::secs};
 use mesos_driver::placement::{Missing, Needs, Placed};
 use mesos_framework::{maintenance::Phase, offers::AgentOffers, volumes::Ownership};
 use mesos_protocol::{prelude::*, resources::Name};
@@ -119,7 +119,7 @@ pub(super) struct Claim {
 
 /// An app's resources, with each fixed port once: TCP and UDP mappings may share one.
 pub(crate) fn needs(app: &App, ports: &[u16]) -> Needs {
-    let fixed: BTreeSet<u16> = ports.iter().copied().filter(|port| *port != 0).collect();
+    let fixed: BTreeSet<u16> = ports.iter().copied().filter(|port| *port != 0).collect_set();
     let any = ports.iter().copied().filter(|port| *port == 0);
     Needs::new(app.cpus, app.mem, app.disk).scalar(Name::GPUS, app.gpus.into()).ports(any.chain(fixed))
 }
@@ -153,8 +153,8 @@ impl AppActor {
             let mut placed = Placed::new(&self.constraints, counted().filter(|one| !one.inactive).map(|one| &one.location));
             let (current, all) = (per_agent(counted()), per_agent(instances()));
             let load = |slot: &Slot| current.get(&slot.agent.offer().agent_id).copied().unwrap_or(0);
-            let mut candidates: BTreeSet<_> =
-                slots.iter().enumerate().map(|(index, slot)| (load(slot), ctx.random().bits(), index)).collect();
+            let mut candidates =
+                slots.iter().enumerate().map(|(index, slot)| (load(slot), ctx.random().bits(), index)).collect_set();
             let role = self.rules.effective_role(&self.shared.config);
             candidates.retain(|(_, _, index)| slots[*index].agent.offer().role == role);
 
@@ -215,7 +215,7 @@ impl AppActor {
         }
         let owners = || self.state.instances.values().filter(|one| one.keeps_its_place());
         if app.is_resident() && owners().count() >= app.instances as usize {
-            let hosts: BTreeSet<_> = owners().filter(|one| !one.is_running()).map(Instance::host).take(5).collect();
+            let hosts = owners().filter(|one| !one.is_running()).map(Instance::host).take(5).collect_set();
             let text = format!("its volumes are on {}", Vec::from_iter(hosts).join(", "));
             shortfalls.push(Shortfall::new(Cause::NoCorrespondingReservationFound, text));
             return Err(shortfalls);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use libprocess::collections::Collect;
 use mesos_driver::placement::{Constraint, Placed};
 use mesos_framework::maintenance::Phase;
 
@@ -43,7 +44,7 @@ impl Decision {
 }
 
 pub(super) fn agents<'a>(instances: impl Iterator<Item = &'a Instance>) -> usize {
-    instances.filter(|instance| instance.is_active()).map(|instance| &instance.agent_id).collect::<BTreeSet<_>>().len()
+    instances.filter(|instance| instance.is_active()).map(|instance| &instance.agent_id).collect_set().len()
 }
 
 /// The fewest ready instances and the most instances during an upgrade to `wanted`.
@@ -108,7 +109,7 @@ impl Rollout<'_> {
             true => agents(instances).max(if upgrading { self.agents } else { 0 }).max(1),
             false => self.rules.instances as usize,
         };
-        let replaced: BTreeSet<_> = if every_agent { ready.iter().copied().collect() } else { BTreeSet::new() };
+        let replaced: BTreeSet<_> = if every_agent { ready.iter().copied().collect_set() } else { BTreeSet::new() };
         let (serving, mut kill): (Vec<&Instance>, Vec<&Instance>) =
             old.iter().copied().partition(|one| one.is_ready() && !replaced.contains(&one.agent_id));
         let (min, max) = limits(self.rules, strategy, wanted, serving.len() + ready.len());
@@ -143,7 +144,8 @@ impl Rollout<'_> {
         candidates.sort_by_key(|one| usefulness(one));
         if every_agent {
             // The best instance on each agent goes last.
-            let best: std::collections::BTreeMap<_, _> = candidates.iter().map(|&one| (&one.agent_id, &one.id)).collect();
+            let best: std::collections::BTreeMap<_, _> =
+                candidates.iter().map(|&one| (&one.agent_id, &one.id)).collect_map();
             candidates.sort_by_key(|one| *best[&one.agent_id] == one.id);
         }
         let fields: Vec<_> =

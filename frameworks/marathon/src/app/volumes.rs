@@ -1,7 +1,8 @@
 //! The volumes of an app's instances, following the protocol of [`mesos_framework::volumes`].
 
-use std::{collections::BTreeSet, error::Error};
+use std::error::Error;
 
+use libprocess::collections::Collect;
 use mesos_driver::placement::{Available, Constraint, Location, Placed};
 use mesos_framework::{
     offers::AgentOffers,
@@ -158,8 +159,8 @@ impl AppActor {
             return Err(format!("it is reserved for the role {}, but {} has the role {role}", offer.role, self.id));
         }
         let volume_ids = reserved.volume_ids();
-        let found: BTreeSet<_> = volume_ids.iter().filter_map(|id| container_path(id)).collect();
-        let wanted: BTreeSet<_> = self.rules.persistent_volumes().map(|(path, _)| path).collect();
+        let found = volume_ids.iter().filter_map(|id| container_path(id)).collect_set();
+        let wanted = self.rules.persistent_volumes().map(|(path, _)| path).collect_set();
         if found.is_empty() || found != wanted {
             return Err(format!("it has the volumes {found:?}, but {} has {wanted:?}", self.id));
         }

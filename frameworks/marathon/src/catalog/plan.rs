@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use libprocess::collections::LookupMap;
 use serde_json::{Value, json};
 
 use super::Catalog;
@@ -43,7 +44,7 @@ impl Step {
 
 /// Plans `changed`, which `catalog` already contains. Visits only what the changed definitions depend on.
 pub(crate) fn steps(catalog: &Catalog, changed: &[Arc<Definition>]) -> Result<Vec<Step>> {
-    let mut depths = Depths { catalog, known: BTreeMap::new() };
+    let mut depths = Depths { catalog, known: LookupMap::new() };
     let (stop, announce, first_layer) = (0, 1, 2);
     let mut steps = BTreeMap::<usize, Vec<_>>::new();
     for definition in changed {
@@ -65,7 +66,7 @@ pub(crate) fn steps(catalog: &Catalog, changed: &[Arc<Definition>]) -> Result<Ve
 struct Depths<'a> {
     catalog: &'a Catalog,
     /// `None` while an id is being visited.
-    known: BTreeMap<Id, Option<usize>>,
+    known: LookupMap<Id, Option<usize>>,
 }
 
 impl Depths<'_> {

@@ -1,5 +1,6 @@
 //! Containers, networks and volumes.
 
+use libprocess::collections::Collect;
 use serde::{Deserialize, Serialize};
 
 use super::{Labels, app::SecretRef, isolation::LinuxInfo};
@@ -163,7 +164,7 @@ impl External {
         options
             .filter_map(|(key, value)| Some((key.strip_prefix("dvdi/")?.to_owned(), value.trim().to_owned())))
             .chain(self.size.map(|size| ("size".to_owned(), size.to_string())))
-            .collect()
+            .collect_map()
     }
 }
 

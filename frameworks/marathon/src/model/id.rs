@@ -12,7 +12,7 @@ const INSTANCE: &str = ".instance-";
 const UUID_BYTES: usize = 36;
 
 /// An absolute path such as `/prod/web`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct Id(Arc<str>);
 
 impl Id {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use libprocess::collections::Collect;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -380,7 +381,7 @@ impl PodContainer {
             args: command.argv,
             user: self.user.clone().or_else(|| pod.user.clone()),
             tty: self.tty,
-            env: pod.environment.clone().into_iter().chain(self.environment.clone()).collect(),
+            env: pod.environment.clone().into_iter().chain(self.environment.clone()).collect_map(),
             cpus: self.resources.cpus,
             mem: self.resources.mem,
             disk: self.resources.disk,
@@ -397,7 +398,7 @@ impl PodContainer {
             networks: pod.networks.clone(),
             health_checks: self.health_check.iter().map(|check| self.translate(check)).collect(),
             check: self.check.clone(),
-            labels: pod.labels.clone().into_iter().chain(self.labels.clone()).collect(),
+            labels: pod.labels.clone().into_iter().chain(self.labels.clone()).collect_map(),
             task_kill_grace_period_seconds: self.lifecycle.kill_grace_period_seconds,
             secrets: pod.secrets.clone(),
             ..App::default()

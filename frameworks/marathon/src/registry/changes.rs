@@ -1,12 +1,8 @@
 //! How deployments begin and end. The outer `Result` of these methods ends the leadership; the inner one refuses the request.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-    sync::Arc,
-};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use libprocess::{Context, Exit, time::millis};
+use libprocess::{Context, Exit, collections::Collect, time::millis};
 use mesos_driver::state::{self, StateError, Write};
 use mesos_framework::table;
 use serde_json::json;
@@ -108,7 +104,7 @@ impl Registry {
             None => Edit::remove(),
         };
         let latest = plan.changed.iter().filter(|made| catalog.latest(&made.id) == Some(made));
-        let edits = latest.map(|made| (made.id.clone(), undo(made))).collect();
+        let edits = latest.map(|made| (made.id.clone(), undo(made))).collect_map();
         match self.prepare(edits, rights, true, Some(0)) {
             Ok(prepared) => self.commit(prepared, rights, reason, ctx).await,
             Err(error) => Ok(Err(error)),
@@ -142,7 +138,7 @@ impl Registry {
         let changed = catalog.apply(edits, version, |id| force && state.lock(id).is_some(), |one| rights.sees(one))?;
         let steps = plan::steps(&catalog, &changed)?;
         let locks = changed.iter().filter_map(|definition| state.lock(&definition.id));
-        let conflicts: BTreeMap<_, _> = locks.map(|plan| (plan.record.version, plan.record.clone())).collect();
+        let conflicts = locks.map(|plan| (plan.record.version, plan.record.clone())).collect_map();
         if !force && !conflicts.is_empty() {
             return Err(Error::Locked(conflicts.into_values().map(|record| record.id).collect()));
         }
@@ -161,7 +157,7 @@ impl Registry {
             ));
         }
         if rights.is_confined() {
-            for group in changed.iter().filter_map(|one| one.id.top_level_group()).collect::<BTreeSet<_>>() {
+            for group in changed.iter().filter_map(|one| one.id.top_level_group()).collect_set() {
                 catalog.check_share(&state.catalog, &group, config.max_apps, |one| rights.sees(one))?;
             }
         }
@@ -182,7 +178,7 @@ impl Registry {
 
     /// Keeps one role's stuck deployments from blocking those of all others.
     fn check_group_share(&self, changed: &[Arc<Definition>], share: usize) -> Result<()> {
-        for group in changed.iter().filter_map(|one| one.id.top_level_group()).collect::<BTreeSet<_>>() {
+        for group in changed.iter().filter_map(|one| one.id.top_level_group()).collect_set() {
             let members = group.descendants();
             let running =
                 self.state.running.values().filter(|(plan, _)| plan.affected().any(|one| members.contains(&one.id)));

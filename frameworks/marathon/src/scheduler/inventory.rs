@@ -1,8 +1,8 @@
 //! Reads the master's list of volumes. A task that no instance owns keeps running if it has a volume.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use libprocess::prelude::*;
+use libprocess::{collections::Collect, prelude::*};
 use mesos_framework::volumes::{
     Unknown,
     inventory::{Inventory, Listing},
@@ -46,13 +46,14 @@ impl Scheduler {
             self.note_unknown(unknown.clone());
         }
         reservations.retain(|unknown| !unknown.reserved.volume_ids().is_empty());
-        let kept = BTreeSet::from_iter(reservations.iter().flat_map(|unknown| unknown.tasks.clone()));
+        let kept = reservations.iter().flat_map(|unknown| unknown.tasks.clone()).collect_set();
         reservations.retain(|unknown| unknown.reserved.framework_id == unknown.offer.framework_id.as_str());
 
         let mut volumes = self.shared.volumes.lock();
         let unknown_tasks = volumes.inventory.finish(is_complete, ctx.clock().now());
         if is_complete {
-            volumes.ownerless = reservations.into_iter().map(|unknown| (unknown.reserved.owner.clone(), unknown)).collect();
+            volumes.ownerless =
+                reservations.into_iter().map(|unknown| (unknown.reserved.owner.clone(), unknown)).collect_map();
         }
         drop(volumes);
         for task in unknown_tasks.iter().filter(|task| !kept.contains(*task)) {

@@ -11,7 +11,10 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use libprocess::prelude::*;
+use libprocess::{
+    collections::{Collect, LookupMap},
+    prelude::*,
+};
 use mesos_framework::{
     offers::{AgentOffers, RoleChange, Work},
     volumes::{Reserved, Unknown},
@@ -76,7 +79,7 @@ pub(crate) struct Batch {
 #[derive(Default)]
 pub(super) struct LaunchQueue {
     waiting: BTreeMap<u64, Id>,
-    positions: BTreeMap<Id, u64>,
+    positions: LookupMap<Id, u64>,
     next_position: u64,
     pending: BTreeMap<OfferId, Offer>,
     /// During a pass, the first position that has not seen its offers.
@@ -156,7 +159,7 @@ impl Scheduler {
 
     /// `--mesos_role`, and the roles of groups. An unused role stays, so that its reservations are offered for release.
     fn roles(&self) -> BTreeSet<Role> {
-        self.group_roles.union(self.subscription.roles()).cloned().collect()
+        self.group_roles.union(self.subscription.roles()).cloned().collect_set()
     }
 
     fn update_subscription(&mut self, ctx: &mut Context<Self>) {

@@ -1,7 +1,8 @@
 //! Creates a stack or changes its revision, and says what that changes.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
+use libprocess::collections::Collect;
 use mesos_driver::{
     access::{Caller, Workload},
     json,
@@ -25,7 +26,7 @@ use crate::{
 pub(crate) fn read_request(call: &Call<'_>) -> Result<UpRequest, ApiError> {
     let body = json::parse(&call.request.body)?;
     let options = body["options"].as_object().cloned().unwrap_or_default();
-    Ok(UpRequest { options: options.into_iter().collect(), ..json::from_value(&body)? })
+    Ok(UpRequest { options: options.into_iter().collect_map(), ..json::from_value(&body)? })
 }
 
 pub(crate) fn up(services: &mut Services, call: &Call<'_>, request: UpRequest, step: &mut Step) -> Result<Plan, ApiError> {
@@ -283,7 +284,7 @@ fn plan(stack: &Deployment, next: &Revision, number: u64, set: &Options, step: &
             changes.push(format!("scale {name} from {} to {count} {instances}", running.instance_count()));
         }
         let (before, after) = (running.spec.task_members(), spec.task_members());
-        let members = BTreeSet::from_iter(before.keys().chain(after.keys()));
+        let members = before.keys().chain(after.keys()).collect_set();
         let changed = Vec::from_iter(members.into_iter().filter(|key| before.get(*key) != after.get(*key)).cloned());
         if !changed.is_empty() {
             changes.push(format!("update the instances of {name}, for {}", changed.join(", ")));

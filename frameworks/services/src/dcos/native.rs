@@ -1,6 +1,7 @@
 //! Presents the catalogue's own packages in the Universe format, and installs them as stacks.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
+use libprocess::collections::Collect;
 use mesos_framework::prelude::*;
 use serde_json::{Map, Value, json};
 
@@ -74,7 +75,7 @@ pub(super) fn install(
         name: name.map(|name| name.trim_start_matches('/').to_owned()),
         package: Some(view.name.clone()),
         version: Some(view.package.version.clone()),
-        options: options.into_iter().collect(),
+        options: options.into_iter().collect_map(),
         only_new: !is_dry_run,
         dry_run: is_dry_run,
         ..UpRequest::default()

@@ -1,9 +1,7 @@
 //! Asks some agents whether they can get a revision's programs, before anything is created.
 
-use std::collections::BTreeSet;
-
 use futures_util::future::join_all;
-use libprocess::{Node, http::Request};
+use libprocess::{Node, collections::Collect, http::Request};
 use mesos_fetcher::programs::{Query, Verdict};
 use mesos_framework::{capacity, http::Answer, offers::Demand, prelude::*};
 use serde_json::json;
@@ -86,7 +84,7 @@ fn apply(
 }
 
 fn overridden_options(next: &Revision) -> Vec<Finding> {
-    let names = BTreeSet::from_iter(next.services.values().flat_map(|spec| &spec.program.overridden_options));
+    let names = next.services.values().flat_map(|spec| &spec.program.overridden_options).collect_set();
     let warn = |name| Finding {
         message: format!("the option {name} installs nothing while path, url or image is set"),
         is_fatal: false,

@@ -14,6 +14,7 @@ mod schedule;
 
 use std::{collections::BTreeSet, time::Duration};
 
+use libprocess::collections::Collect;
 use mesos_executors::{backups::Manifest, command::requests::Reply};
 use mesos_framework::prelude::*;
 use serde::{Deserialize, Serialize};
@@ -242,7 +243,7 @@ impl Service {
         let all = BTreeSet::from_iter(0..self.index_limit());
         operation.pending = match operation.stage {
             Stage::Stop => BTreeSet::new(),
-            Stage::Find => self.ready().chain([operation.worker]).collect(),
+            Stage::Find => self.ready().chain([operation.worker]).collect_set(),
             Stage::Load => all,
             Stage::Save | Stage::Verify if self.spec.service.copies_volumes() => all,
             _ => BTreeSet::from([operation.worker]),

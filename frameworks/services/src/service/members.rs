@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use libprocess::collections::Collect;
 use mesos_framework::replicas::{Replicas, Site};
 use mesos_protocol::messages::task_nodes::keyed;
 use minijinja::{Value, value::Serde};
@@ -40,14 +41,14 @@ impl Member {
     }
 
     fn new(spec: &Spec, index: u32, host: &str, hostname: &str, numbers: &[u16]) -> Member {
-        let ports: BTreeMap<String, u16> = spec.port_names().cloned().zip(numbers.iter().copied()).collect();
+        let ports: BTreeMap<String, u16> = spec.port_names().cloned().zip(numbers.iter().copied()).collect_map();
         let bracketed = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
         Member {
             index,
             name: format!("{}-{index}", spec.name),
             host: host.to_owned(),
             hostname: hostname.to_owned(),
-            addresses: ports.iter().map(|(name, port)| (name.clone(), format!("{bracketed}:{port}"))).collect(),
+            addresses: ports.iter().map(|(name, port)| (name.clone(), format!("{bracketed}:{port}"))).collect_map(),
             first_port: spec.port_names().next().cloned(),
             domain: None,
             ports,
@@ -136,7 +137,7 @@ impl Surroundings {
         if spec.service.stateful {
             values.insert("peers", Serde(peers).into());
         } else if spec.uses_peers {
-            stateless_peers = Some(peers.iter().map(|peer| (peer.index, Serde(peer).into())).collect());
+            stateless_peers = Some(peers.iter().map(|peer| (peer.index, Serde(peer).into())).collect_map());
         }
         let keyed = spec.service.keyed.then(|| keyed::Settings {
             instance: 0,

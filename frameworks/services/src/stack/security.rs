@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use libprocess::collections::Collect;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -44,7 +45,7 @@ impl Security {
             variables.push(Security::AUTHORITY.to_owned());
         }
         let name = |variable: &str| format!("{}/{}.{}", stack.role, stack.name, variable.to_lowercase());
-        variables.iter().map(|variable| (variable.clone(), name(variable))).collect()
+        variables.iter().map(|variable| (variable.clone(), name(variable))).collect_map()
     }
 
     pub(crate) fn validate(&self, service: &Service) -> Result<(), String> {

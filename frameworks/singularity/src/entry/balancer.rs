@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use libprocess::collections::Collect;
 use mesos_framework::{
     fetch::{Fetch, Fetched},
     prelude::*,
@@ -90,7 +91,7 @@ impl Entry {
             return false;
         }
         let (wanted, upstreams) = (self.wanted_upstreams(step), &self.record.balancer.upstreams);
-        let removed = BTreeSet::from_iter(upstreams.keys().filter(|id| !wanted.contains(*id)).cloned());
+        let removed = upstreams.keys().filter(|id| !wanted.contains(*id)).cloned().collect_set();
         let added = wanted.into_iter().filter(|id| !upstreams.contains_key(id));
         let added = BTreeMap::from_iter(added.map(|id| (id.clone(), self.upstream(&self.tasks[&id]))));
         if added.is_empty() && removed.is_empty() && !self.record.balancer.is_deletion_due() {
@@ -119,7 +120,7 @@ impl Entry {
             let old = if is_switching { None } else { replica.old.as_ref() };
             replica.run.iter().chain(old)
         });
-        runs.filter_map(|run| self.tasks.get(&run.task)).filter(is_wanted).map(|task| task.id.clone()).collect()
+        runs.filter_map(|run| self.tasks.get(&run.task)).filter(is_wanted).map(|task| task.id.clone()).collect_set()
     }
 
     fn upstream(&self, task: &TaskRecord) -> Upstream {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use libprocess::collections::Collect;
 use mesos_framework::{container, prelude::*};
 use mesos_protocol::{container as mesos, values::Labels};
 
@@ -112,7 +113,7 @@ impl ContainerInfo {
         let literal = self.docker_mappings().filter(|mapping| mapping.host_port_type != Some(PortType::FromOffer));
         let others =
             self.network_infos.iter().flat_map(|network| &network.port_mappings).flatten().map(|mapping| mapping.host_port);
-        literal.map(|mapping| mapping.host_port).chain(others.filter(|port| *port >= num_ports)).collect()
+        literal.map(|mapping| mapping.host_port).chain(others.filter(|port| *port >= num_ports)).collect_set()
     }
 
     pub(crate) fn validate(&self, num_ports: u16) -> Result<(), ApiError> {

@@ -1,8 +1,8 @@
 //! An actor behind a stable name: chooses a ready copy for each request.
 
-use std::{collections::BTreeMap, fmt::Debug, marker::PhantomData, net::SocketAddr, sync::Arc, time::Duration};
+use std::{fmt::Debug, marker::PhantomData, net::SocketAddr, sync::Arc, time::Duration};
 
-use libprocess::{ConnectError, Name, prelude::*};
+use libprocess::{ConnectError, Name, collections::LookupMap, prelude::*};
 use mesos_driver::binding::until;
 use mesos_protocol::messages::task_nodes::Refusal;
 use parking_lot::Mutex;
@@ -42,7 +42,7 @@ struct Cache {
     /// Why the last lookup failed.
     refusal: Option<Refusal>,
     /// Until when each copy is avoided.
-    failed: BTreeMap<SocketAddr, Duration>,
+    failed: LookupMap<SocketAddr, Duration>,
     turn: usize,
 }
 
@@ -65,7 +65,7 @@ impl<M: Wire + Debug> Named<M> {
     pub(super) fn new(client: Client, nodes: &str, actor: &str, addresses: Vec<SocketAddr>) -> Named<M> {
         // Clients that send one request each must not all choose the same copy.
         let turn = client.node.random().below(addresses.len().max(1) as u64) as usize;
-        let cache = Cache { addresses, expires: client.now() + CACHE_TIME, refusal: None, failed: BTreeMap::new(), turn };
+        let cache = Cache { addresses, expires: client.now() + CACHE_TIME, refusal: None, failed: LookupMap::new(), turn };
         Named {
             client,
             nodes: nodes.into(),

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::prelude::*;
+use libprocess::{collections::Collect, prelude::*};
 use parking_lot::Mutex;
 
 use super::{Host, Message};
@@ -105,7 +105,7 @@ impl Peers {
 
     pub(super) fn poll(&mut self, ctx: &mut Context<Host>) {
         let node = ctx.node();
-        let mut addresses: BTreeSet<Address> = node.group_pids(&self.group).iter().map(Pid::address).collect();
+        let mut addresses: BTreeSet<Address> = node.group_pids(&self.group).iter().map(Pid::address).collect_set();
         // Gossip can take seconds to spread, and a stopping node leaves the group before it hands its partitions over.
         addresses.extend(self.live().flat_map(|peer| peer.report.hosts.iter().cloned()));
         self.conflicts.retain(|address, _| addresses.contains(address));

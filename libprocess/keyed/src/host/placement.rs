@@ -6,6 +6,8 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
+use libprocess::collections::Collect;
+
 use super::peers::Peers;
 use crate::{
     config::REPLICAS,
@@ -44,7 +46,7 @@ fn choose(partition: u32, partitions: u32, mut candidates: Vec<Candidate<'_>>) -
 /// The instances that should hold a partition, its preferred leader first. An instance that is down keeps its place.
 pub(super) fn wanted(partition: u32, members: &[Member], peers: &Peers) -> Vec<u32> {
     let partitions = peers.own().partitions;
-    let voters: BTreeSet<u32> = members.iter().filter(|member| member.voter).map(|member| member.instance).collect();
+    let voters: BTreeSet<u32> = members.iter().filter(|member| member.voter).map(|member| member.instance).collect_set();
     if voters.iter().any(|voter| peers.get(*voter).is_none() && !peers.is_removed(*voter)) {
         let mut unchanged = Vec::from_iter(voters);
         unchanged.sort_by_key(|instance| distance(partition, partitions, *instance));

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, iter, net::SocketAddr, time::Duration};
 
-use libprocess::prelude::*;
+use libprocess::{collections::LookupMap, prelude::*};
 
 use super::{Args, Message, RETRY_INTERVAL, Router};
 use crate::{
@@ -34,7 +34,7 @@ pub(super) struct Routes {
     formats: Vec<Format>,
     /// 0 until an instance has answered.
     partitions: u32,
-    destinations: BTreeMap<u32, Destination>,
+    destinations: LookupMap<u32, Destination>,
     /// One that fails a poll is dropped, until another instance or a lookup names it again.
     instances: BTreeMap<SocketAddr, Instance>,
     last_failure: Option<(SocketAddr, AskError)>,
@@ -50,7 +50,7 @@ impl Routes {
             formats: iter::once(args.wire).chain(older).map(Format::of).collect(),
             args,
             partitions: 0,
-            destinations: BTreeMap::new(),
+            destinations: LookupMap::new(),
             instances: BTreeMap::new(),
             last_failure: None,
             next_search: Duration::ZERO,

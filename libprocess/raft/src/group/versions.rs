@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, convert::Infallible, future::pending, net::SocketAddr, sync::Arc};
 
 use futures_util::future::join_all;
-use libprocess::{Life, wire::layout::Layouts};
+use libprocess::{Life, collections::Collect, wire::layout::Layouts};
 
 use super::Group;
 use crate::{
@@ -32,7 +32,7 @@ pub(super) struct LeaderLayouts {
 impl Group {
     /// Refuses entries that this node would misread, before they are stored.
     pub(super) async fn check_entries(&self, leader: Caller, term: u64, entries: &[Entry]) -> Result<(), Rejection> {
-        let versions: BTreeSet<u16> = entries.iter().filter_map(Entry::command).map(|command| command.version).collect();
+        let versions: BTreeSet<u16> = entries.iter().filter_map(Entry::command).map(|command| command.version).collect_set();
         let Some(newest) = versions.last() else { return Ok(()) };
         let schema = &self.store.schema;
         schema

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, io};
 
 use libprocess::{
     WireType,
+    collections::Collect,
     journal::layouts,
     time::millis,
     wire::layout::{LayoutError, Layouts},
@@ -59,7 +60,7 @@ impl Store {
             snapshot.check_stored(header.schema.version, &contents.layouts)?;
         }
         let unapplied = contents.entries.range(header.last.map_or(0, |last| last.index + 1)..);
-        let versions: BTreeSet<u16> = unapplied.filter_map(|(_, entry)| Some(entry.command()?.version)).collect();
+        let versions: BTreeSet<u16> = unapplied.filter_map(|(_, entry)| Some(entry.command()?.version)).collect_set();
         versions.into_iter().try_for_each(|version| self.types.command.check_stored(version, &contents.layouts))
     }
 

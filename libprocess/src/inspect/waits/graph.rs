@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use libprocess_wire::Address;
 
 use super::{Cause, DEADLOCK_MS, Explanation, Kind, Report, Step, Wait, report::BusyActor};
+use crate::collections::Collect;
 
 /// The nodes that are asked beyond the first ones, because a wait leads there.
 const FOLLOWED_NODES_MAX: usize = 64;
@@ -51,9 +52,9 @@ impl Graph {
         for (node, name) in names {
             by_name.entry(name).or_default().push(node);
         }
-        let tasks = by_name.values().flatten().copied().collect();
+        let tasks = by_name.values().flatten().copied().collect_set();
         let unique = by_name.into_iter().filter(|(_, nodes)| nodes.len() == 1);
-        Graph { reports: BTreeMap::new(), tasks, names: unique.map(|(name, nodes)| (nodes[0], name)).collect() }
+        Graph { reports: BTreeMap::new(), tasks, names: unique.map(|(name, nodes)| (nodes[0], name)).collect_map() }
     }
 
     /// Asks `nodes`, and then the nodes that the waits in this graph lead to.
@@ -75,7 +76,7 @@ impl Graph {
 
     fn unasked_targets(&self) -> BTreeSet<SocketAddr> {
         let targets = self.actors().flat_map(|(_, actor)| &actor.awaits).filter_map(|wait| wait.node);
-        targets.filter(|node| !self.reports.contains_key(node)).collect()
+        targets.filter(|node| !self.reports.contains_key(node)).collect_set()
     }
 
     fn actors(&self) -> impl Iterator<Item = (Id<'_>, &BusyActor)> {
@@ -99,7 +100,7 @@ impl Graph {
         let mut findings = self.cycles(DEADLOCK_MS);
         let held_up = self.actors().filter(|(_, actor)| actor.queue > 0);
         let blockers: BTreeSet<Id<'_>> =
-            held_up.filter_map(|((node, _), actor)| Some((node, actor.blocked_by.as_deref()?))).collect();
+            held_up.filter_map(|((node, _), actor)| Some((node, actor.blocked_by.as_deref()?))).collect_set();
         let mut candidates = Vec::new();
         for (id, actor) in self.actors() {
             let is_long = actor.current_ms >= STUCK_MS;

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::{BLOCKED_MS, Kind};
 use crate::{
     actor::awaited::Awaited,
+    collections::Collect,
     inspect::preview::{self, READY},
     mailbox::AnySlot,
     node::NodeCore,
@@ -135,6 +136,6 @@ fn describe(slot: &dyn AnySlot, mut waits: Vec<Arc<Awaited>>, blocked_by: Option
         queue,
         capacity,
         asked_by: head.asked_by().map(sender),
-        queued: queued.into_iter().map(|(from, variant)| (sender(from), variant)).collect(),
+        queued: queued.into_iter().map(|(from, variant)| (sender(from), variant)).collect_map(),
     }
 }

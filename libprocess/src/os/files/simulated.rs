@@ -24,6 +24,7 @@ use parking_lot::Mutex;
 
 use super::{Appender, Disk, Entry, Io, RandomAccess, temporary, told};
 use crate::{
+    collections::LookupMap,
     engine::{Rng, sim::World},
     testing::Faults,
     transport::notify::Notify,
@@ -144,7 +145,7 @@ struct State {
     /// Incremented by each crash, which invalidates earlier handles.
     life: u64,
     /// Held lock files, with the incarnation that locked each.
-    kept: BTreeMap<PathBuf, u64>,
+    kept: LookupMap<PathBuf, u64>,
 }
 
 /// The simulated disk of one address. Clones are the same disk.
@@ -185,7 +186,7 @@ impl SimDisk {
             steps: 0,
             halt: None,
             life: 0,
-            kept: BTreeMap::new(),
+            kept: LookupMap::new(),
         };
         SimDisk { state: Arc::new(Mutex::new(state)), world: world.clone(), faults: faults.clone(), lock: None }
     }

@@ -21,6 +21,7 @@ use nix::{
 use parking_lot::{Mutex, MutexGuard};
 
 use super::sys;
+use crate::collections::Collect;
 
 /// Polling interval on kernels without pidfds (before 5.3).
 const LOOK_MS: u16 = 20;
@@ -86,7 +87,7 @@ pub(super) fn enter(pid: i32) -> Answer<io::Result<ExitStatus>> {
 fn serve(waiter: &Waiter, ear: &OwnedFd) {
     let mut children: BTreeMap<i32, Awaited> = BTreeMap::new();
     loop {
-        children.append(&mut waiter.new.lock().drain(..).collect());
+        children.append(&mut waiter.new.lock().drain(..).collect_map());
         let ended: Vec<i32> = children.keys().copied().filter(|pid| !is_running(*pid)).collect();
         for pid in ended {
             if let Some(child) = children.remove(&pid) {

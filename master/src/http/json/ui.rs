@@ -9,8 +9,8 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use libprocess::http::Response;
 use libprocess::ui::Listing;
+use libprocess::{collections::Collect, http::Response};
 use mesos_http::legacy::{self, merge};
 use mesos_protocol::agent::{AgentInfo, Domain};
 use mesos_protocol::labels::FrameworkLabel;
@@ -243,7 +243,7 @@ impl<'a> Renderer<'a> {
             });
         }
         let shown = || agents.iter().skip(listing.offset).take(listing.limit);
-        let mut blocks: BTreeMap<_, Vec<Value>> = shown().map(|agent| (&agent.id, Vec::new())).collect();
+        let mut blocks: BTreeMap<_, Vec<Value>> = shown().map(|agent| (&agent.id, Vec::new())).collect_map();
         self.matching_tasks().for_each(&mut |entry| {
             let task = &*entry.task;
             if let Some(blocks) = blocks.get_mut(&task.agent_id)

@@ -5,6 +5,7 @@ use std::{
     fmt,
 };
 
+use libprocess::collections::Collect;
 use mesos_protocol::roles::Role;
 use serde::{Deserialize, Serialize};
 
@@ -240,7 +241,8 @@ impl User {
 
     /// The Unix user that it may run as in a role, if there is exactly one.
     pub fn only_run_as(&self, role: &Role) -> Option<String> {
-        let users: BTreeSet<&String> = lineage(role.as_str()).filter_map(|role| self.roles.get(role)).flatten().collect();
+        let users: BTreeSet<&String> =
+            lineage(role.as_str()).filter_map(|role| self.roles.get(role)).flatten().collect_set();
         users.first().filter(|_| users.len() == 1).map(|user| user.to_string())
     }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, io};
 
-use libprocess::os::process::Account;
+use libprocess::{collections::Collect, os::process::Account};
 use mesos_protocol::{
     checks::IpProtocol,
     container::{DockerInfo, DockerNetwork, IpcMode, Seccomp},
@@ -182,7 +182,7 @@ pub(super) fn variables(command: &CommandInfo) -> io::Result<Vec<(String, String
 }
 
 fn environment(request: &Request, name: &str) -> io::Result<BTreeMap<String, String>> {
-    let mut environment: BTreeMap<_, _> = request.executor_environment.unwrap_or_default().iter().cloned().collect();
+    let mut environment = request.executor_environment.unwrap_or_default().iter().cloned().collect_map();
     let sandbox = request.flags.sandbox_directory.display().to_string();
     // The image has its own.
     environment.remove("PATH");

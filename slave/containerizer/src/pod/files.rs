@@ -4,7 +4,7 @@
 //! moves to a new directory, so all files of a volume change at once.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     fs::{self, Permissions},
     hash::{DefaultHasher, Hash, Hasher},
     io,
@@ -12,6 +12,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use libprocess::collections::Collect;
 use nix::mount::{MntFlags, umount2};
 use serde::{Deserialize, Serialize};
 
@@ -109,7 +110,7 @@ impl Store {
             fs::rename(volume.join(NEXT), volume.join(CURRENT))?;
         }
 
-        let mut unlinked = BTreeSet::from_iter(files.keys().filter_map(|path| path.split('/').next()));
+        let mut unlinked = files.keys().filter_map(|path| path.split('/').next()).collect_set();
         for entry in fs::read_dir(volume)? {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();

@@ -11,6 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use libprocess::collections::Collect;
 use parking_lot::Mutex;
 
 use super::{identity, trash};
@@ -105,7 +106,7 @@ fn admit(directory: &Path, users: impl Iterator<Item = u32>) -> io::Result<()> {
     let admitted = entries.iter().filter(|entry| entry.starts_with(&USER.to_le_bytes()));
     let admitted = admitted.filter_map(|entry| entry.last_chunk().copied().map(u32::from_le_bytes));
     // The kernel wants the entries in this order, and the users sorted.
-    let users: BTreeSet<u32> = admitted.chain(users).collect();
+    let users: BTreeSet<u32> = admitted.chain(users).collect_set();
     let mut entries = vec![(OWNER, 0o7, NO_ID)];
     entries.extend(users.into_iter().map(|user| (USER, SEARCH, user)));
     entries.extend([(GROUP, 0, NO_ID), (MASK, SEARCH, NO_ID), (OTHERS, 0, NO_ID)]);

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use libprocess::collections::Collect;
 use mesos_framework::prelude::*;
 
 use super::{Difference, Update};
@@ -32,7 +33,7 @@ impl Job {
         step: &mut Step,
     ) -> Result<JobUpdateSummary, ApiError> {
         let earlier = |instance: &u32| (*instance, self.state.instances[instance]);
-        let initial = difference.updated.union(&difference.removed).map(earlier).collect();
+        let initial = difference.updated.union(&difference.removed).map(earlier).collect_map();
         let mut update = Update {
             version: self.add_config(&request.task_config, step)?,
             summary: JobUpdateSummary {
@@ -201,7 +202,7 @@ impl Job {
         let initial = self.config_groups(update.initial.iter().map(|(instance, version)| (*instance, *version)));
         let state = |config, instances| InstanceTaskConfig { task: show(config), instances };
         let instructions = JobUpdateInstructions {
-            initial_state: initial.iter().map(|group| state(&group.config, group.instances.clone())).collect(),
+            initial_state: initial.iter().map(|group| state(&group.config, group.instances.clone())).collect_set(),
             desired_state: Some(state(self.config(update.version), ranges(update.changed.iter().copied())))
                 .filter(|desired| !desired.instances.is_empty()),
             settings: update.settings.clone(),

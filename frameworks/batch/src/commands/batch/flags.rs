@@ -3,6 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
+use libprocess::collections::Collect;
 use mesos_access::secrets::SecretName;
 use mesos_client::{
     failure::Failure,
@@ -96,8 +97,8 @@ impl JobFlags {
             gpus: self.gpus,
             image: self.image.clone(),
             fetch: self.fetch.clone(),
-            env: self.variables.iter().cloned().collect(),
-            secrets: self.secrets.iter().map(|(variable, secret)| (variable.clone(), secret.to_string())).collect(),
+            env: self.variables.iter().cloned().collect_map(),
+            secrets: self.secrets.iter().map(|(variable, secret)| (variable.clone(), secret.to_string())).collect_map(),
             constraints: self.constraints.clone(),
             retries: self.retries,
             time_limit: self.time_limit.map(|limit| limit.as_secs_f64()),

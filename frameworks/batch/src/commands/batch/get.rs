@@ -2,7 +2,6 @@
 
 use std::{
     cell::Cell,
-    collections::BTreeMap,
     io::{self, Write},
     net::SocketAddr,
     path::PathBuf,
@@ -10,7 +9,10 @@ use std::{
 };
 
 use clap::Args;
-use libprocess::time::{millis, secs};
+use libprocess::{
+    collections::LookupMap,
+    time::{millis, secs},
+};
 use mesos_client::{
     failure::Failure,
     output::{self, complain},
@@ -182,7 +184,7 @@ pub(super) struct Collector<'a> {
     /// How long to wait for an agent.
     timeout: Duration,
     /// When each executor's sandbox could not be read.
-    unreadable: BTreeMap<u32, Duration>,
+    unreadable: LookupMap<u32, Duration>,
     result: Copied,
 }
 
@@ -214,7 +216,7 @@ impl<'a> Collector<'a> {
             first_wanted: 0,
             copied_tasks: 0,
             timeout: Duration::ZERO,
-            unreadable: BTreeMap::new(),
+            unreadable: LookupMap::new(),
             result: Copied { directory: destination.to.clone(), ..Copied::default() },
         })
     }

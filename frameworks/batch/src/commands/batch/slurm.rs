@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use libprocess::collections::Collect;
 use mesos_protocol::units::parse_duration;
 
 use super::flags::parse_job;
@@ -68,7 +69,7 @@ pub(super) fn add_dependencies(spec: &mut JobSpec, text: &str) -> Result<(), Str
 /// Reads `ALL`, `NONE`, `NAME` and `NAME=VALUE`, separated by commas. Variables that the job has already stay.
 pub(super) fn export(spec: &mut JobSpec, text: &str) -> Result<(), String> {
     let own = std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-    for (name, value) in select_variables(text, &own.collect())? {
+    for (name, value) in select_variables(text, &own.collect_map())? {
         if !spec.secrets.contains_key(&name) {
             spec.env.entry(name).or_insert(value);
         }

@@ -1,6 +1,7 @@
 //! Sends a stack or a package to the scheduler, and reports what that changes.
 
 use clap::Args;
+use libprocess::collections::Collect;
 use mesos_client::{deploy::preview, failure::Failure, output, table::printable};
 use serde_json::{Value, json};
 
@@ -43,7 +44,7 @@ fn parse_assignment(text: &str) -> Result<(String, String), &'static str> {
 impl OptionFlags {
     pub(crate) fn options(&self) -> Options {
         let unset = self.unset.iter().map(|name| (name.clone(), Value::Null));
-        unset.chain(self.set.iter().map(|(name, value)| (name.clone(), value.as_str().into()))).collect()
+        unset.chain(self.set.iter().map(|(name, value)| (name.clone(), value.as_str().into()))).collect_map()
     }
 }
 

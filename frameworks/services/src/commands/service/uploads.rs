@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use libprocess::collections::Collect;
 use mesos_client::{failure::Failure, upload};
 
 use super::client::Client;
@@ -12,7 +13,7 @@ pub(super) async fn attach(client: &Client, file: &Path, stack: &StackFile, requ
     let directory = file.parent().unwrap_or(Path::new(""));
     let paths = stack.upload_paths();
     let local = upload::read(paths.iter().map(|path| directory.join(path)).collect()).await?;
-    request.uploads = paths.into_iter().zip(local.iter().map(|file| file.upload.clone())).collect();
+    request.uploads = paths.into_iter().zip(local.iter().map(|file| file.upload.clone())).collect_map();
     if local.is_empty() || request.dry_run {
         return Ok(());
     }

@@ -7,6 +7,7 @@ use std::{
 };
 
 use clap::Args;
+use libprocess::collections::Collect;
 use mesos_client::{deploy::MIN_UPTIME, failure::Failure, logs::excerpt, rest::Wait, table::printable};
 use mesos_protocol::units::{display_duration, parse_duration};
 
@@ -108,7 +109,7 @@ pub(super) async fn until_ready(
 async fn watch_uptime(client: &Client, ready: &StackView, uptime: Duration) -> Result<(), Failure> {
     let wait = Wait::new(&client.cluster().node, Some(uptime));
     let instances = ready.services.iter().flat_map(|service| &service.instances);
-    let restarts: BTreeMap<&String, u32> = instances.map(|instance| (&instance.name, instance.restarts)).collect();
+    let restarts: BTreeMap<&String, u32> = instances.map(|instance| (&instance.name, instance.restarts)).collect_map();
     while !restarts.is_empty() && !wait.is_over() {
         wait.pause().await;
         let stack: StackView = client.poll(&format!("stacks/{}", ready.name)).await?;

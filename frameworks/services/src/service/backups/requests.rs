@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use libprocess::collections::Collect;
 use mesos_executors::{
     backups::{Action, FORMAT, Manifest, Transfer},
     command::requests::Request,
@@ -99,7 +100,7 @@ impl Service {
 
     fn program_versions(&self) -> BTreeMap<String, String> {
         let names = self.spec.rules.iter().filter(|(_, option)| !option.upgrades.is_empty()).map(|(name, _)| name);
-        names.filter_map(|name| Some((name.clone(), self.spec.options.get(name)?.as_str()?.to_owned()))).collect()
+        names.filter_map(|name| Some((name.clone(), self.spec.options.get(name)?.as_str()?.to_owned()))).collect_map()
     }
 
     fn manifest(&self, operation: &Operation) -> Manifest {

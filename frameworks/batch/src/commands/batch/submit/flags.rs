@@ -10,6 +10,7 @@ use std::{
 };
 
 use clap::{ArgMatches, Args, Command, FromArgMatches, parser::ValueSource};
+use libprocess::collections::Collect;
 use mesos_client::failure::Failure;
 use mesos_protocol::units::parse_duration;
 
@@ -220,7 +221,7 @@ struct Given(BTreeSet<String>);
 impl FromArgMatches for Given {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Given, clap::Error> {
         let given = matches.ids().filter(|id| matches.value_source(id.as_str()) != Some(ValueSource::DefaultValue));
-        Ok(Given(given.map(ToString::to_string).collect()))
+        Ok(Given(given.map(ToString::to_string).collect_set()))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
