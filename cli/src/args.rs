@@ -517,8 +517,10 @@ pub(crate) fn read(mut line: Vec<OsString>) -> Result<Cli, clap::Error> {
 }
 
 fn parse(line: Vec<OsString>) -> Result<Cli, clap::Error> {
-    let is_run = line.get(1).is_some_and(|word| word == "run");
-    let mut definition = if is_run { with_spellings(RunOnly::command()) } else { command() };
+    let mut definition = match line.get(1).and_then(|word| word.to_str()) {
+        Some("run") => spelling::as_in_mesos(RunOnly::command()),
+        first_word => command_for(first_word),
+    };
     if line.iter().any(|word| word == "-h") {
         definition = help::short(definition);
     }
@@ -529,11 +531,16 @@ fn parse(line: Vec<OsString>) -> Result<Cli, clap::Error> {
 
 /// The clap definition of the whole program.
 pub(crate) fn command() -> clap::Command {
-    help::common(with_spellings(watch::add_flag(deploy::add_flags(Cli::command()))))
+    command_for(None)
 }
 
-fn with_spellings(command: clap::Command) -> clap::Command {
-    spelling::as_in_mesos(mesos_driver::same_dashes(command))
+/// If `first_word` is a command, the other commands' flags get no further spellings, since adding those slows down the start.
+fn command_for(first_word: Option<&str>) -> clap::Command {
+    let root = help::common(watch::add_flag(deploy::add_flags(Cli::command())));
+    match first_word {
+        Some(name) if root.get_subcommands().any(|command| command.get_name() == name) => spelling::only_for(root, name),
+        _ => spelling::as_in_mesos(root),
+    }
 }
 
 #[cfg(test)]

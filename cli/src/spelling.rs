@@ -5,12 +5,22 @@ use mesos_daemon::spelling::{variable, with_variables};
 
 /// A command, and those below it, with the Mesos spellings of its flags.
 pub(crate) fn as_in_mesos(command: Command) -> Command {
+    with_own_spellings(command).mut_subcommands(as_in_mesos)
+}
+
+/// Like [`as_in_mesos`], for the root and one of its subcommands.
+pub(crate) fn only_for(root: Command, name: &str) -> Command {
+    with_own_spellings(root)
+        .mut_subcommands(|command| if command.get_name() == name { as_in_mesos(command) } else { command })
+}
+
+fn with_own_spellings(command: Command) -> Command {
     let prefix = match command.get_name() {
         // `MESOS_PORT` and `MESOS_DOMAIN` mean something else.
         name @ ("dns" | "lb") => variable(name),
         _ => "MESOS".to_owned(),
     };
-    with_variables(command, &prefix).mut_subcommands(as_in_mesos)
+    with_variables(command.mut_args(mesos_driver::with_both_spellings), &prefix)
 }
 
 #[cfg(test)]

@@ -80,7 +80,8 @@ pub fn same_dashes(command: Command) -> Command {
     command.mut_args(with_both_spellings).mut_subcommands(same_dashes)
 }
 
-fn with_both_spellings(flag: Arg) -> Arg {
+/// Like [`same_dashes`], for one flag.
+pub fn with_both_spellings(flag: Arg) -> Arg {
     let names = flag.get_long().into_iter().chain(flag.get_all_aliases().unwrap_or_default());
     let spelled = names.flat_map(|name| [name.replace('_', "-"), name.replace('-', "_")]);
     let own = flag.get_long().map(str::to_owned);

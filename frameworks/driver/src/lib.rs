@@ -48,6 +48,8 @@ pub use driver::Driver;
 pub use event::{DeferredUpdate, Event, Update};
 #[doc(hidden)]
 pub use flags::Planted;
+#[doc(hidden)]
+pub use flags::with_both_spellings;
 pub use flags::{Flags, masters, same_dashes};
 pub use mesos_protocol::messages::MASTER_PORT;
 #[doc(hidden)]
