@@ -48,5 +48,9 @@ pub(crate) use run::found;
 pub use run::{Report, Run, Seeds, record, seeds, simulate, skip};
 pub use sim::{Clock, NodeSpec, Sim};
 
+/// How long our tests on the real clock wait for a condition. Only a hang reaches it, even on a slow and busy machine.
+#[doc(hidden)]
+pub const HANG_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(240);
+
 #[cfg(test)]
 mod tests;

@@ -19,6 +19,7 @@ use std::{
 use libprocess::{
     os::blocking,
     prelude::*,
+    testing::HANG_TIMEOUT,
     testing::{seeds, simulate},
 };
 
@@ -157,7 +158,7 @@ async fn gives(who: usize, bank: Address, closes: Arc<AtomicBool>, confirmations
                 }
                 break;
             }
-            assert!(begun.elapsed() < secs(60), "nobody answers to transfer {number}");
+            assert!(begun.elapsed() < HANG_TIMEOUT, "nobody answers to transfer {number}");
             // A new node does not wait for the end of a connection that was being made when the bank was killed.
             node.shut_down(Duration::ZERO).await;
             node = customer().await;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use libprocess::{keys::ClusterKey, prelude::*};
+use libprocess::{keys::ClusterKey, prelude::*, testing::HANG_TIMEOUT};
 
 /// Messages are 64 KB long.
 const BYTES: usize = 64 << 10;
@@ -13,7 +13,7 @@ const MOST: usize = 64 << 20;
 
 #[derive(Debug, Serialize, Deserialize)]
 enum Load {
-    Bytes(Vec<u8>),
+    Bytes(#[serde(with = "serde_bytes")] Vec<u8>),
     Count {
         reply: Reply<u64>,
     },
@@ -74,21 +74,26 @@ async fn senders_against_stopped_receivers_here_and_elsewhere_take_less_than_64_
         local.tell(Load::Flood(here.clone())).unwrap();
         remote.tell(Load::Flood(there.clone())).unwrap();
     }
+    let deadline = a.clock().now() + HANG_TIMEOUT;
+    while resident().saturating_sub(before) <= 16 << 20 {
+        assert!(a.clock().now() < deadline, "nobody flooded");
+        a.sleep(Duration::from_millis(50)).await;
+    }
+    // Unbounded queues would now keep growing.
     let mut most = 0;
     for _ in 0..40 {
         a.sleep(Duration::from_millis(50)).await;
         most = most.max(resident().saturating_sub(before));
     }
     println!("{} MB for both", most >> 20);
-    assert!(most > 16 << 20, "nobody flooded: {most} bytes");
     assert!(most < MOST, "{} MB", most >> 20);
     // Resume both, and check that no queued message was lost.
     assert!(a.suspend(&here, false) && b.suspend(&stopped, false));
     for pid in [&here, &there] {
         // A request fails with `Full` while the floods use all capacity.
         let mut count = Err(AskError::Full);
-        for _ in 0..1000 {
-            count = pid.ask(|reply| Load::Count { reply }, Duration::from_secs(5)).await;
+        while a.clock().now() < deadline {
+            count = pid.ask(|reply| Load::Count { reply }, HANG_TIMEOUT).await;
             if count != Err(AskError::Full) {
                 break;
             }

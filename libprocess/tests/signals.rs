@@ -15,7 +15,8 @@ use libprocess::{
         process::{Signal, look, signal},
         signals::ENDING,
     },
-    time::{millis, secs},
+    testing::HANG_TIMEOUT,
+    time::millis,
 };
 use nix::sys::{prctl, signal::SigHandler};
 
@@ -67,7 +68,7 @@ impl Bank {
 
     fn asked(&self, method: &str, path: &str) -> Result<Response, AskError> {
         let request = Request { method: method.into(), ..Request::get(path) };
-        blocking::wait(self.operator.fetch(self.address.parse().unwrap(), request, secs(20)))
+        blocking::wait(self.operator.fetch(self.address.parse().unwrap(), request, HANG_TIMEOUT))
     }
 
     /// The response body for a request to `path`.

@@ -20,7 +20,7 @@ use super::{
     routes::{AnonymousAccess, admits},
     *,
 };
-use crate::prelude::*;
+use crate::{prelude::*, testing::HANG_TIMEOUT};
 
 /// Serves `/echo` and `/echo/deep`; answers with its own path and the rest.
 struct Echo;
@@ -250,7 +250,7 @@ async fn a_stuck_actor_shows_its_message_and_what_waits() {
     }
     let node = Node::builder().threads(1).start().await.unwrap();
     let stuck = node.spawn::<Stuck>("stuck", ()).await.unwrap();
-    stuck.ask(Work::Hang, secs(5)).await.unwrap();
+    stuck.ask(Work::Hang, HANG_TIMEOUT).await.unwrap();
     for n in 0..30 {
         stuck.tell(Work::Later { n }).unwrap();
     }

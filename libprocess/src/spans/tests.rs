@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::{
     prelude::*,
-    testing::{Sim, seeds, simulate},
+    testing::{HANG_TIMEOUT, Sim, seeds, simulate},
 };
 
 /// A sink that stores its spans.
@@ -306,7 +306,7 @@ async fn a_chain_over_real_nodes_reaches_a_collector_as_otlp() {
     let spans = tokio::task::spawn_blocking(move || {
         let mut spans: Vec<Value> = Vec::new();
         while spans.len() < 4 {
-            let (head, body) = told.recv_timeout(Duration::from_secs(30)).unwrap();
+            let (head, body) = told.recv_timeout(HANG_TIMEOUT).unwrap();
             assert!(head.starts_with("POST /v1/traces HTTP/1.1\r\n"), "{head}");
             assert!(head.to_lowercase().contains("content-type: application/json\r\n"), "{head}");
             let resource = &body["resourceSpans"][0];

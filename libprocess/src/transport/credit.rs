@@ -19,7 +19,8 @@
 //! received were handled. Other senders can only make that estimate too low, so a mailbox position is tracked as well.
 //!
 //! One large message can use all of a node's credit for a receiver. The sending node therefore lets its other actors
-//! overdraw by a reserve, for small messages.
+//! overdraw by a reserve, for small messages. Likewise, senders that wait take all of a grant as soon as it arrives, so
+//! requests, which do not wait, get a reserve with each such grant.
 //!
 //! The initial window is granted outside the budget, so that senders need not ask for it. In the worst case a node holds
 //! 128 KiB per actor and sending node, in addition to its mailboxes.
@@ -66,6 +67,9 @@ const RESERVE: usize = WINDOW_FIRST;
 /// credit.
 const RESERVE_FOR_LARGE: usize = RESERVE / 8;
 
+/// The most by which requests may overdraw for each grant that goes to waiting senders.
+const REQUEST_RESERVE_MAX: usize = 16 << 10;
+
 /// The sender's view of one receiver. Written under the outbox's lock, and read without it.
 pub(crate) struct Credit {
     pub(crate) to: Name,
@@ -74,6 +78,8 @@ pub(crate) struct Credit {
     blocked: AtomicUsize,
     /// What is left of the [`RESERVE`].
     reserve: AtomicUsize,
+    /// Bytes by which requests may still overdraw.
+    request_reserve: AtomicUsize,
     /// Counters of the actors that sent large messages since the last grant. They may not use the reserve.
     debtors: Mutex<BTreeSet<u64>>,
 }
@@ -85,6 +91,7 @@ impl Credit {
             left: AtomicI64::new(WINDOW_FIRST as i64),
             blocked: AtomicUsize::new(0),
             reserve: AtomicUsize::new(0),
+            request_reserve: AtomicUsize::new(0),
             debtors: Mutex::default(),
         })
     }
@@ -102,6 +109,16 @@ impl Credit {
         self.has_room() || self.reserve.load(Ordering::Relaxed) > 0 && !self.debtors.lock().contains(&from)
     }
 
+    pub(crate) fn has_request_reserve(&self) -> bool {
+        self.request_reserve.load(Ordering::Relaxed) > 0
+    }
+
+    /// Called when waiting senders get credit. Requests get a quarter as much, so that neither kind starves.
+    pub(crate) fn refill_request_reserve(&self) {
+        let share = (self.left().max(0) as usize).div_ceil(4);
+        self.request_reserve.store(share.min(REQUEST_RESERVE_MAX), Ordering::Relaxed);
+    }
+
     /// Charges a message. Returns false if it must wait for credit, possibly behind others.
     #[inline]
     pub(crate) fn charge(&self, from: u64, cost: usize, others_wait: impl FnOnce() -> bool) -> bool {
@@ -110,6 +127,7 @@ impl Credit {
         if !self.has_room() {
             let taken = if is_large { RESERVE_FOR_LARGE } else { cost };
             self.reserve.store(self.reserve.load(Ordering::Relaxed).saturating_sub(taken), Ordering::Relaxed);
+            self.request_reserve.store(self.request_reserve.load(Ordering::Relaxed).saturating_sub(cost), Ordering::Relaxed);
         } else if is_large {
             self.reserve.store(RESERVE, Ordering::Relaxed);
         }
@@ -176,6 +194,7 @@ impl Credit {
     pub(crate) fn begin_anew(&self, left: i64) {
         self.blocked.store(0, Ordering::Relaxed);
         self.reserve.store(0, Ordering::Relaxed);
+        self.request_reserve.store(0, Ordering::Relaxed);
         self.debtors.lock().clear();
         self.left.store(left.clamp(1, WINDOW_FIRST as i64), Ordering::Relaxed);
     }

@@ -362,6 +362,9 @@ impl Outbox {
         let writer = if has_more && out.pay(&credit) { out.parked.take() } else { None };
         credit.settle();
         let woken = if has_more && credit.has_room() { out.starved.take(&credit.to) } else { Vec::new() };
+        if !woken.is_empty() {
+            credit.refill_request_reserve();
+        }
         drop(out);
         writer.into_iter().chain(woken).for_each(Waker::wake);
     }

@@ -87,23 +87,24 @@ impl PeerPath {
 
     /// Whether both the outbox and the receiver's credit allow another message.
     #[inline]
-    fn has_room(&self, peer: &Arc<Peer>, to: &Name) -> bool {
+    fn has_room(&self, peer: &Arc<Peer>, to: &Name, is_request: bool) -> bool {
         if !peer.outbox.has_room() || peer.negotiation.is_full() {
             return false;
         }
         if Arc::ptr_eq(peer, &self.peer) {
             let credit = self.credit.get_or_init(|| peer.outbox.credit_of(to));
             if Arc::ptr_eq(&credit.to, to) || credit.to == *to {
-                return Self::admits(peer, credit);
+                return Self::admits(peer, credit, is_request);
             }
         }
-        Self::admits(peer, &peer.outbox.credit_of(to))
+        Self::admits(peer, &peer.outbox.credit_of(to), is_request)
     }
 
     #[inline]
-    fn admits(peer: &Arc<Peer>, credit: &Credit) -> bool {
+    fn admits(peer: &Arc<Peer>, credit: &Credit, is_request: bool) -> bool {
         let from = current_sender();
-        credit.has_room_for(from) && !(credit.blocks_some() && peer.outbox.is_blocked(from, &credit.to))
+        let has_credit = credit.has_room_for(from) || is_request && credit.has_request_reserve();
+        has_credit && !(credit.blocks_some() && peer.outbox.is_blocked(from, &credit.to))
     }
 
     fn put(
@@ -179,7 +180,7 @@ impl PeerPath {
         let protocol = message_type.protocol;
         let peer = self.peer.target();
         let waits = || peer.outbox.is_crowded() && peer.outbox.shuts_out(current_sender(), to, protocol);
-        if !self.has_room(peer, &to.name) || waits() {
+        if !self.has_room(peer, &to.name, ends.is_some()) || waits() {
             return Err(AskError::Full);
         }
         if to.name.len() > NAME_MAX || protocol.0.len() > NAME_MAX {

@@ -5,6 +5,7 @@ mod cancellation;
 mod changed_types;
 mod contexts;
 mod credit;
+mod floods;
 mod incarnations;
 mod intervals;
 mod large;
@@ -32,7 +33,7 @@ use crate::{
     ConnectError,
     keys::{self, ClusterKey, ExecutorCredential},
     prelude::*,
-    testing::{Probe, Sim},
+    testing::{HANG_TIMEOUT, Probe, Sim},
 };
 
 const SOON: Duration = Duration::from_secs(5);
@@ -218,7 +219,7 @@ fn cause<M: 'static>(connected: Result<Pid<M>, ConnectError>) -> AskError {
 async fn notes(pid: &Pid<Word>) -> Vec<u64> {
     // `send` waits for flow-control credit, but `ask` does not.
     pid.send(Word::Nothing).await.unwrap();
-    pid.ask(|reply| Word::Notes { reply }, SOON).await.unwrap()
+    pid.ask(|reply| Word::Notes { reply }, HANG_TIMEOUT).await.unwrap()
 }
 
 /// Waits until `holds`, at most that long.

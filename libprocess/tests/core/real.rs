@@ -7,15 +7,17 @@ use std::{
     time::{Duration, Instant},
 };
 
+use libprocess::testing::HANG_TIMEOUT;
+
 pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future)
 }
 
-/// Polls until the condition holds. Twenty seconds are enough on the slowest machine.
+/// Polls until the condition holds.
 pub(crate) fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !is_so() {
-        assert!(begun.elapsed() < Duration::from_secs(20), "{what} did not happen");
+        assert!(begun.elapsed() < HANG_TIMEOUT, "{what} did not happen");
         thread::sleep(Duration::from_millis(10));
     }
 }

@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use libprocess::{Overflow, prelude::*, testing::Probe};
+use libprocess::{Overflow, prelude::*, testing::HANG_TIMEOUT, testing::Probe};
 
 use crate::{
     kit::*,
@@ -41,7 +41,7 @@ async fn block_beside_others(node: &Node, blocks: &Pid<Receiver<()>>) -> Sender<
     let (holds, gone) = channel();
     blocks.tell(gone).unwrap();
     until("the handler's start", || node.mailbox("blocks").is_some_and(|waiting| waiting.is_empty()));
-    assert!(other.ask(Do::Answer, secs(20)).await.is_ok(), "it starves");
+    assert!(other.ask(Do::Answer, HANG_TIMEOUT).await.is_ok(), "it starves");
     holds
 }
 
@@ -133,7 +133,7 @@ impl Actor for LastWord {
 
     async fn stop(&mut self, _: &Exit, _: &mut Context<Self>) {
         let LastWord((whom, journal)) = self;
-        let answered = whom.ask(Do::Answer, secs(20)).await.is_ok();
+        let answered = whom.ask(Do::Answer, HANG_TIMEOUT).await.is_ok();
         journal.note(format_args!("answered: {answered}"));
     }
 }
@@ -198,7 +198,7 @@ fn order_and_bounds_hold_across_threads() {
         b.tell(Do::SendNotes(a.clone(), 5000)).unwrap();
         b.tell(Do::SendNotes(probe.pid(), 1000)).unwrap();
         for n in 0..1000 {
-            assert!(matches!(probe.next(secs(10)).await, Do::Note(m) if m == n));
+            assert!(matches!(probe.next(HANG_TIMEOUT).await, Do::Note(m) if m == n));
         }
         a.send(Do::End).await.unwrap();
         assert!(matches!(node.ended(&a).await, Exit::Normal | Exit::NoSuchActor));
@@ -253,7 +253,7 @@ fn a_dropped_question_is_counted_by_the_node_of_the_thread() {
         let journal = Journal::default();
         let node = Node::builder().threads(1).start().await.unwrap();
         let a = puppet(&node, "a", &journal).await;
-        assert_eq!(a.ask(Do::Forget, secs(5)).await, Err(AskError::Unanswered));
+        assert_eq!(a.ask(Do::Forget, HANG_TIMEOUT).await, Err(AskError::Unanswered));
         assert_eq!(node.metrics().snapshot().get("libprocess/unanswered"), Some(&1.0));
         node.shut_down(Duration::from_secs(1)).await;
     });
@@ -375,7 +375,7 @@ fn actors_that_are_spread_run_on_all_shared_threads_of_their_node_in_turn() {
         let mut threads = Vec::new();
         for n in 0..6 {
             let lodger = node.spawn::<Lodger>(format!("lodger-{n}"), ()).spread().await.unwrap();
-            threads.push(lodger.ask(|reply| reply, secs(20)).await.unwrap());
+            threads.push(lodger.ask(|reply| reply, HANG_TIMEOUT).await.unwrap());
         }
         let [one, two, three, ..] = threads[..] else { panic!("{threads:?}") };
         assert!(one != two && two != three && three != one, "{threads:?}");
@@ -399,7 +399,7 @@ fn a_node_whose_threads_are_all_blocked_is_looked_into_from_another() {
         });
         until("the handler's start", || node.mailbox("one").is_some_and(|waiting| waiting.len() == 1));
         for (path, shown) in [("/inspect/mailbox/one", "Receiver"), ("/inspect/top", "two"), ("/metrics", "libprocess")] {
-            let answer = operator.fetch(node.address(), libprocess::http::Request::get(path), secs(20)).await.unwrap();
+            let answer = operator.fetch(node.address(), libprocess::http::Request::get(path), HANG_TIMEOUT).await.unwrap();
             assert!(String::from_utf8_lossy(&answer.body).contains(shown), "{path}: {answer:?}");
         }
         drop(holds);

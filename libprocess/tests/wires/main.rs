@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use libprocess::prelude::*;
+use libprocess::{prelude::*, testing::HANG_TIMEOUT};
 
 const ROLE: &str = "LIBPROCESS_TEST_ROLE";
 
@@ -127,7 +127,7 @@ pub(crate) async fn sum(counter: &Pid<Note>, count: u64, time: Duration) -> (u64
     let end = Instant::now() + time;
     let mut seen = (0, 0);
     while seen.0 < count && Instant::now() < end {
-        if let Ok(now) = counter.ask(|reply| Note::Sum { reply }, Duration::from_secs(5)).await {
+        if let Ok(now) = counter.ask(|reply| Note::Sum { reply }, HANG_TIMEOUT).await {
             seen = now;
         }
         tokio::time::sleep(Duration::from_millis(50)).await;

@@ -1,6 +1,6 @@
 //! Two processes in network namespaces of their own, whose link is taken down and up again.
 
-use libprocess::testing::skip;
+use libprocess::{testing::HANG_TIMEOUT, testing::skip};
 
 use super::*;
 
@@ -63,7 +63,7 @@ pub(crate) async fn send() {
         counter.send(Note::Number(n)).await.unwrap();
         tokio::time::sleep(Duration::from_micros(500)).await;
     }
-    let (came, wrong) = sum(&counter, COUNT, Duration::from_secs(20)).await;
+    let (came, wrong) = sum(&counter, COUNT, HANG_TIMEOUT).await;
     say("sent", format!("{came} {wrong}"));
     // From the moment at which the starting test takes the link down.
     wait_for_parent();
@@ -81,7 +81,7 @@ pub(crate) async fn send() {
     }
     let again = again.expect("the other node is not reached after the healing");
     again.send(Note::Number(COUNT)).await.unwrap();
-    let (came, wrong) = sum(&again, COUNT + 1, Duration::from_secs(20)).await;
+    let (came, wrong) = sum(&again, COUNT + 1, HANG_TIMEOUT).await;
     say("again", format!("{came} {wrong}"));
     node.shut_down(Duration::from_secs(1)).await;
 }

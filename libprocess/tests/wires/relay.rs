@@ -14,6 +14,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use libprocess::testing::HANG_TIMEOUT;
+
 use super::*;
 
 /// One in this many datagrams is dropped, chosen with a fixed seed.
@@ -157,7 +159,7 @@ async fn messages_come_once_and_in_order_through_loss_delay_and_reordering() {
             counts.cut.store(false, Ordering::Relaxed);
         }
     }
-    assert_eq!(sum(&counter, COUNT, Duration::from_secs(60)).await, (COUNT, 0));
+    assert_eq!(sum(&counter, COUNT, HANG_TIMEOUT).await, (COUNT, 0));
     let count = |count: &AtomicU64| count.load(Ordering::Relaxed);
     let (passed, lost, overtaken) = (count(&counts.passed), count(&counts.lost), count(&counts.overtaken));
     println!("{passed} datagrams passed, {lost} were lost, {overtaken} overtook others");

@@ -1,10 +1,8 @@
 //! The clusters that tests start: one master, a group of masters, or `mesos local`.
 
-use std::{process::Command, time::Duration};
+use std::process::Command;
 
-use crate::{Ended, Program, Room, ports};
-
-const TIMEOUT: Duration = Duration::from_secs(240);
+use crate::{Ended, Program, Room, TIMEOUT, ports};
 
 /// A Raft group on loopback.
 #[derive(Debug)]

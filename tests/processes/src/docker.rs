@@ -20,12 +20,10 @@ use std::{
 
 use nix::sys::signal::Signal;
 
-use crate::{Program, Room, image::Image, skip};
+use crate::{Program, Room, TIMEOUT, image::Image, skip};
 
 /// Set in the copy of a test that [`isolate`] starts.
 const ISOLATED: &str = "CONFORMANCE_ISOLATED";
-
-const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Later flags can override these.
 const NO_FIREWALL: [&str; 2] = ["--iptables=false", "--ip-masq=false"];

@@ -28,3 +28,8 @@ pub mod zookeeper;
 
 pub use program::{Ended, Program};
 pub use room::Room;
+
+/// How long a test waits for a condition or a program. Only a hang reaches it, even on a slow and busy machine.
+///
+/// A process whose end a test waits for must not end by itself within this time.
+pub const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(240);

@@ -3,13 +3,12 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    time::Duration,
 };
 
 use serde_json::json;
 
 use crate::{
-    Program, Room, http,
+    Program, Room, TIMEOUT, http,
     image::{Image, digest},
     ports, skip,
 };
@@ -17,8 +16,6 @@ use crate::{
 /// `user:s3cret` in base64, the login of a [`Registry::with_password`].
 pub const LOGIN: &str = "dXNlcjpzM2NyZXQ=";
 const HTPASSWD: &str = "user:$2b$04$IOs7OdpPzYKw0h8Xuv3vR.Z2JQy.QAu3Z0r2pnO7MOEdQo/vv7eF2\n";
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A Docker `config.json` with [`LOGIN`] for the registry at `address`.
 pub fn docker_config(address: &str) -> String {

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use crate::binary::Mesos;
 use crate::processes::{self, Process};
 use crate::reaper::Reaper;
-use crate::{Program, polling, ports};
+use crate::{Program, TIMEOUT, polling, ports};
 
 static ROOMS: AtomicU64 = AtomicU64::new(1);
 
@@ -126,7 +126,7 @@ impl Room {
     /// A master on a free port and its address, as soon as it has started.
     ///
     /// # Panics
-    /// If it does not within 20 s.
+    /// If it does not within [`TIMEOUT`].
     pub fn master(&self) -> (Program, String) {
         self.master_at(ports::free())
     }
@@ -141,7 +141,7 @@ impl Room {
         let mut master = self.start(&words);
         let address = format!("127.0.0.1:{port}");
         // The master logs this once all its actors have started.
-        master.wait_until("the master says where it listens", Duration::from_secs(20), |master| {
+        master.wait_until("the master says where it listens", TIMEOUT, |master| {
             master.stdout().contains(&format!("master at {address}\n"))
         });
         (master, address)
@@ -150,7 +150,7 @@ impl Room {
     /// Starts an agent, and waits until the master has `count` agents including this one.
     ///
     /// # Panics
-    /// If it does not within 20 s.
+    /// If it does not within [`TIMEOUT`].
     pub fn agent(&self, master: &str, resources: &str, count: usize) -> Program {
         self.agent_at(ports::free(), master, resources, count)
     }
@@ -170,7 +170,7 @@ impl Room {
             &format!("--resources={resources}"),
             "--registration_backoff_factor=10ms",
         ]);
-        agent.wait_until("the agent is registered", Duration::from_secs(20), |_| {
+        agent.wait_until("the agent is registered", TIMEOUT, |_| {
             self.json(&["agents", "--master", master]).is_some_and(|list| length(&list) >= count)
         });
         agent
@@ -179,13 +179,13 @@ impl Room {
     /// `mesos local` with this many agents and the address of its master, as soon as all are registered.
     ///
     /// # Panics
-    /// If they are not within 30 s.
+    /// If they are not within [`TIMEOUT`].
     pub fn local(&self, agents: usize, words: &[&str]) -> (Program, String) {
         let port = ports::free();
         let address = format!("127.0.0.1:{port}");
         let (port, count) = (format!("--port={port}"), agents.to_string());
         let mut local = self.start(&[&["local", &port, "--agents", &count], words].concat());
-        local.wait_until("all agents are registered", Duration::from_secs(30), |local| {
+        local.wait_until("all agents are registered", TIMEOUT, |local| {
             local.stdout().contains("Ctrl-C")
                 && self.json(&["agents", "--master", &address]).is_some_and(|list| length(&list) == agents)
         });
@@ -194,7 +194,7 @@ impl Room {
 
     /// What a command prints with `--json`, if it succeeds with one JSON value.
     pub fn json(&self, words: &[&str]) -> Option<serde_json::Value> {
-        let ended = self.run(&[words, &["--json"]].concat(), Duration::from_secs(20));
+        let ended = self.run(&[words, &["--json"]].concat(), TIMEOUT);
         if ended.status == 0 { serde_json::from_str(&ended.stdout).ok() } else { None }
     }
 

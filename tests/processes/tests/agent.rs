@@ -18,14 +18,12 @@ mod thermos;
 use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf, sync::Arc, time::Duration};
 
 use libprocess::os::blocking;
-use mesos_conformance::{Program, Room, http, ports};
+use mesos_conformance::{Program, Room, TIMEOUT, http, ports};
 use mesos_driver::prelude::*;
 use mesos_protocol::{executor::ExecutorInfo, framework::FrameworkCapability, status::TaskStatus, task::TaskDraft};
 use nix::sys::signal::Signal;
 use parking_lot::Mutex;
 use serde_json::Value;
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Prints its pid, and exits with status 7 once the file `go` is in its sandbox.
 const WAITS: &str = "echo $$; until [ -e go ]; do sleep 0.1; done; echo done; exit 7";

@@ -5,16 +5,13 @@ use std::{
     io::Read,
     os::unix::fs::PermissionsExt,
     process::{Command, Stdio},
-    time::Duration,
 };
 
-use mesos_conformance::{Ended, Room, clusters::Local, docker, processes};
+use mesos_conformance::{Ended, Room, TIMEOUT, clusters::Local, docker, processes};
 use nix::pty::openpty;
 use serde_json::{Value, json};
 
 use crate::chronos;
-
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(240);
 
 struct Cluster(Local);
 

@@ -1,11 +1,9 @@
 //! `mesos batch logs` of long output, and after the agent got a new id.
 
-use std::{fs, time::Duration};
+use std::fs;
 
-use mesos_conformance::{Program, Room, ports};
+use mesos_conformance::{Program, Room, TIMEOUT, ports};
 use nix::sys::signal::Signal;
-
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn bytes_read(program: &Program) -> u64 {
     let counters = fs::read_to_string(format!("/proc/{}/io", program.pid())).unwrap();

@@ -8,13 +8,11 @@ use std::{
         fs::{PermissionsExt, symlink},
         process::CommandExt,
     },
-    time::Duration,
 };
 
-use mesos_conformance::{Ended, Program, Room, docker, image::Image, ports, processes, skip, workspace};
+use mesos_conformance::{Ended, Program, Room, TIMEOUT, docker, image::Image, ports, processes, skip, workspace};
 use serde_json::{Value, json};
 
-pub(crate) const SOON: Duration = Duration::from_secs(60);
 pub(crate) const RESOURCES: &str = "--resources=cpus:4;mem:2048;disk:4096;ports:[31000-32000]";
 
 pub(crate) fn room() -> Option<Room> {
@@ -28,7 +26,7 @@ pub(crate) fn read(room: &Room, file: &str) -> String {
 
 /// Returns the response with its headers.
 pub(crate) fn curl(room: &Room, words: &[&str]) -> String {
-    room.launch(room.command_at("curl", &[&["-si", "--noproxy", "*"], words].concat())).wait(SOON).stdout
+    room.launch(room.command_at("curl", &[&["-si", "--noproxy", "*"], words].concat())).wait(TIMEOUT).stdout
 }
 
 /// Runs the `sh` blocks of a page of the manual, with `/tmp` in the test directory. They use the default ports, so isolate
@@ -39,7 +37,7 @@ pub(crate) fn follow(room: &Room, page: &str) -> String {
     let script = format!("mesos() {{ \"$0\" \"$@\"; }}\n{}", blocks.replace("/tmp/", &room.path("").to_string_lossy()));
     let mut shell = room.command_at("/bin/sh", &["-ec", &script, &room.mesos()]);
     shell.env("no_proxy", "*");
-    let ended = room.launch(shell).wait(SOON * 2);
+    let ended = room.launch(shell).wait(TIMEOUT);
     assert_eq!(ended.status, 0, "{ended:?}");
     ended.stdout
 }
@@ -57,12 +55,12 @@ impl<'a> Chronos<'a> {
         let mut command = room.command(&[&["chronos", "--master", master, "--http_port", &port], flags].concat());
         command.env("NO_PROXY", "127.0.0.1");
         let mut process = room.launch(command);
-        process.wait_for("chronos at", SOON);
+        process.wait_for("chronos at", TIMEOUT);
         Chronos { room, process, master: master.to_owned(), address: format!("127.0.0.1:{port}") }
     }
 
     fn job(&self, words: &[&str]) -> Ended {
-        self.room.run(&[&["job"], words, &["--chronos", &self.address, "--master", &self.master]].concat(), SOON)
+        self.room.run(&[&["job"], words, &["--chronos", &self.address, "--master", &self.master]].concat(), TIMEOUT)
     }
 
     fn add(&self, job: Value) {
@@ -73,9 +71,9 @@ impl<'a> Chronos<'a> {
 
     fn await_status(&self, job: &str, status: &str) {
         let path = format!("/scheduler/job/{job}/history");
-        let history = || mesos_conformance::http::get(&self.address, &path, SOON).unwrap().body;
+        let history = || mesos_conformance::http::get(&self.address, &path, TIMEOUT).unwrap().body;
         let reached = || serde_json::from_str::<Value>(&history()).unwrap()["runs"][0]["status"] == status;
-        assert!(self.room.eventually(SOON, reached), "{job} is not {status}: {}", history());
+        assert!(self.room.eventually(TIMEOUT, reached), "{job} is not {status}: {}", history());
     }
 }
 
@@ -89,12 +87,12 @@ fn manual_works_with_the_packaged_link_and_configuration() {
     let mut link = room.command_at(room.path("chronos"), &["--zk_hosts", "localhost:2181", "--revive_offers_for_new_jobs"]);
     link.envs([("CHRONOS_MASTER", "localhost"), ("CHRONOS_MESOS_TASK_CPU", "0.3"), ("MESOS_PORT", "1")]);
     let mut chronos = room.launch(link);
-    chronos.wait_for("subscribed", SOON);
+    chronos.wait_for("subscribed", TIMEOUT);
     assert!(chronos.stderr().contains("has no effect"));
 
     assert!(follow(&room, "docs/chronos.md").contains("queued report"));
-    chronos.wait_until("the date is written", SOON, |_| !read(&room, "test2.txt").is_empty());
-    chronos.wait_until("the output is shown", SOON, |_| room.run(&["job", "logs", "report"], SOON).stdout == "done\n");
+    chronos.wait_until("the date is written", TIMEOUT, |_| !read(&room, "test2.txt").is_empty());
+    chronos.wait_until("the output is shown", TIMEOUT, |_| room.run(&["job", "logs", "report"], TIMEOUT).stdout == "done\n");
     let job = curl(&room, &["localhost:4400/v1/scheduler/job/date"]);
     assert!(job.contains(r#""cpus":0.3"#) && job.contains(r#""mem":48.0"#), "{job}");
     assert!(curl(&room, &["-H", "Accept: text/html", "localhost:4400"]).contains("/ui/jobs/main.js"));
@@ -107,12 +105,12 @@ fn kill_ends_the_process_tree() {
     let (_cluster, master) = room.local(1, &[RESOURCES]);
     let (chronos, marker) = (Chronos::start(&room, &master, &[]), format!("{}-child", room.tag()));
     chronos.add(json!({"name": "long", "command": format!("sh -c 'sleep 600; true' {marker} & wait")}));
-    assert!(room.eventually(SOON, || processes::with(&marker).len() >= 2));
+    assert!(room.eventually(TIMEOUT, || processes::with(&marker).len() >= 2));
     let again = chronos.job(&["run", "long"]);
     assert!(again.status == 1 && again.stderr.contains("still running"), "{again:?}");
     assert_eq!(chronos.job(&["kill", "long"]).status, 0);
     chronos.await_status("long", "killed");
-    assert!(room.eventually(SOON, || processes::with(&marker).is_empty()));
+    assert!(room.eventually(TIMEOUT, || processes::with(&marker).is_empty()));
     assert!(chronos.job(&["list"]).stdout.contains("idle"));
     assert_eq!(chronos.job(&["remove", "long"]).stdout, "removed long\n");
     assert_eq!(chronos.job(&["history", "long"]).stderr, "mesos: Job 'long' not found\n");
@@ -131,11 +129,11 @@ fn jobs_survive_kill_9_of_every_process() {
     let command =
         format!("echo $CHRONOS_JOB_RUN_ATTEMPT >> {0}; grep -q 1 {0} || sleep 600", room.path("attempts").display());
     first.0.add(json!({"name": "parent", "command": command}));
-    assert!(room.eventually(SOON, || read(&room, "attempts") == "0\n"));
+    assert!(room.eventually(TIMEOUT, || read(&room, "attempts") == "0\n"));
     first.0.add(json!({"name": "child", "parents": ["parent"], "command": "true"}));
     drop(first);
     room.processes().iter().for_each(processes::Process::kill);
-    room.is_quiet(SOON, &[]);
+    room.is_quiet(TIMEOUT, &[]);
 
     let (chronos, _master, _agent) = start();
     chronos.await_status("child", "success");
@@ -148,13 +146,13 @@ fn first_instance_authorises_a_request() {
     fs::set_permissions(room.path(""), fs::Permissions::from_mode(0o711)).unwrap();
     let (_master, master) = room.master();
     let mut leader = Chronos::start(&room, &master, &[]);
-    leader.process.wait_for("subscribed", SOON);
+    leader.process.wait_for("subscribed", TIMEOUT);
     let (open, locked) =
         (Chronos::start(&room, &master, &[]), Chronos::start(&room, &master, &["--http_credentials=ada:s3cret"]));
     let as_nobody = |at: &Chronos, path: &str, words: &[&str]| {
         let mut curl = room.command_at("curl", &["-si", "--noproxy", "*", &format!("{}{path}", at.address)]);
         curl.args(words).uid(65534).gid(65534);
-        room.launch(curl).wait(SOON).stdout
+        room.launch(curl).wait(TIMEOUT).stdout
     };
     let (job, login) = (r#"-d{"name": "a", "command": "true"}"#, "-uada:s3cret");
     for (at, path, words, expected) in [

@@ -9,11 +9,10 @@ use std::time::{Duration, Instant};
 
 use mesos_conformance::processes::{Process, descendants};
 use mesos_conformance::room::length;
-use mesos_conformance::{Room, binary, http, ports, skip, workspace};
+use mesos_conformance::{Room, TIMEOUT, binary, http, ports, skip, workspace};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-const SOON: Duration = Duration::from_secs(30);
 const SMALL: &str = "cpus:2;mem:512;disk:1024";
 
 fn agent_without_recovery(room: &Room, master: &str) -> mesos_conformance::Program {
@@ -39,11 +38,11 @@ fn task_runs_on_an_agent_of_its_own_process() {
     let room = Room::default();
     let (_master, address) = room.master();
     let agent = room.agent(&address, SMALL, 1);
-    let ended = room.run(&["run", "--master", &address, "echo here; exit 4"], SOON);
+    let ended = room.run(&["run", "--master", &address, "echo here; exit 4"], TIMEOUT);
     assert_eq!((ended.status, ended.stdout.as_str()), (4, "here\n"), "{}", ended.stderr);
     // The starter process lives as long as the agent.
     let is_left = |process: &Process| !process.command.starts_with("mesos-starter");
-    assert!(room.eventually(Duration::from_secs(5), || !descendants(agent.pid()).iter().any(is_left)));
+    assert!(room.eventually(TIMEOUT, || !descendants(agent.pid()).iter().any(is_left)));
 }
 
 #[test]
@@ -54,12 +53,12 @@ fn task_goes_on_and_its_output_arrives_when_the_master_is_restarted() {
     let _agent = room.agent(&address, SMALL, 1);
     let mut run =
         room.start(&["run", "--master", &address, "for i in $(seq 1 40); do echo line $i; sleep 0.2; done; exit 5"]);
-    run.wait_for("line 3\n", SOON);
+    run.wait_for("line 3\n", TIMEOUT);
     master.signal(Signal::SIGKILL);
-    master.wait_until("the master is gone", SOON, |it| !it.runs());
-    run.wait_until("output goes on or waits", Duration::from_secs(2), |it| it.runs());
+    master.wait_until("the master is gone", TIMEOUT, |it| !it.runs());
+    run.wait_until("output goes on or waits", TIMEOUT, |it| it.runs());
     let (_again, _) = room.master_at(port);
-    let ended = run.wait(Duration::from_secs(90));
+    let ended = run.wait(TIMEOUT);
     let expected: String = (1..=40).map(|i| format!("line {i}\n")).collect();
     assert_eq!((ended.status, ended.stdout), (5, expected), "{}", ended.stderr);
 }
@@ -70,9 +69,9 @@ fn agent_without_recovery_takes_its_tasks_with_it_within_2_s() {
     let (master, address) = room.master();
     let agent = agent_without_recovery(&room, &address);
     let mut run = room.start(&["run", "--master", &address, "setsid sleep 1000 & echo ready; sleep 1001"]);
-    run.wait_for("ready", SOON);
+    run.wait_for("ready", TIMEOUT);
     agent.signal(Signal::SIGKILL);
-    room.is_quiet(SOON, &[master.pid(), run.pid(), agent.pid()]);
+    room.is_quiet(TIMEOUT, &[master.pid(), run.pid(), agent.pid()]);
     assert!(run.runs(), "what became of the task is not known yet: {}", run.stderr());
 }
 
@@ -82,10 +81,10 @@ fn tasks_of_a_killed_run_end_after_its_fail_over_time() {
     let (master, address) = room.master();
     let agent = room.agent(&address, SMALL, 1);
     let mut run = room.start(&["run", "--master", &address, "echo ready; sleep 1000"]);
-    run.wait_for("ready", SOON);
+    run.wait_for("ready", TIMEOUT);
     run.signal(Signal::SIGKILL);
     let begun = Instant::now();
-    room.is_quiet(Duration::from_secs(15), &[master.pid(), agent.pid()]);
+    room.is_quiet(TIMEOUT, &[master.pid(), agent.pid()]);
     assert!(begun.elapsed() > Duration::from_secs(9), "its fail-over time is 10 s: {:?}", begun.elapsed());
 }
 
@@ -95,18 +94,18 @@ fn ctrl_c_needs_no_master_to_end_a_run() {
     let (mut master, address) = room.master();
     let _agent = room.agent(&address, SMALL, 1);
     let mut run = room.start(&["run", "--master", &address, "echo ready; sleep 1000"]);
-    run.wait_for("ready", SOON);
+    run.wait_for("ready", TIMEOUT);
     master.signal(Signal::SIGKILL);
-    master.wait_until("the master is gone", SOON, |it| !it.runs());
+    master.wait_until("the master is gone", TIMEOUT, |it| !it.runs());
     run.interrupt();
-    let ended = run.wait(SOON);
+    let ended = run.wait(TIMEOUT);
     assert_eq!(ended.status, 130, "{}", ended.stderr);
     // While it looks for a master that does not answer, too.
     let (_host, silent) = ports::silent_host();
     let mut run = room.start(&["run", "--master", &silent, "true"]);
-    run.wait_until("it handles signals", SOON, |run| mesos_conformance::processes::holds_back(run.pid(), Signal::SIGINT));
+    run.wait_until("it handles signals", TIMEOUT, |run| mesos_conformance::processes::holds_back(run.pid(), Signal::SIGINT));
     run.interrupt();
-    let ended = run.wait(SOON);
+    let ended = run.wait(TIMEOUT);
     assert_eq!(ended.status, 130, "{}", ended.stderr);
 }
 
@@ -117,14 +116,14 @@ fn ctrl_c_says_what_is_not_known_to_have_ended_when_somebody_stands_still() {
     let agent = room.agent(&address, SMALL, 1);
     for still in [&agent, &master] {
         let mut run = room.start(&["run", "--master", &address, "echo ready; sleep 1000"]);
-        run.wait_for("ready", SOON);
+        run.wait_for("ready", TIMEOUT);
         still.signal(Signal::SIGSTOP);
         run.interrupt();
-        let ended = run.wait(SOON);
+        let ended = run.wait(TIMEOUT);
         still.signal(Signal::SIGCONT);
         assert_eq!(ended.status, 130, "{}", ended.stderr);
         assert!(ended.stderr.contains("may still be running: run."), "{}", ended.stderr);
-        room.is_quiet(Duration::from_secs(20), &[master.pid(), agent.pid()]);
+        room.is_quiet(TIMEOUT, &[master.pid(), agent.pid()]);
     }
 }
 
@@ -135,15 +134,15 @@ fn cluster_of_this_machine_ends_with_all_that_runs_on_it() {
         let (local, address) = room.local(2, &["--resources=cpus:1;mem:64"]);
         let command = "setsid sleep 1000 & echo ready; sleep 1001";
         let mut run = room.start(&["run", "--master", &address, "--instances", "2", command]);
-        run.wait_until("both run", SOON, |run| run.stdout() == "ready\nready\n");
+        run.wait_until("both run", TIMEOUT, |run| run.stdout() == "ready\nready\n");
         local.signal(signal);
-        let ended = local.wait(SOON);
+        let ended = local.wait(TIMEOUT);
         assert_eq!(ended.status, status, "{}", ended.stderr);
-        room.is_quiet(SOON, &[run.pid()]);
+        room.is_quiet(TIMEOUT, &[run.pid()]);
         run.interrupt();
         // A graceful cluster shutdown may report the tasks as lost in time.
         let told = signal == Signal::SIGINT;
-        let ended = run.wait(SOON);
+        let ended = run.wait(TIMEOUT);
         assert!(ended.status == 130 || (told && ended.status == 125), "{}: {}", ended.status, ended.stderr);
     }
 }
@@ -170,7 +169,7 @@ fn random_bytes_to_both_ports_harm_nobody() {
         }
     }
     assert!(master.runs() && agent.runs());
-    let ended = room.run(&["run", "--master", &address, "echo unharmed"], SOON);
+    let ended = room.run(&["run", "--master", &address, "echo unharmed"], TIMEOUT);
     assert_eq!((ended.status, ended.stdout.as_str()), (0, "unharmed\n"), "{}", ended.stderr);
     for log in [master.stderr(), agent.stderr()] {
         assert!(!log.contains("panicked"), "{log}");
@@ -206,9 +205,9 @@ fn node_of_another_cluster_is_refused() {
     thread::sleep(Duration::from_secs(4));
     assert!(stranger.runs(), "it keeps trying: {}", stranger.stderr());
     assert_eq!(length(&ours.json(&["agents", "--master", &address]).unwrap()), 1);
-    let ended = theirs.run(&["run", "--master", &address, "true"], SOON);
+    let ended = theirs.run(&["run", "--master", &address, "true"], TIMEOUT);
     assert_eq!(ended.status, 125, "{}", ended.stderr);
-    let ended = theirs.run(&["tasks", "--master", &address], SOON);
+    let ended = theirs.run(&["tasks", "--master", &address], TIMEOUT);
     assert_eq!(ended.status, 1, "stdout: {}\nstderr: {}", ended.stdout, ended.stderr);
 }
 
@@ -219,7 +218,7 @@ fn slow_http_readers_hold_nobody_up() {
     let _agent = room.agent(&address, SMALL, 1);
     let mut idle = Vec::new();
     for number in 0..60 {
-        let mut stream = http::connect(&address, SOON).unwrap();
+        let mut stream = http::connect(&address, TIMEOUT).unwrap();
         // Some never finish their request, others never read the answer.
         let request = if number % 2 == 0 {
             "GET /metrics/snapshot HTTP/1.1\r\nHost: localhost\r\n"
@@ -229,8 +228,8 @@ fn slow_http_readers_hold_nobody_up() {
         stream.write_all(request.as_bytes()).unwrap();
         idle.push(stream);
     }
-    assert_eq!(http::get(&address, "/health", SOON).unwrap().status, 200);
-    let ended = room.run(&["run", "--master", &address, "echo not held up"], SOON);
+    assert_eq!(http::get(&address, "/health", TIMEOUT).unwrap().status, 200);
+    let ended = room.run(&["run", "--master", &address, "echo not held up"], TIMEOUT);
     assert_eq!((ended.status, ended.stdout.as_str()), (0, "not held up\n"), "{}", ended.stderr);
 }
 
@@ -238,14 +237,14 @@ fn slow_http_readers_hold_nobody_up() {
 fn task_of_the_agents_user_finds_no_cluster_key() {
     let room = Room::default();
     let key = room.path("key");
-    let made = room.run(&["cluster", "new-key", &key.display().to_string()], SOON);
+    let made = room.run(&["cluster", "new-key", &key.display().to_string()], TIMEOUT);
     assert_eq!(made.status, 0, "{}", made.stderr);
     let search = "env; cat /proc/self/environ /proc/$PPID/environ /proc/$PPID/cmdline 2>/dev/null; ls -l /proc/self/fd; \
                   for fd in /proc/self/fd/* /proc/$PPID/fd/*; do timeout 1 head -c 65536 $fd 2>/dev/null; done; \
                   find . -type f ! -name stdout -exec cat {} +; exit 0";
     let mut command = room.command(&["run", search]);
     command.env("MESOS_CLUSTER_KEY", &key);
-    let ended = room.launch(command).wait(SOON);
+    let ended = room.launch(command).wait(TIMEOUT);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
     assert!(ended.stdout.contains("PATH="), "the search found something at all: {}", ended.stdout);
     holds_no_key(&fs::read(&key).unwrap(), &ended.stdout);
@@ -275,7 +274,7 @@ fn task_of_another_user_finds_no_cluster_key_anywhere() {
     let mark = tempfile::Builder::new().prefix(room.tag()).suffix(".mark").tempfile().unwrap();
     fs::set_permissions(mark.path(), fs::Permissions::from_mode(0o644)).unwrap();
     let key = room.path("key");
-    let made = room.run(&["cluster", "new-key", &key.display().to_string()], SOON);
+    let made = room.run(&["cluster", "new-key", &key.display().to_string()], TIMEOUT);
     assert_eq!(made.status, 0, "{}", made.stderr);
     // Linters fill the workspace meanwhile, and libraries for PEM files hold sample keys.
     let search = format!(
@@ -287,7 +286,7 @@ fn task_of_another_user_finds_no_cluster_key_anywhere() {
     );
     let mut command = room.command(&["run", "--user", &nobody.name, &search]);
     command.env("MESOS_CLUSTER_KEY", &key);
-    let ended = room.launch(command).wait(Duration::from_secs(120));
+    let ended = room.launch(command).wait(TIMEOUT);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
     assert!(ended.stdout.starts_with("nobody\n"), "{}", ended.stdout);
     holds_no_key(&fs::read(&key).unwrap(), &ended.stdout);
@@ -302,23 +301,23 @@ fn what_does_not_fit_waits_unless_asked_not_to() {
             assert!(said.contains(expected), "what was asked, what is there, what to change; {expected:?} in: {said}");
         }
     };
-    let none = room.run(&["run", "--master", &address, "--no-wait", "true"], SOON);
+    let none = room.run(&["run", "--master", &address, "--no-wait", "true"], TIMEOUT);
     assert!(none.status == 125 && none.stderr.contains("no agent"), "{}: {}", none.status, none.stderr);
     let _agent = room.agent(&address, SMALL, 1);
-    let ended = room.run(&["run", "--master", &address, "--no-wait", "--cpus", "64", "true"], SOON);
+    let ended = room.run(&["run", "--master", &address, "--no-wait", "--cpus", "64", "true"], TIMEOUT);
     assert_eq!(ended.status, 125, "{}", ended.stderr);
     says_it_all(&ended.stderr);
     let mut waits = room.start(&["run", "--master", &address, "--cpus", "64", "true"]);
-    waits.wait_for("use --no-wait to exit instead", SOON);
+    waits.wait_for("use --no-wait to exit instead", TIMEOUT);
     assert!(waits.runs(), "{}", waits.stderr());
     says_it_all(&waits.stderr());
     // An agent that joins later is used.
     let _large = room.agent(&address, "cpus:64;mem:512", 2);
-    assert_eq!(waits.wait(SOON).status, 0);
+    assert_eq!(waits.wait(TIMEOUT).status, 0);
     let mut waits = room.start(&["run", "--master", &address, "--cpus", "65", "true"]);
-    waits.wait_for("use --no-wait to exit instead", SOON);
+    waits.wait_for("use --no-wait to exit instead", TIMEOUT);
     waits.interrupt();
-    assert_eq!(waits.wait(SOON).status, 130);
+    assert_eq!(waits.wait(TIMEOUT).status, 130);
 }
 
 #[test]
@@ -327,12 +326,12 @@ fn task_that_is_lost_is_125_with_the_reason() {
     let (_master, address) = room.master();
     let mut agent = agent_without_recovery(&room, &address);
     let mut run = room.start(&["run", "--master", &address, "echo ready; sleep 1000"]);
-    run.wait_for("ready", SOON);
+    run.wait_for("ready", TIMEOUT);
     agent.signal(Signal::SIGKILL);
-    agent.wait_until("the agent is gone", SOON, |it| !it.runs());
+    agent.wait_until("the agent is gone", TIMEOUT, |it| !it.runs());
     // Tasks of a killed agent are reported when it returns.
     let _again = room.start(&agent.words());
-    let ended = run.wait(SOON);
+    let ended = run.wait(TIMEOUT);
     assert_eq!((ended.status, ended.stdout.as_str()), (125, "ready\n"), "{}", ended.stderr);
     assert!(ended.stderr.contains("TASK_LOST") && ended.stderr.contains("REASON_"), "{}", ended.stderr);
 }

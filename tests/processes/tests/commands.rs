@@ -4,14 +4,12 @@ use std::fs;
 use std::io::Read;
 use std::net::TcpListener;
 use std::os::unix::fs::{PermissionsExt, symlink};
-use std::time::Duration;
 
 use mesos_conformance::room::length;
-use mesos_conformance::{Program, Room, binary, ports, workspace};
+use mesos_conformance::{Program, Room, TIMEOUT, binary, ports, workspace};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-const SOON: Duration = Duration::from_secs(30);
 const VIEWS: [&str; 6] = ["tasks", "agents", "frameworks", "tree", "top", "deadletters"];
 
 #[test]
@@ -21,34 +19,34 @@ fn user_finds_reads_and_kills_a_task() {
     let _agent = room.agent(&address, "cpus:2;mem:512", 1);
     let command = "echo first; echo other >&2; while :; do echo more; sleep 0.1; done";
     let mut run = room.start(&["run", "--master", &address, "--name", "shop", command]);
-    run.wait_for("more", SOON);
+    run.wait_for("more", TIMEOUT);
 
     let tasks = room.json(&["tasks", "--master", &address]).unwrap();
     let text = tasks.to_string();
     assert!(length(&tasks) == 1 && text.contains("TASK_RUNNING"), "{tasks}");
     let id = find(&tasks, &["id", "task_id"]).unwrap_or_else(|| panic!("no id in {tasks}"));
-    let table = room.run(&["tasks", "--master", &address], SOON);
+    let table = room.run(&["tasks", "--master", &address], TIMEOUT);
     assert!(table.status == 0 && table.stdout.contains(&id), "{}{}", table.stdout, table.stderr);
     assert!(!table.stdout.contains('\u{1b}'), "colours only on a terminal: {:?}", table.stdout);
     let frameworks = room.json(&["frameworks", "--master", &address]).unwrap();
     assert!(length(&frameworks) == 1 && frameworks.to_string().contains("shop"), "{frameworks}");
 
-    let logs = room.run(&["logs", "--master", &address, &id], SOON);
+    let logs = room.run(&["logs", "--master", &address, &id], TIMEOUT);
     assert!(logs.status == 0 && logs.stdout.starts_with("first\nmore\n"), "{}{}", logs.stdout, logs.stderr);
     let mut follow = room.start(&["logs", "-f", "--master", &address, &id]);
-    follow.wait_until("it follows", SOON, |it| it.stdout().lines().count() > 20);
+    follow.wait_until("it follows", TIMEOUT, |it| it.stdout().lines().count() > 20);
 
-    let killed = room.run(&["kill", "--master", &address, &id], SOON);
+    let killed = room.run(&["kill", "--master", &address, &id], TIMEOUT);
     assert_eq!(killed.status, 0, "{}", killed.stderr);
-    let ended = run.wait(SOON);
+    let ended = run.wait(TIMEOUT);
     assert!(ended.status != 0 && ended.stderr.contains("TASK_KILLED"), "{}: {}", ended.status, ended.stderr);
-    let followed = follow.wait(SOON);
+    let followed = follow.wait(TIMEOUT);
     assert_eq!((followed.status, &followed.stdout), (0, &ended.stdout), "all that there was, to its end");
-    let errors = room.run(&["logs", "--stderr", "--master", &address, &id], SOON);
+    let errors = room.run(&["logs", "--stderr", "--master", &address, &id], TIMEOUT);
     assert_eq!((errors.status, errors.stdout.as_str()), (0, "other\n"), "{}", errors.stderr);
     let all = room.json(&["tasks", "--all", "--master", &address]).unwrap();
     assert!(all.to_string().contains("TASK_KILLED"), "{all}");
-    let unknown = room.run(&["kill", "--master", &address, "no-such-task"], SOON);
+    let unknown = room.run(&["kill", "--master", &address, "no-such-task"], TIMEOUT);
     assert!(unknown.status == 1 && unknown.stderr.contains("no-such-task"), "{}: {}", unknown.status, unknown.stderr);
 }
 
@@ -60,7 +58,7 @@ fn logs_that_follow_end_with_141_when_their_reader_leaves() {
     // One task that keeps printing, and one that goes silent.
     for command in ["while :; do echo line; sleep 0.05; done", "echo line; sleep 1000"] {
         let mut run = room.start(&["run", "--master", &address, command]);
-        run.wait_for("line", SOON);
+        run.wait_for("line", TIMEOUT);
         let tasks = room.json(&["tasks", "--master", &address]).unwrap();
         let id = find(&tasks, &["id", "task_id"]).unwrap_or_else(|| panic!("no id in {tasks}"));
         let mut child = room.command(&["logs", "-f", "--master", &address, &id]).spawn().unwrap();
@@ -69,11 +67,11 @@ fn logs_that_follow_end_with_141_when_their_reader_leaves() {
         stdout.read_exact(&mut first).unwrap();
         assert_eq!(&first, b"line\n");
         drop(stdout);
-        let ended = Program::new(child, "mesos logs -f, stdout closed".into()).wait(SOON);
+        let ended = Program::new(child, "mesos logs -f, stdout closed".into()).wait(TIMEOUT);
         assert_eq!((ended.status, ended.stderr.as_str()), (141, ""), "{command}");
         assert!(run.runs(), "the task goes on without that reader");
         run.signal(Signal::SIGINT);
-        assert_eq!(run.wait(SOON).status, 130);
+        assert_eq!(run.wait(TIMEOUT).status, 130);
     }
 }
 
@@ -95,19 +93,19 @@ fn every_view_prints_a_table_and_parses_as_json() {
     let (_master, address) = room.master();
     let _agent = room.agent(&address, "cpus:2;mem:512", 1);
     for view in VIEWS {
-        let shown = room.run(&[view, "--master", &address], SOON);
+        let shown = room.run(&[view, "--master", &address], TIMEOUT);
         assert_eq!(shown.status, 0, "{view}: {}", shown.stderr);
         assert!(room.json(&[view, "--master", &address]).is_some(), "{view} --json");
     }
-    let tree = room.run(&["tree", "--master", &address], SOON).stdout;
+    let tree = room.run(&["tree", "--master", &address], TIMEOUT).stdout;
     for actor in ["master", "registrar", "allocator"] {
         assert!(tree.contains(actor), "{actor} in {tree}");
     }
-    let top = room.run(&["top", "--master", &address], SOON).stdout;
+    let top = room.run(&["top", "--master", &address], TIMEOUT).stdout;
     assert!(top.starts_with("ACTOR ") && ["master", "agent"].iter().all(|actor| top.contains(actor)), "{top}");
-    let mailbox = room.run(&["mailbox", "--master", &address, "master"], SOON);
+    let mailbox = room.run(&["mailbox", "--master", &address, "master"], TIMEOUT);
     assert!(mailbox.status == 0 && mailbox.stdout.starts_with("master@"), "{}{}", mailbox.stdout, mailbox.stderr);
-    let unknown = room.run(&["mailbox", "--master", &address, "nobody"], SOON);
+    let unknown = room.run(&["mailbox", "--master", &address, "nobody"], TIMEOUT);
     assert!(unknown.status == 1 && unknown.stderr.contains("nobody"), "{}: {}", unknown.status, unknown.stderr);
     let version = room.json(&["version", "--master", &address]).unwrap();
     assert_eq!(version["master"], version["version"]);
@@ -117,11 +115,11 @@ fn every_view_prints_a_table_and_parses_as_json() {
 #[test]
 fn version_and_help_need_no_cluster() {
     let room = Room::default();
-    let version = room.run(&["version"], SOON);
+    let version = room.run(&["version"], TIMEOUT);
     assert!(version.status == 0 && version.stdout.contains(env!("CARGO_PKG_VERSION")), "{}", version.stdout);
     assert!(room.json(&["version"]).is_some());
     for command in ["run", "local", "master", "agent", "tasks", "logs"] {
-        let help = room.run(&[command, "--help"], SOON);
+        let help = room.run(&[command, "--help"], TIMEOUT);
         assert!(help.status == 0 && help.stdout.contains("Usage"), "{command}: {}", help.stderr);
     }
 }
@@ -132,13 +130,13 @@ fn daemons_end_on_sigterm_and_leave_no_process() {
     let (master, address) = room.master();
     let agent = room.agent(&address, "cpus:2;mem:512", 1);
     let mut run = room.start(&["run", "--master", &address, "echo ready; sleep 1000"]);
-    run.wait_for("ready", SOON);
+    run.wait_for("ready", TIMEOUT);
     agent.signal(Signal::SIGTERM);
-    let ended = agent.wait(SOON);
+    let ended = agent.wait(TIMEOUT);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
-    room.is_quiet(SOON, &[master.pid(), run.pid()]);
+    room.is_quiet(TIMEOUT, &[master.pid(), run.pid()]);
     master.signal(Signal::SIGTERM);
-    let ended = master.wait(SOON);
+    let ended = master.wait(TIMEOUT);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
 }
 
@@ -201,15 +199,15 @@ fn commands_of_the_readme_work_as_typed() {
             }
         }
         if stays {
-            cluster.insert(room.launch(command)).wait_for("Ctrl-C ends the cluster", SOON);
+            cluster.insert(room.launch(command)).wait_for("Ctrl-C ends the cluster", TIMEOUT);
             continue;
         }
-        let ended = room.launch(command).wait(Duration::from_secs(90));
+        let ended = room.launch(command).wait(TIMEOUT);
         assert_eq!(ended.status, 0, "{script}stdout: {}\nstderr: {}", ended.stdout, ended.stderr);
         assert!(ended.stdout.contains("hello from "), "{script}{}", ended.stdout);
     }
     let cluster = cluster.expect("the README starts a cluster");
     cluster.signal(Signal::SIGINT);
-    assert_eq!(cluster.wait(SOON).status, 0);
-    room.is_quiet(SOON, &[]);
+    assert_eq!(cluster.wait(TIMEOUT).status, 0);
+    room.is_quiet(TIMEOUT, &[]);
 }

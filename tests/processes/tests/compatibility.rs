@@ -10,10 +10,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use libprocess::os::blocking::wait;
-use mesos_conformance::{Room, binary, docker, ports, workspace};
+use mesos_conformance::{Room, TIMEOUT, binary, docker, ports, workspace};
 use serde_json::{Value, json};
 
-use crate::masters::{Site, TIMEOUT};
+use crate::masters::Site;
 
 const MASTER: &str = "127.0.0.1:5050";
 const AGENT: &str = "127.0.0.1:5051";
@@ -96,7 +96,7 @@ fn unpack_cluster(release: &str, from_backup: bool) -> Option<Room> {
 
 /// Repeats a GET request until it succeeds with JSON that satisfies `holds`, and returns that.
 fn poll(room: &Room, curl_flags: &[&str], address: &str, path: &str, holds: &dyn Fn(&Value) -> bool) -> Value {
-    let deadline = Instant::now() + 2 * TIMEOUT;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let mut curl = room.command_at("curl", &["-fsS", "--noproxy", "*", &format!("http://{address}{path}")]);
         curl.args(curl_flags);

@@ -1,11 +1,10 @@
 //! The configuration loader, through the real program. Each test has its own `etc`.
 
-use std::{fs, os::unix::fs::PermissionsExt, time::Duration};
+use std::{fs, os::unix::fs::PermissionsExt};
 
-use mesos_conformance::{Ended, Program, Room, http, ports, workspace};
+use mesos_conformance::{Ended, Program, Room, TIMEOUT, http, ports, workspace};
 use serde_json::{Value, json};
 
-const SOON: Duration = Duration::from_secs(60);
 const AGENT: &str = "agent --master=127.0.0.1:1 --port=0 --work_dir=work";
 
 /// Writes a file in the room, and returns its `file://` URL.
@@ -26,7 +25,7 @@ fn start(room: &Room, line: &str) -> Program {
 }
 
 fn succeeds(room: &Room, line: &str) -> Ended {
-    let ended = start(room, line).wait(SOON);
+    let ended = start(room, line).wait(TIMEOUT);
     assert_eq!(ended.status, 0, "{line}: {}", ended.stderr);
     ended
 }
@@ -36,14 +35,14 @@ fn config(room: &Room, line: &str) -> Value {
 }
 
 fn refuses(room: &Room, line: &str, cause: &str) {
-    let ended = start(room, line).wait(SOON);
+    let ended = start(room, line).wait(TIMEOUT);
     assert!(matches!(ended.status, 1 | 2) && ended.stderr.contains(cause), "{line}: {}: {}", ended.status, ended.stderr);
 }
 
 fn master(room: &Room, flags: &str) -> (Program, String) {
     let port = ports::free();
     let mut master = start(room, &format!("master --registry=in_memory --port={port} {flags}"));
-    master.wait_for("master at", SOON);
+    master.wait_for("master at", TIMEOUT);
     (master, format!("127.0.0.1:{port}"))
 }
 
@@ -61,8 +60,8 @@ fn old_variables_enable_authentication() {
     let credentials = r#"{"credentials":[{"principal":"ops","secret":"s3cret"}]}"#;
     for value in [write(&room, "credentials", format!("\u{feff}{credentials}\r\n")), credentials.to_owned()] {
         let (_master, address) = master(&room, &format!("MESOS_AUTHENTICATE_HTTP=true MESOS_CREDENTIALS={value}"));
-        assert_eq!(http::get(&address, "/logging/toggle", SOON).unwrap().status, 401);
-        let flags = http::get(&address, "/flags", SOON).unwrap().body;
+        assert_eq!(http::get(&address, "/logging/toggle", TIMEOUT).unwrap().status, 401);
+        let flags = http::get(&address, "/flags", TIMEOUT).unwrap().body;
         assert!(flags.contains("http_credentials") && !flags.contains("s3cret"), "{flags}");
     }
 }
@@ -174,7 +173,7 @@ fn unenforced_security_is_refused() {
     ] {
         refuses(&room, line, cause);
     }
-    let run = start(&room, "run true MESOS_CGROUPS_ENABLE_CFS=1").wait(SOON);
+    let run = start(&room, "run true MESOS_CGROUPS_ENABLE_CFS=1").wait(TIMEOUT);
     assert!(run.status == 125 && run.stderr.contains("without cgroups/cpu"), "{}", run.stderr);
     write(&room, "etc/mesos-slave/?xfs_kill_containers", "");
     refuses(&room, AGENT, "etc/mesos-slave/?xfs_kill_containers");

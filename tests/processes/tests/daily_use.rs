@@ -1,12 +1,9 @@
 //! Names in place of ids, completion, tables on a terminal, `--watch` and `mesos status`.
 
-use std::time::Duration;
-
-use mesos_conformance::{Program, clusters::Local};
+use mesos_conformance::{Program, TIMEOUT, clusters::Local};
 
 use crate::inspection::on_terminal;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 const RESOURCES: &str = "--resources=cpus:2;mem:1024;disk:2048";
 
 fn task(cluster: &Local, name: &str) -> Program {

@@ -4,11 +4,7 @@ pub(crate) mod hosts;
 mod packages;
 mod upgrade;
 
-use std::time::Duration;
-
-use mesos_conformance::{Room, skip, workspace};
-
-const SOON: Duration = Duration::from_secs(180);
+use mesos_conformance::{Room, TIMEOUT, skip, workspace};
 
 /// Whether slow tests run. If not, the test is noted as skipped.
 fn is_full_run() -> bool {
@@ -28,7 +24,7 @@ pub(crate) fn has_programs(names: &[&str]) -> bool {
 pub(crate) fn shell(room: &Room, script: &str) -> String {
     let mut command = room.command_at("/bin/bash", &["-euo", "pipefail", "-c", script]);
     command.env("MESOS", room.mesos()).env("REPOSITORY", workspace::root());
-    let ended = room.launch(command).wait(5 * SOON);
+    let ended = room.launch(command).wait(5 * TIMEOUT);
     assert_eq!(ended.status, 0, "{script}\n{}{}", ended.stdout, ended.stderr);
     ended.stdout
 }
@@ -36,6 +32,6 @@ pub(crate) fn shell(room: &Room, script: &str) -> String {
 /// Repeats a script until it succeeds.
 #[track_caller]
 pub(crate) fn until(room: &Room, script: &str) -> String {
-    let limit = SOON.as_secs();
+    let limit = TIMEOUT.as_secs();
     shell(room, &format!("until out=$({script}); do [ $SECONDS -lt {limit} ]; sleep 0.5; done; echo \"$out\""))
 }

@@ -9,16 +9,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mesos_conformance::{Room, http, ports, skip};
+use mesos_conformance::{Room, TIMEOUT, http, ports, skip};
 use nix::sys::signal::Signal;
-
-const SOON: Duration = Duration::from_secs(90);
 
 const SUBSCRIBE: &str = r#"{"type":"SUBSCRIBE","subscribe":{"framework_info":{"user":"root","name":"hoarder"}}}"#;
 
 /// Returns the status of the response, and the open connection. `line` is a method and a path.
 fn request(address: &str, line: &str, headers: &str, body: &str) -> io::Result<(u16, TcpStream)> {
-    let mut stream = http::connect(address, SOON)?;
+    let mut stream = http::connect(address, TIMEOUT)?;
     let length = body.len();
     let head = format!("Host: localhost\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n{headers}");
     stream.write_all(format!("{line} HTTP/1.1\r\n{head}\r\n{body}").as_bytes())?;
@@ -38,7 +36,7 @@ fn statuses_over_a_lifetime(room: &Room, words: &[&str], port: u16, line: &str, 
     let address = format!("127.0.0.1:{port}");
     let mut daemon = room.start(words);
     let mut statuses = BTreeSet::new();
-    let deadline = Instant::now() + SOON;
+    let deadline = Instant::now() + TIMEOUT;
     let mut stopping = false;
     while daemon.runs() {
         assert!(Instant::now() < deadline, "{words:?}: {statuses:?}");
@@ -47,7 +45,7 @@ fn statuses_over_a_lifetime(room: &Room, words: &[&str], port: u16, line: &str, 
             Err(_) => thread::sleep(Duration::from_millis(1)),
         }
         if !stopping && statuses.contains(&200) && daemon.stdout().contains(&address) {
-            assert_eq!(http::get(&address, "/no/such/path", SOON).unwrap().status, 404);
+            assert_eq!(http::get(&address, "/no/such/path", TIMEOUT).unwrap().status, 404);
             daemon.signal(Signal::SIGTERM);
             stopping = true;
         }
@@ -82,7 +80,7 @@ fn routes_serve_once_health_succeeds() {
         let address = format!("127.0.0.1:{}", ports::free());
         let port = address.replace("127.0.0.1:", "--port=");
         let mut master = room.start(&["master", &port, &format!("--work_dir=m{round}")]);
-        let status = |path| http::get(&address, path, SOON).map_or(0, |answer| answer.status);
+        let status = |path| http::get(&address, path, TIMEOUT).map_or(0, |answer| answer.status);
         while status("/health") != 200 {
             assert!(master.runs(), "{}", master.stderr());
         }
@@ -97,13 +95,13 @@ fn routes_of_a_restarting_actor_answer_503() {
     let (_master, address) = room.master();
     // A suspended supervisor does not restart its child.
     for (action, actor) in [("suspend", "control"), ("stop", "files")] {
-        assert_eq!(room.run(&["actor", action, actor, "--master", &address], SOON).status, 0);
+        assert_eq!(room.run(&["actor", action, actor, "--master", &address], TIMEOUT).status, 0);
     }
-    let status = |path| http::get(&address, path, SOON).unwrap().status;
-    assert!(room.eventually(SOON, || status("/files/debug") != 200));
+    let status = |path| http::get(&address, path, TIMEOUT).unwrap().status;
+    assert!(room.eventually(TIMEOUT, || status("/files/debug") != 200));
     assert_eq!(["/files/debug", "/files/debug.json", "/filesystem"].map(status), [503, 503, 404]);
-    assert_eq!(room.run(&["actor", "resume", "control", "--master", &address], SOON).status, 0);
-    assert!(room.eventually(SOON, || status("/files/debug") == 200));
+    assert_eq!(room.run(&["actor", "resume", "control", "--master", &address], TIMEOUT).status, 0);
+    assert!(room.eventually(TIMEOUT, || status("/files/debug") == 200));
     assert_eq!(status("/files/read?path=/none"), 404);
 }
 
@@ -137,7 +135,7 @@ fn wrong_clock_is_not_blamed_on_the_key() {
     let room = Room::default();
     let (_master, address) = room.master();
     fs::write(room.path("clock.c"), SHIFTED_CLOCK).unwrap();
-    assert_eq!(room.launch(room.command_at(cc, &["-shared", "-fPIC", "-o", "clock.so", "clock.c"])).wait(SOON).status, 0);
+    assert_eq!(room.launch(room.command_at(cc, &["-shared", "-fPIC", "-o", "clock.so", "clock.c"])).wait(TIMEOUT).status, 0);
     let shifted = |days: &str, words: &[&str]| {
         let mut command = room.command(&[words, &["--master", &address]].concat());
         command.env("LD_PRELOAD", room.path("clock.so")).env("SHIFT_DAYS", days);
@@ -146,11 +144,11 @@ fn wrong_clock_is_not_blamed_on_the_key() {
     // Two days ahead, only the master objects to a certificate.
     for days in ["-400", "2", "400"] {
         let mut agent = shifted(days, &["agent", "--port=0", &format!("--work_dir=agent{days}")]);
-        agent.wait_for("the clocks of the two hosts differ", SOON);
+        agent.wait_for("the clocks of the two hosts differ", TIMEOUT);
         assert!(!agent.stderr().contains("same cluster key"), "{}", agent.stderr());
-        assert_contains(&shifted(days, &["agents"]).wait(SOON).stderr, &["the clocks of the two hosts differ"]);
+        assert_contains(&shifted(days, &["agents"]).wait(TIMEOUT).stderr, &["the clocks of the two hosts differ"]);
     }
-    assert_contains(&shifted("-400", &["doctor"]).wait(SOON).stdout, &["correct the clocks"]);
+    assert_contains(&shifted("-400", &["doctor"]).wait(TIMEOUT).stdout, &["correct the clocks"]);
 }
 
 #[test]
@@ -160,10 +158,10 @@ fn run_names_the_framework_that_holds_the_offers() {
     let _agent = room.agent(&address, "cpus:2;mem:512", 1);
     let (status, _subscription) = request(&address, "POST /api/v1/scheduler", "", SUBSCRIBE).unwrap();
     assert_eq!(status, 200);
-    master.wait_until("an offer is outstanding", SOON, |_| {
-        http::get(&address, "/master/offers", SOON).is_ok_and(|offers| offers.body.contains("framework_id"))
+    master.wait_until("an offer is outstanding", TIMEOUT, |_| {
+        http::get(&address, "/master/offers", TIMEOUT).is_ok_and(|offers| offers.body.contains("framework_id"))
     });
-    let ended = room.run(&["run", "--master", &address, "--no-wait", "true"], SOON);
+    let ended = room.run(&["run", "--master", &address, "--no-wait", "true"], TIMEOUT);
     assert_contains(&ended.stderr, &["hoarder", "--offer_timeout"]);
     assert!(!ended.stderr.contains("add an agent"), "{}", ended.stderr);
 }
@@ -172,14 +170,14 @@ fn run_names_the_framework_that_holds_the_offers() {
 fn why_and_doctor_name_a_suspended_actor() {
     let room = Room::default();
     let (_master, address) = room.master();
-    let run = |words: &[&str]| room.run(&[words, &["--master", &address]].concat(), SOON);
+    let run = |words: &[&str]| room.run(&[words, &["--master", &address]].concat(), TIMEOUT);
     for actor in ["allocator", "leadership"] {
         assert_eq!(run(&["actor", "suspend", actor]).status, 0);
         let cause = format!("the actor {actor} of the master at {address} is suspended");
         let fix = format!("mesos actor resume '{actor}@{address}'");
         let doctor = room.start(&["doctor", "--master", &address]);
         assert_contains(&run(&["why", "role", "*"]).stderr, &[&cause, &fix]);
-        let doctor = doctor.wait(SOON);
+        let doctor = doctor.wait(TIMEOUT);
         assert_eq!(doctor.status, 1);
         assert_contains(&doctor.stdout, &[&cause, &fix]);
     }

@@ -1,17 +1,15 @@
 //! `mesos doctor` finds the faults that are set up for it.
 
-use std::{fs, io::Write, time::Duration};
+use std::{fs, io::Write};
 
 use libprocess::keys::ClusterKey;
-use mesos_conformance::{Room, mock_server::MockServer, ports, skip};
+use mesos_conformance::{Room, TIMEOUT, mock_server::MockServer, ports, skip};
 use serde_json::Value;
-
-const SOON: Duration = Duration::from_secs(90);
 
 /// The exit status, and one line for each check. `prefix` is shell code that runs first.
 fn doctor(room: &Room, prefix: &str, flags: &str) -> (i32, Vec<String>) {
     let script = format!("{prefix} exec \"$0\" doctor --json {flags}");
-    let ended = room.launch(room.command_at("/bin/sh", &["-c", &script, &room.mesos()])).wait(SOON);
+    let ended = room.launch(room.command_at("/bin/sh", &["-c", &script, &room.mesos()])).wait(TIMEOUT);
     let report: Value = serde_json::from_str(&ended.stdout).unwrap_or_else(|_| panic!("{ended:?}"));
     let line = |check: &Value| ["verdict", "check", "message", "fix"].map(|key| check[key].as_str().unwrap_or("")).join(" ");
     (ended.status, report["checks"].as_array().unwrap().iter().map(line).collect())
@@ -71,7 +69,7 @@ fn faults_of_the_host() {
     let room = Room::default();
     let (_master, address) = room.master();
     fs::write(room.path("slow.c"), "#include <unistd.h>\nint fdatasync(int fd) { return usleep(60000); }\n").unwrap();
-    assert_eq!(room.launch(room.command_at(cc, &["-shared", "-fPIC", "-o", "slow.so", "slow.c"])).wait(SOON).status, 0);
+    assert_eq!(room.launch(room.command_at(cc, &["-shared", "-fPIC", "-o", "slow.so", "slow.c"])).wait(TIMEOUT).status, 0);
     for (name, value) in [
         ("master", address.as_str()),
         ("work_dir", "work"),

@@ -6,15 +6,8 @@ mod kills;
 mod pauses;
 mod sandbox;
 
-use std::time::Duration;
-
 use mesos_conformance::processes::{self, Process};
-use mesos_conformance::{Program, Room, ports};
-
-pub(crate) const SOON: Duration = Duration::from_secs(30);
-
-/// Timeout for killed processes to disappear.
-pub(crate) const GONE: Duration = Duration::from_secs(8);
+use mesos_conformance::{Program, Room, TIMEOUT, ports};
 
 pub(crate) const SMALL: &str = "cpus:2;mem:512;disk:1024";
 
@@ -38,7 +31,7 @@ impl Naps {
     }
 
     pub(crate) fn are_gone(&self, room: &Room) {
-        assert!(room.eventually(GONE, || self.running().is_empty()), "left: {:#?}", self.running());
+        assert!(room.eventually(TIMEOUT, || self.running().is_empty()), "left: {:#?}", self.running());
     }
 }
 
@@ -93,9 +86,9 @@ impl Cluster {
 
     fn restart_agent_with(&mut self, flags: &[&str]) {
         self.agent.signal(nix::sys::signal::Signal::SIGKILL);
-        assert!(self.room.eventually(SOON, || !self.agent.runs()));
+        assert!(self.room.eventually(TIMEOUT, || !self.agent.runs()));
         self.agent = self.room.start(&[&self.agent.words(), flags].concat());
-        self.agent.wait_for("registered", SOON);
+        self.agent.wait_for("registered", TIMEOUT);
     }
 
     /// The processes below the agent that go by that name.
@@ -107,7 +100,7 @@ impl Cluster {
     /// The one process below the agent that goes by that name.
     pub(crate) fn one_of_agent(&self, name: &str) -> Process {
         // A forked process keeps its parent's name until it calls exec.
-        assert!(self.room.eventually(GONE, || self.of_agent(name).len() == 1), "{name}: {:#?}", self.of_agent(name));
+        assert!(self.room.eventually(TIMEOUT, || self.of_agent(name).len() == 1), "{name}: {:#?}", self.of_agent(name));
         self.of_agent(name).remove(0)
     }
 }

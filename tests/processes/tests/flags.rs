@@ -6,11 +6,10 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::process::Stdio;
 use std::time::Duration;
 
-use mesos_conformance::{Program, Room, http, ports};
+use mesos_conformance::{Program, Room, TIMEOUT, http, ports};
 use nix::pty::openpty;
 use nix::sys::signal::Signal;
 
-const SOON: Duration = Duration::from_secs(30);
 const ALL: [&str; 15] = [
     "run",
     "local",
@@ -44,7 +43,7 @@ fn links_are_the_daemons_they_are_named_after() {
     let work = |name: &str| format!("--work_dir={}", room.path(name).display());
     let words = ["--ip=127.0.0.1", &format!("--port={port}"), &work("m")];
     let mut master = room.launch(room.command_at(room.path("mesos-master"), &words));
-    master.wait_for(&format!("master at {address}\n"), SOON);
+    master.wait_for(&format!("master at {address}\n"), TIMEOUT);
     let agents = ["mesos-slave", "mesos-agent"].map(|name| {
         let (to, wait) = (format!("--master={address}"), "--registration_backoff_factor=10ms");
         let words = [&to, "--ip=127.0.0.1", "--port=0", &work(&format!("{name}-work")), "--resources=cpus:1;mem:64", wait];
@@ -52,7 +51,7 @@ fn links_are_the_daemons_they_are_named_after() {
     });
     let both =
         || room.json(&["agents", "--master", &address]).is_some_and(|list| mesos_conformance::room::length(&list) == 2);
-    assert!(room.eventually(SOON, both), "{agents:?}");
+    assert!(room.eventually(TIMEOUT, both), "{agents:?}");
 }
 
 #[test]
@@ -64,14 +63,14 @@ fn flags_come_from_variables_and_the_command_line_wins() {
     command.env("MESOS_CLUSTER", "shop").env("MESOS_ALLOCATION_INTERVAL", "50ms");
     let mut master = room.launch(command);
     let address = format!("127.0.0.1:{port}");
-    master.wait_for(&format!("master at {address}\n"), SOON);
+    master.wait_for(&format!("master at {address}\n"), TIMEOUT);
     assert!(!answers(&format!("127.0.0.1:{other}")));
     assert!(room.path("m").is_dir(), "the work folder that the variable names");
-    let flags = http::get(&address, "/flags", SOON).unwrap().body;
+    let flags = http::get(&address, "/flags", TIMEOUT).unwrap().body;
     assert!(flags.contains("shop") && flags.contains("50ms"), "{flags}");
     let mut agents = room.command(&["agents"]);
     agents.env("MESOS_MASTER", &address).env("MESOS_JSON", "1");
-    let ended = room.launch(agents).wait(SOON);
+    let ended = room.launch(agents).wait(TIMEOUT);
     assert!(ended.status == 0 && ended.stdout.contains("\"slaves\""), "{}{}", ended.stdout, ended.stderr);
 }
 
@@ -79,10 +78,10 @@ fn flags_come_from_variables_and_the_command_line_wins() {
 fn what_is_yes_or_no_is_spelled_as_in_mesos() {
     let room = Room::default();
     for flag in ["--no-switch_user", "--no_switch_user", "--switch-user=0", "--switch_user=false"] {
-        let ended = room.run(&["run", flag, "true"], SOON);
+        let ended = room.run(&["run", flag, "true"], TIMEOUT);
         assert_eq!(ended.status, 0, "{flag}: {}", ended.stderr);
     }
-    let ended = room.run(&["run", "--switch_user=perhaps", "true"], SOON);
+    let ended = room.run(&["run", "--switch_user=perhaps", "true"], TIMEOUT);
     assert!(ended.status == 2 && ended.stderr.contains("perhaps"), "{}: {}", ended.status, ended.stderr);
 }
 
@@ -90,12 +89,12 @@ fn what_is_yes_or_no_is_spelled_as_in_mesos() {
 fn every_command_explains_itself_with_examples() {
     let room = Room::default();
     for words in ALL.iter().map(|command| vec![*command]).chain([vec!["cluster", "new-key"], vec![]]) {
-        let ended = room.run(&[&words[..], &["--help"]].concat(), SOON);
+        let ended = room.run(&[&words[..], &["--help"]].concat(), TIMEOUT);
         assert_eq!((ended.status, ended.stderr.as_str()), (0, ""), "{words:?}");
         assert!(ended.stdout.contains("Example") && ended.stdout.contains("  mesos "), "{words:?}: {}", ended.stdout);
     }
     for view in ["tasks", "agents", "frameworks", "kill", "logs", "tree", "top", "mailbox", "deadletters", "version"] {
-        let help = room.run(&[view, "--help"], SOON).stdout;
+        let help = room.run(&[view, "--help"], TIMEOUT).stdout;
         assert!(help.contains("--master") && help.contains("--json"), "{view}: {help}");
     }
 }
@@ -104,12 +103,12 @@ fn every_command_explains_itself_with_examples() {
 fn shells_complete_commands_and_flags() {
     let room = Room::default();
     for shell in ["bash", "zsh", "fish"] {
-        let ended = room.run(&["completion", shell], SOON);
+        let ended = room.run(&["completion", shell], TIMEOUT);
         assert_eq!(ended.status, 0, "{shell}: {}", ended.stderr);
         assert!(["deadletters", "new-key", "no-wait"].iter().all(|word| ended.stdout.contains(word)), "{shell}");
     }
     let script = "eval \"$(\"$0\" completion bash)\"; COMP_WORDS=(mesos dead); COMP_CWORD=1; _mesos mesos dead mesos; echo ${COMPREPLY[@]}";
-    let ended = room.launch(room.command_at("bash", &["-c", script, &room.mesos()])).wait(SOON);
+    let ended = room.launch(room.command_at("bash", &["-c", script, &room.mesos()])).wait(TIMEOUT);
     assert_eq!((ended.status, ended.stdout.as_str()), (0, "deadletters\n"), "{}", ended.stderr);
 }
 
@@ -117,7 +116,7 @@ fn shells_complete_commands_and_flags() {
 fn master(room: &Room, words: &[&str]) -> Program {
     let work = format!("--work_dir={}", room.path("work").display());
     let mut master = room.start(&[&["master", "--ip=127.0.0.1", "--port=0", &work], words].concat());
-    master.wait_until("it says where it listens", SOON, |master| master.stdout().contains('\n'));
+    master.wait_until("it says where it listens", TIMEOUT, |master| master.stdout().contains('\n'));
     master
 }
 
@@ -125,9 +124,9 @@ fn master(room: &Room, words: &[&str]) -> Program {
 fn log_has_the_level_and_the_form_that_were_asked_for() {
     let room = Room::default();
     let mut chatty = master(&room, &["--log-level=debug", "--log-json"]);
-    chatty.wait_for("elected as the leader", SOON);
+    chatty.wait_for("elected as the leader", TIMEOUT);
     chatty.signal(Signal::SIGTERM);
-    let ended = chatty.wait(SOON);
+    let ended = chatty.wait(TIMEOUT);
     let lines: Vec<serde_json::Value> =
         ended.stderr.lines().map(|line| serde_json::from_str(line).unwrap_or_else(|_| panic!("no JSON: {line}"))).collect();
     assert!(
@@ -137,7 +136,7 @@ fn log_has_the_level_and_the_form_that_were_asked_for() {
     let silent = master(&room, &["--log_level=error"]);
     assert!(answers(silent.stdout().trim_start_matches("master at ").trim()));
     silent.signal(Signal::SIGTERM);
-    assert_eq!(silent.wait(SOON).stderr, "");
+    assert_eq!(silent.wait(TIMEOUT).stderr, "");
     let said = master(&room, &["--json"]).stdout();
     let said: serde_json::Value = serde_json::from_str(&said).unwrap();
     assert!(said["role"] == "master" && said["address"].as_str().is_some_and(|at| at.starts_with("127.0.0.1:")), "{said}");
@@ -155,7 +154,7 @@ fn on_terminal(room: &Room, words: &[&str], colours: bool) -> String {
     // The command's own end of the terminal is open until it ends; then reading fails.
     let mut shown = Vec::new();
     let _ = fs::File::from(terminal.master).read_to_end(&mut shown);
-    assert_eq!(child.wait(SOON).status, 0);
+    assert_eq!(child.wait(TIMEOUT).status, 0);
     String::from_utf8_lossy(&shown).into_owned()
 }
 
@@ -170,7 +169,7 @@ fn colours_are_for_terminals_only() {
     assert!(plain.contains("active") && !plain.contains('\u{1b}'), "NO_COLOR is heard: {plain:?}");
     let mut command = room.command(&words);
     command.env_remove("NO_COLOR");
-    let piped = room.launch(command).wait(SOON).stdout;
+    let piped = room.launch(command).wait(TIMEOUT).stdout;
     assert!(piped.contains("active") && !piped.contains('\u{1b}'), "{piped:?}");
 }
 
@@ -179,17 +178,17 @@ fn keys_are_made_once_and_join_those_who_share_them() {
     let room = Room::default();
     let (key, other) = (room.path("key").display().to_string(), room.path("other").display().to_string());
     for file in [&key, &other] {
-        let made = room.run(&["cluster", "new-key", file], SOON);
+        let made = room.run(&["cluster", "new-key", file], TIMEOUT);
         assert!(made.status == 0 && made.stdout.contains(file.as_str()), "{}{}", made.stdout, made.stderr);
         assert_eq!(fs::metadata(file).unwrap().mode() & 0o777, 0o600, "readable by its owner only");
     }
     assert_ne!(fs::read(&key).unwrap(), fs::read(&other).unwrap());
-    let again = room.run(&["cluster", "new-key", &key], SOON);
+    let again = room.run(&["cluster", "new-key", &key], TIMEOUT);
     assert!(again.status == 1 && again.stderr.contains(&key), "{}: {}", again.status, again.stderr);
 
     let master = master(&room, &["--cluster-key", &key]);
     let address = master.stdout().trim_start_matches("master at ").trim().to_owned();
-    let read = |flags: &[&str]| room.run(&[&["agents", "--master", &address], flags].concat(), SOON);
+    let read = |flags: &[&str]| room.run(&[&["agents", "--master", &address], flags].concat(), TIMEOUT);
     let shared = read(&["--cluster_key", &key]);
     assert_eq!(shared.status, 0, "{}", shared.stderr);
     for flags in [vec!["--cluster-key", &other], vec!["--insecure"], vec![]] {
@@ -198,6 +197,6 @@ fn keys_are_made_once_and_join_those_who_share_them() {
         assert!(refused.stderr.contains("key"), "{flags:?}: it says what may be wrong: {}", refused.stderr);
     }
     // The same of what is without a key: it joins nobody's cluster.
-    let run = room.run(&["run", "--master", &address, "--cluster-key", &other, "true"], SOON);
+    let run = room.run(&["run", "--master", &address, "--cluster-key", &other, "true"], TIMEOUT);
     assert!(run.status == 125 && run.stderr.contains("key"), "{}: {}", run.status, run.stderr);
 }

@@ -10,11 +10,9 @@ mod state;
 use std::{fs, process::Command, time::Duration};
 
 use libprocess::keys::ClusterKey;
-use mesos_conformance::{Program, Room, clusters::Masters, http, ports};
+use mesos_conformance::{Program, Room, TIMEOUT, clusters::Masters, http, ports};
 use nix::sys::signal::Signal;
 use serde_json::Value;
-
-const SOON: Duration = Duration::from_secs(90);
 
 /// Three masters and their agents.
 struct Group {
@@ -59,7 +57,7 @@ impl Group {
 
     #[track_caller]
     fn wait(&self, what: &str, condition: impl FnMut() -> bool) {
-        assert!(self.room.eventually(SOON, condition), "timed out waiting until {what}");
+        assert!(self.room.eventually(TIMEOUT, condition), "timed out waiting until {what}");
     }
 
     fn get(&self, master: usize, view: &str) -> Option<http::Answer> {
@@ -108,7 +106,7 @@ impl Group {
     /// The output of a command that must succeed.
     #[track_caller]
     fn mesos(&self, words: &[&str]) -> String {
-        let ended = self.start(words).wait(SOON);
+        let ended = self.start(words).wait(TIMEOUT);
         assert_eq!(ended.status, 0, "{words:?}: {}", ended.stderr);
         ended.stdout
     }
@@ -133,7 +131,7 @@ impl Group {
 
 fn kill(program: &mut Program) {
     program.signal(Signal::SIGKILL);
-    program.wait_until("it has exited", SOON, |program| !program.runs());
+    program.wait_until("it has exited", TIMEOUT, |program| !program.runs());
 }
 
 fn is_running(pid: &str) -> bool {

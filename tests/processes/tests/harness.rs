@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use mesos_conformance::binary::Mesos;
-use mesos_conformance::{Room, http, ports, processes};
+use mesos_conformance::{Room, TIMEOUT, http, ports, processes};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
@@ -21,9 +21,9 @@ fn nothing_outlives_a_room_even_if_the_test_panics() {
     let failed = catch_unwind(AssertUnwindSafe(|| {
         let room = room;
         // One child, one in a session of its own, one whose parent is gone.
-        let mut it = room.start(&["-c", "sleep 100 & setsid sleep 101 & (sleep 102 &) ; echo ready; wait"]);
-        it.wait_for("ready", Duration::from_secs(5));
-        assert!(room.eventually(Duration::from_secs(5), || room.processes().len() == 4), "{:#?}", room.processes());
+        let mut it = room.start(&["-c", "sleep 600 & setsid sleep 601 & (sleep 602 &) ; echo ready; wait"]);
+        it.wait_for("ready", TIMEOUT);
+        assert!(room.eventually(TIMEOUT, || room.processes().len() == 4), "{:#?}", room.processes());
         panic!("as a failing test does");
     }));
     assert!(failed.is_err());
@@ -33,12 +33,11 @@ fn nothing_outlives_a_room_even_if_the_test_panics() {
 #[test]
 fn killed_test_leaves_no_daemon() {
     const VICTIM: &str = "CONFORMANCE_VICTIM";
-    let timeout = Duration::from_secs(60);
     let room = shell();
     if std::env::var_os(VICTIM).is_some() {
         // The last one can be recognised only by its parent.
-        let daemons = room.start(&["-c", "setsid sleep 101 & (sleep 102 &); (cd / && exec env -i sleep 103) & wait"]);
-        daemons.wait(timeout);
+        let daemons = room.start(&["-c", "setsid sleep 601 & (sleep 602 &); (cd / && exec env -i sleep 603) & wait"]);
+        daemons.wait(TIMEOUT);
         return;
     }
     let words = ["harness::killed_test_leaves_no_daemon", "--exact"];
@@ -46,32 +45,32 @@ fn killed_test_leaves_no_daemon() {
     command.env(VICTIM, "1");
     let mut victim = room.launch(command);
     let mut daemons = Vec::new();
-    victim.wait_until("its daemons run", timeout, |victim| {
+    victim.wait_until("its daemons run", TIMEOUT, |victim| {
         daemons = [room.processes(), processes::descendants(victim.pid())].concat();
-        ["sleep 101", "sleep 102", "sleep 103"].iter().all(|line| daemons.iter().any(|daemon| daemon.command == *line))
+        ["sleep 601", "sleep 602", "sleep 603"].iter().all(|line| daemons.iter().any(|daemon| daemon.command == *line))
     });
 
     killpg(Pid::from_raw(victim.pid()), Signal::SIGKILL).unwrap();
     let are_gone = || daemons.iter().all(|daemon| daemon.resident() == 0);
-    assert!(room.eventually(timeout, are_gone), "{daemons:#?}");
+    assert!(room.eventually(TIMEOUT, are_gone), "{daemons:#?}");
 }
 
 #[test]
 fn output_is_whole_and_the_status_is_that_of_a_shell() {
     let room = shell();
-    let ended = room.run(&["-c", "seq 1 200000; echo no >&2; kill -9 $$"], Duration::from_secs(20));
+    let ended = room.run(&["-c", "seq 1 200000; echo no >&2; kill -9 $$"], TIMEOUT);
     assert_eq!((ended.status, ended.stdout.lines().count(), ended.stderr.as_str()), (137, 200_000, "no\n"));
-    assert_eq!(room.run(&["-c", "exit 7"], Duration::from_secs(5)).status, 7);
+    assert_eq!(room.run(&["-c", "exit 7"], TIMEOUT).status, 7);
 }
 
 #[test]
 fn what_goes_on_for_too_long_is_ended_and_shown() {
     let room = shell();
     let failed =
-        catch_unwind(AssertUnwindSafe(|| room.run(&["-c", "echo here; exec sleep 100"], Duration::from_millis(300))));
+        catch_unwind(AssertUnwindSafe(|| room.run(&["-c", "echo here; exec sleep 600"], Duration::from_millis(300))));
     let message = failed.unwrap_err().downcast::<String>().unwrap();
     assert!(message.contains("goes on after 300ms") && message.contains("stdout: here"), "{message}");
-    room.is_quiet(Duration::from_secs(5), &[]);
+    room.is_quiet(TIMEOUT, &[]);
 }
 
 #[test]

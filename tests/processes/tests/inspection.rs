@@ -8,12 +8,10 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use mesos_conformance::{Program, Room, ports};
+use mesos_conformance::{Program, Room, TIMEOUT, ports};
 use nix::pty::{OpenptyResult, Winsize, openpty};
 use parking_lot::Mutex;
 use serde_json::Value;
-
-const SOON: Duration = Duration::from_secs(30);
 
 /// A program on a terminal of its own, and what its screen shows.
 pub(crate) struct OnTerminal {
@@ -61,7 +59,7 @@ impl OnTerminal {
         let holds = move || screen.lock().screen().contents().contains(what);
         let mut waited = Duration::ZERO;
         while !holds() {
-            assert!(waited < SOON && self.program.runs(), "{what:?} is not shown:\n{}", self.shows());
+            assert!(waited < TIMEOUT && self.program.runs(), "{what:?} is not shown:\n{}", self.shows());
             thread::sleep(Duration::from_millis(20));
             waited += Duration::from_millis(20);
         }
@@ -99,18 +97,18 @@ fn top_fills_a_terminal_follows_keys_and_gives_the_terminal_back() {
     top.wait_for("allocator <-");
     top.press("q");
     let restored = top.restored.clone();
-    let ended = top.program.wait(SOON);
+    let ended = top.program.wait(TIMEOUT);
     assert_eq!(ended.status, 0);
     let leave = b"\x1b[?1049l";
     let holds = || restored.lock().windows(leave.len()).any(|window| window == leave);
-    assert!(room.eventually(SOON, holds), "the terminal is as it was before");
+    assert!(room.eventually(TIMEOUT, holds), "the terminal is as it was before");
 }
 
 #[test]
 fn top_off_a_terminal_is_a_table_and_json() {
     let room = Room::default();
     let (_local, address) = room.local(1, &[]);
-    let table = room.run(&["top", "--master", &address], SOON);
+    let table = room.run(&["top", "--master", &address], TIMEOUT);
     assert_eq!(table.status, 0, "{}", table.stderr);
     assert!(table.stdout.starts_with("ACTOR") && table.stdout.contains("allocator"), "{}", table.stdout);
     let value = room.json(&["top", "--master", &address]).unwrap();
@@ -122,18 +120,18 @@ fn an_operator_sees_states_traces_exits_and_connections_of_all_nodes() {
     let room = Room::default();
     let (_local, address) = room.local(1, &[]);
     let master = ["--master", address.as_str()];
-    let state = room.run(&["state", "registrar", master[0], master[1]], SOON);
+    let state = room.run(&["state", "registrar", master[0], master[1]], TIMEOUT);
     assert_eq!(state.status, 0, "{}", state.stderr);
     let (there, nowhere) = (format!("registrar@{address}"), format!("127.0.0.1:{}", ports::free()));
-    let mailbox = room.run(&["mailbox", &there, "--master", &nowhere], SOON);
+    let mailbox = room.run(&["mailbox", &there, "--master", &nowhere], TIMEOUT);
     assert!(mailbox.status == 0 && mailbox.stdout.starts_with(&there), "no master is asked: {}", mailbox.stderr);
     assert!(serde_json::from_str::<Value>(&state.stdout).is_ok_and(|state| state.is_object()), "{}", state.stdout);
-    let trace = room.run(&["trace", "allocator", "--limit", "2", "--json", master[0], master[1]], SOON);
+    let trace = room.run(&["trace", "allocator", "--limit", "2", "--json", master[0], master[1]], TIMEOUT);
     assert_eq!(trace.status, 0, "{}", trace.stderr);
     let records: Vec<Value> = trace.stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!(records.len(), 2);
     assert!(records.iter().all(|record| record["actor"] == "allocator" && record["outcome"] == "handled"), "{records:?}");
-    let exits = room.run(&["exits", master[0], master[1]], SOON);
+    let exits = room.run(&["exits", master[0], master[1]], TIMEOUT);
     let none = "no abnormal exits; --all includes normal ones\n";
     assert_eq!((exits.status, exits.stdout.as_str()), (0, none), "{}", exits.stderr);
     let connections = room.json(&["connections", master[0], master[1]]).unwrap();
@@ -147,7 +145,7 @@ fn an_operator_suspends_an_actor_and_lets_it_go_on_and_the_log_says_who() {
     let room = Room::default();
     let (local, address) = room.local(1, &["--log-level", "warn"]);
     let act = |words: &[&str]| {
-        let ended = room.run(&[&["actor"], words, &["--master", &address]].concat(), SOON);
+        let ended = room.run(&[&["actor"], words, &["--master", &address]].concat(), TIMEOUT);
         assert_eq!(ended.status, 0, "{words:?}: {}", ended.stderr);
         ended.stdout
     };
@@ -162,9 +160,9 @@ fn an_operator_suspends_an_actor_and_lets_it_go_on_and_the_log_says_who() {
     assert!(!suspended());
     assert_eq!(act(&["log-level", "allocator", "debug", "--for", "1mins"]), "allocator logs at debug for 60 s\n");
     assert!(act(&["stop", "allocator"]).starts_with("allocator is stopping"));
-    let ended = room.run(&["exits", "--all", "--master", &address], SOON);
+    let ended = room.run(&["exits", "--all", "--master", &address], TIMEOUT);
     assert!(ended.stdout.lines().any(|line| line.contains("allocator#") && line.ends_with("shutdown")), "{}", ended.stdout);
-    let nobody = room.run(&["actor", "suspend", "nobody", "--master", &address], SOON);
+    let nobody = room.run(&["actor", "suspend", "nobody", "--master", &address], TIMEOUT);
     assert_eq!(nobody.status, 1);
     assert!(nobody.stderr.contains("no actor named nobody on this node"), "{}", nobody.stderr);
     let log = local.stderr();
@@ -188,21 +186,21 @@ fn whoever_looks_sees_all_nodes_that_the_first_one_knows() {
         nodes.iter().filter_map(|node| node["address"].as_str().map(str::to_owned)).collect()
     };
     let both = [member.clone(), master.clone()];
-    assert!(room.eventually(SOON, || seen(&["--node", &member]) == both), "a node and the members of its cluster");
+    assert!(room.eventually(TIMEOUT, || seen(&["--node", &member]) == both), "a node and the members of its cluster");
     let both = [master.clone(), member];
-    assert!(room.eventually(SOON, || seen(&["--master", &master]) == both), "an agent that is a member too comes once");
+    assert!(room.eventually(TIMEOUT, || seen(&["--master", &master]) == both), "an agent that is a member too comes once");
 }
 
 #[test]
 fn all_nodes_are_seen_while_the_master_stands_still_and_a_life_means_no_other() {
     let room = Room::default();
     let (_local, address) = room.local(1, &[]);
-    let former = room.run(&["actor", "stop", &format!("master@{address}#0000000000000001-3")], SOON);
+    let former = room.run(&["actor", "stop", &format!("master@{address}#0000000000000001-3")], TIMEOUT);
     assert_eq!(former.status, 1);
     let life = former.stderr.split_once("is incarnation ").and_then(|(_, rest)| rest.split_once(',')).unwrap().0;
-    assert_eq!(room.run(&["actor", "suspend", &format!("master@{address}#{life}")], SOON).status, 0);
+    assert_eq!(room.run(&["actor", "suspend", &format!("master@{address}#{life}")], TIMEOUT).status, 0);
     let top = room.json(&["top", "--master", &address]).unwrap();
     let state = |id: &str| top["actors"].as_array().unwrap().iter().find(|actor| actor["id"] == id).map(|it| &it["state"]);
     assert!(state("master").is_some_and(|state| state == "suspended") && state("agent").is_some(), "{top:#}");
-    assert_eq!(room.run(&["actor", "resume", "master", "--master", &address], SOON).status, 0);
+    assert_eq!(room.run(&["actor", "resume", "master", "--master", &address], TIMEOUT).status, 0);
 }

@@ -3,9 +3,8 @@
 use std::thread;
 use std::time::Duration;
 
-use mesos_conformance::{Program, Room, processes};
+use mesos_conformance::{Program, Room, TIMEOUT, processes};
 
-const SOON: Duration = Duration::from_secs(30);
 /// The moments lie between the start of the program and the end of the others' tasks.
 const LATEST_MS: u64 = 1_500;
 const SEEDS: u64 = 8;
@@ -61,12 +60,12 @@ fn ctrl_c_at_any_moment_ends_one_of_five_and_leaves_the_others_alone() {
         let (_, interrupted) = runs.swap_remove(usize::try_from(victim).unwrap());
         thread::sleep(moment);
         interrupted.interrupt();
-        let ended = interrupted.wait(SOON);
+        let ended = interrupted.wait(TIMEOUT);
         assert_eq!(ended.status, 130, "{case}: {}", ended.stderr);
         let left = || processes::with(&tag(&room, seed, victim));
-        assert!(room.eventually(SOON, || left().is_empty()), "{case}: {:#?} are left: {}", left(), ended.stderr);
+        assert!(room.eventually(TIMEOUT, || left().is_empty()), "{case}: {:#?} are left: {}", left(), ended.stderr);
         for (number, run) in runs {
-            let ended = run.wait(SOON);
+            let ended = run.wait(TIMEOUT);
             let expected: String = (1..=10).map(|i| format!("{number}.{i}\n")).collect();
             assert_eq!(
                 (ended.status, &ended.stdout),
@@ -77,8 +76,8 @@ fn ctrl_c_at_any_moment_ends_one_of_five_and_leaves_the_others_alone() {
         }
     }
     local.interrupt();
-    let ended = local.wait(SOON);
+    let ended = local.wait(TIMEOUT);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
-    room.is_quiet(SOON, &[]);
+    room.is_quiet(TIMEOUT, &[]);
     assert_eq!(room.leftovers(), Vec::<String>::new());
 }

@@ -1,12 +1,8 @@
 //! `mesos journal` on journals that a node wrote.
 
-use std::time::Duration;
-
 use libprocess::os::blocking;
 use libprocess::{Durable, prelude::*};
-use mesos_conformance::Room;
-
-const SOON: Duration = Duration::from_secs(30);
+use mesos_conformance::{Room, TIMEOUT};
 
 /// Persists one more number in each incarnation.
 struct Keeper;
@@ -54,15 +50,15 @@ fn a_journal_is_shown_with_its_histories_also_an_empty_one() {
             node.shut_down(secs(5)).await;
         }
     });
-    let shown = room.run(&["journal", &written], SOON);
+    let shown = room.run(&["journal", &written], TIMEOUT);
     assert_eq!(shown.status, 0, "{}", shown.stderr);
     let history = shown.stdout.lines().last().unwrap_or_default();
     assert!(history.starts_with("keeper ") && history.contains(" conformance.kept "), "{}", shown.stdout);
-    let events = room.run(&["journal", &written, "--actor", "keeper"], SOON);
+    let events = room.run(&["journal", &written, "--actor", "keeper"], TIMEOUT);
     assert_eq!((events.status, events.stdout.lines().count()), (0, 2), "its head and one event: {}", events.stdout);
-    let shown = room.run(&["journal", &empty], SOON);
+    let shown = room.run(&["journal", &empty], TIMEOUT);
     assert!(shown.status == 0 && shown.stdout.contains("this journal is empty"), "{}{}", shown.stdout, shown.stderr);
     assert_eq!(room.json(&["journal", &empty]).unwrap()["segments"], serde_json::json!([]));
-    let none = room.run(&["journal", &other], SOON);
+    let none = room.run(&["journal", &other], TIMEOUT);
     assert!(none.status == 1 && none.stderr.contains("it contains no journal segment"), "{}", none.stderr);
 }

@@ -8,26 +8,25 @@ use std::{
     time::Duration,
 };
 
-use mesos_conformance::{Program, Room, http, ports, skip};
+use mesos_conformance::{Program, Room, TIMEOUT, http, ports, skip};
 
-const SOON: Duration = Duration::from_secs(60);
 const NOBODY: u32 = 65534;
 
 fn start_limited(room: &Room, ulimit: &str, words: &[&str]) -> Program {
     let script = format!("ulimit {ulimit} && exec \"$0\" \"$@\"");
     let mut daemon = room.launch(room.command_at("sh", &[&["-c", &script, &room.mesos()], words].concat()));
-    daemon.wait_for(&format!("{} at", words[0]), SOON);
+    daemon.wait_for(&format!("{} at", words[0]), TIMEOUT);
     daemon
 }
 
 fn run(room: &Room, master: &str, command: &str) -> String {
-    let ended = room.run(&["run", "--master", master, command], SOON);
+    let ended = room.run(&["run", "--master", master, command], TIMEOUT);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
     ended.stdout
 }
 
 fn send(address: &str, path: &str, headers: &str) -> TcpStream {
-    let mut stream = http::connect(address, SOON).unwrap();
+    let mut stream = http::connect(address, TIMEOUT).unwrap();
     stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n").as_bytes()).unwrap();
     stream
 }
@@ -64,7 +63,7 @@ fn probes_of_agents_leave_connections_for_clients() {
     };
     let kept: Vec<_> = (0..400).filter_map(probe).collect();
     assert!((1..=64).contains(&kept.len()), "{} probes were kept", kept.len());
-    assert_eq!(http::get(&address, "/health", SOON).unwrap().status, 200);
+    assert_eq!(http::get(&address, "/health", TIMEOUT).unwrap().status, 200);
     let _agent = room.agent(&address, "cpus:1;mem:64", 1);
     assert_eq!(run(&room, &address, "echo alive"), "alive\n");
 }
@@ -78,12 +77,13 @@ fn idle_connections_do_not_starve_the_master() {
     let address = format!("127.0.0.1:{port}");
     let mut master = start_limited(&room, &format!("-n {limit}"), &["master", "--port", &port, "--work_dir=master"]);
     let idle: Vec<_> = (0..limit).map(|_| send(&address, "/health", "")).collect();
-    let refused = http::get(&address, "/health", SOON).unwrap();
+    let refused = http::get(&address, "/health", TIMEOUT).unwrap();
     assert!(refused.status == 503 && refused.body.contains("too many HTTP connections"), "{refused:?}");
     let _agent = room.agent(&address, "cpus:1;mem:64", 1);
     assert_eq!(run(&room, &address, "echo alive"), "alive\n");
     drop(idle);
-    master.wait_until("HTTP recovers", SOON, |_| http::get(&address, "/health", SOON).is_ok_and(|it| it.status == 200));
+    master
+        .wait_until("HTTP recovers", TIMEOUT, |_| http::get(&address, "/health", TIMEOUT).is_ok_and(|it| it.status == 200));
     assert!(!master.stderr().contains("Too many open files"), "{}", master.stderr());
 }
 
@@ -94,7 +94,7 @@ fn master_works_when_no_thread_can_start() {
     for directory in ["", "etc", "home"] {
         chown(room.path(directory), Some(NOBODY), None).unwrap();
     }
-    assert_eq!(room.launch(room.command_at("install", &[&room.mesos(), "mesos"])).wait(SOON).status, 0);
+    assert_eq!(room.launch(room.command_at("install", &[&room.mesos(), "mesos"])).wait(TIMEOUT).status, 0);
     let as_nobody = |program: &str, words: &[&str]| {
         let mut command = room.command_at(program, words);
         command.uid(NOBODY).gid(NOBODY);
@@ -103,8 +103,8 @@ fn master_works_when_no_thread_can_start() {
     let port = ports::free().to_string();
     let address = format!("127.0.0.1:{port}");
     let mut master = as_nobody("./mesos", &["master", "--port", &port, "--work_dir=master"]);
-    master.wait_for("master at", SOON);
-    assert_eq!(as_nobody("prlimit", &["--nproc=1", "--pid", &master.pid().to_string()]).wait(SOON).status, 0);
+    master.wait_for("master at", TIMEOUT);
+    assert_eq!(as_nobody("prlimit", &["--nproc=1", "--pid", &master.pid().to_string()]).wait(TIMEOUT).status, 0);
     // Idle I/O threads exit after 10 s.
     std::thread::sleep(Duration::from_secs(11));
     let _agent = room.agent(&address, "cpus:1;mem:64", 1);

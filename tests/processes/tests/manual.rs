@@ -4,12 +4,9 @@ use std::{
     fs,
     os::unix::{fs::symlink, process::CommandExt},
     path::PathBuf,
-    time::Duration,
 };
 
-use mesos_conformance::{Room, binary, docker, skip, workspace};
-
-const TIMEOUT: Duration = Duration::from_secs(90);
+use mesos_conformance::{Room, TIMEOUT, binary, docker, skip, workspace};
 
 fn read(path: &str) -> String {
     fs::read_to_string(workspace::root().join(path)).unwrap()

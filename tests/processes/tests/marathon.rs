@@ -13,11 +13,10 @@ use libprocess::{
     keys::ClusterKey,
     os::blocking::wait,
 };
-use mesos_conformance::{Ended, Program, Room, clusters::Masters, http, ports};
+use mesos_conformance::{Ended, Program, Room, TIMEOUT, clusters::Masters, http, ports};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-const SOON: Duration = Duration::from_secs(90);
 const SERVER: &str = "exec python3 -m http.server --bind 127.0.0.1 $PORT0";
 
 struct Site {
@@ -81,13 +80,13 @@ impl Site {
 
     #[track_caller]
     fn await_lines(&self, name: &str, count: usize) -> Vec<String> {
-        assert!(self.room.eventually(SOON, || self.lines(name).len() >= count), "{name} has {:?}", self.lines(name));
+        assert!(self.room.eventually(TIMEOUT, || self.lines(name).len() >= count), "{name} has {:?}", self.lines(name));
         self.lines(name)
     }
 
     /// The status is 0 if Marathon is unreachable.
     fn send(&self, request: Request) -> (u16, Value) {
-        let response = wait(self.client.send(&format!("http://{}", self.marathon), request, SOON));
+        let response = wait(self.client.send(&format!("http://{}", self.marathon), request, TIMEOUT));
         response.map_or((0, Value::Null), |response| {
             (response.status, serde_json::from_slice(&response.body).unwrap_or_default())
         })
@@ -108,7 +107,7 @@ impl Site {
     #[track_caller]
     fn until(&self, path: &str, holds: impl Fn(&Value) -> bool) -> Value {
         let mut last = (0, Value::Null);
-        let held = self.room.eventually(SOON, || {
+        let held = self.room.eventually(TIMEOUT, || {
             std::thread::sleep(Duration::from_millis(50));
             last = self.send(Request::get(&format!("/v2/{path}")));
             last.0 == 200 && holds(&last.1)
@@ -119,12 +118,12 @@ impl Site {
 
     #[track_caller]
     fn mesos(&self, words: &[&str]) -> String {
-        succeeded(self.start(words).wait(SOON))
+        succeeded(self.start(words).wait(TIMEOUT))
     }
 
     fn deploy(&self, definition: &Value, flags: &[&str]) -> Ended {
         fs::write(self.room.path("app.json"), format!("\n{definition:#}")).unwrap();
-        self.start(&[&["app", "deploy", &self.path("app.json")], flags].concat()).wait(SOON)
+        self.start(&[&["app", "deploy", &self.path("app.json")], flags].concat()).wait(TIMEOUT)
     }
 }
 

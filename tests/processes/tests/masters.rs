@@ -3,15 +3,12 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use libprocess::{Node, Role, keys::ClusterKey, os::blocking::wait, time::secs};
-use mesos_conformance::{Ended, Program, Room, http, ports, skip};
+use mesos_conformance::{Ended, Program, Room, TIMEOUT, http, ports, skip};
 use mesos_driver::state::Store;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use serde_json::Value;
-
-pub(crate) const TIMEOUT: Duration = secs(60);
 
 /// Four addresses for masters, of which the first three are the initial group.
 pub(crate) struct Site {

@@ -3,20 +3,17 @@
 use std::{
     fs::{self, File},
     os::unix::fs::symlink,
-    time::Duration,
 };
 
-use mesos_conformance::{Ended, Program, Room, clusters::Local, skip::needs_program};
+use mesos_conformance::{Ended, Program, Room, TIMEOUT, clusters::Local, skip::needs_program};
 use nix::sys::signal::Signal;
 use serde_json::Value;
-
-const SOON: Duration = Duration::from_secs(120);
 
 /// Builds `allreduce` in the test's directory, with the compiler of `mpich` or `openmpi`.
 pub(crate) fn compile(room: &Room, implementation: &str) -> Option<()> {
     let compiler = needs_program(&format!("mpicc.{implementation}"))?;
     fs::write(room.path("allreduce.c"), include_str!("mpi/allreduce.c")).unwrap();
-    let compiled = room.launch(room.command_at(compiler, &["allreduce.c", "-o", "allreduce"])).wait(SOON);
+    let compiled = room.launch(room.command_at(compiler, &["allreduce.c", "-o", "allreduce"])).wait(TIMEOUT);
     assert_eq!(compiled.status, 0, "{}", compiled.stderr);
     Some(())
 }
@@ -31,7 +28,7 @@ pub(crate) fn assert_sum(ended: &Ended, status: i32, sum: u32) {
 }
 
 pub(crate) fn await_ranks(client: &mut Program) {
-    client.wait_until("four ranks are ready", SOON, |client| client.stdout().matches("is ready").count() == 4);
+    client.wait_until("four ranks are ready", TIMEOUT, |client| client.stdout().matches("is ready").count() == 4);
 }
 
 /// Waits until no client, guard, mpiexec, daemon or rank is left.
@@ -41,7 +38,7 @@ pub(crate) fn await_no_processes(room: &Room) {
         [" mpi ", "mpiexec", "hydra_pmi_proxy", "orted ", ".mpi-rank", "allreduce"].iter().any(|word| command.contains(word))
     };
     let left = || Vec::from_iter(room.processes().into_iter().filter(|process| is_of_mpi(&process.command)));
-    assert!(room.eventually(SOON, || left().is_empty()), "{:#?}", left());
+    assert!(room.eventually(TIMEOUT, || left().is_empty()), "{:#?}", left());
     assert!(!room.leftovers().iter().any(|name| name.starts_with("mesos-mpi-")), "{:?}", room.leftovers());
 }
 
@@ -60,7 +57,7 @@ impl Cluster {
     fn new(implementation: &str) -> Option<Cluster> {
         let cluster = Cluster(Local::start(3, &["--with=batch", "--batch_port=0", "--resources=cpus:2;mem:1024"]));
         compile(&cluster.room, implementation)?;
-        assert!(cluster.room.eventually(SOON, || cluster.jobs().is_some()));
+        assert!(cluster.room.eventually(TIMEOUT, || cluster.jobs().is_some()));
         Some(cluster)
     }
 
@@ -69,7 +66,7 @@ impl Cluster {
     }
 
     fn run(&self, words: &[&str]) -> Ended {
-        self.start(words).wait(SOON)
+        self.start(words).wait(TIMEOUT)
     }
 
     fn jobs(&self) -> Option<Vec<Value>> {
@@ -81,7 +78,7 @@ impl Cluster {
     #[track_caller]
     fn await_end(&self, states: &[&str]) {
         let has_ended = || self.jobs().is_some_and(|jobs| states.iter().any(|state| jobs[0]["state"] == *state));
-        assert!(self.room.eventually(SOON, has_ended), "{:#?}", self.jobs());
+        assert!(self.room.eventually(TIMEOUT, has_ended), "{:#?}", self.jobs());
         await_no_processes(&self.room);
     }
 }
@@ -94,7 +91,7 @@ fn returns_output_and_status(implementation: &str) {
     fs::write(room.path("input"), "32\n").unwrap();
     let mut original = room.command_at(room.path("mpiexec-mesos"), &["-n", "4", &cluster.master, "./allreduce", "read"]);
     original.stdin(File::open(room.path("input")).unwrap());
-    assert_sum(&room.launch(original).wait(SOON), 0, 42);
+    assert_sum(&room.launch(original).wait(TIMEOUT), 0, 42);
     cluster.await_end(&["succeeded"]);
 
     assert_sum(&cluster.run(&["./allreduce", "exit", "7"]), 7, 10);
@@ -109,7 +106,7 @@ fn returns_output_and_status(implementation: &str) {
     let flags = ["mpi", "--master", &cluster.master, "-n2", &mpiexec, "--upload=allreduce", "--env=GIVEN=given"];
     let mut early = room.command(&[&flags[..], &["sh", "-c", script, "sh", ":"]].concat());
     early.env("PRIVATE", "leaked");
-    let early = room.launch(early).wait(SOON);
+    let early = room.launch(early).wait(TIMEOUT);
     assert!(early.status == 9 && early.stdout.contains("1 given hidden :\n"), "{early:?}");
     cluster.await_end(&["failed"]);
 
@@ -156,22 +153,22 @@ fn waits_for_resources_and_leaves_nothing_behind() {
     let mut running = cluster.start(&["./allreduce", "wait", "/nonexistent"]);
     await_ranks(&mut running);
     let mut queued = cluster.start(&["./allreduce"]);
-    queued.wait_for("job 2 has not started: ", SOON);
+    queued.wait_for("job 2 has not started: ", TIMEOUT);
     running.interrupt();
-    assert_eq!(running.wait(SOON).status, 130);
-    assert_sum(&queued.wait(SOON), 0, 10);
+    assert_eq!(running.wait(TIMEOUT).status, 130);
+    assert_sum(&queued.wait(TIMEOUT), 0, 10);
     cluster.await_end(&["succeeded"]);
 
     // This job never fits. The signal goes to the whole process group, as from a shell.
     let mut killed = cluster.start(&["--cpus=2", "./allreduce"]);
-    killed.wait_for("job 3 has not started: ", SOON);
+    killed.wait_for("job 3 has not started: ", TIMEOUT);
     nix::sys::signal::killpg(nix::unistd::Pid::from_raw(killed.pid()), Signal::SIGKILL).unwrap();
     cluster.await_end(&["cancelled"]);
 
     let mut cancelled = cluster.start(&["./allreduce", "wait", "/nonexistent"]);
     await_ranks(&mut cancelled);
     cluster.room.json(&["batch", "cancel", "4", "--master", &cluster.master]).unwrap();
-    let cancelled = cancelled.wait(SOON);
+    let cancelled = cancelled.wait(TIMEOUT);
     assert!(cancelled.status == 125 && cancelled.stderr.contains("job 4 was cancelled"), "{cancelled:?}");
     cluster.await_end(&["cancelled"]);
 

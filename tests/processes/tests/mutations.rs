@@ -3,10 +3,9 @@
 use std::{
     io::{BufRead, BufReader, Write},
     net::TcpStream,
-    time::Duration,
 };
 
-use mesos_conformance::{Room, http};
+use mesos_conformance::{Room, TIMEOUT, http};
 use mesos_v1::{agent, executor, json, master, pb, scheduler};
 use proptest::{
     prelude::RngExt,
@@ -14,7 +13,6 @@ use proptest::{
 };
 use serde_json::{Value, json};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 const JSON: &str = "application/json";
 
 /// Valid requests, one a line: daemon, method, path and body. They name no host, and their only command is `true`.

@@ -1,9 +1,9 @@
 //! `mesos new framework`, and the guide that shows its files. The cluster tests compile and run the same two source files, and
 //! `tests/new-framework` builds a generated crate.
 
-use std::{fs, os::unix::fs::symlink, process::Command, time::Duration};
+use std::{fs, os::unix::fs::symlink, process::Command};
 
-use mesos_conformance::{Ended, Room, workspace};
+use mesos_conformance::{Ended, Room, TIMEOUT, workspace};
 use serde_json::Value;
 
 const EXAMPLE: &str = "frameworks/framework/examples/queue.rs";
@@ -18,7 +18,7 @@ fn new_framework(room: &Room, words: &[&str]) -> Ended {
     fs::create_dir_all(room.path("crates")).unwrap();
     let mut command = room.command(&["new", "framework"]);
     command.args(words).current_dir(room.path("crates"));
-    room.launch(command).wait(Duration::from_secs(90))
+    room.launch(command).wait(TIMEOUT)
 }
 
 #[test]

@@ -1,16 +1,12 @@
 //! Nodes as processes: an embedded run is three of them that talk through sockets, and daemons join by address or name.
 
-use std::time::Duration;
-
 use mesos_conformance::processes::{descendants, listening};
-use mesos_conformance::{Program, Room, http, ports};
+use mesos_conformance::{Program, Room, TIMEOUT, http, ports};
 use serde_json::Value;
-
-const SOON: Duration = Duration::from_secs(30);
 
 /// A counter of the node that listens at this port.
 fn metrics(port: u16) -> Option<Value> {
-    let answer = http::get(&format!("127.0.0.1:{port}"), "/metrics/snapshot", Duration::from_secs(2)).ok()?;
+    let answer = http::get(&format!("127.0.0.1:{port}"), "/metrics/snapshot", TIMEOUT).ok()?;
     serde_json::from_str(answer.body.get(answer.body.find('{')?..=answer.body.rfind('}')?)?).ok()
 }
 
@@ -30,8 +26,8 @@ fn port_of(run: &Program, room: &str) -> Option<u16> {
 fn master_agent_and_executor_of_an_embedded_run_talk_over_quic() {
     let room = Room::default();
     let mut run = room.start(&["run", "echo ready; sleep 1000"]);
-    run.wait_for("ready", SOON);
-    run.wait_for("TASK_RUNNING", SOON);
+    run.wait_for("ready", TIMEOUT);
+    run.wait_for("TASK_RUNNING", TIMEOUT);
     let (master, agent) = (port_of(&run, "master/").unwrap(), port_of(&run, "slave/").unwrap());
     assert_ne!(master, agent, "two nodes");
 
@@ -50,23 +46,23 @@ fn master_agent_and_executor_of_an_embedded_run_talk_over_quic() {
         Some((agents.0.saturating_sub(masters.1), agents.1.saturating_sub(masters.0)))
     };
     let counted = || beyond().is_some_and(|(sent, received)| sent >= 2 && received >= 3);
-    assert!(room.eventually(Duration::from_secs(10), counted), "agent and executor: {:?}", beyond());
+    assert!(room.eventually(TIMEOUT, counted), "agent and executor: {:?}", beyond());
     run.interrupt();
-    assert_eq!(run.wait(SOON).status, 130);
+    assert_eq!(run.wait(TIMEOUT).status, 130);
 }
 
 #[test]
 fn nodes_of_an_embedded_run_are_reached_by_their_own_processes_only() {
     let room = Room::default();
     let mut run = room.start(&["run", "echo ready; sleep 1000"]);
-    run.wait_for("ready", SOON);
+    run.wait_for("ready", TIMEOUT);
     // The run has a private key, which even the same user's other commands lack.
     for port in listening(run.pid()) {
-        let ended = room.run(&["tasks", "--master", &format!("127.0.0.1:{port}")], SOON);
+        let ended = room.run(&["tasks", "--master", &format!("127.0.0.1:{port}")], TIMEOUT);
         assert_eq!(ended.status, 1, "stdout: {}\nstderr: {}", ended.stdout, ended.stderr);
     }
     run.interrupt();
-    assert_eq!(run.wait(SOON).status, 130);
+    assert_eq!(run.wait(TIMEOUT).status, 130);
 }
 
 #[test]
@@ -84,15 +80,15 @@ fn daemons_join_through_the_name_of_a_host_and_say_what_is_no_node() {
         &format!("--join=no-such-host.invalid:5050,localhost:{port}"),
     ]);
     let knows = |port: &str| {
-        let answer = http::get(&format!("127.0.0.1:{port}"), "/inspect/cluster", Duration::from_secs(2));
+        let answer = http::get(&format!("127.0.0.1:{port}"), "/inspect/cluster", TIMEOUT);
         answer.is_ok_and(|answer| answer.body.contains(&address) && answer.body.contains(&format!("127.0.0.1:{agent_port}")))
     };
     let both = || knows(port) && knows(&agent_port.to_string());
-    assert!(room.eventually(SOON, both), "{}", agent.stderr());
-    assert!(room.eventually(SOON, || agent.stderr().contains("no-such-host.invalid")), "{}", agent.stderr());
+    assert!(room.eventually(TIMEOUT, both), "{}", agent.stderr());
+    assert!(room.eventually(TIMEOUT, || agent.stderr().contains("no-such-host.invalid")), "{}", agent.stderr());
     drop((agent, master));
 
-    let ended = room.run(&["master", "--ip=127.0.0.1", "--port=0", "--join=localhost"], SOON);
+    let ended = room.run(&["master", "--ip=127.0.0.1", "--port=0", "--join=localhost"], TIMEOUT);
     assert_eq!(ended.status, 2, "{}", ended.stderr);
     assert!(
         ended.stderr.contains("invalid node address \"localhost\"") && ended.stderr.contains("HOST:PORT"),

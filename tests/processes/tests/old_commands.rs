@@ -3,13 +3,10 @@
 use std::{
     fs,
     os::unix::fs::{PermissionsExt, symlink},
-    time::Duration,
 };
 
-use mesos_conformance::{Program, Room, ports};
+use mesos_conformance::{Program, Room, TIMEOUT, ports};
 use serde_json::{Value, json};
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Keeps files in the directory `hdfs` beside the directory of this script.
 const HADOOP: &str = r#"#!/bin/sh

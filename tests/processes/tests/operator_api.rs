@@ -3,10 +3,10 @@
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use mesos_conformance::{Program, Room, skip};
+use mesos_conformance::{Program, Room, TIMEOUT, skip};
 use serde_json::{Value, json};
 
-use crate::masters::{Site, TIMEOUT};
+use crate::masters::Site;
 
 fn curl(room: &Room, url: &str, options: &[&str]) -> Command {
     let fixed =

@@ -12,13 +12,11 @@ use std::{
 };
 
 use libprocess::{http, os::blocking::wait, prelude::*};
-use mesos_conformance::{Room, clusters::Local, mock_server::MockServer, ports};
+use mesos_conformance::{Room, TIMEOUT, clusters::Local, mock_server::MockServer, ports};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use crate::services::Cluster;
-
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn example(room: &Room, name: &str) -> PathBuf {
     let path = Path::new(&room.mesos()).with_file_name(format!("examples/{name}"));

@@ -6,17 +6,15 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use mesos_conformance::processes::{self, Process, descendants};
-use mesos_conformance::{Ended, Room, skip};
+use mesos_conformance::{Ended, Room, TIMEOUT, skip};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// Timeout for a simple task on a loaded machine.
-const SOON: Duration = Duration::from_secs(30);
 /// Between SIGTERM and SIGKILL of a task that is ended.
 const GRACE: Duration = Duration::from_secs(3);
 
 fn task(room: &Room, words: &[&str]) -> Ended {
-    room.run(&[&["run"], words].concat(), SOON)
+    room.run(&[&["run"], words].concat(), TIMEOUT)
 }
 
 #[test]
@@ -89,7 +87,7 @@ fn embedded_cluster_leaves_no_process_file_or_mount() {
     let room = Room::default();
     let ended = task(&room, &["mkdir -p a/b; touch a/b/c; echo done"]);
     assert_eq!((ended.status, ended.stdout.as_str()), (0, "done\n"), "{}", ended.stderr);
-    room.is_quiet(SOON, &[]);
+    room.is_quiet(TIMEOUT, &[]);
     assert_eq!(room.leftovers(), Vec::<String>::new());
     assert_eq!(processes::mounts(&room.path("")), Vec::<String>::new());
 }
@@ -108,42 +106,42 @@ fn what_never_fits_is_explained() {
 fn ctrl_c_kills_with_grace_and_is_130() {
     let room = Room::default();
     let mut run = room.start(&["run", "trap 'echo goodbye; exit 0' TERM; echo ready; while :; do sleep 0.1; done"]);
-    run.wait_for("ready", SOON);
+    run.wait_for("ready", TIMEOUT);
     run.interrupt();
-    let ended = run.wait(SOON);
+    let ended = run.wait(TIMEOUT);
     assert_eq!((ended.status, ended.stdout.as_str()), (130, "ready\ngoodbye\n"), "{}", ended.stderr);
     assert!(ended.stderr.contains("TASK_KILLED"), "{}", ended.stderr);
-    room.is_quiet(SOON, &[]);
+    room.is_quiet(TIMEOUT, &[]);
 }
 
 #[test]
 fn task_that_ignores_sigterm_ends_when_its_grace_is_over() {
     let room = Room::default();
     let mut run = room.start(&["run", "trap '' TERM INT; echo ready; while :; do sleep 0.1; done"]);
-    run.wait_for("ready", SOON);
+    run.wait_for("ready", TIMEOUT);
     let begun = Instant::now();
     run.interrupt();
-    let ended = run.wait(SOON);
+    let ended = run.wait(TIMEOUT);
     assert_eq!(ended.status, 130, "{}", ended.stderr);
     assert!(ended.stderr.contains("TASK_KILLED"), "{}", ended.stderr);
     assert!(begun.elapsed() > GRACE, "{:?}", begun.elapsed());
-    room.is_quiet(SOON, &[]);
+    room.is_quiet(TIMEOUT, &[]);
 }
 
 #[test]
 fn second_ctrl_c_kills_at_once() {
     let room = Room::default();
     let mut run = room.start(&["run", "trap '' TERM INT; echo ready; while :; do sleep 0.1; done"]);
-    run.wait_for("ready", SOON);
+    run.wait_for("ready", TIMEOUT);
     let begun = Instant::now();
     run.interrupt();
-    run.wait_for("press Ctrl-C again to skip the grace period", SOON);
+    run.wait_for("press Ctrl-C again to skip the grace period", TIMEOUT);
     assert!(run.runs(), "the task has its grace: {}", run.stderr());
     run.interrupt();
-    let ended = run.wait(SOON);
+    let ended = run.wait(TIMEOUT);
     assert_eq!(ended.status, 130, "{}", ended.stderr);
     assert!(begun.elapsed() < GRACE, "{:?}", begun.elapsed());
-    room.is_quiet(SOON, &[]);
+    room.is_quiet(TIMEOUT, &[]);
 }
 
 #[test]
@@ -156,9 +154,9 @@ fn ctrl_c_does_not_wait_for_a_reader_that_stands_still() {
         let run = mesos_conformance::Program::new(child, "mesos run, a reader that stands still".into());
         stdout.read_exact(&mut [0; 100_000]).unwrap();
         run.interrupt();
-        let ended = run.wait(SOON);
+        let ended = run.wait(TIMEOUT);
         assert_eq!(ended.status, 130, "{}", ended.stderr);
-        room.is_quiet(SOON, &[]);
+        room.is_quiet(TIMEOUT, &[]);
     }
 }
 
@@ -167,11 +165,11 @@ fn other_signals_that_ask_for_an_end_end_the_task_as_well() {
     let room = Room::default();
     for (signal, status) in [(Signal::SIGTERM, 143), (Signal::SIGHUP, 129)] {
         let mut run = room.start(&["run", "echo ready; sleep 1000"]);
-        run.wait_for("ready", SOON);
+        run.wait_for("ready", TIMEOUT);
         run.signal(signal);
-        let ended = run.wait(SOON);
+        let ended = run.wait(TIMEOUT);
         assert_eq!(ended.status, status, "{signal}: {}", ended.stderr);
-        room.is_quiet(SOON, &[]);
+        room.is_quiet(TIMEOUT, &[]);
     }
 }
 
@@ -184,10 +182,10 @@ fn ctrl_c_before_the_task_runs_is_130_and_leaves_nothing() {
         if run.runs() {
             run.signal(Signal::SIGINT);
         }
-        let ended = run.wait(SOON);
+        let ended = run.wait(TIMEOUT);
         // Before the program has set its handler, the signal ends it as any other program: the shell shows 130 too.
         assert_eq!(ended.status, 130, "after {delay} ms: {}", ended.stderr);
-        room.is_quiet(SOON, &[]);
+        room.is_quiet(TIMEOUT, &[]);
     }
 }
 
@@ -200,9 +198,9 @@ fn closed_stdout_kills_the_task_and_is_141() {
     stdout.read_exact(&mut first).unwrap();
     drop(stdout);
     let mut run = mesos_conformance::Program::new(child, "mesos run, stdout closed".into());
-    run.wait_until("it ends", SOON, |run| !run.runs());
-    assert_eq!((&first, run.wait(SOON).status), (b"line\n", 141));
-    room.is_quiet(SOON, &[]);
+    run.wait_until("it ends", TIMEOUT, |run| !run.runs());
+    assert_eq!((&first, run.wait(TIMEOUT).status), (b"line\n", 141));
+    room.is_quiet(TIMEOUT, &[]);
 }
 
 #[test]
@@ -213,8 +211,8 @@ fn closed_stdout_kills_also_a_task_that_prints_nothing_more() {
     stdout.read_exact(&mut [0; 5]).unwrap();
     drop(stdout);
     let run = mesos_conformance::Program::new(child, "mesos run, stdout closed".into());
-    assert_eq!(run.wait(SOON).status, 141);
-    room.is_quiet(SOON, &[]);
+    assert_eq!(run.wait(TIMEOUT).status, 141);
+    room.is_quiet(TIMEOUT, &[]);
 }
 
 #[test]
@@ -225,7 +223,7 @@ fn reader_that_leaves_after_the_end_changes_nothing() {
         &["-c", "\"$0\" run 'exit 3' | true; \"$0\" run 'exit 4' >/dev/null; echo $?", &room.mesos()],
     );
     command.stdin(std::process::Stdio::null());
-    let ended = room.launch(command).wait(SOON);
+    let ended = room.launch(command).wait(TIMEOUT);
     assert_eq!((ended.status, ended.stdout.as_str()), (0, "4\n"), "{}", ended.stderr);
 }
 
@@ -233,11 +231,11 @@ fn reader_that_leaves_after_the_end_changes_nothing() {
 fn after_sigkill_nothing_but_the_folder_is_left_within_2_s() {
     let room = Room::default();
     let mut run = room.start(&["run", "setsid sleep 1000 & (setsid sh -c 'sleep 1001 &' &); echo ready; sleep 1002"]);
-    run.wait_for("ready", SOON);
+    run.wait_for("ready", TIMEOUT);
     assert!(!descendants(run.pid()).is_empty());
     kill(Pid::from_raw(run.pid()), Signal::SIGKILL).unwrap();
-    assert_eq!(run.wait(SOON).status, 137);
-    room.is_quiet(SOON, &[]);
+    assert_eq!(run.wait(TIMEOUT).status, 137);
+    room.is_quiet(TIMEOUT, &[]);
     let left = room.leftovers();
     assert!(left.len() == 1 && left[0].starts_with("mesos-"), "its folder alone: {left:?}");
     assert_eq!(processes::mounts(&room.path("")), Vec::<String>::new());
@@ -248,15 +246,15 @@ fn whole_tree_of_a_task_ends_also_after_setsid_and_double_fork() {
     let room = Room::default();
     let tree = "setsid sleep 1000 & (setsid sh -c 'trap \"\" TERM HUP; sleep 1001 & sleep 1002' &); echo ready; sleep 1003";
     let mut run = room.start(&["run", tree]);
-    run.wait_for("ready", SOON);
-    assert!(room.eventually(Duration::from_secs(5), || {
+    run.wait_for("ready", TIMEOUT);
+    assert!(room.eventually(TIMEOUT, || {
         let names: Vec<_> = room.processes().into_iter().map(|process| process.command).collect();
         ["sleep 1000", "sleep 1001", "sleep 1002", "sleep 1003"].iter().all(|one| names.iter().any(|name| name == one))
     }));
     run.signal(Signal::SIGINT);
-    let ended = run.wait(SOON);
+    let ended = run.wait(TIMEOUT);
     assert_eq!(ended.status, 130, "{}", ended.stderr);
-    room.is_quiet(SOON, &[]);
+    room.is_quiet(TIMEOUT, &[]);
 }
 
 #[test]
@@ -264,22 +262,22 @@ fn what_a_task_leaves_in_the_background_ends_with_it() {
     let room = Room::default();
     let ended = task(&room, &["setsid sleep 1000 >/dev/null 2>&1 & (setsid sleep 1001 >/dev/null 2>&1 &); exit 0"]);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
-    room.is_quiet(SOON, &[]);
+    room.is_quiet(TIMEOUT, &[]);
 }
 
 #[test]
 fn executor_killed_by_sigkill_fails_the_task_with_a_reason() {
     let room = Room::default();
     let mut run = room.start(&["run", "setsid sleep 1000 & echo ready; sleep 1001"]);
-    run.wait_for("ready", SOON);
+    run.wait_for("ready", TIMEOUT);
     let below = descendants(run.pid());
     let is_executor = |process: &&Process| process.command == "mesos-executor";
     below.iter().find(is_executor).unwrap_or_else(|| panic!("no executor in {below:#?}")).kill();
-    let ended = run.wait(SOON);
+    let ended = run.wait(TIMEOUT);
     assert!(ended.stderr.contains("TASK_FAILED"), "{}", ended.stderr);
     assert!(ended.stderr.to_lowercase().contains("executor"), "the reason is named: {}", ended.stderr);
     assert_eq!(ended.status, 125, "{}", ended.stderr);
-    room.is_quiet(SOON, &[]);
+    room.is_quiet(TIMEOUT, &[]);
 }
 
 #[test]
@@ -289,7 +287,7 @@ fn much_output_arrives_whole() {
     let mut child = room.command(&["run", &format!("head -c {TOTAL} /dev/zero")]).spawn().unwrap();
     let copied = std::io::copy(&mut child.stdout.take().unwrap(), &mut std::io::sink()).unwrap();
     assert_eq!(copied, TOTAL as u64);
-    assert_eq!(mesos_conformance::Program::new(child, "mesos run, much output".into()).wait(SOON).status, 0);
+    assert_eq!(mesos_conformance::Program::new(child, "mesos run, much output".into()).wait(TIMEOUT).status, 0);
 }
 
 #[test]
@@ -324,9 +322,9 @@ fn large_output_into_a_slow_reader_costs_no_memory() {
         }
     }
     assert_eq!(stdout.read(&mut buffer).unwrap(), 0, "not a byte more than the task wrote");
-    assert_eq!((count, program.wait(SOON).status), (total, 0));
+    assert_eq!((count, program.wait(TIMEOUT).status), (total, 0));
     assert!(at_first > 0 && most < at_first + (32 << 20) && most < 150 << 20, "{at_first}, then {most} bytes resident");
-    room.is_quiet(SOON, &[]);
+    room.is_quiet(TIMEOUT, &[]);
 }
 
 #[test]
@@ -336,10 +334,10 @@ fn output_arrives_while_the_task_goes_on() {
     let answer = room.path("answer").display().to_string();
     let command = format!("echo question; echo aside >&2; until [ -e {answer} ]; do sleep 0.02; done; echo thanks");
     let mut run = room.start(&["run", &command]);
-    run.wait_for("question\n", SOON);
-    run.wait_for("aside\n", SOON);
+    run.wait_for("question\n", TIMEOUT);
+    run.wait_for("aside\n", TIMEOUT);
     std::fs::write(&answer, "").unwrap();
-    let ended = run.wait(SOON);
+    let ended = run.wait(TIMEOUT);
     assert_eq!((ended.status, ended.stdout.as_str()), (0, "question\nthanks\n"), "{}", ended.stderr);
 }
 

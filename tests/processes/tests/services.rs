@@ -2,14 +2,12 @@
 
 mod data;
 
-use std::{collections::BTreeSet, fs, net::TcpStream, time::Duration};
+use std::{collections::BTreeSet, fs, net::TcpStream};
 
-use mesos_conformance::{clusters::Local, docker, image::digest, ports, skip};
+use mesos_conformance::{TIMEOUT, clusters::Local, docker, image::digest, ports, skip};
 use serde_json::Value;
 
 use crate::chronos;
-
-const TIMEOUT: Duration = Duration::from_secs(240);
 
 pub(crate) struct Cluster(Local);
 

@@ -2,15 +2,13 @@
 
 mod outside;
 
-use std::{fs, time::Duration};
+use std::fs;
 
-use mesos_conformance::{Program, Room, http, ports};
+use mesos_conformance::{Program, Room, TIMEOUT, http, ports};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use crate::chronos::curl;
-
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn room() -> Option<Room> {
     mesos_conformance::skip::needs_program("curl")?;

@@ -5,17 +5,18 @@ use serde_json::Value;
 
 use crate::faults::Cluster;
 
-const SOON: std::time::Duration = std::time::Duration::from_secs(60);
+const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
 
 #[test]
 fn joined_words_warn_and_no_shell_keeps_them() {
     let cluster = Cluster::small();
-    let run = |flag| cluster.room.run(&["run", "--master", &cluster.address, flag, "--", "sh", "-c", "echo one two"], SOON);
+    let run =
+        |flag| cluster.room.run(&["run", "--master", &cluster.address, flag, "--", "sh", "-c", "echo one two"], TIMEOUT);
     let joined = run("--name=joined");
     assert!(joined.stdout == "\n" && joined.stderr.contains("--no-shell"), "{joined:?}");
     let direct = run("--no-shell");
     assert!(direct.stdout == "one two\n" && !direct.stderr.contains("warning"), "{direct:?}");
-    let missing = cluster.room.run(&["run", "--master", &cluster.address, "--no-shell", "no-such-program"], SOON);
+    let missing = cluster.room.run(&["run", "--master", &cluster.address, "--no-shell", "no-such-program"], TIMEOUT);
     assert!(missing.status != 0 && missing.stderr.contains("no-such-program"), "{missing:?}");
 }
 
@@ -24,12 +25,12 @@ fn non_ascii_task_can_be_paged_and_killed() {
     let cluster = Cluster::small();
     let script = "yes 日 | head -n 30000 | tr -d '\\n' >text; echo written; sleep 600";
     let mut run = cluster.room.start(&["run", "--master", &cluster.address, "--name", "Übung", script]);
-    run.wait_for("written\n", SOON);
+    run.wait_for("written\n", TIMEOUT);
     let tasks = cluster.room.json(&["tasks", "--master", &cluster.address]).unwrap();
     let [id, framework, agent] = ["id", "framework_id", "agent_address"].map(|key| tasks["tasks"][0][key].as_str().unwrap());
     let read = |offset: usize| -> Value {
         let path = format!("/files/read?path=/frameworks/{framework}/executors/{id}/runs/latest/text&offset={offset}");
-        serde_json::from_str(&http::get(agent, &path, SOON).unwrap().body).unwrap()
+        serde_json::from_str(&http::get(agent, &path, TIMEOUT).unwrap().body).unwrap()
     };
     let page = |offset| read(offset)["data"].as_str().unwrap().to_owned();
     for second in [page(0).len(), 65536] {
@@ -38,8 +39,8 @@ fn non_ascii_task_can_be_paged_and_killed() {
     for beyond in [90_000, 90_001, usize::MAX] {
         assert_eq!(read(beyond), serde_json::json!({ "data": "", "offset": 90_000 }));
     }
-    assert_eq!(cluster.room.run(&["kill", "--master", &cluster.address, id], SOON).status, 0);
-    assert_eq!(run.wait(SOON).status, 143);
+    assert_eq!(cluster.room.run(&["kill", "--master", &cluster.address, id], TIMEOUT).status, 0);
+    assert_eq!(run.wait(TIMEOUT).status, 143);
 }
 
 #[test]
@@ -48,7 +49,7 @@ fn environment_values_are_redacted() {
     let (room, agent) = (&cluster.room, format!("127.0.0.1:{}", cluster.agent_port));
     let actors = ["agent", "containerizer"].map(|name| format!("{name}@{agent}"));
     let mesos = |words: &[&str]| {
-        let ended = room.run(words, SOON);
+        let ended = room.run(words, TIMEOUT);
         assert_eq!(ended.status, 0, "{ended:?}");
         ended.stdout
     };
@@ -61,12 +62,12 @@ fn environment_values_are_redacted() {
     let mut shown = String::new();
     for (actor, variable) in actors.iter().zip(["TOKEN", "MESOS_SANDBOX"]) {
         let mailbox = || mesos(&["mailbox", "--json", actor]);
-        assert!(room.eventually(SOON, || mailbox().contains(variable)), "{}", mailbox());
+        assert!(room.eventually(TIMEOUT, || mailbox().contains(variable)), "{}", mailbox());
         shown += &mailbox();
         mesos(&["actor", "resume", actor]);
         shown += &mesos(&["state", actor]);
     }
-    assert_eq!(run.wait(SOON).stdout, "s3cret\n");
+    assert_eq!(run.wait(TIMEOUT).stdout, "s3cret\n");
     assert!(!shown.contains("/usr/bin"), "the executor's PATH is shown: {shown}");
     for text in [shown, trace.stdout(), cluster.agent.stderr(), cluster.master.stderr()] {
         assert!(!text.contains("s3cret"), "{text}");

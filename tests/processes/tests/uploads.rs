@@ -1,13 +1,11 @@
 //! `mesos run --upload`. `security/setup/uploads.rs` has a stack with uploads.
 
-use std::{fs, time::Duration};
+use std::fs;
 
-use mesos_conformance::{Room, clusters::Local, http};
+use mesos_conformance::{Room, TIMEOUT, clusters::Local, http};
 use serde_json::Value;
 
 use crate::deploy::shell;
-
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[test]
 fn files_and_directories_arrive_unchanged() {

@@ -3,13 +3,11 @@
 mod any;
 mod generic;
 
-use std::time::Duration;
-
+use mesos_conformance::TIMEOUT;
 use serde_json::Value;
 
 use crate::services::Cluster;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
 const CRASH: &str = "sleep 1; echo no such table >&2; exit 3";
 const CAUSE: [&str; 2] = ["status 3", "\n  no such table"];
 

@@ -1,13 +1,11 @@
 //! `zk://` addresses, against Debian's ZooKeeper.
 
-use std::{fs, net::TcpStream, time::Duration};
+use std::{fs, net::TcpStream};
 
 use libprocess::keys::ClusterKey;
-use mesos_conformance::{Ended, Program, Room, binary, http, ports, workspace, zookeeper};
+use mesos_conformance::{Ended, Program, Room, TIMEOUT, binary, http, ports, workspace, zookeeper};
 use nix::sys::signal::Signal;
 use serde_json::Value;
-
-const SOON: Duration = Duration::from_secs(90);
 
 struct Site {
     server: String,
@@ -24,18 +22,18 @@ impl Site {
     /// Each `id` has its own data.
     fn zookeeper(&self, id: usize) -> Program {
         let mut server = self.room.launch(zookeeper::server(&self.room, &["env"], &self.server, id, &[]));
-        server.wait_until("ZooKeeper listens", SOON, |_| TcpStream::connect(&self.server).is_ok());
+        server.wait_until("ZooKeeper listens", TIMEOUT, |_| TcpStream::connect(&self.server).is_ok());
         server
     }
 
     fn run(&self, words: &[&str]) -> Ended {
-        self.room.start_with_key(words).wait(SOON)
+        self.room.start_with_key(words).wait(TIMEOUT)
     }
 
     #[track_caller]
     fn until(&self, words: &[&str], holds: impl Fn(&str) -> bool) -> String {
         let mut last = None;
-        let held = self.room.eventually(SOON, || {
+        let held = self.room.eventually(TIMEOUT, || {
             let ended = last.insert(self.run(words));
             ended.status == 0 && holds(&ended.stdout)
         });
@@ -55,14 +53,14 @@ impl Site {
         let python = std::env::var_os("MESOS_TEST_PYTHON").expect("tests/run sets MESOS_TEST_PYTHON");
         let mut command = self.room.command_at(python, &[]);
         command.arg(workspace::root().join("tests/clients/zookeeper_nodes.py")).arg(&self.server).args(words);
-        self.room.launch(command).wait(SOON)
+        self.room.launch(command).wait(TIMEOUT)
     }
 
     /// Waits until a third-party client sees this leader and no other.
     #[track_caller]
     fn await_published(&self, leader: &str) -> Value {
         let mut nodes = Value::Null;
-        let published = self.room.eventually(SOON, || {
+        let published = self.room.eventually(TIMEOUT, || {
             nodes = serde_json::from_str(&self.kazoo(&["/mesos"]).stdout).unwrap_or_default();
             nodes[0]["info"]["pid"] == format!("master@{leader}") && nodes[1].is_null()
         });
@@ -93,10 +91,10 @@ fn cluster_forms_fails_over_and_outlives_zookeeper() {
     let mut masters = vec![master(0)];
     let mut agent = site.room.daemon(ports::free(), &["agent", "--resources=cpus:2;mem:512"]);
     let frameworks = ["marathon", "chronos"].map(|name| site.room.start_with_key(&[name, "--http_port=0"]));
-    masters[0].wait_for("no server answers", SOON);
-    agent.wait_for("no server answers", SOON);
+    masters[0].wait_for("no server answers", TIMEOUT);
+    agent.wait_for("no server answers", TIMEOUT);
     let zookeeper = site.zookeeper(1);
-    masters[0].wait_for("1 of the 2 masters", SOON);
+    masters[0].wait_for("1 of the 2 masters", TIMEOUT);
     let unresolved = site.run(&["resolve", url, "--timeout=1secs"]);
     assert!(unresolved.status != 0 && unresolved.stdout.is_empty(), "{unresolved:?}");
 
@@ -104,7 +102,7 @@ fn cluster_forms_fails_over_and_outlives_zookeeper() {
     let first = site.leader(url);
     masters.push(master(2));
     site.await_voters(url, 3);
-    master(3).wait_for("all that --quorum=2 allows", SOON);
+    master(3).wait_for("all that --quorum=2 allows", TIMEOUT);
     site.until(&["frameworks", "--master", url], |table| table.contains("marathon") && table.contains("chronos"));
     assert_eq!(site.run(&["run", "--master", url, "echo one"]).stdout, "one\n");
 
@@ -113,10 +111,10 @@ fn cluster_forms_fails_over_and_outlives_zookeeper() {
     assert_eq!(format!("{}:{}", node["info"]["hostname"].as_str().unwrap(), node["info"]["address"]["port"]), first);
     assert!(site.kazoo(&["/mesos/json.info_0", "{}"]).stderr.contains("NoAuthError"));
     let mut dns = site.room.start_with_key(&["dns", "--master", url, &format!("--port={}", ports::free()), "--http_port=0"]);
-    dns.wait_for("dns at ", SOON);
+    dns.wait_for("dns at ", TIMEOUT);
     let address = dns.stdout().trim().replace("dns at ", "");
-    let leader_record = || http::get(&address, "/v1/services/_leader._tcp.mesos", SOON).unwrap().body;
-    dns.wait_until("it knows the leader", SOON, |_| leader_record().contains(first.rsplit(':').next().unwrap()));
+    let leader_record = || http::get(&address, "/v1/services/_leader._tcp.mesos", TIMEOUT).unwrap().body;
+    dns.wait_until("it knows the leader", TIMEOUT, |_| leader_record().contains(first.rsplit(':').next().unwrap()));
     drop(dns);
 
     let index = |address: &str| ports.iter().position(|port| address.ends_with(&format!(":{port}"))).unwrap();
@@ -147,10 +145,10 @@ fn a_path_belongs_to_one_cluster() {
     let (old, new) = (ports::free(), ports::free());
     let first = master(old, "a/b");
     assert_eq!(site.leader(&url("a/b")), format!("127.0.0.1:{old}"));
-    master(ports::free(), "a/b").wait_for("all that --quorum=1 allows", SOON);
+    master(ports::free(), "a/b").wait_for("all that --quorum=1 allows", TIMEOUT);
 
     // The same cluster takes its path along to another address, once its leader has published the cluster id.
-    assert!(site.room.eventually(SOON, || site.kazoo(&["/a/b"]).stdout.contains("json.info_")));
+    assert!(site.room.eventually(TIMEOUT, || site.kazoo(&["/a/b"]).stdout.contains("json.info_")));
     drop(first);
     fs::rename(site.room.path(&old.to_string()), site.room.path(&new.to_string())).unwrap();
     let moved = master(new, "a/b");
@@ -160,7 +158,7 @@ fn a_path_belongs_to_one_cluster() {
     let members = fs::read_to_string(workspace::root().join("tests/fixtures/zookeeper/members-v1.json")).unwrap();
     assert_eq!(site.kazoo(&["/taken/log_replicas/members", &members]).status, 0);
     let mut stranger = master(new, "taken");
-    stranger.wait_for("belongs to another cluster, whose masters are 127.0.0.1:1", SOON);
+    stranger.wait_for("belongs to another cluster, whose masters are 127.0.0.1:1", TIMEOUT);
     assert_eq!(site.kazoo(&["/taken"]).stdout, "[]\n");
 }
 
@@ -197,7 +195,7 @@ fn bad_settings_are_refused() {
         ("--zk=127.0.0.1:1,127.0.0.1:2,127.0.0.1:3 --quorum=1", "--quorum=2"),
     ] {
         let words: Vec<_> = ["master", "--port=0", "--work_dir=m"].into_iter().chain(flags.split(' ')).collect();
-        let ended = room.run(&words, SOON);
+        let ended = room.run(&words, TIMEOUT);
         assert!(ended.status != 0 && ended.stderr.contains(expected) && !ended.stderr.contains("s3cret"), "{ended:?}");
     }
 }

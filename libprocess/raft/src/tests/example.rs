@@ -7,7 +7,7 @@ use std::{
     sync::mpsc,
 };
 
-use super::*;
+use libprocess::testing::HANG_TIMEOUT;
 
 struct Process(Child);
 
@@ -41,7 +41,7 @@ fn counter_survives_sigkill() {
     let mut last = 0;
     // Waits for totals from a running process, and returns that process.
     let mut count = |processes: &[Option<Process>; 3], mut lines: usize| loop {
-        let (pid, line) = totals.recv_timeout(secs(60)).unwrap();
+        let (pid, line) = totals.recv_timeout(HANG_TIMEOUT).unwrap();
         let Some(n) = processes.iter().position(|process| process.as_ref().is_some_and(|process| process.0.id() == pid))
         else {
             continue;

@@ -7,6 +7,7 @@ use super::*;
 use crate::{
     engine::{ClockSource, Runnable},
     prelude::*,
+    testing::HANG_TIMEOUT,
 };
 
 /// A run queue entry that advances the clock, and may hand off to other entries.
@@ -179,7 +180,7 @@ async fn speakers() -> (Node, Log, [Pid<Say>; 3]) {
 #[tokio::test]
 async fn who_is_asked_works_within_the_askers_turn_as_itself() {
     let (_node, log, [asker, told, asked]) = speakers().await;
-    let ended = asker.ask(|done| Say::Begin { told, asked, done }, secs(60)).await.unwrap();
+    let ended = asker.ask(|done| Say::Begin { told, asked, done }, HANG_TIMEOUT).await.unwrap();
     assert_eq!(ended, Err(AskError::HandlerFailed), "its panic is its own");
     let mut log = log.lock().unwrap().clone();
     // `told` may run earlier: there is no handoff if another thread queues work meanwhile.
@@ -190,7 +191,7 @@ async fn who_is_asked_works_within_the_askers_turn_as_itself() {
 #[tokio::test]
 async fn who_asks_without_end_leaves_its_neighbours_their_turns() {
     let (_node, _log, [asker, told, asked]) = speakers().await;
-    let asking = asker.ask(|done| Say::UntilNoted { asked, done }, secs(60));
+    let asking = asker.ask(|done| Say::UntilNoted { asked, done }, HANG_TIMEOUT);
     told.tell(Say::Note).unwrap();
     asking.await.unwrap();
 }

@@ -194,7 +194,7 @@ async fn messages_as_libprocess_of_mesos_posts_them_are_refused_since_anybody_co
     }
     assert_eq!(calls.load(Ordering::Relaxed), 0);
     probe.pid().tell(Hello("the first".into())).unwrap();
-    assert_eq!(probe.next(secs(5)).await.0, "the first");
+    assert_eq!(probe.next(HANG_TIMEOUT).await.0, "the first");
     node.shut_down(secs(1)).await;
 }
 

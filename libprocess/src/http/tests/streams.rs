@@ -209,7 +209,7 @@ async fn a_long_body_is_handed_over_as_it_comes() {
     let (counted, refused) = answers.await.unwrap();
     assert!(counted.ends_with(&format!("{LENGTH} bytes, streamed true")), "{counted}");
     assert!(refused.is_empty() || refused.starts_with("HTTP/1.1 413"), "{refused}");
-    tap.ask(ToTap::Watch, secs(5)).await.unwrap();
+    tap.ask(ToTap::Watch, HANG_TIMEOUT).await.unwrap();
     server.stop().await;
 }
 
@@ -243,7 +243,7 @@ async fn a_trace_is_streamed_and_ends_with_its_limit_and_with_its_reader() {
     let tap = node.spawn::<Tap>("tap", ()).await.unwrap();
     let answer = node.serve(Request::get("/inspect/trace/tap?type=Watch&limit=2")).await;
     for _ in 0..3 {
-        tap.ask(ToTap::Watch, secs(5)).await.unwrap();
+        tap.ask(ToTap::Watch, HANG_TIMEOUT).await.unwrap();
     }
     let text = String::from_utf8(answer.stream.unwrap().read_all(1 << 20).await.unwrap()).unwrap();
     let lines: Vec<crate::TraceRecord> =

@@ -8,8 +8,7 @@ use std::{
 };
 
 use super::*;
-
-const TIMEOUT: Duration = Duration::from_secs(5);
+use crate::testing::HANG_TIMEOUT;
 
 fn sh(script: &str) -> Launch {
     Launch::new("/bin/sh").arg("-c").arg(script).env("PATH", "/usr/local/bin:/usr/bin:/bin")
@@ -22,7 +21,7 @@ fn wait(child: Child) -> ExitStatus {
 
 /// The content of a file, once it has that many lines.
 fn lines(path: &Path, count: usize) -> Vec<String> {
-    let until = Instant::now() + TIMEOUT;
+    let until = Instant::now() + HANG_TIMEOUT;
     loop {
         let text = fs::read_to_string(path).unwrap_or_default();
         if text.ends_with('\n') && text.lines().count() >= count {
@@ -112,10 +111,10 @@ fn an_output_file_that_is_a_link_is_refused() {
 
 #[test]
 fn a_child_leads_its_own_session_and_group() {
-    let child = sh("exec sleep 100").spawn().unwrap();
+    let child = sh("exec sleep 600").spawn().unwrap();
     let info = look(child.id().pid).unwrap().unwrap();
     assert_eq!((info.session, info.group), (info.id.pid, info.id.pid));
-    assert_eq!(kill_tree(child.id(), TIMEOUT).unwrap(), 1);
+    assert_eq!(kill_tree(child.id(), HANG_TIMEOUT).unwrap(), 1);
     wait(child);
 }
 
@@ -126,14 +125,14 @@ fn a_tree_is_killed_whole_with_sessions_orphans_and_deaf_ones() {
     // A child that ignores SIGTERM, a grandchild in a session of its own, and an orphan in the session of the root.
     let script = format!(
         "echo $$ >> {0}; (trap '' TERM; echo $(exec sh -c 'echo $PPID') >> {0}; while :; do sleep 1; done) & \
-         setsid sh -c 'echo $$ >> {0}; sleep 100' & (sh -c 'echo $$ >> {0}; sleep 100' &) ; wait",
+         setsid sh -c 'echo $$ >> {0}; sleep 600' & (sh -c 'echo $$ >> {0}; sleep 600' &) ; wait",
         pids.display()
     );
     let child = sh(&script).spawn().unwrap();
     let found = lines(&pids, 4);
     let all: Vec<i32> = found.iter().map(|pid| pid.trim().parse().unwrap()).collect();
     assert!(all.iter().all(|pid| is_alive(*pid)));
-    assert!(kill_tree(child.id(), TIMEOUT).unwrap() >= 4);
+    assert!(kill_tree(child.id(), HANG_TIMEOUT).unwrap() >= 4);
     assert!(all.iter().all(|pid| !is_alive(*pid)), "{all:?}");
     assert!(!wait(child).success());
 }
@@ -149,9 +148,9 @@ fn those_who_fork_all_the_time_do_not_get_away() {
         format!("sleep 0.002; echo $$ >> {}; sh {} {marker} &", dir.path().join("log").display(), runner.display()),
     )
     .unwrap();
-    let child = sh(&format!("sh {} {marker}; sleep 100", runner.display())).spawn().unwrap();
+    let child = sh(&format!("sh {} {marker}; sleep 600", runner.display())).spawn().unwrap();
     lines(&dir.path().join("log"), 3);
-    kill_tree(child.id(), TIMEOUT).unwrap();
+    kill_tree(child.id(), HANG_TIMEOUT).unwrap();
     let left = all().unwrap().into_iter().filter(|info| {
         let command = fs::read_to_string(format!("/proc/{}/cmdline", info.id.pid)).unwrap_or_default();
         command.contains(&marker) && !info.has_ended()
@@ -162,10 +161,10 @@ fn those_who_fork_all_the_time_do_not_get_away() {
 
 #[test]
 fn a_former_process_is_never_signalled() {
-    let child = sh("sleep 100").spawn().unwrap();
+    let child = sh("sleep 600").spawn().unwrap();
     let former = ProcessId { started: child.id().started + 1, ..child.id() };
     assert!(!signal(former, Signal::SIGKILL).unwrap());
-    assert_eq!(kill_tree(former, TIMEOUT).unwrap(), 0);
+    assert_eq!(kill_tree(former, HANG_TIMEOUT).unwrap(), 0);
     assert!(is_alive(child.id().pid));
     assert!(child.signal(Signal::SIGKILL).unwrap());
     let id = child.id();
@@ -211,7 +210,7 @@ fn a_child_dies_with_the_signal_chosen_when_its_parent_is_killed() {
     assert!(is_alive(child));
     parent.signal(Signal::SIGKILL).unwrap();
     wait(parent);
-    let until = Instant::now() + TIMEOUT;
+    let until = Instant::now() + HANG_TIMEOUT;
     while is_alive(child) {
         assert!(Instant::now() < until, "the child outlived its parent");
         std::thread::sleep(Duration::from_millis(5));
@@ -226,12 +225,12 @@ fn parent_to_be_killed() {
     forbid_dumping().unwrap();
     let orphan = sh("(sh -c 'exit 3' &) ; exit 0").spawn().unwrap();
     wait(orphan);
-    let until = Instant::now() + TIMEOUT;
+    let until = Instant::now() + HANG_TIMEOUT;
     while reap_orphans(&[]).unwrap().is_empty() {
         assert!(Instant::now() < until, "the orphan was not inherited");
         std::thread::sleep(Duration::from_millis(5));
     }
-    let deaf = sh("trap '' TERM INT HUP; sleep 100").dies_with_parent(Signal::SIGKILL).spawn().unwrap();
+    let deaf = sh("trap '' TERM INT HUP; sleep 600").dies_with_parent(Signal::SIGKILL).spawn().unwrap();
     fs::write(pids, format!("{}\n", deaf.id().pid)).unwrap();
     std::thread::sleep(Duration::from_secs(60));
     unreachable!("it should have been killed");

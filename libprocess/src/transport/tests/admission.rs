@@ -17,7 +17,10 @@ async fn nodes_of_two_clusters_do_not_talk() {
     let (a, b) = (node_with(&ClusterKey::generate()).await, node_with(&ClusterKey::generate()).await);
     b.spawn::<Notebook>("notebook", ()).await.unwrap();
     assert_eq!(cause(a.connect::<Word>(at("notebook", &b)).await), AskError::Refused);
-    assert!(until(&b, SOON, || metric(&b, "transport/peers_refused") + metric(&a, "transport/peers_refused") > 0.0).await);
+    assert!(
+        until(&b, HANG_TIMEOUT, || metric(&b, "transport/peers_refused") + metric(&a, "transport/peers_refused") > 0.0)
+            .await
+    );
     end(&[&a, &b]).await;
 }
 
@@ -95,10 +98,10 @@ async fn a_door_admits_the_roles_it_names() {
     let (agent, master, framework) = (agent.await.unwrap(), master.await.unwrap(), framework.await.unwrap());
     agent.spawn::<Guarded>("guarded", Role::Master).await.unwrap();
     let from_master = master.connect::<Word>(at("guarded", &agent)).await.unwrap();
-    assert_eq!(from_master.ask(|reply| Word::Echo { text: "m".into(), reply }, SOON).await.as_deref(), Ok("m"));
+    assert_eq!(from_master.ask(|reply| Word::Echo { text: "m".into(), reply }, HANG_TIMEOUT).await.as_deref(), Ok("m"));
     assert_eq!(cause(framework.connect::<Word>(at("guarded", &agent)).await), AskError::Refused);
     let uninvited = framework.pid::<Word>(&at("guarded", &agent).parse().unwrap());
-    assert_eq!(uninvited.ask(|reply| Word::Notes { reply }, SOON).await, Err(AskError::Refused));
+    assert_eq!(uninvited.ask(|reply| Word::Notes { reply }, HANG_TIMEOUT).await, Err(AskError::Refused));
     end(&[&agent, &master, &framework]).await;
 }
 
@@ -118,7 +121,7 @@ async fn an_executor_reaches_the_doors_for_executors_of_its_own_agent_only() {
     let executor = Node::builder().bind("127.0.0.1:0").executor(credential.clone()).threads(1).start().await.unwrap();
     assert_eq!(executor.role(), Role::Executor);
     let reached = executor.connect::<Word>(at("agent", &agent)).await.unwrap();
-    let role = reached.ask(|reply| Word::Echo { text: String::new(), reply }, SOON).await;
+    let role = reached.ask(|reply| Word::Echo { text: String::new(), reply }, HANG_TIMEOUT).await;
     assert_eq!(role.as_deref(), Ok("executor e1/run-1"), "as the certificate says");
     assert_eq!(cause(executor.connect::<Word>(at("notebook", &agent)).await), AskError::Refused, "a door for others");
     assert_eq!(cause(executor.connect::<Word>(at("agent", &other)).await), AskError::Refused, "another agent");
@@ -243,7 +246,7 @@ async fn certificates_are_renewed_while_nodes_run() {
     there.send(Word::Note(1)).await.unwrap();
     // By the second renewal the first certificates have expired.
     for node in [&a, &b] {
-        assert!(until(node, secs(20), || metric(node, "transport/certificates_renewed") >= 2.0).await);
+        assert!(until(node, HANG_TIMEOUT, || metric(node, "transport/certificates_renewed") >= 2.0).await);
     }
     assert_eq!(notes(&there).await, [1], "connections that stand are not touched");
     a.core.transport().unwrap().break_links();
@@ -264,10 +267,10 @@ async fn an_executor_renews_its_certificate_through_its_agent() {
     let credential = keys::executor_credential(&agent, "e1/run-1").unwrap();
     let executor = Node::builder().bind("127.0.0.1:0").executor(credential.clone()).threads(1).start().await.unwrap();
     let reached = executor.connect::<Word>(at("agent", &agent)).await.unwrap();
-    let who = || reached.ask(|reply| Word::Echo { text: String::new(), reply }, SOON);
+    let who = || reached.ask(|reply| Word::Echo { text: String::new(), reply }, HANG_TIMEOUT);
     assert_eq!(who().await.as_deref(), Ok("executor e1/run-1"));
     // By the second renewal the initial certificate has expired.
-    assert!(until(&executor, secs(20), || metric(&executor, "transport/certificates_renewed") >= 2.0).await);
+    assert!(until(&executor, HANG_TIMEOUT, || metric(&executor, "transport/certificates_renewed") >= 2.0).await);
     executor.core.transport().unwrap().break_links();
     reached.send(Word::Nothing).await.unwrap();
     assert_eq!(who().await.as_deref(), Ok("executor e1/run-1"), "with the renewed one, over a new link");

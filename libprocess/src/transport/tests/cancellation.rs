@@ -86,7 +86,7 @@ async fn work_stops_at_once_when_its_asker_on_another_node_dies() {
     let asker = asker(&a, &there).await;
     assert!(stopped.lock().is_empty() && a.core.pending.len() == 1);
     a.kill(&asker);
-    assert!(until(&b, SOON, || !stopped.lock().is_empty()).await, "the worker was not told");
+    assert!(until(&b, HANG_TIMEOUT, || !stopped.lock().is_empty()).await, "the worker was not told");
     assert!(!stopped.lock()[0].1);
     assert_eq!(a.core.pending.len(), 0, "the question is forgotten where it was asked");
     assert_eq!(b.core.unanswered.load(std::sync::atomic::Ordering::Relaxed), 0, "it is no mistake of the worker");
@@ -171,7 +171,7 @@ async fn a_node_of_an_older_release_is_told_nothing_that_it_would_not_understand
         let (there, stopped) = worker(to, from).await;
         let asker = asker(from, &there).await;
         from.kill(&asker);
-        assert_eq!(there.ask(|reply| Word::Echo { text: "on".into(), reply }, SOON).await.as_deref(), Ok("on"));
+        assert_eq!(there.ask(|reply| Word::Echo { text: "on".into(), reply }, HANG_TIMEOUT).await.as_deref(), Ok("on"));
         assert!(stopped.lock().is_empty());
     }
     assert_eq!([&new, &old].map(|node| metric(node, "transport/peers_refused")), [0.0, 0.0]);

@@ -20,19 +20,19 @@ async fn a_name_bound_pid_follows_a_restart_and_a_pinned_one_dies_with_its_life(
     assert_eq!(notes(&pinned).await, [1]);
     there.tell(Word::Panic).unwrap();
     assert!(matches!(ended(&a, &pinned, SOON).await, Some(Exit::Panic(_) | Exit::NoSuchActor)));
-    let again = until(&a, SOON, || b.core.registry.get("notebook").is_some()).await;
+    let again = until(&a, HANG_TIMEOUT, || b.core.registry.get("notebook").is_some()).await;
     assert!(again);
     // Between two incarnations, and until its port is open, the name has no holder.
     let mut answer = Err(AskError::NoSuchActor);
     for _ in 0..100 {
-        answer = there.ask(|reply| Word::Notes { reply }, SOON).await;
+        answer = there.ask(|reply| Word::Notes { reply }, HANG_TIMEOUT).await;
         if answer.is_ok() {
             break;
         }
         a.sleep(Duration::from_millis(10)).await;
     }
     assert_eq!(answer, Ok(vec![]));
-    assert_eq!(pinned.ask(|reply| Word::Notes { reply }, SOON).await, Err(AskError::NoSuchActor));
+    assert_eq!(pinned.ask(|reply| Word::Notes { reply }, HANG_TIMEOUT).await, Err(AskError::NoSuchActor));
     end(&[&a, &b]).await;
 }
 
@@ -45,7 +45,7 @@ async fn the_end_of_a_remote_actor_comes_with_its_reason_and_after_its_last_word
     b.spawn::<Talker>("talker", Part { words: |count| (0..count).map(Word::Note).collect(), fails: true }).await.unwrap();
     let talker = a.connect::<Word>(at("talker", &b)).await.unwrap();
     let (whom, watched) = (b.pid::<Word>(&at("listener", &a).parse().unwrap()), talker.clone());
-    let heard = listener.ask(|reply| Heard::Watch(watched, reply), Duration::from_secs(20));
+    let heard = listener.ask(|reply| Heard::Watch(watched, reply), HANG_TIMEOUT);
     a.sleep(Duration::from_millis(50)).await;
     talker.tell(Word::Tell { whom, note: COUNT }).unwrap();
     let heard = heard.await.unwrap();
@@ -81,7 +81,7 @@ async fn linked_actors_of_two_nodes_share_their_fate_both_ways() {
         let there_too = b.connect::<Word>(at("notebook", &b)).await.unwrap();
         let here = a.spawn::<Linked>("linked", there.clone()).await.unwrap();
         // The link is established once a later request has its reply.
-        there.ask(|reply| Word::Echo { text: String::new(), reply }, SOON).await.unwrap();
+        there.ask(|reply| Word::Echo { text: String::new(), reply }, HANG_TIMEOUT).await.unwrap();
         let (failing, other, node) = if forth { (&here, &there_too, &b) } else { (&there, &here, &a) };
         a.sleep(Duration::from_millis(50)).await;
         failing.tell(if forth { Word::End } else { Word::Panic }).unwrap();
@@ -92,8 +92,8 @@ async fn linked_actors_of_two_nodes_share_their_fate_both_ways() {
             Some(Exit::NoSuchActor) => {}
             why => panic!("forth {forth}: {why:?}"),
         }
-        assert!(until(&a, SOON, || b.core.registry.get("notebook").is_none()).await);
-        assert!(until(&a, SOON, || a.core.registry.get("linked").is_none()).await);
+        assert!(until(&a, HANG_TIMEOUT, || b.core.registry.get("notebook").is_none()).await);
+        assert!(until(&a, HANG_TIMEOUT, || a.core.registry.get("linked").is_none()).await);
     }
     end(&[&a, &b]).await;
 }

@@ -17,10 +17,10 @@ async fn a_message_of_64_mb_and_an_answer_of_20_cross() {
     there.tell(Word::Bytes(vec![7; most])).unwrap();
     assert!(matches!(there.tell(Word::Bytes(vec![7; most + 1])), Err(TellError::TooLarge(Word::Bytes(_)))));
     there.send(Word::Note(1)).await.unwrap();
-    let noted = there.ask(|reply| Word::Notes { reply }, Duration::from_secs(30)).await;
+    let noted = there.ask(|reply| Word::Notes { reply }, HANG_TIMEOUT).await;
     assert_eq!(noted, Ok(vec![most as u64, 1]), "in order");
     let text = "x".repeat(20 * MB);
-    let echo = there.ask(|reply| Word::Echo { text: text.clone(), reply }, Duration::from_secs(30)).await;
+    let echo = there.ask(|reply| Word::Echo { text: text.clone(), reply }, HANG_TIMEOUT).await;
     assert!(echo.is_ok_and(|echo| echo == text));
     end(&[&a, &b]).await;
 }
@@ -55,7 +55,7 @@ async fn what_is_too_large_is_refused_at_its_sender_or_where_it_arrives() {
     let (a, b) = (most(3 * MB).await.unwrap(), most(2 * MB).await.unwrap());
     let there = notebook(&b, &a).await;
     assert!(matches!(there.tell(Word::Bytes(vec![0; 3 * MB])), Err(TellError::TooLarge(Word::Bytes(_)))));
-    let ask = |bytes: usize| there.ask(move |reply| Word::Echo { text: "x".repeat(bytes), reply }, SOON);
+    let ask = |bytes: usize| there.ask(move |reply| Word::Echo { text: "x".repeat(bytes), reply }, HANG_TIMEOUT);
     assert_eq!(ask(4 * MB).await, Err(AskError::TooLarge), "at its sender");
     assert_eq!(ask(5 * MB / 2).await, Err(AskError::TooLarge), "where it arrives");
     assert_eq!(b.dead_letters().total(), 1);

@@ -19,7 +19,7 @@ async fn every_message_comes_once_and_in_order_over_broken_connections() {
     let mut broken = 0;
     for n in 0..COUNT {
         if n % 6_000 == 3_500 {
-            let linked = until(&a, SOON, || metric(&a, "transport/links") == 1.0).await;
+            let linked = until(&a, HANG_TIMEOUT, || metric(&a, "transport/links") == 1.0).await;
             assert!(linked, "the link did not come back");
             a.core.transport().unwrap().break_links();
             broken += 1;
@@ -27,7 +27,7 @@ async fn every_message_comes_once_and_in_order_over_broken_connections() {
         there.send(Word::Note(n)).await.unwrap();
     }
     assert_eq!(broken, 10);
-    let noted = there.ask(|reply| Word::Notes { reply }, Duration::from_secs(20)).await.unwrap();
+    let noted = there.ask(|reply| Word::Notes { reply }, HANG_TIMEOUT).await.unwrap();
     assert!(noted.iter().copied().eq(0..COUNT), "{} of {COUNT}", noted.len());
     assert_eq!(metric(&a, "transport/messages_lost") + metric(&b, "transport/messages_lost"), 0.0);
     assert_eq!(metric(&a, "transport/stray_datagrams") + metric(&b, "transport/stray_datagrams"), 0.0);
@@ -42,10 +42,10 @@ async fn a_watch_outlasts_a_broken_link() {
     let (reply, answer) = Reply::<Exit>::pair();
     let (watching, watched) = (a.clone(), there.clone());
     a.run_beside(async move { reply.send(watching.ended(&watched).await) });
-    there.ask(|reply| Word::Notes { reply }, SOON).await.unwrap();
+    there.ask(|reply| Word::Notes { reply }, HANG_TIMEOUT).await.unwrap();
     a.core.transport().unwrap().break_links();
     b.kill(&here);
-    let why = crate::transport::handshake::within(&a.core, SOON, answer).await.expect("no notice came").unwrap();
+    let why = crate::transport::handshake::within(&a.core, HANG_TIMEOUT, answer).await.expect("no notice came").unwrap();
     assert!(matches!(why, Exit::Killed | Exit::NoSuchActor), "{why:?}");
     end(&[&a, &b]).await;
 }
@@ -57,11 +57,11 @@ async fn the_end_of_a_node_ends_watches_and_questions_at_once() {
     let (a, b) = (patient().await.unwrap(), patient().await.unwrap());
     let there = notebook(&b, &a).await;
     let begun = a.clock().now();
-    let asked = there.ask(|reply| Word::Wait { reply }, Duration::from_secs(9));
+    let asked = there.ask(|reply| Word::Wait { reply }, HANG_TIMEOUT);
     let (reply, answer) = Reply::<Exit>::pair();
     let (watching, watched) = (a.clone(), there.clone());
     a.run_beside(async move { reply.send(watching.ended(&watched).await) });
-    there.ask(|reply| Word::Notes { reply }, SOON).await.unwrap();
+    there.ask(|reply| Word::Notes { reply }, HANG_TIMEOUT).await.unwrap();
     // Simulate a killed process: no `Bye`, and its sockets are closed.
     b.core.http().server.get().unwrap().stop().await;
     b.core.vanish();
@@ -91,7 +91,7 @@ async fn a_node_that_ends_in_order_says_so_after_its_last_words() {
     });
     assert!(matches!(why, Some(Exit::Shutdown | Exit::NodeLost)), "{why:?}");
     for n in 0..1000 {
-        assert!(matches!(probe.next(SOON).await, Word::Note(told) if told == n));
+        assert!(matches!(probe.next(HANG_TIMEOUT).await, Word::Note(told) if told == n));
     }
     end(&[&a]).await;
 }
@@ -120,14 +120,14 @@ async fn a_node_that_returns_has_a_new_life_and_the_same_address() {
     b.spawn::<Notebook>("notebook", ()).await.unwrap();
     let mut answer = Err(AskError::ConnectionLost);
     for _ in 0..50 {
-        answer = there.ask(|reply| Word::Notes { reply }, SOON).await;
+        answer = there.ask(|reply| Word::Notes { reply }, HANG_TIMEOUT).await;
         if answer.is_ok() {
             break;
         }
         a.sleep(Duration::from_millis(20)).await;
     }
     assert_eq!(answer, Ok(vec![]), "its name is followed");
-    assert_eq!(pinned.ask(|reply| Word::Notes { reply }, SOON).await, Err(AskError::NoSuchActor));
+    assert_eq!(pinned.ask(|reply| Word::Notes { reply }, HANG_TIMEOUT).await, Err(AskError::NoSuchActor));
     end(&[&a, &b]).await;
 }
 

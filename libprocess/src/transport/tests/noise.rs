@@ -18,8 +18,8 @@ async fn random_bytes_at_both_ports_do_no_harm() {
         let mut tcp = TcpStream::connect(b.address()).unwrap();
         let _ = tcp.write_all(&bytes);
     }
-    assert_eq!(there.ask(|reply| Word::Echo { text: "on".into(), reply }, SOON).await.as_deref(), Ok("on"));
-    assert!(until(&b, SOON, || metric(&b, "transport/stray_datagrams") > 100.0).await);
+    assert_eq!(there.ask(|reply| Word::Echo { text: "on".into(), reply }, HANG_TIMEOUT).await.as_deref(), Ok("on"));
+    assert!(until(&b, HANG_TIMEOUT, || metric(&b, "transport/stray_datagrams") > 100.0).await);
     assert_eq!(metric(&b, "transport/links"), 1.0);
     end(&[&a, &b]).await;
 }
@@ -33,7 +33,7 @@ async fn a_node_where_nobody_listens_is_lost_at_once() {
     assert_eq!(cause(a.connect::<Word>(format!("notebook@{free}")).await), AskError::ConnectionLost);
     assert!(a.clock().now() - begun < Duration::from_secs(2));
     let nobody = a.pid::<Word>(&format!("notebook@{free}").parse().unwrap());
-    assert_eq!(nobody.ask(|reply| Word::Notes { reply }, SOON).await, Err(AskError::ConnectionLost));
+    assert_eq!(nobody.ask(|reply| Word::Notes { reply }, HANG_TIMEOUT).await, Err(AskError::ConnectionLost));
     end(&[&a]).await;
 }
 

@@ -7,9 +7,10 @@ use std::{
     thread,
 };
 
+use mesos_conformance::TIMEOUT;
 use serde_json::{Value, json};
 
-use super::{Chronos, RESOURCES, SOON, read, room};
+use super::{Chronos, RESOURCES, read, room};
 
 /// Drops the first connection, then serves three. Returns the address and what each received.
 fn mock(serve: fn(&TcpStream) -> String) -> (String, Receiver<String>) {
@@ -58,7 +59,7 @@ fn owners_hear_once_of_failure_exhaustion_and_deletion() {
     );
     let chronos = Chronos::start(&room, &master, &flags.split(' ').collect::<Vec<_>>());
     let expect = |subject: &str| {
-        let received = [&mails, &posts, &chats].map(|channel| channel.recv_timeout(SOON).unwrap());
+        let received = [&mails, &posts, &chats].map(|channel| channel.recv_timeout(TIMEOUT).unwrap());
         assert!(received.iter().all(|text| text.contains(&format!("[test] [Chronos] {subject}"))), "{received:#?}");
         received
     };

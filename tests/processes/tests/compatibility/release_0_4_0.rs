@@ -4,10 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use mesos_conformance::clusters::Local;
+use mesos_conformance::{TIMEOUT, clusters::Local};
 use serde_json::{Value, json};
 
-use super::{AGENT, MASTER, TIMEOUT, column, poll, running, unpack, unpack_cluster};
+use super::{AGENT, MASTER, column, poll, running, unpack, unpack_cluster};
 
 const BATCH: &str = "127.0.0.1:7070";
 const SERVICES: &str = "127.0.0.1:7080";
@@ -43,7 +43,7 @@ fn open_cluster(from_backup: bool) {
     };
     let wait_for_log = |text: &str| {
         let read_log = || room.run(&["logs", "ping", KEY], TIMEOUT);
-        assert!(room.eventually(2 * TIMEOUT, || read_log().stdout.contains(text)), "{:?}", read_log());
+        assert!(room.eventually(TIMEOUT, || read_log().stdout.contains(text)), "{:?}", read_log());
     };
 
     let _master = room.start(&["master", KEY, "--work_dir=master"]);
@@ -135,7 +135,7 @@ impl Bank {
         let room = &self.cluster.room;
         let mut client = room.command_at(&self.program, &["bank/account"]);
         client.args(words).env("MESOS_MASTER", &self.cluster.master);
-        let ended = room.launch(client).wait(2 * TIMEOUT);
+        let ended = room.launch(client).wait(TIMEOUT);
         assert_eq!(ended.status, 0, "{ended:?}");
         ended.stdout
     }

@@ -2,10 +2,10 @@
 
 use std::fs;
 
-use mesos_conformance::{Program, Room, http, ports};
+use mesos_conformance::{Program, Room, TIMEOUT, http, ports};
 use serde_json::Value;
 
-use super::{TIMEOUT, fixture};
+use super::fixture;
 
 /// How the routers refuse a route that they lack. The status alone could also mean a missing object.
 const UNKNOWN_ROUTE: [&str; 6] =

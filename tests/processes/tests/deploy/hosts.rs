@@ -7,10 +7,10 @@ use std::{
     time::Duration,
 };
 
-use mesos_conformance::{Program, Room, docker, http, zookeeper};
+use mesos_conformance::{Program, Room, TIMEOUT, docker, http, zookeeper};
 use serde_json::{Value, json};
 
-use super::{SOON, has_programs, is_full_run, shell, until};
+use super::{has_programs, is_full_run, shell, until};
 
 pub(crate) const MASTERS: [&str; 3] = ["10.70.0.10", "10.70.0.11", "10.70.0.12"];
 pub(crate) const AGENTS: [&str; 2] = ["10.70.0.20", "10.70.0.21"];
@@ -47,7 +47,7 @@ fn marathon(room: &Room, host: &str, method: &str, path: &str, body: &Value) -> 
 #[track_caller]
 fn running(room: &Room, host: &str, app: &str, count: usize) -> BTreeSet<String> {
     let mut tasks = Vec::new();
-    let settled = room.eventually(SOON, || {
+    let settled = room.eventually(TIMEOUT, || {
         tasks = marathon(room, host, "GET", &format!("apps/{app}/tasks"), &Value::Null)["tasks"].as_array().unwrap().clone();
         tasks.len() == count && tasks.iter().all(|task| task["state"] == "TASK_RUNNING")
     });
@@ -95,7 +95,7 @@ fn survives_each_host(with_zookeeper: bool) {
         "unreachableStrategy": { "inactiveAfterSeconds": 600, "expungeAfterSeconds": 600 } });
     marathon(room, MASTERS[0], "PUT", "apps/web?force=true", &web);
     let tasks = running(room, MASTERS[0], "web", 2);
-    assert!(room.eventually(SOON, || AGENTS.into_iter().all(answers)));
+    assert!(room.eventually(TIMEOUT, || AGENTS.into_iter().all(answers)));
 
     let mesos = format!("MESOS_CLUSTER_KEY=key MESOS_MASTER={masters} $MESOS");
     let cut_each_host = || {

@@ -2,11 +2,11 @@
 
 use std::{fs, path::PathBuf};
 
-use mesos_conformance::{Program, Room, ports, workspace};
+use mesos_conformance::{Program, Room, TIMEOUT, ports, workspace};
 use nix::sys::signal::Signal;
 use serde_json::json;
 
-use super::{SOON, is_full_run, shell, until};
+use super::{is_full_run, shell, until};
 
 /// Up to three masters, numbered from 0, and two agents, numbered from 3. Each may run the old or the new program.
 struct Site {
@@ -79,7 +79,7 @@ impl Site {
     /// Lets the task finish, and checks that it ran only once.
     fn finish_long_task(&self, task: Program) {
         fs::write(self.room.path("finish"), "").unwrap();
-        let ended = task.wait(SOON);
+        let ended = task.wait(TIMEOUT);
         assert_eq!((ended.status, ended.stdout.as_str()), (0, "done\n"), "{}", ended.stderr);
         assert_eq!(shell(&self.room, "wc -l <starts"), "1\n");
     }
@@ -87,7 +87,7 @@ impl Site {
 
 fn stop(daemon: Program) {
     daemon.signal(Signal::SIGTERM);
-    assert_eq!(daemon.wait(SOON).status, 0);
+    assert_eq!(daemon.wait(TIMEOUT).status, 0);
 }
 
 /// The master, then agents and clients, then more masters.
@@ -129,7 +129,7 @@ fn agent_of_0_2_0_refuses_secrets() {
     let _master = site.daemon(new, 0, &["master"]);
     let _agent = site.daemon(&site.old, 3, &["agent", "--master", master, "--resources=cpus:2;mem:512"]);
     until(&site.room, &format!("printf x | {new} secret put db --master {master}"));
-    let ended = site.launch(new, &["run", "--master", master, "--secret-env=A=db", "true"]).wait(SOON);
+    let ended = site.launch(new, &["run", "--master", master, "--secret-env=A=db", "true"]).wait(TIMEOUT);
     assert!(ended.status == 125 && ended.stderr.contains("upgrade the agent"), "{ended:?}");
 }
 

@@ -8,10 +8,10 @@ use hickory_server::proto::{
     op::{Edns, Message, MessageType, OpCode, Query, ResponseCode},
     rr::{Name, RecordType},
 };
-use mesos_conformance::{http, ports};
+use mesos_conformance::{TIMEOUT, http, ports};
 use serde_json::json;
 
-use crate::chronos::{RESOURCES, SOON, room};
+use crate::chronos::{RESOURCES, room};
 
 fn query(name: &str, kind: RecordType) -> Vec<u8> {
     Message::new(7, MessageType::Query, OpCode::Query)
@@ -26,7 +26,7 @@ pub(super) fn over_udp(port: u16, name: &str, kind: RecordType) -> Message {
 
 fn exchange_datagrams(port: u16, query: &[u8]) -> Message {
     let (socket, mut answer) = (UdpSocket::bind("127.0.0.1:0").unwrap(), [0; 512]);
-    socket.set_read_timeout(Some(SOON)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     socket.send_to(query, ("127.0.0.1", port)).unwrap();
     let length = socket.recv(&mut answer).unwrap();
     Message::from_vec(&answer[..length]).unwrap()
@@ -34,7 +34,7 @@ fn exchange_datagrams(port: u16, query: &[u8]) -> Message {
 
 fn over_tcp(port: u16, name: &str, kind: RecordType) -> Message {
     let (mut stream, query, mut length) =
-        (http::connect(&format!("127.0.0.1:{port}"), SOON).unwrap(), query(name, kind), [0; 2]);
+        (http::connect(&format!("127.0.0.1:{port}"), TIMEOUT).unwrap(), query(name, kind), [0; 2]);
     stream.write_all(&[&(query.len() as u16).to_be_bytes()[..], &query].concat()).unwrap();
     stream.read_exact(&mut length).unwrap();
     let mut answer = vec![0; u16::from_be_bytes(length).into()];
@@ -57,8 +57,8 @@ fn records_follow_tasks_and_other_domains_are_relayed() {
     let mut upstream =
         room.start(&["dns", "--master", &master, "--domain=test", "--http_port=0", &format!("--port={resolver}")]);
     for (process, port, name) in [(&mut server, port, "leader.mesos."), (&mut upstream, resolver, "leader.test.")] {
-        process.wait_for("dns at", SOON);
-        process.wait_until("the zone is loaded", SOON, |_| !over_udp(port, name, RecordType::A).answers.is_empty());
+        process.wait_for("dns at", TIMEOUT);
+        process.wait_until("the zone is loaded", TIMEOUT, |_| !over_udp(port, name, RecordType::A).answers.is_empty());
     }
     for ask in [over_udp, over_tcp] {
         let leader = ask(port, "_Leader._tcp.MESOS.", RecordType::SRV);
@@ -81,26 +81,26 @@ fn records_follow_tasks_and_other_domains_are_relayed() {
 
     let info = json!({"user": "nobody", "name": "over-http", "hostname": "localhost"});
     let call = json!({"type": "SUBSCRIBE", "subscribe": {"framework_info": info}}).to_string();
-    let mut scheduler = http::connect(&master, SOON).unwrap();
+    let mut scheduler = http::connect(&master, TIMEOUT).unwrap();
     let head = "POST /api/v1/scheduler HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json";
     write!(scheduler, "{head}\r\nContent-Length: {}\r\n\r\n{call}", call.len()).unwrap();
-    assert!(room.eventually(SOON, || values(&over_udp(port, "over-http.mesos.", RecordType::A)) == ["127.0.0.1"]));
+    assert!(room.eventually(TIMEOUT, || values(&over_udp(port, "over-http.mesos.", RecordType::A)) == ["127.0.0.1"]));
     drop(scheduler);
 
     let task = "chronostaskmy-job.chronos.mesos.";
     fs::write(room.path("job.json"), r#"{"name": "my_job", "command": "sleep 600"}"#).unwrap();
     room.json(&["job", "add", "job.json", "--master", &master]).unwrap();
-    assert!(room.eventually(SOON, || values(&over_udp(port, task, RecordType::A)) == ["127.0.0.1"]));
+    assert!(room.eventually(TIMEOUT, || values(&over_udp(port, task, RecordType::A)) == ["127.0.0.1"]));
     for path in [&format!("hosts/{task}"), "services/_leader._tcp.mesos", "axfr", "enumerate", "config"] {
         assert!(
-            http::get(&format!("127.0.0.1:{api}"), &format!("/v1/{path}"), SOON).unwrap().body.contains("127.0.0.1"),
+            http::get(&format!("127.0.0.1:{api}"), &format!("/v1/{path}"), TIMEOUT).unwrap().body.contains("127.0.0.1"),
             "{path}"
         );
     }
     room.json(&["job", "kill", "my_job", "--master", &master]).unwrap();
-    assert!(room.eventually(SOON, || code(port, task) == ResponseCode::NXDomain));
+    assert!(room.eventually(TIMEOUT, || code(port, task) == ResponseCode::NXDomain));
 
     drop(cluster);
-    server.wait_for("no event stream", SOON);
+    server.wait_for("no event stream", TIMEOUT);
     assert_eq!(values(&over_udp(port, "slave.mesos.", RecordType::A)), ["127.0.0.1"]);
 }

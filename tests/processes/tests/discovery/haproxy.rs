@@ -2,12 +2,12 @@
 
 use std::{fs, net::TcpStream, sync::Arc};
 
-use mesos_conformance::{Program, Room, mock_server::MockServer, ports, processes, skip};
+use mesos_conformance::{Program, Room, TIMEOUT, mock_server::MockServer, ports, processes, skip};
 use nix::sys::signal::Signal;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use crate::chronos::{SOON, curl, read, room};
+use crate::chronos::{curl, read, room};
 
 /// Starts a load balancer that listens only on free ports of loopback.
 pub(super) fn start_lb(room: &Room, marathon: &str, flags: &[&str]) -> Program {
@@ -42,8 +42,8 @@ fn app(id: &str, port: u16, instance: &MockServer, labels: &[(&str, &str)]) -> V
 /// Writes `cert.pem` with its key, and returns the hash of the password `s3cret`.
 fn create_secrets(room: &Room) -> String {
     let certificate = "req -x509 -newkey ed25519 -nodes -subj /CN=localhost -out cert.pem -keyout cert.pem.key";
-    assert_eq!(room.launch(room.command_at("openssl", &Vec::from_iter(certificate.split(' ')))).wait(SOON).status, 0);
-    room.launch(room.command_at("openssl", &["passwd", "-5", "s3cret"])).wait(SOON).stdout
+    assert_eq!(room.launch(room.command_at("openssl", &Vec::from_iter(certificate.split(' ')))).wait(TIMEOUT).status, 0);
+    room.launch(room.command_at("openssl", &["passwd", "-5", "s3cret"])).wait(TIMEOUT).stdout
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn labels_route_requests_and_haproxy_outlives_faults() {
     );
     let start = || {
         let mut lb = start_lb(&room, &format!("http://{}", marathon.address), &Vec::from_iter(flags.split(' ')));
-        lb.wait_for("reloaded HAProxy", SOON);
+        lb.wait_for("reloaded HAProxy", TIMEOUT);
         lb
     };
     let mut lb = start();
@@ -87,18 +87,18 @@ fn labels_route_requests_and_haproxy_outlives_faults() {
     let port = ports::free();
     let serves = || curl(&room, &[&format!("127.0.0.1:{port}")]).contains("the api");
     apps.lock().extend([app("/taken", port_of(&site.address), &api, &[]), app("/tcp", port, &api, &[])]);
-    lb.wait_for("not exposing taken_", SOON);
+    lb.wait_for("not exposing taken_", TIMEOUT);
     assert!(serves());
 
     let haproxies = || processes::with(&room.path("haproxy.cfg.new").to_string_lossy());
     haproxies().iter().for_each(processes::Process::kill);
-    assert!(room.eventually(SOON, serves), "HAProxy is started again");
+    assert!(room.eventually(TIMEOUT, serves), "HAProxy is started again");
     drop(lb);
     assert!(serves(), "HAProxy survives a crash of mesos lb");
     let lb = start();
     lb.signal(Signal::SIGTERM);
-    assert_eq!(lb.wait(SOON).status, 0);
-    assert!(room.eventually(SOON, || haproxies().is_empty() && TcpStream::connect(("127.0.0.1", port)).is_err()));
+    assert_eq!(lb.wait(TIMEOUT).status, 0);
+    assert!(room.eventually(TIMEOUT, || haproxies().is_empty() && TcpStream::connect(("127.0.0.1", port)).is_err()));
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn restrictions_hold_and_apps_keep_their_traffic() {
     let start = || start_lb(&room, &format!("http://{}", marathon.address), &Vec::from_iter(flags.split(' ')));
     let get = |request: &str| curl(&room, &Vec::from_iter(request.split(' ')));
     let mut lb = start();
-    lb.wait_for("reloaded HAProxy", SOON);
+    lb.wait_for("reloaded HAProxy", TIMEOUT);
     for request in [
         format!("127.0.0.1:{web}"),
         format!("-HHost:a.test 127.0.0.1:{http}"),
@@ -156,8 +156,8 @@ fn restrictions_hold_and_apps_keep_their_traffic() {
         app("/c", http, &rival, &[]),
     ]);
     let mut lb = start();
-    lb.wait_for("reloaded HAProxy", SOON);
-    assert!(room.eventually(SOON, || get(&format!("-HHost:free.test 127.0.0.1:{http}/long/path")).contains("<rival")));
+    lb.wait_for("reloaded HAProxy", TIMEOUT);
+    assert!(room.eventually(TIMEOUT, || get(&format!("-HHost:free.test 127.0.0.1:{http}/long/path")).contains("<rival")));
     for (request, expected) in [
         (format!("127.0.0.1:{site}"), "<own />"),
         (format!("-HHost:site.test 127.0.0.1:{http}/long/path"), "<own /long/path>"),
@@ -175,7 +175,7 @@ fn restrictions_hold_and_apps_keep_their_traffic() {
         assert!(response.contains(expected), "{request}: {response}");
     }
     lb.signal(Signal::SIGTERM);
-    assert_eq!(lb.wait(SOON).status, 0);
+    assert_eq!(lb.wait(TIMEOUT).status, 0);
 }
 
 #[test]
@@ -184,9 +184,9 @@ fn reload_command_runs_only_after_a_change() {
     let marathon = marathon(Arc::default());
     let url = format!("http://127.0.0.1:{},http://{}", ports::free(), marathon.address);
     fs::write(room.path("haproxy.cfg"), "handwritten").unwrap();
-    assert!(start_lb(&room, &url, &["--dry"]).wait(SOON).stderr.contains("--auth-credentials"));
-    assert!(start_lb(&room, &url, &["--dry", "--auth-credentials=a:b"]).wait(SOON).stdout.contains("listen stats"));
+    assert!(start_lb(&room, &url, &["--dry"]).wait(TIMEOUT).stderr.contains("--auth-credentials"));
+    assert!(start_lb(&room, &url, &["--dry", "--auth-credentials=a:b"]).wait(TIMEOUT).stdout.contains("listen stats"));
     let mut lb = start_lb(&room, &url, &["--auth-credentials=a:b", "--command", "echo reloaded >> reloads"]);
-    lb.wait_until("it has refreshed repeatedly", SOON, |_| marathon.requests("/v2/apps") >= 5);
+    lb.wait_until("it has refreshed repeatedly", TIMEOUT, |_| marathon.requests("/v2/apps") >= 5);
     assert_eq!([read(&room, "reloads"), read(&room, "haproxy.cfg.orig")], ["reloaded\n", "handwritten"]);
 }

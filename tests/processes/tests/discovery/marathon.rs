@@ -9,12 +9,12 @@ use std::{
 };
 
 use hickory_server::proto::rr::RecordType;
-use mesos_conformance::{Room, docker, http, image::Image, skip};
+use mesos_conformance::{Room, TIMEOUT, docker, http, image::Image, skip};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use super::{dns, haproxy::start_lb};
-use crate::chronos::{RESOURCES, SOON, curl, follow, room};
+use crate::chronos::{RESOURCES, curl, follow, room};
 
 /// These tests use the default ports, in a network namespace of their own.
 pub(super) fn isolated_room() -> Option<Room> {
@@ -23,7 +23,7 @@ pub(super) fn isolated_room() -> Option<Room> {
 }
 
 fn page() -> String {
-    http::get("127.0.0.1:9000", "/", SOON)
+    http::get("127.0.0.1:9000", "/", TIMEOUT)
         .map_or_else(|error| error.to_string(), |answer| format!("{} {}", answer.status, answer.body.trim()))
 }
 
@@ -32,24 +32,24 @@ fn manual_works_and_local_keeps_its_state() {
     let Some(room) = isolated_room() else { return };
     let start = || {
         let mut local = room.start(&["local", "--marathon", "--chronos", "--work_dir", "state", RESOURCES]);
-        local.wait_for("Ctrl-C", SOON);
+        local.wait_for("Ctrl-C", TIMEOUT);
         local
     };
     let local = start();
     let _lb =
         room.start(&["lb", "--marathon", "http://localhost:8080", "--group", "external", "--haproxy-config", "haproxy.cfg"]);
     let mut server = room.start(&["dns", "--port", "8053"]);
-    server.wait_for("dns at", SOON);
+    server.wait_for("dns at", TIMEOUT);
     assert!(follow(&room, "docs/service-discovery.md").ends_with("hello\n"));
     let records = || dns::values(&dns::over_udp(8053, "_web._tcp.marathon.mesos.", RecordType::SRV));
-    assert!(room.eventually(SOON, || records().len() == 2), "{:?}", records());
+    assert!(room.eventually(TIMEOUT, || records().len() == 2), "{:?}", records());
     for record in records() {
         assert!(curl(&room, &[&format!("localhost:{}", record.split(' ').nth(2).unwrap())]).ends_with("hello\n"));
     }
     let twin = r#"{"id": "twin", "cmd": "true", "instances": 0, "portDefinitions": [{"port": 0}],
         "labels": {"HAPROXY_GROUP": "external", "HAPROXY_0_PORT": "9000", "HAPROXY_0_COLOUR": "red"}}"#;
     curl(&room, &["-H", "Content-Type: application/json", "localhost:8080/v2/apps", "-d", twin]);
-    let why = room.run(&["why", "app", "twin"], SOON).stdout;
+    let why = room.run(&["why", "app", "twin"], TIMEOUT).stdout;
     assert!(why.contains("conflicts with /web") && why.contains("ignoring the label \"HAPROXY_0_COLOUR\""), "{why}");
     curl(
         &room,
@@ -57,11 +57,13 @@ fn manual_works_and_local_keeps_its_state() {
     );
 
     local.signal(Signal::SIGTERM);
-    assert_eq!(local.wait(SOON).status, 0);
-    assert!(room.run(&["local", "--work_dir=state", "--masters=3"], SOON).stderr.contains("was created with --masters 1"));
+    assert_eq!(local.wait(TIMEOUT).status, 0);
+    assert!(
+        room.run(&["local", "--work_dir=state", "--masters=3"], TIMEOUT).stderr.contains("was created with --masters 1")
+    );
     let _local = start();
-    assert!(room.eventually(SOON, || page() == "200 hello"), "{}", page());
-    assert!(room.run(&["job", "list"], SOON).stdout.contains("kept"));
+    assert!(room.eventually(TIMEOUT, || page() == "200 hello"), "{}", page());
+    assert!(room.run(&["job", "list"], TIMEOUT).stdout.contains("kept"));
 }
 
 /// Answers with its version, and dies at once on SIGTERM.
@@ -102,11 +104,11 @@ fn assert_no_request_is_lost(labels: Value, changes: &[(&str, u32, Value)]) {
             "healthChecks": [{"protocol": "HTTP", "intervalSeconds": 1}], "labels": labels,
         });
         fs::write(room.path("web.json"), app.to_string()).unwrap();
-        let deployed = room.run(&["app", "deploy", "web.json"], SOON * 2);
+        let deployed = room.run(&["app", "deploy", "web.json"], TIMEOUT);
         assert_eq!(deployed.status, 0, "{deployed:?}");
     };
     deploy("v1", 3, Value::Null);
-    assert!(room.eventually(SOON, || page() == "200 v1"), "{}", page());
+    assert!(room.eventually(TIMEOUT, || page() == "200 v1"), "{}", page());
 
     let (running, stopped) = channel::<()>();
     let client = thread::spawn(move || {
@@ -138,7 +140,7 @@ fn mapped_port_of_a_container_answers_on_its_service_port() {
         "portMappings":[{"containerPort":8080,"hostPort":0,"servicePort":9000,"protocol":"tcp"}]}}}"#;
     let created = curl(&room, &["-H", "Content-Type: application/json", "http://localhost:8080/v2/apps", "-d", app]);
     assert!(created.starts_with("HTTP/1.1 201"), "{created}");
-    assert!(room.eventually(SOON, || page() == "200 hello"), "{}", page());
+    assert!(room.eventually(TIMEOUT, || page() == "200 hello"), "{}", page());
 }
 
 #[test]
@@ -146,11 +148,11 @@ fn bridged_apps_are_checked_resolved_and_balanced() {
     let has_plugins = skip::needs_program("/usr/lib/cni/bridge").and(skip::needs_program("iptables")).is_some();
     let Some(room) = has_plugins.then(isolated_room).flatten() else { return };
     let mut local = room.start(&["local", "--marathon", RESOURCES]);
-    local.wait_for("Ctrl-C", SOON);
+    local.wait_for("Ctrl-C", TIMEOUT);
     let _lb =
         room.start(&["lb", "--marathon", "http://localhost:8080", "--group", "external", "--haproxy-config", "haproxy.cfg"]);
     let mut server = room.start(&["dns", "--port", "8053"]);
-    server.wait_for("dns at", SOON);
+    server.wait_for("dns at", TIMEOUT);
     let app = json!({
         "id": "web", "cmd": "echo hello > index.html; exec python3 -m http.server 80", "instances": 2, "cpus": 0.1, "mem": 32,
         "networks": [{ "mode": "container/bridge" }],
@@ -159,16 +161,17 @@ fn bridged_apps_are_checked_resolved_and_balanced() {
         "labels": { "HAPROXY_GROUP": "external" },
     });
     curl(&room, &["-H", "Content-Type: application/json", "localhost:8080/v2/apps", "-d", &app.to_string()]);
-    let shown = || serde_json::from_str::<Value>(&http::get("127.0.0.1:8080", "/v2/apps/web", SOON).unwrap().body).unwrap();
-    assert!(room.eventually(SOON, || shown()["app"]["tasksHealthy"] == 2), "{:#}", shown());
-    assert!(room.eventually(SOON, || page() == "200 hello"), "{}", page());
+    let shown =
+        || serde_json::from_str::<Value>(&http::get("127.0.0.1:8080", "/v2/apps/web", TIMEOUT).unwrap().body).unwrap();
+    assert!(room.eventually(TIMEOUT, || shown()["app"]["tasksHealthy"] == 2), "{:#}", shown());
+    assert!(room.eventually(TIMEOUT, || page() == "200 hello"), "{}", page());
     let tasks = shown()["app"]["tasks"].take();
     let addresses =
         BTreeSet::from([0, 1].map(|task| tasks[task]["ipAddresses"][0]["ipAddress"].as_str().unwrap().to_owned()));
     assert!(addresses.len() == 2 && addresses.iter().all(|ip| ip.starts_with("172.31.25")), "{addresses:?}");
     let resolved = || BTreeSet::from_iter(dns::values(&dns::over_udp(8053, "web.marathon.mesos.", RecordType::A)));
-    assert!(room.eventually(SOON, || resolved() == addresses), "{:?}", resolved());
+    assert!(room.eventually(TIMEOUT, || resolved() == addresses), "{:?}", resolved());
     // Unlike a kill, this frees the addresses.
     local.signal(Signal::SIGTERM);
-    assert_eq!(local.wait(SOON).status, 0);
+    assert_eq!(local.wait(TIMEOUT).status, 0);
 }

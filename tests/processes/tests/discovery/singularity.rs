@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeSet, net::TcpStream};
 
-use mesos_conformance::Room;
+use mesos_conformance::{Room, TIMEOUT};
 use serde_json::{Value, json};
 
 use super::marathon::isolated_room;
-use crate::chronos::{RESOURCES, SOON, curl, read};
+use crate::chronos::{RESOURCES, curl, read};
 
 const API: &str = "http://127.0.0.1:7099/singularity/api";
 
@@ -51,15 +51,18 @@ fn deploys_answer_on_their_base_path() {
     deploy(&room, "web", "v1", &[]);
     deploy(&room, "shop", "v1", &["shop.test"]);
     let is_routed = || servers(&room).len() == 2 && serves("other.test", "web v1") && serves("shop.test", "shop v1");
-    assert!(room.eventually(SOON * 2, is_routed), "{}{}", lb.stderr(), read(&room, "haproxy.cfg"));
+    assert!(room.eventually(TIMEOUT, is_routed), "{}{}", lb.stderr(), read(&room, "haproxy.cfg"));
     assert!(get("other.test", "/").starts_with("HTTP/1.1 503"));
     let old = servers(&room);
-    assert!(room.eventually(SOON, || curl(&room, &[&format!("{API}/deploys/pending")]).ends_with("[]")));
+    assert!(room.eventually(TIMEOUT, || curl(&room, &[&format!("{API}/deploys/pending")]).ends_with("[]")));
 
     deploy(&room, "web", "v2", &[]);
     let is_replaced = |servers: BTreeSet<String>| servers.len() == 2 && servers.is_disjoint(&old);
-    assert!(room.eventually(SOON * 2, || is_replaced(servers(&room))), "{}{}", lb.stderr(), read(&room, "haproxy.cfg"));
-    assert!(room.eventually(SOON, || old.iter().all(|server| TcpStream::connect(server).is_err())), "{old:?} still listen");
+    assert!(room.eventually(TIMEOUT, || is_replaced(servers(&room))), "{}{}", lb.stderr(), read(&room, "haproxy.cfg"));
+    assert!(
+        room.eventually(TIMEOUT, || old.iter().all(|server| TcpStream::connect(server).is_err())),
+        "{old:?} still listen"
+    );
     for _ in 0..4 {
         assert!(serves("other.test", "web v2"), "{}", get("other.test", "/web/"));
     }

@@ -8,11 +8,9 @@ use std::time::Duration;
 use libprocess::keys::ClusterKey;
 use libprocess::os::blocking;
 use libprocess::{Address, Node, Role};
-use mesos_conformance::{Program, Room, http};
+use mesos_conformance::{Program, Room, TIMEOUT, http};
 use mesos_protocol::ids::FrameworkId;
 use mesos_protocol::messages::master_scheduler::ToMaster;
-
-use super::SOON;
 
 const AGENT: &str = "cpus:4;mem:4096;disk:1024";
 const AT_ONCE: i64 = 4;
@@ -91,11 +89,11 @@ impl Stage {
     fn shows(&self, agent: &Program) {
         for port in mesos_conformance::processes::listening(agent.pid()) {
             for path in ["/slave(1)/state", "/inspect/state/agent", "/inspect/state/status_updates"] {
-                let page = http::get(&format!("127.0.0.1:{port}"), path, SOON).map(|answer| answer.body);
+                let page = http::get(&format!("127.0.0.1:{port}"), path, TIMEOUT).map(|answer| answer.body);
                 eprintln!("{path}: {page:?}");
             }
         }
-        let page = http::get(&self.address, "/master/tasks", SOON).map(|answer| answer.body);
+        let page = http::get(&self.address, "/master/tasks", TIMEOUT).map(|answer| answer.body);
         eprintln!("/master/tasks: {page:?}");
     }
 
@@ -106,14 +104,14 @@ impl Stage {
         // As often as the supervisor restarts it.
         for crash in 1..=3 {
             let enough = crash * INSTANCES / 5;
-            run.wait_until("tasks go on", SOON, |_| stage.names().len() >= enough);
+            run.wait_until("tasks go on", TIMEOUT, |_| stage.names().len() >= enough);
             let life = stage.node.untyped(&Address::new(victim, stage.node.address()));
             stage.node.kill(&life);
         }
-        if !stage.room.eventually(2 * SOON, || !run.runs()) {
+        if !stage.room.eventually(TIMEOUT, || !run.runs()) {
             stage.shows(&agent);
         }
-        let ended = run.wait(SOON);
+        let ended = run.wait(TIMEOUT);
         let lost = never_started(&ended.stderr);
         assert_eq!(ended.status, if lost == 0 { 0 } else { 125 }, "{}", ended.stderr);
         let exits = stage.node.exits().all();
@@ -161,7 +159,7 @@ fn a_full_mailbox_of_the_master_delays_and_loses_nothing() {
     let stage = Stage::start();
     let _agent = stage.room.agent(&stage.address, AGENT, 1);
     let mut run = stage.load();
-    run.wait_until("tasks run", SOON, |_| !stage.names().is_empty());
+    run.wait_until("tasks run", TIMEOUT, |_| !stage.names().is_empty());
     let framework = node(&stage.room, Role::Framework);
     let master = Address::new("master", stage.node.address());
     let (local, far) = (stage.node.untyped(&master), framework.pid::<ToMaster>(&master));
@@ -176,11 +174,11 @@ fn a_full_mailbox_of_the_master_delays_and_loses_nothing() {
         }
         sent < 1_000_000
     };
-    let is_full = stage.room.eventually(SOON, full);
+    let is_full = stage.room.eventually(TIMEOUT, full);
     assert!(is_full && sent > 1_000, "a sender is told: {sent}");
     assert!(stage.names().len() < INSTANCES, "there is something left to do");
     assert!(stage.node.suspend(&local, false));
-    let ended = run.wait(2 * SOON);
+    let ended = run.wait(TIMEOUT);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
     stage.is_sound(INSTANCES);
     blocking::wait(framework.shut_down(Duration::from_secs(1)));

@@ -4,11 +4,11 @@ use std::io::{Read, Write};
 use std::time::{Duration, Instant};
 
 use mesos_conformance::processes::Process;
-use mesos_conformance::{Program, http};
+use mesos_conformance::{Program, TIMEOUT, http};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::{Cluster, GONE, Naps, SOON};
+use super::{Cluster, Naps};
 
 /// How many processes of [`tree`] sleep.
 const SLEEPERS: usize = 5;
@@ -27,7 +27,7 @@ fn tree(naps: &Naps) -> String {
 /// A task of that kind, all of whose processes run.
 fn running(cluster: &Cluster, naps: &Naps) -> Program {
     let mut run = cluster.run(&tree(naps));
-    run.wait_until("all processes of the task run", SOON, |_| naps.running().len() == SLEEPERS);
+    run.wait_until("all processes of the task run", TIMEOUT, |_| naps.running().len() == SLEEPERS);
     run
 }
 
@@ -41,7 +41,7 @@ fn kill_together(all: &[Process]) {
 }
 
 fn failed(run: Program, words: &[&str]) {
-    let ended = run.wait(SOON);
+    let ended = run.wait(TIMEOUT);
     assert_ne!(ended.status, 0, "{}", ended.stderr);
     for word in words {
         assert!(ended.stderr.contains(word), "{word:?} in: {}", ended.stderr);
@@ -56,8 +56,8 @@ fn a_killed_task_is_asked_first_and_then_every_descendant_ends() {
     let tasks = cluster.room.json(&["tasks", "--master", &cluster.address]).unwrap();
     let id = tasks["tasks"][0]["id"].as_str().unwrap_or_else(|| panic!("{tasks}")).to_owned();
     let begun = Instant::now();
-    assert_eq!(cluster.room.run(&["kill", "--master", &cluster.address, &id], SOON).status, 0);
-    run.wait_until("it is asked to end", SOON, |it| it.stdout().contains("asked"));
+    assert_eq!(cluster.room.run(&["kill", "--master", &cluster.address, &id], TIMEOUT).status, 0);
+    run.wait_until("it is asked to end", TIMEOUT, |it| it.stdout().contains("asked"));
     assert!(naps.running().len() >= 2, "those that ignore it have their grace: {:#?}", naps.running());
     failed(run, &["TASK_KILLED"]);
     assert!(begun.elapsed() >= Duration::from_secs(3), "the grace lasts 3 s: {:?}", begun.elapsed());
@@ -66,7 +66,7 @@ fn a_killed_task_is_asked_first_and_then_every_descendant_ends() {
 
 /// The status of the answer to a request with a body.
 fn asked(address: &str, method: &str, body: &str) -> u16 {
-    let mut stream = http::connect(address, SOON).unwrap();
+    let mut stream = http::connect(address, TIMEOUT).unwrap();
     let length = body.len();
     write!(
         stream,
@@ -83,7 +83,7 @@ fn a_task_is_killed_by_plain_http_on_this_machine_if_it_is_clear_which() {
     let cluster = Cluster::small();
     let naps = Naps::new();
     let mut run = cluster.run(naps.command());
-    run.wait_until("it runs", SOON, |_| naps.running().len() == 1);
+    run.wait_until("it runs", TIMEOUT, |_| naps.running().len() == 1);
     let tasks = cluster.room.json(&["tasks", "--master", &cluster.address]).unwrap();
     let (id, framework) = (&tasks["tasks"][0]["id"], &tasks["tasks"][0]["framework_id"]);
     assert_eq!(asked(&cluster.address, "GET", ""), 405);
@@ -118,7 +118,7 @@ fn a_task_whose_watching_process_is_killed_fails_and_leaves_nothing() {
     // The reason depends on which reports first: the executor (task killed) or the agent (executor killed).
     failed(run, &["TASK_FAILED"]);
     let is_left = |name: &&str| !cluster.of_agent(name).is_empty();
-    assert!(cluster.room.eventually(GONE, || !["mesos-supervise", "mesos-executor"].iter().any(is_left)));
+    assert!(cluster.room.eventually(TIMEOUT, || !["mesos-supervise", "mesos-executor"].iter().any(is_left)));
 }
 
 #[test]
@@ -129,15 +129,15 @@ fn a_starter_that_is_killed_harms_no_task_and_is_replaced() {
     let starter = cluster.one_of_agent("mesos-starter");
     starter.kill();
     let gone = || !cluster.of_agent("mesos-starter").iter().any(|process| process.pid == starter.pid);
-    assert!(cluster.room.eventually(GONE, gone));
-    let next = cluster.run("echo as before").wait(SOON);
+    assert!(cluster.room.eventually(TIMEOUT, gone));
+    let next = cluster.run("echo as before").wait(TIMEOUT);
     assert_eq!((next.status, next.stdout.as_str()), (0, "as before\n"), "{}", next.stderr);
     assert_ne!(cluster.one_of_agent("mesos-starter").pid, starter.pid);
     assert!(run.runs() && naps.running().len() == SLEEPERS, "the first task goes on");
     // The new one's tasks and those of the former one alike end with the agent.
     cluster.agent.signal(Signal::SIGKILL);
     naps.are_gone(&cluster.room);
-    cluster.room.is_quiet(GONE, &[cluster.master.pid(), run.pid(), cluster.agent.pid()]);
+    cluster.room.is_quiet(TIMEOUT, &[cluster.master.pid(), run.pid(), cluster.agent.pid()]);
 }
 
 #[test]
@@ -148,11 +148,11 @@ fn an_agent_that_is_killed_takes_all_along_and_its_tasks_are_lost_when_it_return
     let before = cluster.agents();
     cluster.agent.signal(Signal::SIGKILL);
     naps.are_gone(&cluster.room);
-    cluster.room.is_quiet(GONE, &[cluster.master.pid(), run.pid(), cluster.agent.pid()]);
+    cluster.room.is_quiet(TIMEOUT, &[cluster.master.pid(), run.pid(), cluster.agent.pid()]);
     cluster.restart_agent();
     assert_eq!(cluster.agents(), before);
     failed(run, &["TASK_LOST"]);
-    let next = cluster.run("echo as before").wait(SOON);
+    let next = cluster.run("echo as before").wait(TIMEOUT);
     assert_eq!((next.status, next.stdout.as_str()), (0, "as before\n"), "{}", next.stderr);
 }
 
@@ -163,7 +163,7 @@ fn an_agent_that_is_told_to_end_takes_all_along_and_its_tasks_are_lost() {
     let run = running(&cluster, &naps);
     cluster.agent.signal(Signal::SIGTERM);
     naps.are_gone(&cluster.room);
-    let ended = cluster.agent.wait(GONE);
+    let ended = cluster.agent.wait(TIMEOUT);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
     // The command waits a while for output that was lost with the agent.
     failed(run, &["TASK_LOST"]);
@@ -177,7 +177,7 @@ fn an_agent_that_is_killed_with_what_watches_over_a_task_leaves_nothing() {
     let agent = Process { pid: cluster.agent.pid(), parent: 0, command: "agent".into() };
     kill_together(&[agent, cluster.one_of_agent("mesos-supervise")]);
     naps.are_gone(&cluster.room);
-    cluster.room.is_quiet(GONE, &[cluster.master.pid(), run.pid()]);
+    cluster.room.is_quiet(TIMEOUT, &[cluster.master.pid(), run.pid()]);
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn an_agent_that_is_killed_with_an_executor_leaves_nothing() {
     let agent = Process { pid: cluster.agent.pid(), parent: 0, command: "agent".into() };
     kill_together(&[agent, cluster.one_of_agent("mesos-executor")]);
     naps.are_gone(&cluster.room);
-    cluster.room.is_quiet(GONE, &[cluster.master.pid(), run.pid()]);
+    cluster.room.is_quiet(TIMEOUT, &[cluster.master.pid(), run.pid()]);
 }
 
 /// Omits the process that hides all traces, which cannot be attributed once its ancestors are gone.
@@ -220,11 +220,11 @@ fn an_agent_that_is_killed_with_an_executor_and_what_watches_over_it_leaves_noth
     let killed = [agent, cluster.one_of_agent("mesos-supervise"), cluster.one_of_agent("mesos-executor")];
     // A second container, with no killed process, also terminates.
     let mut other = cluster.run(others.command());
-    other.wait_until("it runs", SOON, |_| others.running().len() == 1);
+    other.wait_until("it runs", TIMEOUT, |_| others.running().len() == 1);
     kill_together(&killed);
     naps.are_gone(&cluster.room);
     others.are_gone(&cluster.room);
-    cluster.room.is_quiet(GONE, &[cluster.master.pid(), run.pid(), other.pid(), cluster.agent.pid()]);
+    cluster.room.is_quiet(TIMEOUT, &[cluster.master.pid(), run.pid(), other.pid(), cluster.agent.pid()]);
 }
 
 #[test]
@@ -232,14 +232,17 @@ fn what_is_left_when_the_starter_is_killed_with_all_others_ends_before_the_next_
     let mut cluster = Cluster::small();
     let naps = Naps::new();
     let mut run = cluster.run(&traceable(&naps));
-    run.wait_until("all processes of the task run", SOON, |_| naps.running().len() == SLEEPERS);
+    run.wait_until("all processes of the task run", TIMEOUT, |_| naps.running().len() == SLEEPERS);
     let shell = cluster.one_of_agent("sh -c");
     let agent = Process { pid: cluster.agent.pid(), parent: 0, command: "agent".into() };
     let [starter, supervise, executor] =
         ["mesos-starter", "mesos-supervise", "mesos-executor"].map(|name| cluster.one_of_agent(name));
     kill_together(&[agent, starter, supervise, executor]);
     let of_shell = |process: &Process| process.pid == shell.pid;
-    assert!(cluster.room.eventually(GONE, || !cluster.room.processes().iter().any(of_shell)), "the kernel ends the first");
+    assert!(
+        cluster.room.eventually(TIMEOUT, || !cluster.room.processes().iter().any(of_shell)),
+        "the kernel ends the first"
+    );
     assert_eq!(naps.running().len(), SLEEPERS, "this is the fault that the test is about");
     cluster.restart_agent();
     assert_eq!(naps.running(), [], "gone before it registers");
@@ -255,7 +258,7 @@ fn a_second_agent_in_a_work_folder_is_refused() {
     let naps = Naps::new();
     let mut run = running(&cluster, &naps);
     let second = ["agent", "--ip=127.0.0.1", "--port=0", &format!("--master={}", cluster.address), &work];
-    let ended = cluster.room.run(&second, SOON);
+    let ended = cluster.room.run(&second, TIMEOUT);
     assert_eq!(ended.status, 1, "{}", ended.stderr);
     assert!(ended.stderr.contains("another agent") && ended.stderr.contains("--work_dir"), "{}", ended.stderr);
     assert!(run.runs() && naps.running().len() == SLEEPERS, "the first one's task goes on");

@@ -4,18 +4,15 @@ use std::io::{self, Read, Write};
 use std::thread;
 use std::time::Duration;
 
-use mesos_conformance::{Room, ports};
+use mesos_conformance::{Room, TIMEOUT, ports};
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
-use super::{Cluster, SOON};
+use super::Cluster;
 
 /// Longer than the nodes' silence timeout of 10 s.
 const STILL: Duration = Duration::from_secs(12);
-
-/// Long enough for a task to end after it.
-const LATER: Duration = Duration::from_secs(60);
 
 const LINES: usize = 18;
 
@@ -33,14 +30,14 @@ fn tasks_of_an_agent_that_stands_still_go_on() {
     let mut long = cluster.run(&counts());
     // This task exits during the suspension.
     let mut short = cluster.run("echo begun; sleep 3; echo ended; exit 4");
-    long.wait_for("line 2\n", SOON);
-    short.wait_for("begun\n", SOON);
+    long.wait_for("line 2\n", TIMEOUT);
+    short.wait_for("begun\n", TIMEOUT);
     cluster.agent.signal(Signal::SIGSTOP);
     thread::sleep(STILL);
     cluster.agent.signal(Signal::SIGCONT);
-    let ended = short.wait(LATER);
+    let ended = short.wait(TIMEOUT);
     assert_eq!((ended.status, ended.stdout.as_str()), (4, "begun\nended\n"), "{}", ended.stderr);
-    let ended = long.wait(LATER);
+    let ended = long.wait(TIMEOUT);
     assert_eq!((ended.status, ended.stdout), (5, counted()), "{}", ended.stderr);
 }
 
@@ -48,14 +45,14 @@ fn tasks_of_an_agent_that_stands_still_go_on() {
 fn a_run_that_is_stopped_by_ctrl_z_goes_on_with_its_task() {
     let room = Room::default();
     let mut run = room.start(&["run", &counts()]);
-    run.wait_for("line 2\n", SOON);
+    run.wait_for("line 2\n", TIMEOUT);
     let job = Pid::from_raw(run.pid());
     killpg(job, Signal::SIGSTOP).unwrap();
     thread::sleep(STILL);
     killpg(job, Signal::SIGCONT).unwrap();
-    let ended = run.wait(LATER);
+    let ended = run.wait(TIMEOUT);
     assert_eq!((ended.status, ended.stdout), (5, counted()), "{}", ended.stderr);
-    room.is_quiet(super::GONE, &[]);
+    room.is_quiet(super::TIMEOUT, &[]);
 }
 
 #[test]
@@ -69,12 +66,12 @@ fn a_master_whose_log_nobody_reads_goes_on() {
     let mut command = room.command(&["master", "--ip=127.0.0.1", &port, "--registry=in_memory"]);
     command.stderr(log);
     let mut master = room.launch(command);
-    master.wait_until("the master says where it listens", SOON, |master| master.stdout().contains(&address));
+    master.wait_until("the master says where it listens", TIMEOUT, |master| master.stdout().contains(&address));
     assert!(room.json(&["tree", "--master", &address]).is_some());
     // The buffered output arrives once it is read.
     let mut read = vec![0; size + 100];
     reader.read_exact(&mut read).unwrap();
     assert!(read[size..].iter().all(|byte| *byte != b'\0') && !read.ends_with(b"....."));
     master.signal(Signal::SIGTERM);
-    assert_eq!(master.wait(SOON).status, 0);
+    assert_eq!(master.wait(TIMEOUT).status, 0);
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use mesos_conformance::skip;
+use mesos_conformance::{TIMEOUT, skip};
 
-use super::{Cluster, SOON};
+use super::Cluster;
 
 /// What a task printed as `NAME=value`, line by line.
 fn variables(printed: &str) -> BTreeMap<&str, &str> {
@@ -18,7 +18,7 @@ fn a_task_is_told_who_and_where_it_is_and_its_output_is_in_its_sandbox() {
     let cluster = Cluster::small();
     let mut command = cluster.room.command(&["run", "--master", &cluster.address, "--env", "OWN=yes"]);
     command.args(["env; echo HERE=$(pwd -P); echo to stderr >&2; echo FILES=$(ls -A)"]).env("OF_AGENT_ONLY", "secret");
-    let ended = cluster.room.launch(command).wait(SOON);
+    let ended = cluster.room.launch(command).wait(TIMEOUT);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
     let said = variables(&ended.stdout);
     let of = |name: &str| *said.get(name).unwrap_or_else(|| panic!("{name} in: {}", ended.stdout));
@@ -63,7 +63,7 @@ fn a_task_leads_a_session_of_its_own_and_inherits_neither_descriptors_nor_ignore
     // Start it as a shell starts a detached background job.
     let quiet =
         format!("trap '' INT QUIT HUP TERM USR1; exec {} run \"$0\"", cluster.room.command(&[]).get_program().display());
-    let ended = cluster.room.launch(cluster.room.command_at("/bin/sh", &["-c", &quiet, look])).wait(SOON);
+    let ended = cluster.room.launch(cluster.room.command_at("/bin/sh", &["-c", &quiet, look])).wait(TIMEOUT);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
     let lines: Vec<&str> = ended.stdout.lines().collect();
     let numbers: Vec<&str> = lines[0].split(' ').collect();
@@ -86,12 +86,12 @@ fn an_agent_of_root_starts_tasks_as_their_user_to_whom_the_sandbox_belongs() {
     }
     fs::set_permissions(cluster.room.path(""), fs::Permissions::from_mode(0o711)).unwrap();
     let look = "id -un; id -gn; id -Gn; touch made; stat -c '%n %U' . stdout stderr made";
-    let ended = cluster.room.run(&["run", "--master", &cluster.address, "--user", "nobody", look], SOON);
+    let ended = cluster.room.run(&["run", "--master", &cluster.address, "--user", "nobody", look], TIMEOUT);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
     assert_eq!(ended.stdout, "nobody\nnogroup\nnogroup\n. nobody\nstdout nobody\nstderr nobody\nmade nobody\n");
-    let ended = cluster.room.run(&["run", "--master", &cluster.address, "id -un; stat -c %U . stdout"], SOON);
+    let ended = cluster.room.run(&["run", "--master", &cluster.address, "id -un; stat -c %U . stdout"], TIMEOUT);
     assert_eq!(ended.stdout, "root\nroot\nroot\n", "who runs it, if nothing is said");
-    let ended = cluster.room.run(&["run", "--switch_user=false", "--user", "nobody", "id -un"], SOON);
+    let ended = cluster.room.run(&["run", "--switch_user=false", "--user", "nobody", "id -un"], TIMEOUT);
     assert_eq!(ended.stdout, "root\n", "its agent was told not to switch: {}", ended.stderr);
 }
 
@@ -101,11 +101,11 @@ fn a_task_of_a_user_that_the_machine_does_not_know_fails_and_says_so() {
     if !skip::needs_root() {
         return;
     }
-    let ended = cluster.room.run(&["run", "--master", &cluster.address, "--user", "no-such-user", "true"], SOON);
+    let ended = cluster.room.run(&["run", "--master", &cluster.address, "--user", "no-such-user", "true"], TIMEOUT);
     assert_eq!(ended.status, 125, "{}", ended.stderr);
     for word in ["TASK_FAILED", "REASON_CONTAINER_LAUNCH_FAILED", "there is no user no-such-user"] {
         assert!(ended.stderr.contains(word), "{word:?} in: {}", ended.stderr);
     }
-    let next = cluster.run("echo unharmed").wait(SOON);
+    let next = cluster.run("echo unharmed").wait(TIMEOUT);
     assert_eq!((next.status, next.stdout.as_str()), (0, "unharmed\n"), "{}", next.stderr);
 }

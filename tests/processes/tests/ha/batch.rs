@@ -1,9 +1,9 @@
 //! A batch job, and the commands that wait for it, outlast the scheduler and the leading master.
 
-use mesos_conformance::{Program, ports};
+use mesos_conformance::{Program, TIMEOUT, ports};
 
 use super::{Group, kill};
-use crate::batch::{TIMEOUT, sorted_numbers};
+use crate::batch::sorted_numbers;
 
 const TASKS: u32 = 2000;
 

@@ -14,13 +14,13 @@ impl Counter {
         let script =
             format!("i=0; until [ -e {stop} ]; do i=$((i+1)); echo $$ $i; sleep 0.2; done; echo $i >>{count}; exit 7");
         let mut run = group.start(&[&["run", "--master", master, &script], flags].concat());
-        run.wait_until("the task prints", SOON, |run| run.stdout().contains('\n'));
+        run.wait_until("the task prints", TIMEOUT, |run| run.stdout().contains('\n'));
         Counter { pid: run.stdout().split(' ').next().unwrap().to_owned(), run }
     }
 
     fn await_output(&mut self) {
         let before = self.run.stdout().len();
-        self.run.wait_until("more output arrives", SOON, |run| run.stdout().len() > before);
+        self.run.wait_until("more output arrives", TIMEOUT, |run| run.stdout().len() > before);
     }
 
     fn await_recovery(&mut self, group: &Group) {
@@ -33,7 +33,7 @@ impl Counter {
     /// Checks that one process printed every line once, and returns the output.
     fn finish(self, group: &Group) -> String {
         group.open_gate("stop");
-        let ended = self.run.wait(SOON);
+        let ended = self.run.wait(TIMEOUT);
         assert_eq!(ended.status, 7, "{}", ended.stderr);
         let count: u32 = group.read("count").trim().parse().unwrap();
         assert_eq!(ended.stdout, (1..=count).map(|line| format!("{} {line}\n", self.pid)).collect::<String>());
@@ -47,7 +47,7 @@ fn task_survives_the_leader_its_agent_and_all_masters() {
     let mut counter = Counter::start(&group, &group.list, &[]);
     let task = group.view("tasks").remove(0);
     let mut logs = group.start(&["logs", "-f", "--master", &group.list, task["id"].as_str().unwrap()]);
-    logs.wait_for(" 1\n", SOON);
+    logs.wait_for(" 1\n", TIMEOUT);
 
     group.kill_leader();
     counter.await_recovery(&group);
@@ -56,14 +56,14 @@ fn task_survives_the_leader_its_agent_and_all_masters() {
     let agent = group.agents.iter().position(|agent| agent.words().contains(&port.as_str())).unwrap();
     kill(&mut group.agents[agent]);
     group.agents[agent] = group.start(&group.agents[agent].words());
-    group.agents[agent].wait_for("registered", SOON);
+    group.agents[agent].wait_for("registered", TIMEOUT);
     counter.await_recovery(&group);
 
     group.crash_and_restart_masters();
     counter.await_recovery(&group);
     assert_eq!(group.view("tasks")[0]["slave_id"], task["slave_id"]);
 
-    let (output, logs) = (counter.finish(&group), logs.wait(SOON));
+    let (output, logs) = (counter.finish(&group), logs.wait(TIMEOUT));
     assert_eq!((logs.status, logs.stdout), (0, output), "{}", logs.stderr);
 }
 
@@ -76,9 +76,9 @@ fn leader_is_killed_repeatedly_while_tasks_launch() {
         let script = format!("echo ran >>{}; echo out; exit 3", group.path("runs"));
         let mut load =
             group.start(&["run", "--master", &group.list, "--name=load", "--cpus=0.6", "--instances=12", &script]);
-        load.wait_for("TASK_FAILED", SOON);
+        load.wait_for("TASK_FAILED", TIMEOUT);
         let killed = group.kill_leader();
-        let load = load.wait(SOON);
+        let load = load.wait(TIMEOUT);
         assert_eq!((load.status, load.stdout), (3, "out\n".repeat(12)), "{}", load.stderr);
         assert_eq!(group.read("runs").lines().count(), 12 * (round + 1), "{}", load.stderr);
         group.restart_master(killed);
@@ -167,7 +167,7 @@ fn kill_waits_for_the_election() {
     let task = group.view("tasks").remove(0);
     group.kill_leader();
     group.mesos(&["kill", "--master", &group.list, task["id"].as_str().unwrap()]);
-    let ended = counter.run.wait(SOON);
+    let ended = counter.run.wait(TIMEOUT);
     assert_eq!(ended.status, 143, "{}", ended.stderr);
 }
 

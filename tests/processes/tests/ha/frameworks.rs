@@ -1,9 +1,10 @@
 //! Scheduler failover. Each scheduler is a process: this test executable, started again with [`ARGUMENT`] set.
 
 use libprocess::{Node, os::blocking};
+use mesos_conformance::TIMEOUT;
 use mesos_driver::{Flags, prelude::*};
 
-use super::{Group, Program, SOON, kill};
+use super::{Group, Program, kill};
 
 #[allow(dead_code)] // its `main`
 #[path = "../../../../frameworks/driver/examples/work_queue.rs"]
@@ -30,7 +31,7 @@ fn become_scheduler<F: Actor<Args = String, Message: From<Event>>>() {
 }
 
 fn framework_id(scheduler: &mut Program) -> String {
-    scheduler.wait_for("leading as ", SOON);
+    scheduler.wait_for("leading as ", TIMEOUT);
     scheduler.stdout().split_once("leading as ").unwrap().1.lines().next().unwrap().to_owned()
 }
 
@@ -45,8 +46,8 @@ fn work_queue_standby_loses_no_job() {
     let mut active = start_scheduler(&group, "work_queue_standby_loses_no_job", &jobs);
     let id = framework_id(&mut active);
     let mut standby = start_scheduler(&group, "work_queue_standby_loses_no_job", &jobs);
-    standby.wait_for("waiting for the lease", SOON);
-    active.wait_for("done TASK_FINISHED", SOON);
+    standby.wait_for("waiting for the lease", TIMEOUT);
+    active.wait_for("done TASK_FINISHED", TIMEOUT);
     group.wait("three jobs have started", || group.read("runs").lines().count() == 3);
     assert!(!standby.stdout().contains("leading"));
 
@@ -55,7 +56,7 @@ fn work_queue_standby_loses_no_job() {
     group.open_gate("killed");
     assert_eq!(framework_id(&mut standby), id);
     group.open_gate("replaced");
-    let ended = standby.wait(SOON);
+    let ended = standby.wait(TIMEOUT);
     assert_eq!((ended.status, ended.stdout.matches("done TASK_FINISHED").count()), (0, 4), "{ended:?}");
     let mut runs: Vec<u32> = group.read("runs").lines().map(|job| job.parse().unwrap()).collect();
     runs.sort_unstable();
@@ -101,7 +102,7 @@ fn successor_receives_the_unacknowledged_update() {
     let group = Group::new(1);
     let start = |id: &str| {
         let mut scheduler = start_scheduler(&group, "successor_receives_the_unacknowledged_update", id);
-        scheduler.wait_for("TASK_FAILED: Command exited with status 9", SOON);
+        scheduler.wait_for("TASK_FAILED: Command exited with status 9", TIMEOUT);
         scheduler
     };
     let mut killed = start("");
@@ -109,6 +110,6 @@ fn successor_receives_the_unacknowledged_update() {
     kill(&mut killed);
     let replaced = start(&id);
     assert_eq!(framework_id(&mut start(&id)), id);
-    let ended = replaced.wait(SOON);
+    let ended = replaced.wait(TIMEOUT);
     assert!(ended.status == 1 && ended.stderr.contains("Framework failed over"), "{ended:?}");
 }

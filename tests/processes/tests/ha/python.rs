@@ -23,7 +23,7 @@ fn mesoshttp_runs_tasks_through_a_follower() {
     let Some(client) = python(&group.room, "tests/clients/mesoshttp_tasks.py", &[follower, &group.path("output")]) else {
         return;
     };
-    let ended = client.wait(SOON);
+    let ended = client.wait(TIMEOUT);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
     for update in ["finishes TASK_FINISHED", "fails TASK_FAILED", "killed TASK_RUNNING", "killed TASK_KILLED"] {
         assert!(ended.stdout.contains(update), "{}", ended.stdout);
@@ -42,12 +42,12 @@ fn scheduler_and_executor_survive_a_leader_change_and_an_agent_restart() {
         return;
     };
     for task in 0..2 {
-        framework.wait_for(&format!("Task {task} is in state TASK_RUNNING"), SOON);
+        framework.wait_for(&format!("Task {task} is in state TASK_RUNNING"), TIMEOUT);
     }
     group.wait("both tasks write their pid", || group.read("pids").lines().count() == 2);
 
     group.kill_leader();
-    framework.wait_until("it subscribes again", SOON, |it| it.stdout().matches("Registered with").count() >= 2);
+    framework.wait_until("it subscribes again", TIMEOUT, |it| it.stdout().matches("Registered with").count() >= 2);
     group.await_agents();
     kill(&mut group.agents[0]);
     assert!(group.read("pids").lines().all(is_running));
@@ -55,7 +55,7 @@ fn scheduler_and_executor_survive_a_leader_change_and_an_agent_restart() {
     group.wait("both tasks exit without an agent", || !group.read("pids").lines().any(is_running));
     group.agents[0] = group.start(&group.agents[0].words());
 
-    let ended = framework.wait(SOON);
+    let ended = framework.wait(TIMEOUT);
     assert_eq!(ended.status, 0, "{}{}", ended.stdout, ended.stderr);
     assert!(ended.stdout.contains("All tasks done, and all messages received"), "{}", ended.stdout);
     assert_eq!(group.read("pids").lines().count(), 5, "each task ran once");

@@ -12,7 +12,7 @@ fn an_app_from_deploy_to_remove() {
     assert_contains(&succeeded(site.deploy(&app, &[])), "succeeded");
     let task = site.get("tasks")["tasks"][0].take();
     let address = format!("127.0.0.1:{}", task["ports"][0]);
-    assert_eq!(http::get(&address, "/", SOON).unwrap().status, 200);
+    assert_eq!(http::get(&address, "/", TIMEOUT).unwrap().status, 200);
     assert_contains(&site.mesos(&["app", "logs", "prod/web"]), &format!("/prod/web blue {address}"));
     assert_contains(&site.mesos(&["app", "show", "prod/web"]), task["id"].as_str().unwrap());
 
@@ -112,7 +112,7 @@ fn link_name_variables_and_basic_authentication() {
             ..Request::get("/v2/info")
         })
     };
-    assert!(site.room.eventually(SOON, || info("YTpi").0 == 200), "{}", site.daemons[1].stderr());
+    assert!(site.room.eventually(TIMEOUT, || info("YTpi").0 == 200), "{}", site.daemons[1].stderr());
     let shown = info("YTpi").1;
     let settings = json!([shown["name"], shown["marathon_config"]["checkpoint"], shown["zookeeper_config"]["zk_path"]]);
     assert_eq!(settings, json!(["second", false, "/other"]));

@@ -31,7 +31,7 @@ fn docker_tutorials_work_as_typed() {
     let post = |line: &str| -> Value {
         let mut shell = site.room.command_at("sh", &["-c", line]);
         shell.env("no_proxy", "*");
-        serde_json::from_str(&succeeded(site.room.launch(shell).wait(SOON))).unwrap()
+        serde_json::from_str(&succeeded(site.room.launch(shell).wait(TIMEOUT))).unwrap()
     };
 
     let created = post(FIRST_CONTAINER);
@@ -44,8 +44,8 @@ fn docker_tutorials_work_as_typed() {
 
     assert_eq!(post(MAPPED_PORT)["ports"], json!([9000]));
     let port = site.until("why/webserver", |why| why["ready"] == 1)["tasks"][0]["ports"][0].take();
-    let serves = |at: &str| http::get(at, "/", SOON).is_ok_and(|answer| answer.body.trim() == format!("{port} {port}"));
-    assert!(site.room.eventually(SOON, || serves(&format!("127.0.0.1:{port}"))));
+    let serves = |at: &str| http::get(at, "/", TIMEOUT).is_ok_and(|answer| answer.body.trim() == format!("{port} {port}"));
+    assert!(site.room.eventually(TIMEOUT, || serves(&format!("127.0.0.1:{port}"))));
     site.call("DELETE", "groups?force=true", Value::Null);
     site.until("deployments", |running| *running == json!([]));
     assert_eq!(engine.docker(&["ps", "-q"]), "");
@@ -74,8 +74,8 @@ fn counter(site: &Site) -> String {
 }
 
 fn await_no_reservation(site: &Site) {
-    let agents = || http::get(&site.masters[0], "/master/slaves", SOON).unwrap().body;
-    assert!(site.room.eventually(SOON, || !agents().contains("marathon_task_id")), "{}", agents());
+    let agents = || http::get(&site.masters[0], "/master/slaves", TIMEOUT).unwrap().body;
+    assert!(site.room.eventually(TIMEOUT, || !agents().contains("marathon_task_id")), "{}", agents());
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn persistent_volumes_keep_their_data() {
         json!({ "type": "MESOS", "volumes": [{ "containerPath": "data", "mode": "RW", "persistent": { "size": 10 } }] });
     succeeded(site.deploy(&json!({ "id": "db", "cmd": counter(&site), "container": container }), &[]));
     site.await_lines("counts", 1);
-    assert_contains(&http::get(&site.masters[0], "/master/slaves", SOON).unwrap().body, "marathon_task_id");
+    assert_contains(&http::get(&site.masters[0], "/master/slaves", TIMEOUT).unwrap().body, "marathon_task_id");
     site.mesos(&["app", "restart", "db"]);
     site.await_lines("counts", 2);
     site.mesos(&["app", "scale", "db", "0"]);
@@ -106,7 +106,7 @@ fn persistent_volumes_keep_their_data() {
     site.mesos(&["app", "scale", "db", "1"]);
     assert_eq!(site.await_lines("counts", 5)[4], "2");
 
-    let removed = site.start(&["app", "remove", "db"]).wait(SOON);
+    let removed = site.start(&["app", "remove", "db"]).wait(TIMEOUT);
     assert_contains(&removed.stderr, &instance);
     assert_contains(&removed.stderr, "volumes/destroyed");
     succeeded(removed);
@@ -147,7 +147,7 @@ fn a_task_never_starts_without_its_data() {
     let instance = site.get("volumes")["volumes"][0]["instanceId"].take();
     site.mesos(&["app", "volumes", "destroy", instance.as_str().unwrap()]);
     await_no_reservation(&site);
-    assert!(site.room.eventually(SOON, || !disk.join("starts").exists()));
+    assert!(site.room.eventually(TIMEOUT, || !disk.join("starts").exists()));
     let kept = fs::read_dir(&disk).unwrap().next().unwrap().unwrap().path();
     assert_eq!(fs::read_to_string(kept.join("starts")).unwrap(), "x\nx\n");
     site.mesos(&["app", "scale", "db", "1"]);

@@ -82,5 +82,5 @@ fn python_client_reads_every_reply() {
     let site = Site::new(&[]);
     let url = format!("http://{}", site.marathon);
     let Some(client) = crate::ha::python::python(&site.room, "tests/clients/marathon_calls.py", &[&url]) else { return };
-    succeeded(client.wait(3 * SOON));
+    succeeded(client.wait(TIMEOUT));
 }

@@ -23,9 +23,9 @@ fn both_leaders_die_during_a_deployment() {
     );
     site.await_lines("starts", 3);
 
-    let leads = |master: &String| http::get(master, "/master/slaves", SOON).is_ok_and(|answer| answer.status == 200);
+    let leads = |master: &String| http::get(master, "/master/slaves", TIMEOUT).is_ok_and(|answer| answer.status == 200);
     let mut master = None;
-    assert!(site.room.eventually(SOON, || {
+    assert!(site.room.eventually(TIMEOUT, || {
         master = site.masters.iter().position(leads);
         master.is_some()
     }));
@@ -48,7 +48,7 @@ fn definitions_survive_the_death_of_every_process() {
     site.daemons.iter().for_each(|daemon| daemon.signal(Signal::SIGKILL));
     site.room.processes().iter().for_each(|process| process.kill());
     for n in 0..site.daemons.len() {
-        site.daemons[n].wait_until("it has exited", SOON, |daemon| !daemon.runs());
+        site.daemons[n].wait_until("it has exited", TIMEOUT, |daemon| !daemon.runs());
         site.daemons[n] = site.start(&site.daemons[n].words());
     }
     assert_eq!(site.until("apps/new", |body| body["app"]["tasksRunning"] == 1)["app"]["version"], created["version"]);

@@ -15,13 +15,13 @@ fn services_survive_the_loss_of_two_masters() {
     let task = site.get("apps/old")["app"]["tasks"][0].clone();
 
     let work_dirs: Vec<String> = site.masters.iter().map(|master| site.path(master.split_once(':').unwrap().1)).collect();
-    let refused = site.start(&["registry", "recover", "--work_dir", &work_dirs[0]]).wait(SOON);
+    let refused = site.start(&["registry", "recover", "--work_dir", &work_dirs[0]]).wait(TIMEOUT);
     assert_eq!(refused.status, 1);
     assert_contains(&refused.stderr, "stop it first");
 
     for master in &mut site.daemons[..3] {
         master.signal(Signal::SIGKILL);
-        master.wait_until("it has exited", SOON, |master| !master.runs());
+        master.wait_until("it has exited", TIMEOUT, |master| !master.runs());
     }
     // Only a majority is sure to have the last write.
     let last_entry = |n: &usize| {
@@ -40,7 +40,7 @@ fn services_survive_the_loss_of_two_masters() {
     // The agent and Marathon keep running, and know only the old addresses.
     let deploy = |site: &Site, id: &str| {
         let request = || Request { method: "PUT".into(), ..Request::post(&format!("/v2/apps/{id}?force=true"), &app(id)) };
-        let accepted = site.room.eventually(SOON, || (200..300).contains(&site.send(request()).0));
+        let accepted = site.room.eventually(TIMEOUT, || (200..300).contains(&site.send(request()).0));
         assert!(accepted, "{}", site.daemons[4].stderr());
         site.until(&format!("apps/{id}"), |body| body["app"]["tasksRunning"] == 1);
     };
@@ -51,7 +51,7 @@ fn services_survive_the_loss_of_two_masters() {
     // The lost masters return together, with a quorum of the old group.
     let lost: Vec<Program> = (0..3).filter(|n| *n != survivor).map(|n| site.start(&site.daemons[n].words())).collect();
     for master in lost {
-        let ended = master.wait(SOON);
+        let ended = master.wait(TIMEOUT);
         assert_eq!(ended.status, 1);
         assert_contains(&ended.stderr, "recovered without it");
     }

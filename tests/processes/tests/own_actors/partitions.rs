@@ -2,13 +2,14 @@
 
 use std::fs;
 
+use mesos_conformance::TIMEOUT;
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
 use serde_json::{Value, json};
 
-use super::{TIMEOUT, example};
+use super::example;
 use crate::services::Cluster;
 
 const KEYS: [&str; 5] = ["17", "ann@example.com", "http://host:80/a/b/?c=%41#d", "<b>two words</b>", "/é"];

@@ -15,10 +15,8 @@ use libprocess::{
     http::{Client, Credential, Request},
     os::blocking::wait,
 };
-use mesos_conformance::{Ended, Program, Room, ports};
+use mesos_conformance::{Ended, Program, Room, TIMEOUT, ports};
 use serde_json::{Value, json};
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Each principal's secret is `pw`.
 const PRINCIPALS: [(&str, &str); 2] = [("ops", "Basic b3BzOnB3"), ("eve", "Basic ZXZlOnB3")];

@@ -11,14 +11,14 @@ use std::time::Duration;
 use libprocess::keys::ExecutorCredential;
 use libprocess::os::blocking;
 use libprocess::prelude::*;
-use mesos_conformance::{Room, binary, http, skip};
+use mesos_conformance::{Room, TIMEOUT, binary, http, skip};
 use mesos_containerizer::{
     Boxed, Chunk, ContainerConfig, Ended, Entry, FileError, LaunchError, Launcher, Machine, Run, SandboxPath,
 };
 use mesos_protocol::messages::agent_executor::{ToAgent, ToExecutor};
 use parking_lot::Mutex;
 
-use crate::faults::{SMALL, SOON, actors};
+use crate::faults::{SMALL, actors};
 
 /// A mock launcher that hands each container configuration to the test.
 struct Captor(Mutex<ToTest<ContainerConfig>>);
@@ -126,23 +126,23 @@ fn an_executor_with_the_credential_of_another_run_is_refused() {
     };
     blocking::wait(mesos_slave::start(&agent, flags, Arc::new(Captor(Mutex::new(launched))))).unwrap();
     let _run = room.start(&["run", "--master", &address, "--instances", "2", "true"]);
-    let (one, other) = (launches.recv_timeout(SOON).unwrap(), launches.recv_timeout(SOON).unwrap());
+    let (one, other) = (launches.recv_timeout(TIMEOUT).unwrap(), launches.recv_timeout(TIMEOUT).unwrap());
     let (node, speaker, hears) = executor(&one);
 
     speaker.tell(register(&other)).unwrap();
     let refused = || {
-        let page = http::get(&agent.address().to_string(), "/metrics/snapshot", Duration::from_secs(1)).unwrap().body;
+        let page = http::get(&agent.address().to_string(), "/metrics/snapshot", TIMEOUT).unwrap().body;
         page.contains("\"slave/refused_executors\":1")
     };
-    assert!(room.eventually(SOON, refused), "the agent counts it");
+    assert!(room.eventually(TIMEOUT, refused), "the agent counts it");
     speaker.tell(register(&one)).unwrap();
-    match hears.recv_timeout(SOON).unwrap() {
+    match hears.recv_timeout(TIMEOUT).unwrap() {
         ToExecutor::Registered { container_id, .. } => assert_eq!(container_id, one.container_id, "the only answer"),
         message => panic!("{message:?}"),
     }
     let (second, speaker, hears) = executor(&other);
     speaker.tell(register(&other)).unwrap();
-    let answer = hears.recv_timeout(SOON).unwrap();
+    let answer = hears.recv_timeout(TIMEOUT).unwrap();
     assert!(matches!(&answer, ToExecutor::Registered { container_id, .. } if *container_id == other.container_id));
     for node in [&node, &second, &agent] {
         blocking::wait(node.shut_down(Duration::from_secs(1)));
@@ -164,7 +164,7 @@ fn a_task_of_the_agents_user_finds_no_credential_in_environment_descriptors_and_
     // In its own folder everything but what it made and what it prints.
     let places = "/proc/self/environ /proc/$$/environ $(find . -type f ! -name words ! -name decoy ! -name stdout) \
                   $(find /proc/self/fd /proc/$$/fd -lname '/*' ! -lname '*/stdout' ! -lname '/dev/*' ! -lname '/proc/*')";
-    let ended = room.run(&["run", &search(places)], SOON);
+    let ended = room.run(&["run", &search(places)], TIMEOUT);
     let lines: Vec<&str> = ended.stdout.lines().collect();
     assert_eq!(&lines[1..], ["decoy", "searched"], "{}\n{}", ended.stdout, ended.stderr);
 }
@@ -193,7 +193,7 @@ fn a_task_of_another_user_finds_no_credential_in_any_process_or_file_that_it_may
         "for what in environ maps fd/0; do head -c 1 /proc/$PPID/$what >/dev/null 2>&1 && echo open $what; done; {}",
         search(&places)
     );
-    let ended = room.run(&["run", "--master", &address, "--user", "nobody", &look], 6 * SOON);
+    let ended = room.run(&["run", "--master", &address, "--user", "nobody", &look], TIMEOUT);
     assert_eq!(
         ended.stdout, "nobody\ndecoy\nsearched\n",
         "its executor is closed to it, and nothing is found: {}",

@@ -5,14 +5,12 @@ mod lifecycle;
 mod members;
 mod secrets;
 
-use std::{fs, io, net::SocketAddr, path::Path, time::Duration};
+use std::{fs, io, net::SocketAddr, path::Path};
 
 use libprocess::{Builder, Node, Role, identity::JoinToken, keys::ClusterKey, os::blocking::wait, time::secs};
-use mesos_conformance::{Ended, Program, Room, clusters::Masters, http, ports, workspace};
+use mesos_conformance::{Ended, Program, Room, TIMEOUT, clusters::Masters, http, ports, workspace};
 use nix::sys::signal::Signal;
 use serde_json::Value;
-
-const SOON: Duration = secs(90);
 
 struct Site {
     masters: Vec<Program>,
@@ -40,7 +38,7 @@ impl Site {
     }
 
     fn run(&self, words: &[&str]) -> Ended {
-        self.start(words).wait(SOON)
+        self.start(words).wait(TIMEOUT)
     }
 
     #[track_caller]
@@ -67,7 +65,7 @@ impl Site {
         let own = [format!("--port={port}"), format!("--work_dir={name}"), format!("--hostname={name}")];
         let words = ["agent", &own[0], &own[1], &own[2], "--resources=cpus:2;mem:512", "--registration_backoff_factor=10ms"];
         let mut agent = self.start(&[&words[..], flags].concat());
-        agent.wait_until("it is registered", SOON, |agent| agent.stderr().contains("registered"));
+        agent.wait_until("it is registered", TIMEOUT, |agent| agent.stderr().contains("registered"));
         self.wait("the agent is active", || self.active_agent(name).is_some());
         agent
     }
@@ -81,13 +79,13 @@ impl Site {
     fn long_task(&self, token: &str) -> Program {
         let script = format!("echo begun; until [ -e {} ]; do sleep 0.2; done; echo done", self.room.path("gate").display());
         let mut run = self.start(&["run", token, &script]);
-        run.wait_until("the task runs", SOON, |run| run.stdout() == "begun\n");
+        run.wait_until("the task runs", TIMEOUT, |run| run.stdout() == "begun\n");
         run
     }
 
     fn finish(&self, run: Program) {
         fs::write(self.room.path("gate"), "").unwrap();
-        let ended = run.wait(SOON);
+        let ended = run.wait(TIMEOUT);
         assert_eq!((ended.status, ended.stdout.as_str()), (0, "begun\ndone\n"), "{}", ended.stderr);
     }
 
@@ -104,7 +102,7 @@ impl Site {
 
     #[track_caller]
     fn wait(&self, what: &str, condition: impl FnMut() -> bool) {
-        assert!(self.room.eventually(SOON, condition), "timed out waiting until {what}");
+        assert!(self.room.eventually(TIMEOUT, condition), "timed out waiting until {what}");
     }
 }
 
@@ -129,7 +127,7 @@ fn entries<'a>(value: &'a Value, field: &str) -> &'a [Value] {
 
 fn kill(program: &mut Program) {
     program.signal(Signal::SIGKILL);
-    program.wait_until("it has exited", SOON, |program| !program.runs());
+    program.wait_until("it has exited", TIMEOUT, |program| !program.runs());
 }
 
 #[track_caller]
@@ -142,7 +140,7 @@ fn agent_restarts_without_token_and_keeps_its_tasks() {
     let (site, port) = (Site::new(1), ports::free());
     let token = site.token("agent", "rack-1");
     let mut agent = site.agent("a", port, &[&token]);
-    let flags = http::get(&format!("127.0.0.1:{port}"), "/flags", SOON).unwrap().body;
+    let flags = http::get(&format!("127.0.0.1:{port}"), "/flags", TIMEOUT).unwrap().body;
     assert!(flags.contains("join_token") && !flags.contains("join1."), "{flags}");
     let run = site.long_task(&site.token("framework", "batch"));
     let id = site.active_agent("a").unwrap()["id"].clone();
@@ -184,7 +182,7 @@ fn frameworks_run_with_tokens() {
     let hello = Path::new(&site.room.mesos()).with_file_name("examples/hello");
     assert!(hello.exists(), "run `cargo build --example hello` first");
     let words = ["--master", &site.list, &site.token("framework", "hello")];
-    let ended = site.room.launch(site.room.command_at(&hello, &words)).wait(SOON);
+    let ended = site.room.launch(site.room.command_at(&hello, &words)).wait(TIMEOUT);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
 }
 

@@ -3,13 +3,11 @@
 use std::{
     fs,
     os::unix::{fs::PermissionsExt, process::CommandExt},
-    time::Duration,
 };
 
-use mesos_conformance::{Program, Room, http, ports, skip};
+use mesos_conformance::{Program, Room, TIMEOUT, http, ports, skip};
 use serde_json::{Value, json};
 
-const SOON: Duration = Duration::from_secs(60);
 const DAEMON: u32 = 1;
 const NOBODY: u32 = 65534;
 const NO_ACCOUNT: u32 = 54321;
@@ -28,7 +26,7 @@ fn send(room: &Room, uid: u32, address: &str, head: &str, body: &str) -> (u16, S
     let script = "exec 3<>/dev/tcp/${0/://}; printf %s \"$1\" >&3; cat <&3";
     let mut command = room.command_at("bash", &["-c", script, address, &request]);
     command.uid(uid).gid(uid);
-    let ended = room.launch(command).wait(SOON);
+    let ended = room.launch(command).wait(TIMEOUT);
     (ended.stdout.split(' ').nth(1).expect(&ended.stderr).parse().unwrap(), ended.stdout)
 }
 
@@ -41,7 +39,7 @@ fn master(room: &Room, wrapper: &[&str], flags: &[&str]) -> (Program, String) {
     let (mesos, port) = (room.mesos(), ports::free().to_string());
     let words = [wrapper, &[&mesos, "master", "--registry=in_memory", "--port", &port], flags].concat();
     let mut master = room.launch(room.command_at(words[0], &words[1..]));
-    master.wait_for("master at", SOON);
+    master.wait_for("master at", TIMEOUT);
     (master, format!("127.0.0.1:{port}"))
 }
 
@@ -51,7 +49,7 @@ fn users_read_and_kill_only_their_own_tasks() {
     let (_local, master) = room.local(1, &[]);
     let command = "umask 077; echo s3cret >private; echo ready; sleep 600";
     let mut run = room.start(&["run", "--master", &master, "--user", "daemon", command]);
-    run.wait_for("ready\n", SOON);
+    run.wait_for("ready\n", TIMEOUT);
     let task = &room.json(&["tasks", "--master", &master]).unwrap()["tasks"][0];
     let [id, framework, agent] = ["id", "framework_id", "agent_address"].map(|field| task[field].as_str().unwrap());
     let sandbox = format!("/frameworks/{framework}/executors/{id}/runs/latest");
@@ -69,7 +67,7 @@ fn users_read_and_kill_only_their_own_tasks() {
     }
     assert!(run.runs());
     assert_eq!(kill(DAEMON).0, 200);
-    assert_ne!(run.wait(SOON).status, 0);
+    assert_ne!(run.wait(TIMEOUT).status, 0);
     assert_eq!([DAEMON, NOBODY].map(|uid| get(&room, uid, agent, &read).0), [200, 403], "after the task has ended");
 }
 
@@ -79,12 +77,12 @@ fn users_read_only_their_own_archived_logs() {
     let (_master, master) = room.master();
     let port = ports::free().to_string();
     let _agent = room.start(&["agent", "--master", &master, "--port", &port, "--work_dir=work", "--log_archive=."]);
-    let run = room.run(&["run", "--master", &master, "--user", "daemon", "echo s3cret"], SOON);
+    let run = room.run(&["run", "--master", &master, "--user", "daemon", "echo s3cret"], TIMEOUT);
     assert_eq!(run.status, 0, "{}", run.stderr);
     let task = &room.json(&["tasks", "--all", "--master", &master]).unwrap()["tasks"][0];
     let path = format!("/files/archive?file=stdout&task_id={}", task["id"].as_str().unwrap());
     let read = |uid| get(&room, uid, &format!("127.0.0.1:{port}"), &path);
-    assert!(room.eventually(SOON, || read(DAEMON).1.contains("s3cret")), "{:?}", read(DAEMON));
+    assert!(room.eventually(TIMEOUT, || read(DAEMON).1.contains("s3cret")), "{:?}", read(DAEMON));
     assert_eq!([0, NOBODY, NO_ACCOUNT].map(|uid| read(uid).0), [200, 403, 403]);
 }
 
@@ -104,7 +102,7 @@ fn all_routes_but_views_and_metrics_are_closed() {
                 /inspect/watch /master/agent /master/framework /master/ui /master/ui/sections /master/peer-frameworks \
                 /master/capacity /master/reservations /task-nodes /ui";
     for address in [master, format!("127.0.0.1:{port}")] {
-        let help: Value = serde_json::from_str(&http::get(&address, "/help?format=json", SOON).unwrap().body).unwrap();
+        let help: Value = serde_json::from_str(&http::get(&address, "/help?format=json", TIMEOUT).unwrap().body).unwrap();
         let routes = help.as_array().unwrap();
         assert!(routes.len() > 25, "{help}");
         for path in routes.iter().map(|route| route["path"].as_str().unwrap()) {
@@ -130,7 +128,7 @@ fn credentials_or_the_flag_give_full_access() {
 #[test]
 fn group_members_have_full_access() {
     let Some(room) = room() else { return };
-    if room.launch(room.command_at("unshare", &["--mount", "true"])).wait(SOON).status != 0 {
+    if room.launch(room.command_at("unshare", &["--mount", "true"])).wait(TIMEOUT).status != 0 {
         return skip::skip("needs a mount namespace, to give the master its own /etc/group");
     }
     fs::write(room.path("group"), "mesos:x:4242:daemon\n").unwrap();

@@ -6,7 +6,6 @@ use std::{
     net::SocketAddr,
     os::unix::fs::PermissionsExt,
     path::Path,
-    time::Duration,
 };
 
 use libprocess::{
@@ -17,10 +16,9 @@ use libprocess::{
     os::blocking::wait,
     time::secs,
 };
-use mesos_conformance::{Ended, Program, Room, ports};
+use mesos_conformance::{Ended, Program, Room, TIMEOUT, ports};
 use serde_json::{Value, json};
 
-const SOON: Duration = secs(120);
 const PASSWORD: &str = "correct horse";
 const CONTEXTS: &str = "home/.config/mesos/contexts.json";
 
@@ -74,7 +72,7 @@ impl<'a> Cluster<'a> {
                 format!("--masters={}", addresses.join(",")),
             ];
             let mut master = room.start(&["master", &key, &own[0], &own[1], &own[2], "--allocation_interval=100ms"]);
-            master.wait_for("master at", SOON);
+            master.wait_for("master at", TIMEOUT);
             master
         };
         let mut cluster = Cluster {
@@ -86,7 +84,7 @@ impl<'a> Cluster<'a> {
             operator: Holder::start(&secret, Role::Operator),
         };
         let mut candidates = addresses.iter().cycle();
-        assert!(room.eventually(SOON, || {
+        assert!(room.eventually(TIMEOUT, || {
             cluster.address.clone_from(candidates.next().unwrap());
             cluster.send(Request::get("/master/slaves")).is_success()
         }));
@@ -94,7 +92,7 @@ impl<'a> Cluster<'a> {
     }
 
     fn send(&self, request: Request) -> Response {
-        wait(self.operator.0.fetch(self.address.parse::<SocketAddr>().unwrap(), request, SOON)).unwrap()
+        wait(self.operator.0.fetch(self.address.parse::<SocketAddr>().unwrap(), request, TIMEOUT)).unwrap()
     }
 
     #[track_caller]
@@ -117,7 +115,7 @@ impl<'a> Cluster<'a> {
     fn log_in(&self, user: &str, flags: &[&str]) -> Ended {
         let fingerprint = self.authority.fingerprint();
         let words = ["login", &self.address, "--user", user, "--password-file=password", "--fingerprint", &fingerprint];
-        self.room.run(&[&words, flags].concat(), SOON)
+        self.room.run(&[&words, flags].concat(), TIMEOUT)
     }
 
     fn agent(&self) -> Program {
@@ -125,7 +123,7 @@ impl<'a> Cluster<'a> {
         let words = ["agent", "--master", &self.address, &self.key, &port, "--work_dir=agent"];
         let mut agent =
             self.room.start(&[&words[..], &["--resources=cpus:2;mem:512", "--registration_backoff_factor=10ms"]].concat());
-        agent.wait_for("registered", SOON);
+        agent.wait_for("registered", TIMEOUT);
         agent
     }
 
@@ -134,7 +132,7 @@ impl<'a> Cluster<'a> {
         let port = ports::free().to_string();
         let mut daemon = self.room.start(&[&[name, "--master", &self.address, "--http_port", &port], flags].concat());
         let address = format!("127.0.0.1:{port}");
-        daemon.wait_until("it has subscribed", SOON, |_| self.frameworks().contains(&format!("@{address}")));
+        daemon.wait_until("it has subscribed", TIMEOUT, |_| self.frameworks().contains(&format!("@{address}")));
         (daemon, address)
     }
 
@@ -144,7 +142,7 @@ impl<'a> Cluster<'a> {
 
     /// `--join_token=...`.
     fn token(&self, role: &str) -> String {
-        let token = ok(self.room.run(&["cluster", "token", "--role", role, "--principal", role, &self.key], SOON));
+        let token = ok(self.room.run(&["cluster", "token", "--role", role, "--principal", role, &self.key], TIMEOUT));
         format!("--join_token={}", token.trim())
     }
 
@@ -170,7 +168,7 @@ fn assert_fails(ended: &Ended, cause: &str) {
 fn run_with(room: &Room, variable: &str, value: &str, words: &[&str]) -> Ended {
     let mut command = room.command(words);
     command.env(variable, value);
-    room.launch(command).wait(SOON)
+    room.launch(command).wait(TIMEOUT)
 }
 
 /// Answers the question about the fingerprint on a terminal.
@@ -180,13 +178,13 @@ fn answer(room: &Room, words: &[&str], answer: &str) -> Ended {
     command.stdin(terminal.slave);
     let mut keys = File::from(terminal.master);
     writeln!(keys, "{answer}").unwrap();
-    room.launch(command).wait(SOON)
+    room.launch(command).wait(TIMEOUT)
 }
 
 #[test]
 fn login_verifies_the_master_and_ends_with_the_password() {
     let (room, port) = (room(), ports::free());
-    let run = |words: &[&str]| room.run(words, SOON);
+    let run = |words: &[&str]| room.run(words, TIMEOUT);
     let cluster = Cluster::start(&room, "a", port).with_administrator();
     cluster.add_user("bob", &json!({ "level": "viewer" }));
     let (address, fingerprint) = (cluster.address.clone(), cluster.authority.fingerprint());
@@ -212,7 +210,9 @@ fn login_verifies_the_master_and_ends_with_the_password() {
     ok(run(&["login", "--password-file=password"]));
 
     let assert_ended = || {
-        assert!(room.eventually(SOON, || run(&["agents"]).stderr.contains("was refused; run `mesos login --context prod`")));
+        assert!(
+            room.eventually(TIMEOUT, || run(&["agents"]).stderr.contains("was refused; run `mesos login --context prod`"))
+        );
     };
     cluster.post("/master/auth/password", &json!({ "name": "bob", "password": "another password" }));
     assert_ended();
@@ -224,7 +224,7 @@ fn login_verifies_the_master_and_ends_with_the_password() {
     assert_ended();
 
     let guess = || run(&["login", "--user=ada", "--password-file=new"]);
-    assert!(room.eventually(SOON, || guess().stderr.contains("too many failed logins")));
+    assert!(room.eventually(TIMEOUT, || guess().stderr.contains("too many failed logins")));
 
     drop(cluster);
     let replaced = Cluster::start(&room, "b", port).with_administrator();
@@ -240,20 +240,20 @@ fn login_verifies_the_master_and_ends_with_the_password() {
 fn login_has_no_rights_once_the_users_are_lost() {
     let room = room();
     let mut cluster = Cluster::start(&room, "a", ports::free());
-    ok(room.run(&["registry", "backup", "backup", "--master", &cluster.address, &cluster.key], SOON));
+    ok(room.run(&["registry", "backup", "backup", "--master", &cluster.address, &cluster.key], TIMEOUT));
     cluster = cluster.with_administrator();
     ok(cluster.log_in("ada", &[]));
-    ok(room.run(&["tasks"], SOON));
+    ok(room.run(&["tasks"], TIMEOUT));
 
     cluster.masters.clear();
-    ok(room.run(&["registry", "restore", "backup", "--work_dir=restored"], SOON));
+    ok(room.run(&["registry", "restore", "backup", "--work_dir=restored"], TIMEOUT));
     let port = cluster.address.replace("127.0.0.1:", "--port=");
     let mut master = room.start(&["master", &cluster.key, &port, "--work_dir=restored"]);
-    master.wait_for("master at", SOON);
+    master.wait_for("master at", TIMEOUT);
     for command in [&["tasks"][..], &["run", "true"], &["user", "add", "ada", "--administrator", "--no-password"]] {
-        assert_fails(&room.run(command, SOON), "this login has no rights");
+        assert_fails(&room.run(command, TIMEOUT), "this login has no rights");
     }
-    ok(room.run(&["tasks", "--master", &cluster.address, &cluster.token("operator")], SOON));
+    ok(room.run(&["tasks", "--master", &cluster.address, &cluster.token("operator")], TIMEOUT));
 }
 
 #[test]
@@ -264,14 +264,14 @@ fn context_outlives_the_master_of_its_login() {
     assert_eq!(context["masters"].as_array().unwrap().len(), 3, "{context}");
     let leader = ports.iter().position(|port| cluster.address == format!("127.0.0.1:{port}")).unwrap();
     drop(cluster.masters.remove(leader));
-    assert!(room.eventually(SOON, || room.run(&["agents"], SOON).status == 0));
-    ok(room.run(&["login", "--password-file=password"], SOON));
+    assert!(room.eventually(TIMEOUT, || room.run(&["agents"], TIMEOUT).status == 0));
+    ok(room.run(&["login", "--password-file=password"], TIMEOUT));
 }
 
 #[test]
 fn one_setting_selects_the_cluster_and_its_marathon() {
     let room = room();
-    let run = |words: &[&str]| room.run(words, SOON);
+    let run = |words: &[&str]| room.run(words, TIMEOUT);
     let [a, b] = ["a", "b"].map(|name| Cluster::start(&room, name, ports::free()).with_administrator());
     let (_marathon_a, marathon_a) = a.framework("marathon", &[&a.key]);
     let _marathon_b = b.framework("marathon", &[&b.key]);
@@ -280,7 +280,7 @@ fn one_setting_selects_the_cluster_and_its_marathon() {
     for id in ["in-a", "in-b"] {
         fs::write(room.path(id), json!({ "id": id, "cmd": "true", "instances": 0 }).to_string()).unwrap();
     }
-    assert!(room.eventually(SOON, || ["a", "b"].iter().all(|name| run(&["app", "list", "--context", name]).status == 0)));
+    assert!(room.eventually(TIMEOUT, || ["a", "b"].iter().all(|name| run(&["app", "list", "--context", name]).status == 0)));
     ok(run(&["app", "deploy", "in-a"]));
     ok(run_with(&room, "MESOS_MASTER", &b.address, &["app", "deploy", "in-b"]));
     let apps = |ended: Ended| {
@@ -320,12 +320,12 @@ fn only_trusted_frameworks_are_found() {
     let room = room();
     let cluster = Cluster::start(&room, "a", ports::free());
     let address = cluster.address.clone();
-    let jobs = |flag: &str| room.run(&["job", "list", "--master", &address, flag], SOON);
-    let assert_found = |flag: &str| assert!(room.eventually(SOON, || jobs(flag).status == 0), "{:?}", jobs(flag));
+    let jobs = |flag: &str| room.run(&["job", "list", "--master", &address, flag], TIMEOUT);
+    let assert_found = |flag: &str| assert!(room.eventually(TIMEOUT, || jobs(flag).status == 0), "{:?}", jobs(flag));
 
     let operator = cluster.token("operator");
     let mut impostor = room.start(&["run", "--master", &cluster.address, &operator, "--name=chronos", "true"]);
-    impostor.wait_until("it has subscribed", SOON, |_| cluster.frameworks().contains("chronos"));
+    impostor.wait_until("it has subscribed", TIMEOUT, |_| cluster.frameworks().contains("chronos"));
     assert_fails(&jobs(&cluster.key), "is not trusted");
     let framework = cluster.token("framework");
     let (_before_users, _) = cluster.framework("chronos", &[&framework]);
@@ -337,9 +337,9 @@ fn only_trusted_frameworks_are_found() {
     cluster.add_user("bob", &json!({ "level": "member", "role": "ops", "run_as": ["nobody"] }));
     // The earlier two have lost their rights, and may exit at any time. This one has the rights to stay.
     let mut member = room.start(&["run", "--master", &address, &framework, "--name=chronos", "--role=eng", "true"]);
-    member.wait_until("it has subscribed", SOON, |_| cluster.frameworks().contains("\"eng\""));
+    member.wait_until("it has subscribed", TIMEOUT, |_| cluster.frameworks().contains("\"eng\""));
     ok(cluster.log_in("bob", &[]));
-    let jobs = || room.run(&["job", "list"], SOON);
+    let jobs = || room.run(&["job", "list"], TIMEOUT);
     assert_fails(&jobs(), "is not trusted");
 
     cluster.post("/master/users/grant", &json!({ "name": "framework", "grants": [{ "level": "framework" }] }));
@@ -349,7 +349,7 @@ fn only_trusted_frameworks_are_found() {
         let why = jobs().stderr;
         ["several frameworks", first.as_str(), second.as_str()].into_iter().all(|part| why.contains(part))
     };
-    assert!(room.eventually(SOON, names_both), "{:?}", jobs());
+    assert!(room.eventually(TIMEOUT, names_both), "{:?}", jobs());
 }
 
 /// Serves one path with fixed JSON.
@@ -385,20 +385,20 @@ fn certificate_role_decides_at_a_master_without_the_route() {
         .each_ref()
         .map(|node| json!({ "id": "id", "name": "chronos", "active": true, "pid": format!("driver@{}", node.0.address()) }));
     let master = serve(Role::Master, "/master/frameworks", json!({ "frameworks": frameworks }));
-    let listed = ok(room.run(&["job", "list", "--master", &master.0.address().to_string(), "--cluster-key=key"], SOON));
+    let listed = ok(room.run(&["job", "list", "--master", &master.0.address().to_string(), "--cluster-key=key"], TIMEOUT));
     assert!(listed.contains("genuine"), "{listed}");
 }
 
 #[test]
 fn drivers_need_only_a_password() {
     let room = room();
-    let run = |words: &[&str]| room.run(words, SOON);
+    let run = |words: &[&str]| room.run(words, TIMEOUT);
     let cluster = Cluster::start(&room, "a", ports::free()).with_administrator();
     cluster.add_user("shared", &json!({ "level": "framework" }));
     let _agent = cluster.agent();
     let example = Path::new(&room.mesos()).with_file_name("examples/hello");
     assert!(example.exists(), "run `cargo build --example hello` first");
-    let hello = |words: &[&str]| room.launch(room.command_at(&example, words)).wait(SOON);
+    let hello = |words: &[&str]| room.launch(room.command_at(&example, words)).wait(TIMEOUT);
     assert_fails(&hello(&[]), "set --master, or run `mesos login ADDRESS`");
 
     cluster.join_host();
@@ -423,7 +423,7 @@ fn drivers_need_only_a_password() {
     let trusted: Value = serde_json::from_slice(&cluster.send(Request::get("/master/trusted-frameworks")).body).unwrap();
     let owners: Vec<_> = trusted["frameworks"].as_array().unwrap().iter().map(|framework| &framework["principal"]).collect();
     assert_eq!(owners, ["shared", "shared"], "{trusted}");
-    assert!(room.eventually(SOON, || ["app", "job"].iter().all(|command| run(&[command, "list"]).status == 0)));
+    assert!(room.eventually(TIMEOUT, || ["app", "job"].iter().all(|command| run(&[command, "list"]).status == 0)));
     ok(hello(&[]));
     assert_eq!(ok(run(&["run", "echo $MESOS_SANDBOX"])).lines().filter(|line| line.contains("/agent/")).count(), 1);
 }

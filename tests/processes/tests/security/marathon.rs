@@ -1,12 +1,11 @@
 //! Marathon, the load balancer and DNS under the cluster's policy and the masters' ACLs.
 
-use std::{fs, time::Duration};
+use std::fs;
 
 use libprocess::{Node, Role, http::Request, identity::JoinToken, keys::ClusterKey, os::blocking::wait, time::secs};
-use mesos_conformance::{Ended, Program, Room, ports, skip};
+use mesos_conformance::{Ended, Program, Room, TIMEOUT, ports, skip};
 use serde_json::{Value, json};
 
-const SOON: Duration = secs(120);
 const PASSWORD: &str = "long enough";
 const KEY: &str = "--cluster-key=key";
 
@@ -58,7 +57,7 @@ impl Site {
 
     fn daemon(&mut self, words: &[&str], expected: &str) {
         let mut daemon = self.start(words);
-        daemon.wait_for(expected, SOON);
+        daemon.wait_for(expected, TIMEOUT);
         self.daemons.push(daemon);
     }
 
@@ -71,7 +70,7 @@ impl Site {
     }
 
     fn run_as(&self, principal: &str, words: &[&str]) -> Ended {
-        self.start(&[words, &[&self.token_flag(principal)]].concat()).wait(SOON)
+        self.start(&[words, &[&self.token_flag(principal)]].concat()).wait(TIMEOUT)
     }
 
     #[track_caller]
@@ -91,7 +90,7 @@ impl Site {
         if body != "null" {
             words.extend(["-H", "Content-Type: application/json", "-d", &body]);
         }
-        let output = self.room.launch(self.room.command_at("curl", &words)).wait(SOON).stdout;
+        let output = self.room.launch(self.room.command_at("curl", &words)).wait(TIMEOUT).stdout;
         let (text, status) = output.split_at(output.len() - 3);
         (status.parse().unwrap(), text.to_owned())
     }
@@ -127,7 +126,7 @@ fn members_viewers_and_administrators() {
     site.add_user("bob", json!({ "level": "member", "role": "ops", "run_as": [run_as] }));
     site.add_user("eye", json!({ "level": "viewer" }));
     for marathon in &site.marathons {
-        assert!(site.room.eventually(SOON, || site.get("eye", &format!("{marathon}/v2/apps")).0 == 200));
+        assert!(site.room.eventually(TIMEOUT, || site.get("eye", &format!("{marathon}/v2/apps")).0 == 200));
     }
 
     site.write_app("/eng/web", json!({ "portDefinitions": [{ "port": ports::free() }] }));
@@ -152,27 +151,27 @@ fn members_viewers_and_administrators() {
     let lb = ["lb", "--group=*", "--bind-addr=127.0.0.1", "--haproxy-config=haproxy.cfg", &stats_flag, &by_id_flag];
     assert_refused(&site.run_as("ann", &[&lb[..], &["--dry"]].concat()), "mesos grant ann viewer");
     let (url, login) = (format!("--marathon=http://{}", site.marathons[1]), format!("--auth-credentials=ann:{PASSWORD}"));
-    assert_refused(&site.start(&[&lb[..], &["--dry", KEY, &url, &login]].concat()).wait(SOON), "mesos grant ann viewer");
+    assert_refused(&site.start(&[&lb[..], &["--dry", KEY, &url, &login]].concat()).wait(TIMEOUT), "mesos grant ann viewer");
     let mut balancer = site.start(&[&lb[..], &[&site.token_flag("eye")]].concat());
-    balancer.wait_for("reloaded HAProxy", SOON);
+    balancer.wait_for("reloaded HAProxy", TIMEOUT);
     assert!(fs::read_to_string(site.room.path("haproxy.cfg")).unwrap().contains("backend eng_web"));
     let anonymous = |port: u16, path: &str| site.http("", "GET", &format!("{}{path}", address(port)), Value::Null).0;
     assert_eq!(["/_haproxy_health_check", "/haproxy?stats"].map(|path| anonymous(stats, path)), [200, 403]);
-    balancer.wait_for("lb at", SOON);
+    balancer.wait_for("lb at", TIMEOUT);
     let port = balancer.stdout().trim().strip_prefix("lb at 127.0.0.1:").unwrap().parse().unwrap();
-    assert!(site.room.eventually(SOON, || anonymous(port, "/flags") == 401));
+    assert!(site.room.eventually(TIMEOUT, || anonymous(port, "/flags") == 401));
 
     let dns = |principal: &str, port: u16| {
         let ports = [format!("--port={}", ports::free()), format!("--http_port={port}")];
         site.start(&["dns", &ports[0], &ports[1], &site.token_flag(principal)])
     };
-    dns("ann", ports::free()).wait_for("mesos grant ann viewer", SOON);
+    dns("ann", ports::free()).wait_for("mesos grant ann viewer", TIMEOUT);
     let port = ports::free();
     let _dns = dns("eye", port);
     let url = |path: &str| format!("{}/v1/{path}", address(port));
     let hosts = || site.http("", "GET", &url("hosts/web-eng.marathon.mesos"), Value::Null).1;
-    assert!(site.room.eventually(SOON, || hosts().contains("127.0.0.1")), "{}", hosts());
-    assert!(site.room.eventually(SOON, || anonymous(port, "/v1/enumerate") == 401));
+    assert!(site.room.eventually(TIMEOUT, || hosts().contains("127.0.0.1")), "{}", hosts());
+    assert!(site.room.eventually(TIMEOUT, || anonymous(port, "/v1/enumerate") == 401));
     assert_eq!(["eye", "bob"].map(|user| site.get(user, &url("enumerate")).0), [200, 403]);
     assert_eq!(["admin", "eye"].map(|user| site.get(user, &url("config")).0), [200, 403]);
 
@@ -212,12 +211,12 @@ fn masters_acls_hold_without_users() {
     for marathon in &site.marathons {
         let send = |method: &str, path: &str, body: Value| {
             let request = Request { method: method.into(), ..Request::post(path, &body) };
-            let response = wait(eve.fetch(marathon.parse().unwrap(), request, SOON)).unwrap();
+            let response = wait(eve.fetch(marathon.parse().unwrap(), request, TIMEOUT)).unwrap();
             let text = String::from_utf8_lossy(&response.body).into_owned();
             assert!(!text.contains("classified") && (response.status != 200 || !text.contains("shop")), "{path}: {text}");
             response.status
         };
-        assert!(site.room.eventually(SOON, || send("GET", "/v2/apps", Value::Null) == 200));
+        assert!(site.room.eventually(TIMEOUT, || send("GET", "/v2/apps", Value::Null) == 200));
         for (method, path, body, status) in [
             ("GET", "/v2/groups", Value::Null, 200),
             ("GET", "/v2/apps/shop/web", Value::Null, 404),

@@ -2,9 +2,9 @@
 
 mod uploads;
 
-use std::{fs, os::unix::fs::PermissionsExt, time::Duration};
+use std::{fs, os::unix::fs::PermissionsExt};
 
-use mesos_conformance::{Program, Room, docker};
+use mesos_conformance::{Program, Room, TIMEOUT, docker};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
@@ -14,7 +14,6 @@ use crate::deploy::{
     shell, until,
 };
 
-const TIMEOUT: Duration = Duration::from_secs(180);
 const PASSWORD: &str = "correct-horse";
 const ALL_MASTERS: &str = "10.70.0.10:5050,10.70.0.11:5050,10.70.0.12:5050";
 /// Only the test's mount namespace sees it.

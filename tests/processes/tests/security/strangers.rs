@@ -5,9 +5,9 @@ use std::io::Write;
 use std::net::TcpStream;
 
 use mesos_conformance::processes::anonymous;
-use mesos_conformance::{Program, Room, binary, http, ports, skip};
+use mesos_conformance::{Program, Room, TIMEOUT, binary, http, ports, skip};
 
-use crate::faults::{Cluster, SOON};
+use crate::faults::Cluster;
 
 /// An agent that tries to join that master as often as it can.
 fn suitor(room: &Room, master: &str, more: &[&str]) -> Program {
@@ -29,7 +29,7 @@ fn refusals(log: &str) -> BTreeMap<String, usize> {
 
 /// The counter of that name at a node.
 fn counter(address: &str, name: &str) -> f64 {
-    let page = http::get(address, "/metrics/snapshot", SOON).unwrap().body;
+    let page = http::get(address, "/metrics/snapshot", TIMEOUT).unwrap().body;
     let from = page.find('{').unwrap_or_default();
     let value: serde_json::Value = serde_json::Deserializer::from_str(&page[from..]).into_iter().next().unwrap().unwrap();
     value[name].as_f64().unwrap_or_else(|| panic!("no {name} in {value}"))
@@ -41,13 +41,13 @@ fn nodes_of_another_cluster_are_refused_and_each_cause_is_logged_once_a_minute()
     let theirs = Room::default();
     let mut strangers: Vec<Program> = (0..3).map(|_| suitor(&theirs, &cluster.address, &[])).collect();
     let refused = || counter(&cluster.address, "transport/peers_refused") >= 6.0;
-    assert!(cluster.room.eventually(SOON, refused), "each of them tries more than once");
+    assert!(cluster.room.eventually(TIMEOUT, refused), "each of them tries more than once");
     let logged = refusals(&cluster.master.stderr());
     assert!(!logged.is_empty() && logged.values().all(|times| *times == 1), "{logged:#?}");
     assert!(logged.len() <= 2, "few causes: {logged:#?}");
     assert!(strangers.iter_mut().all(Program::runs), "they keep trying");
     assert_eq!(cluster.agents().len(), 1);
-    let ended = cluster.run("echo unharmed").wait(SOON);
+    let ended = cluster.run("echo unharmed").wait(TIMEOUT);
     assert_eq!((ended.status, ended.stdout.as_str()), (0, "unharmed\n"), "{}", ended.stderr);
 }
 
@@ -56,9 +56,9 @@ fn what_proves_nothing_never_joins_a_cluster_with_a_key_nor_the_other_way_round(
     let cluster = Cluster::small();
     let _suitor = suitor(&cluster.room, &cluster.address, &["--insecure"]);
     let refused = || counter(&cluster.address, "transport/peers_refused") >= 2.0;
-    assert!(cluster.room.eventually(SOON, refused), "{}", cluster.master.stderr());
+    assert!(cluster.room.eventually(TIMEOUT, refused), "{}", cluster.master.stderr());
     assert_eq!(cluster.agents().len(), 1);
-    let ended = cluster.room.run(&["tasks", "--insecure", "--master", &cluster.address], SOON);
+    let ended = cluster.room.run(&["tasks", "--insecure", "--master", &cluster.address], TIMEOUT);
     assert_eq!(ended.status, 1, "{}", ended.stdout);
 
     let (_master, open) = cluster.room.master_with(&["--insecure", "--ip=127.0.0.1", "--work_dir=open"]);
@@ -68,9 +68,9 @@ fn what_proves_nothing_never_joins_a_cluster_with_a_key_nor_the_other_way_round(
         let list = cluster.room.json(&["agents", "--insecure", "--master", &open]).unwrap_or_default();
         list["slaves"].as_array().map_or(0, Vec::len)
     };
-    assert!(cluster.room.eventually(SOON, || known() == 1), "its like may join: {}", insecure.stderr());
+    assert!(cluster.room.eventually(TIMEOUT, || known() == 1), "its like may join: {}", insecure.stderr());
     let refused = || counter(&open, "transport/peers_refused") >= 2.0;
-    assert!(cluster.room.eventually(SOON, refused), "{}", keyed.stderr());
+    assert!(cluster.room.eventually(TIMEOUT, refused), "{}", keyed.stderr());
     assert_eq!(known(), 1);
 }
 
@@ -79,7 +79,7 @@ fn two_hundred_idle_connections_and_slow_readers_hold_nobody_up() {
     let cluster = Cluster::small();
     let agent = format!("127.0.0.1:{}", cluster.agent_port);
     let begin = |address: &str, number: usize| {
-        let mut stream = http::connect(address, SOON).unwrap();
+        let mut stream = http::connect(address, TIMEOUT).unwrap();
         // Some send nothing, some never finish their request, some ask for much and read nothing.
         let request = match number % 3 {
             0 => String::new(),
@@ -92,9 +92,9 @@ fn two_hundred_idle_connections_and_slow_readers_hold_nobody_up() {
     let idle: Vec<TcpStream> =
         [&cluster.address, &agent].iter().flat_map(|at| (0..200).map(|number| begin(at, number))).collect();
     for address in [&cluster.address, &agent] {
-        assert_eq!(http::get(address, "/health", SOON).unwrap().status, 200);
+        assert_eq!(http::get(address, "/health", TIMEOUT).unwrap().status, 200);
     }
-    let ended = cluster.run("echo not held up").wait(SOON);
+    let ended = cluster.run("echo not held up").wait(TIMEOUT);
     assert_eq!((ended.status, ended.stdout.as_str()), (0, "not held up\n"), "{}", ended.stderr);
     for program in [&cluster.master, &cluster.agent] {
         assert!(anonymous(program.pid()) < 256 << 20, "{} bytes", anonymous(program.pid()));
@@ -136,10 +136,10 @@ fn off_loopback_only_health_and_version_are_told_to_strangers() {
     }
     let room = Room::new(mesos);
     let key = room.path("key");
-    assert_eq!(room.run(&["cluster", "new-key", &key.display().to_string()], SOON).status, 0);
+    assert_eq!(room.run(&["cluster", "new-key", &key.display().to_string()], TIMEOUT).status, 0);
     let mut command = room.command_at("unshare", &["--net", "bash", "-c", ELSEWHERE]);
     command.env("MESOS", &mesos.path).env("KEY", &key).env("WORK", room.path("master"));
-    let ended = room.launch(command).wait(2 * SOON);
+    let ended = room.launch(command).wait(TIMEOUT);
     if ended.stderr.contains("unshare failed") {
         return skip::skip("this machine allows no network of its own");
     }

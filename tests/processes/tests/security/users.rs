@@ -5,12 +5,11 @@ mod removal;
 mod services;
 mod singularity;
 
-use std::{fs, os::unix::fs::PermissionsExt, time::Duration};
+use std::{fs, os::unix::fs::PermissionsExt};
 
-use mesos_conformance::{Ended, Program, Room, ports, skip};
+use mesos_conformance::{Ended, Program, Room, TIMEOUT, ports, skip};
 use serde_json::{Value, json};
 
-const TIMEOUT: Duration = Duration::from_secs(90);
 const PASSWORD: &str = "long enough";
 
 /// The caller that holds the cluster key.

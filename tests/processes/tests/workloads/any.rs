@@ -2,11 +2,10 @@
 
 use std::{env, ffi::OsString};
 
-use mesos_conformance::{Ended, clusters::Local, skip};
+use mesos_conformance::{Ended, TIMEOUT, clusters::Local, skip};
 use mesos_framework::prelude::*;
 use serde_json::{Value, json};
 
-use super::TIMEOUT;
 use crate::{chronos::curl, start::address_of};
 
 const SERVE: &str = "echo to stdout; echo to stderr >&2; exec sleep 600";
@@ -38,7 +37,7 @@ fn check(cluster: &Local, framework: &str, names: [&str; 3]) {
             let line = command.replace("NAME", name).replace("FRAMEWORK", framework);
             let stdout = stdout.replace("NAME", name);
             let mut last: Option<Ended> = None;
-            let holds = cluster.room.eventually(secs(60), || {
+            let holds = cluster.room.eventually(TIMEOUT, || {
                 let ended = last.insert(cluster.start_command(&line).wait(TIMEOUT));
                 statuses.contains(&ended.status) && ended.stdout.contains(&stdout) && ended.stderr.contains(stderr)
             });

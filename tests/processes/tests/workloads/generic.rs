@@ -3,9 +3,8 @@
 use std::fs;
 
 use libprocess::os::process::Account;
-use mesos_conformance::clusters::Local;
+use mesos_conformance::{TIMEOUT, clusters::Local};
 
-use super::TIMEOUT;
 use crate::{inspection::on_terminal, services::Cluster};
 
 const APP: &str = "id: web\ninstances: 2\ncpus: 0.1\ncmd: echo out; echo err >&2; exec sleep 600";

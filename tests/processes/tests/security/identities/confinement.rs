@@ -51,7 +51,7 @@ pub(super) fn call<Q: Wire + Debug + Clone + Sync, A: Wire + Debug>(
     let (replies, reply) = std::sync::mpsc::channel();
     let args = (node.pid(&Address::new("master", master)), message, replies);
     wait(async { node.spawn::<Caller<Q, A>>(name.to_owned(), args).await }).unwrap();
-    reply.recv_timeout(SOON).unwrap()
+    reply.recv_timeout(TIMEOUT).unwrap()
 }
 
 fn connect<M: Wire + Debug>(node: &Node, actor: &str, at: SocketAddr) -> Result<(), AskError> {
@@ -63,7 +63,7 @@ fn connect<M: Wire + Debug>(node: &Node, actor: &str, at: SocketAddr) -> Result<
 }
 
 fn status(node: &Node, at: SocketAddr, request: Request) -> u16 {
-    wait(node.fetch(at, request, SOON)).unwrap().status
+    wait(node.fetch(at, request, TIMEOUT)).unwrap().status
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn agent_cannot_launch_tasks_or_read_state() {
         task: Box::new(TaskInfo::command("true").on(id, TaskId::new("t").unwrap())),
     };
     agent.0.pid(&Address::new("agent", ([127, 0, 0, 1], port).into())).tell(launch).unwrap();
-    other.wait_for("not from the leading master", SOON);
+    other.wait_for("not from the leading master", TIMEOUT);
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -145,7 +145,7 @@ fn agent_cannot_reply_in_place_of_another_node() {
             let mut at_first = Probe::<Vote>::at_door(first, name.to_owned()).await;
             let mut at_second = Probe::<Vote>::at_door(second, name.to_owned()).await;
             let relay = async {
-                let vote = at_first.next(SOON).await;
+                let vote = at_first.next(TIMEOUT).await;
                 first.pid(&Address::new(name.to_owned(), second.address())).tell(vote).unwrap();
                 if let Some(heard) = at_second.try_next(timeout).await {
                     heard.message.0.send(true);
@@ -155,7 +155,7 @@ fn agent_cannot_reply_in_place_of_another_node() {
             futures_util::future::join(to.ask(Vote, timeout), relay).await.0.is_ok()
         })
     };
-    assert!(is_answered("holders", &voter.0, &other.0, SOON));
+    assert!(is_answered("holders", &voter.0, &other.0, TIMEOUT));
     assert!(!is_answered("replies", &voter.0, &agent.0, secs(2)));
     assert!(!is_answered("forwards", &agent.0, &voter.0, secs(2)));
 }
@@ -165,7 +165,7 @@ fn agent_cannot_pose_as_another_agent() {
     let (site, ports) = (Site::new(1), [ports::free(), ports::free()]);
     let (master, token) = (site.addresses[0], site.token("agent", "fleet"));
     let _agents = [site.agent("enrolled", ports[0], &[&token]), site.agent("holder", ports[1], &["--cluster-key=key"])];
-    let state: Value = serde_json::from_str(&http::get(&site.list, "/master/state", SOON).unwrap().body).unwrap();
+    let state: Value = serde_json::from_str(&http::get(&site.list, "/master/state", TIMEOUT).unwrap().body).unwrap();
     let impostor = site.node(&token);
     for (name, port) in ["enrolled", "holder"].into_iter().zip(ports) {
         let before = site.active_agent(name).unwrap();
@@ -212,7 +212,7 @@ fn framework_keeps_to_its_principal() {
     let api =
         |kind: &str, body: Value| Request::post("/api/v1", &serde_json::json!({ "type": kind, kind.to_lowercase(): body }));
     let first_container = |node: &Running| {
-        let response = wait(node.0.fetch(agent, api("GET_CONTAINERS", Value::Null), SOON)).unwrap();
+        let response = wait(node.0.fetch(agent, api("GET_CONTAINERS", Value::Null), TIMEOUT)).unwrap();
         serde_json::from_slice::<Value>(&response.body).unwrap()["get_containers"]["containers"][0]["container_id"].clone()
     };
     let parent = first_container(&owner);
@@ -231,7 +231,7 @@ fn framework_keeps_to_its_principal() {
     for request in [session(Some("root")), on_parent("KILL_CONTAINER"), api("GET_STATE", Value::Null)] {
         assert_eq!(status(&owner.0, agent, request), 403);
     }
-    assert_eq!(wait(owner.0.fetch_stream(agent, session(None), SOON)).unwrap().status, 200);
+    assert_eq!(wait(owner.0.fetch_stream(agent, session(None), TIMEOUT)).unwrap().status, 200);
 
     let stolen = FrameworkInfo::named("thief").user("nobody").id(FrameworkId::new(framework).unwrap());
     for (name, info) in [("named", stolen.clone().principal("owner")), ("unnamed", stolen)] {

@@ -14,7 +14,7 @@ fn certificate_is_renewed_after_the_token_has_expired() {
     wait(node.0.sleep(secs(11)));
     // A new connection needs a valid certificate.
     let peer = Running::start(holder(Role::Agent)).unwrap();
-    assert_eq!(wait(node.0.fetch(peer.0.address(), Request::get("/flags"), SOON)).unwrap().status, 200);
+    assert_eq!(wait(node.0.fetch(peer.0.address(), Request::get("/flags"), TIMEOUT)).unwrap().status, 200);
 }
 
 #[test]
@@ -24,14 +24,14 @@ fn revocation_reaches_all_nodes_and_survives_failover() {
     let mut agent = site.agent("a", revoked_port, &[&site.token("agent", "rack")]);
     let token = site.token("operator", "ada");
     let operator = site.node(&token);
-    let read = |at| wait(operator.0.fetch(at, Request::get("/flags"), SOON)).map(|response| response.status);
+    let read = |at| wait(operator.0.fetch(at, Request::get("/flags"), TIMEOUT)).map(|response| response.status);
     let nodes = [site.addresses.clone(), vec![([127, 0, 0, 1], port).into()]].concat();
     nodes.iter().for_each(|at| assert_eq!(read(*at), Ok(200)));
 
     assert_eq!(entries(&site.admin(&["cluster", "revoke", "rack"]), "disconnected").len(), 1);
     site.admin(&["cluster", "revoke", "ada"]);
     site.wait("the agent is disconnected", || site.active_agent("a").is_none());
-    agent.wait_for("was revoked", SOON);
+    agent.wait_for("was revoked", TIMEOUT);
     nodes.iter().for_each(|at| site.wait("the operator is refused", || read(*at) == Err(AskError::Refused)));
 
     let leader = site.admin(&["masters"])["leader"].as_str().unwrap().parse().unwrap();
@@ -66,7 +66,7 @@ fn key_rotates_while_a_task_runs() {
             let ended = site.run(&["cluster", "status", "--json", "--cluster-key=key"]);
             let status: Value = serde_json::from_str(&ended.stdout).unwrap_or_else(|_| panic!("{ended:?}"));
             for at in &site.addresses {
-                assert_eq!(wait(operator.0.fetch(*at, Request::get("/flags"), SOON)).unwrap().status, 200);
+                assert_eq!(wait(operator.0.fetch(*at, Request::get("/flags"), TIMEOUT)).unwrap().status, 200);
             }
             signing = status["keys"][0].clone();
             first(&signing)

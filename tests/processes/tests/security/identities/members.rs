@@ -59,12 +59,12 @@ fn members_state_stays_apart() {
     let member = json!({ "level": "member", "role": "eng" });
     for (name, grant) in [("bob", &member), ("eve", &member), ("marathon", &json!({ "level": "framework" }))] {
         let request = Request::post("/master/users/add", &json!({ "name": name, "grants": [grant] }));
-        assert_eq!(wait(operator.0.fetch(site.addresses[0], request, SOON)).unwrap().status, 200);
+        assert_eq!(wait(operator.0.fetch(site.addresses[0], request, TIMEOUT)).unwrap().status, 200);
     }
     // A login gives a node the role operator.
     let [bob, eve, marathon] = ["bob", "eve", "marathon"].map(|name| site.node(&site.token("operator", name)));
     let list = site.list.clone();
-    let store = |node: &Running, namespace: &str| Store::new(&node.0, &list, namespace).unwrap().with_timeout(SOON);
+    let store = |node: &Running, namespace: &str| Store::new(&node.0, &list, namespace).unwrap().with_timeout(TIMEOUT);
 
     // A member gets nothing that is in use, but a shared framework may change from the key to a token.
     wait(store(&holder, "shared").put("app", "web")).unwrap();

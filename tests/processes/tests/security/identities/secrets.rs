@@ -31,7 +31,7 @@ impl Site {
         fs::write(self.room.path("value"), value).unwrap();
         let mut command = self.room.command(&["secret", "put", name, caller, "--master", &self.list]);
         command.stdin(fs::File::open(self.room.path("value")).unwrap());
-        self.room.launch(command).wait(SOON)
+        self.room.launch(command).wait(TIMEOUT)
     }
 
     fn with_secret() -> Site {
@@ -129,7 +129,7 @@ fn values_reach_only_tasks_and_leave_no_trace() {
             &format!("--{flag}=file://{}", site.room.path(file).display()),
         ])
     });
-    let get = |address: &str, path: &str| http::get(address, path, SOON).unwrap().body;
+    let get = |address: &str, path: &str| http::get(address, path, TIMEOUT).unwrap().body;
     site.wait("both tasks are healthy", || get(&site.list, "/master/tasks").matches("\"healthy\":true").count() == 2);
 
     kill(&mut agent);
@@ -148,14 +148,14 @@ fn values_reach_only_tasks_and_leave_no_trace() {
         "command": { "value": "true", "environment": environment }, "resources": [scalar("cpus", 0.1), scalar("mem", 32.0)] } });
     let operator = site.node(&site.token("operator", "ada"));
     let request = libprocess::http::Request::post("/api/v1", &launch);
-    let refusal = wait(operator.0.fetch(address.parse().unwrap(), request, SOON)).unwrap();
+    let refusal = wait(operator.0.fetch(address.parse().unwrap(), request, TIMEOUT)).unwrap();
     assert!(String::from_utf8_lossy(&refusal.body).contains("cannot resolve the secret"), "{refusal:?}");
     let files = site.files_with_value(&["a"]);
     assert!(files.lines().count() == 2 && files.lines().all(|file| file.starts_with("a/meta/secrets/")), "{files}");
 
     fs::write(site.room.path("gate"), "").unwrap();
     for run in runs {
-        let ended = run.wait(SOON);
+        let ended = run.wait(TIMEOUT);
         assert_eq!(ended.status, 0, "{ended:?}");
     }
     site.ok(&["registry", "backup", "backup", KEY]);
@@ -177,7 +177,7 @@ fn members_manage_their_roles() {
     let admin = Running::start(Node::builder().bind("127.0.0.1:0").threads(1).role(Role::Operator).key(key)).unwrap();
     let [web, ops, viewer, shared] = users.map(|(name, grant)| {
         let request = libprocess::http::Request::post("/master/users/add", &json!({ "name": name, "grants": [grant] }));
-        assert_eq!(wait(admin.0.fetch(site.addresses[0], request, SOON)).unwrap().status, 200);
+        assert_eq!(wait(admin.0.fetch(site.addresses[0], request, TIMEOUT)).unwrap().status, 200);
         site.token("operator", name)
     });
     assert_eq!(site.put(&web, "eng/web/api/token", b"x").status, 0);

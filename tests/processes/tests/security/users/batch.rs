@@ -1,9 +1,9 @@
 //! Batch jobs under the policy.
 
-use mesos_conformance::{ports, skip};
+use mesos_conformance::{TIMEOUT, ports, skip};
 use serde_json::{Value, json};
 
-use super::{KEY, Site, TIMEOUT, expect, words};
+use super::{KEY, Site, expect, words};
 
 #[test]
 fn one_role_cannot_reserve_all_of_the_state() {

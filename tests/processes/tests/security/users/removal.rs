@@ -2,10 +2,10 @@
 
 use std::fs;
 
-use mesos_conformance::ports;
+use mesos_conformance::{TIMEOUT, ports};
 use serde_json::{Value, json};
 
-use super::{KEY, Site, TIMEOUT, expect, words};
+use super::{KEY, Site, expect, words};
 
 #[test]
 fn workloads_of_a_removed_user_are_listed_and_stopped() {

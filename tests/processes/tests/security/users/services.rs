@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use mesos_conformance::{ports, skip};
+use mesos_conformance::{TIMEOUT, ports, skip};
 
-use super::{KEY, Site, TIMEOUT, expect, words};
+use super::{KEY, Site, expect, words};
 
 #[test]
 fn stacks_belong_to_roles() {

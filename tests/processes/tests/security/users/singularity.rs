@@ -1,9 +1,9 @@
 //! Singularity's requests under the policy.
 
-use mesos_conformance::{ports, skip};
+use mesos_conformance::{TIMEOUT, ports, skip};
 use serde_json::{Value, json};
 
-use super::{KEY, Site, TIMEOUT, words};
+use super::{KEY, Site, words};
 
 #[test]
 fn requests_belong_to_roles() {
