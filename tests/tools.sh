@@ -129,11 +129,12 @@ need_actionlint() {
 # Each version reads the rustdoc JSON of only a few Rust releases, so a newer Rust may need a newer version.
 need_semver_checks() {
     local version=0.51.0
-    if cargo semver-checks --version >/dev/null 2>&1 || need_conda cargo-semver-checks $version; then
-        return
-    fi
-    echo "tests/run: cannot install cargo-semver-checks from conda-forge; run: cargo install --locked cargo-semver-checks@$version" >&2
-    return 1
+    local prefix=$target/tools/cargo-semver-checks-$version
+    export PATH=$prefix/bin:$PATH
+    [ ! -x "$prefix/bin/cargo-semver-checks" ] || return 0
+    # Optimising it would take longer than the checks.
+    CARGO_PROFILE_DEV_OPT_LEVEL=0 CARGO_PROFILE_DEV_DEBUG=false \
+        cargo install --quiet --locked --debug --root "$prefix" "cargo-semver-checks@$version"
 }
 
 need_python() {
