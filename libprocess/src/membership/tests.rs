@@ -140,7 +140,7 @@ fn a_node_that_leaves_is_gone_at_once_and_one_that_crashed_within_its_time() {
 
 #[test]
 fn a_node_that_one_neighbour_cannot_reach_stays_a_member() {
-    simulate(seeds(20).quick(5), async |sim| {
+    simulate(seeds(20).quick(2), async |sim| {
         let nodes = cluster(&sim, 5).await;
         sim.network().cut_between(&nodes[0], &nodes[1]);
         for _ in 0..60 {

@@ -131,7 +131,7 @@ async fn fails_and_returns(sim: &Sim, child: &Pid<Do>, most: Duration, step: Dur
 
 #[test]
 fn backoff_doubles_from_the_least_to_the_most_with_jitter() {
-    simulate(seeds(50), async |sim| {
+    simulate(seeds(50).quick(20), async |sim| {
         let journal = Journal::default();
         let node = sim.node(NODE).start().await;
         let top = node.supervisor("top").intensity(100, mins(60)).backoff(secs(1)..=secs(8)).start().await.unwrap();
@@ -270,7 +270,7 @@ fn a_first_start_that_fails_is_told_and_leaves_no_child() {
 
 #[test]
 fn killing_any_child_at_any_time_never_ends_with_a_child_missing() {
-    simulate(seeds(200), async |sim| {
+    simulate(seeds(200).quick(100), async |sim| {
         let journal = Journal::default();
         let node = sim.node(NODE).every_capacity(1).start().await;
         let strategies = [Strategy::OneForOne, Strategy::RestForOne, Strategy::OneForAll];
@@ -466,7 +466,7 @@ fn supervisors_added_later_fail_upward_as_well() {
 
 #[test]
 fn of_many_children_each_returns_or_stays_away_as_it_should_whatever_ended_before() {
-    simulate(seeds(20), async |sim| {
+    simulate(seeds(20).quick(5), async |sim| {
         sim.expect_panics("planted");
         let node = sim.node(NODE).start().await;
         let top = node.supervisor("top").intensity(1_000, secs(1)).start().await.unwrap();

@@ -119,7 +119,7 @@ async fn restore_members(cluster: &Cluster) {
 
 #[test]
 fn no_acknowledged_write_is_lost() {
-    simulate(seeds(6).quick(3), async |sim| {
+    simulate(seeds(6).quick(1), async |sim| {
         let (cluster, history) = (Cluster::new(&sim), History::default());
         let config = of_three().snapshot_every(4).election_timeout(secs(1));
         join_all((0..4).map(|n| cluster.start(n, config.clone()))).await;

@@ -5,7 +5,7 @@ use crate::recover;
 
 #[test]
 fn recovers_the_snapshot_and_the_whole_log() {
-    simulate(seeds(3), async |sim| {
+    simulate(seeds(3).quick(1), async |sim| {
         let (cluster, leader) = Cluster::formed(&sim).await;
         for value in 2..=25 {
             cluster.push(value).await;

@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn old_segments_go_when_histories_are_shortened_and_what_idle_actors_hold_is_moved() {
-    simulate(seeds(5), async |sim| {
+    simulate(seeds(5).quick(1), async |sim| {
         let mut running = node(&sim).await;
         let idle = running.spawn::<Account>("idle", ()).await.unwrap();
         deposit(&idle, 3).await;
@@ -155,7 +155,7 @@ fn an_idle_journal_of_very_many_small_histories_comes_to_rest() {
 #[test]
 fn old_segments_go_though_the_disk_once_failed_to_read_or_to_delete_one() {
     for fail in [DiskFaults::fail_next_read, DiskFaults::fail_next_removal] {
-        simulate(seeds(3), async |sim| {
+        simulate(seeds(3).quick(1), async |sim| {
             let running = node(&sim).await;
             let idle = running.spawn::<Account>("idle", ()).await.unwrap();
             deposit(&idle, 3).await;
@@ -186,7 +186,7 @@ async fn begin_second_segment(node: &Node) -> Pid<Ask> {
 
 #[test]
 fn an_old_segment_that_was_damaged_meanwhile_is_not_deleted_with_what_could_not_be_moved() {
-    simulate(seeds(3), async |sim| {
+    simulate(seeds(3).quick(1), async |sim| {
         let running = node(&sim).await;
         let busy = begin_second_segment(&running).await;
         damage(&running, |bytes| bytes[60] ^= 1).await;

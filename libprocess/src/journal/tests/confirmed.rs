@@ -117,7 +117,7 @@ fn nothing_that_was_said_is_lost_when_syncs_fail() {
 
 #[test]
 fn nothing_that_was_said_is_lost_when_the_disk_is_full_and_emptied_again() {
-    simulate(seeds(150).quick(40), async |sim| {
+    simulate(seeds(150).quick(10), async |sim| {
         keeps_what_it_said(sim, |disk, sim| disk.limit(Some(sim.random().below(4 * SMALL)))).await;
     });
 }

@@ -227,7 +227,7 @@ fn a_node_that_lets_itself_be_called_down_is_found() {
 
 #[test]
 fn news_arrive_within_thirty_seconds_though_one_message_in_five_is_lost() {
-    simulate(seeds(30).quick(3), async |sim| {
+    simulate(seeds(30).quick(1), async |sim| {
         let nodes = cluster(&sim, 6).await;
         sim.network().lose(0.2);
         for round in 0..5 {
@@ -308,7 +308,7 @@ fn a_node_with_mailboxes_of_one_message_takes_part() {
 
 #[test]
 fn a_name_that_is_registered_twice_at_once_ends_with_one_holder() {
-    simulate(seeds(60), async |sim| {
+    simulate(seeds(60).quick(20), async |sim| {
         let nodes = cluster(&sim, 4).await;
         let mut actors = Vec::new();
         for (n, node) in nodes.iter().enumerate() {
