@@ -168,7 +168,9 @@ mod tests {
             let parse = |kind| Frame::parse(kind, flags, body.clone(), &mut headers::Decoder::default());
             prop_assert_eq!(parse(id).unwrap(), Frame::Data { stream: id, bytes: body.clone(), is_last: flags % 2 == 1 });
             let kind = SYN_STREAM - 1 + id;
-            prop_assert_eq!(parse(kind).is_err(), body.len() < 4 || kind == SYN_STREAM);
+            // On rare occasions, random bytes after the zlib header inflate to a block without headers.
+            let has_header_block = body.len() > 16 && headers::Decoder::default().decode(&body[10..]).is_ok();
+            prop_assert_eq!(parse(kind).is_err(), body.len() < 4 || kind == SYN_STREAM && !has_header_block);
         }
     }
 }
