@@ -171,6 +171,7 @@ mod tests {
     fn reason_is_known_after_the_exit() {
         simulate(seeds(3), async |sim| {
             let node = sim.node("10.0.0.1:5050").start().await;
+            sim.expect_panics("bug");
             for reason in [Exit::failed("refused"), Exit::Panic("bug".into()), Exit::Normal, Exit::Shutdown] {
                 let actor = node.spawn::<Quitter>("quitter", ()).await.unwrap();
                 actor.tell(reason.clone()).unwrap();
