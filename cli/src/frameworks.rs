@@ -15,7 +15,7 @@ use futures_util::future::LocalBoxFuture;
 use libprocess::{Exit, Node, Pid};
 use mesos_client::{advice::Advice, commands::Commands};
 use mesos_framework::{
-    Descriptor, Framework, LocalNeeds,
+    Descriptor, Framework, LocalNeeds, Settings,
     daemon::{self, LibraryFlags},
 };
 
@@ -76,15 +76,18 @@ impl<F: Framework> Flags for LibraryFlags<F> {
     }
 }
 
+// Batch has its own start function, because this crate is optimised for size.
 #[derive(Args)]
 struct BatchFlags {
     #[command(flatten)]
-    flags: LibraryFlags<mesos_batch::Batch>,
+    settings: Settings,
+    #[command(flatten)]
+    config: mesos_batch::Config,
 }
 
 impl Flags for BatchFlags {
     async fn start_on(self, node: Node, masters: String) -> Result<Pid, Exit> {
-        mesos_batch::start(self.flags, node, masters).await
+        mesos_batch::start(node, masters, self.settings, self.config).await
     }
 }
 

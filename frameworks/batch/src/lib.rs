@@ -27,7 +27,7 @@ mod usage;
 
 use futures_util::future::LocalBoxFuture;
 use libprocess::{Exit, Node, Pid};
-use mesos_framework::daemon::LibraryFlags;
+use mesos_framework::Settings;
 pub use scheduler::{Batch, Config};
 
 /// The default HTTP port.
@@ -37,6 +37,6 @@ pub const PORT: u16 = 7070;
 /// level and not the caller's.
 #[doc(hidden)]
 #[inline(never)]
-pub fn start(flags: LibraryFlags<Batch>, node: Node, masters: String) -> LocalBoxFuture<'static, Result<Pid, Exit>> {
-    Box::pin(async move { flags.start(&node, &masters).await })
+pub fn start(node: Node, masters: String, settings: Settings, config: Config) -> LocalBoxFuture<'static, Result<Pid, Exit>> {
+    Box::pin(async move { mesos_framework::start::<Batch>(&node, &masters, settings, config).await })
 }
