@@ -25,6 +25,9 @@ const FORMAT: &str = "1";
 /// The type of a name that serde lists without a field or variant of its own.
 const ALIAS: &str = "(alias)";
 
+/// The type of a part that tracing cannot reach. It matches every type.
+const UNKNOWN: &str = "(unknown)";
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Kind {
     /// Also a tuple, whose fields are named by position.
@@ -51,6 +54,15 @@ struct Definition {
 pub(crate) struct Shape {
     root: String,
     definitions: BTreeMap<String, Definition>,
+}
+
+/// As much of a type as could be traced.
+pub(crate) struct Traced {
+    pub(crate) shape: Shape,
+    /// Why a part may be [`UNKNOWN`].
+    pub(crate) gap: Option<String>,
+    /// Why the codec cannot read some values of the type.
+    pub(crate) defect: Option<String>,
 }
 
 /// The layout of one version of a [`Wire`](crate::Wire) type.

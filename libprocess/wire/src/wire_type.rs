@@ -12,7 +12,7 @@ use crate::{
     Protocol, Wire,
     codec::CodecError,
     conversions::{Down, Up},
-    layout::{Layout, LayoutError, Layouts, Shape, tracer},
+    layout::{Layout, LayoutError, Layouts, Traced, tracer},
 };
 
 /// Maximum size of a layout's text. It must fit in a control frame.
@@ -28,8 +28,10 @@ pub struct WireType {
     name: &'static str,
     version: u16,
     rust_name: &'static str,
-    trace: fn() -> Result<Shape, String>,
+    trace: fn() -> Result<Traced, String>,
     layout: OnceLock<Result<Arc<Layout>, LayoutError>>,
+    /// The layout of a type that is not fit to be stored or sent. The data that the type reads is still checked against it.
+    read_only_layout: OnceLock<Arc<Layout>>,
     ups: Vec<Up>,
     downs: Vec<Down>,
 }
@@ -56,6 +58,7 @@ impl WireType {
             rust_name: type_name::<M>(),
             trace: tracer::trace_wire::<M>,
             layout: OnceLock::new(),
+            read_only_layout: OnceLock::new(),
             ups: conversions.ups,
             downs: conversions.downs,
         }
@@ -89,11 +92,21 @@ impl WireType {
     }
 
     fn trace_layout(&self) -> Result<Arc<Layout>, String> {
-        let layout = Layout::new(self.name, self.version, (self.trace)()?);
+        let Traced { shape, gap, mut defect } = (self.trace)()?;
+        let layout = Arc::new(Layout::new(self.name, self.version, shape));
         if layout.text().len() > TEXT_MAX {
-            return Err(format!("its layout is larger than {TEXT_MAX} bytes; split the type"));
+            defect = Some(format!("its layout is larger than {TEXT_MAX} bytes; split the type"));
         }
-        Ok(Arc::new(layout))
+        if let Some(defect) = defect {
+            self.read_only_layout.get_or_init(|| layout);
+            return Err(defect);
+        }
+        if let Some(gap) = gap
+            && let Some(warn) = WARN.get()
+        {
+            warn(&format!("cannot detect all changes of `{}` ({}): {gap}", self.rust_name, self.name));
+        }
+        Ok(layout)
     }
 
     fn up(&self, version: u16) -> Option<&Up> {
@@ -104,7 +117,7 @@ impl WireType {
     fn check_layout(&self, version: u16, written: &Layout) -> Result<(), LayoutError> {
         let up = self.up(version);
         let reader = up.map_or(self, |up| up.older);
-        let Ok(read) = reader.layout() else { return Ok(()) };
+        let Some(read) = reader.layout().ok().or_else(|| reader.read_only_layout.get()) else { return Ok(()) };
         let Some(difference) = written.difference(read) else { return Ok(()) };
         let fix = if version == self.version {
             "undo the change, or raise VERSION and convert the old type in Wire::conversions".to_owned()
@@ -135,7 +148,7 @@ impl WireType {
         WARN.get_or_init(|| warn);
     }
 
-    /// The layout. If it cannot be traced, the first call logs a warning.
+    /// The layout. If it cannot be traced, or only in part, the first call logs a warning.
     pub fn layout(&self) -> Result<&Arc<Layout>, &LayoutError> {
         let trace = || {
             self.trace_layout().map_err(|cause| {

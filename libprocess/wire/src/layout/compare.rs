@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use super::{ALIAS, Definition, Kind, Shape};
+use super::{ALIAS, Definition, Kind, Shape, UNKNOWN};
 
 /// The two types at one position.
 struct Pair<'a> {
@@ -18,6 +18,9 @@ pub(super) fn difference(writer: &Shape, reader: &Shape) -> Option<String> {
     let mut compared = BTreeSet::new();
     while let Some(Pair { place, written, read }) = queue.pop_front() {
         let (written_name, name) = strip_common_wrappers(written, read);
+        if written_name == UNKNOWN || name == UNKNOWN {
+            continue;
+        }
         let (theirs, ours) = match (writer.definitions.get(written_name), reader.definitions.get(name)) {
             (None, None) if written_name == name => continue,
             (Some(theirs), Some(ours)) if theirs.kind == ours.kind => (theirs, ours),

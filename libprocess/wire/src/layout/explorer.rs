@@ -10,7 +10,7 @@ use std::{
 };
 
 use super::{
-    Shape,
+    Traced, UNKNOWN,
     graph::{Form, Graph, ROOT, TypeName},
     render,
     samples::Samples,
@@ -61,18 +61,26 @@ pub(super) struct Explorer {
     last_rejection: Option<String>,
     /// Why the type cannot be traced.
     failure: Option<String>,
+    defect: Option<String>,
 }
 
 /// Traces the type that `deserialize` reads.
-pub(super) fn explore(samples: Samples, deserialize: &dyn Fn(&mut Explorer) -> Option<Stop>) -> Result<Shape, String> {
+pub(super) fn explore(samples: Samples, deserialize: &dyn Fn(&mut Explorer) -> Option<Stop>) -> Result<Traced, String> {
     let mut explorer = Explorer::new(samples);
     let mut target = ROOT;
+    let mut gap = None;
     while target < explorer.graph.nodes.len() {
         let reached = catch_unwind(AssertUnwindSafe(|| explorer.reach(target, deserialize)));
-        reached.map_err(|_| "its `Deserialize` panicked on a sample value; return an error instead")??;
+        if let Some(failure) = explorer.failure {
+            return Err(failure);
+        }
+        let panicked = |_| Err("its `Deserialize` panicked on a sample value; return an error instead".to_owned());
+        if let Err(cause) = reached.unwrap_or_else(panicked) {
+            gap.get_or_insert(cause);
+        }
         target += 1;
     }
-    Ok(render::shape(&explorer.graph))
+    Ok(Traced { shape: render::shape(&explorer.graph), gap, defect: explorer.defect })
 }
 
 /// If the type is an enum, finds a variant that is written with a higher position than it is read from. `round_trip` builds a
@@ -95,7 +103,15 @@ pub(super) fn find_shifted_variant(
 
 impl Explorer {
     fn new(samples: Samples) -> Explorer {
-        Explorer { graph: Graph::new(), samples, route: Vec::new(), stack: Vec::new(), last_rejection: None, failure: None }
+        Explorer {
+            graph: Graph::new(),
+            samples,
+            route: Vec::new(),
+            stack: Vec::new(),
+            last_rejection: None,
+            failure: None,
+            defect: None,
+        }
     }
 
     fn build_variant(&mut self, position: usize, build: &dyn Fn(&mut Explorer) -> Result<u32, Stop>) -> Option<u32> {
@@ -117,8 +133,8 @@ impl Explorer {
             let _ = self.enter(ROOT);
             let stop = deserialize(self);
             let _ = self.leave(stop.as_ref());
-            if let Some(failure) = self.failure.take() {
-                return Err(failure);
+            if self.failure.is_some() {
+                break;
             }
         }
         let unreachable = || format!("`{}` follows a field that can have no value", self.graph.place(target));
@@ -197,8 +213,18 @@ impl Explorer {
         Stop::Done
     }
 
+    /// Records that the codec cannot read the current node.
+    pub(super) fn unreadable(&mut self, cause: &str) -> Stop {
+        let place = self.graph.place(self.top().node);
+        self.defect.get_or_insert_with(|| format!("`{place}` {cause}"));
+        match self.found(Form::Primitive(UNKNOWN), None) {
+            Ok(_) => Stop::Rejected(cause.to_owned()),
+            Err(stop) => stop,
+        }
+    }
+
     /// Gives up on the type because of the current node.
-    pub(super) fn fail(&mut self, cause: &str) -> Stop {
+    fn fail(&mut self, cause: &str) -> Stop {
         self.failure = Some(format!("`{}` {cause}", self.graph.place(self.top().node)));
         Stop::Done
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{
-    ALIAS, Definition, Kind, Member, Shape,
+    ALIAS, Definition, Kind, Member, Shape, UNKNOWN,
     graph::{Form, Graph, ROOT},
 };
 use crate::address::escape;
@@ -47,7 +47,8 @@ impl Renderer<'_> {
     fn type_name(&mut self, id: usize) -> String {
         let node = &self.graph.nodes[id];
         match node.form {
-            Form::Unknown | Form::Absent => ALIAS.to_owned(),
+            Form::Unknown => UNKNOWN.to_owned(),
+            Form::Absent => ALIAS.to_owned(),
             Form::Primitive(name) => name.to_owned(),
             Form::Wrapper(wrapper) => format!("{wrapper}<{}>", self.type_name(node.children.start)),
             Form::Map => format!("Vec<{}>", self.definition_name(id)),

@@ -18,28 +18,36 @@ const TEXTS: &[&str] = &[
     "00000000-0000-4000-8000-000000000000",
 ];
 
+/// For a type that rejects all of [`TEXTS`]. A longer `TEXTS` would pair texts with other numbers, and could make a type
+/// untraceable that a release has traced.
+const RARE_TEXTS: &[&str] = &["2000-01-01T00:00:00+00:00[+00:00]", "Mon", "January", "UTC"];
+
 /// The lengths of UUIDs, hashes, keys and signatures.
 const BYTE_LENGTHS: &[usize] = &[16, 0, 4, 8, 12, 20, 32, 64];
 
 pub(super) struct Samples {
-    /// See [`crate::Wire::SAMPLES`].
-    own_texts: &'static [&'static str],
+    texts: Vec<&'static str>,
     counter: u8,
 }
 
 impl Samples {
+    /// `own_texts` are [`crate::Wire::SAMPLES`].
     pub(super) fn new(own_texts: &'static [&'static str]) -> Samples {
-        Samples { own_texts, counter: 0 }
+        Samples { texts: [TEXTS, own_texts].concat(), counter: 0 }
+    }
+
+    pub(super) fn with_rare_texts(mut self) -> Samples {
+        self.texts.extend(RARE_TEXTS);
+        self
     }
 
     /// After this many attempts, every sample has been offered.
     pub(super) fn max_attempts(&self) -> usize {
-        TEXTS.len() + self.own_texts.len() + 1
+        self.texts.len() + 1
     }
 
     pub(super) fn text(&self, attempt: usize) -> &'static str {
-        let position = attempt % (TEXTS.len() + self.own_texts.len());
-        if position < TEXTS.len() { TEXTS[position] } else { self.own_texts[position - TEXTS.len()] }
+        self.texts[attempt % self.texts.len()]
     }
 
     pub(super) fn bytes(attempt: usize) -> &'static [u8] {

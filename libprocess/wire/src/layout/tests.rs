@@ -9,12 +9,16 @@ use std::{net::SocketAddr, num::NonZeroU16, time::Duration};
 use serde::{Deserialize, de::DeserializeOwned};
 
 use super::*;
-use crate::{Pid, Reply, mutations};
+use crate::{Pid, Reply, Wire, mutations};
 
 const FIXTURE: &str = include_str!("../../fixtures/layout-1.txt");
 
 fn layout<T: DeserializeOwned>() -> Layout {
-    Layout::new("test", 1, tracer::trace::<T>(&[]).unwrap())
+    Layout::new("test", 1, tracer::trace::<T>(&[]).unwrap().shape)
+}
+
+fn is_complete<T: DeserializeOwned>() -> bool {
+    !layout::<T>().text().contains(UNKNOWN)
 }
 
 fn difference<Written: DeserializeOwned, Read: DeserializeOwned>() -> String {
@@ -106,6 +110,7 @@ fn aliases_and_skipped_fields() {
 /// Defines a type that is read as `$raw`, and must pass a check.
 macro_rules! validated {
     ($name:ident, $raw:ty, $is_valid:expr) => {
+        #[derive(serde::Serialize)]
         struct $name;
 
         impl<'de> Deserialize<'de> for $name {
@@ -128,7 +133,8 @@ fn validated_fields_get_other_samples() {
     assert_eq!(difference::<(Url, Span, Urls, u8), (String, Point<u64>, Vec<String>, u8)>(), "");
     // No valid value is needed if no field follows, or if there is another variant.
     assert_eq!(difference::<(Result<Sku, u8>, Sku), (Result<String, u8>, String)>(), "");
-    assert!(tracer::trace::<Point<Sku>>(&["SKU-1"]).is_ok());
+    assert!(tracer::trace::<Point<Sku>>(&["SKU-1"]).unwrap().gap.is_none());
+    assert!(is_complete::<(Url, Span, Urls, Result<Sku, u8>, Sku)>());
 }
 
 #[test]
@@ -141,7 +147,8 @@ fn untraceable_types_name_the_cause() {
     #[derive(Deserialize)]
     struct Endless(Box<Endless>, u8);
     fn cause<T: DeserializeOwned>() -> String {
-        tracer::trace::<T>(&[]).unwrap_err()
+        let traced = tracer::trace::<T>(&[]).unwrap();
+        traced.defect.or(traced.gap).unwrap()
     }
     assert!(cause::<Point<Sku>>().starts_with("`Point.x` rejects every sample value (invalid)"));
     assert!(cause::<Point<Untagged>>().starts_with("`Point.x` needs a self-describing format"));
@@ -157,12 +164,66 @@ enum SkipsInTheMiddle {
     Appended(Reply<u64>),
 }
 
-impl crate::Wire for SkipsInTheMiddle {
+impl Wire for SkipsInTheMiddle {
     const NAME: &'static str = "test.skips";
     const VERSION: u16 = 1;
 }
 
 #[test]
 fn variant_after_a_skipped_one_is_found() {
-    assert!(tracer::trace_wire::<SkipsInTheMiddle>().unwrap_err().starts_with("`Appended` follows"));
+    assert!(tracer::trace_wire::<SkipsInTheMiddle>().unwrap().defect.unwrap().starts_with("`Appended` follows"));
+}
+
+#[derive(serde::Serialize, Deserialize)]
+enum Event<A, B> {
+    First(A),
+    Second(B),
+}
+
+impl<A, B> Wire for Event<A, B>
+where
+    Self: serde::Serialize + DeserializeOwned + Send + 'static,
+{
+    const NAME: &'static str = "test.event";
+    const VERSION: u16 = 1;
+}
+
+fn reads<Written: Wire, Read: Wire>() -> bool {
+    let stored = WireType::of::<Written>().layout().unwrap().text().parse().unwrap();
+    WireType::of::<Read>().check_stored(1, &stored).is_ok()
+}
+
+#[test]
+fn rest_of_a_partly_traced_type_is_checked() {
+    type Partial = Event<(u8, Sku, u8), Point<u8>>;
+    type Complete = Event<(u8, String, u8), Point<u8>>;
+    assert!(!is_complete::<Partial>());
+    assert!(reads::<Partial, Complete>() && reads::<Complete, Partial>());
+    assert!(!reads::<Event<(u8, u8), Point<u8>>, Partial>());
+    assert!(!reads::<Partial, Event<(i8, Sku, u8), Point<u8>>>());
+    assert!(!reads::<Partial, Event<(u8, Sku, u8), Point<i8>>>());
+    assert!(!reads::<Event<Panicking, u8>, Event<Panicking, i8>>());
+}
+
+#[test]
+fn type_with_an_unreadable_field_checks_what_it_reads() {
+    type Priced = Event<rust_decimal::Decimal, u8>;
+    assert!(WireType::of::<Priced>().layout().unwrap_err().to_string().contains("self-describing"));
+    assert!(reads::<Event<String, u8>, Priced>());
+    assert!(!reads::<Event<String, i8>, Priced>());
+}
+
+#[test]
+fn types_of_common_crates_are_traced() {
+    #[derive(Deserialize)]
+    struct Price(#[serde(with = "rust_decimal::serde::str")] rust_decimal::Decimal);
+    // chrono deserialises with `FromStr`. Its feature `serde` would make the tests compile it apart from the program.
+    validated!(DateTime, String, |text| text.parse::<chrono::DateTime<chrono::FixedOffset>>().is_ok());
+    validated!(NaiveDateTime, String, |text| text.parse::<chrono::NaiveDateTime>().is_ok());
+    validated!(Weekday, String, |text| text.parse::<chrono::Weekday>().is_ok());
+    validated!(Month, String, |text| text.parse::<chrono::Month>().is_ok());
+
+    assert!(is_complete::<(uuid::Uuid, url::Url, Price, u8)>());
+    assert!(is_complete::<(DateTime, NaiveDateTime, Weekday, Month, u8)>());
+    assert!(is_complete::<(jiff::Zoned, jiff::Timestamp, jiff::civil::Date, jiff::Span, jiff::SignedDuration, u8)>());
 }

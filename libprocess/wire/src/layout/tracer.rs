@@ -10,7 +10,7 @@ use serde::de::{
 };
 
 use super::{
-    Shape,
+    Traced,
     explorer::{Explorer, Stop, explore, find_shifted_variant},
     graph::{Form, Names, TypeName},
     samples::Samples,
@@ -23,20 +23,25 @@ pub(crate) const PID: &str = "$libprocess::Pid";
 pub(crate) const REPLY: &str = "$libprocess::Reply";
 
 /// Traces `T`, or says why that is impossible.
-pub(crate) fn trace<T: DeserializeOwned>(texts: Names) -> Result<Shape, String> {
-    explore(Samples::new(texts), &|explorer| T::deserialize(Tracer(explorer)).err())
+pub(crate) fn trace<T: DeserializeOwned>(texts: Names) -> Result<Traced, String> {
+    explore_with_all_texts(texts, &|explorer| T::deserialize(Tracer(explorer)).err())
 }
 
-/// Like [`trace`], but also fails for an enum whose variants would be read as other ones.
-pub(crate) fn trace_wire<M: Wire>() -> Result<Shape, String> {
-    let shape = trace::<M>(M::SAMPLES)?;
+fn explore_with_all_texts(texts: Names, deserialize: &dyn Fn(&mut Explorer) -> Option<Stop>) -> Result<Traced, String> {
+    let traced = explore(Samples::new(texts), deserialize)?;
+    if traced.gap.is_some() { explore(Samples::new(texts).with_rare_texts(), deserialize) } else { Ok(traced) }
+}
+
+/// Like [`trace`], but also finds the defect of an enum whose variants would be read as other ones.
+pub(crate) fn trace_wire<M: Wire>() -> Result<Traced, String> {
+    let mut traced = trace::<M>(M::SAMPLES)?;
     let round_trip = |explorer: &mut Explorer| M::deserialize(Tracer(explorer)).map(|value| codec::variant_index(&value));
-    match find_shifted_variant(Samples::new(M::SAMPLES), &round_trip) {
-        Some(name) => {
-            Err(format!("`{name}` follows a #[serde(skip)] variant, so variants are misread; move skipped ones to the end"))
-        }
-        None => Ok(shape),
+    if let Some(name) = find_shifted_variant(Samples::new(M::SAMPLES), &round_trip) {
+        traced.defect = Some(format!(
+            "`{name}` follows a #[serde(skip)] variant, so variants are misread; move skipped ones to the end"
+        ));
     }
+    Ok(traced)
 }
 
 pub(super) struct Tracer<'a>(pub(super) &'a mut Explorer);
@@ -109,7 +114,9 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Stop> {
-        Err(self.0.fail("needs a self-describing format, so the codec cannot read it either; use a plain struct or enum"))
+        Err(self
+            .0
+            .unreadable("needs a self-describing format, so the codec cannot read it either; use a plain struct or enum"))
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {

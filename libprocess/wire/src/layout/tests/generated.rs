@@ -130,7 +130,7 @@ impl<'de> de::Visitor<'de> for Reader<'_> {
 
 fn trace(family: &Family) -> Layout {
     let shape = explore(Samples::new(&[]), &|explorer| Reader(family, &Type::Named(0)).deserialize(Tracer(explorer)).err());
-    Layout::new("test", 1, shape.unwrap())
+    Layout::new("test", 1, shape.unwrap().shape)
 }
 
 /// Adds the definitions of all types that `reader` contains.
