@@ -27,6 +27,7 @@ const MAIN: &str = "main";
 
 /// Attempts to remove a busy cgroup, and the milliseconds between them.
 const DESTROY_ROUNDS: (usize, u16) = (2000, 5);
+const PROTECTION_ROUNDS: usize = 4;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Cgroup {
@@ -115,6 +116,32 @@ impl Cgroup {
         let value = limit.map_or_else(|| self.by_version("-1", "max").to_owned(), |limit| limit.to_string());
         self.set(file, &value)?;
         self.limited_leaf().map_or(Ok(()), |leaf| leaf.set(file, &value))
+    }
+
+    /// In v2, a cgroup is protected from reclaim only as far as its parent is. So this sets the parent's `memory.low` to the sum
+    /// of its children's. With `max`, the mount option `memory_recursiveprot` would protect all their memory.
+    pub(crate) fn update_parent_protection(&self) -> io::Result<()> {
+        let Some(path) = self.path.parent() else { return Ok(()) };
+        let parent = Cgroup { path: path.to_owned(), ..self.clone() };
+        if !self.has("memory") || !parent.file("memory.low").exists() {
+            return Ok(());
+        }
+        let directory = parent.directory("memory");
+        // Other containers start and end meanwhile, so the sum is checked again after a write.
+        for _ in 0..PROTECTION_ROUNDS {
+            let mut sum = 0_u64;
+            for entry in fs::read_dir(&directory).map_err(cannot("read", &directory))?.flatten() {
+                if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                    let child = parent.child(&entry.file_name().to_string_lossy());
+                    sum = sum.saturating_add(child.number("memory.low").unwrap_or(0));
+                }
+            }
+            if parent.number("memory.low") == Some(sum) {
+                break;
+            }
+            parent.set("memory.low", sum)?;
+        }
+        Ok(())
     }
 
     pub(crate) fn number(&self, file: &str) -> Option<u64> {
@@ -241,6 +268,24 @@ impl Table {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn parent_protects_the_sum_of_its_children() {
+        let hierarchy = tempfile::tempdir().unwrap();
+        let path = |name: &str| hierarchy.path().join(name);
+        fs::write(path("cgroup.controllers"), "memory").unwrap();
+        for (directory, low) in [("mesos", "0"), ("mesos/a", "100"), ("mesos/b", "200"), ("mesos/borrower", "0")] {
+            fs::create_dir(path(directory)).unwrap();
+            fs::write(path(directory).join("memory.low"), low).unwrap();
+        }
+        let root = Cgroup::foreign(hierarchy.path(), "mesos");
+        root.child("a").update_parent_protection().unwrap();
+        assert_eq!(root.number("memory.low"), Some(300));
+
+        fs::remove_dir_all(path("mesos/a")).unwrap();
+        root.child("a").update_parent_protection().unwrap();
+        assert_eq!(root.number("memory.low"), Some(200));
+    }
 
     /// Plain files stand in for those that the kernel creates.
     #[test]

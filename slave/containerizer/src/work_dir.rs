@@ -192,6 +192,9 @@ impl WorkDir {
             tracing::warn!(%error, "leaving a Docker container to the next garbage collection");
         }
         let removed = layout.and_then(Layout::own_cgroup).map_or(Ok(()), |cgroup| cgroup.destroy());
+        if let Some(cgroup) = layout.and_then(Layout::own_cgroup) {
+            crate::isolator::cgroups_mem::update_parent_protection(cgroup);
+        }
         removed.and(layout.map_or(Ok(()), Layout::remove_secrets)).and(self.provisioner.destroy(id.as_str()))
     }
 

@@ -36,6 +36,7 @@ impl Isolator for Memory {
         if cgroup.file(soft).exists() {
             // Borrowed memory is reclaimed first.
             cgroup.set_limit(soft, Some(if allocation.is_revocable(&Name::MEM) { 0 } else { request }))?;
+            update_parent_protection(cgroup);
         }
         let extra = if container.layout.item_limits.is_some() { item_cgroups::EXTRA_BYTES } else { 0 };
         let limit = match allocation.limits.get(&Name::MEM) {
@@ -69,6 +70,13 @@ pub(crate) fn peak_bytes(cgroup: &Cgroup, stat: &Table) -> Option<u64> {
     let cached = stat.get(cgroup.by_version("total_cache", "file"))?;
     let shared = stat.get(cgroup.by_version("total_shmem", "shmem")).unwrap_or(0);
     Some((peak + shared).saturating_sub(cached))
+}
+
+/// A failure does not fail the container, because the files of a delegated `--cgroups_root` may be read-only.
+pub(crate) fn update_parent_protection(cgroup: &Cgroup) {
+    if let Err(error) = cgroup.update_parent_protection() {
+        tracing::warn!(%error, "cannot update the containers' protection from memory reclaim");
+    }
 }
 
 fn is_borrower(allocation: &Allocation) -> bool {
