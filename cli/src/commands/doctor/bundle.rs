@@ -1,6 +1,7 @@
 //! `mesos doctor --bundle`: one archive with the inspection views of all nodes, for a bug report.
 //!
 //! The contents of messages and the states of actors are users' data, so they are left out. Nodes hide their secret flags.
+//! Free text, such as log lines and exit reasons, is filtered for what looks like a secret.
 
 use std::{
     io,
@@ -24,6 +25,29 @@ const VIEWS: [&str; 6] = ["connections", "deadletters", "exits", "log", "types",
 const NODES_AT_ONCE: usize = 16;
 /// For each node.
 const MAX_MAILBOXES: usize = 50;
+
+const HIDDEN: &str = "(hidden)";
+/// The endings of names whose values are hidden, in lower case.
+const SECRET_NAMES: &[&str] = &[
+    "password",
+    "passwd",
+    "passphrase",
+    "secret",
+    "token",
+    "credential",
+    "credentials",
+    "authorization",
+    "cookie",
+    "_key",
+    "-key",
+    "_keys",
+    "apikey",
+    "accesskey",
+    "secretkey",
+    "privatekey",
+];
+/// The beginnings of join tokens, JSON web tokens and bearer tokens.
+const TOKEN_PREFIXES: [&str; 3] = ["join1.", "eyJ", "Bearer "];
 
 pub(super) struct Bundle {
     path: PathBuf,
@@ -99,7 +123,7 @@ impl Bundle {
                     match content {
                         Ok(log) if view == "log" => {
                             let lines = list(&log, "lines").filter_map(Value::as_str).flat_map(|line| [line, "\n"]);
-                            self.add(&format!("{directory}/log.txt"), &String::from_iter(lines))?;
+                            self.add(&format!("{directory}/log.txt"), &without_secrets(&String::from_iter(lines)))?;
                         }
                         Ok(content) => self.add_json(&format!("{directory}/{view}"), &content)?,
                         Err(failure) => summary.errors.push(format!("{view} of {node}: {}", failure.why)),
@@ -111,6 +135,8 @@ impl Bundle {
     }
 
     fn add_json(&mut self, name: &str, content: &Value) -> Result<(), Failure> {
+        let mut content = content.clone();
+        hide_secrets(&mut content);
         self.add(&format!("{name}.json"), &format!("{content:#}\n"))
     }
 
@@ -171,4 +197,92 @@ fn without_message_contents(mut view: Value) -> Value {
         }
     }
     view
+}
+
+fn hide_secrets(value: &mut Value) {
+    match value {
+        Value::String(text) => *text = without_secrets(text),
+        Value::Array(elements) => {
+            for element in elements {
+                hide_secrets(element);
+            }
+        }
+        Value::Object(members) => {
+            for member in members.values_mut() {
+                hide_secrets(member);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Cuts each line at its first secret, because free text does not show where a secret ends.
+fn without_secrets(text: &str) -> String {
+    let mut lines = Vec::new();
+    let mut is_in_key = false;
+    for line in text.split('\n') {
+        let key_marker = line.rfind("PRIVATE KEY-----");
+        let start = if is_in_key || key_marker.is_some() { Some(0) } else { find_secret(line) };
+        if let Some(marker) = key_marker {
+            is_in_key = line[..marker].rfind("-----BEGIN") > line[..marker].rfind("-----END");
+        }
+        lines.push(match start {
+            Some(start) => format!("{}{HIDDEN}", &line[..start]),
+            None => line.to_owned(),
+        });
+    }
+    lines.join("\n")
+}
+
+/// The position at which the first secret begins.
+fn find_secret(line: &str) -> Option<usize> {
+    let mut starts = Vec::from_iter(TOKEN_PREFIXES.into_iter().filter_map(|prefix| line.find(prefix)));
+    let lower = line.to_ascii_lowercase();
+    for name in SECRET_NAMES {
+        for (position, _) in lower.match_indices(*name) {
+            let rest = &line[position + name.len()..];
+            let value = rest.trim_start_matches(['"', '\'', '\\', ' ']);
+            let word = line[..position].rsplit([' ', '"', '\'']).next().unwrap_or_default();
+            // `::` is part of a module's path.
+            if value.starts_with(['=', ':']) && !value.starts_with("::") {
+                starts.push(line.len() - value.len() + 1);
+            } else if word.starts_with('-') && rest.starts_with([' ', '"', '\'', '\\']) {
+                starts.push(line.len() - rest.len() + 1);
+            }
+        }
+    }
+    for (position, separator) in line.match_indices("://") {
+        let start = position + separator.len();
+        let url = line[start..].split(' ').next().unwrap_or_default();
+        if url.contains('@') {
+            starts.push(start);
+        } else if let Some(query) = url.find('?') {
+            starts.push(start + query + 1);
+        }
+    }
+    starts.into_iter().min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secrets_in_free_text_are_hidden() {
+        for (text, expected) in [
+            ("é DB_PASSWORD=two words\nnext\n", "é DB_PASSWORD=(hidden)\nnext\n"),
+            (r#"body="{\"apiKey\": \"x\"}""#, r#"body="{\"apiKey\":(hidden)"#),
+            ("run --password x", "run --password (hidden)"),
+            ("Authorization: Basic eDp5", "Authorization:(hidden)"),
+            ("joining with join1.abc", "joining with (hidden)"),
+            ("postgres://me:x@db/app", "postgres://(hidden)"),
+            ("https://example.org/a?sig=x", "https://example.org/a?(hidden)"),
+            ("-----BEGIN PRIVATE KEY-----\nx\n-----END PRIVATE KEY-----\nnext", "(hidden)\n(hidden)\n(hidden)\nnext"),
+            ("token::check: wrong password at http://a/b", "token::check: wrong password at http://a/b"),
+        ] {
+            let mut view = json!({ "exits": [text] });
+            hide_secrets(&mut view);
+            assert_eq!(view["exits"][0], expected);
+        }
+    }
 }
