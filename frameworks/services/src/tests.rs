@@ -266,6 +266,14 @@ fn built_in_packages_are_valid_with_their_defaults() {
 }
 
 #[test]
+fn events_refuses_a_kafka_with_auth() {
+    let mut rig = Rig::new();
+    rig.up("name: kafka\nsecurity: {auth: true}\nservices:\n  broker: {command: serve, ports: [client]}\n").unwrap();
+    let error = rig.send(json!({ "package": "events", "options": { "key_secret": "eng/x" } })).unwrap_err();
+    assert!(error.contains("the stack kafka has auth or tls"), "{error}");
+}
+
+#[test]
 fn published_schema_is_current() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/stack.schema.json");
     let published: Value = serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();

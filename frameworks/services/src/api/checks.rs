@@ -41,6 +41,7 @@ pub(super) fn check(services: &Services, call: &Call<'_>, stack: &Deployment, ne
             .and_then(|()| checker.check_templates(spec));
         checked.map_err(|why| ApiError::bad_request(format!("services.{name}.{why}")))?;
         checker.check_for_cycle(spec)?;
+        checker.check_kafka_of_events(spec)?;
         checker.check_fixed_members(spec)?;
         if spec.service.keyed {
             checker.check_only_keyed(spec)?;
@@ -134,6 +135,24 @@ impl Checker<'_> {
             if let Some(alone) = surroundings.alone() {
                 render(&alone, member).map_err(|why| format!("{why}; a stateless instance may be its only peer"))?;
             }
+        }
+        Ok(())
+    }
+
+    /// The Kafka client of `events` has neither SASL nor TLS. Kafka must be down to gain them, which needs `events` down too.
+    fn check_kafka_of_events(&self, spec: &Spec) -> Result<(), ApiError> {
+        if spec.package.as_deref() != Some("events") {
+            return Ok(());
+        }
+        if let Some((_, group)) = spec.service.depends_on.0.iter().find(|(alias, _)| alias == "kafka")
+            && let Some((kafka, _)) = self.find(group)
+            && let Some(security) = &kafka.security
+            && (security.auth.get() || security.tls.get())
+        {
+            return Err(conflict(format!(
+                "option kafka: the stack {} has auth or tls, which events does not support; name a Kafka stack without them",
+                kafka.stack.name
+            )));
         }
         Ok(())
     }
