@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     machines::DEFAULT_RACK,
-    model::{Artifact, Deploy, ExternalArtifact, Pair, Request, RunNow, Texts, now, time},
+    model::{Artifact, Deploy, ExternalArtifact, Request, RunNow, Texts, now, time},
 };
 
 /// The fields are not empty, and the values fit the operator.
@@ -181,11 +181,6 @@ fn draft(task: &TaskRecord, request: &Request, deploy: &Deploy) -> TaskDraft {
     if let Some(check) = deploy.healthcheck.as_ref().and_then(super::health::file_check) {
         draft = draft.check(check);
     }
-    // Clients send the same labels in both forms.
-    let number = task.instance.to_string();
-    let mut labels = deploy.labels.clone();
-    labels.extend(deploy.mesos_labels.iter().map(Pair::to_tuple));
-    labels.extend(deploy.task_labels.get(&number).cloned().unwrap_or_default());
-    labels.extend(deploy.mesos_task_labels.get(&number).into_iter().flatten().map(Pair::to_tuple));
+    let labels = deploy.labels_of(&task.instance.to_string());
     labels.iter().fold(draft, |draft, (key, value)| draft.label(key, value))
 }

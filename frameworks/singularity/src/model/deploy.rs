@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use mesos_framework::prelude::*;
-use mesos_protocol::task::Uri;
+use mesos_protocol::{labels::group, task::Uri, values::Labels};
 use serde_json::Value;
 
 use super::{ContainerInfo, Millis, Request, RunNow, check_duration, check_id, ensure};
@@ -287,6 +287,29 @@ impl Deploy {
         keys.chain(pairs.map(|pair| &pair.key)).map(String::as_str)
     }
 
+    /// The labels of the instance with this number. Clients send the same labels in both forms.
+    pub(crate) fn labels_of(&self, number: &str) -> Texts {
+        let mut labels = self.labels.clone();
+        labels.extend(self.mesos_labels.iter().map(Pair::to_tuple));
+        labels.extend(self.task_labels.get(number).cloned().unwrap_or_default());
+        labels.extend(self.mesos_task_labels.get(number).into_iter().flatten().map(Pair::to_tuple));
+        labels
+    }
+
+    /// The master would refuse each task whose labels ask for an invalid identity.
+    fn validate_group_labels(&self, request: &Request) -> Result<(), ApiError> {
+        let mut numbers = Vec::from_iter(self.task_labels.keys().chain(self.mesos_task_labels.keys()).cloned());
+        // The instances without labels of their own are all alike.
+        let is_plain =
+            |number: &String| !self.task_labels.contains_key(number) && !self.mesos_task_labels.contains_key(number);
+        numbers.extend((1..=request.instances.unwrap_or(1).max(1)).map(|number| number.to_string()).find(is_plain));
+        for number in numbers {
+            let labels = self.labels_of(&number).into_iter().fold(Labels::none(), |all, (key, value)| all.with(key, value));
+            group::check(&labels).map_err(|why| ApiError::bad_request(format!("labels of instance {number}: {why}")))?;
+        }
+        Ok(())
+    }
+
     /// Checks it, and fills in `healthcheck` from the older members.
     pub(crate) fn validate(&mut self, request: &Request, now: Millis) -> Result<(), ApiError> {
         check_id("deploy id", &self.id, 50, "_.")?;
@@ -301,6 +324,7 @@ impl Deploy {
             numbers.all(|key| key.parse::<u32>().is_ok()),
             "the keys of taskEnv and taskLabels must be instance numbers",
         )?;
+        self.validate_group_labels(request)?;
         if let Some(run) = &self.run_immediately {
             ensure(!request.is_long_running(), "runImmediately: not for SERVICE or WORKER")?;
             run.validate(self, now)?;

@@ -289,3 +289,17 @@ fn each_instance_gets_its_docker_volume() {
     let expected = mesos_protocol::container::VolumeSource::Docker { driver: None, name: "data-2".into(), options };
     assert_eq!(tasks[1].container.as_ref().unwrap().volumes[0].source, Some(expected));
 }
+
+#[test]
+fn invalid_group_labels_are_refused() {
+    let mut rig = Rig::new("");
+    rig.request(json!({}));
+    for members in [
+        json!({ "labels": { "mesos.group": "two words" } }),
+        json!({ "mesosTaskLabels": { "2": [{ "key": "mesos.group.reaches", "value": "db" }] } }),
+    ] {
+        let (status, error) = rig.call("POST", "deploys", json!({ "deploy": deploy("v1", members) }));
+        assert_eq!(status, 400, "{error}");
+    }
+    rig.deploy("v1", json!({ "labels": { "mesos.group.reaches": "db" }, "taskLabels": { "1": { "mesos.group": "shop" } } }));
+}
