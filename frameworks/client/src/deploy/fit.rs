@@ -12,7 +12,7 @@ use mesos_framework::{
     preview::{Effect, Rollout, Size},
 };
 use mesos_protocol::{
-    resources::Resources,
+    resources::{Name, Resources},
     values::{Range, Ranges},
 };
 use serde::Serialize;
@@ -39,6 +39,7 @@ impl fmt::Display for Fit {
 #[derive(Clone)]
 struct Agent {
     location: Location,
+    total: Resources,
     free: Resources,
 }
 
@@ -57,7 +58,11 @@ impl Agent {
         for (level, value) in agent.domain.iter().flat_map(|domain| &domain.fault_domain) {
             fields.insert(format!("@{level}"), value.name.clone());
         }
-        Agent { location: serde_json::from_value(json!(fields)).unwrap_or_default(), free: agent.free() }
+        Agent {
+            location: serde_json::from_value(json!(fields)).unwrap_or_default(),
+            total: agent.total(),
+            free: agent.free(),
+        }
     }
 
     /// Takes the resources of one instance, or says all that is missing.
@@ -85,7 +90,7 @@ pub(super) fn estimate(listed: &[replies::Agent], rollouts: &[Rollout]) -> Vec<F
     let mut fits = Vec::new();
     for rollout in rollouts {
         let starts_first = rollout.surges && rollout.instances.iter().any(|instance| instance.effect == Effect::Restart);
-        let obstacle = if starts_first { place(&mut agents.clone(), rollout, 1).reason } else { None };
+        let beside_old = if starts_first { Some(place(&mut agents.clone(), rollout, 1)) } else { None };
         for instance in &rollout.instances {
             if let (Some(agent), Some(size)) = (agents.get_mut(instance.agent.as_str()), &instance.frees) {
                 agent.free.add(&resources(size));
@@ -95,10 +100,10 @@ pub(super) fn estimate(listed: &[replies::Agent], rollouts: &[Rollout]) -> Vec<F
             continue;
         }
         let mut fit = place(&mut agents, rollout, rollout.starts);
-        if let Some(obstacle) = obstacle
-            && fit.fitting > 0
+        if let Some(Fit { fitting, reason: Some(obstacle), .. }) = beside_old
+            && fit.fitting > fitting
         {
-            fit.fitting = 0;
+            fit.fitting = fitting;
             fit.reason = Some(format!("the update starts a new instance before it stops an old one, and {obstacle}"));
         }
         if fit.wanted > 0 || fit.reason.is_some() {
@@ -123,6 +128,11 @@ fn place_on_every_agent(agents: &mut Agents, rollout: &Rollout, occupied: &BTree
         if occupied.contains(id) || !demand.allows(&agent.location) {
             continue;
         }
+        // The scheduler skips the agents that are never offered to it.
+        let has_gpus = !agent.total.named(&Name::GPUS).is_empty();
+        if has_gpus || agent.total.named(&Name::CPUS).allocatable_to(&rollout.role).is_empty() {
+            continue;
+        }
         fit.wanted += 1;
         match agent.take(rollout, &Placed::default(), false) {
             Ok(()) => fit.fitting += 1,
@@ -132,7 +142,7 @@ fn place_on_every_agent(agents: &mut Agents, rollout: &Rollout, occupied: &BTree
         }
     }
     if fit.wanted == 0 && occupied.is_empty() {
-        fit.reason = Some("no active agent satisfies the constraints".to_owned());
+        fit.reason = Some("no active agent satisfies the constraints and can be used by this role".to_owned());
     }
     fit
 }
@@ -168,5 +178,24 @@ fn place(agents: &mut Agents, rollout: &Rollout, wanted: u32) -> Fit {
             });
             return fit;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mesos_driver::placement::Needs;
+
+    use super::*;
+
+    #[test]
+    fn every_agent_skips_agents_that_are_never_offered() {
+        let mut agents = Agents::new();
+        for text in ["cpus:2;mem:64", "cpus:2;mem:8", "cpus:2;mem:64;gpus:1", "cpus(ops):2;mem:64"] {
+            let total: Resources = text.parse().unwrap();
+            agents.insert(text.to_owned(), Agent { location: Location::default(), free: total.clone(), total });
+        }
+        let rollout = Rollout::new("web", Demand::new(Needs::new(1.0, 32.0, 0.0)));
+        let fit = place_on_every_agent(&mut agents, &rollout, &BTreeSet::new());
+        assert_eq!((fit.wanted, fit.fitting), (2, 1));
     }
 }

@@ -71,9 +71,14 @@ impl Agent {
         self.used_resources_full.iter().filter_map(resource).collect()
     }
 
+    pub(crate) fn total(&self) -> Resources {
+        let mut total = self.reserved();
+        total.extend(self.unreserved_resources_full.iter().filter_map(resource));
+        total
+    }
+
     pub fn free(&self) -> Resources {
-        let mut free = self.reserved();
-        free.extend(self.unreserved_resources_full.iter().filter_map(resource));
+        let mut free = self.total();
         free.subtract_what_is_there(&self.used());
         free
     }
