@@ -53,9 +53,13 @@ spec:
               mkdir -p /www/cgi-bin
               cat >/www/cgi-bin/sign <<'END'
               #!/bin/sh
-              printf 'Content-Type: text/plain\r\n\r\n'
-              redis-cli -h redis-leader sadd guests "$QUERY_STRING" >/dev/null
-              redis-cli -h redis-leader sort guests alpha
+              # Without -e, redis-cli succeeds after an error reply such as LOADING.
+              if redis-cli -e -h redis-leader sadd guests "$QUERY_STRING" >/dev/null &&
+                  guests=`redis-cli -e -h redis-leader sort guests alpha`; then
+                  printf 'Content-Type: text/plain\r\n\r\n%s\n' "$guests"
+              else
+                  printf 'Status: 503 Service Unavailable\r\n\r\n'
+              fi
               END
               chmod +x /www/cgi-bin/sign
               exec httpd -f -p 8080 -h /www
