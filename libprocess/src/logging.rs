@@ -3,6 +3,7 @@
 //! To honour the overrides, another `tracing` subscriber calls [`wants`] in its filter. Each change rebuilds the callsite
 //! cache, so there is no cost while no override is set.
 
+mod queue;
 mod recent;
 mod stderr;
 #[doc(hidden)]

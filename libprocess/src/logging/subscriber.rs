@@ -81,9 +81,11 @@ pub(super) fn install(
     drop(tracing::subscriber::set_global_default(tracing_subscriber::registry().with(log)));
 }
 
-/// Waits up to 500 ms for buffered log lines to be written.
+/// Waits for buffered log lines to be written, up to 500 ms for each destination.
 pub fn flush() {
-    stderr::flush(Duration::from_millis(500));
+    for queue in [&*stderr::QUEUE].into_iter().chain(super::tee::COPIES.get()) {
+        queue.flush(Duration::from_millis(500));
+    }
 }
 
 /// The program's log filter, plus levels that an operator raised for all Mesos code or for one actor.

@@ -1,35 +1,42 @@
 //! Logging to a second destination.
 
-use std::io::{self, Write};
+use std::{
+    io::{self, Write},
+    sync::OnceLock,
+};
 
 use tracing::Metadata;
 use tracing_subscriber::fmt::MakeWriter;
 
 use super::{
+    queue::Queue,
     stderr::Stderr,
     subscriber::{Level, install},
 };
 
+pub(super) static COPIES: OnceLock<Queue> = OnceLock::new();
+
 /// Like [`to_stderr`](super::subscriber::to_stderr), without colours, and also passes each line to `copy`. Lines that are more verbose than
-/// `stderr_level` go to `copy` only.
+/// `stderr_level` go to `copy` only. It runs on a thread of its own, so it may block.
 pub fn to_stderr_and(
     level: &Level,
     json: bool,
     stderr_level: tracing::Level,
     copy: impl Fn(tracing::Level, &[u8]) + Send + Sync + 'static,
 ) {
-    install(level, json, false, Tee { stderr_level, copy });
+    let copies = COPIES.get_or_init(|| Queue::new("the log files were too slow", Box::new(copy)));
+    install(level, json, false, Tee { stderr_level, copies });
 }
 
-struct Tee<F> {
+struct Tee {
     stderr_level: tracing::Level,
-    copy: F,
+    copies: &'static Queue,
 }
 
-struct Line<'a, F>(&'a Tee<F>, tracing::Level);
+struct Line<'a>(&'a Tee, tracing::Level);
 
-impl<'a, F: Fn(tracing::Level, &[u8]) + 'a> MakeWriter<'a> for Tee<F> {
-    type Writer = Line<'a, F>;
+impl<'a> MakeWriter<'a> for Tee {
+    type Writer = Line<'a>;
 
     fn make_writer(&'a self) -> Self::Writer {
         Line(self, tracing::Level::INFO)
@@ -40,10 +47,10 @@ impl<'a, F: Fn(tracing::Level, &[u8]) + 'a> MakeWriter<'a> for Tee<F> {
     }
 }
 
-impl<F: Fn(tracing::Level, &[u8])> Write for Line<'_, F> {
+impl Write for Line<'_> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let Line(tee, level) = *self;
-        (tee.copy)(level, line);
+        tee.copies.write(level, line, || 0);
         if level <= tee.stderr_level { Stderr.write(line) } else { Ok(line.len()) }
     }
 
