@@ -50,7 +50,7 @@
 //! ```
 
 mod reader;
-mod round_trip;
+pub(crate) mod round_trip;
 
 use libprocess_wire::{Reply, Wire, WireType, codec::CodecError};
 

@@ -324,8 +324,8 @@ pub(crate) fn serve(core: &Arc<NodeCore>, version: &'static str, flags: BTreeMap
     let with = move |me: std::sync::Weak<NodeCore>, answer: fn(&Arc<NodeCore>, &Request) -> Response| {
         move |request: &Request| me.upgrade().map_or_else(gone, |core| answer(&core, request))
     };
-    let health = with(weak(), |core, _| core.while_starting().unwrap_or_else(|| Response::text("ok\n")));
-    core.route_fn("/health", Access::Open, "200 once the node serves its routes", health);
+    let health = with(weak(), |core, _| core.conditions().respond(|kind| kind == crate::conditions::Kind::ActorStuck));
+    core.route_fn("/health", Access::Open, "200 once the node serves its routes, unless it is stuck", health);
     core.route_fn("/version", Access::Open, "version of this program", move |_| {
         Response::json(&json!({ "version": version }))
     });

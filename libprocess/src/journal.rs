@@ -31,6 +31,8 @@ mod format;
 pub mod layouts;
 mod recall;
 mod retry;
+#[doc(hidden)]
+pub mod watermark;
 
 pub use folder::JournalError;
 pub(crate) use folder::Stored;
@@ -38,6 +40,7 @@ use folder::{Found, Stream};
 use format::{Kind, Record};
 use layouts::{EventLayouts, NewLayouts};
 use recall::Recall;
+use watermark::Watermark;
 
 use crate::{
     Actor, Context, Exit, Inspection, Node,
@@ -161,6 +164,7 @@ pub(crate) struct Journal {
     /// Holds the directory lock until the last disk call has returned.
     disk: Arc<dyn Disk>,
     head: Head,
+    watermark: Arc<Watermark>,
     streams: BTreeMap<u32, Stream>,
     by_name: BTreeMap<Name, u32>,
     next_stream: u32,
@@ -190,7 +194,7 @@ pub(crate) struct Journal {
 }
 
 impl Journal {
-    fn new(place: Place, disk: Arc<dyn Disk>, mut found: Found, layouts: Layouts) -> Journal {
+    fn new(place: Place, disk: Arc<dyn Disk>, mut found: Found, layouts: Layouts, watermark: Arc<Watermark>) -> Journal {
         let segment = found.segments.keys().next_back().copied().unwrap_or(1);
         let offset = found.segments.get(&segment).copied().unwrap_or(0);
         let next_stream = found.streams.keys().next_back().map_or(1, |last| last + 1);
@@ -203,6 +207,7 @@ impl Journal {
             place,
             disk,
             head: Head { segment, offset, file: None },
+            watermark,
             by_name: found.streams.iter().map(|(id, stream)| (stream.name.clone(), *id)).collect_map(),
             streams: found.streams,
             next_stream,
@@ -372,6 +377,7 @@ impl Journal {
         match result {
             Ok(file) => {
                 self.head.file = Some(file);
+                self.watermark.advance((self.head.segment, self.head.offset));
                 let least = self.place.segment_max / GROWN_PART;
                 for (id, forget, reply) in waiting {
                     let wanted = self.streams.get_mut(&id).is_some_and(|stream| stream.is_long(least));
@@ -511,9 +517,17 @@ impl Actor for Journal {
 
     async fn start(place: Place, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         let disk = folder::keep_alone(&ctx.node(), &place.folder).await?;
-        let found = folder::recover(&*disk, &place.folder).await?;
+        let watermark = Arc::new(Watermark::open(disk.clone(), &place.folder).await?);
+        let found = folder::recover(&*disk, &place, &watermark).await?;
         let layouts = layouts::load(&*disk, &place.folder).await?;
-        Ok(Journal::new(place, disk, found, layouts))
+        let journal = Journal::new(place, disk, found, layouts, watermark.clone());
+        let node = ctx.node();
+        ctx.on_own_time(|ctx| ctx.pipe(async move { watermark.run(&node).await }, |never| match never {}));
+        Ok(journal)
+    }
+
+    async fn stop(&mut self, _: &Exit, _: &mut Context<Self>) {
+        self.watermark.save().await;
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
@@ -564,9 +578,9 @@ impl Node {
         self.open_journal_at(place).await
     }
 
-    /// Like [`Node::open_journal`], but a write that fails for lack of disk space, descriptors or threads is retried until
-    /// it succeeds. `persist` waits meanwhile, and `on_stall` is called after each failed attempt. Any other failed write or
-    /// sync still ends the node.
+    /// Like [`Node::open_journal`], but a write that fails on a full or read-only disk, or for lack of descriptors or threads,
+    /// is retried until it succeeds. `persist` waits meanwhile, and `on_stall` is called after each failed attempt. Any other
+    /// failed write or sync still ends the node.
     ///
     /// # Errors
     /// As for [`Node::open_journal`].

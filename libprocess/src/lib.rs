@@ -20,6 +20,8 @@ pub mod backoff;
 mod changed_types;
 #[doc(hidden)]
 pub mod collections;
+#[doc(hidden)]
+pub mod conditions;
 mod durable;
 mod engine;
 pub mod groups;
@@ -61,6 +63,8 @@ pub use actor::port::Sender;
 pub use actor::spawn::{Spawn, SpawnError, Spawning};
 pub use actor::{Actor, Exit, ExitNotice, Inspection, Relation};
 pub use durable::Durable;
+#[doc(hidden)]
+pub use durable::round_trip::check as check_round_trip;
 pub use engine::handles::{Clock, Random};
 pub use engine::threads::SharedThread;
 pub use http::routes::Endpoint;

@@ -8,14 +8,20 @@ use libprocess_wire::{
 /// Most events fit, so their buffers never grow.
 const USUAL_BYTES: usize = 128;
 
-const FIX: &str =
-    "move #[serde(skip)] variants to the end, and use no skip_serializing_if, untagged, flatten or serde_json::Value";
+const FIX: &str = "move #[serde(skip)] variants to the end, and use no skip_serializing_if, untagged, flatten or serde_json::Value; \
+     store a type that needs a self-describing format, such as Decimal, as a String";
 
 pub(super) fn encode<E: Wire>(event: &E) -> Result<Vec<u8>, String> {
     let written = encode_with_capacity(event, USUAL_BYTES).map_err(|error| error.to_string())?;
+    check::<E>(&written)?;
+    Ok(written)
+}
+
+/// Checks that the encoding of an `E` decodes to the same value.
+pub fn check<E: Wire>(written: &[u8]) -> Result<(), String> {
     let name = std::any::type_name::<E>();
-    match is_stable::<E>(&written) {
-        Ok(true) => Ok(written),
+    match is_stable::<E>(written) {
+        Ok(true) => Ok(()),
         Ok(false) => Err(format!("this `{name}` would be recovered as another value; {FIX}")),
         Err(error) => Err(format!("this `{name}` could not be recovered ({error}); {FIX}")),
     }

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Identity, Revocations};
 use crate::{
+    conditions::{Condition, Kind},
     engine::Job,
     http::fetch::FETCHER,
     keys::ClusterKey,
@@ -251,7 +252,7 @@ impl Refresher {
         // The node may have missed a step of a key rotation. If it was revoked, the error says so.
         let locked_out = master.is_none() && core.refusals.count() > self.refusals;
         if !(aged || switched || locked_out) {
-            return;
+            return core.conditions().set("certificate", None);
         }
         let renewed = self.identity.renew(master).await;
         self.refusals = core.refusals.count();
@@ -259,8 +260,12 @@ impl Refresher {
             self.next_renewal = core.clock.now() + RETRY_DELAY;
         }
         if let Err(error) = renewed {
+            let hours = certificate.expires.saturating_sub(core.clock.since_epoch()).as_secs() / 3600;
+            let message = format!("its certificate is valid for {hours} more hours, and cannot be renewed: {error}");
+            core.conditions().set("certificate", aged.then(|| Condition::new(Kind::CertificateExpiring, message)));
             return tracing::error!(%error, "cannot renew the node's certificate");
         }
+        core.conditions().set("certificate", None);
         core.metrics.counter("transport/certificates_renewed").increment();
         if switched {
             self.identity.reconnect(|peer| peer.role == Role::Master);

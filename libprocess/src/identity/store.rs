@@ -9,7 +9,7 @@ use crate::{
     keys::{ClusterKey, KeyFileError},
     os::{
         blocking,
-        files::{self, Durability, FileAccess},
+        files::{self, Durability, FileAccess, checked_json},
     },
     transport::tls::enrolment::Grant,
 };
@@ -72,6 +72,7 @@ fn create_parents(directory: &Path) -> io::Result<()> {
 }
 
 fn parse(bytes: &[u8]) -> io::Result<State> {
+    checked_json::verify(bytes)?;
     let json: serde_json::Value = serde_json::from_slice(bytes)?;
     if json["version"] != VERSION {
         return Err(io::Error::other(format!("{STATE} has version {}, which needs a newer release", json["version"])));
@@ -84,7 +85,7 @@ impl Identity {
     pub(super) async fn save(&self) -> io::Result<()> {
         let Some(directory) = self.options.directory.clone() else { return Ok(()) };
         let (grant, revoked) = (self.grant().map(|(grant, _)| grant), self.admission.lock().revoked.clone());
-        let bytes = serde_json::to_vec(&State { version: VERSION, grant, revoked })?;
+        let bytes = checked_json::encode(&State { version: VERSION, grant, revoked })?;
         blocking::run(move || {
             let path = directory.join(STATE);
             files::replace_via(&path, &directory.join("identity.new"), &bytes, FileAccess::Private, Durability::Synced)

@@ -11,7 +11,7 @@ use std::{
 use libprocess_wire::{Name, WireType};
 
 use super::{
-    LOCK,
+    LOCK, Place, Watermark,
     format::{self, Kind, NotASegment, Record, Rest},
 };
 use crate::{Node, os::files::Disk};
@@ -219,11 +219,19 @@ pub(super) async fn keep_alone(node: &Node, folder: &Path) -> Result<Arc<dyn Dis
 }
 
 /// Scans the directory, and truncates any torn tail after the last complete batch.
-pub(super) async fn recover(disk: &dyn Disk, folder: &Path) -> Result<Found, JournalError> {
+pub(super) async fn recover(disk: &dyn Disk, place: &Place, watermark: &Watermark) -> Result<Found, JournalError> {
+    let folder = &place.folder;
     disk.create_dir_all(folder).await?;
     let mut found = Found::default();
     let numbers = segments(disk, folder).await?;
     let last = numbers.last().copied();
+    if last.is_none() {
+        watermark.check((0, 0)).map_err(|why| damaged(folder, why))?;
+    }
+    // Only the oldest segment is ever deleted.
+    if let Some(pair) = numbers.windows(2).find(|pair| pair[1] != pair[0] + 1) {
+        return Err(damaged(&path(folder, pair[0] + 1), "it is missing"));
+    }
     let mut held = 0;
     for number in numbers {
         let path = path(folder, number);
@@ -231,6 +239,11 @@ pub(super) async fn recover(disk: &dyn Disk, folder: &Path) -> Result<Found, Jou
         let (end, torn) = take(&mut found, number, &bytes, &path, &mut held)?;
         if torn && Some(number) != last {
             return Err(damaged(&path, format!("segment {number} ends in a torn batch, yet others follow it")));
+        }
+        if Some(number) == last {
+            watermark.check((number, end)).map_err(|why| damaged(&path, why))?;
+        } else if end < place.segment_max {
+            return Err(damaged(&path, format!("it ends at offset {end}, but it was full when the next one began")));
         }
         if torn {
             tracing::warn!(file = %path.display(), cut = bytes.len() as u64 - end, "discarded a batch torn by a crash");

@@ -16,6 +16,30 @@ use libprocess_wire::{
 
 use crate::os::files::Disk;
 
+/// The checksum has the form of a layout, which release 0.4.0 accepts.
+const CHECKSUM: &str = "layout 1 of libprocess.crc32 version 0 is ";
+/// Release 0.4.0 drops these leading empty lines when it rewrites the file, which shows that the checksum is outdated.
+const CHECKED: &str = "\n\n";
+
+/// The contents of the file.
+pub fn encode(layouts: &Layouts) -> Vec<u8> {
+    with_checksum(&layouts.to_string()).into_bytes()
+}
+
+fn with_checksum(text: &str) -> String {
+    format!("{CHECKED}{CHECKSUM}x{:08x}\n\n{text}", crc32fast::hash(text.as_bytes()))
+}
+
+fn decode(file: &str) -> Result<Layouts, String> {
+    let paragraphs = Vec::from_iter(file.split("\n\n").filter(|text| !text.is_empty() && !text.starts_with(CHECKSUM)));
+    let text = paragraphs.join("\n\n");
+    let is_intact = if file.starts_with(CHECKED) { file == with_checksum(&text) } else { file.starts_with("layout ") };
+    if !is_intact {
+        return Err("it is damaged".to_owned());
+    }
+    text.parse().map_err(|error: LayoutError| error.to_string())
+}
+
 /// The file in a store's directory.
 pub fn path(directory: &Path) -> PathBuf {
     directory.join("layouts")
@@ -33,7 +57,7 @@ pub(crate) fn parse(path: &Path, read: io::Result<Vec<u8>>) -> io::Result<Layout
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Layouts::default()),
         read => read?,
     };
-    String::from_utf8_lossy(&bytes).parse().map_err(|cause| {
+    decode(&String::from_utf8_lossy(&bytes)).map_err(|cause| {
         let fix = "restore the file, or delete it if no stored type has changed";
         io::Error::new(io::ErrorKind::InvalidData, format!("cannot use {}: {cause}; {fix}", path.display()))
     })
@@ -67,17 +91,44 @@ impl EventLayouts {
             return None;
         }
         self.is_saved = true;
-        Some(NewLayouts { path: path(directory), text: self.all.to_string() })
+        Some(NewLayouts { path: path(directory), bytes: encode(&self.all) })
     }
 }
 
 pub(super) struct NewLayouts {
     path: PathBuf,
-    text: String,
+    bytes: Vec<u8>,
 }
 
 impl NewLayouts {
     pub(super) async fn save(&self, disk: &dyn Disk) -> io::Result<()> {
-        disk.write_atomic(&self.path, self.text.clone().into_bytes()).await
+        disk.write_atomic(&self.path, self.bytes.clone()).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TEXT: &str = include_str!("layouts.txt");
+
+    #[test]
+    fn every_flip_and_cut_is_damage() {
+        let bytes = encode(&TEXT.parse().unwrap());
+        let read = |bytes: &[u8]| decode(&String::from_utf8_lossy(bytes)).map(|layouts| layouts.to_string());
+        assert_eq!(read(&bytes).unwrap(), TEXT);
+        for bit in 0..8 * bytes.len() {
+            let mut damaged = bytes.clone();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(read(&damaged).unwrap_err(), "it is damaged");
+            assert_eq!(read(&bytes[..bit / 8]).unwrap_err(), "it is damaged");
+        }
+    }
+
+    #[test]
+    fn reads_what_release_0_4_writes() {
+        assert_eq!(decode(TEXT).unwrap().to_string(), TEXT);
+        let rewritten = with_checksum(TEXT).parse::<Layouts>().unwrap().to_string();
+        assert_eq!(decode(&rewritten).unwrap().to_string(), TEXT);
     }
 }

@@ -1,4 +1,4 @@
-//! Journal writes that wait out a full disk, or a lack of descriptors or threads.
+//! Journal writes that wait out a full or read-only disk, or a lack of descriptors or threads.
 
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
@@ -47,7 +47,7 @@ impl Write {
             let error = match file {
                 Ok(file) => match file.commit(self.bytes.clone()).await {
                     Ok(end) => return Ok(check_end(&self.path, end, self.end).map(|()| file)?),
-                    Err(error) if is_exhaustion(&error) => error,
+                    Err(error) if can_pass(&error) => error,
                     Err(error) => return Err(error.into()),
                 },
                 // EMFILE has no error kind of its own, so every failure to open is retried.
@@ -74,7 +74,7 @@ async fn stall(node: &Node, on_stall: &OnStall, error: &io::Error, backoff: &mut
     *backoff = backoff::doubled(*backoff, BACKOFF_MAX);
 }
 
-fn is_exhaustion(error: &io::Error) -> bool {
-    use io::ErrorKind::{OutOfMemory, QuotaExceeded, StorageFull, WouldBlock};
-    matches!(error.kind(), StorageFull | QuotaExceeded | WouldBlock | OutOfMemory)
+fn can_pass(error: &io::Error) -> bool {
+    use io::ErrorKind::{OutOfMemory, QuotaExceeded, ReadOnlyFilesystem, StorageFull, WouldBlock};
+    matches!(error.kind(), StorageFull | QuotaExceeded | ReadOnlyFilesystem | WouldBlock | OutOfMemory)
 }

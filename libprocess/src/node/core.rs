@@ -63,6 +63,7 @@ pub(crate) struct NodeCore {
     pub(crate) cancellations: crate::node::cancellations::Cancellations,
     /// Members, names and groups of the cluster.
     pub(crate) directory: crate::membership::directory::Directory,
+    pub(crate) conditions: crate::conditions::Table,
     pub(crate) metrics: crate::metrics::Metrics,
     pub(crate) unanswered: AtomicU64,
     /// Number of requests dropped because their callers had given up.
@@ -139,6 +140,7 @@ impl NodeCore {
             pending: Pending::default(),
             cancellations: crate::node::cancellations::Cancellations::default(),
             directory: crate::membership::directory::Directory::default(),
+            conditions: Default::default(),
             metrics: crate::metrics::Metrics::default(),
             unanswered: AtomicU64::new(0),
             given_up: AtomicU64::new(0),

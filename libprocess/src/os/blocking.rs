@@ -44,6 +44,16 @@ static LOOKS: Pool = Pool::new(1);
 /// For CPU-bound work, which must not queue behind a hung disk.
 static COMPUTE: Pool = Pool::new(4);
 
+/// For disk probes, whose time must not include a wait for other calls.
+static PROBES: Pool = Pool::new(THREADS_MAX);
+
+/// Like [`run`], for a disk probe.
+pub(crate) fn probe<T: Send + 'static>(
+    call: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> impl Future<Output = io::Result<T>> + Send + 'static {
+    run_in(&PROBES, call)
+}
+
 /// Keeps one thread for [`run`] from now on, so that disk I/O continues when the system has run out of threads.
 pub(crate) fn reserve_thread() -> io::Result<()> {
     POOL.state.lock().reserved = true;

@@ -11,6 +11,9 @@ use std::{
     sync::Arc,
 };
 
+#[doc(hidden)]
+pub mod checked_json;
+mod probe;
 mod real;
 mod replacement;
 pub(crate) mod simulated;
@@ -65,6 +68,11 @@ pub trait Disk: Send + Sync + 'static {
     /// Opens a file for an embedded database, and creates it durably if it is missing.
     fn open_random_access(&self, path: &Path) -> Io<Arc<dyn RandomAccess>> {
         Box::pin(std::future::ready(Err(told(path, "opened", io::ErrorKind::Unsupported.into()))))
+    }
+    /// Tests that the directory takes a durable write and has free space.
+    #[doc(hidden)]
+    fn probe(&self, _directory: &Path) -> Io<()> {
+        Box::pin(std::future::ready(Ok(())))
     }
 }
 

@@ -1,5 +1,7 @@
 //! Fault injection and counters for a simulated disk.
 
+use std::path::Path;
+
 use super::Faults;
 use crate::os::files::simulated::SimDisk;
 
@@ -45,6 +47,22 @@ impl DiskFaults {
     fn fail_next(&self, verb: &'static str, kind: &'static str) {
         self.faults.ask(kind, true);
         self.disk.fail_next(verb, kind);
+    }
+
+    /// Makes every operation hang, until it is called with `false`.
+    pub fn stall(&self, is_stalled: bool) {
+        self.faults.ask("calls to a stalled disk", is_stalled);
+        self.disk.stall(is_stalled);
+    }
+
+    /// Flips a bit, zeroes a block or the end, or truncates the file, at a random place that holds data. Returns what it did.
+    ///
+    /// # Panics
+    /// If the file does not exist.
+    #[doc(hidden)]
+    pub fn damage(&self, path: &Path) -> String {
+        self.faults.note("damaged files");
+        self.disk.damage(path)
     }
 
     /// Limits the disk's size in bytes. `None` removes the limit.

@@ -13,6 +13,8 @@
 
 pub mod address;
 pub mod codec;
+#[doc(hidden)]
+pub mod condition;
 mod conversions;
 mod error;
 #[doc(hidden)]

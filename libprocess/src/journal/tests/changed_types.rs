@@ -67,7 +67,11 @@ fn swapped_fields_are_refused_or_converted() {
         assert_eq!(run::<Counted>(&sim, node, 0).await, Ok(100), "a rollback before the first new event");
         assert_eq!(run::<Converted>(&sim, node, 1).await, Ok(101));
         assert!(run::<Counted>(&sim, node, 0).await.unwrap_err().contains("run the newer program"));
-        assert_eq!(node.disk().read(Path::new(LAYOUTS)).await.unwrap(), include_bytes!("../layouts.txt"));
+        let checksum = "\n\nlayout 1 of libprocess.crc32 version 0 is x94370267\n\n";
+        assert_eq!(
+            node.disk().read(Path::new(LAYOUTS)).await.unwrap(),
+            [checksum, include_str!("../layouts.txt")].concat().as_bytes()
+        );
     });
 }
 

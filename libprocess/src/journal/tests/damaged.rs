@@ -85,3 +85,36 @@ async fn contents_tell_what_an_actor_would_take_in_and_what_a_crash_or_damage_le
     let damaged = contents::read(&path).unwrap();
     assert!(damaged.segments[0].damaged, "{:?}", damaged.segments);
 }
+
+#[test]
+fn damage_is_refused_or_harmless() {
+    simulate(seeds(80), async |sim| {
+        let running = node(&sim).await;
+        let account = running.spawn::<Account>("account", ()).await.unwrap();
+        // Their histories keep several segments alive.
+        for number in 0..10 {
+            let other = running.spawn::<Account>(format!("other-{number}"), ()).await.unwrap();
+            other.ask(|reply| Ask::Note("x".repeat(500), reply), secs(5)).await.unwrap();
+            deposit(&account, 1).await;
+        }
+        if sim.seed() % 2 == 0 {
+            running.shut_down(secs(5)).await;
+        } else {
+            sim.clock().advance(secs(1)).await;
+        }
+        sim.kill(&running);
+        let stopped = sim.restart(&running).await;
+        let files = stopped.disk().list(Path::new("journal")).await.unwrap();
+        assert!(files.len() >= 4, "{files:?}");
+        let file = &files[sim.random().below(files.len() as u64) as usize].name;
+        let what = sim.disk(&stopped).damage(&Path::new("journal").join(file));
+        if let Err(error) = stopped.open_journal_at(place()).await {
+            return assert!(error.to_string().contains(file), "{what}: {error}");
+        }
+        assert_eq!(look(&stopped.spawn::<Account>("account", ()).await.unwrap()).await.0, 10, "{what}");
+        for number in 0..10 {
+            let other = stopped.spawn::<Account>(format!("other-{number}"), ()).await.unwrap();
+            assert_eq!(look(&other).await.2.len(), 500, "{what}");
+        }
+    });
+}

@@ -193,6 +193,13 @@ impl Disk for RealDisk {
         self.on(path, "looked at", |path| path.try_exists())
     }
 
+    fn probe(&self, directory: &Path) -> Io<()> {
+        let directory = directory.to_owned();
+        let probed = blocking::probe(move || Ok(super::probe::probe(&directory)));
+        // A lack of threads says nothing about the disk.
+        Box::pin(async { probed.await.unwrap_or(Ok(())) })
+    }
+
     fn open_random_access(&self, path: &Path) -> Io<Arc<dyn RandomAccess>> {
         let disk = self.clone();
         self.on(path, "opened", move |path| {

@@ -142,6 +142,7 @@ struct State {
     /// Total I/O steps so far, and the step before which the disk stalls while the `Notify` is alive.
     steps: u64,
     halt: Option<(u64, Weak<Notify>)>,
+    is_stalled: bool,
     /// Incremented by each crash, which invalidates earlier handles.
     life: u64,
     /// Held lock files, with the incarnation that locked each.
@@ -185,6 +186,7 @@ impl SimDisk {
             syncs: 0,
             steps: 0,
             halt: None,
+            is_stalled: false,
             life: 0,
             kept: LookupMap::new(),
         };
@@ -234,6 +236,40 @@ impl SimDisk {
         self.state.lock().room = bytes;
     }
 
+    pub(crate) fn damage(&self, path: &Path) -> String {
+        let State { files, rng, .. } = &mut *self.state.lock();
+        let stored = files.get_mut(path).expect("the file exists");
+        let mut bytes = stored.content();
+        let used = Vec::from_iter(bytes.chunks(SECTOR).enumerate().filter(|(_, sector)| **sector != [0; SECTOR]));
+        // Headers are small, and matter most.
+        let candidates = if rng.below(3) == 0 { used.len().min(10) } else { used.len() };
+        let Some(&(number, sector)) = used.get(rng.below(candidates.max(1) as u64) as usize) else {
+            return format!("found no data in {}", path.display());
+        };
+        let at = number * SECTOR + rng.below(sector.len() as u64) as usize;
+        let kind = rng.below(4) as usize;
+        match kind {
+            0 => bytes[at] ^= 1 << rng.below(8),
+            1 => bytes.iter_mut().skip(at / 512 * 512).take(512).for_each(|byte| *byte = 0),
+            2 => bytes[at..].fill(0),
+            _ => bytes.truncate(at),
+        }
+        *stored = Stored { synced: bytes.len(), length: bytes.len(), bytes, ..Stored::default() };
+        let what = ["flipped a bit", "zeroed the block", "zeroed the rest", "truncated"][kind];
+        format!("{what} at offset {at} of {}", path.display())
+    }
+
+    pub(crate) fn stall(&self, is_stalled: bool) {
+        self.state.lock().is_stalled = is_stalled;
+    }
+
+    async fn wait_out_stall(&self) {
+        while self.state.lock().is_stalled {
+            self.faults.note("calls to a stalled disk");
+            self.world.sleep(Duration::from_millis(100)).await;
+        }
+    }
+
     /// Stalls the disk before its `n`-th step from now. The result is signalled at that point, and dropping it resumes the
     /// disk.
     pub(crate) fn halt_before(&self, n: u64) -> Arc<Notify> {
@@ -248,6 +284,7 @@ impl SimDisk {
     async fn take_time(&self) {
         let time = self.state.lock().rng.time(&(Duration::ZERO..=SLOWEST));
         self.world.sleep(time).await;
+        self.wait_out_stall().await;
         while !self.goes_on() {
             self.world.sleep(SLOWEST).await;
         }
@@ -472,6 +509,15 @@ impl Disk for SimDisk {
 
     fn open_random_access(&self, path: &Path) -> Io<Arc<dyn RandomAccess>> {
         self.call(path, "opened", random_access::open)
+    }
+
+    /// It is not a step, so it neither moves crash points nor uses up injected failures.
+    fn probe(&self, directory: &Path) -> Io<()> {
+        let (disk, directory) = (self.clone(), directory.to_owned());
+        Box::pin(async move {
+            disk.wait_out_stall().await;
+            disk.admit(&disk.state.lock(), Path::new("/"), 1).map_err(|error| told(&directory, "written", error))
+        })
     }
 
     fn exists(&self, path: &Path) -> Io<bool> {

@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Faults, Io, RandomAccess, Rng, SimDisk, State, Stored, missing};
+use super::{Faults, Io, RandomAccess, Rng, SECTOR, SimDisk, State, Stored, missing};
 
 #[derive(Clone, Default)]
 pub(super) struct Overwrites {
@@ -25,23 +25,28 @@ impl Overwrites {
         }
     }
 
-    /// Undoes the writes whose bit is set in `lost`.
-    fn lose(&mut self, bytes: &mut [u8], lost: u64) {
-        for (n, (offset, before)) in std::mem::take(self).undo.into_iter().enumerate().rev() {
-            if lost >> (n % 64) & 1 == 1
-                && let Some(range) = bytes.get_mut(offset..offset + before.len())
-            {
-                range.copy_from_slice(&before);
+    /// Undoes the sectors that `is_lost` picks, by the number of their write and their number in it.
+    fn lose(&mut self, bytes: &mut [u8], is_lost: impl Fn(usize, usize) -> bool) {
+        for (write, (offset, before)) in std::mem::take(self).undo.into_iter().enumerate().rev() {
+            let Some(range) = bytes.get_mut(offset..offset + before.len()) else { continue };
+            for (sector, (new, old)) in range.chunks_mut(SECTOR).zip(before.chunks(SECTOR)).enumerate() {
+                if is_lost(write, sector) {
+                    new.copy_from_slice(old);
+                }
             }
         }
     }
 
+    /// Loses some writes, either whole or in part.
     pub(super) fn tear(&mut self, bytes: &mut [u8], rng: &mut Rng, faults: &Faults) {
-        if !self.undo.is_empty() {
-            let lost = rng.below(u64::MAX);
-            let torn = rng.below(4) > 0 && faults.draws("writes torn by a crash");
-            self.lose(bytes, if torn { lost } else { 0 });
+        if self.undo.is_empty() {
+            return;
         }
+        let writes = rng.below(u64::MAX);
+        let sectors = if rng.below(2) == 0 { u64::MAX } else { rng.below(u64::MAX) };
+        let is_torn = rng.below(4) > 0 && faults.draws("writes torn by a crash");
+        let has_bit = |mask: u64, number: usize| mask >> (number % 64) & 1 == 1;
+        self.lose(bytes, |write, sector| is_torn && has_bit(writes, write) && has_bit(sectors, sector));
     }
 }
 
@@ -110,7 +115,11 @@ impl RandomAccess for SimFile {
         let written = self.with(bytes.len(), |stored| {
             let range = stored.bytes.get_mut(offset as usize..)?.get_mut(..bytes.len())?;
             stored.overwrites.finish_sync();
-            stored.overwrites.undo.push((offset as usize, range.to_vec()));
+            // A file that is never synced would otherwise collect one entry for each write.
+            let undo = &mut stored.overwrites.undo;
+            if undo.last().is_none_or(|(at, before)| (*at, before.len()) != (offset as usize, bytes.len())) {
+                undo.push((offset as usize, range.to_vec()));
+            }
             range.copy_from_slice(bytes);
             Some(())
         });
@@ -122,7 +131,7 @@ impl RandomAccess for SimFile {
         let synced = self.disk.sync_file(&self.path);
         self.with(0, |stored| match synced {
             Ok(()) => stored.overwrites.syncing = true,
-            Err(_) => stored.overwrites.lose(&mut stored.bytes, u64::MAX),
+            Err(_) => stored.overwrites.lose(&mut stored.bytes, |_, _| true),
         })?;
         synced
     }
