@@ -17,7 +17,7 @@ use crate::{
     group::{Call, Caller, Group},
     machine::{Applier, Machine},
     network::Network,
-    protocol::{Chunk, GetLayouts, Identity, Rejection, Request, Response, Rpc},
+    protocol::{Chunk, Digest, GetDigest, GetLayouts, Identity, Rejection, Request, Response, Rpc},
     runtime::{self, Spawner, race},
     status::Published,
     storage::{Contents, Store},
@@ -69,6 +69,7 @@ pub(crate) enum Message {
     Call { call: Call, term: u64, reply: oneshot::Sender<Result<Output, Error>>, permit: OwnedSemaphorePermit },
     Peer(Sender, Rpc),
     GetLayouts(Reply<String>),
+    GetDigest(Reply<Digest>),
     Leave(Reply<()>),
     Failed(Exit),
 }
@@ -85,6 +86,13 @@ pub(crate) struct ReplicaActor {
     monitored: Option<(Pid, u64)>,
 }
 
+fn open_port<P: Wire + std::fmt::Debug>(config: &Config, ctx: &mut Context<ReplicaActor>, wrap: fn(Sender, P) -> Message) {
+    match &config.roles {
+        Some(roles) => ctx.port_for(roles, wrap),
+        None => ctx.port(wrap),
+    };
+}
+
 impl Actor for ReplicaActor {
     type Args = Arc<Shared>;
     type Message = Message;
@@ -94,16 +102,10 @@ impl Actor for ReplicaActor {
             return Err(failure.clone());
         }
         let (node, config) = (ctx.node(), &shared.config);
-        // This port opens first, because a replica that has only the other one is taken for an earlier release.
-        let get_layouts = |_, GetLayouts(reply)| Message::GetLayouts(reply);
-        match &config.roles {
-            Some(roles) => ctx.port_for(roles, get_layouts),
-            None => ctx.port(get_layouts),
-        };
-        match &config.roles {
-            Some(roles) => ctx.port_for(roles, Message::Peer),
-            None => ctx.port(Message::Peer),
-        };
+        // This port opens first, because a replica that has only the last one is taken for an earlier release.
+        open_port(config, ctx, |_, GetLayouts(reply)| Message::GetLayouts(reply));
+        open_port(config, ctx, |_, GetDigest(reply)| Message::GetDigest(reply));
+        open_port(config, ctx, Message::Peer);
         let (store, image) = Store::open(&node, shared.machine.types(), config.directory.as_deref(), &shared.memory).await?;
         let mut applier = Applier::new(shared.machine.clone(), store.clone());
         let seed = match image {
@@ -136,6 +138,11 @@ impl Actor for ReplicaActor {
                 self.receive(from, group, to, request, reply, ctx)
             }
             Message::GetLayouts(reply) => reply.send(self.store.offered_layouts().to_string()),
+            Message::GetDigest(reply) => {
+                if let Some(group) = self.group.get() {
+                    *group.digest_request.lock() = Some(reply);
+                }
+            }
             Message::Leave(reply) if self.group.get().is_none() => reply.send(()),
             Message::Leave(reply) => self.with_group(|group| async move {
                 group.leave().await;
@@ -205,7 +212,7 @@ impl ReplicaActor {
     }
 
     fn identity(&self) -> Identity {
-        Identity { available: self.group.get().is_some_and(|group| group.available()), ..self.formation.identity() }
+        Identity { available: self.group.get().is_some_and(|group| group.can_take_over()), ..self.formation.identity() }
     }
 
     fn upload(&self, offset: u64, reply: Reply<Result<Chunk, Rejection>>) {

@@ -35,6 +35,8 @@ pub struct Config {
     pub(crate) thread: Thread,
     pub(crate) own_name: Option<String>,
     pub(crate) resolver: Option<Resolver>,
+    pub(crate) checks_commands: bool,
+    pub(crate) compares_states: bool,
 }
 
 impl Default for Config {
@@ -58,6 +60,8 @@ impl Config {
             thread: Thread::Own,
             own_name: None,
             resolver: None,
+            checks_commands: true,
+            compares_states: false,
         }
     }
 
@@ -116,6 +120,20 @@ impl Config {
         self
     }
 
+    /// Skips the check that each proposed command can be decoded, for a type of which that is known.
+    #[doc(hidden)]
+    pub fn trust_commands(mut self) -> Self {
+        self.checks_commands = false;
+        self
+    }
+
+    /// Makes the leader compare the members' states now and then. Equal states must have equal snapshots.
+    #[doc(hidden)]
+    pub fn compare_states(mut self) -> Self {
+        self.compares_states = true;
+        self
+    }
+
     /// How long a silent leader keeps its lease: 50 ms to 1 h, 3 s by default. A leader whose process has exited is replaced
     /// without this wait. Use the same value on all members.
     pub fn election_timeout(mut self, timeout: Duration) -> Self {
@@ -165,7 +183,7 @@ impl Config {
             quorum_loss_probe_interval: Some(2 * lease),
             enable_leader_restore: Some(false),
             removed_leader_step_down: StepDownPolicy::After(0),
-            // Otherwise a follower that was restored from an old disk image makes the leader panic.
+            // Otherwise a follower that was restored from an old disk image makes the leader panic. `Peer` reports it.
             allow_log_reversion: Some(true),
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: u64::MAX,

@@ -1,5 +1,6 @@
 //! A running member of a group: openraft, and the requests that reach it.
 
+mod comparison;
 mod driver;
 mod membership;
 mod versions;
@@ -30,7 +31,7 @@ use self::versions::LeaderLayouts;
 use crate::{
     Error,
     actor::Shared,
-    machine::{Applier, Growth, SnapshotData},
+    machine::{Applier, DigestRequest, Growth, SnapshotData},
     network::Network,
     protocol::{Rejection, Request, Response},
     runtime::{Instant, race, sleep, timeout},
@@ -65,6 +66,7 @@ pub(crate) struct Group {
     store: Arc<Store>,
     network: Arc<Network>,
     growth: Arc<Growth>,
+    pub(crate) digest_request: DigestRequest,
     contact: Mutex<Option<Contact>>,
     leader_layouts: Mutex<Option<LeaderLayouts>>,
     /// The term in which this node gave up leadership.
@@ -84,6 +86,7 @@ impl Group {
     ) -> io::Result<Arc<Group>> {
         let config = Arc::new(shared.config.for_openraft().validate().map_err(io::Error::other)?);
         let (id, growth) = (store.id(), applier.growth.clone());
+        let digest_request = applier.digest_request.clone();
         let raft = Raft::new(id, config, network.clone(), store.clone(), applier).await.map_err(io::Error::other)?;
         // The metrics are empty until openraft's core has run.
         raft.is_initialized().await.map_err(io::Error::other)?;
@@ -94,6 +97,7 @@ impl Group {
             store,
             network,
             growth,
+            digest_request,
             contact: Mutex::default(),
             leader_layouts: Mutex::default(),
             resigned: Mutex::default(),
@@ -106,15 +110,21 @@ impl Group {
 
     /// Runs until storage fails.
     pub(crate) async fn run(&self) -> io::Result<Infallible> {
-        race(driver::run(self), race(self.maintain_members(), self.poll_versions().boxed()).map(Ok)).await
+        let checks = race(self.resign_when_unhealthy(), race(self.poll_versions(), self.compare_states())).boxed();
+        race(driver::run(self), race(self.maintain_members(), checks).map(Ok)).await
     }
 
     fn metrics(&self) -> Metrics {
         self.raft.metrics().borrow_watched().clone()
     }
 
-    pub(crate) fn available(&self) -> bool {
+    /// Whether this node may campaign. An unhealthy one may, because all members could be unhealthy.
+    fn available(&self) -> bool {
         !self.leaving.load(Relaxed) && self.store.disk_full().is_none()
+    }
+
+    pub(crate) fn can_take_over(&self) -> bool {
+        self.available() && self.store.node.conditions().can_take_over()
     }
 
     pub(crate) fn member_errors(&self) -> BTreeMap<u64, String> {
@@ -160,6 +170,9 @@ impl Group {
         }
         match call {
             Call::Propose(command) => {
+                if self.shared.config.checks_commands {
+                    self.shared.machine.check(&command).map_err(Error::Refused)?;
+                }
                 let command = self.prepare(command)?;
                 let write = self.raft.client_write(command).map(|result| result.map_err(|_| Error::NotLeader));
                 return Ok(race(write, self.deposed(term).map(Err)).await?.data);

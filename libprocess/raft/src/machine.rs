@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures_util::{Stream, TryStreamExt};
-use libprocess::{Wire, WireType, codec, time::millis};
+use libprocess::{Reply, Wire, WireType, codec, time::millis};
 use openraft::{
     RaftSnapshotBuilder, Snapshot,
     storage::{EntryResponder, RaftStateMachine},
@@ -20,6 +20,7 @@ use openraft::{
 use parking_lot::{Mutex, RwLock};
 
 use crate::{
+    protocol::Digest,
     storage::{Header, Image, Store, StoredTypes},
     types::{Command, Entry, Output, Payload, Types},
 };
@@ -63,6 +64,8 @@ pub(crate) trait Machine: Send + Sync {
     /// Waits briefly for readers to finish. False if one is still reading.
     fn await_readers(&self) -> bool;
     fn apply(&self, command: &Command) -> Result<Box<dyn Any + Send>, codec::CodecError>;
+    /// Fails for a proposed command that [`apply`](Self::apply) could not decode, which would stop every replica for good.
+    fn check(&self, command: &Command) -> Result<(), String>;
     fn snapshot(&self) -> Result<Vec<u8>, String>;
     fn decode(self: Arc<Self>, snapshot: &[u8]) -> Result<Swap, String>;
 }
@@ -79,6 +82,10 @@ impl<S: StateMachine> Machine for RwLock<S> {
     fn apply(&self, command: &Command) -> Result<Box<dyn Any + Send>, codec::CodecError> {
         let command = WireType::decode(command.version, &command.bytes)?;
         Ok(Box::new(self.write().apply(command)))
+    }
+
+    fn check(&self, command: &Command) -> Result<(), String> {
+        libprocess::check_round_trip::<S::Command>(&command.bytes)
     }
 
     fn snapshot(&self) -> Result<Vec<u8>, String> {
@@ -117,17 +124,21 @@ impl Growth {
     }
 }
 
+/// Gets the digest of the state at the next membership entry.
+pub(crate) type DigestRequest = Arc<Mutex<Option<Reply<Digest>>>>;
+
 pub(crate) struct Applier {
     machine: Arc<dyn Machine>,
     store: Arc<Store>,
     /// The header that a snapshot of the current state would have.
     pub(crate) applied: Header,
     pub(crate) growth: Arc<Growth>,
+    pub(crate) digest_request: DigestRequest,
 }
 
 impl Applier {
     pub(crate) fn new(machine: Arc<dyn Machine>, store: Arc<Store>) -> Self {
-        Applier { machine, store, applied: Header::default(), growth: Arc::default() }
+        Applier { machine, store, applied: Header::default(), growth: Arc::default(), digest_request: Arc::default() }
     }
 
     /// Replaces the state with the stored snapshot.
@@ -158,7 +169,10 @@ impl Applier {
         let mut output = Output::default();
         match entry.payload {
             Payload::Blank => {}
-            Payload::Membership(membership) => self.applied.set_membership(entry.id, membership),
+            Payload::Membership(membership) => {
+                self.applied.set_membership(entry.id, membership);
+                self.send_digest(entry.id.index).await;
+            }
             Payload::Command(command) => {
                 // Blocking on a long read would stop the heartbeats, and the sockets of this thread.
                 while !self.machine.await_readers() {
@@ -173,6 +187,16 @@ impl Applier {
         }
         self.applied.last = Some(entry.id);
         Ok(output)
+    }
+
+    async fn send_digest(&self, index: u64) {
+        let Some(reply) = self.digest_request.lock().take() else { return };
+        let machine = self.machine.clone();
+        let checksum = self.store.node.offload(move || machine.snapshot().map(|bytes| crc32fast::hash(&bytes)));
+        if let Ok(Ok(checksum)) = checksum.await {
+            let version = format!("{} {}", env!("CARGO_PKG_VERSION"), self.store.schema.version);
+            reply.send(Digest { version, index, checksum });
+        }
     }
 
     async fn decode(&self, image: Image) -> io::Result<Result<Swap, String>> {

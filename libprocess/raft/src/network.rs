@@ -10,7 +10,11 @@ use futures_util::{
     stream::BoxStream,
 };
 use libprocess::{
-    Address, AskError, ConnectError, Name, Node, Pid, Reply, Role, membership::Seed, os::names, time::secs,
+    Address, AskError, ConnectError, Name, Node, Pid, Reply, Role,
+    conditions::{Condition, Kind},
+    membership::Seed,
+    os::names,
+    time::secs,
     wire::layout::Layouts,
 };
 use openraft::{
@@ -29,7 +33,7 @@ use crate::{
     Config, Member,
     config::Resolver,
     machine::SnapshotData,
-    protocol::{GetLayouts, Identity, Rejection, Request, Response, Rpc},
+    protocol::{GetDigest, GetLayouts, Identity, Rejection, Request, Response, Rpc},
     runtime::{race, timeout},
     storage::{Image, Store},
     types::{Entry, Types},
@@ -187,6 +191,19 @@ impl Network {
         text.parse().map_err(Rejection::unavailable)
     }
 
+    /// `None` if the member is down, or of an earlier release.
+    pub(crate) async fn digest_port(&self, address: &str) -> Option<Pid<GetDigest>> {
+        let member = self.identify(address).await.ok()?.advertised;
+        let connect = self.store.node.connect(Address::new(self.name.clone(), member).to_string());
+        timeout(self.timeout, connect.boxed()).await?.ok()
+    }
+
+    /// Raises or clears the alarm about this group's replicas.
+    pub(crate) fn set_alarm(&self, message: Option<String>) {
+        let condition = message.map(|message| Condition::new(Kind::ReplicasDiffer, format!("{}: {message}", self.name)));
+        self.store.node.conditions().set(&self.name, condition);
+    }
+
     /// Downloads and verifies the snapshot of a member of `group`.
     pub(crate) async fn download(&self, from: SocketAddr, group: u64) -> Result<Image, Rejection> {
         let (address, mut bytes, mut extent) = (from.to_string(), Vec::new(), None);
@@ -217,7 +234,13 @@ impl RaftNetworkFactory<Types> for Arc<Network> {
     type Network = Peer;
 
     async fn new_client(&mut self, id: u64, node: &BasicNode) -> Peer {
-        Peer { network: self.clone(), group: self.store.origin().unwrap_or_default().group, id, address: node.addr.clone() }
+        Peer {
+            network: self.clone(),
+            group: self.store.origin().unwrap_or_default().group,
+            id,
+            address: node.addr.clone(),
+            acknowledged: None,
+        }
     }
 }
 
@@ -226,6 +249,8 @@ pub(crate) struct Peer {
     group: u64,
     id: u64,
     address: String,
+    /// The last index that the member has confirmed to this leader.
+    acknowledged: Option<u64>,
 }
 
 fn unexpected(response: &Response) -> Unreachable<Types> {
@@ -235,7 +260,7 @@ fn unexpected(response: &Response) -> Unreachable<Types> {
 impl Peer {
     /// Sends a request that moves `bytes`. The timeout allows for 1 MB/s.
     async fn call(&self, request: Request, bytes: u64) -> Result<Response, Unreachable<Types>> {
-        let Peer { network, group, id, address } = self;
+        let Peer { network, group, id, address, .. } = self;
         let address = &network.addresses.lock().get(id).unwrap_or(address).clone();
         let within = network.timeout + Duration::from_micros(bytes);
         let result =
@@ -281,10 +306,23 @@ impl RaftNetworkV2<Types> for Peer {
         let entries: Vec<Entry> = rpc.entries.into_iter().map(Into::into).collect();
         let bytes = entries.iter().map(Entry::size).sum::<usize>() as u64;
         let (previous, committed) = (rpc.prev_log_id.map(Into::into), rpc.leader_commit.map(Into::into));
+        let previous_index = rpc.prev_log_id.map(|previous| previous.index);
+        let last_index = entries.last().map(|entry| entry.id.index).or(previous_index);
         match self.call(Request::Append { vote: rpc.vote.into(), previous, committed, entries }, bytes).await? {
-            Response::Done => Ok(AppendEntriesResponse::Success),
+            Response::Done => {
+                self.acknowledged = self.acknowledged.max(last_index);
+                Ok(AppendEntriesResponse::Success)
+            }
             Response::Partial(last) => Ok(AppendEntriesResponse::PartialSuccess(last.map(Into::into))),
-            Response::Conflict => Ok(AppendEntriesResponse::Conflict),
+            Response::Conflict => {
+                if previous_index <= self.acknowledged.take() {
+                    self.network.set_alarm(Some(format!(
+                        "{} had lost entries that it acknowledged, and gets them again; check its disk",
+                        self.address
+                    )));
+                }
+                Ok(AppendEntriesResponse::Conflict)
+            }
             Response::CurrentVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote.into())),
             other => Err(unexpected(&other).into()),
         }

@@ -38,6 +38,24 @@ impl Wire for GetLayouts {
     const VERSION: u16 = 1;
 }
 
+/// Asks for a digest of the state at the next membership entry. Releases before 0.5.0 lack this protocol.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct GetDigest(pub(crate) Reply<Digest>);
+
+impl Wire for GetDigest {
+    const NAME: &'static str = "libprocess.raft.digest";
+    const VERSION: u16 = 1;
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Digest {
+    /// Of this library and of the command type. Other versions may encode the same state differently.
+    pub(crate) version: String,
+    pub(crate) index: u64,
+    /// The CRC-32 of the snapshot.
+    pub(crate) checksum: u32,
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Identity {
     pub(crate) id: u64,
@@ -47,7 +65,7 @@ pub(crate) struct Identity {
     pub(crate) group: Option<u64>,
     /// The checksum of its own seed, or of the seed of the group that it holds.
     pub(crate) seed: Option<u32>,
-    /// False while it is joining, shutting down or out of disk space.
+    /// False while it is joining, shutting down or unhealthy.
     pub(crate) available: bool,
 }
 

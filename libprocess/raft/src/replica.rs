@@ -72,7 +72,8 @@ impl<S: StateMachine> Replica<S> {
 
     /// Replicates a command, and returns its output once it is committed and applied. Leader only.
     ///
-    /// Concurrent proposals share disk syncs, and are applied in no guaranteed order.
+    /// Concurrent proposals share disk syncs, and are applied in no guaranteed order. A command that could not be decoded
+    /// again is refused.
     pub async fn propose(&self, command: S::Command) -> Result<S::Output, Error> {
         let mut bytes =
             codec::encode(&command).map_err(|error| Error::Refused(format!("cannot encode the command: {error}")))?;
@@ -102,6 +103,12 @@ impl<S: StateMachine> Replica<S> {
     /// [`Status::leading`], cheap enough to check for every message.
     pub fn is_leading(&self) -> bool {
         self.handle.shared.status.leading_term().is_some()
+    }
+
+    /// The error that has stopped the replica for good.
+    #[doc(hidden)]
+    pub fn failure(&self) -> Option<&Exit> {
+        self.handle.shared.failure.get()
     }
 
     /// The term in which this node is leading.

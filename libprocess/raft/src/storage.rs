@@ -1,4 +1,4 @@
-//! The durable state of a replica: the files `log`, `wal`, `snapshot` and `layouts`, or memory.
+//! The durable state of a replica: the files `log`, `wal`, `watermark`, `snapshot` and `layouts`, or memory.
 //!
 //! Reads of the log are served from memory. Writes are collected there, and [`Store::write_batches`] commits all that are
 //! pending with one sync. A node belongs to a group if and only if it has a snapshot.
@@ -13,14 +13,21 @@ mod wal;
 
 use std::{
     collections::BTreeMap,
-    io,
+    io::{
+        self,
+        ErrorKind::{QuotaExceeded, ReadOnlyFilesystem, StorageFull},
+    },
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
 
 use libprocess::{
-    Node, journal,
+    Node,
+    journal::{
+        self,
+        watermark::{Position, Watermark},
+    },
     os::files::Disk,
     time::{millis, secs},
     wire::layout::Layouts,
@@ -54,11 +61,20 @@ pub(crate) struct Contents {
     image: Option<Image>,
 }
 
+impl Contents {
+    /// The current term and the last index.
+    fn end(&self) -> Position {
+        let last = self.entries.last_key_value().map(|(_, entry)| entry.id).or(self.state.purged);
+        (self.state.vote.map_or(0, |vote| vote.term), last.map_or(0, |last| last.index))
+    }
+}
+
 struct Directory {
     path: PathBuf,
     /// Holds the lock on the directory.
     disk: Arc<dyn Disk>,
     log: tokio::sync::Mutex<LogFiles>,
+    watermark: Watermark,
 }
 
 pub(crate) struct Store {
@@ -99,7 +115,9 @@ impl Store {
                 }
                 let layouts = journal::layouts::load(&*disk, path).await?;
                 let contents = Contents { state, entries, layouts, ..Contents::default() };
-                (Some(Directory { path: path.to_owned(), disk, log: log.into() }), Arc::new(Mutex::new(contents)))
+                let watermark = Watermark::open(disk.clone(), path).await?;
+                watermark.check(contents.end()).map_err(|why| Invalid::Damaged(why).at(&path.join(LOG)))?;
+                (Some(Directory { path: path.to_owned(), disk, log: log.into(), watermark }), Arc::new(Mutex::new(contents)))
             }
         };
         let store = Store {
@@ -147,15 +165,17 @@ impl Store {
         self.full.lock().values().next().cloned()
     }
 
-    /// Repeats `write` for as long as the disk is full.
+    /// Repeats `write` for as long as the disk is full or read-only.
     async fn until_space<F>(&self, file: &'static str, pause: Duration, write: impl Fn() -> F) -> io::Result<()>
     where
         F: Future<Output = io::Result<()>>,
     {
         loop {
             match write().await {
-                Err(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
-                    let cause = format!("{error}; writes resume when disk space is freed");
+                Err(error) if matches!(error.kind(), StorageFull | QuotaExceeded | ReadOnlyFilesystem) => {
+                    let remedy =
+                        if error.kind() == ReadOnlyFilesystem { "the disk is writable" } else { "disk space is freed" };
+                    let cause = format!("{error}; writes resume when {remedy}");
                     if self.full.lock().insert(file, cause.clone()).is_none() {
                         tracing::error!("{cause}");
                         self.full_changed.notify_one();

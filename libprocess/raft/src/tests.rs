@@ -2,6 +2,8 @@
 
 mod changed_types;
 mod chaos;
+mod conditions;
+mod damage;
 mod elections;
 mod example;
 mod files;

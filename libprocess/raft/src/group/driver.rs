@@ -84,8 +84,8 @@ impl Driver<'_> {
         } else {
             self.campaign(metrics, contact)
         };
-        // With a full disk, messages from the leader do not reach openraft and so do not wake this loop.
-        let poll = (!self.group.available()).then(|| now() + self.group.shared.config.heartbeat());
+        // With a full or stalled disk, messages from the leader do not reach openraft and so do not wake this loop.
+        let poll = (!self.group.can_take_over()).then(|| now() + self.group.shared.config.heartbeat());
         Ok([next, lease_end, poll].into_iter().flatten().min())
     }
 
@@ -118,7 +118,9 @@ impl Driver<'_> {
                 None if self.logged_leader.is_some() => 2 * heartbeat,
                 None => Duration::ZERO,
             };
-            Campaign { next: now() + delay + STAGGER * rank as u32, pause: STAGGER / 8, term }
+            // Healthy voters go first.
+            let handicap = if store.node.conditions().is_healthy() { Duration::ZERO } else { 2 * heartbeat };
+            Campaign { next: now() + delay + handicap + STAGGER * rank as u32, pause: STAGGER / 8, term }
         });
         if campaign.term != term {
             // Give the election of this term time to finish.

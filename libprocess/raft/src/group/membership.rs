@@ -5,13 +5,14 @@ use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use libprocess::{
     backoff,
+    conditions::Kind,
     time::{millis, mins},
 };
 use openraft::{BasicNode, ChangeMembers, errors::ClientWriteError};
 
 use super::Group;
 use crate::{
-    Error, Member,
+    Error, Member, Status,
     protocol::{Identity, Rejection},
     runtime::{now, race, sleep, timeout},
 };
@@ -37,19 +38,42 @@ impl Group {
         self.shared.status.get().members
     }
 
-    /// Promotes learners, replaces wiped members, and gives up leadership when the disk is full.
+    /// Promotes learners, and replaces wiped members.
     pub(super) async fn maintain_members(&self) -> Infallible {
         loop {
             let status = self.shared.status.until(|status| status.leading && status.members.len() > 1).await;
-            let result = match status.disk_full {
-                Some(_) => self.transfer(None).boxed().await,
-                None => race(self.repair().boxed(), self.deposed(status.term).map(Err)).await,
-            };
-            if let Err(error) = result {
+            let repair = async { if status.disk_full.is_some() { Ok(()) } else { self.repair().boxed().await } };
+            if let Err(error) = race(repair, self.deposed(status.term).map(Err)).await {
                 tracing::debug!("Raft membership maintenance will be retried: {error}");
             }
             sleep(self.shared.config.heartbeat()).await;
         }
+    }
+
+    /// Hands leadership to a healthy voter whenever this node is unhealthy.
+    pub(super) async fn resign_when_unhealthy(&self) -> Infallible {
+        let conditions = self.store.node.conditions();
+        loop {
+            let status = self.shared.status.until(|status| status.leading && status.members.len() > 1).await;
+            if (status.disk_full.is_some() || conditions.should_hand_over()) && self.can_elect_another(&status).await {
+                match self.transfer(None).boxed().await {
+                    Ok(()) => tracing::warn!("handed over the leadership, because this node is unhealthy"),
+                    Err(error) => tracing::debug!("this unhealthy node keeps the leadership for now: {error}"),
+                }
+            }
+            sleep(self.shared.config.heartbeat()).await;
+        }
+    }
+
+    /// A node that cannot write cannot vote for its successor, so the others need a quorum of their own.
+    async fn can_elect_another(&self, status: &Status) -> bool {
+        let conditions = self.store.node.conditions();
+        if status.disk_full.is_none() && !conditions.has(Kind::DiskStalled) && !conditions.has(Kind::DiskFailing) {
+            return true;
+        }
+        let voters = Vec::from_iter(status.members.iter().filter(|member| member.voter));
+        let quorum = voters.len() / 2 + 1;
+        self.probe(voters, quorum).await.len() == quorum
     }
 
     async fn repair(&self) -> Result<(), Error> {
@@ -79,6 +103,12 @@ impl Group {
             Some(ClientWriteError::ChangeMembershipError(error)) => Error::Refused(error.to_string()),
             _ => Error::NotLeader,
         })
+    }
+
+    /// Commits a membership entry that changes nothing.
+    pub(super) async fn repeat_membership(&self) -> Result<(), Error> {
+        let _changing = self.begin_change().await?;
+        self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await
     }
 
     /// Makes each learner that has caught up a voter, in place of any earlier voter at its address.
@@ -143,7 +173,7 @@ impl Group {
         let address = self.listed_as(address).await.unwrap_or_else(|_| address.to_owned());
         let id = self.admissible(&address).await?.id;
         if let Some(me) = self.members().iter().find(|member| member.id == self.id)
-            && self.probe(vec![me], 1).await.is_empty()
+            && !self.network.identify(&me.address).await.is_ok_and(|identity| identity.id == self.id)
         {
             return refuse(format!(
                 "the leader is a member as {}, but does not answer there; if it has moved, move it to its new address",

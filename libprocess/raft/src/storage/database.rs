@@ -43,6 +43,15 @@ pub(crate) struct HardState {
 /// Entries to write, or to delete if `None`.
 pub(super) type Changes = BTreeMap<u64, Option<Entry>>;
 
+/// When a transaction runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    /// A write waits for it, and may be stored nowhere else.
+    Foreground,
+    /// It moves writes from the write-ahead log, whose replay would notice that the transaction is gone.
+    Background,
+}
+
 #[derive(Default)]
 pub(super) struct Stored {
     pub(super) state: HardState,
@@ -140,10 +149,12 @@ impl File {
         table.iter()?.map(|row| Ok(row.map(|(key, value)| (key.value(), value.value().to_vec()))?)).collect()
     }
 
-    fn commit(&self, state: &HardState, generation: Option<u64>, changes: &Changes) -> Result<(), redb::Error> {
+    fn commit(&self, state: &HardState, generation: Option<u64>, changes: &Changes, mode: Mode) -> Result<(), redb::Error> {
         let mut slot = self.redb.lock();
         let redb = slot.take().map_or_else(|| self.connect(), Ok)?;
-        let transaction = redb.begin_write()?;
+        let mut transaction = redb.begin_write()?;
+        // Without a second sync, redb takes damage to the last transaction for a torn write, and silently undoes it.
+        transaction.set_two_phase_commit(mode == Mode::Foreground);
         let mut table = transaction.open_table(TABLE)?;
         for (index, entry) in changes {
             match entry {
@@ -203,8 +214,16 @@ impl Database {
     }
 
     /// Starts one atomic, durable transaction.
-    pub(super) fn commit(&self, state: HardState, generation: Option<u64>, changes: Changes) -> Io<()> {
-        self.run(move |file| file.commit(&state, generation, &changes).map_err(|error| explain(&file.path, "write", error)))
+    pub(super) fn commit(&self, state: HardState, generation: Option<u64>, changes: Changes, mode: Mode) -> Io<()> {
+        self.run(move |file| {
+            let result =
+                file.commit(&state, generation, &changes, mode).map_err(|error| explain(&file.path, "write", error));
+            // Nothing reads this result before the next segment is full.
+            if let (Err(error), Mode::Background) = (&result, mode) {
+                tracing::error!("a checkpoint of the Raft log has failed: {error}");
+            }
+            result
+        })
     }
 
     /// Marks the file as cleanly closed, so that damage to its last transaction is not mistaken for a torn write.

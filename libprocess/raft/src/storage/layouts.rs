@@ -105,11 +105,11 @@ impl Store {
             return Ok(());
         }
         let path = layouts::path(&directory.path);
-        let text = self.contents.lock().layouts.to_string();
-        self.until_space("layouts", millis(500), || directory.disk.write_atomic(&path, text.clone().into_bytes())).await?;
+        let bytes = layouts::encode(&self.contents.lock().layouts);
+        self.until_space("layouts", millis(500), || directory.disk.write_atomic(&path, bytes.clone())).await?;
         // Another layout may have been recorded during the write.
         let mut contents = self.contents.lock();
-        contents.has_unsaved_layouts = contents.layouts.to_string() != text;
+        contents.has_unsaved_layouts = layouts::encode(&contents.layouts) != bytes;
         Ok(())
     }
 }

@@ -15,7 +15,10 @@ use openraft::{
 use tokio::sync::oneshot;
 
 use super::{LOG, Store, database::Changes};
-use crate::types::{Entry, Types};
+use crate::{
+    runtime::race,
+    types::{Entry, Types},
+};
 
 /// Appends wait for the disk when this many bytes are pending.
 const MAX_PENDING_BYTES: usize = 32 << 20;
@@ -34,6 +37,11 @@ pub(super) struct Batch {
 impl Store {
     /// Commits pending changes until a write fails.
     pub(crate) async fn write_batches(&self) -> io::Error {
+        let Some(directory) = &self.directory else { return self.commit_pending().await };
+        race(self.commit_pending(), async { match directory.watermark.run(&self.node).await {} }).await
+    }
+
+    async fn commit_pending(&self) -> io::Error {
         loop {
             self.flush_wanted.notified().await;
             if self.pending.lock().callbacks.is_empty() {
@@ -42,13 +50,18 @@ impl Store {
             let batch = mem::take(&mut *self.pending.lock());
             if let Some(directory) = &self.directory {
                 let state = self.contents.lock().state.clone();
+                let end = self.contents.lock().end();
                 if let Err(error) = self.save_layouts().await {
                     return error;
                 }
-                let commit = || async { directory.log.lock().await.commit(&state, &batch.changes).await };
+                let commit = || async {
+                    directory.watermark.allow(end).await?;
+                    directory.log.lock().await.commit(&state, &batch.changes).await
+                };
                 if let Err(error) = self.until_space(LOG, millis(500), commit).await {
                     return error;
                 }
+                directory.watermark.advance(end);
             }
             batch.callbacks.into_iter().for_each(|callback| callback());
         }
@@ -70,7 +83,9 @@ impl Store {
         match &self.directory {
             Some(directory) if self.disk_full().is_none() => {
                 directory.log.lock().await.close();
-                self.flush().await
+                self.flush().await?;
+                directory.watermark.save().await;
+                Ok(())
             }
             _ => Ok(()),
         }

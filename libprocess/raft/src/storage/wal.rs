@@ -19,7 +19,7 @@ use libprocess::{
 
 use super::{
     LOG,
-    database::{Changes, Database, HardState, Stored},
+    database::{Changes, Database, HardState, Mode, Stored},
     file,
     format::{self, Invalid},
 };
@@ -88,6 +88,9 @@ impl LogFiles {
             files.since_checkpoint =
                 replay(generation, &bytes, &mut stored.state).map_err(|invalid| invalid.at(&files.path))?;
             apply(&files.since_checkpoint, &mut stored.entries);
+            // A torn batch looks like the remains of an earlier generation, so every replay may be a cut.
+            let last_index = stored.entries.keys().next_back();
+            tracing::info!(file = %files.path.display(), last_index, "replayed the log after a crash, without any torn last write");
         }
         Ok((files, stored))
     }
@@ -147,7 +150,7 @@ impl LogFiles {
     async fn start_checkpoint(&mut self, state: HardState, generation: u64) -> io::Result<()> {
         self.finish_background().await?;
         let changes = mem::take(&mut self.since_checkpoint);
-        let result = self.database.commit(state, Some(generation), changes.clone());
+        let result = self.database.commit(state, Some(generation), changes.clone(), Mode::Background);
         self.background = Some(Checkpoint { changes, result });
         self.generation = Some(generation);
         Ok(())
@@ -164,7 +167,7 @@ impl LogFiles {
 
     async fn checkpoint(&mut self, state: &HardState, generation: Option<u64>) -> io::Result<()> {
         self.finish_background().await?;
-        self.database.commit(state.clone(), generation, self.since_checkpoint.clone()).await?;
+        self.database.commit(state.clone(), generation, self.since_checkpoint.clone(), Mode::Foreground).await?;
         self.since_checkpoint.clear();
         self.generation = generation;
         Ok(())
