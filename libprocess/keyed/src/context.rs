@@ -52,6 +52,7 @@ impl<A: Actor<Message: Wire>> KeyedContext<A::Message> for Context<A> {
                 (encoded, None) => encoded.map_err(|cause| error(format!("cannot encode the reminder: {cause}")))?,
                 (_, Some(_)) => return Err(error("a reminder cannot hold a Reply; use a message without one")),
             };
+            libprocess::check_round_trip::<A::Message>(&bytes).map_err(error)?;
             Storage::of(self)?.remind(name?, due, bytes).await
         })
     }

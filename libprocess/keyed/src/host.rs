@@ -7,9 +7,13 @@ mod peers;
 mod placement;
 mod replicas;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, convert::Infallible, path::PathBuf, sync::Arc, time::Duration};
 
-use libprocess::{Phase, prelude::*};
+use libprocess::{
+    Phase,
+    conditions::{self, Monitor},
+    prelude::*,
+};
 use libprocess_raft::StateMachine;
 use serde_bytes::ByteBuf;
 
@@ -54,6 +58,8 @@ pub(crate) struct Host {
     peers: Peers,
     /// For how long some partition has had no leader.
     time_without_leader: Duration,
+    /// One of the node's conditions, which the partitions that it leads show.
+    condition: Option<String>,
     is_stopping: bool,
     /// The node's shutdown, and when it may go on.
     shutdown: Option<(Reply<()>, Duration)>,
@@ -75,6 +81,7 @@ impl Actor for Host {
             seeds,
             peers: Peers::new(&keyed),
             time_without_leader: Duration::ZERO,
+            condition: None,
             is_stopping: false,
             shutdown: None,
             keyed,
@@ -85,12 +92,20 @@ impl Actor for Host {
         ctx.join(host.peers.group.clone()).await?;
         ctx.join_shutdown(Phase::StopAccepting, Message::Stop);
         ctx.every(POLL_INTERVAL, Key("tick"), || Message::Tick);
+        ctx.pipe(watch_disk(ctx.node(), host.keyed.directory()), |never| match never {});
         Ok(host)
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match message {
-            Message::Request(ToHost::Report(reply)) => reply.send(self.peers.own().clone()),
+            Message::Request(ToHost::Report(reply)) => {
+                let mut report = self.peers.own().clone();
+                // No leader picks a successor that cannot read the partition.
+                if !ctx.node().conditions().is_healthy() {
+                    report.readable.clear();
+                }
+                reply.send(report);
+            }
             Message::Request(ToHost::Locate(formats, reply)) => reply.send(self.locate(&formats)),
             Message::Request(ToHost::Export(partition, reply)) => self.export(partition, reply, ctx),
             Message::Reported(address, result) => self.peers.on_report(address, result, ctx.clock().now()),
@@ -125,9 +140,19 @@ impl Actor for Host {
     }
 }
 
+/// Runs beside the host, whose handlers may wait for the disk.
+async fn watch_disk(node: Node, directory: PathBuf) -> Infallible {
+    let mut monitor = Monitor::new(node.clone(), Some(directory), &[]);
+    loop {
+        node.sleep(conditions::TICK).await;
+        monitor.tick();
+    }
+}
+
 impl Host {
     async fn tick(&mut self, ctx: &mut Context<Self>) -> Result<(), Exit> {
         let now = ctx.clock().now();
+        self.condition = ctx.node().conditions().list().pop().map(|condition| condition.message);
         self.peers.set_own(self.report(), ctx);
         self.peers.poll(ctx);
         self.record_leaders();

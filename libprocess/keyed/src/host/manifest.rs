@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeSet, io, path::PathBuf};
 
-use libprocess::{os::files::Disk, prelude::*};
+use libprocess::{
+    os::files::{Disk, checked_json},
+    prelude::*,
+};
 
 use super::{Host, Overview};
 use crate::{backup, formats::Formats, keyed::KeyedType};
@@ -78,19 +81,21 @@ impl Manifest {
     }
 
     fn parse(bytes: &[u8]) -> Result<Manifest, String> {
-        let damaged = |error| format!("manifest.json is damaged ({error}); replace the instance, or restore a backup");
-        let value: serde_json::Value = serde_json::from_slice(bytes).map_err(damaged)?;
+        let damaged =
+            |error: io::Error| format!("manifest.json is damaged ({error}); replace the instance, or restore a backup");
+        checked_json::verify(bytes).map_err(damaged)?;
+        let value: serde_json::Value = serde_json::from_slice(bytes).map_err(|error| damaged(error.into()))?;
         if value["format"] != FORMAT {
             return Err(format!(
                 "it has format {}, and this release reads {FORMAT}; use the release that wrote it",
                 value["format"]
             ));
         }
-        serde_json::from_value(value).map_err(damaged)
+        serde_json::from_value(value).map_err(|error| damaged(error.into()))
     }
 
     pub(super) async fn save(&self, disk: &dyn Disk, keyed: &KeyedType) -> io::Result<()> {
-        disk.write_atomic(&path(keyed), serde_json::to_vec_pretty(self)?).await
+        disk.write_atomic(&path(keyed), checked_json::encode(self)?).await
     }
 }
 
@@ -113,7 +118,11 @@ impl Host {
             match manifest.save(&*ctx.disk(), &self.keyed).await {
                 Ok(()) => self.manifest = manifest,
                 // The replicas report it, and the next tick tries again.
-                Err(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {}
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::ReadOnlyFilesystem
+                    ) => {}
                 Err(error) => return Err(error.into()),
             }
         }

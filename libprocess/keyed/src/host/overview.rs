@@ -103,7 +103,13 @@ impl Host {
                 bytes: state.bytes(),
                 active: partition.tenure().map_or(0, |tenure| tenure.active.load(Relaxed)),
                 reminders: state.reminders.iter().len() as u64,
-                problem: state.formats.check(self.keyed.types).err().or(status.disk_full).or(nearly_full),
+                problem: state
+                    .formats
+                    .check(self.keyed.types)
+                    .err()
+                    .or(status.disk_full)
+                    .or(self.condition.clone())
+                    .or(nearly_full),
             }
         })
     }

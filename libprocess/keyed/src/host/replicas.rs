@@ -55,6 +55,8 @@ impl Host {
             .directory(self.replica_directory(number))
             .discover_peers()
             .share_thread()
+            .trust_commands()
+            .compare_states()
             .named(member_name(self.instance), move |member| addresses.lock().get(&instance_of(member)?).copied())
             .election_timeout(self.keyed.config.election_timeout)
             .snapshot_every(SNAPSHOT_EVERY);

@@ -176,3 +176,49 @@ fn format_1_opens() {
     }
     assert_eq!(["", "1", "17", "anna"].map(|key| protocol::partition_of(key, 256)), [0, 11, 149, 210]);
 }
+
+#[test]
+fn stalled_instance_hands_over_its_partitions() {
+    simulate(few_seeds(), async |sim| {
+        let (program, keys) = Program::running(&sim, 3, two_partitions()).await;
+        fill(&keys).await;
+        let stalled = program.leader_of("1");
+        sim.disk(&program.node(stalled)).stall(true);
+        // Long enough for an attempt to balance the leaders.
+        for pause in [10, 35] {
+            program.wait(secs(pause)).await;
+            let seen = program.site((stalled + 1) % 3).started.lock()["account"].keyed.describe();
+            let leaders = [0, 1].map(|partition| &seen["partitions"][partition]["leader"]);
+            assert!(leaders.iter().all(|leader| leader.is_number() && **leader != stalled), "{seen}");
+            assert_eq!(call(&keys, "1", Action::Add(0)).await, Ok(1));
+        }
+        sim.disk(&program.node(stalled)).stall(false);
+        program.ready().await;
+        assert_filled(&program, &keys).await;
+    });
+}
+
+#[test]
+fn damaged_instance_starts_whole_or_can_be_replaced() {
+    let files = ["manifest.json", "0/log", "0/wal", "0/snapshot", "0/layouts", "0/watermark"];
+    simulate(seeds(36).quick(2).once(), async |sim| {
+        let (program, keys) = Program::running(&sim, 3, Config::new().partitions(1)).await;
+        fill(&keys).await;
+        program.wait(secs(1)).await;
+        if sim.random().below(2) == 0 {
+            program.stop(0).await;
+        } else {
+            program.crash(0);
+        }
+        let directory = program.site(1).started.lock()["account"].keyed.directory();
+        let what = sim.disk(&program.node(0)).damage(&directory.join(files[sim.seed() as usize % files.len()]));
+        if let Err(error) = program.start(0).await {
+            assert!(error.to_string().contains("is damaged"), "{what}: {error}");
+            program.wipe(0).await;
+            program.start(0).await.unwrap();
+        }
+        program.ready().await;
+        program.stop(1).await;
+        assert_filled(&program, &keys).await;
+    });
+}
