@@ -389,6 +389,7 @@ impl Known {
             Fact::AgentUpdated { id, facts, total } => allocator.update_agent(&id, Some(*facts), Some(total)),
             Fact::AgentActive { id, active: true } => allocator.activate_agent(&id),
             Fact::AgentActive { id, active: false } => allocator.deactivate_agent(&id),
+            Fact::AgentExcluded { id, excluded } => allocator.exclude_agent(&id, excluded),
             Fact::AgentRemoved { id } => allocator.remove_agent(&id),
             Fact::FrameworkAdded { id, subscription, active } => allocator.add_framework(&id, &subscription, [], active),
             Fact::FrameworkUpdated { id, subscription } => allocator.update_framework(&id, &subscription),

@@ -169,7 +169,7 @@ impl Config {
         Ok(Some(zookeeper::Settings { url, session_timeout, quorum, hostname, domain }))
     }
 
-    fn peers(&self) -> Result<Vec<String>, String> {
+    pub(crate) fn peers(&self) -> Result<Vec<String>, String> {
         match (&self.masters, &self.zk) {
             (Some(list), _) => Config::parse_list("--masters", list),
             // `/etc/mesos/zk` also tells the agents where the masters are. One entry names this master, under any address.

@@ -3,6 +3,7 @@
 //! ```text
 //!  control (one_for_one), on every master
 //!  ├─ raft          replicates the registry and framework state
+//!  ├─ conditions    /ready; watches this master's disk, clock and central actors
 //!  ├─ fencing       stops this master if the cluster was recovered without it
 //!  ├─ admin         /master/masters, /master/registry/backup
 //!  ├─ files         /files
@@ -34,6 +35,7 @@
 //! | What survives a failover? | `replicated.rs` |
 //! | How is a registry migrated, restored or recovered? | `work_dir.rs`, `fencing.rs`, `master/terms.rs` |
 //! | When is an agent unreachable? | `master/pings.rs`, `master/removals.rs` |
+//! | When is an agent excluded from offers? | `master/health.rs` |
 //! | What happens to the tasks of an agent that returns? | `master/returns.rs` |
 //! | How is the allocator kept up to date? | `allocator/facts.rs`, `master/recover.rs` |
 //!
@@ -47,6 +49,7 @@
 mod access;
 mod allocator;
 mod backups;
+mod conditions;
 mod config;
 mod fencing;
 mod flags;
@@ -113,7 +116,7 @@ pub async fn start_with(node: &Node, config: Config) -> Result<Supervisor, Exit>
 async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Result<(), Exit> {
     let flags = config.flags().clone();
     let work_dir = flags.work_dir.clone().map(|path| WorkDir::new(node, path));
-    let mut raft = config.raft().on_network_thread();
+    let mut raft = config.raft().on_network_thread().trust_commands().compare_states();
     let mut recovered_cluster = None;
     if let Some(work_dir) = &work_dir {
         raft = raft.directory(work_dir.raft());
@@ -131,7 +134,16 @@ async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Re
     if config.policy.is_initialised {
         mesos_access::security::Security::of(node).require_users();
     }
-    let replica = Replica::start(node, control, "raft", raft).await?;
+    let replica = Replica::start(node, control, "raft", raft).await;
+    if let Err(error) = &replica {
+        conditions::announce_failure(node, &config.peers().unwrap_or_default(), error).await;
+    }
+    let replica = replica?;
+    let members = conditions::MemberConditions::default();
+    let args = conditions::Args { replica: replica.clone(), work_dir: flags.work_dir.clone(), members: members.clone() };
+    // An actor that blocks its thread must not stop the one that watches it.
+    let watcher = control.child::<conditions::Watcher>(mesos_protocol::messages::conditions::ACTOR, args).pinned();
+    watcher.start().await.map_err(start_failure)?;
     // Before the other routes, which the policy guards.
     let enforcing_agents = access::agents::EnforcingAgents::new(node.address());
     let args = access::Args {
@@ -146,7 +158,12 @@ async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Re
         control.child::<fencing::Fencing>(fencing::ACTOR, args).start().await.map_err(start_failure)?;
     }
     // Encoding a backup blocks its thread.
-    control.child::<http::admin::Admin>("admin", replica.clone()).blocking().start().await.map_err(start_failure)?;
+    control
+        .child::<http::admin::Admin>("admin", (replica.clone(), members))
+        .blocking()
+        .start()
+        .await
+        .map_err(start_failure)?;
     control.child::<http::files::Files>("files", ()).start().await.map_err(start_failure)?;
     let args = (config.uploads.settings(flags.work_dir.as_deref()), replica.clone());
     control.child::<uploads::Server>(mesos_protocol::uploads::ACTOR, args).spread().start().await.map_err(start_failure)?;

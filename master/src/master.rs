@@ -15,6 +15,7 @@ mod calls;
 mod drain;
 mod executors;
 mod frameworks;
+mod health;
 mod launch;
 mod maintenance;
 mod offers;
@@ -36,7 +37,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::time::Duration;
 
-use libprocess::{Address, collections::LookupMap};
+use libprocess::{Address, collections::LookupMap, conditions::Kind};
 use mesos_allocator::AgentFacts;
 use mesos_allocator::constraints::PatternLimits;
 use mesos_protocol::ids::{AgentId, ClusterId, FrameworkId, InvalidId, OfferId, OperationId, Term, UpdateUuid};
@@ -51,7 +52,7 @@ use crate::allocator::{Allocation, Fact};
 use crate::metrics::Metrics;
 use crate::operator::Refusal;
 use crate::registrar::registry::Change;
-use crate::state::{Agent, State, TaskKey};
+use crate::state::{Agent, Health, State, TaskKey};
 
 /// Settings that are fixed while this master leads, except that the term may rise.
 #[derive(Clone, Debug)]
@@ -158,6 +159,8 @@ pub(crate) enum Timer {
     Eviction(TaskKey),
     /// A graceful drain reaches its deadline.
     Drain(AgentId),
+    /// An agent has not repeated the report of its conditions.
+    Conditions(AgentId),
     /// `--agent_removal_rate_limit` allows the next removal.
     RemovalPermit,
     /// Some agents are due for a ping.
@@ -176,6 +179,7 @@ impl fmt::Display for Timer {
             Timer::InverseOffer(_, id) => write!(f, "inverse offer {id}"),
             Timer::Eviction((framework, task)) => write!(f, "eviction of {framework}/{task}"),
             Timer::Drain(id) => write!(f, "drain of {id}"),
+            Timer::Conditions(id) => write!(f, "conditions of {id}"),
             Timer::RemovalPermit => f.write_str("removal permit"),
             Timer::Pings => f.write_str("pings"),
             Timer::Allocation => f.write_str("allocation"),
@@ -237,6 +241,10 @@ pub(crate) struct Master {
     finishing_drains: BTreeSet<AgentId>,
     /// Deactivated agents by host name and port, so that a new id inherits the setting.
     deactivated_hosts: BTreeMap<(String, u16), AgentId>,
+    /// `--ignored_agent_conditions`.
+    pub(crate) ignored_conditions: Vec<Kind>,
+    /// The excluded agents that count against the limit.
+    limited_exclusions: BTreeSet<AgentId>,
     /// Tasks that are being killed for a guarantee.
     revoking: BTreeSet<TaskKey>,
     /// Revocation plans from before this fact are stale.
@@ -265,6 +273,7 @@ impl Master {
             Timer::InverseOffer(framework, id) => self.rescind_inverse(&framework, id),
             Timer::Eviction(task) => self.on_eviction_due(task),
             Timer::Drain(id) => self.apply_activation(&id),
+            Timer::Conditions(id) => self.set_health(&id, Health::default()),
             Timer::RemovalPermit => self.on_removal_permit(),
             Timer::Pings => self.on_pings_due(),
             Timer::Allocation => self.offer_some(),
@@ -305,6 +314,7 @@ impl Master {
             used.entry(offer.framework.clone()).or_default().add(&offer.resources);
         }
         let (active, unavailability) = (agent.is_active(), agent.unavailability);
+        let excluded = agent.health.is_excluded();
         self.fact(added(id, agent, used.into_iter().collect()));
         let fed_at = self.facts;
         if let Some(agent) = self.state.agents.get_hidden_mut(id) {
@@ -312,6 +322,9 @@ impl Master {
         }
         if unavailability.is_some() {
             self.fact(Fact::Unavailability { id: id.clone(), unavailability });
+        }
+        if excluded {
+            self.fact(Fact::AgentExcluded { id: id.clone(), excluded });
         }
         if !active {
             self.fact(Fact::AgentActive { id: id.clone(), active: false });

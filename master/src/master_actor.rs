@@ -26,7 +26,7 @@ use libprocess::http::{Access, Request, Response};
 use libprocess::prelude::*;
 use libprocess::{Phase, Room};
 use mesos_protocol::ids::{AgentId, FrameworkId, UpdateUuid};
-use mesos_protocol::messages::{master_agent, master_scheduler, operations};
+use mesos_protocol::messages::{conditions, master_agent, master_scheduler, operations};
 
 use crate::access::agents::EnforcingAgents;
 use crate::access::log::CommitError;
@@ -97,6 +97,8 @@ pub(crate) enum Message {
     FrameworkLost(FrameworkId, Address),
     /// Whether an agent has understood the launch of these tasks with secrets.
     SecretsProbed(AgentId, Vec<crate::state::TaskKey>, Result<(), AskError>),
+    /// An agent's health.
+    Conditions(Sender, conditions::Report),
     /// An agent's resources and operations.
     Report(Sender, operations::Report),
     /// A call of the operator API that writes, or that reads roles, quota, weights, operations or maintenance.
@@ -223,6 +225,7 @@ impl Actor for Leader {
         // agent.
         ctx.port_for(&[Role::Master, Role::Agent], |sender, message| Message::Agent { sender, message });
         ctx.port_for(&[Role::Master, Role::Agent], Message::Report);
+        ctx.port_for(&[Role::Master, Role::Agent], Message::Conditions);
         ctx.port_for(&[Role::Master, Role::Agent], Message::Executors);
         ctx.port_for(&[Role::Master, Role::Framework, Role::Operator], |sender, message| Message::Scheduler {
             sender,
@@ -283,6 +286,9 @@ impl Actor for Leader {
             Message::Scheduler { sender, message, verified } => self.on_scheduler(&sender, verified, message),
             Message::HttpScheduler(call, reply) => reply.send(self.on_http_scheduler(*call, ctx)),
             Message::SecretsProbed(id, tasks, outcome) => self.on_secrets_probed(&id, tasks, outcome),
+            Message::Conditions(sender, conditions::Report { agent_id, conditions, reply }) => {
+                reply.send(self.master.on_conditions(sender.address, &agent_id, conditions));
+            }
             Message::Report(sender, report) => {
                 if let Some(from) = sender.pid {
                     self.master.on_report(&from.address(), report);
@@ -307,6 +313,7 @@ impl Actor for Leader {
             }
             Message::HeartbeatDue => self.on_heartbeat_due(),
             Message::InvitationsDue => self.on_invitations_due(ctx),
+            Message::RegistryGcDue if ctx.node().conditions().confirmed_time().is_none() => {}
             Message::RegistryGcDue => self.master.on_registry_gc_due(),
             Message::LevelsDue => {
                 self.publisher.update(&mut self.master.state);

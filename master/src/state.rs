@@ -23,7 +23,7 @@ use mesos_protocol::task::Task;
 
 use crate::registrar::policy::{Machine, Policy};
 
-pub(crate) use agent::{Agent, Executor, Ghost, PingSlot, TaskKey};
+pub(crate) use agent::{Agent, Exclusion, Executor, Ghost, Health, PingSlot, TaskKey};
 pub(crate) use framework::{Active, Framework, Wants};
 pub(crate) use operations::{Stage, TrackedOperation, supports_operations};
 pub(crate) use tracked::{History, IdMap, TrackedMap, keep};

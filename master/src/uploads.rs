@@ -19,6 +19,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use libprocess::conditions::{Condition, Kind};
 use libprocess::http::{Request, Response};
 use libprocess::prelude::*;
 use mesos_access::Approver;
@@ -81,7 +82,6 @@ pub(crate) struct Server {
     peer_requests: Slots,
     /// The last Raft term in which this master was seen to lead.
     led_term: Option<u64>,
-    missing_files: usize,
 }
 
 impl Actor for Server {
@@ -107,7 +107,6 @@ impl Actor for Server {
             downloads: Slots::new("downloads in progress", MAX_RUNNING),
             peer_requests: Slots::new("requests of other masters in progress", MAX_RUNNING),
             led_term: None,
-            missing_files: 0,
         })
     }
 
@@ -145,10 +144,9 @@ impl Actor for Server {
             }
             Message::RepairDue => ctx.pipe(async move { store.repair().await }, Message::Repaired),
             Message::Repaired(errors) => {
-                if errors.len() > self.missing_files {
-                    tracing::warn!(files = errors.len(), "this master lacks uploads: {}", errors[0]);
-                }
-                self.missing_files = errors.len();
+                let message =
+                    errors.first().map(|first| format!("it lacks {} of the uploaded files: {first}", errors.len()));
+                ctx.node().conditions().set("uploads", message.map(|message| Condition::new(Kind::UploadsMissing, message)));
                 ctx.after(MAINTENANCE_INTERVAL, REPAIR, Message::RepairDue);
             }
         }

@@ -118,8 +118,17 @@ impl Server {
     }
 
     fn commit(&mut self, ctx: &mut Context<Self>) {
-        let now = ctx.clock().since_epoch().as_secs();
+        let Some(now) = ctx.node().conditions().confirmed_time().map(|time| time.as_secs()) else {
+            // The agents repeat their reports.
+            self.queue.clear();
+            self.queued_rows = 0;
+            return;
+        };
+        // A single master confirms any clock, so nothing expires before an agent has reported such a time too.
+        let hours = self.queue.iter().flat_map(|submit| &submit.report.rows).map(|row| row.hour);
+        let reported_time = now.min(hours.max().unwrap_or(0).saturating_add(HOUR));
         let mut batch = Batch::new(now);
+        batch.reported_time = reported_time;
         let mut replies = Vec::new();
         while !batch.is_full()
             && let Some(Submit { report, reply }) = self.queue.pop_front()
@@ -128,7 +137,7 @@ impl Server {
             self.replica.read(|state| batch.add(&state.store, &report));
             replies.extend(reply);
         }
-        let mut expired = self.replica.read(|state| records::expired_rows(&state.store, now));
+        let mut expired = self.replica.read(|state| records::expired_rows(&state.store, reported_time));
         if now.abs_diff(self.swept_at) >= HOUR {
             self.swept_at = now;
             expired.extend(self.replica.read(|state| batch.expired_receipts(&state.store)));

@@ -35,7 +35,7 @@ pub(crate) use ranked::RankedSet;
 pub(crate) use totals::{SCALARS, TaskCounts, Totals};
 
 use crate::registrar::policy::Drain;
-use crate::state::Offer;
+use crate::state::{Health, Offer};
 
 #[derive(Clone, Default)]
 pub(crate) struct View {
@@ -71,6 +71,7 @@ pub(crate) struct AgentView {
     pub(crate) registered_at: Duration,
     pub(crate) reregistered_at: Option<Duration>,
     pub(crate) deactivated: bool,
+    pub(crate) health: Health,
     pub(crate) drain: Option<Drain>,
     pub(crate) unavailability: Option<Unavailability>,
     pub(crate) inverse_offers: Vec<InverseOffer>,

@@ -29,6 +29,8 @@ macro_rules! precompiled_codec {
 
 pub mod agent_executor;
 pub mod authentication;
+#[doc(hidden)]
+pub mod conditions;
 pub mod executors;
 pub mod leadership;
 pub mod master_agent;

@@ -95,6 +95,7 @@ pub(crate) struct Args {
     pub checkpoint: Option<Pid<checkpoint::Message>>,
     /// Folder of sandboxes.
     pub work_dir: PathBuf,
+    pub registration: crate::conditions::Registration,
     /// The agent's description, without an id.
     pub info: Arc<AgentInfo>,
     pub host: Host,
@@ -141,6 +142,8 @@ pub(crate) enum Message {
     Committed(bool),
     /// The journal cannot write for this reason, and keeps trying.
     Stalled(String),
+    /// The disk hangs, and launches should not wait for it any longer.
+    DiskHangs,
     /// Time to ask again for a container whose actor has failed.
     Reattach(ContainerId),
     /// An operation or another command from the master.
@@ -324,6 +327,7 @@ impl Actor for Agent {
             Message::Committed(true) => self.on_committed(ctx),
             Message::Committed(false) => return Err(Exit::failed("the checkpoint actor has failed")),
             Message::Stalled(cause) => self.on_stalled(cause),
+            Message::DiskHangs => self.on_disk_hangs(ctx),
             Message::Reattach(container_id) => self.launch_container(&container_id, ctx),
             Message::Found(found) => self.on_found(found, ctx),
             Message::Command(sender, command) => self.on_command(&sender, command, ctx),

@@ -36,7 +36,12 @@ impl Actor for GarbageCollector {
             Message::Collect => {
                 let flags = self.flags;
                 let gauge = ctx.node().metrics().gauge(MAX_AGE_METRIC);
+                let node = ctx.node();
                 let max_age = Box::new(move |usage| {
+                    // A wrong clock can make every sandbox look old. Lack of space is a reason on any clock.
+                    if node.conditions().confirmed_time().is_none() && usage < 1.0 - flags.gc_disk_headroom {
+                        return Duration::MAX;
+                    }
                     let age = max_age(flags, usage);
                     gauge.set(age.as_secs_f64());
                     age

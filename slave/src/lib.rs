@@ -1,7 +1,7 @@
 //! The agent: offers the resources of a machine and runs tasks on it.
 //!
 //! ```text
-//!  agent node (one_for_all): checkpoint, status_updates, containers, gc, usage, agent, task-nodes
+//!  agent node (one_for_all): checkpoint, status_updates, containers, gc, usage, agent, agent-conditions, task-nodes
 //!
 //!              doors   ┌────────────────────────────┐ Launch, Destroy     ┌───────────────┐
 //!   master ───────────▶│ agent                      │────────────────────▶│ containerizer │─▶ container(id)
@@ -25,6 +25,7 @@
 //! | What happens after a restart? | `agent/recover.rs` |
 //! | How does a task's actor node reach the master? | `task_nodes.rs` |
 //! | How is usage measured and reported? | `usage.rs`, `agent/accounts.rs` |
+//! | How does the master learn of a bad disk or clock? | `conditions.rs` |
 //! | How are logs archived? | `archive.rs` |
 //! | What does the agent offer? | `resources.rs` |
 //! | How are idle resources lent and taken back? | `lending.rs` |
@@ -38,6 +39,7 @@ mod agent;
 mod api;
 mod archive;
 mod checkpoint;
+mod conditions;
 mod config;
 mod credential;
 mod environment;
@@ -148,10 +150,12 @@ async fn start_actors(node: &Node, config: Config, launcher: Arc<dyn Launcher>) 
         let usage = usage::start(&supervisor, args).await?;
         let (config, boot_id) = (config.clone(), host.system.boot_id());
         let lending = config.lending.clone();
+        let registration = conditions::Registration::default();
         let args = agent::Args {
             config,
             detector,
-            work_dir,
+            work_dir: work_dir.clone(),
+            registration: registration.clone(),
             info,
             boot_id,
             host,
@@ -163,6 +167,13 @@ async fn start_actors(node: &Node, config: Config, launcher: Arc<dyn Launcher>) 
             usage,
         };
         let agent = supervisor.child::<agent::Agent>("agent", args).start().await?;
+        // The agent of `mesos run` is the only one, so its task should fail rather than wait for another.
+        if durable {
+            let launch_timeout = flags.executor_registration_timeout;
+            let args = conditions::Args { agent: agent.clone(), registration, work_dir, launch_timeout };
+            supervisor.child::<conditions::Watcher>(conditions::ACTOR, args).pinned().start().await?;
+        }
+        node.conditions().serve_ready();
         lending::start(&supervisor, &lending, agent.clone(), sampler.clone()).await?;
         supervisor.child::<task_nodes::Relay>(mesos_protocol::messages::task_nodes::ACTOR, agent).start().await
     };

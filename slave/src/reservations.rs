@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::os::files::Disk;
+use libprocess::os::files::{Disk, checked_json};
 use mesos_containerizer::host::Volumes;
 use mesos_protocol::{
     ids::{AgentId, UpdateUuid},
@@ -22,6 +22,9 @@ use serde::{Deserialize, Serialize};
 
 const FILE: &str = "meta/resources.json";
 const VERSION: u64 = 1;
+/// A file that is deleted before a volume is destroyed, so that this can be recorded on a full disk.
+const BALLAST: &str = "meta/resources.ballast";
+const BALLAST_STEP: usize = 64 << 10;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Stored {
@@ -92,6 +95,7 @@ fn origin(resource: &Resource) -> Option<Resource> {
 }
 
 fn decode(bytes: &[u8]) -> Result<Stored, String> {
+    checked_json::verify(bytes).map_err(|error| error.to_string())?;
     let json: serde_json::Value = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
     match json["version"].as_u64() {
         Some(version) if version > VERSION => Err(format!("its version {version} needs a newer agent")),
@@ -169,6 +173,7 @@ impl Reservations {
             for volume in volumes {
                 self.stored.destroyed.insert(Directory::of(volume)?);
             }
+            self.disk.remove(&self.work_dir.join(BALLAST)).await?;
         }
         self.save().await
     }
@@ -186,6 +191,9 @@ impl Reservations {
             && let Err(error) = self.save().await
         {
             tracing::warn!(%error, "cannot checkpoint acknowledged operations");
+        }
+        if let Err(error) = self.renew_ballast().await {
+            tracing::debug!(%error, "cannot hold back disk space; retrying after the next operation");
         }
     }
 
@@ -215,7 +223,20 @@ impl Reservations {
 
     async fn save(&self) -> io::Result<()> {
         self.disk.create_dir_all(&self.work_dir.join("meta")).await?;
-        self.disk.write_atomic(&self.work_dir.join(FILE), serde_json::to_vec(&self.stored)?).await
+        self.disk.write_atomic(&self.work_dir.join(FILE), checked_json::encode(&self.stored)?).await
+    }
+
+    /// Holds back space for [`FILE`] while there are volumes.
+    async fn renew_ballast(&self) -> io::Result<()> {
+        if self.stored.resources.persistent_volumes().is_empty() {
+            return Ok(());
+        }
+        let path = self.work_dir.join(BALLAST);
+        let size = (2 * serde_json::to_vec(&self.stored)?.len()).next_multiple_of(BALLAST_STEP);
+        if self.disk.len(&path).await? < Some(size as u64) {
+            self.disk.write_atomic(&path, vec![1; size]).await?;
+        }
+        Ok(())
     }
 }
 

@@ -269,13 +269,14 @@ async fn load(node: &Node, file: &Path) -> Result<Ledger, Exit> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Ledger::default()),
         Err(error) => return Err(Exit::failed(format!("cannot read {}: {error}; repair or remove it", file.display()))),
     };
-    if serde_json::from_slice::<Header>(&bytes).is_ok_and(|header| header.version > ledger::VERSION) {
+    let verified = libprocess::os::files::checked_json::verify(&bytes);
+    if verified.is_ok() && serde_json::from_slice::<Header>(&bytes).is_ok_and(|header| header.version > ledger::VERSION) {
         return Err(Exit::failed(format!(
             "{} is from a newer release; upgrade the agent or remove the file",
             file.display()
         )));
     }
-    Ok(serde_json::from_slice(&bytes).unwrap_or_else(|error| {
+    Ok(verified.and_then(|()| Ok(serde_json::from_slice(&bytes)?)).unwrap_or_else(|error| {
         tracing::warn!(file = %file.display(), %error, "the file is damaged; its unreported usage is lost");
         Ledger::default()
     }))

@@ -106,7 +106,7 @@ impl Step {
         self.agents.is_watched_by_framework = is_watched;
     }
 
-    /// Whether a [listed](Self::watch_agents) agent is deactivated or draining.
+    /// Whether a [listed](Self::watch_agents) agent is deactivated, draining or unhealthy.
     pub fn is_agent_deactivated(&self, agent: &AgentId) -> bool {
         self.agents.get(agent).is_some_and(|agent| !agent.is_active)
     }

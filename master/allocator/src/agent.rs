@@ -73,6 +73,8 @@ pub(crate) struct Agent {
     pub(crate) id: AgentId,
     pub(crate) facts: Box<AgentFacts>,
     pub(crate) active: bool,
+    /// It is offered only to the roles that have an unused volume on it.
+    pub(crate) excluded: bool,
     pub(crate) total: Resources,
     /// Resources neither offered nor allocated. Never negative, and always includes all shared resources.
     pub(crate) free: Resources,
@@ -165,6 +167,7 @@ impl Agent {
             id,
             facts: Box::new(facts),
             active: true,
+            excluded: false,
             total: Resources::none(),
             free: Resources::none(),
             excess: false,

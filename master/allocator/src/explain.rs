@@ -131,7 +131,7 @@ pub struct Answer {
 /// Why an agent is not offered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
-    /// The agent is deactivated.
+    /// The agent is deactivated or unhealthy.
     AgentInactive,
     /// Its host name is not on the whitelist.
     NotWhitelisted,
@@ -320,7 +320,8 @@ impl Allocator {
     fn answer(&self, slot: Slot, asked: &Asked<'_>) -> Answer {
         let agent = &self.ledger.agents[slot];
         let plain = |reason| Answer { reason, until: None, missing: asked.wanted.clone() };
-        if !agent.active {
+        let has_no_volume = || asked.role.is_none_or(|role| self.begin_visit(slot, role, &[]).is_empty(agent));
+        if !agent.active || agent.excluded && has_no_volume() {
             return plain(Reason::AgentInactive);
         }
         if !self.may_be_offered(slot) {

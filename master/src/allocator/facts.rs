@@ -38,6 +38,8 @@ pub(crate) enum Fact {
         /// False stops offers.
         active: bool,
     },
+    /// An agent has become unhealthy, or has recovered.
+    AgentExcluded { id: AgentId, excluded: bool },
     /// An agent is gone, and all that was on it.
     AgentRemoved {
         /// The removed agent.
@@ -132,6 +134,7 @@ impl Fact {
             Fact::AgentAdded { id, .. }
             | Fact::AgentUpdated { id, .. }
             | Fact::AgentActive { id, .. }
+            | Fact::AgentExcluded { id, .. }
             | Fact::AgentRemoved { id }
             | Fact::Accepted { agent: id, .. }
             | Fact::Converted { agent: id, .. }
@@ -155,6 +158,7 @@ impl Fact {
         match (self, earlier) {
             (Fact::AgentRemoved { .. } | Fact::FrameworkRemoved { .. }, _)
             | (Fact::AgentUpdated { .. }, Fact::AgentUpdated { .. })
+            | (Fact::AgentExcluded { .. }, Fact::AgentExcluded { .. })
             | (Fact::AgentActive { .. }, Fact::AgentActive { .. })
             | (Fact::FrameworkUpdated { .. }, Fact::FrameworkUpdated { .. } | Fact::Suppressed { .. })
             | (Fact::FrameworkActive { .. }, Fact::FrameworkActive { .. })

@@ -24,6 +24,10 @@ pub(crate) struct PolicyFlags {
     #[arg(long, env = "MESOS_WHITELIST", value_name = "FILE")]
     whitelist: Option<String>,
 
+    /// Conditions in spite of which agents are offered: disk_full, disk_failing, disk_stalled, clock_wrong or actor_stuck.
+    #[arg(long, env = "MESOS_IGNORED_AGENT_CONDITIONS", value_name = "CONDITIONS", value_delimiter = ',')]
+    pub(crate) ignored_agent_conditions: Vec<libprocess::conditions::Kind>,
+
     /// Kill tasks of roles above their quota guarantee when a role below its guarantee wants offers.
     #[arg(long, env = "MESOS_REVOCATION", value_name = "BOOL", default_value_t = false,
           num_args = 0..=1, default_missing_value = "true", action = ArgAction::Set)]

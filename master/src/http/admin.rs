@@ -13,6 +13,7 @@ use serde_json::json;
 
 use super::redirect;
 use crate::access::log::check_joining;
+use crate::conditions::MemberConditions;
 use crate::config::host_port;
 use crate::replicated::{Replica, Replicated, backup_file};
 
@@ -49,20 +50,21 @@ pub(crate) enum Message {
 
 pub(crate) struct Admin {
     replica: Replica,
+    conditions: MemberConditions,
     running: usize,
 }
 
 impl Actor for Admin {
-    type Args = Replica;
+    type Args = (Replica, MemberConditions);
     type Message = Message;
 
-    async fn start(replica: Replica, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+    async fn start((replica, conditions): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.route("/master/masters", Access::Read, "the masters, with their role and replication lag", Message::List);
         ctx.route("/registrar(1)/registry", Access::Read, "this master's replica of the registry", Message::Registry);
         for (path, action, help) in ACTIONS {
             ctx.route(path, Access::Write, help, move |request, reply| Message::Run(action, request, reply));
         }
-        Ok(Admin { replica, running: 0 })
+        Ok(Admin { replica, conditions, running: 0 })
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
@@ -72,7 +74,9 @@ impl Actor for Admin {
                 reply.send(redirect::unserved(&request));
             }
             // Without a leader, this master's own view helps to find the cause.
-            Message::List(_, reply) if status.leading || status.leader.is_none() => reply.send(list(&status)),
+            Message::List(_, reply) if status.leading || status.leader.is_none() => {
+                reply.send(list(&status, &self.conditions))
+            }
             Message::Run(action, request, reply) if status.leading => self.run(action, request, reply, ctx),
             Message::List(request, reply) | Message::Run(_, request, reply) => {
                 reply.send(redirect::to_leader(&status, &request))
@@ -107,6 +111,7 @@ impl Admin {
         tracing::info!(target: "audit", ?action, address, to, caller = request.asked_by(), "operator request");
         self.running += 1;
         let (node, replica) = (ctx.node(), self.replica.clone());
+        let conditions = self.conditions.clone();
         let operation = async move {
             let joining = match action {
                 Action::Add => address.as_deref(),
@@ -126,7 +131,7 @@ impl Admin {
                 (Action::Transfer, address, None) => replica.transfer(address).await,
                 _ => return reply.send(Response::error(400, Body::expected(action))),
             };
-            reply.send(outcome.map_or_else(|error| failure(&error), |()| list(&replica.status())));
+            reply.send(outcome.map_or_else(|error| failure(&error), |()| list(&replica.status(), &conditions)));
         };
         ctx.on_own_time(|ctx| ctx.pipe(operation, |()| Message::Finished));
     }
@@ -157,15 +162,21 @@ impl Body {
     }
 }
 
-fn list(status: &Status) -> Response {
+fn list(status: &Status, conditions: &MemberConditions) -> Response {
     let describe = |member: &Member| {
         let role = match (member.leader, member.voter) {
             (true, _) => "leader",
             (false, true) => "follower",
             (false, false) => "learner",
         };
-        let id = format!("{:016x}", member.id);
-        json!({ "id": id, "address": member.address, "role": role, "lag": member.lag, "reachable": member.reachable })
+        json!({
+            "id": format!("{:016x}", member.id),
+            "address": member.address,
+            "role": role,
+            "lag": member.lag,
+            "reachable": member.reachable,
+            "conditions": conditions.lock().get(&member.address).cloned().unwrap_or_default(),
+        })
     };
     Response::json(&json!({
         "leader": status.leader,

@@ -163,6 +163,7 @@ impl<'a> Renderer<'a> {
             json!({
                 "pid": agent.address.clone().with_life(None).to_string(),
                 "agent_address": agent.address.node,
+                "unhealthy": agent.health.is_excluded().then_some(true),
                 "connected": agent.connected,
             })
         });

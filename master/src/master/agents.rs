@@ -188,6 +188,7 @@ impl Master {
         self.effect(Effect::Cancel(Timer::Reregister(id.clone())));
         self.effect(Effect::AgentDisconnected(id.clone()));
         self.stop_pinging(agent.ping_slot);
+        self.limited_exclusions.remove(id);
         self.fact(Fact::AgentRemoved { id: id.clone() });
         for framework in agent.holders() {
             self.state.index_holder(id, framework);

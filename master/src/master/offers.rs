@@ -115,6 +115,10 @@ impl Master {
         let connected = self.state.frameworks.get(&allocated.framework).filter(|framework| framework.connected);
         let framework = connected.filter(|framework| framework.info.roles.contains(&allocated.role))?;
         let agent = self.state.agents.get_hidden_mut(&allocated.agent).filter(|agent| agent.is_active())?;
+        // The allocator may have decided before it learned of the exclusion.
+        if agent.health.is_excluded() && !allocated.resources.iter().any(Resource::is_persistent_volume) {
+            return None;
+        }
         let id: OfferId = given(format!("{}-O{}", self.settings.master_id, self.offers_made))?;
         self.offers_made += 1;
         agent.offers.insert(id.clone());

@@ -52,6 +52,8 @@ impl Master {
             tickets: Default::default(),
             finishing_drains: BTreeSet::new(),
             deactivated_hosts,
+            ignored_conditions: Vec::new(),
+            limited_exclusions: BTreeSet::new(),
             revoking: BTreeSet::new(),
             replan_at: 0,
             removals: Default::default(),

@@ -94,6 +94,7 @@ impl Leader {
         });
         let (flags, master) = (&self.args.policy, &mut self.master);
         let agents = master.state.recovered.len() as f64;
+        master.ignored_conditions.clone_from(&flags.ignored_agent_conditions);
         master.removals.interval = flags.agent_removal_rate_limit;
         master.removals.recovery_limit =
             flags.recovery_agent_removal_limit.map(|percent| (agents * percent / 100.0) as usize);
@@ -219,6 +220,10 @@ impl Leader {
             Action::Edit(edit) => {
                 edit.agent().map_or(Ok(()), |id| self.master.require_agent(id))?;
                 if let Edit::Reactivate(id) = &edit {
+                    if self.master.override_exclusion(id) {
+                        self.requests.finish(ticket, Ok(()), ctx);
+                        return Ok(());
+                    }
                     self.master.cancel_graceful_drain(id);
                 }
                 self.master.edit(edit, Some(ticket));

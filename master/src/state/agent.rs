@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use libprocess::Address;
+use libprocess::{Address, conditions::Condition};
 use mesos_allocator::InverseStatus;
 use mesos_protocol::agent::{AgentInfo, Unavailability};
 use mesos_protocol::executor::ExecutorInfo;
@@ -67,6 +67,34 @@ pub(crate) struct Agent {
     pub(crate) inverse_answers: BTreeMap<FrameworkId, InverseStatus>,
     /// Tasks that the master is killing, and why.
     pub(crate) evictions: BTreeMap<TaskKey, Reason>,
+    pub(crate) health: Health,
+}
+
+/// The conditions that an agent has reported, and their effect on its offers.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Health {
+    pub(crate) conditions: Vec<Condition>,
+    pub(crate) exclusion: Exclusion,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) enum Exclusion {
+    #[default]
+    None,
+    /// Excluded, because no task could start.
+    Unconditional,
+    /// Excluded as one of a limited number of agents.
+    WithinLimit,
+    /// Not excluded, because that number is reached.
+    OverLimit,
+    /// Not excluded, because an operator has reactivated it.
+    Overridden,
+}
+
+impl Health {
+    pub(crate) fn is_excluded(&self) -> bool {
+        matches!(self.exclusion, Exclusion::Unconditional | Exclusion::WithinLimit)
+    }
 }
 
 /// A custom or default executor that has not exited.
@@ -115,6 +143,7 @@ impl Agent {
             inverse_offers: BTreeMap::new(),
             inverse_answers: BTreeMap::new(),
             evictions: BTreeMap::new(),
+            health: Health::default(),
         }
     }
 

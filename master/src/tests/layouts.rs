@@ -2,10 +2,16 @@
 
 use libprocess::WireType;
 
+fn assert_traced(wire: &WireType) {
+    assert!(!wire.layout().unwrap().text().contains("(unknown)"), "{}", wire.name());
+}
+
 #[test]
 fn types_have_a_layout() {
-    WireType::of::<crate::replicated::Command>().layout().unwrap();
-    WireType::of::<crate::fencing::Request>().layout().unwrap();
-    WireType::of::<mesos_access::messages::Request>().layout().unwrap();
-    WireType::of::<mesos_access::secrets::messages::ToAgent>().layout().unwrap();
+    assert_traced(WireType::of::<crate::replicated::Command>());
+    assert_traced(WireType::of::<crate::conditions::Request>());
+    assert_traced(WireType::of::<mesos_protocol::messages::conditions::Report>());
+    assert_traced(WireType::of::<crate::fencing::Request>());
+    assert_traced(WireType::of::<mesos_access::messages::Request>());
+    assert_traced(WireType::of::<mesos_access::secrets::messages::ToAgent>());
 }

@@ -39,7 +39,7 @@ impl Store {
     }
 
     fn may_delete(&self) -> bool {
-        let now = self.node.clock().since_epoch();
+        let Some(now) = self.node.conditions().confirmed_time() else { return false };
         self.replica.read(|state| match &state.recovery {
             Some(recovery) => now >= Duration::from_micros(recovery.time) + RESTORE_GRACE,
             // A master that is joining has no state yet.

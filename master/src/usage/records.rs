@@ -110,6 +110,8 @@ impl<T: Default + Serialize + DeserializeOwned> Edit<T> {
 #[derive(Default)]
 pub(super) struct Batch {
     now: u64,
+    /// Decides which rows are too old to keep.
+    pub(super) reported_time: u64,
     rows: BTreeMap<String, Edit<Amounts>>,
     receipts: BTreeMap<String, Edit<Receipt>>,
     /// By the period's prefix, including this batch.
@@ -119,7 +121,7 @@ pub(super) struct Batch {
 
 impl Batch {
     pub(super) fn new(now: u64) -> Batch {
-        Batch { now, ..Batch::default() }
+        Batch { now, reported_time: now, ..Batch::default() }
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -139,7 +141,7 @@ impl Batch {
             for resolution in &RESOLUTIONS {
                 // The agent's clock may be ahead.
                 let start = resolution.start_of(row.hour.min(self.now));
-                if start < resolution.oldest(self.now) {
+                if start < resolution.oldest(self.reported_time) {
                     continue;
                 }
                 let key = self.place(store, &resolution.prefix(start), &row.account);

@@ -263,6 +263,7 @@ impl AgentView {
             registered_at: agent.registered_at,
             reregistered_at: agent.reregistered_at,
             deactivated: agent.deactivated,
+            health: agent.health.clone(),
             drain: agent.drain,
             unavailability: agent.unavailability,
             inverse_offers: agent.inverse_offers.values().cloned().collect(),

@@ -62,9 +62,15 @@ function workloads(limit) {
 }
 
 /** @param {Row | undefined} cluster @param {Row | undefined} group */
-function unreachable(cluster, group) {
-  const masters = list(group?.masters).filter((master) => master.reachable === false);
-  const rows = masters.map((master) => ({ kind: "master", name: master.address, state: "unreachable" }));
+function hostProblems(cluster, group) {
+  /** @type {Row[]} */
+  const rows = [];
+  for (const master of list(group?.masters)) {
+    const row = { kind: "master", name: master.address };
+    const conditions = list(master.conditions);
+    for (const { kind, message } of conditions) rows.push({ ...row, state: words(kind), message });
+    if (master.reachable === false && conditions.length === 0) rows.push({ ...row, state: "unreachable" });
+  }
   const agents = cluster?.unreachable_slaves;
   if (agents > 0) rows.push({ kind: "", name: plural(agents, "agent"), state: "unreachable" });
   return rows;
@@ -76,7 +82,7 @@ export function attentionCard(cluster, group) {
   const affected = workloads(WORKLOADS_ON_CARD);
   // A framework that describes its workloads has said which failures matter.
   const others = list(entry.data?.rows).filter((row) => row.state === "unreachable" || !affected.described.has(row.framework_id));
-  const rows = [...unreachable(cluster, group), ...affected.rows, ...others.slice(0, SHOWN_MAX)];
+  const rows = [...hostProblems(cluster, group), ...affected.rows, ...others.slice(0, SHOWN_MAX)];
   const content = () => (rows.length > 0 ? table(COLUMNS, rows) : h("p.padded.muted", "Nothing needs attention."));
   const total = (entry.data?.total ?? 0) + affected.total;
   const leftOut = list(entry.data?.rows).length - others.length;
@@ -93,7 +99,7 @@ export function attentionPage() {
   return {
     title: "Needs attention",
     parents: [["Overview", "#/"]],
-    subtitle: "Failing and waiting workloads, lost agents and frameworks, drains, and tasks that are unhealthy or have failed",
+    subtitle: "Failing and waiting workloads, lost or unhealthy agents, lost frameworks, drains, and failing tasks",
     content: [
       total > 0 && card("Workloads", table(COLUMNS.slice(0, 2), rows), more),
       pagedTable({ path: PATH, noun: "problems", columns: COLUMNS, empty: none }),

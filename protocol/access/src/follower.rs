@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{ConnectError, backoff, http::Credential, prelude::*};
+use libprocess::{ConnectError, backoff, http::Credential, os::files::checked_json, prelude::*};
 use mesos_detector::Detector;
 use serde_json::json;
 
@@ -75,6 +75,7 @@ async fn load(node: &Node, file: &Path) -> Result<Option<Policy>, String> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         read => read.map_err(|error| error.to_string())?,
     };
+    checked_json::verify(&bytes).map_err(|error| error.to_string())?;
     let stored: Stored = serde_json::from_slice(&bytes).map_err(|error| format!("it is damaged: {error}"))?;
     if stored.format != FORMAT {
         return Err(format!("it has format {}, which only a newer release of mesos can read", stored.format));
@@ -261,7 +262,7 @@ impl Follower {
         let Some(file) = self.args.file.as_ref().filter(|_| !self.storing) else { return };
         let Some(policy) = self.unstored.take() else { return };
         self.storing = true;
-        let bytes = serde_json::to_vec(&Stored { format: FORMAT, policy }).unwrap_or_default();
+        let bytes = checked_json::encode(&Stored { format: FORMAT, policy }).unwrap_or_default();
         ctx.pipe(ctx.node().disk().write_atomic(file, bytes), Message::Stored);
     }
 

@@ -1,6 +1,6 @@
 //! Group commit: batches checkpoint events, and holds back the actions that depend on them until they are synced.
 //!
-//! While the journal is stalled, as on a full disk, launches fail and status updates are forwarded unsynced. Executors get no
+//! While the journal is stalled, as on a full or hung disk, launches fail and status updates are forwarded unsynced. Executors get no
 //! acknowledgement then, so they keep their copy.
 
 use std::collections::BTreeSet;
@@ -14,6 +14,7 @@ use mesos_protocol::{
 use super::{Agent, Message};
 use crate::{
     checkpoint::{self, Event},
+    state::Phase,
     status_updates::{self, TaskKey},
 };
 
@@ -90,6 +91,30 @@ impl Agent {
             tracing::error!(cause, "cannot write the journal; new checkpointed tasks fail until it is writable");
             self.commits.stalled = Some(cause);
         }
+    }
+
+    /// Drops the tasks that no executor has received, so that their frameworks launch them elsewhere. It does not wait for
+    /// their containers to end, which needs the disk.
+    pub(super) fn on_disk_hangs(&mut self, ctx: &mut Context<Self>) {
+        let cause = format!("the disk of {} does not respond", self.args.work_dir.display());
+        let mut dropped = Vec::new();
+        let mut unneeded = BTreeSet::new();
+        for (framework_id, task_id, entry) in self.state.tasks().filter(|(.., entry)| !entry.sent && !entry.is_over()) {
+            let Some(executor) = self.state.executor_named(framework_id, &entry.executor_id) else { continue };
+            if executor.phase() == Phase::Registering {
+                unneeded.insert(executor.container_id.clone());
+            }
+            dropped.push((framework_id.clone(), task_id.clone()));
+        }
+        for key in dropped {
+            self.report(&key, TaskState::Dropped, Reason::ContainerLaunchFailed, &format!("Task not started: {cause}"), ctx);
+        }
+        for container_id in unneeded {
+            self.destroy(&container_id, ctx);
+        }
+        // Only a write that is under way can be marked as stalled.
+        self.commit(ctx);
+        self.on_stalled(cause);
     }
 
     fn bypass_stall(&mut self, ctx: &mut Context<Self>) {

@@ -314,6 +314,7 @@ impl Agent {
             }));
         }
         if let Some(leader) = self.leader {
+            *self.args.registration.lock() = Some((agent_id.clone(), leader));
             self.account(crate::usage::Event::Registered(agent_id.clone(), leader), ctx);
         }
         self.membership = Membership { term, cluster_id: Some(cluster_id), agent_id: Some(agent_id) };

@@ -64,7 +64,7 @@ impl Ledger {
     pub(super) fn encode(&mut self, now: f64) -> serde_json::Result<Vec<u8>> {
         self.version = VERSION;
         self.saved_at = Some(now);
-        serde_json::to_vec(self)
+        libprocess::os::files::checked_json::encode(self)
     }
 
     pub(super) fn containers(&self) -> Vec<ContainerId> {

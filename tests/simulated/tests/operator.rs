@@ -2,6 +2,7 @@
 
 mod agents;
 mod allocation;
+mod health;
 mod lending;
 mod offers;
 mod volumes;

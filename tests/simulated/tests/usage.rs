@@ -164,3 +164,19 @@ fn members_see_their_roles_and_charge_only_themselves() {
         }
     });
 }
+
+#[test]
+fn wrong_clock_erases_nothing() {
+    for masters in [1, 3] {
+        simulate(seeds(5).quick(1), async |sim| {
+            let mut cluster = Cluster::new(&sim).masters(masters).agents(1).start().await;
+            let shop = start_service(&mut cluster).await;
+            sim.clock().advance(secs(130)).await;
+            let leader = &cluster.masters()[cluster.leader().await.unwrap()];
+            sim.set_date(leader, leader.clock().since_epoch() + secs(400 * 24 * HOUR));
+            sim.clock().advance(secs(130)).await;
+            sim.set_date(leader, sim.test_node().clock().since_epoch());
+            assert_service_is_charged(&cluster, &shop).await;
+        });
+    }
+}

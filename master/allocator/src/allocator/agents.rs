@@ -149,6 +149,17 @@ impl Allocator {
         Ok(())
     }
 
+    /// While an agent is excluded, it is offered only to the roles that have an unused volume on it. Constant cost.
+    ///
+    /// # Errors
+    /// [`Error::AgentUnknown`].
+    #[doc(hidden)]
+    pub fn exclude_agent(&mut self, id: &AgentId, excluded: bool) -> Result<(), Error> {
+        let slot = self.agent_slot(id)?;
+        self.ledger.agents[slot].excluded = excluded;
+        Ok(())
+    }
+
     /// No offers of an agent are made until it is activated. Constant cost.
     ///
     /// # Errors

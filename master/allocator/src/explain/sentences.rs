@@ -92,7 +92,7 @@ impl Display for Particulars<'_> {
 impl Display for Reason {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let sentence = match self {
-            Reason::AgentInactive => "the agent is deactivated",
+            Reason::AgentInactive => "the agent is deactivated or unhealthy",
             Reason::NotWhitelisted => "the host is not on the whitelist",
             Reason::NothingFree => "everything is offered or allocated",
             Reason::NotForRole => "the free resources are reserved for other roles",

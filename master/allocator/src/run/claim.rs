@@ -1,7 +1,7 @@
 //! What one framework may be offered of one agent now, or why nothing.
 
 use mesos_protocol::framework::FrameworkCapability;
-use mesos_protocol::resources::{Resource, Resources};
+use mesos_protocol::resources::{Name, Resource, Resources};
 use mesos_protocol::values::Scalar;
 use smallvec::SmallVec;
 
@@ -128,7 +128,18 @@ impl Allocator {
                     && !(resource.is_shared() && gone.is_some_and(|gone| gone.copies_of(resource) > 0))
             })
         });
+        let part = if entry.excluded { Some(self.for_volumes(part.unwrap_or_default())) } else { part };
         Visit { agent, role, nested: path.is_nested(), part, classes: SmallVec::new() }
+    }
+
+    /// What a role needs of an excluded agent to use or destroy its volumes there.
+    fn for_volumes(&self, available: Resources) -> Resources {
+        if !available.iter().any(Resource::is_persistent_volume) {
+            return Resources::none();
+        }
+        // Unreserved CPUs and memory would attract the role's other work, so only a role that has reserved none gets them.
+        let reserved = available.filter(|resource| !resource.is_unreserved() || *resource.name() == Name::PORTS);
+        if self.options.minimum.is_reached_by(&reserved) { reserved } else { available }
     }
 
     /// The checks that both stages begin with; gives the class of the client. A filter for all of the candidate is one for

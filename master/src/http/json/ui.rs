@@ -351,6 +351,7 @@ fn agent_state(agent: &AgentView) -> &'static str {
         Some(drain) if drain.drained => "drained",
         Some(_) => "draining",
         None if agent.deactivated => "deactivated",
+        None if agent.health.is_excluded() => "unhealthy",
         None => "active",
     }
 }

@@ -58,7 +58,10 @@ fn load(work_dir: &Path) -> io::Result<Stored> {
         io::Error::other(format!("cannot read {}: {why}; {fix}", path.display()))
     };
     let stored: Stored = match fs::read(&path) {
-        Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| unreadable(error.to_string()))?,
+        Ok(bytes) => {
+            files::checked_json::verify(&bytes).map_err(|error| unreadable(error.to_string()))?;
+            serde_json::from_slice(&bytes).map_err(|error| unreadable(error.to_string()))?
+        }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Stored { version: VERSION, volumes: BTreeMap::new() },
         Err(error) => return Err(cannot("read", &path)(error)),
     };
@@ -72,7 +75,7 @@ fn save(work_dir: &Path, stored: &Stored) -> io::Result<()> {
     let path = work_dir.join(FILE);
     let write = || {
         fs::create_dir_all(work_dir.join("meta"))?;
-        let bytes = serde_json::to_vec(stored)?;
+        let bytes = files::checked_json::encode(stored)?;
         files::replace_via(&path, &path.with_extension("tmp"), &bytes, FileAccess::Umask, Durability::Synced)
     };
     write().map_err(cannot("write", &path))

@@ -177,6 +177,7 @@ fn lost_or_failed_operation_is_undone() {
             assert_eq!(db.feedback(&cluster, "reserve").await.state, outcome);
             assert_eq!(db.feedback(&cluster, "create").await.state, OperationState::Failed);
             assert_eq!(db.status(&cluster, "t", TaskState::Dropped).await.reason, Some(Reason::ResourcesUnknown));
+            sim.disk(&cluster.agent(0).node).limit(None);
             assert!(db.offer(&cluster, &res("cpus:4")).await.resources.reserved().is_empty());
             assert_no_restart(&cluster).await;
         });
@@ -329,5 +330,23 @@ fn master_and_agent_converge_on_a_lossy_network() {
         assert!(!offered.persistent_volumes().is_empty());
         fail_over(&mut cluster).await;
         assert_eq!(db.offered(), offered, "a new master knows only the agent's state");
+    });
+}
+
+#[test]
+fn full_agent_is_offered_only_for_its_volumes() {
+    simulate(seeds(10).quick(1), async |sim| {
+        let (mut cluster, db) = one_agent(&sim, "").await;
+        db.apply(&cluster, res("cpus:1;disk:100"), reserve("cpus:1;disk:100")).await;
+        db.apply(&cluster, space(64), create(volume("v", 64))).await;
+        write(&cluster, DATA).await;
+        // Less than the agent holds back for this case.
+        sim.disk(&cluster.agent(0).node).limit(Some(64 << 10));
+        let web = Framework::join(&mut cluster, info("web")).await;
+        sim.clock().advance(secs(10)).await;
+        assert!(web.offered().is_empty() && !db.offered().contains(&res("cpus:0.1")), "{}", db.offered());
+        let destroy = Operation::Destroy { volumes: volume("v", 64).into() };
+        assert_eq!(db.apply(&cluster, volume("v", 64), destroy).await.state, OperationState::Finished);
+        assert!(!exists(&cluster, DATA).await);
     });
 }

@@ -1,4 +1,4 @@
-//! What an operator should look at: lost agents and frameworks, unfinished drains, and tasks that fail or are unhealthy.
+//! What an operator should look at: lost or unhealthy agents, lost frameworks, unfinished drains, and failing tasks.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -9,6 +9,8 @@ use mesos_protocol::task::Task;
 use serde_json::{Value, json};
 
 use super::{Renderer, group};
+use crate::state::Exclusion;
+use crate::view::AgentView;
 
 /// Older failures are left out.
 const RECENT: Duration = Duration::from_secs(3600);
@@ -29,9 +31,29 @@ pub(super) fn rows(renderer: Renderer<'_>, now: Duration) -> Vec<Value> {
     for framework in view.live_frameworks().filter(|framework| !framework.connected) {
         rows.push(lost("framework", framework.id.as_str(), &framework.info.name));
     }
+    rows.extend(view.agents.values().flat_map(|agent| conditions(agent)));
     rows.extend(drains(renderer));
     rows.extend(task_groups(renderer, now));
     rows
+}
+
+fn conditions(agent: &AgentView) -> impl Iterator<Item = Value> {
+    let effect = match agent.health.exclusion {
+        Exclusion::None => "",
+        Exclusion::Unconditional | Exclusion::WithinLimit => "; until then it gets no new tasks",
+        Exclusion::OverLimit => "; it still gets tasks, because at most a third of the agents are excluded for such causes",
+        Exclusion::Overridden => "; it still gets tasks, because it was reactivated",
+    };
+    agent.health.conditions.iter().map(move |condition| {
+        json!({
+            "kind": "agent",
+            "id": agent.id,
+            "name": agent.info.hostname,
+            "state": condition.kind.to_string(),
+            "message": format!("{}{effect}", condition.message),
+            "excluded": agent.health.is_excluded(),
+        })
+    })
 }
 
 /// One row for each draining agent that still has tasks.

@@ -41,7 +41,7 @@ fn describe(agent: &AgentView, query: &CapacityQuery, view: &View, process: &Pro
         "attributes": attributes,
         "domain": info.domain,
         "is_connected": agent.connected,
-        "is_active": agent.is_active(),
+        "is_active": agent.is_active() && !agent.health.is_excluded(),
         "unavailability": agent.unavailability,
         "total": total,
         "unused": unused,

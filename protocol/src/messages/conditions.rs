@@ -1,0 +1,37 @@
+//! From an agent to the leader, about the agent's health. Releases before 0.5.0 lack these protocols.
+
+use std::time::Duration;
+
+use libprocess_wire::{Reply, Wire, condition::Condition};
+use serde::{Deserialize, Serialize};
+
+use crate::ids::AgentId;
+
+/// The masters' actor that takes [`GetTime`].
+pub const ACTOR: &str = "conditions";
+
+/// An agent that has conditions repeats its report at this interval.
+pub const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// For the actor `master`, which forgets a report that is not repeated. So the loss of the last, empty one is harmless.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Report {
+    pub agent_id: AgentId,
+    pub conditions: Vec<Condition>,
+    /// Whether the agent is excluded from offers.
+    pub reply: Reply<bool>,
+}
+
+impl Wire for Report {
+    const NAME: &'static str = "mesos.conditions.report";
+    const VERSION: u16 = 1;
+}
+
+/// Asks for the time since the Unix epoch. The reply is `None` unless most masters agree on it. The agent retries.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct GetTime(pub Reply<Option<Duration>>);
+
+impl Wire for GetTime {
+    const NAME: &'static str = "mesos.conditions.time";
+    const VERSION: u16 = 1;
+}
