@@ -26,7 +26,13 @@ fn table(agents: &Value) -> Table {
         format!("{}/{}", amount(agent, "used_resources", kind), amount(agent, "resources", kind))
     };
     for agent in entries(agents, "slaves") {
-        let state = if agent["active"] == false { "inactive" } else { "active" };
+        let state = if agent["active"] == false {
+            "inactive"
+        } else if agent["unhealthy"] == true {
+            "unhealthy"
+        } else {
+            "active"
+        };
         let mut cells = vec![text(agent, "id"), state.to_owned(), text(agent, "hostname"), text(agent, "agent_address")];
         cells.extend(kinds.iter().map(|kind| share(agent, kind)));
         cells.push(text(&agent["attributes"], "name"));

@@ -117,9 +117,10 @@ pub(super) fn run(mut args: DoctorArgs, as_json: bool) -> Result<(), Failure> {
     if remote.select().is_ok_and(|selected| selected.masters.is_none()) {
         remote.master = agents_master;
     }
+    let agent_dir = args.work_dir.clone().or(agent.get("work_dir").map(PathBuf::from));
     let cluster = match remote.select() {
         Ok(_) if remote.only_node.is_some() => network::Report::default(),
-        Ok(selected) => blocking::wait(network::check(selected.masters_or_default(), &selected.key)),
+        Ok(selected) => blocking::wait(network::check(selected.masters_or_default(), &selected.key, agent_dir.as_deref())),
         Err(failure) => network::Report { findings: vec![Finding::error("login", failure.why)], agents: 0 },
     };
     findings.extend(cluster.findings);

@@ -94,6 +94,12 @@ async fn print(cluster: &Remote, as_json: bool) -> Result<(), Failure> {
     }
 }
 
+/// The kind and the message of each condition of a master.
+pub(super) fn conditions(master: &Value) -> Vec<(String, String)> {
+    let describe = |condition| (text(condition, "kind").replace('_', " "), text(condition, "message"));
+    list(master, "conditions").map(describe).collect()
+}
+
 fn table(group: &Value) -> Table {
     let mut table = Table::new(&["ADDRESS", "ROLE", "STATE", ">LAG", "ID"]);
     for master in list(group, "masters") {
@@ -102,7 +108,7 @@ fn table(group: &Value) -> Table {
         table.row([
             text(master, "address"),
             text(master, "role"),
-            state.to_owned(),
+            conditions(master).iter().fold(state.to_owned(), |state, (kind, _)| format!("{state}, {kind}")),
             text(master, "lag"),
             text(master, "id"),
         ]);

@@ -14,7 +14,7 @@ use crate::{
     workloads::{Listed, Workload, Workloads},
 };
 
-const ATTENTION: &str = "/master/ui/attention?limit=500";
+pub(super) const ATTENTION: &str = "/master/ui/attention?limit=500";
 /// For each framework, and for the master.
 const MAX_ROWS: usize = 20;
 
@@ -62,13 +62,7 @@ async fn read(cluster: &Remote, as_json: bool) -> Result<Value, Failure> {
     let agents = get("/master/ui/agents?limit=0").await?;
     let group = get("/master/masters").await?;
 
-    let unreachable = list(&group, "masters").filter(|master| master["reachable"] == false);
-    let mut attention = Vec::from_iter(
-        unreachable.map(|master| json!({ "kind": "master", "name": master["address"], "state": "unreachable" })),
-    );
-    if let Some(message) = group["disk_full"].as_str() {
-        attention.push(json!({ "kind": "master", "name": group["leader"], "state": "disk full", "message": message }));
-    }
+    let mut attention = master_rows(&group);
     if let Some(count) = summary["unreachable_slaves"].as_f64().filter(|count| *count > 0.0) {
         attention.push(json!({ "kind": "agent", "name": format!("{count} in all"), "state": "unreachable" }));
     }
@@ -98,6 +92,24 @@ async fn read(cluster: &Remote, as_json: bool) -> Result<Value, Failure> {
         "attention": attention,
         "attention_omitted": omitted,
     }))
+}
+
+fn master_rows(group: &Value) -> Vec<Value> {
+    let mut rows = Vec::new();
+    for master in list(group, "masters") {
+        let mut problems = super::masters::conditions(master);
+        if problems.is_empty() && master["reachable"] == false {
+            rows.push(json!({ "kind": "master", "name": master["address"], "state": "unreachable" }));
+        }
+        // A large write can lack space before the disk counts as full.
+        if problems.is_empty() && master["role"] == "leader" && group["disk_full"].is_string() {
+            problems.push(("disk full".to_owned(), text(group, "disk_full")));
+        }
+        for (state, message) in problems {
+            rows.push(json!({ "kind": "master", "name": master["address"], "state": state, "message": message }));
+        }
+    }
+    rows
 }
 
 fn actor_row(actor: &StuckActor) -> Value {

@@ -131,7 +131,10 @@ impl RemoteFlags {
                 remote.close().await;
                 return Ok(through_master);
             }
-            remote.checked(remote.master, "/health", health)?;
+            // A stuck node fails its health check, and is the one that most needs inspection.
+            if !health.as_ref().is_ok_and(|response| response.status == 503) {
+                remote.checked(remote.master, "/health", health)?;
+            }
         } else {
             remote.master = remote.find_any_master(leader::CONNECT_TIMEOUT).await?;
             *remote.leader() = remote.master;

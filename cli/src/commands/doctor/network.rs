@@ -1,22 +1,27 @@
 //! Checks of the connections from this host to the masters and agents.
 
 use std::{
+    fs,
     io::{self, BufRead, BufReader, Read, Write},
     net::{SocketAddr, TcpStream},
+    os::unix::fs::DirBuilderExt,
+    path::Path,
     time::Duration,
 };
 
 use jiff::{Timestamp, fmt::rfc2822::DateTimeParser};
-use libprocess::{AskError, Node, collections::Collect, http::Request, os::blocking, time::secs};
+use libprocess::{AskError, Node, Role, collections::Collect, http::Request, keys::ClusterKey, os::blocking, time::secs};
 use mesos_detector::Detector;
 use mesos_protocol::messages::leadership;
 use serde_json::Value;
+use tempfile::TempDir;
 
 use super::{Finding, Verdict};
 use crate::{
     commands::list,
     node_flags::KeyFlags,
     remote::{ANSWER_MAX, all},
+    table::printable,
 };
 
 /// The number of agents probed, which is also the number of threads for blocking calls.
@@ -32,13 +37,20 @@ pub(super) struct Report {
     pub(super) agents: usize,
 }
 
-pub(super) async fn check(masters: &str, key: &KeyFlags) -> Report {
+/// Without other credentials, it uses the identity of the agent whose work directory is `agent_dir`.
+pub(super) async fn check(masters: &str, key: &KeyFlags, agent_dir: Option<&Path>) -> Report {
     let failed = |finding| Report { findings: vec![finding], agents: 0 };
     let (addresses, detector) = match Detector::new(masters).and_then(|detector| Ok((detector.addresses()?, detector))) {
         Ok(found) => found,
         Err(error) => return failed(Finding::error("masters", error)),
     };
-    let node = match key.operator(addresses[0]).await {
+    let has_credentials = key.options().has_identity || matches!(ClusterKey::resolve(None, false), Ok(Some(_)));
+    let copy = agent_dir.filter(|_| !has_credentials).and_then(|directory| copy_identity(directory).ok()?);
+    let started = match &copy {
+        Some(copy) => agent_node(&key.of_agent(masters, copy.path()), addresses[0]).await,
+        None => key.operator(addresses[0]).await,
+    };
+    let node = match started {
         Ok(node) => node,
         Err(why) => return failed(Finding::error("key", why)),
     };
@@ -46,6 +58,26 @@ pub(super) async fn check(masters: &str, key: &KeyFlags) -> Report {
     // The second call skips the wait for unreachable peers.
     all([secs(1), Duration::ZERO].map(|timeout| node.shut_down(timeout))).await;
     report
+}
+
+/// A certificate names a port, so another node must get its own, and must not replace the agent's. `None` if the agent has not
+/// joined with a token.
+fn copy_identity(agent_dir: &Path) -> io::Result<Option<TempDir>> {
+    let identity: Value = serde_json::from_slice(&fs::read(agent_dir.join("identity/identity.json"))?)?;
+    if identity["grant"].is_null() {
+        return Ok(None);
+    }
+    let copy = tempfile::tempdir()?;
+    fs::DirBuilder::new().mode(0o700).create(copy.path().join("identity"))?;
+    for file in ["identity/key", "identity/identity.json"] {
+        fs::copy(agent_dir.join(file), copy.path().join(file))?;
+    }
+    Ok(Some(copy))
+}
+
+async fn agent_node(key: &KeyFlags, master: SocketAddr) -> Result<Node, String> {
+    let bind = SocketAddr::new(mesos_detector::local_ip_towards(master), 0);
+    key.start(key.builder(bind, Role::Agent)?.threads(1), Role::Agent).await
 }
 
 struct Prober<'a> {
@@ -62,15 +94,19 @@ impl Prober<'_> {
         masters.retain(|master| master.is_ipv4() == self.node.address().is_ipv4());
         let probes = all(masters.iter().map(|master| self.master(*master))).await;
         let mut report = Report { findings: probes.into_iter().flatten().collect(), agents: 0 };
+        // An agent may not inspect the cluster.
+        let is_operator = self.node.role() != Role::Agent;
         // A master whose actors are stuck may not reply to the search for the leader.
         let linked = self.node.connections().into_iter().find(|connection| connection.linked);
-        if let Some(master) = leader.as_ref().ok().copied().or(linked.map(|connection| connection.peer)) {
+        if is_operator && let Some(master) = leader.as_ref().ok().copied().or(linked.map(|connection| connection.peer)) {
             report.findings.extend(super::actors::check(self.node, master).await);
         }
         match leader {
             Ok(leader) => {
                 report.findings.push(Finding::ok("leader", format!("{leader} leads")));
-                self.agents(leader, &mut report).await;
+                if is_operator {
+                    self.agents(leader, &mut report).await;
+                }
             }
             Err(error @ mesos_detector::Error::NoLeader(_)) => report.findings.push(Finding::error("leader", error)),
             Err(_) => report.findings.push(Finding::error("leader", "no master answers")),
@@ -103,7 +139,7 @@ impl Prober<'_> {
             return report.findings.push(Finding::warning("agents", "the leader does not list its agents", fix));
         };
         let mut agents: Vec<_> = list(&listing, "slaves").collect();
-        agents.sort_by_key(|agent| agent["active"] == true);
+        agents.sort_by_key(|agent| agent["active"] == true && agent["unhealthy"] != true);
         report.agents = agents.len();
         let addresses = agents.iter().filter_map(|agent| agent["agent_address"].as_str()?.parse::<SocketAddr>().ok());
         let probes = all(addresses.take(MAX_AGENTS).map(|agent| self.agent(agent, leader))).await;
@@ -124,9 +160,13 @@ impl Prober<'_> {
     /// Compares what QUIC and TCP reach on one port.
     async fn probe(&self, role: &str, address: SocketAddr) -> Vec<Finding> {
         let (quic, tcp) =
-            futures_util::future::join(self.node.fetch(address, Request::get("/health"), ANSWER_MAX), tcp(address)).await;
+            futures_util::future::join(self.node.fetch(address, Request::get("/ready"), ANSWER_MAX), tcp(address)).await;
         let (name, port) = (format!("the {role} at {address}"), address.port());
         let skew = tcp.as_ref().ok().copied().flatten();
+        let condition = quic.as_ref().ok().filter(|response| response.status == 503).map(|response| {
+            let message = format!("{name} is not ready: {}", printable(String::from_utf8_lossy(&response.body).trim()));
+            Finding::failed("condition", message, "`mesos status` and the daemon's log have the cause and the remedy")
+        });
         let connection = match (quic, tcp) {
             (Ok(_), Ok(_)) => Finding::ok("network", format!("{name} answers on UDP and TCP")),
             (Err(AskError::Refused), _) if self.node.refused_for_dates(address) => {
@@ -160,7 +200,7 @@ impl Prober<'_> {
                 "run NTP on every host, for example with `timedatectl set-ntp true`",
             ),
         });
-        [connection].into_iter().chain(clock).collect()
+        [connection].into_iter().chain(condition).chain(clock).collect()
     }
 }
 

@@ -4,13 +4,16 @@ use mesos_framework::workloads::WorkloadView;
 use serde_json::json;
 
 use crate::{
-    commands::{logs::excerpt, text},
+    commands::{list, logs::excerpt, status::ATTENTION, text},
     failure::Failure,
     output,
     remote::{Remote, escaped},
     table::{self, Table, printable},
     workloads::{Workload, Workloads},
 };
+
+/// An explanation names this many unhealthy agents.
+const MAX_AGENTS: usize = 5;
 
 /// The id, with the name if that adds something.
 pub(crate) fn title(view: &WorkloadView) -> String {
@@ -71,6 +74,15 @@ pub(crate) async fn explain(cluster: &Remote, workload: &Workload, as_json: bool
             }
             Err(failure) => eprintln!("warning: the master has not explained its offers: {}", failure.why),
         }
+    }
+    if workload.view.ready < workload.view.wanted {
+        let attention = cluster.json(cluster.master, ATTENTION).await.unwrap_or_default();
+        let excluded = Vec::from_iter(list(&attention, "rows").filter(|row| row["excluded"] == true).take(MAX_AGENTS));
+        for row in &excluded {
+            let line = format!("agent {}: {}: {}", text(row, "name"), text(row, "state"), text(row, "message"));
+            lines += &format!("\n{}", printable(&line));
+        }
+        shown["unhealthy_agents"] = json!(excluded);
     }
     if as_json { output::json(&shown) } else { output::line(lines) }
 }

@@ -172,9 +172,12 @@ impl Drop for Tmpfs {
     }
 }
 
+/// For the tests of launches that reach a full agent, as they do until it has noticed.
+const OFFERS_FULL_AGENTS: &[&str] = &["--ignored_agent_conditions=disk_full"];
+
 #[test]
 fn full_disk_fails_only_new_tasks() {
-    let site = Site::new(&[]);
+    let site = Site::new(OFFERS_FULL_AGENTS);
     let disk = Tmpfs(site.room.path("work"));
     fs::create_dir(&disk.0).unwrap();
     if mount(Some("tmpfs"), &disk.0, Some("tmpfs"), MsFlags::empty(), Some("size=2m")).is_err() {
@@ -190,6 +193,9 @@ fn full_disk_fails_only_new_tasks() {
         let message = site.run(id, TaskInfo::command(format!("true {}", "x".repeat(padding)))).message.unwrap();
         assert!(message.contains("No space left on device") && message.contains(disk.0.to_str().unwrap()), "{message}");
     }
+    site.until("status names the cause", || {
+        site.room.run(&["status", "--master", &site.master], TIMEOUT).stdout.contains("disk full")
+    });
     site.finish("during");
     stop(agent, Signal::SIGKILL);
     let _agent = site.agent("");
@@ -203,7 +209,7 @@ fn full_disk_fails_only_new_tasks() {
 
 #[test]
 fn agent_recovers_what_finished_tasks_used_up() {
-    let Some(site) = skip::needs_program("chattr").map(|_| Site::new(&[])) else { return };
+    let Some(site) = skip::needs_program("chattr").map(|_| Site::new(OFFERS_FULL_AGENTS)) else { return };
     let disk = Tmpfs(site.room.path("work"));
     fs::create_dir(&disk.0).unwrap();
     if mount(Some("tmpfs"), &disk.0, Some("tmpfs"), MsFlags::empty(), Some("size=4m,nr_inodes=2000")).is_err() {

@@ -34,6 +34,7 @@ pub(super) enum Rule {
 const RULES: &[(&str, Rule)] = &[
     // Every node.
     ("/health", Open),
+    ("/ready", Open),
     ("/version", Open),
     ("/help", Authenticated),
     ("/inspect/watch", Authenticated),
