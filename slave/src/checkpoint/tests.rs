@@ -51,5 +51,5 @@ fn executors_and_groups_open() {
 
 #[test]
 fn events_have_a_layout() {
-    libprocess::WireType::of::<super::Event>().layout().unwrap();
+    assert!(!libprocess::WireType::of::<super::Event>().layout().unwrap().text().contains("(unknown)"));
 }

@@ -223,6 +223,6 @@ fn http_protocols_have_a_layout() {
         http::fetch::{Fetch, FetchStream, Piece},
     };
     for protocol in [WireType::of::<Fetch>(), WireType::of::<FetchStream>(), WireType::of::<Piece>()] {
-        protocol.layout().unwrap();
+        assert!(!protocol.layout().unwrap().text().contains("(unknown)"));
     }
 }

@@ -33,6 +33,6 @@ fn all_protocols_have_a_layout() {
         WireType::of::<Submit>(),
     ];
     for protocol in protocols {
-        protocol.layout().unwrap();
+        assert!(!protocol.layout().unwrap().text().contains("(unknown)"));
     }
 }
