@@ -518,7 +518,7 @@ impl Actor for Journal {
     async fn start(place: Place, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         let disk = folder::keep_alone(&ctx.node(), &place.folder).await?;
         let watermark = Arc::new(Watermark::open(disk.clone(), &place.folder).await?);
-        let found = folder::recover(&*disk, &place, &watermark).await?;
+        let found = folder::recover(&*disk, &place, watermark.position()).await?;
         let layouts = layouts::load(&*disk, &place.folder).await?;
         let journal = Journal::new(place, disk, found, layouts, watermark.clone());
         let node = ctx.node();

@@ -26,7 +26,7 @@ use libprocess::{
     Node,
     journal::{
         self,
-        watermark::{Position, Watermark},
+        watermark::{self, Position, Watermark},
     },
     os::files::Disk,
     time::{millis, secs},
@@ -116,7 +116,9 @@ impl Store {
                 let layouts = journal::layouts::load(&*disk, path).await?;
                 let contents = Contents { state, entries, layouts, ..Contents::default() };
                 let watermark = Watermark::open(disk.clone(), path).await?;
-                watermark.check(contents.end()).map_err(|why| Invalid::Damaged(why).at(&path.join(LOG)))?;
+                watermark::check(contents.end(), watermark.position()).map_err(|why| {
+                    Invalid::Damaged(format!("{why}; the damage may also be in `wal`")).at(&path.join(LOG))
+                })?;
                 (Some(Directory { path: path.to_owned(), disk, log: log.into(), watermark }), Arc::new(Mutex::new(contents)))
             }
         };

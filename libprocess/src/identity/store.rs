@@ -11,7 +11,7 @@ use crate::{
         blocking,
         files::{self, Durability, FileAccess, checked_json},
     },
-    transport::tls::enrolment::Grant,
+    transport::tls::enrolment::{Grant, PublicKey},
 };
 
 const KEY: &str = "key";
@@ -48,6 +48,12 @@ impl Stored {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => State::default(),
                 bytes => parse(&bytes?)?,
             };
+            let PublicKey(public) = PublicKey::of_node(&secret)?;
+            if grant.as_ref().is_some_and(|grant| !grant.certificate.windows(public.len()).any(|bytes| bytes == public)) {
+                return Err(io::Error::other(format!(
+                    "the file `{KEY}` is damaged, since it does not match the certificate"
+                )));
+            }
             Ok(Stored { secret, grant, revoked })
         };
         read().map_err(|error| {
@@ -55,7 +61,7 @@ impl Stored {
                 Some(error) => error.describe("node key"),
                 None => error.to_string(),
             };
-            let fix = "repair the directory, or remove it to start with a new identity";
+            let fix = "repair the directory, or remove it to start with a new identity, which ends an agent's tasks";
             io::Error::new(error.kind(), format!("cannot use the identity in {}: {cause}; {fix}", directory.display()))
         })
     }

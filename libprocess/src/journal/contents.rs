@@ -8,10 +8,10 @@ use std::{
 use serde::Serialize;
 
 use super::{
-    LOCK,
-    folder::{JournalError, damaged, number, path},
+    LOCK, SEGMENT_MAX,
+    folder::{Extent, JournalError, damaged, number, path},
     format::{self, Kind, NotASegment, Rest},
-    layouts,
+    layouts, watermark,
 };
 
 /// A journal.
@@ -84,6 +84,8 @@ struct Reading {
 /// # Errors
 /// A file cannot be read, there is no journal, or a record belongs to an unknown stream.
 pub fn read(folder: &Path) -> Result<Contents, JournalError> {
+    // First, because a running node keeps advancing it.
+    let watermark = watermark::parse(std::fs::read(watermark::path(folder)))?;
     let (mut numbers, mut was_opened) = (Vec::new(), false);
     for entry in std::fs::read_dir(folder)? {
         let name = entry?.file_name();
@@ -98,7 +100,7 @@ pub fn read(folder: &Path) -> Result<Contents, JournalError> {
     let layouts_file = layouts::path(folder);
     layouts::parse(&layouts_file, std::fs::read(&layouts_file))?;
     numbers.sort_unstable();
-    let last = numbers.last().copied();
+    let extent = Extent::new(folder, &numbers, SEGMENT_MAX, watermark)?;
     let (mut segments, mut streams) = (Vec::new(), BTreeMap::new());
     for number in numbers {
         let file = path(folder, number);
@@ -108,7 +110,7 @@ pub fn read(folder: &Path) -> Result<Contents, JournalError> {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
             Err(error) => return Err(error.into()),
         };
-        segments.push(take(&mut streams, number, &bytes, &file, Some(number) == last)?);
+        segments.push(take(&mut streams, number, &bytes, &file, &extent)?);
     }
     Ok(Contents { segments, histories: streams.into_values().map(finish).collect() })
 }
@@ -124,14 +126,15 @@ fn take(
     number: u64,
     bytes: &[u8],
     file: &Path,
-    newest: bool,
+    extent: &Extent,
 ) -> Result<Segment, JournalError> {
+    let newest = Some(number) == extent.last;
     let mut told =
         Segment { number, file: file.to_owned(), bytes: bytes.len() as u64, batches: 0, rest: None, damaged: false };
     let segment = match format::segment(number, bytes) {
         Ok(segment) => segment,
         Err(why) => {
-            told.damaged = why != NotASegment::Torn || !newest;
+            told.damaged = why != NotASegment::Torn || extent.check(number, 0).is_err();
             told.rest = Some(why.to_string());
             return Ok(told);
         }
@@ -145,6 +148,12 @@ fn take(
             (Some(format!("damaged at offset {end}; everything before {synced} was on the disk")), true)
         }
     };
+    if !told.damaged
+        && let Err(why) = extent.check(number, end)
+    {
+        told.rest = Some(why);
+        told.damaged = true;
+    }
     for record in segment.batches.iter().flat_map(|batch| batch.records()) {
         let record = record.map_err(|why| damaged(file, format!("the batch at offset {} holds no records", why.batch)))?;
         if record.kind == Kind::Named {
@@ -177,7 +186,8 @@ mod tests {
     fn mutated_records_are_told_or_refused() {
         format::tests::mutate_records(|number, bytes| {
             let mut streams = BTreeMap::new();
-            let told = take(&mut streams, number, bytes, Path::new("journal"), true).is_ok();
+            let extent = Extent::new(Path::new("journal"), &[number], SEGMENT_MAX, (0, 0)).unwrap();
+            let told = take(&mut streams, number, bytes, Path::new("journal"), &extent).is_ok();
             streams.into_values().for_each(|reading| drop(finish(reading)));
             told
         });

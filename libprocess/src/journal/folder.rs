@@ -11,8 +11,9 @@ use std::{
 use libprocess_wire::{Name, WireType};
 
 use super::{
-    LOCK, Place, Watermark,
+    LOCK, Place,
     format::{self, Kind, NotASegment, Record, Rest},
+    watermark::{self, Position},
 };
 use crate::{Node, os::files::Disk};
 
@@ -218,20 +219,50 @@ pub(super) async fn keep_alone(node: &Node, folder: &Path) -> Result<Arc<dyn Dis
     }
 }
 
+/// How far each segment must reach. One that was cut between two batches is valid by itself.
+pub(super) struct Extent {
+    pub(super) last: Option<u64>,
+    segment_max: u64,
+    watermark: Position,
+}
+
+impl Extent {
+    /// Fails if a segment is missing from the sorted `numbers`.
+    pub(super) fn new(
+        folder: &Path,
+        numbers: &[u64],
+        segment_max: u64,
+        watermark: Position,
+    ) -> Result<Extent, JournalError> {
+        if numbers.is_empty() {
+            watermark::check((0, 0), watermark).map_err(|why| damaged(folder, why))?;
+        }
+        // Only the oldest segment is ever deleted.
+        if let Some(pair) = numbers.windows(2).find(|pair| pair[1] != pair[0] + 1) {
+            return Err(damaged(&path(folder, pair[0] + 1), "it is missing"));
+        }
+        Ok(Extent { last: numbers.last().copied(), segment_max, watermark })
+    }
+
+    pub(super) fn check(&self, segment: u64, end: u64) -> Result<(), String> {
+        if Some(segment) == self.last {
+            watermark::check((segment, end), self.watermark)
+        } else if end < self.segment_max {
+            Err(format!("it ends at offset {end}, but it was full when the next one began"))
+        } else {
+            Ok(())
+        }
+    }
+}
+
 /// Scans the directory, and truncates any torn tail after the last complete batch.
-pub(super) async fn recover(disk: &dyn Disk, place: &Place, watermark: &Watermark) -> Result<Found, JournalError> {
+pub(super) async fn recover(disk: &dyn Disk, place: &Place, watermark: Position) -> Result<Found, JournalError> {
     let folder = &place.folder;
     disk.create_dir_all(folder).await?;
     let mut found = Found::default();
     let numbers = segments(disk, folder).await?;
     let last = numbers.last().copied();
-    if last.is_none() {
-        watermark.check((0, 0)).map_err(|why| damaged(folder, why))?;
-    }
-    // Only the oldest segment is ever deleted.
-    if let Some(pair) = numbers.windows(2).find(|pair| pair[1] != pair[0] + 1) {
-        return Err(damaged(&path(folder, pair[0] + 1), "it is missing"));
-    }
+    let extent = Extent::new(folder, &numbers, place.segment_max, watermark)?;
     let mut held = 0;
     for number in numbers {
         let path = path(folder, number);
@@ -240,11 +271,7 @@ pub(super) async fn recover(disk: &dyn Disk, place: &Place, watermark: &Watermar
         if torn && Some(number) != last {
             return Err(damaged(&path, format!("segment {number} ends in a torn batch, yet others follow it")));
         }
-        if Some(number) == last {
-            watermark.check((number, end)).map_err(|why| damaged(&path, why))?;
-        } else if end < place.segment_max {
-            return Err(damaged(&path, format!("it ends at offset {end}, but it was full when the next one began")));
-        }
+        extent.check(number, end).map_err(|why| damaged(&path, why))?;
         if torn {
             tracing::warn!(file = %path.display(), cut = bytes.len() as u64 - end, "discarded a batch torn by a crash");
         }

@@ -42,6 +42,29 @@ fn decode(bytes: &[u8]) -> Option<Position> {
     (bytes == encode(position)).then_some(position)
 }
 
+pub(super) fn path(directory: &Path) -> PathBuf {
+    directory.join("watermark")
+}
+
+/// Interprets the result of reading the file.
+pub(super) fn parse(read: io::Result<Vec<u8>>) -> io::Result<Position> {
+    match read {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Position::default()),
+        bytes => Ok(decode(&bytes?).unwrap_or_else(|| {
+            tracing::warn!("a log's watermark is torn or damaged, so a loss at the end of that log would not be noticed");
+            Position::default()
+        })),
+    }
+}
+
+/// Fails with the cause if a log that ends at `end` has lost writes.
+pub fn check(end: Position, watermark: Position) -> Result<(), String> {
+    if end >= watermark {
+        return Ok(());
+    }
+    Err(format!("it has lost acknowledged writes: it ends at {end:?}, and the file `watermark` says {watermark:?}"))
+}
+
 pub struct Watermark {
     disk: Arc<dyn Disk>,
     path: PathBuf,
@@ -52,23 +75,13 @@ pub struct Watermark {
 
 impl Watermark {
     pub async fn open(disk: Arc<dyn Disk>, directory: &Path) -> io::Result<Watermark> {
-        let path = directory.join("watermark");
-        let position = match disk.read_at(&path, 0, SIZE).await {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            bytes => decode(&bytes?),
-        };
-        let position = Mutex::new(position.unwrap_or_default());
+        let path = path(directory);
+        let position = Mutex::new(parse(disk.read_at(&path, 0, SIZE).await)?);
         Ok(Watermark { disk, path, position, advanced: Notify::new(), file: Default::default() })
     }
 
-    /// Fails with the cause if a log that ends at `end` has lost writes.
-    pub fn check(&self, end: Position) -> Result<(), String> {
-        let durable = *self.position.lock();
-        if end >= durable {
-            return Ok(());
-        }
-        let path = self.path.display();
-        Err(format!("it has lost acknowledged writes: it ends at {end:?}, but had reached {durable:?} according to {path}"))
+    pub fn position(&self) -> Position {
+        *self.position.lock()
     }
 
     /// Notes that the log is durable up to `end`.

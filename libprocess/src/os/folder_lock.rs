@@ -22,7 +22,11 @@ impl FolderLock {
     /// # Errors
     /// The file cannot be created or opened.
     pub fn take(file: &Path) -> io::Result<Option<FolderLock>> {
-        let told = |error: io::Error| io::Error::new(error.kind(), format!("cannot lock {}: {error}", file.display()));
+        let told = |error: io::Error| {
+            let is_read_only = error.kind() == io::ErrorKind::ReadOnlyFilesystem;
+            let fix = if is_read_only { "; repair or remount the file system" } else { "" };
+            io::Error::new(error.kind(), format!("cannot lock {}: {error}{fix}", file.display()))
+        };
         if let Some(folder) = file.parent() {
             fs::create_dir_all(folder).map_err(told)?;
         }

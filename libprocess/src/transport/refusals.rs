@@ -50,7 +50,7 @@ impl Refusals {
         }
     }
 
-    /// Records why a dial was denied, or `None` if it succeeded.
+    /// Records why a dial was denied, or `None` if it was not.
     pub(super) fn note_dial(&self, peer: SocketAddr, denied: Option<&str>) {
         if let Some(cause) = denied {
             self.note(peer, cause);

@@ -63,7 +63,7 @@ async fn contents_tell_what_an_actor_would_take_in_and_what_a_crash_or_damage_le
     for n in [1, 2, 300] {
         deposit(&account, n).await;
     }
-    node.shut_down(secs(1)).await;
+    node.shut_down(crate::testing::HANG_TIMEOUT).await;
     let read = contents::read(&path).unwrap();
     assert_eq!((read.segments.len(), read.segments[0].batches, read.segments[0].rest.as_deref()), (1, 3, None));
     let [history] = read.histories.as_slice() else { panic!("{:?}", read.histories) };
@@ -76,6 +76,9 @@ async fn contents_tell_what_an_actor_would_take_in_and_what_a_crash_or_damage_le
     let file = &read.segments[0].file;
     let whole = std::fs::read(file).unwrap();
     std::fs::write(file, &whole[..whole.len() - 1]).unwrap();
+    let cut = contents::read(&path).unwrap().segments.remove(0);
+    assert!(cut.damaged && cut.rest.unwrap().contains("lost acknowledged writes"));
+    std::fs::remove_file(path.join("watermark")).unwrap();
     let torn = contents::read(&path).unwrap();
     assert_eq!((torn.histories[0].needed.len(), torn.segments[0].damaged), (2, false));
     assert!(torn.segments[0].rest.as_deref().unwrap().contains("tore"), "{:?}", torn.segments);

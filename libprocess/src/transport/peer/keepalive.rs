@@ -89,13 +89,17 @@ pub(super) async fn keep(peer: Arc<Peer>) {
                     core.refusals.note_dial(peer.address, None);
                     pause = PAUSES.0;
                 }
-                Err(DialError::Refused) => peer.lost(&core, Loss::Refused),
+                Err(DialError::Refused) => {
+                    core.refusals.note_dial(peer.address, None);
+                    peer.lost(&core, Loss::Refused);
+                }
                 Err(DialError::Denied(why)) => {
                     core.refusals.note_dial(peer.address, Some(why.as_str()));
                     peer.lost(&core, Loss::Denied);
                 }
                 Err(DialError::Renewed) => peer.lost(&core, Loss::Renewed),
                 Err(error @ (DialError::Unreachable(_) | DialError::Busy)) => {
+                    core.refusals.note_dial(peer.address, None);
                     tracing::debug!(peer = %peer.address, ?error, "cannot reach peer");
                     // Jitter of half the pause, so that nodes do not reconnect in step.
                     let spread = (pause / 2).mul_f64((core.engine.random() >> 11) as f64 / (1u64 << 53) as f64);
