@@ -22,9 +22,9 @@ use serde::{Deserialize, Serialize};
 
 const FILE: &str = "meta/resources.json";
 const VERSION: u64 = 1;
-/// A file that is deleted before a volume is destroyed, so that this can be recorded on a full disk.
-const BALLAST: &str = "meta/resources.ballast";
-const BALLAST_STEP: usize = 64 << 10;
+/// A copy, which repairs a damaged file. It is padded, so that its space suffices to destroy a volume on a full disk.
+const SPARE: &str = "meta/resources.spare";
+const SPARE_STEP: usize = 16 << 10;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Stored {
@@ -94,12 +94,16 @@ fn origin(resource: &Resource) -> Option<Resource> {
     }
 }
 
+fn newer_version(bytes: &[u8]) -> Option<u64> {
+    let json: serde_json::Value = serde_json::from_slice(bytes).ok()?;
+    json["version"].as_u64().filter(|version| *version > VERSION)
+}
+
 fn decode(bytes: &[u8]) -> Result<Stored, String> {
     checked_json::verify(bytes).map_err(|error| error.to_string())?;
-    let json: serde_json::Value = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
-    match json["version"].as_u64() {
-        Some(version) if version > VERSION => Err(format!("its version {version} needs a newer agent")),
-        _ => serde_json::from_slice(bytes).map_err(|error| error.to_string()),
+    match newer_version(bytes) {
+        Some(version) => Err(format!("its version {version} needs a newer agent")),
+        None => serde_json::from_slice(bytes).map_err(|error| error.to_string()),
     }
 }
 
@@ -114,10 +118,24 @@ impl Reservations {
         let path = work_dir.join(FILE);
         let unusable = |why: String| {
             let path = path.display();
-            format!("cannot recover {path}: {why}. Removing the file releases all reservations, and keeps the volumes' data")
+            format!(
+                "cannot recover {path}: {why}. Removing the file releases all reservations, and keeps the volumes' data in \
+                 volumes/roles, from where you must copy it into new volumes"
+            )
         };
         let stored = match disk.read(&path).await {
-            Ok(bytes) => decode(&bytes).map_err(unusable)?,
+            Ok(bytes) => match decode(&bytes) {
+                Ok(stored) => stored,
+                Err(why) => {
+                    let spare = disk.read(&work_dir.join(SPARE)).await.unwrap_or_default();
+                    // An intact file of a newer agent is no damage.
+                    let is_newer = checked_json::verify(&bytes).is_ok() && newer_version(&bytes).is_some();
+                    let (Ok(stored), false) = (decode(&spare), is_newer) else { return Err(unusable(why)) };
+                    tracing::warn!("repairing {} from its copy: {why}", path.display());
+                    disk.write_atomic(&path, spare.trim_ascii_end().to_vec()).await.map_err(|error| error.to_string())?;
+                    stored
+                }
+            },
             Err(error) if error.kind() == io::ErrorKind::NotFound => Stored { version: VERSION, ..Stored::default() },
             Err(error) => return Err(error.to_string()),
         };
@@ -127,7 +145,9 @@ impl Reservations {
             }
         }
         total.add(&stored.resources);
-        Ok(Reservations { disk, volumes, work_dir: work_dir.to_owned(), total, stored })
+        let reservations = Reservations { disk, volumes, work_dir: work_dir.to_owned(), total, stored };
+        reservations.renew_spare().await;
+        Ok(reservations)
     }
 
     pub(crate) fn total(&self) -> &Resources {
@@ -173,7 +193,7 @@ impl Reservations {
             for volume in volumes {
                 self.stored.destroyed.insert(Directory::of(volume)?);
             }
-            self.disk.remove(&self.work_dir.join(BALLAST)).await?;
+            self.disk.remove(&self.work_dir.join(SPARE)).await?;
         }
         self.save().await
     }
@@ -191,9 +211,6 @@ impl Reservations {
             && let Err(error) = self.save().await
         {
             tracing::warn!(%error, "cannot checkpoint acknowledged operations");
-        }
-        if let Err(error) = self.renew_ballast().await {
-            tracing::debug!(%error, "cannot hold back disk space; retrying after the next operation");
         }
     }
 
@@ -223,20 +240,26 @@ impl Reservations {
 
     async fn save(&self) -> io::Result<()> {
         self.disk.create_dir_all(&self.work_dir.join("meta")).await?;
-        self.disk.write_atomic(&self.work_dir.join(FILE), checked_json::encode(&self.stored)?).await
+        self.disk.write_atomic(&self.work_dir.join(FILE), checked_json::encode(&self.stored)?).await?;
+        self.renew_spare().await;
+        Ok(())
     }
 
-    /// Holds back space for [`FILE`] while there are volumes.
-    async fn renew_ballast(&self) -> io::Result<()> {
-        if self.stored.resources.persistent_volumes().is_empty() {
-            return Ok(());
+    async fn renew_spare(&self) {
+        let path = self.work_dir.join(SPARE);
+        if !self.stored.resources.is_empty()
+            && let Ok(mut bytes) = checked_json::encode(&self.stored)
+        {
+            bytes.resize((2 * bytes.len()).next_multiple_of(SPARE_STEP), b' ');
+            // On a full disk, an identical copy must not be given up.
+            let is_current = self.disk.read(&path).await.is_ok_and(|old| old == bytes);
+            if is_current || self.disk.write_atomic(&path, bytes).await.is_ok() {
+                return;
+            }
         }
-        let path = self.work_dir.join(BALLAST);
-        let size = (2 * serde_json::to_vec(&self.stored)?.len()).next_multiple_of(BALLAST_STEP);
-        if self.disk.len(&path).await? < Some(size as u64) {
-            self.disk.write_atomic(&path, vec![1; size]).await?;
+        if let Err(error) = self.disk.remove(&path).await {
+            tracing::warn!(%error, "cannot remove an outdated copy of the reservations");
         }
-        Ok(())
     }
 }
 

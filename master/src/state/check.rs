@@ -63,8 +63,11 @@ impl State {
             let used = self.used_total(agent);
             let mut held = self.offered_on(agent) + &used;
             held.unallocate();
-            // Tasks may outlive an undone operation, or a cut in revocable resources.
-            let mut missing = if agent.operations.corrected { used } else { used.revocable() };
+            // Tasks may outlive an undone operation, a cut in revocable resources, or a restarted agent's reservations.
+            let mut missing = used.filter(|resource| {
+                let is_stored = resource.is_dynamically_reserved() || resource.is_persistent_volume();
+                agent.operations.corrected || resource.is_revocable() || is_stored && agent.reregistered_at.is_some()
+            });
             missing.subtract_what_is_there(&agent.info.resources);
             held.subtract_what_is_there(&missing);
             ensure(held.iter().all(|resource| agent.info.resources.contains_one(resource)), || {

@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{control::Limitation, final_usage::FinalUsage, plan::Layout};
 
-/// Release 0.1.0 wrote version 1, which has no version field.
-const VERSION: u32 = 4;
+/// Release 0.1.0 wrote version 1, which has no version field. Since version 5, each line ends with a tab and its checksum.
+const VERSION: u32 = 5;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Line {
@@ -87,9 +87,12 @@ pub(crate) fn create(path: &Path, boot: String, sandbox: PathBuf) -> io::Result<
     append(path, &Line::Begun { version: Some(VERSION), boot, sandbox })
 }
 
+fn with_checksum(json: &str) -> String {
+    format!("{json}\t{:08x}\n", crc32fast::hash(json.as_bytes()))
+}
+
 pub(crate) fn append(path: &Path, line: &Line) -> io::Result<()> {
-    let mut bytes = serde_json::to_vec(line)?;
-    bytes.push(b'\n');
+    let bytes = with_checksum(&serde_json::to_string(line)?).into_bytes();
     File::options().append(true).open(path).and_then(|mut file| file.write_all(&bytes)).map_err(cannot("write", path))
 }
 
@@ -104,10 +107,23 @@ pub(crate) fn read(path: &Path, boot: &str) -> io::Result<Record> {
 fn parse(text: &str, current_boot: &str) -> io::Result<Record> {
     let invalid = |cause: String| io::Error::new(io::ErrorKind::InvalidData, cause);
     let mut record = Record::default();
-    // A full disk leaves half a line, and a power loss leaves zeros.
-    for line in text.split_inclusive('\n').take_while(|line| line.ends_with('\n') && !line.contains('\0')) {
+    for line in text.split_inclusive('\n') {
+        // A power loss leaves zeros, but not without a reboot.
+        if line.contains('\0') && record.sandbox.is_some() && !record.rebooted {
+            return Err(invalid("the container record is damaged (it has zeros)".to_owned()));
+        }
+        // A full disk leaves half a line.
+        if !line.ends_with('\n') || line.contains('\0') {
+            break;
+        }
+        // The supervisor of an earlier release adds lines without a checksum.
+        let json = match line.split_once('\t') {
+            Some((json, _)) if line == with_checksum(json) => json,
+            Some(_) => return Err(invalid("the container record is damaged (checksum mismatch)".to_owned())),
+            None => line,
+        };
         // As bytes, like the handover: each kind of reader compiles the parsers of all these types again.
-        let line = serde_json::from_slice(line.as_bytes());
+        let line = serde_json::from_slice(json.as_bytes());
         match line.map_err(|error| invalid(format!("the container record is damaged ({error})")))? {
             Line::Begun { version: Some(version), .. } if version > VERSION => {
                 return Err(invalid(format!("the container record has version {version}, which needs a newer agent")));
@@ -155,6 +171,20 @@ mod tests {
     }
 
     #[test]
+    fn version_5_refuses_flipped_bits_and_zeros() {
+        let text = include_str!("../fixtures/record-v5");
+        assert_eq!(parse(text, "boot-1").unwrap(), parse(V2, "boot-1").unwrap());
+        // Without its line break, the last line looks torn.
+        for bit in 0..8 * (text.len() - 1) {
+            let mut damaged = text.as_bytes().to_vec();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            assert!(parse(&String::from_utf8_lossy(&damaged), "boot-1").is_err(), "bit {bit}");
+        }
+        let zeroed = format!("{}\0\0", &text[..100]);
+        assert!(parse(&zeroed, "boot-1").is_err() && parse(&zeroed, "boot-2").is_ok());
+    }
+
+    #[test]
     fn reboot_voids_pids_but_not_the_exit() {
         let record = parse(V2, "boot-2").unwrap();
         assert_eq!((record.executor, record.processes, record.exited.unwrap().status), (None, None, Some(256)));
@@ -166,7 +196,7 @@ mod tests {
             assert_eq!(parse(&V2[..end], "boot-1").unwrap().exited, None);
         }
         assert!(parse("junk\n", "boot-1").unwrap_err().to_string().contains("damaged"));
-        let newer = V2.replace("\"version\":2", "\"version\":5");
+        let newer = V2.replace("\"version\":2", "\"version\":6");
         assert!(parse(&newer, "boot-1").unwrap_err().to_string().contains("newer agent"));
         crate::mutations::mutate_text(&[V1, V2], |text| parse(text, "boot-1").is_ok());
     }

@@ -4,7 +4,10 @@ use std::{
     collections::BTreeMap,
     fs::{self, File},
     io::{self, Read},
-    os::unix::{ffi::OsStrExt, fs::DirBuilderExt},
+    os::unix::{
+        ffi::OsStrExt,
+        fs::{DirBuilderExt, FileExt},
+    },
     path::{Path, PathBuf},
 };
 
@@ -36,6 +39,7 @@ struct Entry {
     /// Deletes the file when dropped.
     path: tempfile::TempPath,
     size: u64,
+    checksum: u32,
     last_used: u64,
 }
 
@@ -69,16 +73,26 @@ impl Cache {
         self.index.lock().used
     }
 
+    pub(crate) fn contains(&self, key: &Key) -> bool {
+        self.index.lock().entries.contains_key(key)
+    }
+
+    /// Drops a file that is missing or damaged.
     pub(crate) fn get(&self, key: &Key) -> Option<File> {
         let mut index = self.index.lock();
         let now = index.tick();
         let entry = index.entries.get_mut(key)?;
         entry.last_used = now;
-        let file = File::open(&entry.path).ok();
-        if file.is_none() {
-            index.remove(key);
+        let (path, expected) = (entry.path.to_path_buf(), entry.checksum);
+        drop(index);
+        match File::open(&path) {
+            Ok(file) if checksum(&file).is_ok_and(|found| found == expected) => return Some(file),
+            Ok(_) => tracing::warn!("dropping the damaged file {} from the fetcher's cache", path.display()),
+            Err(_) => {}
         }
-        file
+        // The file is deleted after the lock is released.
+        let _removed = self.index.lock().remove(key);
+        None
     }
 
     /// Copies `file` into the cache if it fits.
@@ -87,12 +101,12 @@ impl Cache {
         if size > self.capacity || !self.reserve(size) {
             return Ok(());
         }
-        let copied = self.copy(file.take(size));
+        let copied = self.copy(file.take(size)).and_then(|path| Ok((path, checksum(file)?)));
         let mut index = self.index.lock();
-        let path = copied.inspect_err(|_| index.used -= size)?;
+        let (path, checksum) = copied.inspect_err(|_| index.used -= size)?;
         index.remove(&key);
         let last_used = index.tick();
-        index.entries.insert(key, Entry { path, size, last_used });
+        index.entries.insert(key, Entry { path, size, checksum, last_used });
         Ok(())
     }
 
@@ -115,6 +129,17 @@ impl Cache {
         io::copy(&mut content, copy.as_file_mut())?;
         Ok(copy.into_temp_path())
     }
+}
+
+fn checksum(file: &File) -> io::Result<u32> {
+    let mut hasher = crc32fast::Hasher::new();
+    let mut buffer = vec![0; 256 << 10];
+    let mut offset = 0;
+    while let length @ 1.. = file.read_at(&mut buffer, offset)? {
+        hasher.update(&buffer[..length]);
+        offset += length as u64;
+    }
+    Ok(hasher.finalize())
 }
 
 #[cfg(test)]
@@ -143,5 +168,9 @@ mod tests {
         open();
         assert_eq!((get("aaaa"), cache.used()), (None, 3));
         assert!(source.exists());
+
+        put("dddd");
+        fs::write(&cache.index.lock().entries[&(None, "dddd".into())].path, "dded").unwrap();
+        assert_eq!((get("dddd"), cache.used()), (None, 3));
     }
 }

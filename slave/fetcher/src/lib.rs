@@ -160,7 +160,7 @@ impl Fetcher {
         };
         let mut own_result = None;
         let fill = async {
-            if self.cached(&key).await.is_none() {
+            if !self.cache.contains(&key) {
                 own_result = Some(self.fetch_and_cache(request, stored, key.clone(), progress).await);
             }
         };

@@ -340,13 +340,59 @@ fn full_agent_is_offered_only_for_its_volumes() {
         db.apply(&cluster, res("cpus:1;disk:100"), reserve("cpus:1;disk:100")).await;
         db.apply(&cluster, space(64), create(volume("v", 64))).await;
         write(&cluster, DATA).await;
-        // Less than the agent holds back for this case.
-        sim.disk(&cluster.agent(0).node).limit(Some(64 << 10));
+        // The spare copy of the reservations takes this much.
+        sim.disk(&cluster.agent(0).node).limit(Some(16 << 10));
         let web = Framework::join(&mut cluster, info("web")).await;
         sim.clock().advance(secs(10)).await;
         assert!(web.offered().is_empty() && !db.offered().contains(&res("cpus:0.1")), "{}", db.offered());
         let destroy = Operation::Destroy { volumes: volume("v", 64).into() };
         assert_eq!(db.apply(&cluster, volume("v", 64), destroy).await.state, OperationState::Finished);
         assert!(!exists(&cluster, DATA).await);
+    });
+}
+
+#[test]
+fn agent_with_a_damaged_file_recovers_whole_or_names_a_remedy() {
+    let files = [
+        "journal/journal-0000000000000001.log",
+        "journal/layouts",
+        "journal/watermark",
+        "resources.json",
+        "resources.spare",
+    ];
+    simulate(seeds(80).quick(6), async |sim| {
+        let (mut cluster, db) = one_agent(&sim, "").await;
+        db.provision(&cluster).await;
+        let agent = db.status(&cluster, "t", TaskState::Running).await.agent_id;
+        write(&cluster, DATA).await;
+        sim.clock().advance(secs(2)).await;
+        cluster.kill_agent(0);
+        let path = Path::new("/var/lib/mesos/meta").join(files[sim.seed() as usize % files.len()]);
+        let what = sim.disk(&cluster.agent(0).node).damage(&path);
+        let Err(error) = cluster.restart_agent_with(0, "").await.map_err(|error| error.to_string()) else {
+            db.offer(&cluster, &reserved("disk:36")).await;
+            sim.clock().advance(secs(10)).await;
+            return assert_eq!((cluster.id_of(cluster.agent(0)).await, db.ended()), (agent, vec![]), "{what}");
+        };
+        assert!(error.contains(path.to_str().unwrap()) && error.contains("--no-strict"), "{what}: {error}");
+        cluster.restart_agent_with(0, "--strict=false").await.unwrap();
+        db.offer(&cluster, &volume("v", 64).into()).await;
+        assert!(exists(&cluster, DATA).await);
+    });
+}
+
+#[test]
+fn task_outlives_the_removal_of_its_reservation() {
+    simulate(seeds(5).quick(1), async |sim| {
+        let (mut cluster, db) = one_agent(&sim, "").await;
+        db.provision(&cluster).await;
+        db.status(&cluster, "t", TaskState::Running).await;
+        sim.clock().advance(secs(2)).await;
+        cluster.kill_agent(0);
+        cluster.agent(0).node.disk().remove(Path::new("/var/lib/mesos/meta/resources.json")).await.unwrap();
+        cluster.restart_agent(0).await;
+        fail_over(&mut cluster).await;
+        assert!(db.offer(&cluster, &res("cpus:1")).await.resources.reserved().is_empty() && db.ended().is_empty());
+        assert_no_restart(&cluster).await;
     });
 }
