@@ -32,7 +32,7 @@ use crate::http::redirect;
 use crate::master_actor;
 use crate::replicated::Replica;
 use directory::Directory;
-use replication::PeerRequest;
+pub(crate) use replication::PeerRequest;
 
 /// Requests in progress of each kind. Each holds at most one chunk.
 const MAX_RUNNING: usize = 64;

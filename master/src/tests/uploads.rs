@@ -190,6 +190,16 @@ fn wiped_and_damaged_masters_copy_what_they_lack() {
         nodes[1] = start(damaged, IN_GROUP).await;
         sim.clock().advance(secs(15)).await;
         assert!(has(&nodes[1], b"hello").await);
+
+        // A running master notices damage when it reads the file.
+        let node = &nodes[2];
+        node.disk().write_atomic(&paths(node).await[0], b"jello".to_vec()).await.unwrap();
+        let file = FileId { role: "eng".parse().unwrap(), content: content(b"hello") };
+        let read = |reply| crate::uploads::PeerRequest::Read { file, offset: 0, reply };
+        let refusal = nodes[0].pid(&Address::new(ACTOR, node.address())).ask(read, secs(5)).await.unwrap().unwrap_err();
+        assert!(refusal.contains("is damaged"), "{refusal}");
+        sim.clock().advance(secs(15)).await;
+        assert!(has(node, b"hello").await);
     });
 }
 

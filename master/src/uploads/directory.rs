@@ -37,6 +37,8 @@ pub(super) struct Entry {
     /// On the node's clock.
     last_used: Mutex<Duration>,
     is_verified: AtomicBool,
+    /// The CRC-32 of each chunk at the last verification, by its offset.
+    chunks: Mutex<BTreeMap<u64, u32>>,
     /// Held while the file is written, verified or deleted.
     changing: AsyncMutex<()>,
     /// Held while the file is copied from another master.
@@ -151,19 +153,28 @@ impl Directory {
     async fn hash(&self, file: &FileId) -> io::Result<Content> {
         let mut hasher = Sha256::new();
         let mut size = 0;
+        let mut chunks = BTreeMap::new();
         loop {
-            let chunk = self.read(file, size).await?;
+            let chunk = self.node.disk().read_at(&self.path_of(file), size, CHUNK_BYTES).await?;
             if chunk.is_empty() {
+                *self.entry(file).chunks.lock() = chunks;
                 return Ok(Content::new(hasher.finalize().into(), size));
             }
+            chunks.insert(size, crc32fast::hash(&chunk));
             size += chunk.len() as u64;
             hasher = self.node.offload(move || hasher.chain_update(&*chunk)).await?;
         }
     }
 
-    /// One chunk, which is empty at the end of the file.
+    /// One chunk of a verified file, which is empty at its end. After damage, the next verification deletes the file.
     pub(super) async fn read(&self, file: &FileId, offset: u64) -> io::Result<Blob> {
-        Ok(self.node.disk().read_at(&self.path_of(file), offset, CHUNK_BYTES).await?.into())
+        let chunk = self.node.disk().read_at(&self.path_of(file), offset, CHUNK_BYTES).await?;
+        let entry = self.entry(file);
+        if entry.chunks.lock().get(&offset).is_some_and(|expected| *expected != crc32fast::hash(&chunk)) {
+            entry.is_verified.store(false, Relaxed);
+            return Err(io::Error::other(format!("{} is damaged", self.path_of(file).display())));
+        }
+        Ok(chunk.into())
     }
 
     /// Deletes a file and frees its reservation, unless it was used within `retention`.
