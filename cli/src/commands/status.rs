@@ -63,6 +63,10 @@ async fn read(cluster: &Remote, as_json: bool) -> Result<Value, Failure> {
     let group = get("/master/masters").await?;
 
     let mut attention = master_rows(&group);
+    if let Some(message) = cluster.login_warning() {
+        attention
+            .push(json!({ "kind": "login", "name": cluster.node.principal(), "state": "expiring", "message": message }));
+    }
     if let Some(count) = summary["unreachable_slaves"].as_f64().filter(|count| *count > 0.0) {
         attention.push(json!({ "kind": "agent", "name": format!("{count} in all"), "state": "unreachable" }));
     }

@@ -40,7 +40,7 @@ const BOTH: &[Group] = &[
     group(Off, EMBEDDED, "libprocess_ssl_enabled ssl_enabled"),
     group(
         Ignored,
-        "logs are written unbuffered to stderr and --log_dir",
+        "logs are written at once to stderr and --log_dir",
         "external_log_file initialize_driver_logging logbufsecs",
     ),
     group(Ignored, "the daemon raises its own open files limit; set other limits in the service manager", "ulimit"),

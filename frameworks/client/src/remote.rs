@@ -399,6 +399,12 @@ impl Remote {
         }
     }
 
+    /// A warning, if the caller's login is about to end.
+    #[doc(hidden)]
+    pub fn login_warning(&self) -> Option<String> {
+        self.key.context()?.expiry_warning(self.node.clock().since_epoch())
+    }
+
     fn unreached(&self, at: SocketAddr, error: AskError) -> Failure {
         if error == AskError::Refused {
             return Failure::new(format!("the node at {at} refused the connection: {}", self.key.refusal(&self.node, at)));

@@ -99,6 +99,15 @@ impl KeyFlags {
         KeyFlags { login: self.login.or(login), ..self }
     }
 
+    /// The context whose login these flags use.
+    #[doc(hidden)]
+    pub fn context(&self) -> Option<&Context> {
+        match &self.login {
+            Some(Login::Saved(context)) => Some(context),
+            _ => None,
+        }
+    }
+
     /// Advice for when a peer rejects these flags.
     pub fn advice(&self) -> &'static str {
         match self.insecure {

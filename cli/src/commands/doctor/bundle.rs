@@ -47,7 +47,7 @@ const SECRET_NAMES: &[&str] = &[
     "privatekey",
 ];
 /// The beginnings of join tokens, JSON web tokens and bearer tokens.
-const TOKEN_PREFIXES: [&str; 3] = ["join1.", "eyJ", "Bearer "];
+const TOKEN_PREFIXES: [&str; 4] = ["join1.", "host1.", "eyJ", "Bearer "];
 
 pub(super) struct Bundle {
     path: PathBuf,

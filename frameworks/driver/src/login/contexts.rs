@@ -106,6 +106,13 @@ impl Context {
         self.token(Role::Operator).is_ok()
     }
 
+    /// A warning, if the login ends within three days of `now`.
+    #[doc(hidden)]
+    pub fn expiry_warning(&self, now: Duration) -> Option<String> {
+        let hours = self.tokens.as_ref()?.operator.expires().checked_sub(now)?.as_secs().div_ceil(3600);
+        (hours <= 72).then(|| self.needs_login(&format!("ends within {hours} h")))
+    }
+
     pub(super) fn token(&self, role: Role) -> Result<JoinToken, String> {
         self.token_at(role, now())
     }
@@ -333,6 +340,10 @@ mod tests {
         let contexts = fixture();
         let prod = contexts.get("prod").unwrap();
         let expires = prod.tokens.as_ref().unwrap().operator.expires();
+        assert_eq!(prod.expiry_warning(expires - Duration::from_secs(73 * 3600)), None);
+        assert!(
+            prod.expiry_warning(expires - Duration::from_secs(60)).unwrap().contains("ends within 1 h; run `mesos login")
+        );
         let expired = prod.token_at(Role::Operator, expires).unwrap_err();
         assert!(expired.contains("has expired; run `mesos login --context prod`"), "{expired}");
         let logged_out = contexts.get("test").unwrap().token(Role::Operator).unwrap_err();
