@@ -14,6 +14,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The master {{ $labels.instance }} does not respond."
+      - alert: MesosHostUnhealthy
+        expr: conditions_disk_full + conditions_disk_failing + conditions_disk_stalled + conditions_clock_wrong + conditions_actor_stuck > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has a bad disk, a wrong clock or a stuck actor. Run mesos status."
+      - alert: MesosHostWarning
+        expr: conditions_replicas_differ + conditions_uploads_missing + conditions_certificate_expiring > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} reports differing replicas, missing uploads or an expiring certificate. Run mesos status."
       - alert: MesosFrequentElections
         expr: sum by (job) (changes(master_elected[10m])) > 4
         labels: {severity: warning}

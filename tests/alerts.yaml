@@ -148,3 +148,37 @@ tests:
           - exp_labels: {severity: warning, instance: bad, type: Worker}
             exp_annotations:
               summary: "The actors Worker on bad keep restarting. See the cause with mesos exits."
+  - interval: 1m
+    input_series:
+      - {series: 'conditions_disk_full{instance="bad"}', values: 1+0x20}
+      - {series: 'conditions_disk_full{instance="good"}', values: 0+0x19 1}
+      - {series: 'conditions_disk_failing{instance="bad"}', values: 0+0x20}
+      - {series: 'conditions_disk_failing{instance="good"}', values: 0+0x20}
+      - {series: 'conditions_disk_stalled{instance="bad"}', values: 0+0x20}
+      - {series: 'conditions_disk_stalled{instance="good"}', values: 0+0x20}
+      - {series: 'conditions_clock_wrong{instance="bad"}', values: 0+0x20}
+      - {series: 'conditions_clock_wrong{instance="good"}', values: 0+0x20}
+      - {series: 'conditions_actor_stuck{instance="bad"}', values: 0+0x20}
+      - {series: 'conditions_actor_stuck{instance="good"}', values: 0+0x20}
+    alert_rule_test:
+      - alertname: MesosHostUnhealthy
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: bad}
+            exp_annotations:
+              summary: "bad has a bad disk, a wrong clock or a stuck actor. Run mesos status."
+  - interval: 1m
+    input_series:
+      - {series: 'conditions_replicas_differ{instance="bad"}', values: 1+0x20}
+      - {series: 'conditions_replicas_differ{instance="good"}', values: 0+0x19 1}
+      - {series: 'conditions_uploads_missing{instance="bad"}', values: 0+0x20}
+      - {series: 'conditions_uploads_missing{instance="good"}', values: 0+0x20}
+      - {series: 'conditions_certificate_expiring{instance="bad"}', values: 0+0x20}
+      - {series: 'conditions_certificate_expiring{instance="good"}', values: 0+0x20}
+    alert_rule_test:
+      - alertname: MesosHostWarning
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: "bad reports differing replicas, missing uploads or an expiring certificate. Run mesos status."
