@@ -11,10 +11,14 @@ use mesos_fetcher::{context, subprocess};
 use mesos_protocol::{ids::ContainerId, units::display_duration};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tokio::sync::Mutex;
 
 use crate::{isolator::refuse, prepare::DEFAULT_PATH};
 
 const RESULT_MAX: u64 = 1 << 20;
+
+/// Whether a plug-in has mapped a port. The first call of `portmap` creates iptables chains, and a concurrent one would fail.
+static HAS_MAPPED_PORT: Mutex<bool> = Mutex::const_new(false);
 
 /// One interface of a container.
 #[derive(Serialize, Deserialize)]
@@ -38,7 +42,14 @@ impl Runner<'_> {
     pub(super) async fn add(&self, attachment: &Attachment) -> io::Result<Value> {
         let mut result = None;
         for plugin in &attachment.plugins {
+            let maps_port = plugin["type"] == "portmap" && !plugin["runtimeConfig"]["portMappings"][0].is_null();
+            let mut first_mapping = if maps_port { Some(HAS_MAPPED_PORT.lock().await) } else { None };
+            // Later calls release the lock at once.
+            first_mapping.take_if(|has_mapped| **has_mapped);
             let output = self.run("ADD", attachment, plugin, result.as_ref()).await?;
+            if let Some(mut has_mapped) = first_mapping {
+                *has_mapped = true;
+            }
             let invalid = context(format!("the plug-in {} gave an invalid result", plugin["type"]));
             result = Some(serde_json::from_slice(&output).map_err(invalid)?);
         }
