@@ -1,7 +1,7 @@
 """Three masters and three agents have disks of their own. Each in turn gets each fault, under writes and deploys.
 
-Work must go on while the fault lasts, `mesos status` must name the host and the cause, and no write may be lost. The times are
-printed, not judged. Then all cores are overloaded, which must cause no election and exclude no agent.
+Work must go on while the fault lasts, `mesos status` must name the host and the cause, and no write may be lost.
+The times are printed, not judged. Then all cores are overloaded, which must cause no election and exclude no agent.
 
 UNHEALTHY_HOSTS, UNHEALTHY_FAULTS and UNHEALTHY_OVERLOAD_SECONDS select a part.
 """
@@ -125,7 +125,8 @@ class Writer(threading.Thread):
 def deploy(name):
     """Two agents have room for the four instances, and one has not."""
     app = {"id": f"/{name}", "cmd": "sleep 100000", "cpus": 1, "mem": 32, "instances": 4, "portDefinitions": []}
-    wait_for(f"the app {name}", lambda: mesos("app deploy - --force --detach", input=json.dumps(app)) or True, timeout=TIMEOUT)
+    command = "app deploy - --force --detach"
+    wait_for(f"the app {name}", lambda: mesos(command, input=json.dumps(app)) or True, timeout=TIMEOUT)
     wait_for(f"the instances of {name}", lambda: "4 of 4" in mesos(f"why /{name}"), timeout=TIMEOUT)
 
 

@@ -45,7 +45,10 @@ pub(super) async fn check(masters: &str, key: &KeyFlags, agent_dir: Option<&Path
         Err(error) => return failed(Finding::error("masters", error)),
     };
     let has_credentials = key.options().has_identity || matches!(ClusterKey::resolve(None, false), Ok(Some(_)));
-    let copy = agent_dir.filter(|_| !has_credentials).and_then(|directory| copy_identity(directory).ok()?);
+    let copy = match agent_dir {
+        Some(directory) if !has_credentials => copy_identity(directory).unwrap_or(None),
+        _ => None,
+    };
     let started = match &copy {
         Some(copy) => agent_node(&key.of_agent(masters, copy.path()), addresses[0]).await,
         None => key.operator(addresses[0]).await,
