@@ -144,8 +144,12 @@ impl Actor for Server {
             }
             Message::RepairDue => ctx.pipe(async move { store.repair().await }, Message::Repaired),
             Message::Repaired(errors) => {
-                let message =
-                    errors.first().map(|first| format!("it lacks {} of the uploaded files: {first}", errors.len()));
+                // An error names a file and its role, and users of every role can read a condition.
+                if let Some(first) = errors.first() {
+                    tracing::warn!("cannot copy an uploaded file from the other masters: {first}");
+                }
+                let message = (!errors.is_empty())
+                    .then(|| format!("it lacks {} of the uploaded files; its log has the cause", errors.len()));
                 ctx.node().conditions().set("uploads", message.map(|message| Condition::new(Kind::UploadsMissing, message)));
                 ctx.after(MAINTENANCE_INTERVAL, REPAIR, Message::RepairDue);
             }
