@@ -102,7 +102,7 @@ fn master_rows(group: &Value) -> Vec<Value> {
     let mut rows = Vec::new();
     for master in list(group, "masters") {
         let mut problems = super::masters::conditions(master);
-        if problems.is_empty() && master["reachable"] == false {
+        if master["reachable"] == false {
             rows.push(json!({ "kind": "master", "name": master["address"], "state": "unreachable" }));
         }
         // A large write can lack space before the disk counts as full.

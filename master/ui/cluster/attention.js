@@ -69,7 +69,7 @@ function hostProblems(cluster, group) {
     const row = { kind: "master", name: master.address };
     const conditions = list(master.conditions);
     for (const { kind, message } of conditions) rows.push({ ...row, state: words(kind), message });
-    if (master.reachable === false && conditions.length === 0) rows.push({ ...row, state: "unreachable" });
+    if (master.reachable === false) rows.push({ ...row, state: "unreachable" });
   }
   const agents = cluster?.unreachable_slaves;
   if (agents > 0) rows.push({ kind: "", name: plural(agents, "agent"), state: "unreachable" });
