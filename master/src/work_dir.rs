@@ -90,7 +90,7 @@ impl WorkDir {
         let state = Replicated::from_file(&bytes).map_err(|why| {
             let remedy = match why {
                 Damaged::Format(_) => "upgrade this master",
-                _ if has_peers => "move it away, and this master gets the state from the others",
+                _ if has_peers => "put back a copy, or move it away if the other masters hold the cluster's state",
                 _ => "put back a copy, or move it away to begin a new cluster, which ends all tasks",
             };
             Exit::failed(format!("cannot read the registry {registry}: {why}; {remedy}"))
