@@ -28,10 +28,15 @@ const STEPS_MAX: u64 = 20_000_000;
 /// it.
 const TWICE_EVERY: usize = 10;
 
+/// The number of further seeds that may run until every requested kind of fault has occurred.
+const SPARE_SEEDS: usize = 30;
+
 /// A test's seeds and run limits.
 #[derive(Clone, Debug)]
 pub struct Seeds {
     seeds: Vec<u64>,
+    /// Empty if the test has chosen its seeds.
+    spare: Vec<u64>,
     limits: Limits,
     twice: bool,
     /// `MESOS_SEED` selected the seed.
@@ -45,15 +50,16 @@ pub struct Seeds {
 pub fn seeds(n: u64) -> Seeds {
     let read = |name| std::env::var(name).ok().map(|text: String| parse(&text));
     let chosen = read("MESOS_SEED");
-    let seeds = match chosen {
-        Some(seed) => vec![seed],
+    let (seeds, spare) = match chosen {
+        Some(seed) => (vec![seed], Vec::new()),
         None => {
             let mut rng = crate::engine::Rng::new(read("MESOS_SEED_BASE").unwrap_or(BASE), "seeds");
-            (0..n).map(|_| rng.bits()).collect()
+            let seeds = (0..n).map(|_| rng.bits()).collect();
+            (seeds, (0..SPARE_SEEDS).map(|_| rng.bits()).collect())
         }
     };
     let limits = Limits { time: TIME_MAX, steps: STEPS_MAX };
-    Seeds { seeds, limits, twice: true, repeats: chosen.is_some(), must_fail: false }
+    Seeds { seeds, spare, limits, twice: true, repeats: chosen.is_some(), must_fail: false }
 }
 
 fn parse(text: &str) -> u64 {
@@ -77,12 +83,12 @@ impl Seeds {
     pub fn of(seeds: impl IntoIterator<Item = u64>) -> Seeds {
         let (seeds, chosen): (Vec<u64>, Seeds) = (seeds.into_iter().collect(), self::seeds(0));
         let repeats = chosen.seeds.first().is_some_and(|seed| seeds.contains(seed));
-        if repeats { chosen } else { Seeds { seeds, repeats, ..chosen } }
+        if repeats { chosen } else { Seeds { seeds, spare: Vec::new(), repeats, ..chosen } }
     }
 
     /// Splits into single seeds, for tests that run each several times.
     pub fn each(&self) -> impl Iterator<Item = Seeds> {
-        self.seeds.iter().map(move |seed| Seeds { seeds: vec![*seed], ..self.clone() })
+        self.seeds.iter().map(move |seed| Seeds { seeds: vec![*seed], spare: Vec::new(), ..self.clone() })
     }
 
     /// Fails a run after this much virtual time. Default: 30 days.
@@ -199,6 +205,8 @@ pub(crate) fn found<B: AsyncFn(Sim)>(bug: &'static std::thread::LocalKey<std::ce
 /// Runs `body` once per seed in a fresh simulation, and prints the injected faults. On failure, writes the replay command
 /// to stderr and to the file named by `MESOS_FAILURES`, and again after shrinking.
 ///
+/// If a requested kind of fault has not occurred with any of the derived [`seeds`], up to 30 more run until it has.
+///
 /// # Panics
 /// If the body panics, an actor panics unexpectedly ([`Sim::expect_panics`]), or the run deadlocks or exceeds a limit. Also
 /// if a repeated seed behaves differently, or a requested kind of fault occurs with no seed.
@@ -206,7 +214,15 @@ pub fn simulate<B: AsyncFn(Sim)>(seeds: Seeds, body: B) -> Report {
     let mut report = Report { runs: seeds.seeds.len(), time: Duration::ZERO, steps: 0, faults: Faults::default() };
     let texts = std::env::var_os("MESOS_TRACE").is_some();
     let allowed = allowed();
-    for (at, seed) in seeds.seeds.iter().enumerate() {
+    // A replayed or fault-limited run need not hit every requested kind of fault.
+    let needs_all_faults = !seeds.repeats && allowed.is_any();
+    for (at, seed) in seeds.seeds.iter().chain(&seeds.spare).enumerate() {
+        if at >= seeds.seeds.len() {
+            if !needs_all_faults || report.faults.missing().is_empty() {
+                break;
+            }
+            report.runs += 1;
+        }
         let done = run(*seed, seeds.limits, texts, &allowed, &body);
         for line in &done.log {
             println!("{line}");
@@ -235,8 +251,7 @@ pub fn simulate<B: AsyncFn(Sim)>(seeds: Seeds, body: B) -> Report {
             }
         }
     }
-    // A replayed or fault-limited run need not hit every requested kind of fault.
-    report.tell_faults(!seeds.repeats && allowed.is_any());
+    report.tell_faults(needs_all_faults);
     report
 }
 

@@ -408,3 +408,17 @@ fn a_test_fails_if_a_kind_of_fault_that_it_asked_for_never_happened() {
     let text = crate::actor::lifecycle::panic_text(&*asks(0.5).unwrap_err()).to_string();
     assert!(text.contains("never happened in any of its 2 runs: failed reads, messages lost"), "{text}");
 }
+
+#[test]
+fn further_seeds_run_until_a_requested_fault_occurs() {
+    let runs = std::cell::Cell::new(0);
+    let report = simulate(seeds(1).once(), async |sim: Sim| {
+        let node = sim.node("10.0.0.1:5050").start().await;
+        runs.set(runs.get() + 1);
+        sim.disk(&node).fail_next_read();
+        if runs.get() == 3 {
+            node.disk().read("/file".as_ref()).await.unwrap_err();
+        }
+    });
+    assert_eq!(report.runs, 3);
+}
