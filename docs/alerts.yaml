@@ -21,7 +21,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has a bad disk, a wrong clock or a stuck actor. Run mesos status."
       - alert: MesosHostWarning
-        expr: conditions_replicas_differ + conditions_uploads_missing + conditions_certificate_expiring > 0
+        expr: conditions_replicas_differ + conditions_uploads_missing + conditions_certificate_expiring + conditions_peers_expired > 0
         for: 1m
         labels: {severity: warning}
         annotations:

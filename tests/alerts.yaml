@@ -174,7 +174,9 @@ tests:
       - {series: 'conditions_uploads_missing{instance="bad"}', values: 0+0x20}
       - {series: 'conditions_uploads_missing{instance="good"}', values: 0+0x20}
       - {series: 'conditions_certificate_expiring{instance="bad"}', values: 0+0x20}
+      - {series: 'conditions_peers_expired{instance="bad"}', values: 0+0x20}
       - {series: 'conditions_certificate_expiring{instance="good"}', values: 0+0x20}
+      - {series: 'conditions_peers_expired{instance="good"}', values: 0+0x20}
     alert_rule_test:
       - alertname: MesosHostWarning
         eval_time: 20m

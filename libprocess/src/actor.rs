@@ -89,14 +89,7 @@ pub trait Actor: Sized + Send + 'static {
     /// Called when a child, or a linked or monitored actor, exits. By default a linked actor's exit ends this actor too,
     /// unless the reason is [`Exit::Normal`] or this actor traps exits. Other notices are logged.
     fn exited(&mut self, notice: ExitNotice, ctx: &mut Context<Self>) -> impl Future<Output = Result<(), Exit>> + Send {
-        let outcome = match notice.relation {
-            Relation::Link if notice.reason != Exit::Normal && !ctx.traps_exits() => Err(notice.reason),
-            _ => {
-                tracing::debug!(actor = %ctx.name(), ended = %notice.pid, reason = %notice.reason, "actor exited");
-                Ok(())
-            }
-        };
-        std::future::ready(outcome)
+        std::future::ready(default_exit_outcome(notice, ctx.name(), ctx.traps_exits()))
     }
 
     /// Called once before the actor exits, unless it panicked or was killed. [`Context::stop_cause`] says what led to an
@@ -109,6 +102,14 @@ pub trait Actor: Sized + Send + 'static {
     fn inspect(&self) -> Inspection {
         Inspection::opaque()
     }
+}
+
+fn default_exit_outcome(notice: ExitNotice, actor: &str, traps_exits: bool) -> Result<(), Exit> {
+    if matches!(notice.relation, Relation::Link) && notice.reason != Exit::Normal && !traps_exits {
+        return Err(notice.reason);
+    }
+    tracing::debug!(%actor, ended = %notice.pid, reason = %notice.reason, "actor exited");
+    Ok(())
 }
 
 /// An actor's exit reason.

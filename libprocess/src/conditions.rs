@@ -6,6 +6,7 @@ mod tests;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
     sync::Arc,
     time::Duration,
 };
@@ -13,7 +14,7 @@ use std::{
 pub use libprocess_wire::condition::{Condition, Kind};
 use parking_lot::Mutex;
 
-pub use self::monitor::{Monitor, TICK};
+pub use self::monitor::{Monitor, MonitorGuard, TICK};
 use crate::{
     Node,
     http::{Access, Response},
@@ -135,6 +136,12 @@ impl Conditions<'_> {
             ClockTrust::Confirmed(start) => time.abs_diff(start + self.0.clock.now()) <= MAX_CLOCK_SKEW,
         };
         is_confirmed.then_some(time)
+    }
+
+    /// The nodes that have shown an expired certificate in the last hour, and have not connected since.
+    pub fn expired_peers(self) -> Vec<SocketAddr> {
+        let transport = self.0.transport();
+        self.0.refusals.expired_peers(|peer| transport.as_ref().is_some_and(|transport| transport.is_linked(peer)))
     }
 
     /// Adds `/ready`. Not every node has it, because users' programs may have a route of that name.

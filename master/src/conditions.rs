@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::future::{join_all, select};
 use libprocess::ConnectError;
 use libprocess::conditions::{Condition, Kind, MAX_CLOCK_SKEW, Monitor, TICK};
+use libprocess::keys::ClusterKey;
 use libprocess::prelude::*;
 use libprocess_raft::Member;
 use mesos_protocol::messages::conditions::{ACTOR, GetTime};
@@ -18,8 +19,13 @@ use parking_lot::Mutex;
 use crate::access::log::addresses_of;
 use crate::replicated::Replica;
 
+/// Limits for the report of one node.
+pub(crate) const MAX_CONDITIONS: usize = 16;
+pub(crate) const MAX_MESSAGE_CHARS: usize = 1000;
+
 const CENTRAL_ACTORS: &[&str] = &["allocator", leadership::ACTOR, "master", "registrar", state::ACTOR];
 const NEXT_TICK: Key = Key("tick");
+const MAX_NAMED: usize = 5;
 const TIMEOUT: Duration = secs(2);
 
 /// Sent by position: add variants at the end, and change none.
@@ -88,6 +94,8 @@ struct Peer {
 pub(crate) struct Watcher {
     args: Args,
     monitor: Monitor,
+    /// The last key whose fingerprint was written. It changes in a rotation.
+    cluster_key: Option<ClusterKey>,
     /// Includes this master.
     peers: BTreeMap<String, Peer>,
 }
@@ -101,7 +109,8 @@ impl Actor for Watcher {
         ctx.port_for(&[Role::Master, Role::Agent], |_, request| Message::GetTime(request));
         ctx.node().conditions().serve_ready();
         let monitor = Monitor::new(ctx.node(), args.work_dir.clone(), CENTRAL_ACTORS);
-        let mut watcher = Watcher { args, monitor, peers: BTreeMap::new() };
+        let mut watcher = Watcher { args, monitor, cluster_key: None, peers: BTreeMap::new() };
+        watcher.remember_key(ctx.node());
         watcher.poll_members(ctx);
         Ok(watcher)
     }
@@ -111,7 +120,11 @@ impl Actor for Watcher {
         match message {
             Message::Tick => {
                 self.monitor.tick();
+                self.remember_key(ctx.node());
                 node.conditions().set("storage", self.args.replica.failure().map(storage_failure));
+                // Only the leader sees such a node return.
+                let expired = if self.args.replica.is_leading() { node.conditions().expired_peers() } else { Vec::new() };
+                node.conditions().set("peers", expired_peers(&expired));
                 self.poll_members(ctx);
             }
             Message::Peer(_, Request::Poll(reply)) => reply.send((node.clock().since_epoch(), node.conditions().list())),
@@ -134,6 +147,20 @@ impl Actor for Watcher {
 }
 
 impl Watcher {
+    fn remember_key(&mut self, node: Node) {
+        let (Some(work_dir), Some(key)) = (self.args.work_dir.clone(), node.cluster_key()) else { return };
+        if key.file().is_none() || self.cluster_key.as_ref() == Some(&key) {
+            return;
+        }
+        self.cluster_key = Some(key.clone());
+        // This actor must not wait for the disk.
+        node.clone().run_beside(async move {
+            if let Err(error) = crate::key_check::remember(&node, &work_dir, &key).await {
+                tracing::warn!(%error, "cannot store the fingerprint of the cluster key");
+            }
+        });
+    }
+
     fn poll_members(&mut self, ctx: &mut Context<Self>) {
         ctx.after(TICK, NEXT_TICK, Message::Tick);
         let node = ctx.node();
@@ -225,6 +252,20 @@ async fn poll(node: Node, member: String, known: Option<Pid<Request>>) -> Polled
         Ok((time, conditions)) => Polled::Replied { pid, time, conditions },
         Err(_) => Polled::Silent(vec![pid.address().node]),
     }
+}
+
+fn expired_peers(peers: &[std::net::SocketAddr]) -> Option<Condition> {
+    if peers.is_empty() {
+        return None;
+    }
+    let mut named = Vec::from_iter(peers.iter().take(MAX_NAMED).map(ToString::to_string)).join(", ");
+    if peers.len() > MAX_NAMED {
+        named += &format!(" and {} more", peers.len() - MAX_NAMED);
+    }
+    let message = format!(
+        "refusing {named} for an expired certificate; start each such node with a new --join_token from `mesos cluster token`"
+    );
+    Some(Condition::new(Kind::PeersExpired, message))
 }
 
 fn storage_failure(error: &Exit) -> Condition {

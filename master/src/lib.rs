@@ -56,6 +56,7 @@ mod flags;
 mod framework_state;
 mod http;
 mod identities;
+mod key_check;
 mod leadership;
 mod master;
 mod master_actor;
@@ -115,6 +116,9 @@ pub async fn start_with(node: &Node, config: Config) -> Result<Supervisor, Exit>
 
 async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Result<(), Exit> {
     let flags = config.flags().clone();
+    if let Some(work_dir) = &flags.work_dir {
+        key_check::verify(node, work_dir).await?;
+    }
     let work_dir = flags.work_dir.clone().map(|path| WorkDir::new(node, path));
     let mut raft = config.raft().on_network_thread().trust_commands().compare_states();
     let mut recovered_cluster = None;

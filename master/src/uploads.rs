@@ -148,8 +148,9 @@ impl Actor for Server {
                 if let Some(first) = errors.first() {
                     tracing::warn!("cannot copy an uploaded file from the other masters: {first}");
                 }
-                let message = (!errors.is_empty())
-                    .then(|| format!("it lacks {} of the uploaded files; its log has the cause", errors.len()));
+                let message = (!errors.is_empty()).then(|| {
+                    format!("it lacks {} of the uploaded files, and its log says why; upload lost ones again", errors.len())
+                });
                 ctx.node().conditions().set("uploads", message.map(|message| Condition::new(Kind::UploadsMissing, message)));
                 ctx.after(MAINTENANCE_INTERVAL, REPAIR, Message::RepairDue);
             }

@@ -26,6 +26,7 @@ pub(super) async fn print(cluster: &Remote, as_json: bool) -> Result<(), Failure
     let actors = actors.unwrap_or_default();
     if let Some(rows) = status["attention"].as_array_mut() {
         let is_explained = |actor: &StuckActor| actors.findings.iter().any(|finding| actor.is_in(finding));
+        rows.splice(..0, actors.conditions.iter().cloned());
         rows.splice(..0, stuck.iter().flatten().filter(|actor| !is_explained(actor)).map(actor_row));
     }
     if as_json {
@@ -191,4 +192,16 @@ fn attention(status: &Value) -> Table {
         table.row([text(row, "name"), text(row, "kind"), problem, text(row, "message")]);
     }
     table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unreachable_master_keeps_its_last_condition() {
+        let conditions = json!([{ "kind": "disk_full", "message": "free some space" }]);
+        let rows = master_rows(&json!({ "masters": [{ "address": "m:1", "reachable": false, "conditions": conditions }] }));
+        assert_eq!(Vec::from_iter(rows.iter().map(|row| text(row, "state"))), ["unreachable", "disk full"]);
+    }
 }

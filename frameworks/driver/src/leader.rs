@@ -6,7 +6,7 @@
 //!
 //! The node that receives a request authorises it: methods other than GET and HEAD need write access. The request then reaches
 //! the leading actor as an [`HttpCall`], with the caller's address and principal. Responses may be streams. Every node answers
-//! `/ping` itself.
+//! `/ping` and `/ready` itself.
 
 mod candidate;
 #[doc(hidden)]
@@ -14,7 +14,7 @@ pub mod peer;
 mod proxy;
 mod sections;
 
-use std::{fmt, time::Duration};
+use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 
 use libprocess::{
     Actor, Exit, Node, Pid, Reply,
@@ -136,6 +136,7 @@ impl Election {
         C: Clone + Send + 'static,
     {
         let store = Store::joined(node, &self.namespace).await?;
-        Ok(node.spawn::<candidate::Candidate<A, C>>("election", (self, store, config)).await?.erase())
+        let spawner = Arc::new(candidate::TypedSpawner::<A, C> { config: config.into(), actor: PhantomData });
+        candidate::start(node, (self, store, spawner)).await
     }
 }

@@ -7,11 +7,11 @@ mod peers;
 mod placement;
 mod replicas;
 
-use std::{collections::BTreeMap, convert::Infallible, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use libprocess::{
     Phase,
-    conditions::{self, Monitor},
+    conditions::{Monitor, MonitorGuard},
     prelude::*,
 };
 use libprocess_raft::StateMachine;
@@ -60,6 +60,7 @@ pub(crate) struct Host {
     time_without_leader: Duration,
     /// One of the node's conditions, which the partitions that it leads show.
     condition: Option<String>,
+    _disk_monitor: MonitorGuard,
     is_stopping: bool,
     /// The node's shutdown, and when it may go on.
     shutdown: Option<(Reply<()>, Duration)>,
@@ -82,6 +83,7 @@ impl Actor for Host {
             peers: Peers::new(&keyed),
             time_without_leader: Duration::ZERO,
             condition: None,
+            _disk_monitor: Monitor::new(ctx.node(), Some(keyed.directory()), &[]).spawn(),
             is_stopping: false,
             shutdown: None,
             keyed,
@@ -92,7 +94,6 @@ impl Actor for Host {
         ctx.join(host.peers.group.clone()).await?;
         ctx.join_shutdown(Phase::StopAccepting, Message::Stop);
         ctx.every(POLL_INTERVAL, Key("tick"), || Message::Tick);
-        ctx.pipe(watch_disk(ctx.node(), host.keyed.directory()), |never| match never {});
         Ok(host)
     }
 
@@ -137,15 +138,6 @@ impl Actor for Host {
 
     fn inspect(&self) -> Inspection {
         Inspection(self.keyed.describe())
-    }
-}
-
-/// Runs beside the host, whose handlers may wait for the disk.
-async fn watch_disk(node: Node, directory: PathBuf) -> Infallible {
-    let mut monitor = Monitor::new(node.clone(), Some(directory), &[]);
-    loop {
-        node.sleep(conditions::TICK).await;
-        monitor.tick();
     }
 }
 

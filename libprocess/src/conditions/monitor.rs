@@ -2,12 +2,17 @@
 //!
 //! Time is counted in ticks, so a process that was paused or starved of CPU does not blame its disk or its actors.
 
-use std::{io, path::PathBuf, sync::atomic::Ordering, time::Duration};
+use std::{
+    io,
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use futures_util::FutureExt;
 
 use super::{Condition, Kind};
-use crate::{Node, inspect::preview::STARTING, os::files::Io, time::secs};
+use crate::{Node, engine::Job, inspect::preview::STARTING, os::files::Io, time::secs};
 
 /// The pause between two calls of [`Monitor::tick`].
 pub const TICK: Duration = secs(1);
@@ -28,7 +33,7 @@ pub struct Monitor {
 
 impl Monitor {
     /// An actor that does not exist is not stuck.
-    pub fn new(node: Node, directory: Option<PathBuf>, actors: &[&'static str]) -> Monitor {
+    pub fn new(node: Node, directory: Option<PathBuf>, actors: &[&str]) -> Monitor {
         node.conditions().register_metrics();
         let disk = directory.map(|directory| DiskWatch {
             source: directory.display().to_string(),
@@ -37,8 +42,30 @@ impl Monitor {
             ticks: 0,
             probes_until_recovery: 0,
         });
-        let actors = actors.iter().map(|name| ActorWatch { name, handled: 0, ticks: 0 }).collect();
+        let actors = actors
+            .iter()
+            .map(|name| ActorWatch { name: (*name).to_owned(), handled: 0, ticks: 0, limit: STUCK_TICKS })
+            .collect();
         Monitor { node, disk, actors }
+    }
+
+    /// Gives the actors this much more time, for which they may have to wait for another node.
+    pub fn allow_wait(mut self, wait: Duration) -> Monitor {
+        for actor in &mut self.actors {
+            actor.limit = STUCK_TICKS.saturating_add(wait.as_secs() as u32);
+        }
+        self
+    }
+
+    /// Ticks on the thread that serves inspections, which no user's actor can block.
+    pub fn spawn(mut self) -> MonitorGuard {
+        let worker = self.node.core.inspection_worker();
+        MonitorGuard(Job::start(&worker, async move {
+            loop {
+                self.node.sleep(TICK).await;
+                self.tick();
+            }
+        }))
     }
 
     pub fn tick(&mut self) {
@@ -65,8 +92,17 @@ impl Drop for Monitor {
             conditions.set_slow(&disk.source, false);
         }
         for actor in &self.actors {
-            conditions.set(actor.name, None);
+            conditions.set(&actor.name, None);
         }
+    }
+}
+
+/// Stops a [spawned](Monitor::spawn) monitor when it is dropped.
+pub struct MonitorGuard(Arc<Job>);
+
+impl Drop for MonitorGuard {
+    fn drop(&mut self) {
+        self.0.cancel();
     }
 }
 
@@ -129,16 +165,17 @@ impl DiskWatch {
 }
 
 struct ActorWatch {
-    name: &'static str,
+    name: String,
     handled: u64,
     /// For how long it has had work and finished none.
     ticks: u32,
+    limit: u32,
 }
 
 impl ActorWatch {
     fn tick(&mut self, node: &Node) {
         let mut lacks_progress = false;
-        if let Some(slot) = node.core.registry.get(self.name) {
+        if let Some(slot) = node.core.registry.get(&self.name) {
             let (queued, handled) = slot.progress();
             let current = slot.head().current.load(Ordering::Relaxed);
             // A recovery may take long, and a suspension is what an operator asked for.
@@ -147,15 +184,16 @@ impl ActorWatch {
             self.handled = handled;
         }
         self.ticks = if lacks_progress { self.ticks + 1 } else { 0 };
-        let condition = (self.ticks >= STUCK_TICKS).then(|| {
+        let condition = (self.ticks >= self.limit).then(|| {
             let message = format!(
-                "the actor {0} has finished no message for over {STUCK_TICKS} s; see `mesos why actor {0}@{1}`, or restart \
+                "the actor {0} has finished no message for over {2} s; see `mesos why actor {0}@{1}`, or restart \
                  the daemon",
                 self.name,
-                node.address()
+                node.address(),
+                self.limit
             );
             Condition::new(Kind::ActorStuck, message)
         });
-        node.conditions().set(self.name, condition);
+        node.conditions().set(&self.name, condition);
     }
 }

@@ -22,6 +22,7 @@ use crate::{
 
 /// How long a daemon without a certificate waits for a master.
 const FIRST_ENROLMENT: Duration = Duration::from_secs(20);
+const SHOW_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Sent as JSON, like its reply, a `Result<Grant, String>`.
@@ -131,9 +132,20 @@ impl Identity {
                 Err(error) => return Err(error),
             }
         }
+        if refusal.is_none() {
+            self.show_expired_certificate().await;
+        }
         let expired = if self.options.token.is_some() { "the join token" } else { "this node's certificate" };
         let fix = "create a token with `mesos cluster token`, or correct this host's clock if it is ahead";
         Err(refusal.unwrap_or_else(|| denied(format!("{expired} has expired; {fix}"))))
+    }
+
+    /// The masters refuse it, but can then say why this node is missing.
+    async fn show_expired_certificate(&self) {
+        let (Some((grant, _)), Some(secret), Ok(core)) = (self.grant(), self.secret, self.core()) else { return };
+        let Ok(masters) = self.find_masters().await else { return };
+        let show = async { Ok(self.request(&masters, &grant, &secret).await) };
+        let _refusal = crate::node::within(&core, SHOW_TIMEOUT, show).await;
     }
 
     async fn find_masters(&self) -> Result<Vec<SocketAddr>, Broken> {

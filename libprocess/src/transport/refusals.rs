@@ -28,6 +28,9 @@ pub(super) const CERTIFICATE_DATES: &str =
 /// Maximum number of peers remembered for that cause.
 const PEERS_MAX: usize = 1024;
 
+/// For how long a peer with an expired certificate is remembered.
+const EXPIRED_PEER_LIFETIME: Duration = Duration::from_secs(3600);
+
 /// The refusals of a node.
 pub(crate) struct Refusals {
     clock: Arc<ClockSource>,
@@ -35,11 +38,19 @@ pub(crate) struct Refusals {
     count: AtomicU64,
     /// Peers to which the last dial failed with [`CERTIFICATE_DATES`].
     wrong_dates: Mutex<BTreeSet<SocketAddr>>,
+    /// When each peer last tried to renew an expired certificate.
+    expired: Mutex<BTreeMap<SocketAddr, Duration>>,
 }
 
 impl Refusals {
     pub(crate) fn new(clock: Arc<ClockSource>) -> Refusals {
-        Refusals { clock, logged: Mutex::default(), count: AtomicU64::new(0), wrong_dates: Mutex::default() }
+        Refusals {
+            clock,
+            logged: Mutex::default(),
+            count: AtomicU64::new(0),
+            wrong_dates: Mutex::default(),
+            expired: Mutex::default(),
+        }
     }
 
     /// Counts a refusal, and logs it subject to the rate limit.
@@ -67,6 +78,22 @@ impl Refusals {
 
     pub(crate) fn has_wrong_dates(&self, peer: SocketAddr) -> bool {
         self.wrong_dates.lock().contains(&peer)
+    }
+
+    pub(super) fn note_expired(&self, peer: SocketAddr) {
+        let mut peers = self.expired.lock();
+        if peers.len() >= PEERS_MAX {
+            peers.pop_first();
+        }
+        peers.insert(peer, self.clock.now());
+    }
+
+    /// Forgets the peers that are old or connected, and returns the rest.
+    pub(crate) fn expired_peers(&self, is_connected: impl Fn(SocketAddr) -> bool) -> Vec<SocketAddr> {
+        let now = self.clock.now();
+        let mut peers = self.expired.lock();
+        peers.retain(|peer, refused| now < *refused + EXPIRED_PEER_LIFETIME && !is_connected(*peer));
+        peers.keys().copied().collect()
     }
 
     pub(crate) fn count(&self) -> u64 {

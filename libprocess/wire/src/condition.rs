@@ -19,10 +19,12 @@ pub enum Kind {
     ReplicasDiffer,
     UploadsMissing,
     CertificateExpiring,
+    /// A master has refused other nodes, because their certificates have expired.
+    PeersExpired,
 }
 
 impl Kind {
-    pub const ALL: [Kind; 9] = [
+    pub const ALL: [Kind; 10] = [
         Kind::DiskFull,
         Kind::DiskFailing,
         Kind::DiskStalled,
@@ -32,6 +34,7 @@ impl Kind {
         Kind::ReplicasDiffer,
         Kind::UploadsMissing,
         Kind::CertificateExpiring,
+        Kind::PeersExpired,
     ];
 
     /// The name in JSON, flags and metrics.
@@ -46,12 +49,13 @@ impl Kind {
             Kind::ReplicasDiffer => "replicas_differ",
             Kind::UploadsMissing => "uploads_missing",
             Kind::CertificateExpiring => "certificate_expiring",
+            Kind::PeersExpired => "peers_expired",
         }
     }
 
     /// A warning is only reported. Any other condition makes the node unhealthy.
     pub fn is_warning(self) -> bool {
-        matches!(self, Kind::ReplicasDiffer | Kind::UploadsMissing | Kind::CertificateExpiring)
+        matches!(self, Kind::ReplicasDiffer | Kind::UploadsMissing | Kind::CertificateExpiring | Kind::PeersExpired)
     }
 }
 

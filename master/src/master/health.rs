@@ -9,11 +9,10 @@ use mesos_protocol::messages::conditions::REPORT_INTERVAL;
 
 use super::{Effect, Master, Timer};
 use crate::allocator::Fact;
+use crate::conditions::{MAX_CONDITIONS, MAX_MESSAGE_CHARS};
 use crate::state::{Exclusion, Health};
 
 const REPORT_LIFETIME: Duration = REPORT_INTERVAL.saturating_mul(6);
-const MAX_CONDITIONS: usize = 16;
-const MAX_MESSAGE_CHARS: usize = 1000;
 
 impl Master {
     /// Returns whether the agent is excluded.

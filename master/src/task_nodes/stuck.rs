@@ -1,10 +1,11 @@
-//! `/master/stuck-actors`: deadlocks, blocked threads and crash loops, on the nodes that the caller may inspect.
+//! `/master/stuck-actors`: deadlocks, blocked threads, crash loops and conditions, on the nodes that the caller may inspect.
 
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use libprocess::{
     Node,
     collections::Collect,
+    conditions::Condition,
     http::{Request, Response},
     time::millis,
     waits::{self, Graph, Report},
@@ -14,6 +15,7 @@ use mesos_protocol::messages::task_nodes::AGENT_ROUTE;
 use serde_json::json;
 
 use super::{directory::Directory, rights};
+use crate::conditions::{MAX_CONDITIONS, MAX_MESSAGE_CHARS};
 
 pub(super) const ROUTE: &str = "/master/stuck-actors";
 
@@ -59,14 +61,19 @@ impl Survey {
         graph.survey(first, |address| self.report_of(address, &daemons, &node)).await;
 
         let mut unreachable = Vec::new();
+        let mut conditions = Vec::new();
         let mut nodes_left_out = 0;
         for address in self.tasks.keys().chain(&daemons) {
+            let name = || self.tasks.get(address).map_or_else(|| address.to_string(), |task| task.name.clone());
             match graph.reports.get(address) {
-                Some(Ok(_)) => {}
-                Some(Err(error)) => {
-                    let name = self.tasks.get(address).map_or_else(|| address.to_string(), |task| task.name.clone());
-                    unreachable.push(json!({ "node": name, "error": error }));
+                Some(Ok(report)) => {
+                    for Condition { kind, message } in report.conditions.iter().take(MAX_CONDITIONS) {
+                        let message = format!("{message:.MAX_MESSAGE_CHARS$}");
+                        conditions
+                            .push(json!({ "kind": "node", "name": name(), "state": kind.to_string(), "message": message }));
+                    }
                 }
+                Some(Err(error)) => unreachable.push(json!({ "node": name(), "error": error })),
                 None => nodes_left_out += 1,
             }
         }
@@ -75,6 +82,7 @@ impl Survey {
         let task_nodes = steps.filter_map(|step| Some((step.node, &self.tasks.get(&step.node)?.id))).collect_map();
         Response::json(&json!({
             "findings": findings, "task_nodes": task_nodes, "unreachable": unreachable, "nodes_left_out": nodes_left_out,
+            "conditions": conditions,
         }))
     }
 

@@ -200,6 +200,19 @@ fn wiped_and_damaged_masters_copy_what_they_lack() {
         assert!(refusal.contains("is damaged"), "{refusal}");
         sim.clock().advance(secs(15)).await;
         assert!(has(node, b"hello").await);
+
+        // No master has an intact copy.
+        for node in &nodes {
+            node.disk().write_atomic(&paths(node).await[0], b"jello".to_vec()).await.unwrap();
+        }
+        for node in &nodes {
+            let file = FileId { role: "eng".parse().unwrap(), content: content(b"hello") };
+            let read = |reply| crate::uploads::PeerRequest::Read { file, offset: 0, reply };
+            node.pid(&Address::new(ACTOR, node.address())).ask(read, secs(5)).await.unwrap().unwrap_err();
+        }
+        sim.clock().advance(secs(30)).await;
+        let messages = Vec::from_iter(nodes[0].conditions().list().into_iter().map(|condition| condition.message));
+        assert_eq!(messages, ["it lacks 1 of the uploaded files, and its log says why; upload lost ones again"]);
     });
 }
 

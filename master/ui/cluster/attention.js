@@ -71,6 +71,7 @@ function hostProblems(cluster, group) {
     for (const { kind, message } of conditions) rows.push({ ...row, state: words(kind), message });
     if (master.reachable === false) rows.push({ ...row, state: "unreachable" });
   }
+  rows.push(...list(live("/master/stuck-actors").data?.conditions));
   const agents = cluster?.unreachable_slaves;
   if (agents > 0) rows.push({ kind: "", name: plural(agents, "agent"), state: "unreachable" });
   return rows;

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::FutureExt;
+use libprocess::conditions::Kind;
 use libprocess::http::{
     Access, Authentication, Authenticator, Credential, Deciding, Gate, Principal, Request, Response, StreamObserver,
 };
@@ -204,6 +205,17 @@ impl Security {
         self.daemon == Daemon::Other || caller.name().is_none()
     }
 
+    /// A master that restarts on a disk that it cannot write to applies no log entries, and so may not know the caller yet.
+    fn outdated_users(&self, node: &Node, caller: &Caller) -> Option<Response> {
+        if node.role() != Role::Master || self.policy().users.contains_key(caller.name()?) {
+            return None;
+        }
+        let kind = [Kind::DiskFull, Kind::DiskFailing].into_iter().find(|kind| node.conditions().has(*kind))?;
+        let address = node.address();
+        let why = format!("the master {address} reports \"{kind}\", so its users may be outdated; free or repair its disk");
+        Some(Response::error(503, &why))
+    }
+
     fn has_executor_token(&self, request: &Request) -> bool {
         request.path == "/api/v1" && self.executor_tokens.as_ref().is_some_and(|tokens| tokens.container(request).is_some())
     }
@@ -253,10 +265,11 @@ impl Gate for Security {
         if caller.is_admitted_by_masters() && request.role != Some(Role::Executor) && !self.has_policy() {
             return Err(first_policy::missing());
         }
-        self.check_login(request.is_from_login()).map_err(|why| Response::error(403, &why))?;
+        let or_outdated = |refusal| self.outdated_users(node, &caller).unwrap_or(refusal);
+        self.check_login(request.is_from_login()).map_err(|why| or_outdated(Response::error(403, &why)))?;
         routes::check(self, &Approver::new(node.gate(), &caller), route, request).map_err(|denied| {
             tracing::info!(target: "audit", caller = request.asked_by(), path = ?request.path, "denied");
-            self.challenge(denied.into(), request)
+            or_outdated(self.challenge(denied.into(), request))
         })
     }
 

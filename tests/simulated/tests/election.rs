@@ -15,7 +15,8 @@ use mesos_driver::{
 use mesos_kit::Cluster;
 use serde_json::json;
 
-/// Answers with a stream that names its node and the caller, and stays open. A DELETE makes it abdicate.
+/// Answers with a stream that names its node and the caller, and stays open. A DELETE makes it abdicate, and a
+/// PUT makes it hang for a minute.
 struct Streamer(Vec<Writer>);
 
 impl Actor for Streamer {
@@ -31,6 +32,9 @@ impl Actor for Streamer {
         writer.write(format!("{} {} {}", ctx.node().address(), request.rest, request.asker.unwrap_or_default())).await?;
         self.0.push(writer);
         reply.send(Response::stream("text/plain", reader));
+        if request.method == "PUT" {
+            ctx.node().sleep(mins(1)).await;
+        }
         if request.method == "DELETE" { Err(Exit::Shutdown) } else { Ok(()) }
     }
 }
@@ -65,6 +69,25 @@ fn followers_forward_streams_and_take_over() {
         open(&nodes[0], &nodes[0]).await;
         assert_eq!(nodes[1].serve(Request::get("/api")).await.status, 503);
         assert_eq!(nodes[1].serve(Request::get("/ping")).await.body, b"pong");
+    });
+}
+
+#[test]
+fn stuck_leader_fails_its_probes() {
+    simulate(seeds(5).quick(1), async |sim| {
+        let cluster = Cluster::new(&sim).start().await;
+        let node = sim.node("10.0.2.1:80").role(libprocess::Role::Framework).start().await;
+        mesos_driver::join(&node, Flags::of_master(cluster.master_list())).await.unwrap();
+        Election::new("streamer", "test").route("/api", "Streams.").start::<Streamer, _>(&node, ()).await.unwrap();
+        node.serve(Request { method: "PUT".into(), ..Request::get("/api") }).await;
+        for (pause, status) in [(15, 200), (10, 503), (40, 200)] {
+            sim.clock().advance(secs(pause)).await;
+            for path in ["/health", "/ready"] {
+                assert_eq!(node.serve(Request::get(path)).await.status, status, "{path}");
+            }
+            let report = node.serve(Request::get(libprocess::waits::ROUTE)).await.body;
+            assert_eq!(String::from_utf8_lossy(&report).contains("actor_stuck"), status == 503);
+        }
     });
 }
 

@@ -10,6 +10,7 @@ use libprocess::{
 
 use super::{Finding, MESSAGE_COLUMN};
 use crate::{
+    commands::text,
     remote::{ActorFindings, StuckActor},
     table::printable,
 };
@@ -31,6 +32,10 @@ pub(super) async fn check(node: &Node, master: SocketAddr) -> Vec<Finding> {
             // An actor that looks stuck may only be slow.
             findings.push(Finding::warning("actors", actor, actor.fix()));
         }
+    }
+    for condition in &explained.conditions {
+        let [name, state, message] = ["name", "state", "message"].map(|member| printable(&text(condition, member)));
+        findings.push(Finding::warning("actors", format!("{name}: {state}"), message));
     }
     for gap in explained.gaps() {
         findings.push(Finding::warning("actors", printable(&gap), "`mesos tree` asks each node"));

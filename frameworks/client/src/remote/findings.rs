@@ -13,6 +13,9 @@ const MAX_NAMED: usize = 5;
 #[derive(Default, Deserialize, Serialize)]
 pub struct ActorFindings {
     pub findings: Vec<Explanation>,
+    /// Those of schedulers and of tasks' nodes, as rows of `mesos status`.
+    #[serde(default, skip_serializing)]
+    pub conditions: Vec<serde_json::Value>,
     unreachable: Vec<Unreachable>,
     nodes_left_out: usize,
 }

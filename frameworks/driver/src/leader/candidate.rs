@@ -1,13 +1,15 @@
 //! The actor that competes for the lease, supervises the leading actor and routes requests to it.
 
-use std::{collections::VecDeque, iter, net::SocketAddr, time::Duration};
+use std::{collections::VecDeque, iter, marker::PhantomData, net::SocketAddr, pin::Pin, sync::Arc, time::Duration};
 
 use libprocess::{
     Actor, Context, Exit, ExitNotice, Inspection, Key, Node, Pid, SpawnError,
+    conditions::{Monitor, MonitorGuard},
     http::Access,
     time::{millis, secs},
 };
 use mesos_access::security::{Security, awaits_policy};
+use parking_lot::Mutex;
 use serde_json::json;
 
 use super::{Election, HttpCall, Leadership, proxy, sections};
@@ -40,10 +42,10 @@ pub(super) enum Message {
     ExpireWaiting,
 }
 
-enum State<M: 'static> {
+enum State {
     NoLeader,
     Following(SocketAddr),
-    Leading { lease: Lease, actor: Pid<M> },
+    Leading { lease: Lease, actor: Pid, deliver: proxy::Deliver },
 }
 
 /// The node that admitted a request.
@@ -72,25 +74,65 @@ impl Waiting {
     }
 }
 
-pub(super) struct Candidate<A: Actor, C> {
-    election: Election,
-    store: Store,
-    config: C,
-    state: State<A::Message>,
-    restarts: Backoff,
-    waiting: VecDeque<Waiting>,
+/// Hides the type of the leading actor, so that [`Candidate`] is compiled only once.
+pub(super) trait Spawner: Send + Sync {
+    fn spawn(&self, name: String, leadership: Leadership, ctx: &mut Context<Candidate>) -> Starting;
+    fn kill(&self, name: &str, node: &Node);
 }
 
-impl<A, C> Actor for Candidate<A, C>
+type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+type Starting = Boxed<Result<(Pid, proxy::Deliver), SpawnError>>;
+
+pub(super) struct TypedSpawner<A, C> {
+    /// Locked, because `C` need not be `Sync`.
+    pub(super) config: Mutex<C>,
+    pub(super) actor: PhantomData<fn() -> A>,
+}
+
+impl<A, C> Spawner for TypedSpawner<A, C>
 where
     A: Actor<Args = (C, Leadership)>,
     A::Message: From<HttpCall>,
     C: Clone + Send + 'static,
 {
-    type Args = (Election, Store, C);
+    fn spawn(&self, name: String, leadership: Leadership, ctx: &mut Context<Candidate>) -> Starting {
+        let starting = ctx.spawn::<A>(name, (self.config.lock().clone(), leadership)).into_future();
+        Box::pin(async move {
+            let actor = starting.await?.pin();
+            let erased = actor.erase();
+            let deliver: proxy::Deliver = Box::new(move |call| actor.tell(call.into()).is_ok());
+            Ok((erased, deliver))
+        })
+    }
+
+    fn kill(&self, name: &str, node: &Node) {
+        if let Some(actor) = node.find::<A::Message>(name) {
+            node.kill(&actor);
+        }
+    }
+}
+
+pub(super) struct Candidate {
+    election: Election,
+    store: Store,
+    spawner: Arc<dyn Spawner>,
+    _monitor: MonitorGuard,
+    state: State,
+    restarts: Backoff,
+    waiting: VecDeque<Waiting>,
+}
+
+/// Boxed, because an `async fn` is compiled in every crate that awaits it.
+pub(super) fn start(node: &Node, args: <Candidate as Actor>::Args) -> Boxed<Result<Pid, Exit>> {
+    let starting = node.spawn::<Candidate>("election", args);
+    Box::pin(async move { Ok(starting.await?.erase()) })
+}
+
+impl Actor for Candidate {
+    type Args = (Election, Store, Arc<dyn Spawner>);
     type Message = Message;
 
-    async fn start((election, store, config): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+    async fn start((election, store, spawner): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         let security = Security::of(&ctx.node());
         let mut route = |path: &str, access, help, wrap: fn(HttpCall) -> Message| {
             ctx.route(path, access, help, move |request, reply| wrap(HttpCall { request, reply }));
@@ -111,7 +153,14 @@ where
         ctx.after(Duration::ZERO, CAMPAIGN, Message::Campaign);
         ctx.every(secs(1), Key("expire"), || Message::ExpireWaiting);
         let restarts = Backoff::new(millis(100), 2.0, secs(5));
-        Ok(Candidate { election, store, config, state: State::NoLeader, restarts, waiting: VecDeque::new() })
+        let node = ctx.node();
+        let serves_all_paths = election.routes.iter().any(|route| route.path == "/");
+        if !serves_all_paths && !node.endpoints().iter().any(|endpoint| endpoint.path == "/ready") {
+            node.conditions().serve_ready();
+        }
+        // A leader that only waits for absent masters loses its lease before it counts as stuck.
+        let _monitor = Monitor::new(node, None, &[&election.name]).allow_wait(election.ttl).spawn();
+        Ok(Candidate { election, store, spawner, _monitor, state: State::NoLeader, restarts, waiting: VecDeque::new() })
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
@@ -123,7 +172,7 @@ where
             Message::Outcome(Ok(lease)) => self.lead(lease, ctx).await?,
             Message::Outcome(Err(error)) => self.follow(error, ctx)?,
             Message::LeaseLost { token } => match &self.state {
-                State::Leading { lease, actor } if lease.token() == token => ctx.node().kill(actor),
+                State::Leading { lease, actor, .. } if lease.token() == token => ctx.node().kill(actor),
                 _ => {}
             },
             Message::Request(call) => self.admit(call, false, ctx).await,
@@ -156,7 +205,7 @@ where
     }
 
     async fn stop(&mut self, _why: &Exit, ctx: &mut Context<Self>) {
-        if let State::Leading { lease, actor } = std::mem::replace(&mut self.state, State::NoLeader) {
+        if let State::Leading { lease, actor, .. } = std::mem::replace(&mut self.state, State::NoLeader) {
             let node = ctx.node();
             node.stop(&actor, secs(1)).await;
             until(node.sleep(secs(1)), lease.release()).await;
@@ -173,12 +222,7 @@ where
     }
 }
 
-impl<A, C> Candidate<A, C>
-where
-    A: Actor<Args = (C, Leadership)>,
-    A::Message: From<HttpCall>,
-    C: Clone + Send + 'static,
-{
+impl Candidate {
     async fn lead(&mut self, lease: Lease, ctx: &mut Context<Self>) -> Result<(), Exit> {
         let (name, token) = (self.election.name.clone(), lease.token());
         tracing::info!(framework = %name, token, "elected as the leader");
@@ -186,19 +230,17 @@ where
         if let Some(cluster) = ctx.node().find::<cluster::Message>(cluster::NAME) {
             cluster.tell(cluster::Message::Left { framework: name.clone().into() })?;
         }
-        let starting = ctx.spawn::<A>(name.clone(), (self.config.clone(), Leadership { store: lease.store().clone() }));
-        match until(lease.lost(), starting.into_future()).await {
-            Some(Ok(actor)) => {
+        let starting = self.spawner.spawn(name.clone(), Leadership { store: lease.store().clone() }, ctx);
+        match until(lease.lost(), starting).await {
+            Some(Ok((actor, deliver))) => {
                 ctx.pipe(lease.lost(), move |()| Message::LeaseLost { token });
-                self.state = State::Leading { lease, actor: actor.pin() };
+                self.state = State::Leading { lease, actor, deliver };
                 Ok(())
             }
             Some(Err(SpawnError::Failed(why))) => self.step_down(why, ctx),
             Some(Err(error)) => self.step_down(error.into(), ctx),
             None => {
-                if let Some(actor) = ctx.node().find::<A::Message>(&name) {
-                    ctx.node().kill(&actor);
-                }
+                self.spawner.kill(&name, &ctx.node());
                 self.step_down(Exit::Killed, ctx)
             }
         }
@@ -265,9 +307,9 @@ where
                     proxy::forward(&node, *leader, call);
                 }
             }
-            State::Leading { actor, .. } => {
+            State::Leading { deliver, .. } => {
                 for call in calls {
-                    proxy::deliver(&node, actor, call);
+                    proxy::deliver(&node, deliver, call);
                 }
             }
         }

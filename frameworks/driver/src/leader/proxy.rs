@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use libprocess::{
-    Node, Pid, Reply, Role,
+    Node, Reply, Role,
     http::{Principal, Request, Response},
     time::secs,
 };
@@ -81,10 +81,13 @@ pub(super) fn check_policy(node: &Node, request: &Request, by_role: bool) -> Res
     Ok(())
 }
 
+/// Puts a call into the leading actor's mailbox, and returns whether it was accepted.
+pub(super) type Deliver = Box<dyn Fn(HttpCall) -> bool + Send + Sync>;
+
 /// Hands a request to the leading actor on this node.
-pub(super) fn deliver<M: From<HttpCall> + Send + 'static>(node: &Node, actor: &Pid<M>, call: HttpCall) {
+pub(super) fn deliver(node: &Node, to_leader: &Deliver, call: HttpCall) {
     let (HttpCall { request, reply: caller }, (reply, response)) = (call, Reply::pair());
-    if actor.tell(HttpCall { request, reply }.into()).is_err() {
+    if !to_leader(HttpCall { request, reply }) {
         return caller.send(error(503, "the leader is overloaded or restarting; retry shortly"));
     }
     node.run_beside(async move {

@@ -11,8 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{BLOCKED_MS, Kind};
 use crate::{
+    Role,
     actor::awaited::Awaited,
     collections::Collect,
+    conditions::Condition,
     inspect::preview::{self, READY},
     mailbox::AnySlot,
     node::NodeCore,
@@ -31,6 +33,10 @@ pub struct Report {
     pub(super) actors: BTreeMap<String, BusyActor>,
     /// The number of omitted actors.
     pub(super) left_out: usize,
+    /// Empty for masters and agents, whose conditions the leader already has.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub conditions: Vec<Condition>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -77,7 +83,8 @@ pub(crate) fn report(core: &NodeCore) -> Report {
     });
     let left_out = slots.len().saturating_sub(ACTORS_MAX);
     slots.truncate(ACTORS_MAX);
-    Report { node: core.address(), actors: busy_actors(core, &slots), left_out }
+    let conditions = if matches!(core.role, Role::Master | Role::Agent) { Vec::new() } else { core.conditions().list() };
+    Report { node: core.address(), actors: busy_actors(core, &slots), left_out, conditions }
 }
 
 pub(crate) fn busy_actors(core: &NodeCore, slots: &[Arc<dyn AnySlot>]) -> BTreeMap<String, BusyActor> {

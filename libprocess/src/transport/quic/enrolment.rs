@@ -29,9 +29,8 @@ use crate::{
 const TIMEOUT: Duration = Duration::from_secs(4);
 const MESSAGE_MAX: usize = 16 << 10;
 
-pub(super) fn is_enrolment(connection: &Connection) -> bool {
-    let handshake = connection.handshake_data().and_then(|data| data.downcast::<HandshakeData>().ok());
-    handshake.is_some_and(|handshake| handshake.protocol.as_deref() == Some(ALPN))
+pub(super) fn is_enrolment(handshake: Box<dyn std::any::Any>) -> bool {
+    handshake.downcast::<HandshakeData>().is_ok_and(|handshake| handshake.protocol.as_deref() == Some(ALPN))
 }
 
 /// `from` is where the handshake came from. A connection's later address is not validated at once.

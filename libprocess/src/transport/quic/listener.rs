@@ -13,11 +13,11 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use quinn::{Endpoint, Incoming, RecvStream, SendStream, VarInt};
+use quinn::{ConnectionError, Endpoint, Incoming, RecvStream, SendStream, VarInt};
 use tokio::{sync::mpsc, time::timeout};
 
 use super::{
-    HANDSHAKE, QuicLink, broken, canonical,
+    EXPIRED, HANDSHAKE, QuicLink, alert, broken, canonical,
     config::{FEW_CONNECTIONS, Kind, Priority, QuicConfigs},
     enrolment, read_identity,
 };
@@ -112,9 +112,20 @@ impl Listener {
     async fn greet(&self, incoming: Incoming, kind: Kind, worker: Weak<Worker>) -> Result<Option<Arc<dyn Link>>, String> {
         let from = incoming.remote_address();
         let server = self.shown.lock().server(kind);
-        let connecting = incoming.accept_with(server).map_err(|error| broken(&error).why)?;
-        let connection = connecting.await.map_err(|error| broken(&error).why)?;
-        if enrolment::is_enrolment(&connection) {
+        let mut connecting = incoming.accept_with(server).map_err(|error| broken(&error).why)?;
+        let is_enrolment = connecting.handshake_data().await.is_ok_and(enrolment::is_enrolment);
+        let connection = connecting.await;
+        // An alert from the peer would be about this node's certificate.
+        if let Err(error @ ConnectionError::TransportError(_)) = &connection
+            && is_enrolment
+            && alert(error) == Some(EXPIRED)
+            && let Some(core) = self.core.upgrade()
+            && core.conditions().confirmed_time().is_some()
+        {
+            core.refusals.note_expired(canonical(from));
+        }
+        let connection = connection.map_err(|error| broken(&error).why)?;
+        if is_enrolment {
             enrolment::serve(self.core.upgrade(), &connection, from).await;
             return Ok(None);
         }

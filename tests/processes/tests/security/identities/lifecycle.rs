@@ -1,6 +1,6 @@
 //! Renewal, revocation and key rotation.
 
-use libprocess::{AskError, http::Request};
+use libprocess::{AskError, conditions::Kind, http::Request};
 
 use super::*;
 
@@ -15,6 +15,42 @@ fn certificate_is_renewed_after_the_token_has_expired() {
     // A new connection needs a valid certificate.
     let peer = Running::start(holder(Role::Agent)).unwrap();
     assert_eq!(wait(node.0.fetch(peer.0.address(), Request::get("/flags"), TIMEOUT)).unwrap().status, 200);
+}
+
+#[test]
+fn status_names_an_agent_whose_certificate_has_expired() {
+    let (site, port) = (Site::new(1), ports::free());
+    let key = ClusterKey::load(site.room.path("key")).unwrap();
+    let issuer = Node::builder().bind("127.0.0.1:0").threads(1).role(Role::Master).key(key).certificate_valid(secs(6));
+    let issuer = Running::start(issuer).unwrap();
+    let (token, at) = (site.token("agent", "rack"), issuer.0.address());
+    let address = format!("127.0.0.1:{port}");
+    let builder = site.builder(&token).bind(address.as_str()).enrol_at(move || Ok(vec![at]));
+    let node = Running::start(builder.identity_dir(site.room.path("a/identity"))).unwrap();
+    drop(issuer);
+    site.wait("the node warns", || node.0.conditions().has(Kind::CertificateExpiring));
+    assert!(node.0.conditions().is_healthy());
+    wait(node.0.sleep(secs(3)));
+    drop(node);
+
+    assert_fails(&site.run(&["agent", &format!("--port={port}"), "--work_dir=a"]), "certificate has expired");
+    let status = || site.ok(&["status", "--cluster-key=key"]);
+    site.wait("status names it", || status().contains(&format!("refusing {address} for an expired certificate")));
+    let _agent = site.agent("a", port, &[&site.token("agent", "rack")]);
+    site.wait("the warning ends", || !status().contains("expired"));
+}
+
+#[test]
+fn master_refuses_a_damaged_cluster_key() {
+    let room = Room::default();
+    ClusterKey::from_text(&"01".repeat(32)).unwrap().write(room.path("key")).unwrap();
+    let port = format!("--port={}", ports::free());
+    let start = || room.launch(room.command(&["master", &port, "--work_dir=m", "--cluster-key=key"]));
+    let mut master = start();
+    assert!(room.eventually(TIMEOUT, || room.path("m/key-fingerprint").exists()));
+    kill(&mut master);
+    fs::write(room.path("key"), format!("05{}", "01".repeat(31))).unwrap();
+    assert_fails(&start().wait(TIMEOUT), "change character 2 of its first line to `1`");
 }
 
 #[test]
