@@ -84,6 +84,8 @@ pub use node::builder::Builder;
 pub use node::dead_letters::{DeadLetter, DeadLetterFeed, DeadLetters};
 pub use node::role::Role;
 pub use node::{ConnectError, ExitRecord, Exits, Node, Phase, run_all_until_told};
+#[doc(hidden)]
+pub use panics::quietly as without_panic_messages;
 pub use supervisor::{ChildInfo, ChildPolicy, NewChild, Restart, Shutdown, Strategy, Supervising, Supervisor};
 pub use transport::connections::{ConnectionInfo, ReceiverRoom, ReceiverWindow};
 

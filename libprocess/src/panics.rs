@@ -63,14 +63,15 @@ pub(crate) fn noted<R>(f: impl FnOnce() -> R) -> (R, Option<String>) {
     (result, RECENT.take().pop_front().map(|panic| panic.location))
 }
 
-/// Runs `f` without printing panics, since the relevant one was already reported.
-pub(crate) fn quietly<R>(f: impl FnOnce() -> R) -> R {
+/// Runs `f` without printing panics, for a caller that reports them itself.
+pub fn quietly<R>(f: impl FnOnce() -> R) -> R {
     struct Restore(bool);
     impl Drop for Restore {
         fn drop(&mut self) {
             QUIET.set(self.0);
         }
     }
+    install_hook();
     let _restore = Restore(QUIET.replace(true));
     f()
 }

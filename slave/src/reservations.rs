@@ -24,6 +24,8 @@ const FILE: &str = "meta/resources.json";
 const VERSION: u64 = 1;
 /// A copy, which repairs a damaged file. It is padded, so that its space suffices to destroy a volume on a full disk.
 const SPARE: &str = "meta/resources.spare";
+/// The last spare copy, after the file was found missing.
+const RELEASED: &str = "meta/resources.released";
 const SPARE_STEP: usize = 16 << 10;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -119,8 +121,9 @@ impl Reservations {
         let unusable = |why: String| {
             let path = path.display();
             format!(
-                "cannot recover {path}: {why}. Removing the file releases all reservations, and keeps the volumes' data in \
-                 volumes/roles, from where you must copy it into new volumes"
+                "cannot recover {path}: {why}. Removing the file releases all reservations, and keeps the volumes' data, \
+                 which you must copy into new volumes. It is in volumes/roles of the work directory or of a PATH disk, or in the \
+                 root of a MOUNT disk"
             )
         };
         let stored = match disk.read(&path).await {
@@ -136,7 +139,19 @@ impl Reservations {
                     stored
                 }
             },
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Stored { version: VERSION, ..Stored::default() },
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                // Removing the file is the way to release everything, but it may also have been lost.
+                if let Ok(spare) = disk.read(&work_dir.join(SPARE)).await {
+                    let kept = work_dir.join(RELEASED);
+                    disk.write_atomic(&kept, spare.trim_ascii_end().to_vec()).await.map_err(|error| error.to_string())?;
+                    tracing::warn!(
+                        "{} is missing, so all reservations are released; to undo that, stop the agent and move {} there",
+                        path.display(),
+                        kept.display()
+                    );
+                }
+                Stored { version: VERSION, ..Stored::default() }
+            }
             Err(error) => return Err(error.to_string()),
         };
         for resource in &stored.resources {

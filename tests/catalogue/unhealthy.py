@@ -169,6 +169,24 @@ def try_fault(host, fault):
     wait_for("the removal", lambda: mesos(f"app remove /{app} --force --min-uptime 0secs") or True, timeout=TIMEOUT)
 
 
+def override_an_exclusion():
+    step("an operator offers an excluded agent again")
+    with full(hosts["a1"]):
+        row = wait_for("the exclusion", lambda: next((row for row in host_problems() if row.get("excluded")), None))
+        mesos(f"drain reactivate {row['id']}")
+        wait_for("the override", lambda: any("it was reactivated" in row.get("message", "") for row in host_problems()))
+    await_health()
+
+
+def damage_a_certificate():
+    step("a master repairs its HTTPS certificate")
+    hosts["m2"].run("truncate -s 300 /etc/mesos/master.pem")
+    start_daemon(hosts["m2"])
+    probe = "curl --silent --fail --cacert /etc/mesos/https-ca.pem https://10.0.0.2:5050/health"
+    wait_for("a new certificate", lambda: hosts["m2"].run(probe), timeout=TIMEOUT)
+    await_health()
+
+
 def overload(seconds):
     step(f"overload all cores for {seconds} s")
 
@@ -210,6 +228,9 @@ with Network() as network:
     step("doctor uses the identity of an agent that joined with a token")
     report = hosts["a1"].run("mesos doctor")
     assert report.count("answers on UDP and TCP") == len(MASTERS), report
+
+    override_an_exclusion()
+    damage_a_certificate()
 
     writer = Writer()
     writer.start()

@@ -11,12 +11,14 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, SignatureAlgorithm,
 };
+use ring::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};
 
 const AUTHORITY_LIFETIME: Duration = hours(20 * 365 * 24);
 /// Certificates start earlier, for clients whose clock is behind.
 const CLOCK_SKEW: Duration = hours(24);
 
 const BEGIN_CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----";
+const END_CERTIFICATE: &str = "-----END CERTIFICATE-----";
 
 /// Stored as PEM: the private key, then the certificate.
 pub(super) struct HttpsAuthority {
@@ -56,13 +58,22 @@ fn parameters(common_name: &str, now: Duration, lifetime: Duration) -> Certifica
     parameters
 }
 
-/// The name is derived from the key, so the authorities of two clusters differ, and loading one needs no X.509 parser.
+/// The name is derived from the key, so the authorities of two clusters differ.
 fn authority_parameters(key: &KeyPair, now: Duration) -> CertificateParams {
     let id: String = key.public_key_raw().iter().skip(1).take(8).map(|byte| format!("{byte:02x}")).collect();
     let mut parameters = parameters(&format!("Mesos cluster {id}"), now, AUTHORITY_LIFETIME);
     parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     parameters
+}
+
+fn is_signed_by(certificate: &str, key: &KeyPair) -> bool {
+    let Ok((_, pem)) = x509_parser::pem::parse_x509_pem(certificate.as_bytes()) else { return false };
+    let Ok(parsed) = pem.parse_x509() else { return false };
+    let key = UnparsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, key.public_key_raw());
+    certificate.trim_end().ends_with(END_CERTIFICATE)
+        && parsed.signature_algorithm == parsed.tbs_certificate.signature
+        && key.verify(parsed.tbs_certificate.as_ref(), &parsed.signature_value.data).is_ok()
 }
 
 impl HttpsAuthority {
@@ -75,13 +86,17 @@ impl HttpsAuthority {
     }
 
     pub(super) fn load(file: &Path) -> Result<HttpsAuthority, String> {
-        HttpsAuthority::from_pem(&read_text(file, "--https_authority")?)
-            .map_err(|why| format!("{} is not an HTTPS authority: {why}; copy the file from another master", file.display()))
+        HttpsAuthority::from_pem(&read_text(file, "--https_authority")?).map_err(|why| {
+            format!("{} is not an HTTPS authority: {why}; copy the file from another master or a backup", file.display())
+        })
     }
 
     pub(super) fn from_pem(text: &str) -> Result<HttpsAuthority, String> {
         let (key, certificate) = text.split_at(text.find(BEGIN_CERTIFICATE).ok_or("it has no certificate")?);
         let key = KeyPair::from_pem(key).map_err(|_| "it does not start with a private key")?;
+        if !is_signed_by(certificate, &key) {
+            return Err("its certificate is damaged, or belongs to another key".to_owned());
+        }
         let issuer = Issuer::new(authority_parameters(&key, Duration::ZERO), key);
         Ok(HttpsAuthority { issuer, certificate: certificate.trim().to_owned() })
     }
@@ -127,6 +142,19 @@ mod tests {
     use libprocess::http::Https;
 
     use super::*;
+
+    #[test]
+    fn damaged_authority_is_refused() {
+        let stored = HttpsAuthority::generate(hours(500_000)).unwrap().to_pem();
+        for end in 0..stored.trim_end().len() {
+            assert!(HttpsAuthority::from_pem(&stored[..end]).is_err(), "cut at {end}");
+        }
+        // One character in each full line: the key, the signed part of the certificate, and the start of its signature.
+        for line in stored.lines().filter(|line| line.len() == 64) {
+            let changed = format!("{}{}{}", &line[..56], if &line[56..57] == "A" { 'Q' } else { 'A' }, &line[57..]);
+            assert!(HttpsAuthority::from_pem(&stored.replace(line, &changed)).is_err(), "{line} in {stored}");
+        }
+    }
 
     #[test]
     fn stored_authority_signs_only_valid_requests() {

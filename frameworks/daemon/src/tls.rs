@@ -48,14 +48,35 @@ impl TlsFlags {
             "HTTPS needs a certificate and a key; set --ssl_cert_file and --ssl_key_file, or LIBPROCESS_SSL_CERT_FILE and \
              LIBPROCESS_SSL_KEY_FILE",
         )?;
-        let chain = values::read_text(certificate).map_err(|why| format!("--ssl_cert_file: {why}"))?;
-        let https = Https::from_pem(&chain, &read_text(key, "--ssl_key_file")?);
-        let https = https
-            .map_err(|why| format!("cannot serve HTTPS with {} and {}: {why}", certificate.display(), key.display()))?;
+        let https = match read_https(certificate, key) {
+            Err(why) if self.cluster_certificate().is_some_and(is_damaged) => {
+                tracing::warn!("{why}; the file is damaged, so no client accepts HTTPS here until a master has renewed it");
+                placeholder()?
+            }
+            https => https?,
+        };
         Ok(Some(https.allow_plaintext(self.ssl_support_downgrade)))
     }
 
     pub fn apply(&self, builder: Builder) -> Result<Builder, String> {
         Ok(self.load()?.into_iter().fold(builder, Builder::https))
     }
+}
+
+fn read_https(certificate: &Path, key: &Path) -> Result<Https, String> {
+    let chain = values::read_text(certificate).map_err(|why| format!("--ssl_cert_file: {why}"))?;
+    Https::from_pem(&chain, &read_text(key, "--ssl_key_file")?)
+        .map_err(|why| format!("cannot serve HTTPS with {} and {}: {why}", certificate.display(), key.display()))
+}
+
+/// False for a file that is missing or has the wrong permissions, which a renewal may not repair.
+fn is_damaged(file: &Path) -> bool {
+    let Ok(bytes) = std::fs::read(file) else { return false };
+    !str::from_utf8(&bytes).is_ok_and(|pem| Https::from_pem(pem, pem).is_ok())
+}
+
+/// Serves until the renewal that follows every start.
+fn placeholder() -> Result<Https, String> {
+    let generated = rcgen::generate_simple_self_signed(["damaged.invalid".to_owned()]).map_err(|error| error.to_string())?;
+    Https::from_pem(&generated.cert.pem(), &generated.signing_key.serialize_pem())
 }

@@ -78,8 +78,7 @@ fn create_parents(directory: &Path) -> io::Result<()> {
 }
 
 fn parse(bytes: &[u8]) -> io::Result<State> {
-    checked_json::verify(bytes)?;
-    let json: serde_json::Value = serde_json::from_slice(bytes)?;
+    let json: serde_json::Value = checked_json::decode(bytes)?;
     if json["version"] != VERSION {
         return Err(io::Error::other(format!("{STATE} has version {}, which needs a newer release", json["version"])));
     }

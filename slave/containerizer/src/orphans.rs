@@ -35,6 +35,12 @@ pub(crate) fn kill(id: &ContainerId, record: &Record) -> io::Result<()> {
     }
 }
 
+/// Whether a process has the container's id in its environment.
+pub(crate) fn exist(id: &ContainerId) -> io::Result<bool> {
+    let variable = format!("{CONTAINER_ID}={id}");
+    Ok(process::all()?.iter().any(|info| has_variable(info.id.pid, &variable)))
+}
+
 fn has_variable(pid: i32, variable: &str) -> bool {
     let environment = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
     environment.split(|byte| *byte == 0).any(|entry| entry == variable.as_bytes())

@@ -47,6 +47,11 @@ impl WorkDir {
     fn read_record(self: &Arc<Self>, id: &ContainerId) -> io::Result<Option<Adopted>> {
         let path = self.record(id);
         let record = record::read(&path, &self.boot)?;
+        // The first line is written before any process starts.
+        if record.sandbox.is_none() && orphans::exist(id)? {
+            let cause = io::Error::other("the container record is damaged (it is empty, but the container is running)");
+            return Err(cannot("read", &path)(cause));
+        }
         let kind = record.layout.as_ref().map_or(Kind::Executor, |layout| layout.kind);
         let monitor =
             Arc::new(Monitor::new(self.clone(), id.clone(), kind, record.sandbox.clone().unwrap_or_default(), true));
@@ -88,6 +93,7 @@ impl WorkDir {
     /// Releases a container that has neither a supervisor nor an exit status.
     fn give_up(&self, id: &ContainerId, record: &Record) -> io::Result<()> {
         if !record.rebooted {
+            tracing::warn!(container = %id, "ending a container whose record names no running supervisor and no exit");
             orphans::kill(id, record).map_err(cannot("kill the processes in", &self.record(id)))?;
         }
         self.dismantle(id, record.layout.as_ref())?;
@@ -155,6 +161,25 @@ mod tests {
                 let _ = self.0.kill().and_then(|()| self.0.wait());
             }
         }
+    }
+
+    #[test]
+    fn emptied_record_of_a_running_container_is_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        let (work_dir, _reactor) = crate::work_dir::tests::open(directory.path()).unwrap();
+        let id = ContainerId::new(format!("emptied-{}", std::process::id())).unwrap();
+        let mut task = Sleeper::start(|command| command.env(CONTAINER_ID, id.as_str()));
+        // The kernel shows the environment only at the end of the exec.
+        while !orphans::exist(&id).unwrap() {
+            assert!(task.runs());
+        }
+        for content in [&[][..], &[0; 512], b"{\"Beg"] {
+            fs::write(work_dir.record(&id), content).unwrap();
+            let error = work_dir.read_records(true).err().unwrap().0;
+            assert!(error.contains("is damaged") && error.contains("--no-strict") && task.runs(), "{error}");
+        }
+        assert_eq!(work_dir.read_records(false).unwrap().1, 1);
+        assert!(!task.runs());
     }
 
     #[test]

@@ -4,17 +4,14 @@ use std::{
     collections::BTreeMap,
     fs::{self, File},
     io::{self, Read},
-    os::unix::{
-        ffi::OsStrExt,
-        fs::{DirBuilderExt, FileExt},
-    },
+    os::unix::{ffi::OsStrExt, fs::DirBuilderExt},
     path::{Path, PathBuf},
 };
 
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
-use crate::{context, paths};
+use crate::{context, integrity::crc32, paths};
 
 const ENTRIES_MAX: usize = 4096;
 
@@ -86,7 +83,7 @@ impl Cache {
         let (path, expected) = (entry.path.to_path_buf(), entry.checksum);
         drop(index);
         match File::open(&path) {
-            Ok(file) if checksum(&file).is_ok_and(|found| found == expected) => return Some(file),
+            Ok(file) if crc32(&file).is_ok_and(|found| found == expected) => return Some(file),
             Ok(_) => tracing::warn!("dropping the damaged file {} from the fetcher's cache", path.display()),
             Err(_) => {}
         }
@@ -101,7 +98,7 @@ impl Cache {
         if size > self.capacity || !self.reserve(size) {
             return Ok(());
         }
-        let copied = self.copy(file.take(size)).and_then(|path| Ok((path, checksum(file)?)));
+        let copied = self.copy(file.take(size)).and_then(|path| Ok((path, crc32(file)?)));
         let mut index = self.index.lock();
         let (path, checksum) = copied.inspect_err(|_| index.used -= size)?;
         index.remove(&key);
@@ -129,17 +126,6 @@ impl Cache {
         io::copy(&mut content, copy.as_file_mut())?;
         Ok(copy.into_temp_path())
     }
-}
-
-fn checksum(file: &File) -> io::Result<u32> {
-    let mut hasher = crc32fast::Hasher::new();
-    let mut buffer = vec![0; 256 << 10];
-    let mut offset = 0;
-    while let length @ 1.. = file.read_at(&mut buffer, offset)? {
-        hasher.update(&buffer[..length]);
-        offset += length as u64;
-    }
-    Ok(hasher.finalize())
 }
 
 #[cfg(test)]

@@ -13,6 +13,8 @@ mod extract;
 mod flags;
 pub mod http;
 #[doc(hidden)]
+pub mod integrity;
+#[doc(hidden)]
 pub mod objects;
 pub mod paths;
 #[doc(hidden)]

@@ -77,6 +77,9 @@ impl Programs {
         }
         // Only now, so that a volume keeps its previous program if the new one cannot be installed.
         self.with_store(move |store| {
+            if let Some(key) = &key {
+                store.verify(key)?;
+            }
             for volume in &volumes {
                 store.hold(volume, key.as_deref())?;
             }

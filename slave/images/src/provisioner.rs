@@ -10,7 +10,7 @@ use std::{
 };
 
 use libprocess::os::blocking;
-use mesos_fetcher::{Fetcher, Progress, SingleFlight, context, paths, subprocess};
+use mesos_fetcher::{Fetcher, Progress, SingleFlight, context, integrity::Verifier, paths, subprocess};
 use mesos_protocol::container::{Image, ImageSource, Secret};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -62,6 +62,7 @@ pub struct Provisioner {
     pulls: SingleFlight<(crate::digest::Digest, bool), Result<(), String>>,
     pullers: Semaphore,
     blocking_calls: Semaphore,
+    verifier: Arc<Verifier>,
 }
 
 impl Provisioner {
@@ -80,6 +81,7 @@ impl Provisioner {
             pulls: SingleFlight::default(),
             pullers: Semaphore::new(PULLS_MAX),
             blocking_calls: Semaphore::new(BLOCKING_MAX),
+            verifier: Arc::default(),
         };
         if flags.is_enabled() {
             if !nix::unistd::geteuid().is_root() {
@@ -127,9 +129,15 @@ impl Provisioner {
             {
                 return Ok(rootfs);
             }
-            self.pull(&request, sandbox, progress).await?;
-            progress.set("mounting");
-            self.mount(&destroyed, &request).await?.ok_or_else(|| io::Error::other("it was pruned right after the pull"))
+            // The first pull may reuse a stored layer that then proves to be damaged.
+            for _ in 0..2 {
+                self.pull(&request, sandbox, progress).await?;
+                progress.set("mounting");
+                if let Some(rootfs) = self.mount(&destroyed, &request).await? {
+                    return Ok(rootfs);
+                }
+            }
+            Err(io::Error::other("it was pruned or damaged right after the pull; check the agent's disk"))
         };
         provisioned.await.map_err(context::<io::Error>(format!("cannot provision the image {name:.200}")))
     }
@@ -202,11 +210,18 @@ impl Provisioner {
         Ok(Request { name, origin, login, store, backend, stall_timeout, holder, use_cache: true, log: None })
     }
 
-    /// Returns `None` if the image is not in the store.
+    /// Returns `None` if the image is not in the store, or was damaged.
     async fn mount(&self, destroyed: &Destroyed, request: &Request) -> io::Result<Option<Rootfs>> {
         let (request, ignore_settings) = (request.clone(), self.flags.docker_ignore_runtime);
+        let verifier = self.verifier.clone();
         let mount = move || {
             let Some((layers, settings)) = request.lease_stored()? else { return Ok(None) };
+            for layer in &layers {
+                request.store.discard_if_damaged(layer, &verifier)?;
+            }
+            if !layers.iter().all(|layer| layer.exists()) {
+                return Ok(None);
+            }
             let path = request.backend.mount(&layers, &request.holder)?;
             let config = ImageConfig::new(if ignore_settings { Settings::default() } else { settings }, &path)?;
             Ok(Some(Rootfs { path, config }))

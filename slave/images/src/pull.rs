@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use mesos_fetcher::{compression::decompress, context, subprocess};
+use mesos_fetcher::{compression::decompress, context, integrity, subprocess};
 use nix::sys::resource::{Resource, setrlimit};
 use serde::{Deserialize, Serialize};
 
@@ -210,9 +210,11 @@ impl Request {
     }
 
     fn commit(&self, staging: &Staging, staged: &Path, name: &Digest) -> io::Result<()> {
+        let layer = self.store.layer(name, self.backend);
+        integrity::record(staged, &self.store.checksums(&layer), |_| true)?;
         // After a power cut, a layer must be whole or absent.
         nix::unistd::syncfs(&staging.lock)?;
-        fs::rename(staged, self.store.layer(name, self.backend))
+        fs::rename(staged, layer)
     }
 
     fn report(&self, line: String) {

@@ -3,6 +3,7 @@
 //! ```text
 //!   v1/images/KEY             an image's name, layers and settings, in JSON
 //!   v1/layers/DIGEST.overlay  an unpacked layer; DIGEST.tar for the copy backend
+//!   v1/checksums/LAYER        those of the files in the layer of that name
 //!   v1/staging/NAME/          work in progress, locked by its process
 //!   v1/agents/HASH            a link to an agent's provisioner directory, which holds CONTAINER/N/lease
 //! ```
@@ -23,8 +24,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use libprocess::os::files::{self, Durability, FileAccess};
-use mesos_fetcher::{context, paths};
+use libprocess::os::files::{self, Durability, FileAccess, checked_json};
+use mesos_fetcher::{context, integrity::Verifier, paths};
 use serde::{Deserialize, Serialize};
 
 use crate::{backend::Backend, config::Settings, digest::Digest, name::Name};
@@ -57,7 +58,7 @@ impl Store {
     /// Creates the store if needed, and registers an agent's provisioner directory.
     pub(crate) fn open(directory: &Path, containers: &Path) -> io::Result<Store> {
         let store = Store(private_dir(&directory.join("v1"))?);
-        for name in ["images", "layers", "staging", "agents"] {
+        for name in ["images", "layers", "checksums", "staging", "agents"] {
             private_dir(&store.0.join(name))?;
         }
         let _lock = store.lock(File::lock)?;
@@ -75,6 +76,24 @@ impl Store {
         self.0.join("layers").join(digest.hex()).with_extension(backend.extension())
     }
 
+    pub(crate) fn checksums(&self, layer: &Path) -> PathBuf {
+        self.0.join("checksums").join(layer.file_name().unwrap_or_default())
+    }
+
+    /// Renames a damaged layer, so that it is pulled again. Containers may have it mounted, so it stays until it is pruned.
+    pub(crate) fn discard_if_damaged(&self, layer: &Path, verifier: &Verifier) -> io::Result<()> {
+        let inode = || layer.symlink_metadata().ok().map(|metadata| metadata.ino());
+        let Some(checked) = inode() else { return Ok(()) };
+        let Some(file) = verifier.find_damage(layer, &self.checksums(layer))? else { return Ok(()) };
+        let _lock = self.lock(File::lock)?;
+        // Another launch may have replaced it meanwhile.
+        if inode() == Some(checked) {
+            tracing::warn!("{} is damaged, so its layer is pulled again", file.display());
+            fs::rename(layer, layer.with_extension(format!("damaged-{checked}")))?;
+        }
+        Ok(())
+    }
+
     /// A damaged record counts as missing, so the image is pulled again.
     pub(crate) fn image(&self, key: &Digest) -> Option<StoredImage> {
         read_image(&self.0.join("images").join(key.hex()))
@@ -83,7 +102,7 @@ impl Store {
     pub(crate) fn put_image(&self, key: &Digest, image: &StoredImage) -> io::Result<()> {
         let _lock = self.lock(File::lock_shared)?;
         let path = self.0.join("images").join(key.hex());
-        files::replace(&path, &serde_json::to_vec(image)?, FileAccess::Private, Durability::Unsynced)
+        files::replace(&path, &checked_json::encode(image)?, FileAccess::Private, Durability::Unsynced)
     }
 
     /// Protects `layers` from pruning while the directory `holder` exists.
@@ -144,6 +163,7 @@ impl Store {
             if !layer.file_stem().and_then(|stem| stem.to_str()).is_some_and(|stem| kept.contains(stem)) {
                 let trash = format!("staging/pruned-{}", layer.symlink_metadata()?.ino());
                 fs::rename(&layer, self.0.join(trash))?;
+                paths::remove(&self.checksums(&layer))?;
             }
         }
         drop(lock);
@@ -177,7 +197,7 @@ fn is_at(file: &File, path: &Path) -> bool {
 }
 
 fn read_image(path: &Path) -> Option<StoredImage> {
-    serde_json::from_slice(&fs::read(path).ok()?).ok()
+    checked_json::decode(&fs::read(path).ok()?).ok()
 }
 
 /// The entries of a directory, or none if it does not exist.

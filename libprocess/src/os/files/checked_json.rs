@@ -4,7 +4,7 @@
 
 use std::io;
 
-use serde::Serialize;
+use serde::{Serialize, de::DeserializeOwned};
 
 const PREFIX: &str = r#"{"crc32":""#;
 
@@ -26,6 +26,12 @@ pub fn verify(bytes: &[u8]) -> io::Result<()> {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "its checksum shows damage or an edit"));
     }
     Ok(())
+}
+
+/// [`verify`], and then parse.
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
+    verify(bytes)?;
+    Ok(serde_json::from_slice(bytes)?)
 }
 
 #[cfg(test)]

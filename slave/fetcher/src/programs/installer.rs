@@ -22,8 +22,13 @@ use nix::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Request, clients::Clients, search, store::INSTALLED};
-use crate::{context, paths, progress, subprocess};
+use super::{
+    Request,
+    clients::Clients,
+    search,
+    store::{CHECKSUMS, INSTALLED},
+};
+use crate::{context, integrity, paths, progress, subprocess};
 
 /// The conda prefix in an installation's directory.
 pub(super) const PREFIX: &str = "env";
@@ -66,6 +71,8 @@ fn install(Job { request, directory, uid }: &Job) -> io::Result<()> {
 
     progress::report(&format!("installing {}: writing it to disk", request.summary()));
     seal(directory, user.map_or(Uid::effective().as_raw(), |user| user.uid))?;
+    // Python rewrites its compiled files when it runs as their owner.
+    integrity::record(directory, &directory.with_extension(CHECKSUMS), |file| file.extension() != Some("pyc".as_ref()))?;
     nix::unistd::syncfs(File::open(directory)?)?;
     fs::write(&marker, serde_json::to_vec(request)?)?;
     File::open(marker)?.sync_all()

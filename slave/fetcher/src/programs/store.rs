@@ -3,6 +3,7 @@
 //! ```text
 //! KEY/            one installation
 //! KEY.installed   it is complete and on disk
+//! KEY.checksums   those of its files
 //! KEY.unused      its time is that of the first collection that found no holder
 //! holders/HASH    a container or a volume, and its program
 //! ```
@@ -16,16 +17,17 @@ use std::{
     time::Duration,
 };
 
-use libprocess::os::files::{self, Durability, FileAccess};
+use libprocess::os::files::{self, Durability, FileAccess, checked_json};
 use mesos_protocol::roles::Role;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::{Consumer, Request, search};
-use crate::{context, paths};
+use crate::{context, integrity::Verifier, paths};
 
 pub(super) const INSTALLED: &str = "installed";
+pub(super) const CHECKSUMS: &str = "checksums";
 const UNUSED: &str = "unused";
 const HOLDERS: &str = "holders";
 const VERSION: u64 = 1;
@@ -46,7 +48,7 @@ impl Holder {
             text => text?,
         };
         let file = file.display();
-        let holder: Holder = serde_json::from_slice(&text).map_err(context(format!("remove the damaged file {file}")))?;
+        let holder: Holder = checked_json::decode(&text).map_err(context(format!("remove the damaged file {file}")))?;
         if holder.version > VERSION {
             return Err(io::Error::other(format!("{file} is from a newer release; upgrade the agent")));
         }
@@ -58,6 +60,7 @@ pub(super) struct Store {
     root: PathBuf,
     /// Keeps a new holder from appearing during a collection.
     lock: Mutex<()>,
+    verifier: Verifier,
 }
 
 fn digest(text: &str) -> String {
@@ -82,7 +85,7 @@ pub fn release(work_dir: &Path, volume: &Path) -> io::Result<()> {
 
 impl Store {
     pub(super) fn new(work_dir: &Path) -> Store {
-        Store { root: resolved(work_dir).join("programs"), lock: Mutex::default() }
+        Store { root: resolved(work_dir).join("programs"), lock: Mutex::default(), verifier: Verifier::default() }
     }
 
     /// It depends on the store's path, because conda writes that into the files.
@@ -97,6 +100,19 @@ impl Store {
     pub(super) fn is_installed(&self, key: &str) -> bool {
         let directory = self.directory(key);
         directory.is_dir() && directory.with_extension(INSTALLED).exists()
+    }
+
+    /// It is not installed again unasked, because tasks may be running it.
+    pub(super) fn verify(&self, key: &str) -> io::Result<()> {
+        let directory = self.directory(key);
+        let list = directory.with_extension(CHECKSUMS);
+        let Some(file) = self.verifier.find_damage(&directory, &list)? else { return Ok(()) };
+        Err(io::Error::other(format!(
+            "{} is damaged or was changed; on the agent, remove {} to install the program again, or {} to accept the change",
+            file.display(),
+            directory.with_extension(INSTALLED).display(),
+            list.display()
+        )))
     }
 
     fn holder_file(&self, path: &Path) -> PathBuf {
@@ -134,7 +150,7 @@ impl Store {
         fs::set_permissions(&self.root, Permissions::from_mode(0o755))?;
         let new = self.root.join("holder.new");
         let holder = Holder { version: VERSION, path: path.to_owned(), program: key.map(str::to_owned) };
-        let bytes = serde_json::to_vec(&holder)?;
+        let bytes = checked_json::encode(&holder)?;
         files::replace_via(&self.holder_file(path), &new, &bytes, FileAccess::Umask, Durability::Synced)?;
         if let Some(key) = key {
             paths::remove(&self.directory(key).with_extension(UNUSED))?;
@@ -159,7 +175,7 @@ impl Store {
             let since = File::options().create(true).append(true).open(&unused)?.metadata()?.modified()?;
             if !self.is_installed(&key) || since.elapsed().unwrap_or_default() >= delay {
                 // The marker goes first, so that a partly removed program is never used.
-                for path in [directory.with_extension(INSTALLED), unused, directory] {
+                for path in [directory.with_extension(INSTALLED), directory.with_extension(CHECKSUMS), unused, directory] {
                     paths::remove(&path)?;
                 }
             }

@@ -59,6 +59,23 @@ fn own_program_wins_unless_a_version_is_chosen() {
 }
 
 #[test]
+fn damaged_program_is_refused_with_both_remedies() {
+    let host = Host::new();
+    let key = host.install();
+    let directory = host.store.directory(&key);
+    let [marker, list] = [INSTALLED, store::CHECKSUMS].map(|extension| directory.with_extension(extension));
+    fs::write(directory.join("db"), "whole").unwrap();
+    crate::integrity::record(&directory, &list, |_| true).unwrap();
+    fs::write(directory.join("db"), "whale").unwrap();
+    let error = host.store.verify(&key).unwrap_err().to_string();
+    assert!([&directory.join("db"), &marker, &list].iter().all(|path| error.contains(path.to_str().unwrap())), "{error}");
+    fs::remove_file(list).unwrap();
+    host.store.verify(&key).unwrap();
+    fs::remove_file(marker).unwrap();
+    assert!(!host.store.is_installed(&key));
+}
+
+#[test]
 fn volume_stays_with_the_installed_program() {
     let host = Host::new();
     let key = host.install();

@@ -307,6 +307,23 @@ fn interrupted_pulls_leave_nothing() {
 }
 
 #[test]
+fn damaged_layer_is_pulled_again_while_a_container_uses_it() {
+    let Some((site, busybox)) = setup() else { return };
+    version(&busybox, "whole").save(&site.room.path("images"), "app");
+    let agent = site.agent(FROM_ARCHIVES);
+    site.submit("long", task("app", "until [ -e go ]; do sleep 0.1; done; ls /version"));
+    site.reaches("long", TaskState::Running);
+    stop(agent, Signal::SIGKILL);
+    site.shell("cd work/store/v1/layers; sed -i s/whole/whale/ $(grep -rlx whole . || grep -l whole *.tar)");
+    let _agent = site.agent(FROM_ARCHIVES);
+    assert_eq!(site.words_of("new", task("app", "cat /version")), "whole");
+    assert!(entries(&site, "work/store/v1/layers") > 2);
+    site.go("long");
+    assert_eq!(site.words_at_end("long"), "/version");
+    assert_unmounted(&site);
+}
+
+#[test]
 fn layers_in_use_survive_a_restart_and_pruning() {
     let Some((site, busybox)) = setup() else { return };
     ["used", "unused"].iter().for_each(|name| version(&busybox, name).save(&site.room.path("images"), name));

@@ -393,6 +393,15 @@ fn task_outlives_the_removal_of_its_reservation() {
         cluster.restart_agent(0).await;
         fail_over(&mut cluster).await;
         assert!(db.offer(&cluster, &res("cpus:1")).await.resources.reserved().is_empty() && db.ended().is_empty());
+
+        cluster.kill_agent(0);
+        let disk = cluster.agent(0).node.disk();
+        let kept = disk.read(Path::new("/var/lib/mesos/meta/resources.released")).await.unwrap();
+        assert!(String::from_utf8_lossy(&kept).contains("persistence"));
+        disk.write_atomic(Path::new("/var/lib/mesos/meta/resources.json"), kept).await.unwrap();
+        cluster.restart_agent(0).await;
+        sim.clock().advance(secs(10)).await;
+        assert!(exists(&cluster, "/var/lib/mesos/meta/resources.spare").await && db.ended().is_empty());
         assert_no_restart(&cluster).await;
     });
 }
