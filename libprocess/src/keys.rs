@@ -71,7 +71,8 @@ impl KeyFileError {
                 format!("the {noun} {0} can be read by others (its mode is {mode:o}); run `chmod 600 {0}`", path.display())
             }
             KeyFileError::Malformed { path } => format!(
-                "{} is not a {noun} (one line of 64 hexadecimal digits); create one with `mesos cluster new-key FILE`",
+                "{} is not a {noun} (one line of 64 hexadecimal digits); if it is damaged, restore it from a copy, and \
+                 otherwise create one with `mesos cluster new-key FILE`",
                 path.display()
             ),
         }
@@ -106,9 +107,9 @@ impl ClusterKey {
             let why = KeyFileError::Exposed { path: path.into(), mode: mode & 0o777 };
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
         }
-        let mut text = String::new();
-        file.take(FILE_MAX).read_to_string(&mut text).map_err(|error| trouble(path, "cannot be read", &error))?;
-        let key = ClusterKey::from_text(&text);
+        let mut bytes = Vec::new();
+        file.take(FILE_MAX).read_to_end(&mut bytes).map_err(|error| trouble(path, "cannot be read", &error))?;
+        let key = ClusterKey::from_text(&String::from_utf8_lossy(&bytes));
         key.map(|key| ClusterKey { file: std::path::absolute(path).ok(), ..key })
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, KeyFileError::Malformed { path: path.into() }))
     }
@@ -324,10 +325,24 @@ impl ExecutorCredential {
 /// # Errors
 /// The node is not bound to an address.
 pub fn executor_credential(node: &Node, executor: &str) -> io::Result<ExecutorCredential> {
+    issue_credential(node, executor, None)
+}
+
+/// Like [`executor_credential`], but valid for a century, for a copy that cannot be renewed, such as one in an environment
+/// variable. The node must check at each request that the holder still runs.
+///
+/// # Errors
+/// The node is not bound to an address.
+#[doc(hidden)]
+pub fn lasting_executor_credential(node: &Node, executor: &str) -> io::Result<ExecutorCredential> {
+    issue_credential(node, executor, Some(crate::time::hours(100 * 365 * 24)))
+}
+
+fn issue_credential(node: &Node, executor: &str, lifetime: Option<std::time::Duration>) -> io::Result<ExecutorCredential> {
     let issuer = node.core.issuer.lock().clone().ok_or_else(|| {
         io::Error::other("this node is not bound to an address, so no executor can reach it; start it with bind")
     })?;
-    let proof = issuer.executor(executor, node.core.clock.since_epoch())?;
+    let proof = issuer.executor_with_lifetime(executor, node.core.clock.since_epoch(), lifetime)?;
     Ok(ExecutorCredential { node: node.address(), executor: executor.to_owned(), proof })
 }
 

@@ -91,7 +91,8 @@ pub async fn node() -> Result<Node, Exit> {
     Ok(node)
 }
 
-/// A pod's container that has another user than its executor reaches its sandbox only as its working directory.
+/// On an agent of 0.4.0, or without ACLs, a pod's container that has another user than its executor reaches its sandbox only as
+/// its working directory.
 fn sandbox() -> PathBuf {
     env::var_os("MESOS_SANDBOX").map(PathBuf::from).filter(|path| path.is_dir()).unwrap_or_default()
 }

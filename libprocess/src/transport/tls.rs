@@ -111,13 +111,24 @@ struct Executors {
 impl Issuer {
     /// Issues credentials for an executor run. Returns `None` if peer authentication is disabled.
     pub(crate) fn executor(&self, executor: &str, now: Duration) -> io::Result<Option<ExecutorCredentials>> {
+        self.executor_with_lifetime(executor, now, None)
+    }
+
+    /// The default `lifetime` is that of the node's own certificates.
+    pub(crate) fn executor_with_lifetime(
+        &self,
+        executor: &str,
+        now: Duration,
+        lifetime: Option<Duration>,
+    ) -> io::Result<Option<ExecutorCredentials>> {
         let Some(executors) = &self.0 else { return Ok(None) };
         if executor.len() > EXECUTOR_MAX || executor.chars().any(char::is_control) {
             return Err(io::Error::other("the name of an executor run is too long, or holds control characters"));
         }
         let (key, signer) = (KeyPair::generate().map_err(failed)?, &executors.authority);
         let pin = executors.pinned.then(|| format!("{}{}", certificate::AGENT_KEY, certificate::digest(&signer.public.0)));
-        let certificate = signer.sign(&format!("executor {executor}"), pin.as_slice(), &key, now, executors.valid)?;
+        let lifetime = lifetime.unwrap_or(executors.valid);
+        let certificate = signer.sign(&format!("executor {executor}"), pin.as_slice(), &key, now, lifetime)?;
         let (certificate, authority) = (certificate.to_vec(), executors.cluster.to_vec());
         Ok(Some(ExecutorCredentials { certificate, key: key.serialize_der(), authority }))
     }

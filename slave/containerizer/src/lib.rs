@@ -20,6 +20,7 @@
 //! If the supervisor dies, the executor kills the tree. If both die, the starter does. If all three die, the agent finds the
 //! orphans. A container's exit is reported only after its last process is gone.
 
+mod acl;
 #[doc(hidden)]
 pub mod actors;
 mod attach;

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     io,
-    os::unix::fs::chown,
+    os::unix::fs::{MetadataExt, chown},
     path::{Path, PathBuf},
     sync::{Arc, atomic::Ordering},
 };
@@ -20,6 +20,7 @@ use mesos_protocol::{
 use nix::unistd::Uid;
 
 use crate::{
+    acl,
     actors::{Subject, Transfers},
     dir::{Dir, fd_path},
     docker,
@@ -99,6 +100,19 @@ impl Monitor {
         self.parent.as_ref()?.layout.get()
     }
 
+    /// Lets a nested container's user search the sandboxes that contain its own.
+    fn allow_through_parents(&self, user: &Account) -> io::Result<()> {
+        let (Some(parent), Some(layout)) = (&self.parent, self.parent_layout()) else { return Ok(()) };
+        let sandbox = Dir::open(&layout.sandbox)?;
+        let metadata = sandbox.file.metadata()?;
+        // An entry for the user would replace the wider permissions of the group.
+        let is_in_group = user.gid == metadata.gid() || user.groups.contains(&metadata.gid());
+        if user.uid != 0 && user.uid != metadata.uid() && !is_in_group {
+            acl::allow_search(&sandbox.entry("."), user.uid)?;
+        }
+        parent.allow_through_parents(user)
+    }
+
     /// The role of the executor that this container is, or is nested in. The resources of other containers come from the
     /// agent's API, where a caller could name any role.
     pub(crate) fn executor_role(&self, own: &Layout) -> Option<mesos_protocol::roles::Role> {
@@ -162,6 +176,15 @@ impl Preparation {
                 Some(config) => work_dir.create_sandbox(&config.sandbox, &layout, order.spec.principal.as_deref())?,
                 None => work_dir.create_other_sandbox(&monitor.id, parent, layout.user.as_ref())?,
             };
+            // In an image, the sandbox is mounted, so only the fetcher uses the host's path.
+            let uses_host_path = info.image.is_none() || !order.spec.uris.is_empty();
+            if uses_host_path
+                && let Some(user) = &layout.user
+                && let Err(error) = monitor.allow_through_parents(user)
+            {
+                let sandbox = layout.sandbox.display();
+                tracing::warn!(%error, "user {} cannot reach {sandbox}; put --work_dir on a file system with ACLs", user.name);
+            }
             layout.inner_sandbox.clone_from(&layout.sandbox);
             layout.working_dir.clone_from(&layout.sandbox);
         }

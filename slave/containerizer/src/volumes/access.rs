@@ -11,29 +11,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use libprocess::collections::Collect;
-use parking_lot::Mutex;
-
 use super::{identity, trash};
-use crate::record::cannot;
+use crate::{acl, record::cannot};
 
 const ROLES: &str = "volumes/roles";
 /// This mode of [`ROLES`] in the work directory records that the volumes are restricted.
 const RESTRICTED: u32 = 0o711;
-
-/// The kernel's encoding of an ACL: a version, and entries of a tag, permissions and an id. See acl(5).
-const ACL: &str = "system.posix_acl_access";
-const ACL_VERSION: u32 = 2;
-const OWNER: u16 = 0x01;
-const USER: u16 = 0x02;
-const GROUP: u16 = 0x04;
-const MASK: u16 = 0x10;
-const OTHERS: u16 = 0x20;
-const NO_ID: u32 = u32::MAX;
-const SEARCH: u16 = 1;
-
-/// Held from reading an ACL until it is written.
-static LOCK: Mutex<()> = Mutex::new(());
 
 fn is_restricted(work_dir: &Path) -> bool {
     fs::metadata(work_dir.join(ROLES)).is_ok_and(|roles| roles.mode() & 0o777 == RESTRICTED)
@@ -71,7 +54,7 @@ fn children(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 fn close(volume: &Path, user: Option<u32>) -> io::Result<()> {
     let owner = fs::metadata(volume).map_err(cannot("open the persistent volume", volume))?.uid();
     if let Some(role) = volume.parent().filter(|role| role.parent().is_some_and(|roles| roles.ends_with(ROLES))) {
-        match admit(role, [owner].into_iter().chain(user)) {
+        match acl::restrict_to(role, [owner].into_iter().chain(user)) {
             Err(error) if error.kind() == io::ErrorKind::Unsupported => {}
             outcome => return outcome.map_err(cannot("restrict the access to", role)),
         }
@@ -96,23 +79,4 @@ fn update_mode(path: &Path, update: impl FnOnce(u32) -> u32) -> io::Result<()> {
         updated if updated == mode => Ok(()),
         updated => fs::set_permissions(path, Permissions::from_mode(updated)).map_err(cannot("change the mode of", path)),
     }
-}
-
-/// Lets these users, and those that were admitted before, search a directory. Only its owner can do more.
-fn admit(directory: &Path, users: impl Iterator<Item = u32>) -> io::Result<()> {
-    let _lock = LOCK.lock();
-    let current = xattr::get(directory, ACL)?.unwrap_or_default();
-    let (entries, _) = current.get(size_of_val(&ACL_VERSION)..).unwrap_or_default().as_chunks::<8>();
-    let admitted = entries.iter().filter(|entry| entry.starts_with(&USER.to_le_bytes()));
-    let admitted = admitted.filter_map(|entry| entry.last_chunk().copied().map(u32::from_le_bytes));
-    // The kernel wants the entries in this order, and the users sorted.
-    let users: BTreeSet<u32> = admitted.chain(users).collect_set();
-    let mut entries = vec![(OWNER, 0o7, NO_ID)];
-    entries.extend(users.into_iter().map(|user| (USER, SEARCH, user)));
-    entries.extend([(GROUP, 0, NO_ID), (MASK, SEARCH, NO_ID), (OTHERS, 0, NO_ID)]);
-    let mut updated = ACL_VERSION.to_le_bytes().to_vec();
-    for (tag, permissions, id) in entries {
-        updated.extend([&tag.to_le_bytes()[..], &permissions.to_le_bytes(), &id.to_le_bytes()].concat());
-    }
-    if updated == current { Ok(()) } else { xattr::set(directory, ACL, &updated) }
 }

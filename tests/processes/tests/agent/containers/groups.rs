@@ -75,6 +75,24 @@ fn groups_share_volumes_and_survive_a_restart() {
 }
 
 #[test]
+fn task_of_another_user_reaches_its_sandbox_by_path() {
+    for flags in ["", FULL] {
+        let Some(host) = Host::new() else { return };
+        let _agent = host.agent(flags);
+        let script = "cd / && test -s $MESOS_SANDBOX/input && touch $MESOS_SANDBOX/own $MESOS_SANDBOX/shared/note \
+                      && ! ls $MESOS_SANDBOX/../..";
+        let mut command = CommandInfo::shell(script).user("nobody");
+        command.uris.push(host.put("input", "text"));
+        launch(&host, "pod", [("guest", TaskDraft::new(command).container(container(json!({ "volumes": shared() }))))]);
+        let end = host.end("guest");
+        assert_eq!(end.state, TaskState::Finished, "{:?} {}", end.message, host.file("pod", "tasks/guest/stderr"));
+
+        let enter = format!("cd {} || echo refused", host.sandbox("pod").display());
+        assert_eq!(host.output("stranger", TaskInfo::command(enter).user("daemon")), "refused\n");
+    }
+}
+
+#[test]
 fn failures_stay_within_their_group() {
     let Some(host) = Host::new() else { return };
     let _agent = host.agent(&format!("{FULL} --cgroups_limit_swap"));
