@@ -306,17 +306,14 @@ impl Server {
     }
 
     fn insert(&mut self, id: &str, entry: Entry) {
-        let group = entry.identity.claims.group.clone();
-        let version = |directory: &Directory| directory.groups.get(&group).map(|group| group.version);
-        let before = version(&self.directory);
-        self.directory.insert(id, entry, |identity| (self.node.random().bits(), self.shared.settings(&self.node, identity)));
-        if version(&self.directory) != before {
+        let create = |identity: &Identity| (self.node.random().bits(), self.shared.settings(&self.node, identity));
+        for group in self.directory.insert(id, entry, create) {
             self.notify(&group);
         }
     }
 
     fn remove(&mut self, id: &str) {
-        if let Some(group) = self.directory.remove(id) {
+        for group in self.directory.remove(id) {
             self.notify(&group);
         }
     }

@@ -1,13 +1,13 @@
 //! A node's copy of its group, which decides who may connect.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     net::SocketAddr,
     time::Duration,
 };
 
 use libprocess::{Role, identity::tasks::Candidate, time::secs};
-use mesos_protocol::messages::task_nodes::{Member, Roster, Settings, Stage};
+use mesos_protocol::messages::task_nodes::{LISTS_RELATED, Member, Roster, Settings, Stage};
 
 /// Nodes that ended before these are refused for being absent from the group.
 const MAX_ENDED: usize = 1024;
@@ -24,16 +24,25 @@ pub(crate) struct Group {
     ended: VecDeque<String>,
     /// The leader's time at which `members` was last known to list every node.
     complete_at: Duration,
+    /// The nodes of other groups that this node may talk to.
+    pub(crate) related: BTreeSet<String>,
+    /// As `complete_at`, for `related`. It is zero while the leader is too old to list them.
+    related_complete_at: Duration,
 }
 
 impl Group {
     /// Returns the gossip addresses of the members that have ended.
     pub(crate) fn apply(&mut self, roster: Roster) -> Vec<SocketAddr> {
+        let lists_related = roster.reaches.iter().any(|entry| entry == LISTS_RELATED);
+        if !lists_related {
+            self.related.clear();
+            self.related_complete_at = Duration::ZERO;
+        }
         let mut changes = roster.members;
         if let Some(settings) = roster.settings {
             // A new leader also omits the nodes that it has not heard from yet.
             if settings.is_complete {
-                for id in self.members.keys() {
+                for id in self.members.keys().chain(&self.related) {
                     changes.entry(id.clone()).or_insert(None);
                 }
             }
@@ -41,10 +50,18 @@ impl Group {
         }
         if self.settings.as_ref().is_some_and(|settings| settings.is_complete) {
             self.complete_at = roster.as_of;
+            if lists_related {
+                self.related_complete_at = roster.as_of;
+            }
         }
         self.reaches = roster.reaches;
         let mut ended = Vec::new();
         for (id, member) in changes {
+            if member == Some(Member::RELATED) {
+                self.related.insert(id);
+                continue;
+            }
+            self.related.remove(&id);
             if let Some(member) = member {
                 self.members.insert(id, member);
                 continue;
@@ -85,15 +102,26 @@ impl Group {
                 _ => Err(format!("{principal} is not a member of this task's role")),
             },
             Candidate::Task { claims, id, issued } if self.is_named(&claims.group) => {
-                // A new node may connect before this one has heard of it. Certificates state their time in whole seconds.
-                let may_be_new = issued + secs(1) > self.complete_at && !self.ended.iter().any(|ended| ended == id);
-                if self.members.contains_key(id) || may_be_new { Ok(()) } else { Err("its task has ended".to_owned()) }
+                if self.members.contains_key(id) {
+                    Ok(())
+                } else {
+                    self.admit_unlisted(id, issued, self.complete_at)
+                }
             }
-            Candidate::Task { claims, .. } => {
+            Candidate::Task { claims, id, issued } => {
                 let is_related = self.reaches.contains(&claims.group) || claims.reaches.contains(&settings()?.group);
-                if is_related { Ok(()) } else { Err("it is a task of another group".to_owned()) }
+                if !is_related {
+                    return Err("it is a task of another group".to_owned());
+                }
+                if self.related.contains(id) { Ok(()) } else { self.admit_unlisted(id, issued, self.related_complete_at) }
             }
         }
+    }
+
+    /// A new node may connect before this one has heard of it. Certificates state their time in whole seconds.
+    fn admit_unlisted(&self, id: &str, issued: Duration, complete_at: Duration) -> Result<(), String> {
+        let may_be_new = issued + secs(1) > complete_at && !self.ended.iter().any(|ended| ended == id);
+        if may_be_new { Ok(()) } else { Err("its task has ended".to_owned()) }
     }
 }
 

@@ -135,9 +135,11 @@ impl Actor for Keeper {
     }
 
     fn inspect(&self) -> Inspection {
+        let group = self.args.group.lock();
         Inspection(serde_json::json!({
             "stage": self.args.goal.lock().stage,
-            "nodes": self.args.group.lock().members.len(),
+            "nodes": group.members.len(),
+            "related_nodes": group.related.len(),
             "awaits_certificate": self.wants_certificate,
             "error": self.refusal.as_ref().map(ToString::to_string),
         }))
@@ -197,13 +199,13 @@ impl Keeper {
             let renewal = node.use_task_certificate(&certificate)? / 3;
             ctx.after(renewal, Key("renew"), Message::RenewalDue);
         }
-        let has_settings = roster.settings.is_some();
+        let may_refuse_more = roster.settings.is_some() || roster.members.values().any(Option::is_none);
         if let Some(new) = &roster.settings {
             node.revoke(&new.revoked);
             self.wants_certificate = self.args.group.lock().settings.as_ref().is_some_and(|old| old.key_ids != new.key_ids);
         }
         let ended = self.args.group.lock().apply(roster);
-        if has_settings || !ended.is_empty() {
+        if may_refuse_more {
             node.recheck_peers();
         }
         let goal = self.args.goal.lock().clone();

@@ -13,7 +13,7 @@ pub mod load;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
-    net::SocketAddr,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     time::Duration,
 };
 
@@ -54,6 +54,11 @@ pub const MAX_NODES_PER_EXECUTOR: usize = 2048;
 
 /// The most bytes in a name that is looked up.
 pub const MAX_NAME_BYTES: usize = 512;
+
+/// An entry of [`Roster::reaches`] that is no group. It says that the leader lists the nodes of related groups, as
+/// [`Member::RELATED`]. Older leaders do not.
+#[doc(hidden)]
+pub const LISTS_RELATED: &str = "lists-related";
 
 /// A request from a node.
 #[derive(Debug, Serialize, Deserialize)]
@@ -280,6 +285,14 @@ pub struct Member {
     pub gossip: SocketAddr,
     /// How far it is.
     pub stage: Stage,
+}
+
+impl Member {
+    /// Stands for a node of another group that the receiver may talk to. Older nodes take it for a member that cannot be
+    /// reached yet, so they do not gossip with it.
+    #[doc(hidden)]
+    pub const RELATED: Member =
+        Member { gossip: SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0), stage: Stage::Enrolling };
 }
 
 /// Turns any text into a value for [`NAME_VARIABLE`].

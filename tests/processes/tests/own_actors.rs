@@ -3,6 +3,7 @@
 mod frameworks;
 mod metrics;
 mod partitions;
+mod related;
 
 use std::{
     fs,

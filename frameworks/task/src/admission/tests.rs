@@ -90,3 +90,40 @@ fn only_members_and_the_own_agent_connect() {
 fn seeds_form_a_ring() {
     assert_eq!(group_of(&[1, 2, 3, 4, 5]).seeds(address(4)), [5, 1, 2].map(address));
 }
+
+fn with_related(mut roster: Roster, ids: &[&str]) -> Roster {
+    roster.reaches.push(LISTS_RELATED.to_owned());
+    roster.members.extend(ids.iter().map(|id| ((*id).to_owned(), Some(Member::RELATED))));
+    roster
+}
+
+fn admits_related(group: &Group, id: &str, issued: u64) -> bool {
+    let claims = TaskClaims { group: "db".to_owned(), reaches: Vec::new() };
+    group.admit(Candidate::Task { claims: &claims, id, issued: secs(issued) }, address(5051)).is_ok()
+}
+
+#[test]
+fn ended_node_of_another_group_is_refused() {
+    let mut group = Group::default();
+    group.apply(with_related(whole(&[1], true), &["7"]));
+    assert!(admits_related(&group, "7", 50));
+    assert!(!admits_related(&group, "8", 50), "it ended before this node started");
+    assert!(admits_related(&group, "9", 100), "it is newer than the roster");
+
+    assert_eq!(group.apply(with_related(changes(&[], &[7]), &[])), []);
+    assert!(!admits_related(&group, "7", 100));
+    group.apply(with_related(changes(&[], &[]), &["7"]));
+    assert!(admits_related(&group, "7", 50));
+}
+
+#[test]
+fn other_groups_stay_connected_while_the_masters_are_upgraded() {
+    let mut group = Group::default();
+    group.apply(with_related(whole(&[1], true), &["7"]));
+    group.apply(whole(&[1], true));
+    assert!(admits_related(&group, "7", 50));
+    group.apply(with_related(whole(&[1], false), &[]));
+    assert!(admits_related(&group, "7", 50));
+    group.apply(with_related(whole(&[1], true), &[]));
+    assert!(!admits_related(&group, "7", 50));
+}

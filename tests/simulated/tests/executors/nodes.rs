@@ -86,6 +86,41 @@ fn ended_task_is_out_before_gossip_notices() {
     });
 }
 
+/// The number of nodes of other groups whose certificates this node accepts.
+async fn related_nodes(node: &Node) -> u64 {
+    let keeper = node.untyped(&Address::new("mesos-group", node.address()));
+    node.inspect(&keeper, secs(1)).await.unwrap().0["related_nodes"].as_u64().unwrap()
+}
+
+#[test]
+fn related_groups_drop_an_ended_task() {
+    simulate(seeds(10).quick(2), async |sim| {
+        let (mut scene, one, _two) = pair(&sim).await;
+        let front = scene.copy("front", in_group("front", "site").label("mesos.group.reaches", "shop")).await;
+        let unrelated = scene.copy("unrelated", in_group("unrelated", "site")).await;
+        let counts = async || [related_nodes(&one).await, related_nodes(&front).await, related_nodes(&unrelated).await];
+        scene.sleep(2).await;
+        assert_eq!(counts().await, [1, 2, 0]);
+
+        scene.driver().kill(&id("two"));
+        scene.reaches("two", Killed).await;
+        scene.sleep(2).await;
+        assert_eq!(counts().await, [1, 1, 0]);
+
+        scene.cluster.kill_master();
+        scene.cluster.restart_master().await;
+        for _ in 0..90 {
+            scene.sleep(1).await;
+            assert_eq!(counts().await, [1, 1, 0]);
+        }
+
+        scene.driver().kill(&id("front"));
+        scene.reaches("front", Killed).await;
+        scene.sleep(2).await;
+        assert_eq!(related_nodes(&one).await, 0);
+    });
+}
+
 #[test]
 fn group_and_client_outlive_master_and_agent() {
     simulate(seeds(20).quick(2), async |sim| {
