@@ -46,6 +46,7 @@ pub(crate) struct Args {
     pub(crate) events: Pid<events::Message>,
     pub(crate) flags: Flags,
     pub(crate) domain: Option<mesos_protocol::agent::Domain>,
+    pub(crate) filters_gpus: bool,
     pub(crate) enforcing_agents: EnforcingAgents,
     /// The time of the latest restore or recovery, since the Unix epoch.
     pub(crate) restored_at: Option<std::time::Duration>,
@@ -170,7 +171,7 @@ impl Actor for Views {
     type Message = Message;
 
     async fn start(
-        Args { master, events, flags, domain, enforcing_agents, restored_at }: Args,
+        Args { master, events, flags, domain, filters_gpus, enforcing_agents, restored_at }: Args,
         ctx: &mut Context<Self>,
     ) -> Result<Self, Exit> {
         for (path, endpoint, help) in paths::READS {
@@ -195,7 +196,7 @@ impl Actor for Views {
         ctx.route(actor_control::PATH, Access::Write, help, Message::ControlActor);
         let node = ctx.node();
         Ok(Views {
-            process: Arc::new(Process::new(&node, flags, domain, restored_at)),
+            process: Arc::new(Process::new(&node, flags, domain, filters_gpus, restored_at)),
             queues: Default::default(),
             budget: Budget::default(),
             requests: Slots::new("requests in progress", REQUESTS_MAX),

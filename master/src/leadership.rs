@@ -242,7 +242,8 @@ async fn start_leader(
     let events = events.start().await.map_err(start_failure)?;
     let restored_at = replica.read(|state| Some(std::time::Duration::from_micros(state.recovery.as_ref()?.time)));
     let domain = policy.domain.clone();
-    let args = http::Args { master: master.clone(), events, flags, domain, enforcing_agents, restored_at };
+    let filters_gpus = policy.options().filter_gpu_resources;
+    let args = http::Args { master: master.clone(), events, flags, domain, filters_gpus, enforcing_agents, restored_at };
     leader.child::<Views>("views", args).spread().start().await.map_err(start_failure)?;
     task_nodes::start(&leader, master.clone(), replica.clone(), &policy).await.map_err(start_failure)?;
     let args = allocator::Args {

@@ -14,6 +14,7 @@ use libprocess::{
 use mesos_driver::placement::{Available, Location};
 use mesos_protocol::{
     ids::AgentId,
+    offer::Offer,
     resources::{Name, Resources},
 };
 
@@ -46,6 +47,8 @@ pub(crate) struct AgentList {
     pub(crate) connected: Option<BTreeMap<AgentId, Agent>>,
     /// What other frameworks did not use at the last read, if the framework itself watches. A change of it runs no timer.
     pub(crate) left_by_others: LookupMap<AgentId, Resources>,
+    /// The agents that the master keeps for frameworks that use GPUs, while this one has replicas on every agent.
+    gpu_agents: BTreeSet<AgentId>,
     /// Increases with each change of `connected`.
     pub(crate) generation: u64,
     /// Why the last read has failed.
@@ -69,6 +72,18 @@ impl AgentList {
 
     pub(crate) fn unwatch(&mut self, group: &str) {
         self.watchers.remove(group);
+    }
+
+    /// Whether the framework needs the capability `GPU_RESOURCES` only for its replicas on every agent.
+    pub(crate) fn needs_gpu_agents(&self) -> bool {
+        !self.watchers.is_empty() && !self.gpu_agents.is_empty()
+    }
+
+    /// Whether the framework has this offer only because of [`needs_gpu_agents`](Self::needs_gpu_agents).
+    pub(crate) fn is_only_for_every_agent(&self, offer: &Offer) -> bool {
+        // A new agent is offered before it is listed.
+        self.needs_gpu_agents()
+            && (self.gpu_agents.contains(&offer.agent_id) || !offer.resources.named(&Name::GPUS).is_empty())
     }
 
     pub(crate) fn get(&self, agent: &AgentId) -> Option<&Agent> {
@@ -159,9 +174,17 @@ impl Step {
         let Ok(listed) = result else { return Vec::new() };
 
         self.agents.left_by_others.clear();
+        self.agents.gpu_agents.clear();
         let mut connected = BTreeMap::new();
         for agent in listed.into_iter().filter(|agent| agent.is_connected) {
-            let is_offered = agent.is_active && (uses_gpus || agent.total.named(&Name::GPUS).is_empty());
+            let mut is_offered = agent.is_active;
+            if !uses_gpus && !agent.total.named(&Name::GPUS).is_empty() {
+                if self.agents.is_watched_by_framework {
+                    is_offered = false;
+                } else if !agent.skips_gpu_filter {
+                    self.agents.gpu_agents.insert(agent.id.clone());
+                }
+            }
             let described = Agent {
                 location: Location::of_agent(&agent.hostname, &agent.attributes, agent.domain.as_ref()),
                 takes_tasks: is_offered && self.maintenance.phase_of_window(agent.unavailability, self.now).is_none(),

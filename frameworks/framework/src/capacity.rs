@@ -23,6 +23,9 @@ pub struct Agent {
     pub is_connected: bool,
     /// It is connected, and neither deactivated nor draining.
     pub is_active: bool,
+    /// Even if it has GPUs, it is offered to frameworks without the capability `GPU_RESOURCES`.
+    #[serde(default)]
+    pub(crate) skips_gpu_filter: bool,
     pub unavailability: Option<Unavailability>,
     pub total: Resources,
     /// What no task or executor uses. It may be offered at the moment.

@@ -11,7 +11,7 @@ use mesos_driver::{
     leader::{Election, HttpCall, Leadership},
     prelude::*,
 };
-use mesos_protocol::task::KillPolicy;
+use mesos_protocol::{framework::FrameworkCapability, task::KillPolicy};
 use serde_json::{Value, json};
 
 use crate::{
@@ -370,6 +370,8 @@ impl<F: Framework> Host<F> {
         }
         self.updates.clear();
 
+        let needs_gpu_agents = F::DESCRIPTOR.uses_gpus || self.instance.step.agents.needs_gpu_agents();
+        self.subscription.set_capability(&mut self.info, FrameworkCapability::GpuResources, needs_gpu_agents);
         // Suppression goes first, so that declined resources are not offered again. Revival goes last, to clear their filters.
         let mut changes = offers::update_roles(&mut self.subscription, &mut self.instance.step, self.node.clock().now());
         let revival = changes.pop_if(|change| matches!(change, RoleChange::Revive(_)));

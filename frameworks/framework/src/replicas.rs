@@ -336,6 +336,7 @@ impl Replicas {
         self.is_disrupting = false;
         self.awaits_switch = false;
 
+        self.reset_waiting(&plan, step);
         self.begin_rollout(&plan, step);
         self.add_replicas(&plan, step);
         self.finish_watches(&plan, step);
@@ -345,6 +346,7 @@ impl Replicas {
         self.update(&plan, step);
         self.give_up_missing_homes(step);
         self.queue_launches(&plan, step);
+        self.defer_launches(&plan, step);
         self.check_rollout(&plan, step);
         self.save(step);
         match self.alarm.0 {
@@ -482,7 +484,7 @@ impl Replicas {
         let mut unavailable = Unavailable::default();
         for (_, replica) in self.replicas.range(..self.count) {
             let is_confirmed = !plan.target.policy.confirms || step.now < replica.confirmed_until;
-            if replica.is_ready() && is_confirmed {
+            if (replica.is_ready() && is_confirmed) || replica.is_deferred() {
                 continue;
             }
             if replica.stage().is_new() {

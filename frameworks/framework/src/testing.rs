@@ -200,6 +200,7 @@ impl<F: Framework> Harness<F> {
             domain: None,
             is_connected: true,
             is_active: true,
+            skips_gpu_filter: false,
             unavailability: None,
             total: "cpus:1".parse().expect("valid resources"),
             unused: Default::default(),

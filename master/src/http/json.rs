@@ -71,7 +71,10 @@ pub(super) fn render(query: &Legacy, process: &Process, snapshot: &Snapshot, det
             let page = tasks.page(query.offset, query.limit, query.ascending);
             Response::json(&with_lists!((), tasks: page.map(|entry| renderer.task(&entry.task))))
         }
-        Endpoint::Slaves => Response::json(&renderer.agents(())),
+        Endpoint::Slaves => match &process.domain {
+            Some(domain) if query.extended => Response::json(&renderer.agents(json!({ "master_region": domain.region }))),
+            _ => Response::json(&renderer.agents(())),
+        },
         Endpoint::Frameworks => Response::json(&renderer.frameworks(())),
         Endpoint::Ui => ui::render(renderer, process, snapshot),
         Endpoint::Offers => Response::json(&with_lists!((), offers: view.offers.iter().map(|(id, known)| offer(id, known)))),

@@ -29,6 +29,8 @@ pub(super) struct Process {
     pub(super) hostname: String,
     pub(super) cluster: Option<String>,
     pub(super) domain: Option<Domain>,
+    /// `--filter_gpu_resources`.
+    pub(super) filters_gpus: bool,
     /// Since the Unix epoch.
     pub(super) started_at: Duration,
     /// The time of the latest restore or recovery, since the Unix epoch.
@@ -37,12 +39,19 @@ pub(super) struct Process {
 }
 
 impl Process {
-    pub(super) fn new(node: &Node, flags: Flags, domain: Option<Domain>, restored_at: Option<Duration>) -> Process {
+    pub(super) fn new(
+        node: &Node,
+        flags: Flags,
+        domain: Option<Domain>,
+        filters_gpus: bool,
+        restored_at: Option<Duration>,
+    ) -> Process {
         Process {
             address: node.address(),
             hostname: flags.hostname.unwrap_or_else(|| node.address().ip().to_string()),
             cluster: flags.cluster,
             domain,
+            filters_gpus,
             started_at: node.clock().since_epoch().saturating_sub(node.clock().now()),
             restored_at,
             flags: node.flags(),

@@ -12,6 +12,7 @@ use mesos_framework::{
     preview::{Effect, Rollout, Size},
 };
 use mesos_protocol::{
+    offer::Offer,
     resources::{Name, Resources},
     values::{Range, Ranges},
 };
@@ -46,7 +47,7 @@ struct Agent {
 type Agents = BTreeMap<String, Agent>;
 
 impl Agent {
-    fn read(agent: &replies::Agent) -> Agent {
+    fn read(agent: &replies::Agent, master_region: Option<&String>) -> Agent {
         let mut fields = BTreeMap::from([("@hostname".to_owned(), agent.hostname.clone())]);
         for (name, value) in &agent.attributes {
             let text = match value {
@@ -57,6 +58,11 @@ impl Agent {
         }
         for (level, value) in agent.domain.iter().flat_map(|domain| &domain.fault_domain) {
             fields.insert(format!("@{level}"), value.name.clone());
+        }
+        if let Some(region) = master_region
+            && fields.get("@region").is_some_and(|own| own != region)
+        {
+            fields.insert(Offer::MASTER_REGION.to_owned(), region.clone());
         }
         Agent {
             location: serde_json::from_value(json!(fields)).unwrap_or_default(),
@@ -84,9 +90,10 @@ impl Agent {
 }
 
 /// Each rollout gets what the earlier ones leave.
-pub(super) fn estimate(listed: &[replies::Agent], rollouts: &[Rollout]) -> Vec<Fit> {
-    let active = listed.iter().filter(|agent| agent.active);
-    let mut agents: Agents = active.map(|agent| (agent.id.clone(), Agent::read(agent))).collect();
+pub(super) fn estimate(listed: &replies::Agents, rollouts: &[Rollout]) -> Vec<Fit> {
+    let active = listed.registered.iter().filter(|agent| agent.active);
+    let mut agents: Agents =
+        active.map(|agent| (agent.id.clone(), Agent::read(agent, listed.master_region.as_ref()))).collect();
     let mut fits = Vec::new();
     for rollout in rollouts {
         let starts_first = rollout.surges && rollout.instances.iter().any(|instance| instance.effect == Effect::Restart);
@@ -129,8 +136,7 @@ fn place_on_every_agent(agents: &mut Agents, rollout: &Rollout, occupied: &BTree
             continue;
         }
         // The scheduler skips the agents that are never offered to it.
-        let has_gpus = !agent.total.named(&Name::GPUS).is_empty();
-        if has_gpus || agent.total.named(&Name::CPUS).allocatable_to(&rollout.role).is_empty() {
+        if agent.total.named(&Name::CPUS).allocatable_to(&rollout.role).is_empty() {
             continue;
         }
         fit.wanted += 1;
@@ -196,6 +202,19 @@ mod tests {
         }
         let rollout = Rollout::new("web", Demand::new(Needs::new(1.0, 32.0, 0.0)));
         let fit = place_on_every_agent(&mut agents, &rollout, &BTreeSet::new());
-        assert_eq!((fit.wanted, fit.fitting), (2, 1));
+        assert_eq!((fit.wanted, fit.fitting), (3, 2));
+    }
+
+    #[test]
+    fn every_agent_skips_other_regions() {
+        let agent = |region: &str| {
+            let cpus = json!({ "name": "cpus", "type": "SCALAR", "scalar": { "value": 2 } });
+            let domain = json!({ "fault_domain": { "region": { "name": region } } });
+            json!({ "id": region, "active": true, "domain": domain, "unreserved_resources_full": [cpus] })
+        };
+        let listed = json!({ "master_region": "near", "slaves": [agent("near"), agent("far")] });
+        let mut rollout = Rollout::new("web", Demand::new(Needs::new(1.0, 0.0, 0.0)));
+        rollout.is_on_every_agent = true;
+        assert_eq!(estimate(&serde_json::from_value(listed).unwrap(), &[rollout])[0].wanted, 1);
     }
 }

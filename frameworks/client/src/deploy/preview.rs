@@ -28,7 +28,7 @@ pub async fn request(rest: &Rest, path: &str, definition: &Value) -> Result<Prev
 
 pub async fn print(cluster: &Remote, preview: &Preview, as_json: bool) -> Result<(), Failure> {
     let agents = cluster.agents().await;
-    let fits = agents.map(|agents| fit::estimate(&agents.registered, &preview.rollouts));
+    let fits = agents.map(|agents| fit::estimate(&agents, &preview.rollouts));
     if let Err(failure) = &fits {
         eprintln!("warning: cannot tell whether the instances fit: {}", failure.why);
     }

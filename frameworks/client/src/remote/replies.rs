@@ -19,6 +19,7 @@ pub struct Agents {
     /// Those that have not reregistered with a new leader.
     #[serde(default, rename = "recovered_slaves")]
     pub recovered: Vec<Agent>,
+    pub(crate) master_region: Option<String>,
 }
 
 #[derive(Default, Deserialize)]

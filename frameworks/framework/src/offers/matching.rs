@@ -77,7 +77,9 @@ pub(super) struct Slot {
     pub(super) wants_rest: bool,
     /// A gang wants the offers, unless a later demand uses them.
     is_collected: bool,
-    is_avoided: bool,
+    pub(super) is_avoided: bool,
+    /// The agent has GPUs, and is closed to demands that could run elsewhere.
+    is_only_for_every_agent: bool,
 }
 
 impl Slot {
@@ -93,7 +95,7 @@ impl Slot {
     }
 
     fn serves(&self, role: &Role) -> bool {
-        self.offers.offer().role == *role && !self.is_avoided
+        self.offers.offer().role == *role && !self.is_avoided && !self.is_only_for_every_agent
     }
 
     fn cost_of(&self, executor: &ExecutorInfo) -> Resources {
@@ -157,6 +159,7 @@ fn match_offers(framework: &mut dyn Callbacks, pool: &mut Pool, step: &mut Step,
     let merged = AgentOffers::merge(take(&mut pool.offers).into_values());
     let slot = |offers: AgentOffers| Slot {
         is_avoided: step.queue.avoided.contains(&offers.offer().agent_id, &offers.location),
+        is_only_for_every_agent: step.agents.is_only_for_every_agent(offers.offer()),
         offers,
         operations: Vec::new(),
         tasks: Vec::new(),
@@ -250,7 +253,7 @@ impl Pass {
         false
     }
 
-    fn held(&self, slot: &Slot) -> Option<&Held> {
+    pub(super) fn held(&self, slot: &Slot) -> Option<&Held> {
         if self.held.is_empty() { None } else { self.held.get(&key(&slot.offers)) }
     }
 

@@ -87,7 +87,8 @@ impl Pass {
             (&offer.agent_id, &offer.role)
         });
         let Ok(index) = found else { return Err(None) };
-        if !self.is_open(&self.slots[index], &waiting.role) {
+        let slot = &self.slots[index];
+        if slot.is_avoided || self.held(slot).is_some() {
             return Err(None);
         }
         let random = self.next_random();

@@ -8,7 +8,11 @@ use std::{
 
 use libprocess::{collections::Collect, time::mins};
 use mesos_driver::{Driver, Event, RoleSet};
-use mesos_protocol::{constraints::OfferConstraints, framework::FrameworkInfo, roles::Role};
+use mesos_protocol::{
+    constraints::OfferConstraints,
+    framework::{FrameworkCapability, FrameworkInfo},
+    roles::Role,
+};
 
 use crate::Step;
 
@@ -24,6 +28,8 @@ pub struct Subscription {
     suppressed: BTreeSet<Role>,
     /// The master has changed, and declined offers may fit.
     must_revive: bool,
+    /// The framework's capabilities have changed.
+    must_update: bool,
 }
 
 /// The roles that a framework needs.
@@ -74,6 +80,7 @@ impl Subscription {
             last_used: BTreeMap::new(),
             suppressed: BTreeSet::new(),
             must_revive: false,
+            must_update: false,
         }
     }
 
@@ -84,6 +91,12 @@ impl Subscription {
 
     pub(crate) fn is_suppressed(&self) -> bool {
         self.suppressed == *self.roles()
+    }
+
+    /// Adds or removes a capability. The next [`update`](Self::update) tells the master.
+    pub(crate) fn set_capability(&mut self, info: &mut FrameworkInfo, capability: FrameworkCapability, is_wanted: bool) {
+        self.must_update |=
+            if is_wanted { info.capabilities.insert(capability) } else { info.capabilities.remove(&capability) };
     }
 
     /// Call it with every event. `now` is the time of the node's monotonic clock.
@@ -98,7 +111,8 @@ impl Subscription {
     pub fn update(&mut self, work: Work, now: Duration) -> Vec<RoleChange> {
         self.last_used.extend(work.used.into_iter().map(|role| (role, now)));
         self.last_used.retain(|_, used| now < *used + ROLE_RETENTION);
-        let has_changed = self.roles.next_update(&self.last_used.keys().cloned().collect_set(), now).is_some();
+        let has_new_roles = self.roles.next_update(&self.last_used.keys().cloned().collect_set(), now).is_some();
+        let has_changed = take(&mut self.must_update) || has_new_roles;
         let roles = self.roles.current();
         let (busy, idle): (BTreeSet<Role>, BTreeSet<Role>) =
             roles.iter().cloned().partition(|role| work.waiting.contains(role));

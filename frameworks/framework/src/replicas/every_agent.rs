@@ -151,7 +151,7 @@ impl Replicas {
         for (index, replica) in &self.replicas {
             let is_in_place = replica.is_in_place(target.version);
             match coverage.standing(*index) {
-                Some(Standing::Wanted) if !is_in_place => return false,
+                Some(Standing::Wanted) if !is_in_place && !replica.is_deferred() => return false,
                 None if replica.has_tasks() => return false,
                 _ => has_version |= is_in_place,
             }

@@ -22,6 +22,7 @@ pub(super) struct Queued {
     version: u64,
     kind: Kind,
     pub(super) since: Duration,
+    pub(super) is_deferred: bool,
 }
 
 impl Replicas {
@@ -101,7 +102,7 @@ impl Replicas {
                     step.kill_strays(&home.id);
                 }
             }
-            if policy.starts_in_order && is_new {
+            if policy.starts_in_order && is_new && !replica.is_deferred() {
                 new_ones_wait = true;
             }
             if matches!(kind, Some(Kind::Reserve { .. } | Kind::Launch { .. })) {
@@ -115,7 +116,7 @@ impl Replicas {
                 Some(kind) => step.want(&owner, demand(target, index, replica.version, kind, step.now)),
                 None => step.withdraw(&owner),
             }
-            replica.queued = kind.map(|kind| Queued { version: replica.version, kind, since: step.now });
+            replica.queued = kind.map(|kind| Queued { version: replica.version, kind, since: step.now, is_deferred: false });
             if replica.home.is_some() {
                 self.alarm.set(step.now + RESERVATION_TIMEOUT);
             }
@@ -149,6 +150,12 @@ impl Replicas {
 }
 
 impl Replica {
+    /// Whether its group on every agent has stopped waiting for its launch, because its agent is full.
+    #[doc(hidden)]
+    pub fn is_deferred(&self) -> bool {
+        self.queued.as_ref().is_some_and(|queued| queued.is_deferred)
+    }
+
     /// Whether the launch queue has exactly this demand for it, or none if `kind` is `None`.
     fn has_queued(&self, kind: Option<&Kind>) -> bool {
         match &self.queued {

@@ -247,6 +247,11 @@ impl Replica {
         self.set_stage(if self.stage().is_new() { Stage::Starting } else { Stage::Steady });
     }
 
+    /// Any stage → `Starting`, for a replica without tasks. It then gets the next version without waiting for its turn.
+    pub(super) fn on_starting_over(&mut self) {
+        self.set_stage(Stage::Starting);
+    }
+
     /// Any stage → `Steady`, because its newer task has been up for long enough.
     pub(super) fn on_watched(&mut self, step: &mut Step) {
         self.set_stage(Stage::Steady);

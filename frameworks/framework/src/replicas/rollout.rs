@@ -228,7 +228,12 @@ impl Replicas {
         if plan.target.is_held {
             return None;
         }
+        // A version that fits on no agent still fails at the timeout.
+        let fits_somewhere = self.replicas.values().flat_map(Replica::runs).any(|run| run.version == plan.target.version);
         let is_awaited = |replica: &Replica| {
+            if replica.is_deferred() && fits_somewhere {
+                return false;
+            }
             replica.stage() != Stage::Steady && replica.version == plan.target.version && !replica.is_ready_by_newer_task()
         };
         let (&index, _) = self.replicas.range(..plan.target.count).find(|(_, replica)| is_awaited(replica))?;

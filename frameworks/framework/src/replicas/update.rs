@@ -3,6 +3,7 @@
 //! Each strategy has a file. [`Plan`] says which ones apply.
 
 mod all_at_once;
+mod full_agents;
 mod in_place;
 mod ordered;
 mod rolling;

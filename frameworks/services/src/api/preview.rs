@@ -39,7 +39,7 @@ fn rollout(stack: &Deployment, spec: &Spec, count: u32, version: Option<u64>) ->
     let mut covered = BTreeSet::new();
     let Some(service) = stack.services.get(&spec.name) else { return rollout };
     for (index, replica) in service.replicas.all() {
-        let run = replica.run.as_ref();
+        let run = if replica.is_deferred() { replica.old.as_ref() } else { replica.run.as_ref() };
         let Some(site) = run.map(|run| &run.site).or(replica.home.as_ref().map(|home| &home.site)) else { continue };
         let is_first_on_agent = covered.insert(&site.agent);
         let is_surplus =

@@ -102,7 +102,7 @@ fn service(services: &Services, service: &Service, max_instances: usize, step: &
         every_agent: service.spec.service.is_on_every_agent(),
         wanted: service.instance_count(),
         ready: in_service().filter(|replica| replica.is_ready()).count() as u32,
-        current: in_service().filter(|replica| replica.is_current(service.version)).count() as u32,
+        current: in_service().filter(|replica| replica.is_current(service.version) && !replica.is_deferred()).count() as u32,
         failures: active(service)
             .map(|(_, replica)| replica.failures.max(hook_failures(replica).unwrap_or(0)))
             .max()

@@ -19,7 +19,21 @@ impl Service {
         }
         warnings.extend(backups.failure().map(|why| format!("the last backup failed: {why}")));
         warnings.extend(self.backup_delay(step).map(|why| format!("a scheduled backup is overdue: {why}")));
+        warnings.extend(self.full_agents(step));
         warnings
+    }
+
+    fn full_agents(&self, step: &Step) -> Option<String> {
+        let mut deferred = self.replicas.all().iter().filter(|(_, replica)| replica.is_deferred());
+        let (index, replica) = deferred.next()?;
+        let (_, hostname) = self.replicas.assigned_agent(*index, step)?;
+        let agents = match deferred.count() {
+            0 => hostname.to_owned(),
+            others => format!("{hostname} and {others} more"),
+        };
+        let advice =
+            if replica.old.is_some() { ", or set update.surge to false to stop the old instance first" } else { "" };
+        Some(format!("the current revision does not fit on {agents}; free resources there{advice}"))
     }
 
     fn fullest_volume(&self) -> Option<String> {

@@ -96,6 +96,7 @@ fn excluded_instances_serve_until_the_others_are_ready() {
         let rig = Rig::on(cluster).await;
         rig.up(json!({"web": on_every_agent(json!([]))})).await;
         rig.has_instances(2).await;
+        assert!(rig.cluster.read("/master/slaves").await["master_region"].is_string());
         let begun = rig.now();
 
         rig.up(json!({"web": on_every_agent(json!([["@zone", "IS", "mistyped"]]))})).await;
@@ -121,4 +122,96 @@ fn agents_that_are_never_offered_hold_nothing_up() {
         rig.has_instances(1).await;
         assert_eq!(rig.tasks_per_agent(), [1, 0]);
     });
+}
+
+/// The second agent has 300 MiB of memory.
+async fn with_small_agent(sim: &Sim) -> Rig {
+    let mut cluster = Cluster::new(sim).agents(1).start().await;
+    cluster.add_agent_with("--resources=cpus:2;mem:300").await;
+    cluster.add_agent().await;
+    cluster.until("all have registered", async |cluster| cluster.agents_registered().await == 3).await;
+    Rig::on(cluster).await
+}
+
+fn sized(mem: u32, surges: bool) -> Value {
+    json!({"web": service(json!({"instances": "every_agent", "mem": mem, "update": {"surge": surges}}))})
+}
+
+#[test]
+fn full_agent_holds_up_neither_start_nor_update() {
+    for surges in [true, false] {
+        simulate(seeds(5).quick(1), async |sim| {
+            let mut rig = with_small_agent(&sim).await;
+            rig.up(sized(400, surges)).await;
+            rig.has_instances(3).await;
+            rig.set_tag("two").await;
+            rig.fail_over().await;
+            let stack = rig.becomes("ready").await;
+            assert_eq!([&stack["revision"], &stack["services"][0]["current"]], [2, 2]);
+            assert!(stack["services"][0]["warnings"][0].as_str().unwrap().contains("does not fit on"));
+            assert_eq!(rig.tasks_per_agent(), [1, 0, 1]);
+
+            rig.up(sized(100, surges)).await;
+            assert_eq!(rig.becomes("ready").await["services"][0]["current"], 3);
+            assert_eq!(rig.tasks_per_agent(), [1, 1, 1]);
+        });
+    }
+}
+
+#[test]
+fn old_instance_serves_on_a_full_agent() {
+    simulate(seeds(5).quick(1), async |sim| {
+        let rig = with_small_agent(&sim).await;
+        rig.up(sized(200, true)).await;
+        rig.has_instances(3).await;
+        let begun = rig.now();
+        rig.set_tag("two").await;
+        let stack = rig.becomes("ready").await;
+        assert_eq!([&stack["revision"], &stack["services"][0]["current"]], [2, 2]);
+        assert!(stack["services"][0]["warnings"][0].as_str().unwrap().contains("set update.surge to false"));
+        assert_eq!(rig.range_up("web", begun).0, 3);
+
+        rig.up(sized(200, false)).await;
+        assert_eq!(rig.becomes("ready").await["services"][0]["current"], 3);
+        assert_eq!(rig.tasks_per_agent(), [1, 1, 1]);
+    });
+}
+
+#[test]
+fn revision_that_fits_nowhere_goes_back() {
+    for (surges, fewest_up) in [(true, 3), (false, 2)] {
+        simulate(seeds(5).quick(1), async |sim| {
+            let rig = Rig::new(&sim, 3).await;
+            rig.up(sized(100, surges)).await;
+            rig.has_instances(3).await;
+            let begun = rig.now();
+            let mut oversized = sized(100_000, surges);
+            oversized["web"]["update"]["timeout"] = json!("60s");
+            rig.up(oversized).await;
+            assert_eq!(rig.becomes("ready").await["revision"], 1);
+            assert_eq!((rig.tasks_per_agent(), rig.range_up("web", begun).0), (vec![1, 1, 1], fewest_up));
+        });
+    }
+}
+
+#[test]
+fn gpu_agent_gets_an_instance_and_other_services_obey_the_filter() {
+    for (is_filtered, expected) in [(true, [3, 1]), (false, [2, 2])] {
+        simulate(seeds(5).quick(1), async |sim| {
+            let flag = format!("--filter_gpu_resources={is_filtered}");
+            let mut cluster = Cluster::new(&sim).agents(1).master_args(&flag).start().await;
+            cluster.add_agent_with("--resources=cpus:2;mem:1024;gpus:1").await;
+            cluster.until("all have registered", async |cluster| cluster.agents_registered().await == 2).await;
+            let mut rig = Rig::on(cluster).await;
+            rig.up(json!({"web": on_every_agent(json!([]))})).await;
+            rig.has_instances(2).await;
+            rig.up(json!({"web": on_every_agent(json!([])), "worker": service(json!({"instances": 2}))})).await;
+            rig.becomes("ready").await;
+            assert_eq!(rig.tasks_per_agent(), expected);
+
+            rig.fail_over().await;
+            rig.set_tag("two").await;
+            assert_eq!(rig.becomes("ready").await["services"][0]["current"], 2);
+        });
+    }
 }

@@ -98,7 +98,8 @@ impl Replicas {
             0 => plan.batch,
             canaries => Limit::AtMost(canaries),
         };
-        let mut in_batch = self.replicas.range(..target.count).filter(|(_, replica)| replica.is_updating()).count() as u32;
+        let takes_place = |replica: &Replica| replica.is_updating() && !replica.is_deferred();
+        let mut in_batch = self.replicas.range(..target.count).filter(|(_, replica)| takes_place(replica)).count() as u32;
         let mut unavailable = self.unavailable(plan, step);
         let awaited = self.await_replacements(plan, step);
         if plan.replacement == Replacement::InPlace && !candidates.is_empty() {

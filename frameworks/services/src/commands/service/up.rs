@@ -97,6 +97,11 @@ pub(super) async fn report(client: &Client, plan: &Plan, wait: &WaitFlags, as_js
     }
     if wait.follows_rollout() {
         let view = wait::until_ready(client, &plan.stack, Some(plan.revision), wait).await?;
+        for service in &view.services {
+            for warning in &service.warnings {
+                eprintln!("warning: {}: {}", service.name, printable(warning));
+            }
+        }
         if !as_json {
             output::line(views::summary(&view))?;
         }

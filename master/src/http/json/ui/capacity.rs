@@ -42,6 +42,7 @@ fn describe(agent: &AgentView, query: &CapacityQuery, view: &View, process: &Pro
         "domain": info.domain,
         "is_connected": agent.connected,
         "is_active": agent.is_active() && !agent.health.is_excluded(),
+        "skips_gpu_filter": !process.filters_gpus,
         "unavailability": agent.unavailability,
         "total": total,
         "unused": unused,
