@@ -3,10 +3,13 @@
 use std::{
     fs::File,
     future::poll_fn,
-    io::{self, Read, Seek, SeekFrom, Write},
+    io::{self, PipeReader, Read, Seek, SeekFrom, Write},
     os::{
         fd::{AsRawFd, OwnedFd},
-        unix::fs::{MetadataExt, fchown},
+        unix::{
+            fs::{MetadataExt, fchown},
+            net::UnixStream,
+        },
     },
     sync::Arc,
     task::{Context, Poll, ready},
@@ -23,7 +26,7 @@ use tokio::{io::unix::AsyncFd, runtime::Handle};
 use crate::{
     control::{ContainerIo, ContainerOutput},
     dir::Dir,
-    init,
+    forward, init,
     isolator::refuse,
     launcher::Boxed,
     monitor::Monitor,
@@ -68,8 +71,8 @@ impl Streams {
         } else {
             let (stdin, stdout, stderr) = (io::pipe()?, io::pipe()?, io::pipe()?);
             let outputs = vec![
-                (register(stdout.0.into(), reactor)?, ContainerOutput::Stdout as Label),
-                (register(stderr.0.into(), reactor)?, ContainerOutput::Stderr as Label),
+                (register(relay(stdout.0)?, reactor)?, ContainerOutput::Stdout as Label),
+                (register(relay(stderr.0)?, reactor)?, ContainerOutput::Stderr as Label),
             ];
             (register(stdin.1.into(), reactor)?, outputs, [stdin.0.into(), stdout.1.into(), stderr.1.into()])
         };
@@ -103,6 +106,13 @@ impl Streams {
         let output = Output::Files(Arc::new(Tail { monitor, sandbox, files: files.into() }));
         Ok(Streams { is_terminal, input: input.into(), output, reactor })
     }
+}
+
+/// Returns a socket with a pipe's content. The agent's shared threads must not read the pipe; see `output/reader.rs`.
+fn relay(pipe: PipeReader) -> io::Result<OwnedFd> {
+    let (reader, writer) = UnixStream::pair()?;
+    std::thread::Builder::new().name("session-output".into()).spawn(move || forward::copy(pipe, writer))?;
+    Ok(reader.into())
 }
 
 fn register(stream: OwnedFd, reactor: &Handle) -> io::Result<Stream> {

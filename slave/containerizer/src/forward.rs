@@ -34,7 +34,7 @@ pub(crate) fn relay(socket: &TcpStream, stdin: OwnedFd) -> io::Result<()> {
 }
 
 /// `io::copy` would splice, which locks the pipe while it waits for the socket, and so blocks the agent's reads.
-fn copy(mut from: impl Read, mut to: impl Write) -> io::Result<()> {
+pub(crate) fn copy(mut from: impl Read, mut to: impl Write) -> io::Result<()> {
     let mut buffer = vec![0; 32 << 10];
     while let length @ 1.. = from.read(&mut buffer)? {
         to.write_all(&buffer[..length])?;

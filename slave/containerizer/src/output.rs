@@ -2,9 +2,11 @@
 //!
 //! The container writes to a pipe, because `echo > /dev/stdout` would reopen and truncate a file.
 
+mod reader;
+
 use std::{
     fs::{self, File, OpenOptions},
-    io::{self, Read, Write},
+    io::{self, Write},
     os::{
         fd::{AsFd, BorrowedFd, OwnedFd},
         unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt, fchown},
@@ -15,15 +17,16 @@ use std::{
 use mesos_protocol::container::TtyInfo;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 
+use self::reader::Reader;
 use crate::{
     dir::Dir, isolator::refuse, log_limits::Rotation, log_spool, plan::Plan, pod::log::TimedLog, record::cannot, sys,
 };
 
-/// The largest pipe that an unprivileged task can set up, so one [`Pipe::copy`] covers all earlier writes.
-const COPY_MAX: u64 = 1 << 20;
+/// How long each round of a flush waits for a pipe that a process keeps locked.
+const FLUSH_MILLIS: u16 = 5000;
 
 pub(crate) struct Pipe {
-    reader: File,
+    reader: Reader,
     /// Keeps the pipe from reporting end of file, which would make `poll` spin.
     writer: OwnedFd,
     log: Log,
@@ -51,11 +54,11 @@ impl Pipe {
         fcntl(&reader, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
         // Opening /dev/stdout checks the owner of the pipe.
         fchown(&writer, owner.0, owner.1)?;
-        Ok(Pipe { reader: reader.into(), writer, log, unwritten: Vec::new() })
+        Ok(Pipe { reader: Reader::new(reader.into()), writer, log, unwritten: Vec::new() })
     }
 
     pub(crate) fn reader(&self) -> BorrowedFd<'_> {
-        self.reader.as_fd()
+        self.reader.file.as_fd()
     }
 
     pub(crate) fn writer(&self) -> io::Result<OwnedFd> {
@@ -63,27 +66,36 @@ impl Pipe {
     }
 
     pub(crate) fn inode(&self) -> io::Result<u64> {
-        let metadata = self.reader.metadata()?;
+        let metadata = self.reader.file.metadata()?;
         Ok(if metadata.file_type().is_fifo() { metadata.ino() } else { 0 })
     }
 
     /// The descriptor to poll, or `None` while a failed write must be retried.
     pub(crate) fn pollable(&self) -> Option<BorrowedFd<'_>> {
-        self.unwritten.is_empty().then(|| self.reader.as_fd())
+        self.unwritten.is_empty().then(|| self.reader.pollable())
     }
 
     /// Moves the pipe's content to the file.
     pub(crate) fn copy(&mut self, timed: Option<&mut TimedLog>) -> io::Result<()> {
         self.write()?;
-        let read = (&self.reader).take(COPY_MAX).read_to_end(&mut self.unwritten);
+        self.unwritten = self.reader.read()?;
         if let Some(timed) = timed.filter(|_| !self.unwritten.is_empty()) {
             // This is only a copy. The write below reports a full disk.
             let _ = timed.append(self.log.name, &self.unwritten);
         }
-        match read {
-            Err(error) if error.kind() != io::ErrorKind::WouldBlock => Err(error),
-            _ => self.write(),
+        self.write()
+    }
+
+    /// Like [`copy`](Self::copy), but waits until all earlier output is in the file.
+    pub(crate) fn flush(&mut self, mut timed: Option<&mut TimedLog>) -> io::Result<()> {
+        // The first round may only complete a read that began before the last output.
+        for _ in 0..2 {
+            self.copy(timed.as_deref_mut())?;
+            if self.reader.await_result(FLUSH_MILLIS) {
+                self.copy(timed.as_deref_mut())?;
+            }
         }
+        Ok(())
     }
 
     fn write(&mut self) -> io::Result<()> {

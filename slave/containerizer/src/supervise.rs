@@ -115,7 +115,7 @@ fn run(main: ExecutorMain) -> io::Result<()> {
     if supervisor.terminal.is_some() {
         let _ = fs::remove_file(supervisor.sockets.join(sockets::terminal(supervisor.processes.executor)));
     }
-    if let Err(error) = killed.and(supervisor.copy_output()).and(clean_up(&layout)) {
+    if let Err(error) = killed.and(supervisor.flush_output()).and(clean_up(&layout)) {
         supervisor.exited.message.get_or_insert(error.to_string());
     }
     if let Some(log) = supervisor.timed_log.take() {
@@ -243,6 +243,10 @@ impl Supervisor {
         let launch = Launch::new(name).stdin(theirs.into()).stdout(Output::Descriptor(stdout));
         let run = || sys::exit_now(init::main(&plan, program, main).unwrap_or(1));
         let executor = launch.stderr(Output::Descriptor(stderr)).copy(run)?;
+        if matches!(plan.layout.namespaces.pid, Namespace::Own | Namespace::Parent) {
+            // No thread can start while new children go into another pid namespace. If this fails, output is read without one.
+            let _ = File::open("/proc/self/ns/pid").map(|own| setns(own, CloneFlags::CLONE_NEWPID));
+        }
         // Without a report, the process was killed, perhaps by its own program. `watch` then finds its exit.
         if let Ok(Some(cause)) = handover::read::<Option<String>>(&mut control) {
             return refuse(cause);
@@ -325,13 +329,15 @@ impl Supervisor {
             if let Some(input) = &mut self.input {
                 input.copy();
             }
-            // A failed write is retried in the next round.
-            let _ = self.copy_output();
+            for pipe in &mut self.output {
+                // A failed write is retried in the next round.
+                let _ = pipe.copy(self.timed_log.as_mut());
+            }
         }
     }
 
-    fn copy_output(&mut self) -> io::Result<()> {
-        self.output.iter_mut().map(|pipe| pipe.copy(self.timed_log.as_mut())).fold(Ok(()), Result::and)
+    fn flush_output(&mut self) -> io::Result<()> {
+        self.output.iter_mut().map(|pipe| pipe.flush(self.timed_log.as_mut())).fold(Ok(()), Result::and)
     }
 
     fn is_out_of_memory(&mut self) -> bool {
@@ -357,7 +363,7 @@ impl Supervisor {
         for byte in &buffer[..count] {
             match byte {
                 b'\n' if self.line.is_empty() => {
-                    let error = self.copy_output().err().map(|error| error.to_string());
+                    let error = self.flush_output().err().map(|error| error.to_string());
                     let _ = writeln!(control, "{}", error.unwrap_or_default());
                 }
                 b'\n' => {

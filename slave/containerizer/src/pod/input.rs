@@ -1,7 +1,7 @@
 //! The standard input of a container without a terminal.
 //!
 //! Agents write to a socket, because any copy of a socket can end the input. The container reads a pipe: a program that splices
-//! from a socket, as `cat` does, would lock its output pipe while it waits, and so block the supervisor.
+//! from a socket, as `cat` does, would lock its output pipe while it waits, and so hold its output back.
 
 use std::{
     io::{self, PipeWriter, Read, Write},

@@ -6,6 +6,7 @@ mod groups;
 mod launcher;
 mod limits;
 mod networks;
+mod output;
 mod security;
 mod services;
 mod usage;

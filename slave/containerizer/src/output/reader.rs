@@ -1,0 +1,111 @@
+//! Reads a container's output pipe on a thread.
+//!
+//! While a program splices from a socket to a pipe, the kernel keeps the pipe locked until the socket has data. A read then
+//! blocks despite `O_NONBLOCK`, and no signal interrupts it. `poll` does not take that lock.
+
+use std::{
+    fs::File,
+    io::{self, Read, Write},
+    os::{
+        fd::{AsFd, BorrowedFd},
+        unix::net::UnixStream,
+    },
+    sync::mpsc::{Receiver, sync_channel},
+    thread,
+};
+
+use nix::poll::{PollFd, PollFlags, poll};
+
+/// The largest pipe that an unprivileged task can set up, so one read covers all earlier writes.
+const READ_MAX: usize = 1 << 20;
+
+/// A new read is awaited for this long, which keeps stdout and stderr in order in a pod's log.
+const READ_MILLIS: u16 = 100;
+
+pub(super) struct Reader {
+    pub(super) file: File,
+    /// It starts with the first output, so a silent container has none.
+    worker: Option<Worker>,
+}
+
+struct Worker {
+    /// One byte requests a read, and one byte announces its result.
+    socket: UnixStream,
+    results: Receiver<io::Result<Vec<u8>>>,
+    is_reading: bool,
+}
+
+impl Reader {
+    pub(super) fn new(file: File) -> Reader {
+        Reader { file, worker: None }
+    }
+
+    /// It becomes readable when [`read`](Self::read) has something to do.
+    pub(super) fn pollable(&self) -> BorrowedFd<'_> {
+        match &self.worker {
+            Some(worker) if worker.is_reading => worker.socket.as_fd(),
+            _ => self.file.as_fd(),
+        }
+    }
+
+    /// Waits for the read in progress. Returns false if there is none, or if it has not ended in time.
+    pub(super) fn await_result(&self, millis: u16) -> bool {
+        self.worker.as_ref().is_some_and(|worker| worker.is_reading && is_readable(&worker.socket, millis))
+    }
+
+    /// Returns the pipe's content. If the read takes long, a later call returns its result.
+    pub(super) fn read(&mut self) -> io::Result<Vec<u8>> {
+        if !is_readable(self.pollable(), 0) {
+            return Ok(Vec::new());
+        }
+        if self.worker.is_none() {
+            self.worker = Worker::start(&self.file).ok();
+        }
+        // At the limit of processes, a read that may block is better than none.
+        let Some(worker) = &mut self.worker else { return read_available(&self.file) };
+        if !worker.is_reading {
+            worker.socket.write_all(&[0])?;
+            worker.is_reading = true;
+        }
+        if !is_readable(&worker.socket, READ_MILLIS) {
+            return Ok(Vec::new());
+        }
+        worker.is_reading = false;
+        worker.socket.read_exact(&mut [0])?;
+        worker.results.recv().map_err(io::Error::other)?
+    }
+}
+
+impl Worker {
+    fn start(file: &File) -> io::Result<Worker> {
+        let file = file.try_clone()?;
+        let (socket, mut theirs) = UnixStream::pair()?;
+        let (sender, results) = sync_channel(1);
+        thread::Builder::new().spawn(move || -> io::Result<()> {
+            loop {
+                theirs.read_exact(&mut [0])?;
+                sender.send(read_available(&file)).map_err(io::Error::other)?;
+                theirs.write_all(&[0])?;
+            }
+        })?;
+        Ok(Worker { socket, results, is_reading: false })
+    }
+}
+
+fn is_readable(fd: impl AsFd, millis: u16) -> bool {
+    poll(&mut [PollFd::new(fd.as_fd(), PollFlags::POLLIN)], millis) == Ok(1)
+}
+
+/// It never reads an empty pipe, whose lock would hold back the data that has been read already.
+fn read_available(mut file: &File) -> io::Result<Vec<u8>> {
+    let mut data = Vec::new();
+    let mut buffer = [0; 16 << 10];
+    while data.len() < READ_MAX && is_readable(file, 0) {
+        match file.read(&mut buffer) {
+            Ok(length @ 1..) => data.extend(&buffer[..length]),
+            Err(error) if data.is_empty() && error.kind() != io::ErrorKind::WouldBlock => return Err(error),
+            _ => break,
+        }
+    }
+    Ok(data)
+}
