@@ -17,7 +17,9 @@ export const MESOS = process.env.CONFORMANCE_PROGRAM ?? join(REPOSITORY, "target
 /** A daemon binds its port some time after it was chosen, so each worker has its own range, and tries no port twice. */
 const PORTS_PER_WORKER = 1000;
 const FIRST_PORT = 10_000 + PORTS_PER_WORKER * Number(process.env.TEST_PARALLEL_INDEX ?? 0);
-const triedPorts = new Set();
+/** The Fetch standard blocks this port, so neither Node's `fetch` nor the browser connects to it. */
+const BLOCKED_PORT = 10_080;
+const triedPorts = new Set([BLOCKED_PORT]);
 
 /** The ports that agents offer. The tasks of all workers' clusters share one host. */
 const FIRST_TASK_PORT = FIRST_PORT + 10_000;

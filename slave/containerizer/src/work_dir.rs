@@ -396,6 +396,29 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn released_sandbox_is_scheduled_once() {
+        let directory = tempfile::tempdir().unwrap();
+        let (work_dir, _reactor) = open(directory.path()).unwrap();
+        let id = ContainerId::new("c").unwrap();
+        let sandbox = directory.path().join(AGENTS).join("a/frameworks/f/executors/e/runs/c");
+        work_dir.create_record(&id, &sandbox).unwrap();
+        fs::create_dir_all(&sandbox).unwrap();
+        let pending = || work_dir.collect_garbage(|_| Duration::MAX).unwrap().pending;
+        assert_eq!(pending(), 0);
+
+        // The container stays in the table for a moment after its release.
+        let state = State { phase: Phase::Exited, ..State::default() };
+        let instance = monitor(&work_dir, &sandbox);
+        work_dir.table.adopt(Adopted { id: id.clone(), kind: Kind::Executor, instance, state });
+        work_dir.release(&id, &sandbox);
+        // Scheduling sets this time. Two entries from the same clock tick would count as one.
+        let marker = std::time::UNIX_EPOCH;
+        fs::File::open(&sandbox).unwrap().set_modified(marker).unwrap();
+        assert_eq!(pending(), 1);
+        assert_eq!(sandbox.metadata().unwrap().modified().unwrap(), marker);
+    }
+
+    #[test]
     fn one_agent_per_directory() {
         let directory = tempfile::tempdir().unwrap();
         let _first = open(directory.path()).unwrap();

@@ -24,7 +24,15 @@ fn commands_show_partitions_and_find_keys() {
     cluster.expect("service up bank.yaml --wait", 0, &[]);
     cluster.expect("mailbox bank/account/17", 1, &["may be asleep"]);
 
-    let wake_and_find = |key: &str| {
+    // A new stack is still spreading its leaders, and a change of leader puts a partition's keys to sleep.
+    let has_preferred_leaders = || {
+        let state: Value = serde_json::from_str(&cluster.expect("partitions bank --json", 0, &[])).unwrap();
+        let partitions = state["types"][0]["partitions"].as_array().unwrap();
+        partitions.iter().all(|one| one["leader"].is_number() && one["leader"] == one["wanted"][0])
+    };
+    assert!(room.eventually(TIMEOUT, has_preferred_leaders));
+
+    for key in KEYS {
         let mut client = room.command_at(example(room, "keyed-bank"), &["bank/account", "deposit", key, "1"]);
         client.env("MESOS_MASTER", &cluster.master);
         let ended = room.launch(client).wait(TIMEOUT);
@@ -33,15 +41,10 @@ fn commands_show_partitions_and_find_keys() {
         let mut mailbox = cluster.command("mailbox --json");
         mailbox.arg(format!("bank/account/{key}"));
         let ended = room.launch(mailbox).wait(TIMEOUT);
-        let is_listed = |view| cluster.expect(view, 0, &[]).contains(&format!("account/{key}"));
-        ended.status == 0
-            && ended.stdout.contains(&format!("\"account/{key}\""))
-            && is_listed("tree bank")
-            && is_listed("top bank --json")
-    };
-    for key in KEYS {
-        // A new stack is still spreading its leaders, and a change of leader puts a partition's keys to sleep.
-        assert!((0..3).any(|_| wake_and_find(key)), "account/{key} is not shown");
+        assert!(ended.status == 0 && ended.stdout.contains(&format!("\"account/{key}\"")), "{ended:?}");
+        for view in ["tree bank", "top bank --json"] {
+            cluster.expect(view, 0, &[&format!("account/{key}")]);
+        }
     }
     assert!(room.eventually(TIMEOUT, || cluster.expect("partitions bank", 0, &["LEADER"]).contains("account: 5 keys")));
     cluster.expect("partitions", 2, &["STACK"]);
