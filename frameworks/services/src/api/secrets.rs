@@ -8,7 +8,7 @@ use mesos_driver::access::SecretName;
 use mesos_framework::{http::Answer, prelude::*};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, KeyUsagePurpose};
 use ring::rand::{self, SystemRandom};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::up::{up, up_observed};
 use crate::{
@@ -63,7 +63,7 @@ fn named_authority(spec: &Spec) -> Option<&String> {
     (*secret.role() == spec.stack.role).then_some(name)
 }
 
-/// Creates those that do not exist.
+/// Creates those that do not exist, and refuses a password that the tasks would refuse.
 async fn create(node: &Node, secrets: BTreeMap<String, String>) -> Result<(), ApiError> {
     for (variable, name) in secrets {
         let failed = |status, why: String| ApiError::new(status, format!("cannot create the secret {name}: {why:.500}"));
@@ -75,6 +75,14 @@ async fn create(node: &Node, secrets: BTreeMap<String, String>) -> Result<(), Ap
         let response = response.map_err(|error| failed(502, format!("{error}; try again")))?;
         if !response.is_success() {
             return Err(failed(409, String::from_utf8_lossy(&response.body).into_owned()));
+        }
+        // An older master does not report this.
+        let reply: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+        if variable != Security::AUTHORITY && reply["is_plain"] == false {
+            return Err(ApiError::bad_request(format!(
+                "the password in the secret {name} goes into configuration files, so it may have only letters, digits and ._-; \
+                 replace it with `mesos secret put {name}`, or run `mesos secret remove {name}` to get a generated one"
+            )));
         }
     }
     Ok(())

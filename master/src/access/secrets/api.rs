@@ -95,15 +95,27 @@ pub(in crate::access) fn put(services: Services, request: Request) -> Served {
             let why = format!("a secret must have 1 to {MAX_VALUE_BYTES} bytes, and this one has {}", value.len());
             return Err(Response::error(400, &why));
         }
+        let mut reply = json!({ "name": name, "role": name.role().as_str() });
         if if_absent {
             audit(&request, "storing a secret unless it exists", &name);
             services.vault.create(name.clone(), &value).await?;
+            // This discloses nothing new, because the caller may run tasks that read the whole value.
+            if let Ok(stored) = services.vault.reveal(&name) {
+                reply["is_plain"] = json!(is_plain(&stored));
+            }
         } else {
             audit(&request, "storing a secret", &name);
             services.vault.put(name.clone(), &value).await?;
         }
-        Ok(Response::json(&json!({ "name": name, "role": name.role().as_str() })))
+        Ok(Response::json(&reply))
     })
+}
+
+/// Whether a value needs no quoting in any configuration file, once a final line break of up to two bytes is dropped.
+fn is_plain(value: &[u8]) -> bool {
+    let line_break = value.iter().rev().take(2).take_while(|byte| b"\r\n".contains(byte)).count();
+    let text = &value[..value.len() - line_break];
+    !text.is_empty() && text.iter().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(byte))
 }
 
 pub(in crate::access) fn remove(services: Services, request: Request) -> Served {

@@ -128,6 +128,12 @@ services:
       command: test -e started && openssl verify -x509_strict -verify_ip $SERVICE_HOST -CAfile private/ca.pem private/cert.pem
 ";
     fs::write(site.room.path("db.yaml"), source).unwrap();
+    for password in ["p@ss\"word!", "two\nlines", "\n"] {
+        fs::write(site.room.path("own"), password).unwrap();
+        expect(&site.run("bob", "secret put eng/db.own --file own"), 0, "");
+        expect(&site.run("bob", "service up db.yaml"), 1, "digits and ._-; replace it with `mesos secret put eng/db.own`");
+    }
+    expect(&site.run("bob", "service show db"), 1, "");
     fs::write(site.room.path("own"), "swordfish\r\n").unwrap();
     expect(&site.run("bob", "secret put eng/db.own --file own"), 0, "");
     expect(&site.run("bob", "service plan db.yaml"), 0, "");
