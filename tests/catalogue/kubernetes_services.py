@@ -162,9 +162,27 @@ class Guestbook:
         until("the volume to go", lambda: not self.volumes() and "data-redis-0" not in self.kubectl("get", "pv"))
 
 
+def check_authority(site):
+    step("a host outside the control plane has no key of the authority, and its credentials read no other Secret")
+    (key,) = {path.read_text() for path in site.directory.glob("a*/data/agent/slaves/**/tokens.key")}
+    line = site.master.run("openssl pkey", input=key).splitlines()[2]
+    search = f"cat /proc/[0-9]*/environ 2>/dev/null | grep -acF -e '{line}' || true"
+    *control_plane, worker = site.agents
+    assert any(int(agent.run(search)) for agent in control_plane)
+    assert int(worker.run(search)) == 0
+
+    sandbox = next(worker.disk.glob("data/agent/slaves/**/proxy.conf")).parent
+    prologue = f"cd {sandbox}; NODE_PASSWORD=$(cat private/NODE_PASSWORD); . ./bootstrap.sh"
+    request = "curl -s -o /dev/null -w %{http_code} --cacert ca.crt https://$(cat server)/$secrets"
+    for credential in ("--cert node.pem", "--cert proxy.pem", "--oauth2-bearer $token_id.$token_secret"):
+        assert worker.run("bash", input=f"{prologue}; {request} {credential}") == "403"
+
+
 if __name__ == "__main__":
     with KubernetesSite() as site:
-        site.install_kubernetes(etcd_members=1, replicas=1)
+        # The hosts are named after their addresses. This excludes a3.
+        site.install_kubernetes(etcd_members=1, replicas=1, control_plane_hosts="10.0.0.1[^3]")
+        check_authority(site)
         book = Guestbook(site)
         book.start()
         book.names()

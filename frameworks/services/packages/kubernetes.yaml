@@ -1,11 +1,12 @@
 name: kubernetes
 package:
-  version: "1.1.0"
+  version: "1.2.0"
   description: A Kubernetes control plane whose pods run as Mesos task groups
   tags: [containers, k8s, scheduler]
   tested: Kubernetes 1.34.3 and etcd 3.4.16 from conda-forge
   notes: |
     Whoever can run tasks in the stack's role can read its certificate authority, and so administer Kubernetes.
+    So can root on the hosts of the control plane. Choose those with the option control_plane_hosts.
     Each API server has the administrator's configuration for kubectl in its sandbox, as admin.conf.
     Agents need root, --image_providers=docker, iptables, iproute2 and the CNI plug-ins. Services need the stack's user to be root.
     Only the namespace `default` runs pods, until you run `mesos kubernetes map NAMESPACE ROLE:USER`.
@@ -34,10 +35,11 @@ options:
   api_mem: { type: integer, default: 1024, minimum: 384, description: Memory of each API server in MiB }
   disk: { type: integer, default: 4096, minimum: 512, description: Size of each etcd volume in MiB }
   one_per_agent: { type: boolean, default: true, description: Never run two instances of a service on one agent }
+  control_plane_hosts: { type: string, default: ".*", description: "A regular expression for the names of the hosts that may run etcd, the control plane and the bridges. No other host gets the authority's key." }
   api_config: { type: map, default: {}, description: "Further flags of kube-apiserver, without dashes" }
   config: { type: map, default: {}, description: "Further flags of `mesos start kubernetes`, without dashes. A switch has an empty value." }
 
-security: { auth: true, authority: AUTHORITY }
+security: { auth: true, authority: AUTHORITY, passwords: [NODE_PASSWORD] }
 
 program:
   conda: ["kubernetes-server={{ options.version }}", openssl=3, curl=8]
@@ -54,7 +56,9 @@ services:
     mem: "{{ options.mem }}"
     volume: "{{ options.disk }}"
     ports: [client, peer]
-    placement: &placement { one_per_agent: "{{ options.one_per_agent }}" }
+    placement: &placement
+      one_per_agent: "{{ options.one_per_agent }}"
+      constraints: [["@hostname", LIKE, "{{ options.control_plane_hosts }}"]]
     # etcd takes one learner at a time.
     start: ordered
     secrets: &authority { AUTHORITY: "{{ options.ca_secret }}" }
@@ -70,8 +74,8 @@ services:
       common.sh: &common |
         set -euo pipefail
         umask 077
-        # The programs do not inherit the authority's key.
-        export -n AUTHORITY
+        # The programs do not inherit the secrets.
+        export -n AUTHORITY NODE_PASSWORD
 
         fail() {
           echo "$1" >&2
@@ -112,7 +116,7 @@ services:
 
         # Applies the object on stdin, at the chosen server.
         apply() { # name, path
-          call "$1" "$(cat server)/apis/$2?fieldManager=mesos&force=true" \
+          call "$1" "$(cat server)/$2?fieldManager=mesos&force=true" \
             --request PATCH --header 'Content-Type: application/apply-patch+yaml' --data-binary @- >/dev/null
         }
 
@@ -264,14 +268,65 @@ services:
       command: bash -c '. ./common.sh && call admin "$SERVICE_HOST:$PORT/readyz" >/dev/null'
     files:
       common.sh: *common
+      bootstrap.sh: &bootstrap |
+        # The service `node` runs on every agent, so it must not have the authority's key. It fetches its certificates from an API
+        # server. Both derive two things from NODE_PASSWORD: the node's bootstrap token, and the key that the server presents for
+        # the name mesos-bootstrap, since the node does not know the authority yet.
+        derive() { # purpose
+          openssl dgst -sha256 -binary <<<"$1 $NODE_PASSWORD"
+        }
+        token_id=mesos0
+        token_secret=$(derive token | base32 | tr A-Z a-z | cut -c -16)
+        secrets=api/v1/namespaces/kube-system/secrets
+        # An Ed25519 key in PKCS #8 is this header and any 32 bytes.
+        { base64 -d <<<MC4CAQAwBQYDK2VwBCIEIA== && derive key; } | openssl pkey -inform DER -out bootstrap.key
+      publish.sh: |
+        # Stores the certificates of the service `node`, and a token that can read only them.
+        publish() {
+          local rbac=apis/rbac.authorization.k8s.io/v1/namespaces/kube-system
+          apply admin $secrets/mesos-node <<END || return
+        apiVersion: v1
+        kind: Secret
+        metadata: { name: mesos-node }
+        data: { ca.crt: $(base64 -w 0 ca.crt), node.pem: $(base64 -w 0 node.pem), proxy.pem: $(base64 -w 0 proxy.pem) }
+        END
+          apply admin $secrets/bootstrap-token-$token_id <<END || return
+        apiVersion: v1
+        kind: Secret
+        metadata: { name: bootstrap-token-$token_id }
+        type: bootstrap.kubernetes.io/token
+        stringData: { token-id: $token_id, token-secret: "$token_secret", usage-bootstrap-authentication: "true" }
+        END
+          apply admin $rbac/roles/mesos-bootstrap <<END || return
+        apiVersion: rbac.authorization.k8s.io/v1
+        kind: Role
+        metadata: { name: mesos-bootstrap }
+        rules: [{ apiGroups: [""], resources: [secrets], resourceNames: [mesos-node], verbs: [get] }]
+        END
+          apply admin $rbac/rolebindings/mesos-bootstrap <<END
+        apiVersion: rbac.authorization.k8s.io/v1
+        kind: RoleBinding
+        metadata: { name: mesos-bootstrap }
+        roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: mesos-bootstrap }
+        subjects: [{ apiGroup: rbac.authorization.k8s.io, kind: User, name: "system:bootstrap:$token_id" }]
+        END
+        }
       api.sh: |
         . ./common.sh
+        . ./bootstrap.sh
+        . ./publish.sh
         names=DNS:kubernetes,DNS:kubernetes.default,DNS:kubernetes.default.svc,DNS:kubernetes.default.svc.cluster.local
         issue api /CN=kube-apiserver "IP:$SERVICE_HOST,IP:10.96.0.1,$names"
         issue etcd /CN=kube-apiserver-etcd-client DNS:etcd-client
         issue kubelet /CN=kube-apiserver-kubelet-client
         issue admin /O=system:masters/CN=admin
         kubeconfig admin "$SERVICE_HOST:$PORT"
+        issue node /CN=mesos-node
+        issue proxy /CN=system:kube-proxy
+        # Every agent has this key, so the authority must not sign it.
+        openssl req -new -x509 -key bootstrap.key -subj /CN=mesos-bootstrap -days 3650 -out bootstrap.crt
+        echo "$SERVICE_HOST:$PORT" >server
+        until publish; do sleep 2; done &
         # All API servers must sign tokens with one key.
         openssl pkey -traditional -out tokens.key <<<"$AUTHORITY"
         etcd=({% for member in dependencies.etcd.instances %} https://{{ member.addresses.client }}{% endfor %} )
@@ -280,6 +335,7 @@ services:
         # A Node is "unreachable" only while no bridge runs. Its pods are well then, so they stay for the failover timeout.
         exec kube-apiserver --bind-address="$SERVICE_HOST" --advertise-address="$SERVICE_HOST" --secure-port="$PORT" \
           --tls-cert-file=api.pem --tls-private-key-file=api.pem --client-ca-file=ca.crt \
+          --tls-sni-cert-key=bootstrap.crt,bootstrap.key:mesos-bootstrap --enable-bootstrap-token-auth \
           --anonymous-auth=false --authorization-mode=RBAC --profiling=false --shutdown-watch-termination-grace-period=2s \
           --etcd-servers="$(IFS=, && echo "${etcd[*]}")" --etcd-cafile=ca.crt --etcd-certfile=etcd.pem --etcd-keyfile=etcd.pem \
           --kubelet-certificate-authority=ca.crt --kubelet-client-certificate=kubelet.pem --kubelet-client-key=kubelet.pem \
@@ -433,7 +489,7 @@ services:
 
         publish() { # index, ready address or nothing
           local port="{ name: https, port: ${2##*:} }"
-          apply bridge "discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes-$1" <<END
+          apply bridge "apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes-$1" <<END
         apiVersion: discovery.k8s.io/v1
         kind: EndpointSlice
         metadata: { name: kubernetes-$1, labels: { kubernetes.io/service-name: kubernetes } }
@@ -462,14 +518,14 @@ services:
         issue admin /O=system:masters/CN=admin
         choose_server admin
         for kind in clusterroles clusterrolebindings; do
-          apply admin "rbac.authorization.k8s.io/v1/$kind/mesos-bridge" <"$kind.yaml"
-          apply admin "rbac.authorization.k8s.io/v1/$kind/mesos-node" <"node-$kind.yaml"
+          apply admin "apis/rbac.authorization.k8s.io/v1/$kind/mesos-bridge" <"$kind.yaml"
+          apply admin "apis/rbac.authorization.k8s.io/v1/$kind/mesos-node" <"node-$kind.yaml"
         done
-        apply admin rbac.authorization.k8s.io/v1/clusterroles/mesos-metrics-reader <metrics-reader.yaml
-        apply admin storage.k8s.io/v1/csidrivers/mesos.apache.org <driver.yaml
+        apply admin apis/rbac.authorization.k8s.io/v1/clusterroles/mesos-metrics-reader <metrics-reader.yaml
+        apply admin apis/storage.k8s.io/v1/csidrivers/mesos.apache.org <driver.yaml
         # An administrator may have changed the class.
-        class=storage.k8s.io/v1/storageclasses/mesos
-        call admin "$(cat server)/apis/$class" >/dev/null 2>&1 || apply admin $class <class.yaml
+        class=apis/storage.k8s.io/v1/storageclasses/mesos
+        call admin "$(cat server)/$class" >/dev/null 2>&1 || apply admin $class <class.yaml
         rm admin.pem
         bash endpoints.sh &
         # On `mesos local` it uses that cluster's key, which is in the home directory.
@@ -500,7 +556,6 @@ services:
     mem: "{{ options.node_mem }}"
     ports: [health]
     depends_on: [api]
-    secrets: *authority
     update: { surge: false, watch: 1s }
     command: exec bash start.sh
     ready:
@@ -509,6 +564,7 @@ services:
     files:
       common.sh: *common
       servers: *servers
+      bootstrap.sh: *bootstrap
       proxy.sh: |
         # kube-proxy knows only one API server. It restarts alone when that fails, so that DNS goes on.
         . ./common.sh
@@ -545,8 +601,25 @@ services:
         fi
         echo {{ stack.name }} >$lock
 
-        issue node /CN=mesos-node
-        issue proxy /CN=system:kube-proxy
+        fetch_certificates() { # address
+          local secret file
+          # curl checks the pinned key in spite of --insecure, and before it sends the token.
+          secret=$(curl -sSf --noproxy '*' --max-time 10 --insecure --pinnedpubkey bootstrap.pub --connect-to "::$1" \
+            --header @- "https://mesos-bootstrap/$secrets/mesos-node?pretty=true" \
+            <<<"Authorization: Bearer $token_id.$token_secret") || return
+          for file in ca.crt node.pem proxy.pem; do
+            awk -F '"' -v file=$file '$2 == file { print $4 }' <<<"$secret" | base64 -d >$file
+          done
+          # After a change of the authority, the Secret may still have the old certificates.
+          call node "$1/version" >/dev/null
+        }
+
+        . ./bootstrap.sh
+        openssl pkey -in bootstrap.key -pubout -out bootstrap.pub
+        until fetch_certificates "$(tr , '\n' <servers | shuf -n 1)"; do
+          echo "waiting for an API server to provide the Secret kube-system/mesos-node; restarting the service api creates it"
+          sleep 2
+        done
         bash proxy.sh &
         mapfile -t resolvers < <(awk '$1 == "nameserver" && $2 !~ /%/ { print "--resolvers=" $2 }' /etc/resolv.conf)
         exec mesos kubernetes node --agent_ip="$SERVICE_HOST" --cluster_dns=10.96.0.10 "${resolvers[@]}" \

@@ -89,6 +89,7 @@ fn errors_name_the_place_and_the_fix() {
         ("update: {last: primary}", "needs role_probe"),
         ("mem: 1\nsecurity: {client: {password: $KEY}}", "security.client.password: $KEY is not among passwords"),
         ("mem: 1\nsecurity: {passwords: ['A B']}", "use capitals"),
+        ("mem: 1\nsecurity: {authority: CA}", "add CA to the secrets"),
         ("env: {A B: c}", "is not a valid name"),
         ("secrets: {KEY: ops/key}", "the stack's role eng may not use ops/key"),
         ("labels: {mesos.drain: cooperative}", "is reserved"),

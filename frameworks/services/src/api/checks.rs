@@ -33,6 +33,12 @@ pub(super) fn check(services: &Services, call: &Call<'_>, stack: &Deployment, ne
         spec.program.validate().map_err(|why| ApiError::bad_request(format!("program: {why}")))?;
         if let Some(security) = &spec.security {
             security.validate(&spec.service).map_err(|why| ApiError::bad_request(format!("security.{why}")))?;
+            if let Some(variable) = &security.authority
+                && !next.services.values().any(|other| other.service.secrets.contains_key(variable))
+            {
+                let fix = format!("security.authority: add {variable:.60} to the secrets of the services that need it");
+                return Err(ApiError::bad_request(fix));
+            }
         }
         let checked = spec
             .service

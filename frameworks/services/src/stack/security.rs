@@ -60,11 +60,8 @@ impl Security {
             let is_known = value.0.strip_prefix('$').is_none_or(|name| self.passwords.iter().any(|known| known == name));
             require(is_known, || format!("client.{key:.60}: {:.60} is not among passwords", value.0))?;
         }
-        if let Some(variable) = &self.authority {
+        if self.authority.is_some() {
             require(!self.tls.get(), || "authority: tls has an authority of its own; remove one of them")?;
-            require(service.secrets.contains_key(variable), || {
-                format!("authority: add {variable:.60} to the secrets of each service")
-            })?;
         }
         let has_files = self.tls.get() || !self.used_passwords().is_empty();
         require(!has_files || service.command.is_some(), || "tls and passwords need a command in each service")
