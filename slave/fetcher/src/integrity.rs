@@ -124,7 +124,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
         #[test]
-        fn names_the_damaged_file(in_list: bool, kind in 0..3, at in 10_usize..50, bit in 0..8) {
+        fn names_the_damaged_file(in_list: bool, kind in 0..3, at in 10_usize..50, bit in 0_u8..8) {
             let directory = tempfile::tempdir().unwrap();
             let [root, file, list] = ["tree", "tree/bin/db", "list"].map(|name| directory.path().join(name));
             fs::create_dir_all(root.join("bin")).unwrap();
@@ -137,7 +137,7 @@ mod tests {
             let victim = if in_list { list.clone() } else { file };
             let mut bytes = fs::read(&victim).unwrap();
             match kind {
-                0 => bytes[at] ^= 1 << bit,
+                0 => bytes[at] ^= 1_u8 << bit,
                 1 => bytes[at..].fill(0),
                 _ => bytes.truncate(at),
             }
