@@ -201,7 +201,11 @@ fn wiped_and_damaged_masters_copy_what_they_lack() {
         sim.clock().advance(secs(15)).await;
         assert!(has(node, b"hello").await);
 
-        // No master has an intact copy.
+        while call(&nodes[0], "begin", "eng", b"hello").await.status == 307 {
+            nodes.rotate_left(1);
+        }
+        // No master has an intact copy. The upload keeps the file from expiring meanwhile.
+        assert_eq!(upload(&nodes[0], "eng", b"hello").await, 200);
         for node in &nodes {
             node.disk().write_atomic(&paths(node).await[0], b"jello".to_vec()).await.unwrap();
         }
@@ -210,9 +214,12 @@ fn wiped_and_damaged_masters_copy_what_they_lack() {
             let read = |reply| crate::uploads::PeerRequest::Read { file, offset: 0, reply };
             node.pid(&Address::new(ACTOR, node.address())).ask(read, secs(5)).await.unwrap().unwrap_err();
         }
-        sim.clock().advance(secs(30)).await;
+        sim.clock().advance(secs(15)).await;
         let messages = Vec::from_iter(nodes[0].conditions().list().into_iter().map(|condition| condition.message));
         assert_eq!(messages, ["it lacks 1 of the uploaded files, and its log says why; upload lost ones again"]);
+        assert_eq!(upload(&nodes[0], "eng", b"hello").await, 200);
+        sim.clock().advance(secs(15)).await;
+        assert!(has(&nodes[0], b"hello").await && nodes[0].conditions().list().is_empty());
     });
 }
 
