@@ -122,6 +122,8 @@ pub(crate) enum Command {
         #[command(flatten)]
         remote: RemoteFlags,
     },
+    #[command(flatten)]
+    Change(crate::commands::workload::change::Command),
     /// List tasks.
     #[command(after_help = "Examples:\n  mesos tasks\n  mesos tasks --all --json")]
     Tasks(TasksArgs),
@@ -162,7 +164,7 @@ pub(crate) enum Command {
     Kill(KillArgs),
     /// Print the output of a workload or task.
     #[command(after_help = "Examples:\n  mesos logs web\n  mesos logs -f --stderr web.1f2e3d4c.1")]
-    Logs(mesos_client::logs::LogsArgs),
+    Logs(crate::commands::workload::logs::Flags),
     /// Open a shell, or run a command, in a workload or task.
     #[command(after_help = crate::commands::exec::EXAMPLES)]
     Exec(crate::commands::exec::ExecArgs),

@@ -118,6 +118,7 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
         Command::Access(command) => access::run(command, as_json),
         Command::Why(command) => why::run(command, as_json),
         Command::Kill(args) => on(&args.remote.clone(), async |cluster| kill::kill(cluster, args, as_json).await),
+        Command::Change(command) => workload::change::run(command, as_json),
         Command::Logs(args) => workload::logs::run(&args, as_json),
         Command::Exec(args) => exec::run(args),
         Command::Execute(args) => execute::run(&args, as_json),

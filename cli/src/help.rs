@@ -9,9 +9,10 @@ use crate::{
 };
 
 /// Every visible command is in one group. [`expand`] replaces the words in capitals.
-const GROUPS: [(&str, &str); 9] = [
+const GROUPS: [(&str, &str); 10] = [
     ("Run work", "run deploy ADDED"),
     ("Workloads", "list status tasks logs exec kill why agents frameworks"),
+    ("Change workloads", "scale restart rollback stop remove"),
     ("Daemons", "local master agent start LEGACY lb dns"),
     ("Cluster", "cluster masters registry doctor config drain maintenance"),
     ("Resources", "roles usage quota weights reserve volumes"),
@@ -28,6 +29,7 @@ const MAX_ROWS: usize = 15;
 const COMMON: &str = "local run deploy list status why logs exec login";
 
 const OTHERS: &str = "\
+Change:   scale, restart, rollback, stop, remove
 Cluster:  agents, tasks, cluster, doctor, drain, user, secret
 Actors:   tree, top, mailbox, trace
 

@@ -104,7 +104,7 @@ fn typed<'a>(matches: &'a ArgMatches, id: &str) -> Option<&'a str> {
 /// Semicolons separate several commands.
 fn lists_for(path: &[&str], argument: &str) -> Option<&'static str> {
     Some(match (path, argument) {
-        (["status"], "name") => "list",
+        (["status" | "stop" | "remove" | "rm" | "restart" | "scale" | "rollback"], "name") => "list",
         (["logs"], "task") => "tasks --all; list",
         (["exec"], "task") => "tasks; list",
         (["cat" | "tail"], "task") => "tasks --all",

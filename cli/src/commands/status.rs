@@ -127,7 +127,9 @@ fn workload_rows(listed: &Listed) -> Vec<Value> {
     for (framework, why) in &listed.failures {
         rows.push(json!({ "kind": "framework", "name": framework, "state": "not answering", "message": why }));
     }
-    for Workload { framework_id, view, .. } in &listed.workloads {
+    // A broken service matters more than a job that has ended.
+    let (active, ended): (Vec<_>, Vec<_>) = listed.workloads.iter().partition(|workload| workload.view.wanted > 0);
+    for Workload { framework_id, view, .. } in active.into_iter().chain(ended) {
         rows.push(json!({
             "kind": view.kind,
             "id": view.id,

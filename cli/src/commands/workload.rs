@@ -1,5 +1,6 @@
-//! The commands that take any workload: `mesos deploy`, `list`, `status NAME`, `why NAME` and `logs NAME`.
+//! The commands that take any workload, such as `mesos deploy`, `list`, `logs` and `stop`.
 
+pub(crate) mod change;
 pub(crate) mod deploy;
 pub(crate) mod details;
 pub(crate) mod list;

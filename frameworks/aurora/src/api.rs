@@ -1,6 +1,7 @@
 //! `POST /api`: decodes a Thrift call, runs it, and encodes the reply.
 
 mod admin;
+pub(crate) mod change;
 mod jobs;
 pub(crate) mod queries;
 pub(crate) mod updates;

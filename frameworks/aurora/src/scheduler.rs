@@ -6,7 +6,12 @@ use std::{
 };
 
 use libprocess::collections::Collect;
-use mesos_framework::{fetch::Fetched, prelude::*, replicas::group_of, workloads::WorkloadView};
+use mesos_framework::{
+    fetch::Fetched,
+    prelude::*,
+    replicas::group_of,
+    workloads::{Change, WorkloadView},
+};
 use mesos_protocol::{offer::Offer, units::parse_duration};
 use serde_json::{Value, json};
 
@@ -177,6 +182,10 @@ impl Framework for Aurora {
             }
             step.end_transaction();
         }
+    }
+
+    fn change_workload(&mut self, id: &str, change: Change, call: &Call<'_>, step: &mut Step) -> Result<String, ApiError> {
+        api::change::apply(self, id, change, call, step)
     }
 
     fn workloads(&self, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {

@@ -44,14 +44,7 @@ pub(crate) fn respond(batch: &mut Batch, call: &Call<'_>, step: &mut Step) -> Re
         ("POST", [id, "tasks", indexes, "cancel"]) => control::cancel_tasks(batch, call, id, indexes, step)?,
         ("POST", [id, "tasks", indexes, "retry"]) => control::retry_tasks(batch, call, id, indexes, step)?,
         ("DELETE", [id]) => {
-            let job = find_to_change(batch, call, id)?;
-            if !job.stage().has_ended() {
-                return Err(ApiError::new(409, format!("job {id} has not ended; cancel it first")));
-            }
-            if let Some(reader) = batch.reader_of(job.id) {
-                return Err(ApiError::new(409, format!("job {reader} needs the files of job {id}; wait for it to end")));
-            }
-            batch.remove(job.id, step);
+            remove(batch, call, id, step)?;
             return Ok(Response { status: 204, ..Response::text("") });
         }
         _ => return Err(call.no_route()),
@@ -84,6 +77,18 @@ fn find_to_change<'a>(batch: &'a Batch, call: &Call<'_>, id: &str) -> Result<&'a
     let job = find(batch, call, id)?;
     call.approver.check_workload(&workload(job))?;
     Ok(job)
+}
+
+fn remove(batch: &mut Batch, call: &Call<'_>, id: &str, step: &mut Step) -> Result<(), ApiError> {
+    let job = find_to_change(batch, call, id)?;
+    if !job.stage().has_ended() {
+        return Err(ApiError::new(409, format!("job {id} has not ended; cancel it first")));
+    }
+    if let Some(reader) = batch.reader_of(job.id) {
+        return Err(ApiError::new(409, format!("job {reader} needs the files of job {id}; wait for it to end")));
+    }
+    batch.remove(job.id, step);
+    Ok(())
 }
 
 /// Reads a job, fills in the caller's defaults, and checks that the caller may run it.

@@ -12,7 +12,12 @@ use clap::{Args, value_parser};
 use libprocess::{Context, Exit, Pid, collections::Collect};
 use mesos_driver::access::{Approver, Capacity};
 use mesos_executors::batch::protocol::{self, ToScheduler};
-use mesos_framework::{Handle, Host, prelude::*, table, workloads::WorkloadView};
+use mesos_framework::{
+    Handle, Host,
+    prelude::*,
+    table,
+    workloads::{Change, WorkloadView},
+};
 use mesos_protocol::{ids::ExecutorId, units::parse_duration, uploads::Files};
 use serde_json::{Value, json};
 
@@ -183,6 +188,10 @@ impl Framework for Batch {
         let spawn = ctx.spawn::<outputs::Relay>("relay", Handle::new(ctx));
         self.relay = Some(spawn.await?);
         Ok(())
+    }
+
+    fn change_workload(&mut self, id: &str, change: Change, call: &Call<'_>, step: &mut Step) -> Result<String, ApiError> {
+        api::workloads::change(self, id, change, call, step)
     }
 
     fn workloads(&self, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {

@@ -1,7 +1,11 @@
 //! Connects the jobs to `mesos-framework`. A job's name is the owner of its demand and tasks, and the key of its timer.
 
 use mesos_driver::prelude::{Context, Exit};
-use mesos_framework::{Host, prelude::*, workloads::WorkloadView};
+use mesos_framework::{
+    Host,
+    prelude::*,
+    workloads::{Change, WorkloadView},
+};
 use serde_json::{Value, json};
 
 use crate::{Config, PORT, api, job::Job, jobs::Jobs, notify};
@@ -49,6 +53,10 @@ impl Framework for Jobs {
 
     fn on_timer(&mut self, name: &str, step: &mut Step) {
         self.change(name, step, Job::on_time);
+    }
+
+    fn change_workload(&mut self, id: &str, change: Change, call: &Call<'_>, step: &mut Step) -> Result<String, ApiError> {
+        api::workloads::change(self, id, change, call, step)
     }
 
     fn workloads(&self, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt, net::SocketAddr};
 use clap::{ArgMatches, Command, Subcommand};
 use mesos_daemon::LogFlags;
 
-use crate::{failure::Failure, logs::OutputFlags, remote::RemoteFlags};
+use crate::{failure::Failure, logs::OutputFlags, remote::RemoteFlags, workloads::ChangeRequest};
 
 /// A parsed command.
 pub trait Run: fmt::Debug + 'static {
@@ -65,6 +65,9 @@ impl Subcommands {
 /// Prints a workload's output, given its id, its scheduler, the flags, and whether JSON is wanted.
 pub type PrintLogs = fn(&str, SocketAddr, &RemoteFlags, OutputFlags, bool) -> Result<(), Failure>;
 
+/// Applies a change, prints its progress, and returns how to undo it.
+pub type ApplyChange = fn(&ChangeRequest<'_>) -> Result<String, Failure>;
+
 /// All that a framework adds.
 #[derive(Clone, Copy)]
 pub struct Commands {
@@ -74,6 +77,8 @@ pub struct Commands {
     pub why: Option<Subcommands>,
     /// For `mesos logs`, if the output is not in the sandboxes of the master's tasks.
     pub logs: Option<PrintLogs>,
+    /// For `mesos stop` and the like, if the framework's own commands follow a rollout.
+    pub change: Option<ApplyChange>,
     /// For completion: given the words of a subcommand and the id of an argument, the command that lists its values.
     pub list_for: fn(&[&str], &str) -> Option<&'static str>,
     /// For `mesos status`: the route that lists the volumes which the framework does not know.
@@ -84,5 +89,5 @@ pub struct Commands {
 
 impl Commands {
     pub const NONE: Commands =
-        Commands { main: None, why: None, logs: None, list_for: |_, _| None, lost_volumes: None, start: None };
+        Commands { main: None, why: None, logs: None, change: None, list_for: |_, _| None, lost_volumes: None, start: None };
 }

@@ -23,6 +23,7 @@ use crate::{
     output::{self, GivenUp, Print, Printer, READER_GONE, Stream},
     remote::{ANSWER_MAX, Remote, RemoteFlags, escaped, replies::Task},
     tail::{self, Ended, Tail},
+    workloads::Target,
 };
 
 /// Whose output.
@@ -117,7 +118,7 @@ async fn instead_of_sandbox(cluster: &Remote, task: &Task, wanted: bool) -> Resu
 /// `mesos-cat` and `mesos-tail`. Unlike a task's output, the file must already exist.
 pub async fn print_file(cluster: &Remote, args: &FileArgs, follow: bool, as_json: bool) -> Result<(), Failure> {
     let flags = OutputFlags { follow, stdout: true, ..OutputFlags::default() };
-    let Some(task) = known(cluster, &args.task, args.framework.as_deref()).await? else {
+    let Some(task) = Target::find(cluster, &args.task, args.framework.as_deref()).await?.task else {
         return forgotten(cluster, &args.task, args.framework.clone())
             .await?
             .ok_or_else(|| unknown(&args.task))?

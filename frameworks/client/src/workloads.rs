@@ -1,5 +1,6 @@
 //! Reads the workloads of all frameworks, for the commands that take any of them.
 
+mod change;
 mod names;
 mod tasks;
 
@@ -7,7 +8,10 @@ use libprocess::http::{Request, Response};
 use mesos_framework::workloads::WorkloadView;
 use serde::{Deserialize, Serialize};
 
-pub use self::names::{Target, suggest};
+pub use self::{
+    change::ChangeRequest,
+    names::{Target, suggest},
+};
 use crate::{
     failure::Failure,
     remote::{Remote, all},
@@ -33,6 +37,12 @@ pub struct Workload {
 }
 
 impl Workload {
+    /// The tasks of its instances, and then the one that ended last.
+    pub fn tasks(&self) -> impl Iterator<Item = &str> {
+        let current = self.view.instances.iter().filter_map(|instance| instance.task.as_ref());
+        current.chain(&self.view.last_task).map(|task| task.as_str())
+    }
+
     fn new(scheduler: &Framework, view: WorkloadView) -> Workload {
         Workload {
             framework: scheduler.name.clone(),
@@ -90,6 +100,8 @@ pub struct Workloads<'a> {
     pub trusted: Trusted,
     /// The id of the only framework that is meant.
     only: Option<String>,
+    /// A name is refused while a framework that could also have it does not answer.
+    pub needs_all_replies: bool,
 }
 
 impl<'a> Workloads<'a> {
@@ -108,7 +120,7 @@ impl<'a> Workloads<'a> {
         // A scheduler that has registered twice has one list.
         trusted.frameworks.sort_by_key(|one| (one.name.clone(), one.address));
         trusted.frameworks.dedup_by_key(|one| one.address);
-        Ok(Workloads { cluster, trusted, only })
+        Ok(Workloads { cluster, trusted, only, needs_all_replies: false })
     }
 
     /// Up to `limit` workloads of each framework. `query` is percent-encoded.

@@ -19,7 +19,7 @@ use crate::{
     replicas::Home,
     table::{LoadError, Snapshot},
     tasks::{Outcome, Task},
-    workloads::{WorkloadView, owners},
+    workloads::{Change, WorkloadView, owners},
 };
 
 /// A framework's state and policy. The callbacks run one at a time, on the leader only, and must not block.
@@ -128,6 +128,21 @@ pub trait Framework: Sized + Send + 'static {
     /// By default, each owner is a workload while it has demands or tasks, and for an hour after its last task has ended.
     fn workloads(&self, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {
         owners::describe(call, step)
+    }
+
+    /// Serves `mesos stop`, `remove`, `restart`, `scale` and `rollback` for one of the [workloads](Self::workloads) that the
+    /// caller may see. Returns how to undo the change, such as "submit it again", or an empty text if there is nothing to undo.
+    /// For a change that does not fit, return [`Change::refuse`].
+    ///
+    /// As for other requests, the caller is an administrator unless the descriptor says that the framework authorises them.
+    fn change_workload(
+        &mut self,
+        _id: &str,
+        change: Change,
+        _call: &Call<'_>,
+        _step: &mut Step,
+    ) -> Result<String, ApiError> {
+        Err(change.refuse("this framework has only its own API for that; `mesos kill TASK` ends one of its tasks"))
     }
 
     /// The names of the workloads that a user defined last, and that can still start tasks. `mesos user workloads` lists them.

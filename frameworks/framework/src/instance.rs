@@ -127,6 +127,9 @@ impl<F: Framework> Instance<F> {
         if path.first().copied() == http::STATUS_ROUTE.strip_prefix('/') {
             let response = match call.path {
                 [_, "workloads"] => self.apply(|framework, step| http::workloads(framework, &call, step)),
+                [_, "change"] if method == "POST" => {
+                    self.apply(|framework, step| crate::workloads::change::respond(framework, &call, step))
+                }
                 [_, "list"] if method == "GET" => {
                     Ok(crate::list_workloads(self.framework.workloads(&call, &self.step), request))
                 }

@@ -13,6 +13,7 @@
 //! assert_eq!(job.condition(), "waiting");
 //! ```
 
+pub(crate) mod change;
 pub(crate) mod listing;
 pub(crate) mod owners;
 
@@ -21,6 +22,7 @@ use std::{fmt, time::Duration};
 use mesos_protocol::ids::{AgentId, TaskId};
 use serde::{Deserialize, Serialize};
 
+pub use self::change::Change;
 use crate::tasks::Task;
 
 /// For how long work that has failed, and will not run again, needs attention.
@@ -114,6 +116,9 @@ pub struct WorkloadView {
     /// Further text by which a search finds it, such as labels.
     #[serde(skip)]
     pub keywords: Vec<String>,
+    /// The [groups](InstanceView::group) whose names select it even while they have no instances.
+    #[serde(skip)]
+    pub groups: Vec<String>,
 }
 
 impl WorkloadView {

@@ -5,7 +5,12 @@ use std::{collections::BTreeMap, net::SocketAddr};
 use libprocess::{Context, Exit, Node};
 use mesos_driver::access::{Action, Workload};
 use mesos_framework::{
-    Handle, Host, capacity, fetch::Fetched, offers::TaskGroup, prelude::*, replicas::Home, workloads::WorkloadView,
+    Handle, Host, capacity,
+    fetch::Fetched,
+    offers::TaskGroup,
+    prelude::*,
+    replicas::Home,
+    workloads::{Change, WorkloadView},
 };
 use mesos_protocol::ids::ExecutorId;
 use serde_json::{Value, json};
@@ -151,6 +156,16 @@ impl Framework for Kubernetes {
             // Events are best-effort, and the requests for volumes are repeated.
             _ => {}
         }
+    }
+
+    fn change_workload(
+        &mut self,
+        _id: &str,
+        change: Change,
+        _call: &Call<'_>,
+        _step: &mut Step,
+    ) -> Result<String, ApiError> {
+        Err(change.refuse("Kubernetes owns this pod; use `kubectl delete`, `kubectl scale` or `kubectl rollout`"))
     }
 
     fn workloads(&self, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {

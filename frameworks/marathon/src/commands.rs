@@ -11,6 +11,7 @@ pub const COMMANDS: Commands = Commands {
     main: Some(Subcommands::of::<Main>()),
     why: Some(Subcommands::of::<Why>()),
     list_for: |path, argument| matches!((path, argument), (["app", _] | ["why", "app"], "id")).then_some("app list"),
+    change: Some(app::verbs::apply),
     lost_volumes: Some("/v2/volumes/lost"),
     ..Commands::NONE
 };

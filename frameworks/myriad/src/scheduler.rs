@@ -7,7 +7,7 @@ use mesos_framework::{
     offers::TaskGroup,
     prelude::*,
     replicas::{Policy, Replicas, Run, Target, group_of, index_of},
-    workloads::WorkloadView,
+    workloads::{Change, WorkloadView},
 };
 use serde_json::{Value, json};
 
@@ -140,6 +140,16 @@ impl Framework for Myriad {
 
     fn on_fetched(&mut self, key: &str, result: Result<Fetched, String>, step: &mut Step) {
         self.on_response(key, result, step);
+    }
+
+    fn change_workload(
+        &mut self,
+        _id: &str,
+        change: Change,
+        _call: &Call<'_>,
+        _step: &mut Step,
+    ) -> Result<String, ApiError> {
+        Err(change.refuse("add NodeManagers with `mesos myriad flexup`, and remove them with `mesos myriad flexdown`"))
     }
 
     fn workloads(&self, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {

@@ -13,6 +13,7 @@ pub use self::service::client::{Client, SchedulerFlags};
 pub const COMMANDS: Commands = Commands {
     main: Some(Subcommands::of::<Main>()),
     why: Some(Subcommands::of::<Why>()),
+    change: Some(service::verbs::apply),
     list_for: |path, argument| match (path, argument) {
         (["service", _], "instance") => Some("service ps"),
         (_, "stack") | (["service", _], "name" | "service" | "pattern") => Some("service list"),

@@ -40,6 +40,9 @@ pub(crate) struct State {
     /// The revision to go back to: the last that was rolled out completely, unless the stack has been down since.
     pub(crate) fallback: Option<u64>,
     pub(crate) failure: Option<String>,
+    /// It is down, but stays even without volumes. Release 0.4.0 ignores this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_kept: bool,
 }
 
 pub(crate) struct Deployment {
@@ -51,7 +54,7 @@ pub(crate) struct Deployment {
 
 impl Deployment {
     pub(crate) fn new(identity: Arc<Identity>) -> Deployment {
-        let state = State { identity, phase: Phase::Down, revision: 0, fallback: None, failure: None };
+        let state = State { identity, phase: Phase::Down, revision: 0, fallback: None, failure: None, is_kept: false };
         Deployment { state, revisions: BTreeMap::new(), services: BTreeMap::new() }
     }
 
@@ -94,10 +97,20 @@ impl Deployment {
 
     pub(crate) fn set_phase(&mut self, phase: Phase, step: &mut Step) {
         self.state.phase = phase;
+        self.state.is_kept = false;
         if self.is_down() {
             self.state.fallback = None;
             self.state.failure = None;
         }
+        self.save(step);
+    }
+
+    pub(crate) fn keep_definition(&mut self, step: &mut Step) {
+        self.state.is_kept = self.state.phase == Phase::Down;
+        self.save(step);
+    }
+
+    pub(crate) fn save(&self, step: &mut Step) {
         step.put(storage::stack(self.name()), &self.state);
     }
 
@@ -224,7 +237,7 @@ impl Deployment {
         let is_empty = |service: &Service| {
             service.conditions.stops && !service.replicas.has_tasks() && (destroys_data || service.replicas.all().is_empty())
         };
-        if !self.services.get(name).is_some_and(is_empty) {
+        if self.state.is_kept || !self.services.get(name).is_some_and(is_empty) {
             return false;
         }
         if let Some(service) = self.services.remove(name) {

@@ -140,7 +140,7 @@ impl Deployment {
             }
         }
         self.state.identity = identity;
-        self.set_phase(self.state.phase, step);
+        self.save(step);
         self.link_specs();
         // Services without volumes may have started with the old id.
         for service in self.services.values_mut() {

@@ -7,7 +7,7 @@ use mesos_framework::{
     http::Answer,
     prelude::*,
     replicas::{Home, group_of, index_of},
-    workloads::WorkloadView,
+    workloads::{Change, WorkloadView},
 };
 use mesos_protocol::ids::ExecutorId;
 use serde_json::{Value, json};
@@ -151,6 +151,17 @@ impl Framework for Services {
             self.advance(&group, step);
             step.end_transaction();
         }
+    }
+
+    fn change_workload(&mut self, id: &str, change: Change, call: &Call<'_>, step: &mut Step) -> Result<String, ApiError> {
+        if change != Change::Stop {
+            return Err(change.refuse("this route only stops a stack; the routes below /v1/stacks do the rest"));
+        }
+        api::control::down(self, call, id, false, step)?;
+        if let Some(stack) = self.stacks.get_mut(id) {
+            stack.keep_definition(step);
+        }
+        Ok(format!("run `mesos restart {id}`"))
     }
 
     fn workloads(&self, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {

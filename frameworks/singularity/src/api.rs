@@ -2,6 +2,7 @@
 
 mod agent;
 mod balancer;
+pub(crate) mod change;
 mod history;
 mod machines;
 mod requests;

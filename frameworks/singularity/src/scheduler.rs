@@ -7,7 +7,15 @@ use std::{
 };
 
 use libprocess::{Context, Exit, collections::Collect};
-use mesos_framework::{Host, fetch::Fetched, http::Answer, notify, prelude::*, replicas::group_of, workloads::WorkloadView};
+use mesos_framework::{
+    Host,
+    fetch::Fetched,
+    http::Answer,
+    notify,
+    prelude::*,
+    replicas::group_of,
+    workloads::{Change, WorkloadView},
+};
 use mesos_protocol::offer::Offer;
 use serde_json::{Value, json};
 
@@ -167,6 +175,10 @@ impl Framework for Singularity {
             }
             step.end_transaction();
         }
+    }
+
+    fn change_workload(&mut self, id: &str, change: Change, call: &Call<'_>, step: &mut Step) -> Result<String, ApiError> {
+        api::change::apply(self, id, change, call, step)
     }
 
     fn workloads(&self, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {

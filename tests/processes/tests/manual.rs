@@ -121,6 +121,8 @@ fn getting_started_works() {
         "batch job",
         "suspended",
         "resumed",
+        "To undo this",
+        "no workload",
     ];
     let mut rest = output.as_str();
     for text in story {

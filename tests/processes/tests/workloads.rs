@@ -2,6 +2,7 @@
 
 mod any;
 mod generic;
+mod verbs;
 
 use mesos_conformance::TIMEOUT;
 use serde_json::Value;

@@ -1,11 +1,11 @@
 //! Jobs in the form that all frameworks share.
 
 use mesos_framework::{
-    prelude::{Call, Step},
-    workloads::{ATTENTION_PERIOD, InstanceView, Problem, State, WorkloadView},
+    prelude::{ApiError, Call, Step},
+    workloads::{ATTENTION_PERIOD, Change, InstanceView, Problem, State, WorkloadView},
 };
 
-use super::summaries;
+use super::{control, find_to_change, remove, summaries};
 use crate::{
     Batch,
     job::Job,
@@ -13,7 +13,45 @@ use crate::{
 };
 
 pub(crate) fn describe(batch: &Batch, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {
-    summaries(batch, call, step).map(|summary| describe_job(&batch.jobs[&summary.id], summary, step)).collect()
+    let mut jobs = Vec::from_iter(summaries(batch, call, step));
+    // The name of several jobs means the newest.
+    if let Some(name) = call.query("name") {
+        let newest = jobs.iter().filter(|job| job.name == name).map(|job| job.id).max();
+        jobs.retain(|job| job.name != name || Some(job.id) == newest || job.id.to_string() == name);
+    }
+    jobs.into_iter().map(|summary| describe_job(&batch.jobs[&summary.id], summary, step)).collect()
+}
+
+pub(crate) fn change(
+    batch: &mut Batch,
+    id: &str,
+    change: Change,
+    call: &Call<'_>,
+    step: &mut Step,
+) -> Result<String, ApiError> {
+    let job = find_to_change(batch, call, id)?;
+    let has_ended = job.stage().has_ended();
+    match change {
+        Change::Stop if has_ended => Err(change.refuse(format!("it has ended; `mesos remove {id}` deletes its record"))),
+        Change::Stop => {
+            batch.change(job.id, step, Job::cancel);
+            Ok(format!("run `mesos restart {id}`"))
+        }
+        Change::Restart if job.has_succeeded() => Err(change.refuse("it has succeeded; use `mesos batch submit` again")),
+        Change::Restart | Change::Remove { .. } if !has_ended => {
+            Err(change.refuse(format!("it has not ended; run `mesos stop {id}`, and then `mesos batch wait {id}`")))
+        }
+        Change::Restart => control::retry(batch, call, id, step).map(|id| format!("run `mesos stop {id}`")),
+        Change::Remove { destroy_data: false } if !job.spec().collect.is_empty() => Err(ApiError::new(
+            409,
+            format!("its collected files would be lost; copy them with `mesos batch get {id}`, and add --destroy-data"),
+        )),
+        Change::Remove { .. } => remove(batch, call, id, step).map(|()| "submit it again".to_owned()),
+        Change::Scale(count) => {
+            Err(change.refuse(format!("`mesos batch limit {id} {count}` sets how many tasks run at a time")))
+        }
+        _ => Err(change.refuse("a batch job has no versions; use `mesos batch submit` again")),
+    }
 }
 
 fn describe_job(job: &Job, summary: JobView, step: &Step) -> WorkloadView {

@@ -1,8 +1,8 @@
 //! Jobs in the form that all frameworks share.
 
 use mesos_framework::{
-    prelude::{Call, Step},
-    workloads::{InstanceView, Problem, State, WorkloadView},
+    prelude::{ApiError, Call, Framework, Step},
+    workloads::{Change, InstanceView, Problem, State, WorkloadView},
 };
 
 use super::View;
@@ -11,6 +11,37 @@ use crate::{history::Outcome, job::Job, jobs::Jobs, time::iso};
 pub(crate) fn describe(jobs: &Jobs, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {
     let jobs = View::new(jobs, call, step);
     jobs.iter().map(|job| describe_job(jobs, job, step)).collect()
+}
+
+pub(crate) fn change(
+    jobs: &mut Jobs,
+    name: &str,
+    change: Change,
+    call: &Call<'_>,
+    step: &mut Step,
+) -> Result<String, ApiError> {
+    let job = View::new(jobs, call, step).find_to_change(name).map_err(|error| ApiError::new(403, error.to_string()))?;
+    // A job's name may have spaces.
+    let word = if name.contains(' ') { format!("'{name}'") } else { name.to_owned() };
+    match change {
+        Change::Stop => {
+            jobs.stop_workload(name, step);
+            Ok(format!("run `mesos restart {word}`"))
+        }
+        Change::Restart if job.definition.disabled => {
+            let mut definition = job.definition.clone();
+            definition.disabled = false;
+            let counters = job.state.counters.clone();
+            jobs.put(definition, counters, step)?;
+            Ok(format!("run `mesos stop {word}`"))
+        }
+        Change::Remove { .. } => {
+            jobs.delete(name, step);
+            Ok("deploy its file again".to_owned())
+        }
+        Change::Rollback => Err(change.refuse("a job keeps no versions; run `mesos deploy` with the earlier file")),
+        _ => Err(change.refuse(format!("a job runs on its schedule; `mesos job run {word}` starts a run now"))),
+    }
 }
 
 /// Chronos's own name for a job's state, and the shared one.

@@ -33,7 +33,8 @@ impl Named for Row {
 }
 
 impl Remote {
-    /// Active tasks count before completed ones. Of completed tasks with one name, the newest is meant.
+    /// A name counts before the start of an id, and then active tasks before completed ones. Of completed tasks with one name,
+    /// the newest is meant.
     async fn task_id(&self, word: &str, framework: Option<&str>) -> Result<String, Failure> {
         if !self.tasks(&[("task_id", word)]).await?.is_empty() {
             return Ok(word.to_owned());
@@ -42,12 +43,17 @@ impl Remote {
         self.await_task(word).await?;
         let filter = framework.map(|id| format!("&framework_id={}", escaped(id))).unwrap_or_default();
         let active = self.search("task", word, &format!("{filter}&state=active")).await;
-        if let Some(id) = id_among("task", word, &active)? {
+        if active.rows.iter().any(|task| task.name == word)
+            && let Some(id) = id_among("task", word, &active)?
+        {
             return Ok(id);
         }
         let all = self.search("task", word, &filter).await;
         if let Some(newest) = all.rows.iter().find(|task| task.name == word) {
             return Ok(newest.id.clone());
+        }
+        if let Some(id) = id_among("task", word, &active)? {
+            return Ok(id);
         }
         Ok(id_among("task", word, &all)?.unwrap_or_else(|| word.to_owned()))
     }

@@ -28,7 +28,17 @@ impl Target {
         let (task, workload) = match logs::known(cluster, name, framework).await {
             // An id needs no framework to answer.
             Ok(Some(task)) if task.id == name => (Some(task), Ok(None)),
-            Ok(Some(task)) => (Some(task), find_workload().await),
+            Ok(Some(task)) if task.name == name => (Some(task), find_workload().await),
+            // The name is only the start of the task's id, so a workload that has exactly this name counts first.
+            Ok(Some(task)) => {
+                let workload = match Workloads::open(cluster, framework).await {
+                    Ok(workloads) => workloads.find(name).await?,
+                    // ACLs may hide the frameworks.
+                    Err(_) => None,
+                };
+                let is_meant = workload.as_ref().is_none_or(|workload| workload.tasks().any(|own| own == task.id));
+                (is_meant.then_some(task), Ok(workload))
+            }
             Ok(None) => (None, Ok(find_workload().await?)),
             Err(failure) => (None, Ok(Some(find_workload().await?.ok_or(failure)?))),
         };
@@ -39,14 +49,13 @@ impl Target {
     pub fn note_hidden_workload(&self, name: &str) {
         let Some(task) = &self.task else { return };
         let id = task.id.as_str();
-        let Some(Workload { framework, view, .. }) = &self.workload else {
+        let Some(workload @ Workload { framework, view, .. }) = &self.workload else {
             if self.is_uncertain {
                 eprintln!("{}", printable(&format!("mesos: {name} selects the task {id}; see `mesos status {name}`")));
             }
             return;
         };
-        let mut own = view.instances.iter().filter_map(|instance| instance.task.as_ref()).chain(&view.last_task);
-        if !own.any(|task| task.as_str() == id) {
+        if !workload.tasks().any(|task| task == id) {
             let note = format!("mesos: {name} selects the task {id}; for the {}, write {framework}:{}", view.kind, view.id);
             eprintln!("{}", printable(&note));
         }
@@ -71,6 +80,18 @@ impl Workloads<'_> {
         }
         let mut listed = self.list_in(&frameworks, &format!("name={}", escaped(name)), MAX_CHOICES).await;
         listed.warn_of_failures();
+        let silent = listed.failures.iter().map(|(framework, _)| framework).chain(&self.trusted.disconnected).next();
+        if self.needs_all_replies
+            && name == word
+            && let (Some(silent), [found]) = (silent, &listed.workloads[..])
+        {
+            let Workload { framework, view, .. } = found;
+            let why = format!(
+                "{silent} does not answer, and may also have a {name}; for the {}, write {framework}:{name}",
+                view.kind
+            );
+            return Err(Failure::new(printable(&why)));
+        }
         match listed.workloads.len() {
             0 => {
                 for framework in &self.trusted.disconnected {

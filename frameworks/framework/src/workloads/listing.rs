@@ -62,7 +62,7 @@ fn named(mut workloads: Vec<WorkloadView>, name: &str) -> Vec<WorkloadView> {
             // It may have belonged to another instance.
             workload.last_task = None;
         }
-        workloads.retain(|workload| !workload.instances.is_empty());
+        workloads.retain(|workload| !workload.instances.is_empty() || workload.groups.iter().any(|group| group == name));
     }
     workloads
 }

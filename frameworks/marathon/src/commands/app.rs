@@ -5,6 +5,7 @@ mod logs;
 mod removal;
 mod replies;
 mod uptime;
+pub(super) mod verbs;
 mod views;
 mod volumes;
 

@@ -65,6 +65,7 @@ fn describe_stack(stack: &Deployment, summary: StackView, step: &Step) -> Worklo
             view.report(Problem::Failing, format!("{}: {warning}", shown.name));
         }
         view.instances.extend(shown.instances.into_iter().map(describe_instance));
+        view.groups.push(format!("{}.{}", view.id, shown.name));
         view.keywords.push(shown.name);
     }
     view

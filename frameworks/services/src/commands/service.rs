@@ -6,6 +6,7 @@ mod credentials;
 mod logs;
 pub(super) mod up;
 mod uploads;
+pub(super) mod verbs;
 pub(super) mod views;
 mod wait;
 pub(super) mod why;

@@ -3,7 +3,7 @@
 use std::{env, ffi::OsString};
 
 use mesos_conformance::{Ended, TIMEOUT, clusters::Local, skip};
-use mesos_framework::prelude::*;
+use mesos_framework::{prelude::*, workloads::Change};
 use serde_json::{Value, json};
 
 use crate::{chronos::curl, start::address_of};
@@ -54,6 +54,7 @@ fn check(cluster: &Local, framework: &str, names: [&str; 3]) {
     for (command, status) in [("status", 1), ("why", 1), (&format!("why {framework}"), 1), ("logs", 1), ("exec", 125)] {
         cluster.expect(&format!("{command} {healthy}x"), status, &[&format!("did you mean `mesos {command} {healthy}`?")]);
     }
+    super::verbs::check(cluster, framework, healthy);
 }
 
 const RESOURCES: &str = "--resources=cpus:4;mem:2048;disk:1024";
@@ -114,7 +115,9 @@ fn batch() {
         assert_eq!(cluster.room.launch(submit).wait(TIMEOUT).status, 0);
     }
     check(&cluster, "batch", NAMES);
-    cluster.expect("logs 1", 0, &["to stdout"]);
+    cluster.expect("logs 3", 0, &["no such table"]);
+    cluster.expect("batch submit --name=bad --cpus=0.1 --wait -- echo newest", 0, &[]);
+    cluster.expect("logs bad", 0, &["newest"]);
 }
 
 #[test]
@@ -170,7 +173,7 @@ fn myriad() {
     check(&cluster, "myriad", ["nm-0", "nm-1", "nm-2"]);
 }
 
-/// A user's framework, which has no code for the generic commands.
+/// A user's framework, which has code for only one of the generic commands.
 struct Own;
 
 impl Framework for Own {
@@ -192,6 +195,16 @@ impl Framework for Own {
     fn on_placed(&mut self, placement: &Placement, _step: &mut Step) -> Option<TaskDraft> {
         let (_, command, _) = WORK.into_iter().find(|(name, ..)| *name == placement.owner)?;
         Some(TaskDraft::new(CommandInfo::shell(command)))
+    }
+
+    fn change_workload(&mut self, id: &str, change: Change, _: &Call<'_>, step: &mut Step) -> Result<String, ApiError> {
+        if change != Change::Stop {
+            return Err(change.refuse("use `mesos stop`"));
+        }
+        for task in Vec::from_iter(step.tasks_of(id).map(|task| task.id.clone())) {
+            step.kill(&task);
+        }
+        Ok("start the framework again".to_owned())
     }
 
     fn on_task(&mut self, _task: &Task, _outcome: Outcome, _status: &TaskStatus, _step: &mut Step) {}

@@ -30,6 +30,7 @@ use crate::FileKind;
 
 /// Progress is shown for this many apps of a step.
 const MAX_WATCHED: usize = 20;
+const MAX_FAILURES: usize = 3;
 
 #[derive(Args, Debug)]
 pub(crate) struct ChangeFlags {
@@ -40,7 +41,7 @@ pub(crate) struct ChangeFlags {
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     timeout: Option<Duration>,
     /// Without a timeout, exit with an error after seeing this many task failures; 0 waits forever.
-    #[arg(long = "max_failures", value_name = "NUMBER", default_value_t = 3)]
+    #[arg(long = "max_failures", value_name = "NUMBER", default_value_t = MAX_FAILURES)]
     max_failures: usize,
     /// Succeed only if no instance fails for this long after the deployment.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = MIN_UPTIME, conflicts_with = "detach")]
@@ -51,6 +52,12 @@ pub(crate) struct ChangeFlags {
 }
 
 impl ChangeFlags {
+    /// The defaults of the other flags.
+    pub(super) fn new(force: bool, detach: bool) -> ChangeFlags {
+        let min_uptime = parse_duration(MIN_UPTIME).unwrap_or_default();
+        ChangeFlags { force, timeout: None, max_failures: MAX_FAILURES, min_uptime, detach }
+    }
+
     fn query(&self) -> String {
         let timeout = self.timeout.map(|timeout| format!("&timeout={}", timeout.as_secs_f64().ceil()));
         format!("force={}{}", self.force, timeout.unwrap_or_default())

@@ -14,13 +14,13 @@ use super::{
 #[derive(Args, Debug)]
 pub(crate) struct RemoveArgs {
     #[command(flatten)]
-    target: ChangeArgs,
+    pub(super) target: ChangeArgs,
     /// Keep the persistent volumes, for `mesos app volumes adopt`.
     #[arg(long = "keep-data", conflicts_with = "detach")]
-    keep_data: bool,
+    pub(super) keep_data: bool,
     /// Do not ask before destroying persistent volumes.
     #[arg(long, short, conflicts_with = "keep_data")]
-    yes: bool,
+    pub(super) yes: bool,
 }
 
 pub(super) fn run(args: &RemoveArgs, as_json: bool) -> Result<(), Failure> {

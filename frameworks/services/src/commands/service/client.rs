@@ -22,7 +22,7 @@ use crate::model::{InstanceView, ServiceView, StackView};
 pub struct SchedulerFlags {
     /// The services scheduler's instances, separated by commas, or any one of them [default: ask the master].
     #[arg(long, value_name = "HOST:PORT")]
-    services: Option<String>,
+    pub(super) services: Option<String>,
     #[command(flatten)]
     pub remote: RemoteFlags,
 }

@@ -38,6 +38,15 @@ pub(crate) struct WaitFlags {
 }
 
 impl WaitFlags {
+    pub(super) fn unless_detached(detach: bool) -> WaitFlags {
+        WaitFlags {
+            wait: !detach,
+            detach,
+            min_uptime: parse_duration(MIN_UPTIME).unwrap_or_default(),
+            ..WaitFlags::default()
+        }
+    }
+
     /// An update that was paused before a restore ends when the restored instances are ready.
     pub(super) fn after_backup_or_restore() -> WaitFlags {
         WaitFlags { ignores_pause: true, ..WaitFlags::default() }

@@ -63,6 +63,8 @@ fn batch_jobs_belong_to_roles() {
     expect(&site.run(KEY, "batch submit --role eng --cpus 64 true"), 0, "3\n");
     expect(&site.run("bob", "batch show 3"), 0, "root");
     expect(&site.run("bob", "batch cancel 3"), 1, "--run-as root");
+    expect(&site.run("bob", "stop 3"), 1, "--run-as root");
+    expect(&site.run("bob", "stop 2"), 1, "no workload of that name");
     expect(&site.run("eve", "batch cancel 2"), 0, "job 2");
     expect(&site.run("bob", "batch remove 1"), 0, "removed");
 }
