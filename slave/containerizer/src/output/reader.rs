@@ -14,9 +14,12 @@ use std::{
     thread,
 };
 
-use nix::poll::{PollFd, PollFlags, poll};
+use nix::{
+    fcntl::{FcntlArg, fcntl},
+    poll::{PollFd, PollFlags, poll},
+};
 
-/// The largest pipe that an unprivileged task can set up, so one read covers all earlier writes.
+/// For output that is not a pipe.
 const READ_MAX: usize = 1 << 20;
 
 /// A new read is awaited for this long, which keeps stdout and stderr in order in a pod's log.
@@ -98,9 +101,11 @@ fn is_readable(fd: impl AsFd, millis: u16) -> bool {
 
 /// It never reads an empty pipe, whose lock would hold back the data that has been read already.
 fn read_available(mut file: &File) -> io::Result<Vec<u8>> {
+    // This covers all earlier writes. Reading on would let a task run ahead of a full disk.
+    let capacity = fcntl(file, FcntlArg::F_GETPIPE_SZ).map_or(READ_MAX, |bytes| bytes as usize);
     let mut data = Vec::new();
     let mut buffer = [0; 16 << 10];
-    while data.len() < READ_MAX && is_readable(file, 0) {
+    while data.len() < capacity && is_readable(file, 0) {
         match file.read(&mut buffer) {
             Ok(length @ 1..) => data.extend(&buffer[..length]),
             Err(error) if data.is_empty() && error.kind() != io::ErrorKind::WouldBlock => return Err(error),
