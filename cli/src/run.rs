@@ -280,7 +280,7 @@ async fn elsewhere(args: RunArgs, asked: Asked) -> Result<Outcome, Failure> {
     let outcome = match asked.signals.unless_signalled(remote.find_leader(FAILOVER_TIMEOUT)).await {
         Some(Ok(_)) => on(&remote, args, asked).await,
         None => return Err(Failure::new("interrupted before a master replied")),
-        Some(Err(error)) => Err(remote.no_leader(&error)),
+        Some(Err(error)) => Err(remote.explain_no_leader(&error).await),
     };
     // A second shutdown request stops waiting for unresponsive peers.
     let times = 1 + usize::from(outcome.as_ref().is_ok_and(|outcome| outcome.gave_up));

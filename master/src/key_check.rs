@@ -37,7 +37,15 @@ fn find_repair(key: &ClusterKey, expected: &[u8]) -> Option<(usize, char)> {
 pub(crate) async fn verify(node: &Node, work_dir: &Path) -> Result<(), Exit> {
     let Some(key) = node.cluster_key() else { return Ok(()) };
     let (Some(file), Ok(expected)) = (key.file(), node.disk().read(&work_dir.join(FILE)).await) else { return Ok(()) };
-    let Some((position, digit)) = find_repair(&key, &expected) else { return Ok(()) };
+    let Some((position, digit)) = find_repair(&key, &expected) else {
+        if fingerprint(&key) != expected {
+            tracing::warn!(
+                "{} is not the key that this master used last; unless it was rotated, earlier nodes and logins are refused",
+                file.display()
+            );
+        }
+        return Ok(());
+    };
     Err(Exit::failed(format!(
         "the cluster key {} is damaged; restore it from a copy, or change character {} of its first line to `{digit}`",
         file.display(),

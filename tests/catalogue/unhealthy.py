@@ -178,6 +178,15 @@ def override_an_exclusion():
     await_health()
 
 
+def lose_the_leader():
+    step("without a leader, status names the full disk of the master that answers")
+    with full(hosts["m1"]):
+        for name in MASTERS[1:]:
+            hosts[name].power_off()
+        status = "mesos status 2>&1 || true"
+        wait_for("the cause", lambda: 'reports "disk full"' in hosts["laptop"].run(status, timeout=TIMEOUT), timeout=TIMEOUT)
+
+
 def damage_a_certificate():
     step("a master repairs its HTTPS certificate")
     hosts["m2"].run("truncate -s 300 /etc/mesos/master.pem")
@@ -245,3 +254,5 @@ with Network() as network:
     for name in MASTERS:
         mesos(f"masters transfer {hosts[name].ip}:5050")
         assert set(writer.ledger) <= set(re.findall(r"ledger-\d+", mesos("secret list")))
+
+    lose_the_leader()

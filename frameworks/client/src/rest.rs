@@ -26,7 +26,7 @@ pub use self::{
 use crate::{
     advice::{runs_locally, start_command},
     failure::Failure,
-    remote::{ANSWER_MAX, FAILOVER_TIMEOUT, Remote, RemoteFlags, node_at},
+    remote::{ANSWER_MAX, Remote, RemoteFlags, node_at},
     table::printable,
 };
 
@@ -126,7 +126,7 @@ impl Rest {
     /// Finds an instance that answers, or says why there is none.
     async fn connect(&self) -> Result<SocketAddr, Failure> {
         let at = if self.instances.is_empty() {
-            self.cluster.find_leader(FAILOVER_TIMEOUT).await.map_err(|error| self.cluster.no_leader(&error))?;
+            self.cluster.require_leader().await?;
             locate::locate_in(&self.name, self.flag, &self.cluster).await?
         } else {
             self.first_to_answer(&self.instances).await?

@@ -106,7 +106,14 @@ impl Passwords {
         node.accept_logins(move |node, credential, source| {
             let leader = replica.status().leader;
             Box::pin(async move {
-                let leader = leader.ok_or_else(|| LoginError::Unavailable("no master leads; retry later".to_owned()))?;
+                let Some(leader) = leader else {
+                    let condition = node.conditions().list().into_iter().find(|condition| !condition.kind.is_warning());
+                    let cause = condition.map(|condition| format!(", and this one reports \"{}\"", condition.kind));
+                    return Err(LoginError::Unavailable(format!(
+                        "no master leads{}; retry later",
+                        cause.unwrap_or_default()
+                    )));
+                };
                 let name = credential.principal().to_owned();
                 match messages::check_password(node, leader, credential, source).await {
                     Ok(_) => tracing::info!(target: "audit", user = name, %source, "login"),

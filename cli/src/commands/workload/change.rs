@@ -128,6 +128,11 @@ async fn find(cluster: &Remote, name: &str, change: Change) -> Result<Workload, 
     let mut workloads = Workloads::open(cluster, None).await?;
     workloads.needs_all_replies = true;
     if let Some(workload) = workloads.find(name).await? {
+        // The master still knows the tasks of a framework that is away.
+        if workload.scheduler.is_none() && workloads.trusted.disconnected.contains(&workload.framework) {
+            let why = format!("{name} belongs to {}, which does not answer; try again when it is back", workload.framework);
+            return Err(Failure::new(printable(&why)));
+        }
         return Ok(workload);
     }
     if cluster.tasks(&[("task_id", name)]).await.is_ok_and(|tasks| !tasks.is_empty())

@@ -52,6 +52,7 @@ pub(crate) async fn print(cluster: &Remote, args: &ListArgs, as_json: bool) -> R
         eprintln!("warning: {} more are left out; narrow the list with a search text or --state", listed.omitted);
     }
     let nothing = match () {
+        () if !has_frameworks && !listed.failures.is_empty() => "no framework answers; see `mesos frameworks`",
         () if !has_frameworks && cluster.is_local() => {
             "no workloads, and no framework to run them; use `mesos local --with all`"
         }

@@ -4,6 +4,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use libprocess::{
     AskError,
+    conditions::Kind,
     http::{Request, Response},
     time::{millis, secs},
 };
@@ -57,6 +58,19 @@ impl Remote {
         }
     }
 
+    /// Like [`no_leader`](Self::no_leader), but names a condition that keeps a running master from leading.
+    pub async fn explain_no_leader(&self, error: &Error) -> Failure {
+        if let Error::NoLeader(master) = error
+            && let Ok(response) = self.node.fetch(*master, Request::get("/ready"), ANSWER_MAX).await
+            && let Some(kind) = Kind::ALL.iter().find(|kind| response.body.starts_with(kind.to_string().as_bytes()))
+        {
+            return Failure::new(format!(
+                "no master leads, and the one at {master} reports \"{kind}\"; its log has the remedy"
+            ));
+        }
+        self.no_leader(error)
+    }
+
     /// Sends a request to whichever master leads.
     pub(super) async fn fetch_from_leader(&self, request: Request) -> Result<Response, Failure> {
         let (leader, answer) = self.ask_leader(&request).await?;
@@ -95,7 +109,7 @@ impl Remote {
                     let explained = self.explain_timeout(leader, &request.path).await;
                     return Err(explained.unwrap_or_else(|| self.no_leader(&error)));
                 }
-                Err(error) => return Err(self.no_leader(&error)),
+                Err(error) => return Err(self.explain_no_leader(&error).await),
             }
         }
     }

@@ -16,7 +16,10 @@ const OPERATION_TIMEOUT: Duration = secs(35);
 impl Remote {
     /// Waits for an election to finish.
     pub async fn require_leader(&self) -> Result<SocketAddr, Failure> {
-        self.find_leader(FAILOVER_TIMEOUT).await.map_err(|error| self.no_leader(&error))
+        match self.find_leader(FAILOVER_TIMEOUT).await {
+            Ok(leader) => Ok(leader),
+            Err(error) => Err(self.explain_no_leader(&error).await),
+        }
     }
 
     /// Sends a request to the leader once. The response may be a stream.

@@ -7,9 +7,14 @@ use serde_json::json;
 use crate::{
     failure::Failure,
     remote::{Remote, RemoteFlags},
-    rest::{Framework, json_of},
+    rest::{Framework, json_of, typed},
     table::printable,
 };
+
+#[derive(serde::Deserialize)]
+struct Changed {
+    undo: String,
+}
 
 pub struct ChangeRequest<'a> {
     pub change: Change,
@@ -50,6 +55,6 @@ impl ChangeRequest<'_> {
             return Err(self.error("it is gone, or its framework is older than release 0.5.0 and needs an upgrade"));
         }
         let reply = json_of(&response).map_err(|failure| self.error(failure.why))?;
-        Ok(reply["undo"].as_str().unwrap_or_default().to_owned())
+        Ok(typed::<Changed>(&reply)?.undo)
     }
 }
