@@ -35,7 +35,7 @@ test("executors and frameworks are inspected too", async ({ page, cluster }) => 
     expect(tree.match(/\(framework\)/g)).toHaveLength(3);
 
     await page.goto(`${leader}/#/actors?search=marathon`);
-    await expect(rows(page).filter({ hasText: "framework" }).first()).toContainText("marathon");
+    await expect(rows(page).filter({ hasText: "marathon" }).first()).toContainText("framework");
     await page.goto(`${leader}/#/actors?search=election`);
     await expect(rows(page).filter({ hasText: "election" }).first()).toContainText("framework");
     await page.goto(`${leader}/#/actors?search=executor`);
