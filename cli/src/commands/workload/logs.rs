@@ -15,6 +15,7 @@ use crate::{
     failure::Failure,
     frameworks,
     remote::{Remote, escaped, replies::Task},
+    rest,
     table::printable,
     workloads::{Target, Workload, Workloads},
 };
@@ -125,16 +126,22 @@ async fn follow_successors(cluster: &Remote, args: &LogsArgs, first: &Task) -> R
     let mut followed = BTreeSet::from([first.id.clone()]);
     // The last task is skipped if it ended before the first one.
     let mut older = None;
+    let clock = cluster.node.clock();
+    let mut last_reply = clock.now();
     loop {
+        if clock.now() > last_reply + rest::TIMEOUT {
+            return Err(Failure::new("the task has ended, and its framework does not answer; see `mesos frameworks`"));
+        }
         cluster.node.sleep(secs(1)).await;
         // A master or the scheduler may be failing over.
         let Ok(workloads) = Workloads::open(cluster, Some(framework)).await else { continue };
         let listed = workloads.list(&format!("name={}", escaped(&args.task)), 1).await;
         let workload = match listed.workloads.first() {
-            Some(workload) if workload.view.wanted > 0 => workload,
+            Some(workload) if workload.view.wanted > 0 && workload.view.state != State::Succeeded => workload,
             None if listed.described.is_empty() => continue,
             _ => return Ok(()),
         };
+        last_reply = clock.now();
         let older = older.get_or_insert_with(|| workload.view.last_task.as_ref().map(ToString::to_string));
         followed.retain(|task| workload.tasks().any(|known| known == task));
         let Some(next) = workload.tasks().find(|task| !followed.contains(*task) && older.as_deref() != Some(task)) else {
@@ -145,6 +152,7 @@ async fn follow_successors(cluster: &Remote, args: &LogsArgs, first: &Task) -> R
             eprintln!("mesos: following the task {}", printable(next));
             followed.insert(next.to_owned());
             print_task(cluster, &args, next, framework, false).await?;
+            last_reply = clock.now();
         }
     }
 }
