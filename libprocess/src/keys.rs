@@ -71,8 +71,8 @@ impl KeyFileError {
                 format!("the {noun} {0} can be read by others (its mode is {mode:o}); run `chmod 600 {0}`", path.display())
             }
             KeyFileError::Malformed { path } => format!(
-                "{} is not a {noun} (one line of 64 hexadecimal digits); if it is damaged, restore it from a copy, and \
-                 otherwise create one with `mesos cluster new-key FILE`",
+                "{} is not a {noun} (one line of 64 hexadecimal digits); restore it from a copy, or, only for a new \
+                 cluster, move it away and create one with `mesos cluster new-key FILE`",
                 path.display()
             ),
         }
