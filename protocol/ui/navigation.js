@@ -2,8 +2,9 @@
 // its API, directly or through the master.
 
 import { followLeader } from "./failover.js";
-import { PREFIX as PATH_ON_MASTER, list } from "./lib/api.js";
-import { live, liveOnOrigin } from "./lib/live.js";
+import { PREFIX as PATH_ON_MASTER, list, parseJson, withQuery } from "./lib/api.js";
+import { local, redraw } from "./lib/app.js";
+import { live, liveOnOrigin, readOnce } from "./lib/live.js";
 import { onServer } from "./lib/router.js";
 import { ROOT } from "./lib/shell.js";
 import { badge, toneOf } from "./lib/widgets.js";
@@ -50,11 +51,20 @@ const GROUPS = [
   ["Runtime", [["actors", "Actors", "x"]]],
 ];
 
-/** These kinds of frameworks serve Apps and Jobs. */
-const LISTED_KINDS = ["marathon", "chronos"];
+/** The kinds of frameworks that serve Apps and Jobs, and their sections. */
+const LISTED_KINDS = new Map([
+  ["marathon", "services"],
+  ["chronos", "jobs"],
+]);
 const PREFIX = "sections/";
 const LABEL_MAX = 20;
 const SHORTCUTS = "123456789";
+const COUNT_INTERVAL_MS = 10_000;
+/** The limit of `readOnce`. */
+const COUNTED_FRAMEWORKS_MAX = 16;
+/** The most rows that a list returns. */
+const FAILING_MAX = 500;
+const STORAGE_KEY = "unused sections";
 
 /** @param {string} text */
 const shortened = (text) => ([...text].length > LABEL_MAX ? `${[...text].slice(0, LABEL_MAX - 1).join("")}…` : text);
@@ -69,7 +79,7 @@ function announced(frameworks) {
   /** @type {Map<string, string>} */
   const titles = new Map();
   for (const { kind, title } of frameworks) {
-    if (kind && title && !LISTED_KINDS.includes(kind) && !titles.has(kind)) titles.set(kind, title);
+    if (kind && title && !LISTED_KINDS.has(kind) && !titles.has(kind)) titles.set(kind, title);
   }
   const fixed = GROUPS.flatMap(([, all]) => all.map(([, label]) => label));
   const labels = [...fixed, ...[...titles.values()].map(shortened)].map((label) => label.toLowerCase());
@@ -83,18 +93,61 @@ function announced(frameworks) {
 }
 
 /** @param {(name: string) => string | undefined} target @param {Row[]} [frameworks] Their `kind` and `title`.
- * @returns {[string, Section[]][]} */
-export const sections = (target, frameworks = []) =>
+ * @param {string[]} [unused] The sections to fold away. @returns {[string, Section[]][]} */
+export const sections = (target, frameworks = [], unused = []) =>
   GROUPS.map(([title, all]) => {
     const fixed = all.map(([name, label, key, icon = /** @type {IconName} */ (name)]) => ({ name, label, key, icon }));
     const members = title === "Workloads" ? [...fixed, ...announced(frameworks)] : fixed;
-    return [title, members.map((section) => ({ ...section, href: target(section.name) }))];
+    return [title, members.map((section) => ({ ...section, href: target(section.name), isUnused: unused.includes(section.name) }))];
   });
 
 /** At the master's address, the frameworks that it serves, each below its `path`. */
 export const servedFrameworks = () => list(trustedFrameworks().data?.frameworks).filter((framework) => framework.path);
 
 export const trustedFrameworks = () => liveOnOrigin("/master/trusted-frameworks");
+
+/** The path of a framework's list of workloads.
+ * @param {Row} framework */
+export const workloadsPath = (framework) => `${framework.path}framework/list`;
+
+/** @param {Row[]} frameworks */
+async function findUnused(frameworks) {
+  const path = (/** @type {Row} */ framework) => `${workloadsPath(framework)}?limit=0`;
+  const section = (/** @type {Row} */ { kind }) => LISTED_KINDS.get(kind) ?? sectionOf(kind);
+  const pages = await readOnce(frameworks.slice(0, COUNTED_FRAMEWORKS_MAX).map(path));
+  // A framework that does not reply may have workloads.
+  const used = frameworks.filter((framework) => pages.get(path(framework))?.total !== 0).map(section);
+  return frameworks.map(section).filter((name) => !used.includes(name));
+}
+
+/** Each section is a document of its own. Without the stored result, the sidebar would unfold on the way to another one.
+ * @returns {string[]} */
+function storedUnused() {
+  try {
+    return parseJson(sessionStorage.getItem(STORAGE_KEY) ?? "") ?? [];
+  } catch {
+    // The browser blocks site data.
+    return [];
+  }
+}
+
+/** At the master's address, the sections whose frameworks have no workloads. The frameworks are polled, because some pages
+ * need all the paths that a page can watch. */
+export function unusedSections() {
+  const state = local(STORAGE_KEY, () => ({ names: storedUnused(), nextRead: 0 }));
+  if (trustedFrameworks().data && Date.now() >= state.nextRead) {
+    state.nextRead = Date.now() + COUNT_INTERVAL_MS;
+    findUnused(servedFrameworks())
+      .then((names) => {
+        state.names = names;
+        redraw();
+        sessionStorage.setItem(STORAGE_KEY, JSON.stringify(names));
+      })
+      // The banner for stale data already reports an unreachable master.
+      .catch(() => {});
+  }
+  return state.names;
+}
 
 /** On a framework's page, the address of a view on the master. There is none while the framework is disconnected.
  * @param {string} fragment */
@@ -109,6 +162,7 @@ export function onMaster(fragment) {
 export function frameworkNavigation(own, name) {
   if (PATH_ON_MASTER) followLeader();
   const served = PATH_ON_MASTER ? servedFrameworks() : [];
+  const unused = PATH_ON_MASTER ? unusedSections() : [];
   const others = [...served, ...list(live(`${ROOT}sections`).data?.sections)];
   const isAnnounced = own.startsWith(PREFIX);
   // The page's own section is listed even while the framework is disconnected.
@@ -118,7 +172,7 @@ export function frameworkNavigation(own, name) {
     name,
     selected: own,
     search: onMaster("#/search"),
-    groups: sections((section) => (section === own ? home : onMaster(`#/${section}`)), [...self, ...others]),
+    groups: sections((section) => (section === own ? home : onMaster(`#/${section}`)), [...self, ...others], unused),
   };
 }
 
@@ -196,4 +250,16 @@ export function sharedBadge(name) {
 export function workloadStates(kind) {
   const name = (/** @type {string} */ state) => STATE_NAMES[kind]?.[state] ?? state;
   return { name, badge: (/** @type {Row} */ { state }) => sharedBadge(name(state)) };
+}
+
+/** On a framework's page, returns a function for the badge of a workload. The badge says `failing` if the framework reports
+ * that problem to the Overview, and keeps the detail of the state, as in `failing (update paused)`.
+ * @param {{ name: (state: string) => string }} states @param {string} [search] Reads only the workloads that match. */
+export function workloadBadges(states, search) {
+  const page = live(withQuery("/framework/list", { state: "failing", search, limit: FAILING_MAX })).data;
+  const failing = new Set(list(page?.rows).map((workload) => workload.id));
+  return (/** @type {string} */ id, /** @type {string} */ state) => {
+    const name = states.name(state);
+    return sharedBadge(failing.has(id) ? name.replace(/^\w+/, "failing") : name);
+  };
 }

@@ -4,7 +4,7 @@ import { writeFileSync } from "node:fs";
 import { userInfo } from "node:os";
 import { join } from "node:path";
 import { Cluster, call, eventually, post } from "./cluster.js";
-import { checkLayout, click, confirm, expect, follow, followSection, rows, status, submit, test } from "./fixtures.js";
+import { checkLayout, click, confirm, expect, followSection, rows, status, submit, test } from "./fixtures.js";
 
 const PASSWORD = "long enough";
 
@@ -123,7 +123,7 @@ test.describe("with users", () => {
     expect(await statusOf(`${marathon}inspect/top`, as("eng"))).toBe(403);
     expect((await post(`${marathon}operate/suspend/election`, {}, as("ada"))).status).toBe(403);
     await page.goto(leader);
-    await follow(page, "Apps");
+    await followSection(page, "Apps");
     await expect(rows(page)).toContainText(["/eng/web", "/sales/web"]);
 
     const task = await cluster.runningTask("web.eng", as("eng"));

@@ -2,7 +2,7 @@
 
 import { userInfo } from "node:os";
 import { call } from "./cluster.js";
-import { checkLayout, checkOwnerLinks, click, confirm, expect, follow, rows, status, test as base } from "./fixtures.js";
+import { checkLayout, checkOwnerLinks, click, confirm, expect, follow, followSection, rows, status, test as base } from "./fixtures.js";
 
 const MARKUP = "<img src=x onerror=alert(1)>";
 const ROLE = userInfo().username;
@@ -31,7 +31,7 @@ test("control a service, its update and a cron job", async ({ page, cluster, aur
   const cron = { 4: { str: "0 0 29 2 *" }, 6: task("report", "true", false), 8: { i32: 1 }, 9: key("report") };
   await submit(aurora, "scheduleCronJob", cron);
   await page.goto(`${await cluster.leader()}/`);
-  await follow(page, "Aurora");
+  await followSection(page, "Aurora");
   await expect(rows(page)).toHaveCount(2);
   await checkLayout(page, "aurora-jobs");
 

@@ -3,7 +3,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { REPOSITORY, call, eventually } from "./cluster.js";
-import { checkOwnerLinks, click, confirm, expect, follow, rows, status, test as base } from "./fixtures.js";
+import { checkOwnerLinks, click, confirm, expect, follow, followSection, rows, status, test as base } from "./fixtures.js";
 
 const MARKUP = "<img src=x onerror=alert(1)>";
 const PASSWORD = "long enough";
@@ -22,7 +22,7 @@ const indexes = (page) => rows(page).locator("td:first-child");
 test("submit lines, read failures and output, retry and remove", async ({ page, cluster, batch, expectedErrors }) => {
   const signal = join(cluster.directory, "repaired");
   await page.goto(await cluster.leader());
-  await follow(page, "Batch");
+  await followSection(page, "Batch");
   await expect(page).toHaveURL(await cluster.onMaster("batch"));
   await expect(page.locator(".sidebar [aria-current]")).toHaveText("Batch");
   await expect(page.getByText("No batch jobs yet")).toBeVisible();

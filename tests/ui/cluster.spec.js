@@ -148,9 +148,10 @@ test("the server pages the task list and pushes its changes", async ({ page, clu
   await page.goto(`${leader}/#/tasks`);
   await cluster.run("run", "--name=batch", "--instances=3", "true");
   await expect(rows(page).filter({ hasText: /batch.*finished/ })).toHaveCount(3);
-  // mesos-bench ui measures these paths.
+  // mesos-bench ui measures these paths. It leaves out the sidebar's counts, which the frameworks serve.
   const paths = ["/master/masters", "/master/trusted-frameworks", "/master/ui/summary", "/master/ui/tasks?limit=50"];
-  expect(watched).toEqual([paths]);
+  const isCount = (path) => path.endsWith("/framework/list?limit=0");
+  expect(watched.filter((stream) => !stream.every(isCount))).toEqual([paths]);
 
   const list = (query) => call("GET", `${leader}/master/ui/tasks?${query}`);
   const [all, last] = [await list("search=BATCH&state=finished"), await list("search=batch&offset=2&limit=2")];

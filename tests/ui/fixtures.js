@@ -5,6 +5,8 @@ import { Cluster, REPOSITORY } from "./cluster.js";
 
 export const SCREENSHOTS = process.env.UI_SCREENSHOTS;
 
+export const LAPTOP = { width: 1280, height: 800 };
+
 const FRAMEWORKS = readdirSync(join(REPOSITORY, "frameworks")).map((name) => `frameworks/${name}`);
 const CRATES = ["libprocess", "protocol", "master", ...FRAMEWORKS];
 
@@ -62,10 +64,16 @@ export const test = base.extend({
 export const click = (scope, name) => scope.getByRole("button", { name, exact: true }).first().click();
 export const follow = (scope, name) => scope.getByRole("link", { name, exact: true }).first().click();
 
-/** Follows a link in the sidebar once the frameworks' sections have arrived, which move the links below them. */
+/** Follows a link in the master's sidebar, even a folded one. It uses the keyboard, because links move while sections arrive. */
 export async function followSection(page, name) {
-  await expect(page.locator(".sidebar a[href^='/master/framework/']").first()).toBeVisible();
-  await follow(page, name);
+  await expect(page.locator(".sidebar a[href^='/master/framework/']").first()).toBeAttached();
+  const link = page.locator(".sidebar").getByRole("link", { name, exact: true });
+  const fold = page.locator(".sidebar details:not([open]) summary");
+  await expect(async () => {
+    if (await fold.isVisible()) await fold.press("Enter", { timeout: 2000 });
+    await link.press("Enter", { timeout: 2000 });
+    await expect(link).toHaveAttribute("aria-current", "page", { timeout: 10_000 });
+  }).toPass({ timeout: 30_000 });
 }
 
 /** Clicks a button, and then the confirmation in its dialog. */

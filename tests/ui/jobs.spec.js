@@ -1,5 +1,5 @@
 import { call } from "./cluster.js";
-import { checkOwnerLinks, click, confirm, expect, follow, rows, test } from "./fixtures.js";
+import { LAPTOP, checkOwnerLinks, click, confirm, expect, follow, rows, test } from "./fixtures.js";
 
 test("create, run, edit and delete a job", async ({ page, cluster }) => {
   await page.goto(cluster.marathon);
@@ -11,7 +11,7 @@ test("create, run, edit and delete a job", async ({ page, cluster }) => {
   await expect(page.getByText("This job has not run yet")).toBeVisible();
   await call("POST", `${cluster.chronos}/scheduler/dependency`, {
     name: "mail",
-    command: "true",
+    command: `true ${"long ".repeat(30)}`,
     parents: ["daily report"],
   });
 
@@ -30,6 +30,12 @@ test("create, run, edit and delete a job", async ({ page, cluster }) => {
   await confirm(page, "Save job", "Save");
   await expect(page.locator(".subtitle")).toHaveText("echo edited");
   await expect(page.locator(".stat", { hasText: "Succeeded" }).locator(".value")).toHaveText("1");
+
+  await page.goto(`${cluster.chronos}/#/jobs`);
+  for (const width of [900, LAPTOP.width]) {
+    await page.setViewportSize({ ...LAPTOP, width });
+    await expect(rows(page).getByRole("button", { name: "Run now" }).first()).toBeInViewport({ ratio: 1 });
+  }
 
   await page.goto(`${cluster.chronos}/#/jobs?tab=graph`);
   await page.getByRole("link", { name: "mail: succeeded" }).click();

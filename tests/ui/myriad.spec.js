@@ -1,7 +1,7 @@
 // The YARN section. Myriad runs without a ResourceManager, and `sleep` stands in for the NodeManager.
 
 import { call } from "./cluster.js";
-import { checkLayout, click, expect, follow, rows, test as base } from "./fixtures.js";
+import { checkLayout, click, expect, follow, followSection, rows, test as base } from "./fixtures.js";
 
 const MARKUP = "<img src=x onerror=alert(1)>";
 const FLAGS = ["--node_command=sleep 600", "--node_mem=64", "--vcore_cpus=0.1", "--profile=tiny=2:128"];
@@ -19,7 +19,7 @@ async function submit(page, action, constraint) {
 
 test("flex up and down", async ({ page, cluster, myriad }) => {
   await page.goto(`${await cluster.leader()}/`);
-  await follow(page, "YARN");
+  await followSection(page, "YARN");
   await expect(page.getByText("No NodeManagers")).toBeVisible();
 
   await click(page, "Flex up");

@@ -1,7 +1,7 @@
 // What spans the cluster: attention, history, search and volumes.
 
 import { call, eventually } from "./cluster.js";
-import { checkLayout, click, expect, follow, followSection, rows, test } from "./fixtures.js";
+import { checkLayout, click, expect, follow, followSection, rows, status, test } from "./fixtures.js";
 
 test.use({ clusterGroup: "operator" });
 
@@ -29,11 +29,15 @@ test("find failing and waiting apps from the overview, and by search", async ({ 
   await follow(page, "crash.shop");
   await follow(page.locator(".subtitle"), "App /shop/crash");
   await expect(page).toHaveURL(`${await cluster.onMaster("marathon")}#/services/shop/crash`);
+  await expect(status(page)).toHaveText(/^failing/);
+  await follow(page.locator(".crumbs"), "Apps");
+  await expect(rows(page).locator(".badge")).toHaveText([/^failing/, "waiting"]);
 
   await follow(page, "Search");
   await expect(page.getByRole("searchbox")).toBeFocused();
   await page.keyboard.type("shop");
   await expect(card(page, "Workloads of marathon").getByRole("link")).toHaveText(["/shop/crash", "/shop/huge"]);
+  await expect(card(page, "Workloads of marathon").locator(".badge")).toHaveText(["failing", "waiting"]);
   await expect(card(page, "Tasks")).toContainText("crash.shop");
   await checkLayout(page, "search");
   await follow(page, "shop report");

@@ -2,8 +2,8 @@
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { eventually } from "./cluster.js";
-import { expect, follow, rows, test } from "./fixtures.js";
+import { call, eventually } from "./cluster.js";
+import { LAPTOP, expect, follow, followSection, rows, test } from "./fixtures.js";
 
 const MARKUP = "<img src=x>";
 const PASSWORD = "long enough";
@@ -35,7 +35,7 @@ async function announce(leader, name, kind, title, url, more = {}, headers = {})
 }
 
 const sidebar = (page) => page.getByRole("navigation", { name: "Sections" });
-const entry = (page, name) => sidebar(page).getByRole("link", { name, exact: true });
+const entry = (page, name) => sidebar(page).getByRole("link", { name, exact: true, includeHidden: true });
 
 test("the sidebars list the frameworks that announce a section", async ({ page, cluster }) => {
   const leader = await cluster.leader();
@@ -50,8 +50,9 @@ test("the sidebars list the frameworks that announce a section", async ({ page, 
 
   for (const server of [leader, cluster.chronos, cluster.marathon]) {
     await page.goto(server);
-    const listed = ["Apps", "Jobs", MARKUP, "Tasks (script)", "Twins", `${"W".repeat(19)}…`, "Roles and quota"];
+    const listed = [MARKUP, "Tasks (script)", "Twins", `${"W".repeat(19)}…`, "Roles and quota"];
     await expect(sidebar(page).locator("a")).toContainText(listed);
+    await expect(sidebar(page).locator("a")).toContainText(["Apps", "Jobs"]);
     await expect(sidebar(page)).not.toContainText(/Second|untitled|Marathon|Chronos/);
     await page.keyboard.press("g");
     await page.keyboard.press("1");
@@ -68,11 +69,38 @@ test("the sidebars list the frameworks that announce a section", async ({ page, 
   await follow(sidebar(page), "Tasks (script)");
   await expect(rows(page)).toContainText(["javascript:"]);
   await expect(rows(page).getByRole("link")).toHaveCount(0);
-  await follow(sidebar(page), "Apps");
+  await followSection(page, "Apps");
   await expect.poll(choices).toEqual(["Open marathon", "Open renamed"]);
 
   queue.abort();
   await expect(entry(page, MARKUP)).toBeHidden();
+});
+
+test("frameworks without workloads fold away, and Actors stays in view", async ({ page, cluster }) => {
+  const leader = await cluster.leader();
+  const fold = sidebar(page).locator("summary");
+  await page.setViewportSize(LAPTOP);
+  await page.goto(leader);
+  await expect(fold).toHaveText("2 unused");
+  await expect(entry(page, "Apps")).toBeHidden();
+  await fold.press("Enter");
+  await page.keyboard.press("Tab");
+  await expect(entry(page, "Apps")).toBeFocused();
+  await page.keyboard.press("Enter");
+  await expect(sidebar(page).locator("details[open] [aria-current]")).toHaveText("Apps");
+
+  await call("POST", `${cluster.marathon}/v2/apps`, { id: "used", cmd: "true", instances: 0 });
+  await page.goto(leader);
+  await expect(fold).toHaveText("1 unused");
+  await expect(entry(page, "Apps")).toBeVisible();
+  await call("DELETE", `${cluster.marathon}/v2/apps/used?force=true`);
+
+  for (const name of "ABCDEFGHIJKL") await announce(leader, name, name, name, `${leader}/health`);
+  await expect(entry(page, "L")).toBeVisible();
+  await expect(entry(page, "Actors")).toBeInViewport({ ratio: 1 });
+  await page.keyboard.press("g");
+  await page.keyboard.press("j");
+  await expect(page.getByText("No jobs yet")).toBeVisible();
 });
 
 test("a link keeps the focus when a section appears above it", async ({ page, cluster }) => {

@@ -1,15 +1,15 @@
 import { call, eventually } from "./cluster.js";
-import { click, confirm, expect, follow, rows, status, test, useCheckout } from "./fixtures.js";
+import { click, confirm, expect, follow, followSection, rows, status, test, useCheckout } from "./fixtures.js";
 
 const running = (page, count) => expect(page.getByText(`${count} of ${count} instances running`)).toBeVisible();
 
 test("create, scale, edit, roll back, restart, suspend and destroy an app", async ({ page, cluster }) => {
   await page.goto(`${await cluster.leader()}/`);
-  await expect(page.getByRole("link", { name: "Apps" })).toHaveJSProperty(
+  await expect(page.getByRole("link", { name: "Apps", includeHidden: true })).toHaveJSProperty(
     "href",
     `${await cluster.onMaster("marathon")}#/services`,
   );
-  await follow(page, "Apps");
+  await followSection(page, "Apps");
   await follow(page, "Create app");
   await page.getByLabel("ID", { exact: true }).fill("store/api");
   await page.getByLabel("Command").fill("echo version $V; exec sleep 600");

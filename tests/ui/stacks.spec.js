@@ -5,7 +5,7 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { MESOS, call, eventually } from "./cluster.js";
-import { checkLayout, checkOwnerLinks, click, confirm, expect, follow, rows, status, test as base } from "./fixtures.js";
+import { checkLayout, checkOwnerLinks, click, confirm, expect, follow, followSection, rows, status, test as base } from "./fixtures.js";
 
 const MARKUP = "<img src=x onerror=alert(1)>";
 const PASSWORD = "long enough";
@@ -61,7 +61,7 @@ test("create a stack from a file, then scale, update, roll back and stop it", as
   expectedErrors,
 }) => {
   await page.goto(await cluster.leader());
-  await follow(page, "Stacks");
+  await followSection(page, "Stacks");
   await expect(page).toHaveURL(await cluster.onMaster("services"));
   await expect(page.locator(".sidebar [aria-current]")).toHaveText("Stacks");
   await expect(page.getByText("No stacks yet")).toBeVisible();
@@ -118,7 +118,11 @@ test("create a stack from a file, then scale, update, roll back and stop it", as
   await field(page, "Stack file").fill(SHOP.replace("exec sleep 600", "exit 3").replace("watch: 2s", "watch: 5mins"));
   await confirm(page, "Show plan", "Update stack");
   await expect(page.locator(".notice")).toContainText(["The last update failed", /status 3[^]*hello/]);
-  await expectReady(page, 2);
+  await expect(page.locator(".subtitle")).toContainText("Revision 2 ");
+  await expect(status(page)).toHaveText("failing");
+  await follow(page.locator(".crumbs"), "Stacks");
+  await expect(row(page, "shop").locator(".badge.bad")).toHaveText("failing");
+  await follow(page, "shop");
   await follow(page, "Revisions");
   await expect(row(page, "Revision")).toContainText([/^Revision 3(?!.*rolled out)/, /current.*rolled out/, /rolled out/]);
   await follow(page, "Revision 3");

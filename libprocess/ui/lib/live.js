@@ -57,14 +57,36 @@ export function refresh() {
   redraw();
 }
 
+/** Yields the events for these paths in batches. A heartbeat is an empty batch.
+ * @param {string[]} paths @param {AbortSignal} signal */
+async function* watch(paths, signal) {
+  const query = paths.map((path) => `path=${encodeURIComponent(path)}`).join("&");
+  for await (const batch of lines(`/inspect/watch?${query}`, signal)) {
+    yield batch.filter((line) => line.startsWith("data: ")).map((line) => JSON.parse(line.slice(6)));
+  }
+}
+
+/** Reads up to 16 paths over one connection, apart from the page's stream. A path that fails has no data.
+ * @param {string[]} paths The browser's paths. @returns {Promise<Map<string, any>>} */
+export async function readOnce(paths) {
+  const responses = new Map();
+  if (paths.length === 0) return responses;
+  const abort = new AbortController();
+  const signal = AbortSignal.any([abort.signal, AbortSignal.timeout(2 * READ_TIMEOUT_MS)]);
+  for await (const events of watch(paths, signal)) {
+    for (const { index, status, body } of events) responses.set(paths[index], status < 300 ? parseJson(body) : undefined);
+    if (responses.size === paths.length) break;
+  }
+  abort.abort();
+  return responses;
+}
+
 /** @param {string[]} paths */
 async function follow(paths) {
   const own = (stream = { key: paths.join("\n"), abort: new AbortController(), active: Date.now() });
-  const query = paths.map((path) => `path=${encodeURIComponent(path)}`).join("&");
   let reason = "The connection to the server was lost.";
   try {
-    for await (const batch of lines(`/inspect/watch?${query}`, own.abort.signal)) {
-      const events = batch.filter((line) => line.startsWith("data: ")).map((line) => JSON.parse(line.slice(6)));
+    for await (const events of watch(paths, own.abort.signal)) {
       events.forEach((event) => receive(paths[event.index], event));
       if (events.length > 0 || failure) redraw();
       heard = own.active = Date.now();

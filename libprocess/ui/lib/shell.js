@@ -23,7 +23,16 @@ import { empty } from "./widgets.js";
  */
 
 /** @typedef {Record<string, (...segments: string[]) => View>} Routes Pages by the first segment of their path. */
-/** @typedef {{ name: string, label: string, icon: import("./icons.js").IconName, key: string, href?: string }} Section */
+
+/**
+ * @typedef {object} Section
+ * @property {string} name
+ * @property {string} label
+ * @property {import("./icons.js").IconName} icon
+ * @property {string} key
+ * @property {string} [href]
+ * @property {boolean} [isUnused] Folds the section away at the end of its group.
+ */
 
 /**
  * @typedef {object} Navigation
@@ -80,16 +89,28 @@ function sidebar(site, navigation, current) {
       icon(section.icon),
       section.label,
     );
+  const fold = (/** @type {Section[]} */ unused) =>
+    unused.length > 0 &&
+    h(
+      "details",
+      { open: unused.some((section) => section.name === selected) },
+      // On a phone, a click that reaches the sidebar closes the menu.
+      h("summary", { onclick: (/** @type {Event} */ event) => event.stopPropagation() }, icon("chevron"), `${unused.length} unused`),
+      unused.map(item),
+    );
+  // A group and its links have their own elements, so that the elements below keep the focus when a section appears.
+  const group = (/** @type {[string, Section[]]} */ [title, sections]) =>
+    h(
+      "div",
+      h("h2", title),
+      h("div", sections.map((section) => !section.isUnused && item(section))),
+      fold(sections.filter((section) => section.isUnused)),
+    );
   return h(
     "aside.sidebar",
     { class: menuOpen && "open", onclick: () => setMenu(false) },
     h("div.brand", h("img", { src: `${ROOT}icon.svg`, alt: "" }), h("div", h("strong", site.brand), h("small", name))),
-    h(
-      "nav",
-      { "aria-label": "Sections" },
-      // A group has its own element, so that the links below it keep theirs when it grows.
-      groups.map(([title, sections]) => h("div", h("h2", title), sections.map(item))),
-    ),
+    h("nav", { "aria-label": "Sections" }, groups.map(group)),
   );
 }
 

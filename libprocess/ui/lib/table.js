@@ -15,10 +15,11 @@ import { empty, loaded, muted, segmented } from "./widgets.js";
 
 /**
  * @typedef {object} Column
- * @property {string} title
+ * @property {string} title Empty for a last column with actions, which stays in view when the table scrolls sideways.
  * @property {(row: Row) => Child} cell
  * @property {string} [sort] The server's name for this column.
- * @property {string} [class] `number` aligns right, `wide` hides the column on phones, and `text` wraps.
+ * @property {string} [class] `number` aligns right, `wide` hides the column on phones, `text` wraps anywhere, and
+ * `words` wraps only at spaces and hyphens.
  */
 
 /**
@@ -51,7 +52,8 @@ export function table(columns, rows, { rowClass, sorted } = {}) {
       { class: rowClass?.(row) },
       columns.map((column) => h("td", { class: column.class }, column.cell(row))),
     );
-  return h("div.scroll", h("table", h("thead", h("tr", columns.map(heading))), h("tbody", rows.map(line))));
+  const style = columns.at(-1)?.title === "" && "with-actions";
+  return h("div.scroll", h("table", { class: style }, h("thead", h("tr", columns.map(heading))), h("tbody", rows.map(line))));
 }
 
 /** @param {string} noun */

@@ -7,9 +7,9 @@ import { live } from "../lib/live.js";
 import { href } from "../lib/router.js";
 import { pagedTable, table } from "../lib/table.js";
 import { card, empty, link, loaded, muted, stacked, time } from "../lib/widgets.js";
-import { servedFrameworks, sharedBadge } from "../navigation.js";
+import { servedFrameworks, sharedBadge, workloadsPath } from "../navigation.js";
 import { taskHref } from "./common.js";
-import { ownerLink, workloadHref, workloadsPath } from "./workloads.js";
+import { ownerLink, workloadHref } from "./workloads.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
 

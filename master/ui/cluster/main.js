@@ -3,7 +3,7 @@
 import { followLeader } from "../failover.js";
 import { route } from "../lib/router.js";
 import { start } from "../lib/shell.js";
-import { sectionOf, sections } from "../navigation.js";
+import { sectionOf, sections, unusedSections } from "../navigation.js";
 import { usagePage } from "./accounting.js";
 import { actorSection } from "./actors.js";
 import { agents } from "./agents.js";
@@ -54,6 +54,7 @@ start({
     const connected = withSites().filter((framework) => framework.connected);
     const [first, kind = ""] = route().segments;
     const selected = first === "sections" ? sectionOf(kind) : undefined;
-    return { selected, search: "#/search", name: cluster ?? location.host, groups: sections(sectionHref, connected) };
+    const groups = sections(sectionHref, connected, unusedSections());
+    return { selected, search: "#/search", name: cluster ?? location.host, groups };
   },
 });

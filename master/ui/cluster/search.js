@@ -7,9 +7,9 @@ import { number } from "../lib/format.js";
 import { href, route } from "../lib/router.js";
 import { searchBox } from "../lib/table.js";
 import { badge, card, empty, link, loaded, stacked } from "../lib/widgets.js";
-import { servedFrameworks, sharedBadge, trustedFrameworks } from "../navigation.js";
+import { servedFrameworks, sharedBadge, trustedFrameworks, workloadsPath } from "../navigation.js";
 import { agentName, taskHref } from "./common.js";
-import { workloadHref, workloadsPath } from "./workloads.js";
+import { workloadHref } from "./workloads.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
 
@@ -66,7 +66,8 @@ function find(source, search) {
 
 /** @param {Source} source @param {Row} page @param {string} search */
 function group(source, page, search) {
-  const state = (/** @type {Row} */ row) => (source.framework ? sharedBadge(row.state) : badge(row.state));
+  const workloadState = (/** @type {Row} */ row) => sharedBadge(row.problem === "failing" ? row.problem : row.state);
+  const state = (/** @type {Row} */ row) => (source.framework ? workloadState(row) : badge(row.state));
   const item = (/** @type {Row} */ row) => h("li", { "data-row": true }, source.result(row), row.state && state(row));
   // A framework lists its workloads on the page above theirs.
   const above = source.framework && workloadHref(source.framework, { page: page.rows[0]?.page?.slice(0, 1) });

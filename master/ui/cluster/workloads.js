@@ -48,10 +48,6 @@ const KINDS = new Map(
   ),
 );
 
-/** The path of a framework's list of workloads.
- * @param {Row} framework */
-export const workloadsPath = (framework) => `${framework.path}framework/list`;
-
 /** A workload's own page, or else its framework's section.
  * @param {Row} framework @param {Row} workload */
 export const workloadHref = (framework, { page }) => frameworkHref(framework, page?.length > 0 ? href(page) : "");

@@ -37,7 +37,7 @@ const jobs = () =>
     columns: [
       { title: "Job", sort: "name", cell: (job) => stacked(link(href(["jobs", job.name]), job.name), mono(job.command)) },
       { title: "State", sort: "state", class: "text", cell: (job) => stacked(STATES.badge(job), waitingFor(job)) },
-      { title: "Schedule", sort: "schedule", class: "wide", cell: trigger },
+      { title: "Schedule", sort: "schedule", class: "words wide", cell: trigger },
       { title: "Next run", sort: "nextRun", class: "number wide", cell: (job) => time(job.nextRun) },
       {
         title: "Succeeded",

@@ -6,13 +6,15 @@ import { live } from "../lib/live.js";
 import { href, route } from "../lib/router.js";
 import { pagedTable } from "../lib/table.js";
 import { button, empty, link, loaded, stacked, tabs, tags, time } from "../lib/widgets.js";
+import { workloadBadges } from "../navigation.js";
 import { destroyGroup, scale, scaleGroup } from "./actions.js";
 import { STATES, instanceMeter, reasonsOf, serviceHref } from "./common.js";
 import { deploymentCard } from "./deployments.js";
 
 /** @param {string | undefined} group */
-const services = (group) =>
-  pagedTable({
+function services(group) {
+  const badge = workloadBadges(STATES, group);
+  return pagedTable({
     path: withQuery("/v2/ui/services", { group: group && `${group}/` }),
     noun: "apps",
     sort: "id",
@@ -36,7 +38,7 @@ const services = (group) =>
         title: "Status",
         sort: "state",
         class: "text",
-        cell: (one) => stacked(STATES.badge(one), reasonsOf(one).length > 0 && h("span.wide", reasonsOf(one)[0])),
+        cell: (one) => stacked(badge(one.id, one.state), reasonsOf(one).length > 0 && h("span.wide", reasonsOf(one)[0])),
       },
       { title: "Instances", sort: "running", cell: instanceMeter },
       { title: "CPUs", sort: "cpus", class: "number wide", cell: (one) => number(one.cpus) },
@@ -45,6 +47,7 @@ const services = (group) =>
       { title: "", class: "number wide", cell: (one) => button("Scale", () => scale(one), "small") },
     ],
   });
+}
 
 /** @returns {import("../lib/shell.js").View} */
 export function serviceList() {

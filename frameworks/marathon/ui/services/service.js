@@ -24,6 +24,7 @@ import {
   tags,
   time,
 } from "../lib/widgets.js";
+import { workloadBadges } from "../navigation.js";
 import { destroy, resetDelay, restart, scale, suspend } from "./actions.js";
 import { STATES, editable, escapedId, healthBar, healthSegments, reasonsOf, serviceHref } from "./common.js";
 import { deploymentCard } from "./deployments.js";
@@ -116,10 +117,11 @@ export function servicePage(segments) {
   const parents = [["Apps", href(["services"])], ...groups];
   if (route().query.tab === "edit") return { title: `Edit ${id}`, parents, content: loaded(entry, serviceForm) };
   const deployment = list(live("/v2/deployments").data).find((one) => one.id === known?.deployment);
+  const stateBadge = workloadBadges(STATES, id);
   return {
     title: id,
     parents,
-    status: known && [STATES.badge(known), tags(known.labels)],
+    status: known && [stateBadge(id, known.state), tags(known.labels)],
     subtitle: known && mono(known.definition.cmd ?? known.definition.container?.docker?.image ?? known.kind),
     actions: known && buttons(known),
     content: loaded(entry, (service) => [

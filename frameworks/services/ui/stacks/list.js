@@ -3,11 +3,13 @@ import { icon } from "../lib/icons.js";
 import { href } from "../lib/router.js";
 import { pagedTable } from "../lib/table.js";
 import { empty, link, muted, stacked, tabs } from "../lib/widgets.js";
+import { workloadBadges } from "../navigation.js";
 import { STACK_STATES, packageHref, readyMeter, stackHref } from "./common.js";
 import { volumeList } from "./volumes.js";
 
-const stacks = () =>
-  pagedTable({
+function stacks() {
+  const badge = workloadBadges(STACK_STATES);
+  return pagedTable({
     path: "/v1/ui/stacks",
     noun: "stacks",
     stateName: STACK_STATES.name,
@@ -19,7 +21,7 @@ const stacks = () =>
     ]),
     columns: [
       { title: "Stack", sort: "name", cell: (one) => stacked(link(stackHref(one.name), one.name), one.services.join(", ")) },
-      { title: "State", sort: "state", cell: STACK_STATES.badge },
+      { title: "State", sort: "state", cell: (one) => badge(one.name, one.state) },
       { title: "Ready", sort: "wanted", cell: readyMeter },
       { title: "Message", class: "text wide", cell: (one) => muted(one.message) },
       {
@@ -32,6 +34,7 @@ const stacks = () =>
       { title: "Revision", sort: "revision", class: "number wide", cell: (one) => one.revision },
     ],
   });
+}
 
 /** @returns {import("../lib/shell.js").View} */
 export const stackList = () => ({

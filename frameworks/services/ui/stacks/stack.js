@@ -7,7 +7,7 @@ import { number } from "../lib/format.js";
 import { href } from "../lib/router.js";
 import { table } from "../lib/table.js";
 import { button, card, link, loaded, mono, muted, notice, stacked, tabs } from "../lib/widgets.js";
-import { onMaster } from "../navigation.js";
+import { onMaster, workloadBadges } from "../navigation.js";
 import { taskNodes } from "../task-nodes.js";
 import { destroyStack, restartService, rollBack, scale, startStack, takeDown } from "./actions.js";
 import {
@@ -29,7 +29,8 @@ import { volumeList } from "./volumes.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
 
-const FAILURES_MAX = 5;
+/** A page can watch 16 paths, and the tab Partitions needs up to seven. */
+const FAILURES_MAX = 4;
 
 /** @param {Row} stack */
 function failure(stack) {
@@ -133,10 +134,11 @@ function partitionsTab(stack) {
 export function stackPage(name) {
   const entry = liveStack(name);
   const known = entry.data;
+  const badge = workloadBadges(STACK_STATES, name);
   return {
     title: name,
     parents: [STACKS],
-    status: known && STACK_STATES.badge(known),
+    status: known && badge(name, known.state),
     subtitle: known && summary(known),
     actions: known && buttons(known),
     content: loaded(entry, (stack) => [
