@@ -344,7 +344,7 @@ impl Actor for Agent {
             Message::StopAccepting(done) => self.on_stop_accepting(done, ctx),
             Message::Drain(done) => self.on_drain(done),
             Message::WindDown(done) => self.on_wind_down(done, ctx),
-            Message::Download(download) => self.relay_download(download, &ctx.node()),
+            Message::Download(download) => self.relay_download(download, ctx),
             Message::Lending(request) => self.on_lending(request, ctx),
             Message::Query(query) => self.on_query(query, ctx),
             Message::Room(to, room) => self.on_room(&to, room, ctx),

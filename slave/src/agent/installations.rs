@@ -36,7 +36,7 @@ impl Agent {
         }
     }
 
-    fn postpone_registration(&self, container_id: &ContainerId, ctx: &mut Context<Self>) {
+    pub(super) fn postpone_registration(&self, container_id: &ContainerId, ctx: &mut Context<Self>) {
         let timeout = self.args.config.flags.executor_registration_timeout.saturating_add(INTERVAL);
         ctx.after(timeout, ("registration", container_id), Message::NotRegistered(container_id.clone()));
     }
