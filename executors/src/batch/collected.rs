@@ -20,6 +20,8 @@ pub use self::{
 
 /// Relative to the sandbox. The number is the version of the format.
 pub const DIRECTORY: &str = ".batch/collected-1";
+/// Like [`Part::Index`], for the bundles of the files that no pattern matches. Executors of release 0.4.0 lack it.
+pub const UNMATCHED_INDEX: &str = ".batch/collected-1/unmatched";
 /// A file of up to this size may be in its bundle.
 pub const MAX_INLINE_BYTES: u64 = 64 << 10;
 /// Files of one item.

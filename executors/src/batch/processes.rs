@@ -4,6 +4,7 @@
 
 mod cgroup;
 mod collector;
+mod copies;
 mod directories;
 mod disk;
 mod log;
@@ -124,6 +125,13 @@ impl Processes {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => entry.insert(Runner::new(number, job.clone())?),
         })
+    }
+}
+
+impl Drop for Processes {
+    fn drop(&mut self) {
+        // What cannot be removed now goes with the sandbox.
+        let _ = mesos_fetcher::paths::remove(&self.sandbox.join(copies::DIRECTORY));
     }
 }
 

@@ -85,7 +85,7 @@ pub enum Directory {
     /// In the sandbox, which they share.
     #[default]
     Sandbox,
-    /// Each in a directory of its own, with links to the sandbox's files.
+    /// Each in a directory of its own, with a copy of the sandbox's files.
     Own,
     /// In this existing directory, which is an absolute path.
     Path(String),

@@ -41,6 +41,8 @@ pub struct Target {
     root: PathBuf,
     job: u64,
     patterns: Vec<Pattern>,
+    /// Those that no file has matched yet.
+    unused: Vec<Pattern>,
     writers: LookupMap<PathBuf, Writer>,
     /// The number of files that were written.
     pub copied: u64,
@@ -68,6 +70,7 @@ impl Target {
             root: root.canonicalize()?,
             job: 0,
             patterns: Vec::new(),
+            unused: Vec::new(),
             writers: LookupMap::new(),
             copied: 0,
             replaced: 0,
@@ -84,7 +87,13 @@ impl Target {
             let plain = paths::relative(Path::new(pattern))?;
             self.patterns.push(Pattern::new(&plain.to_string_lossy()).map_err(io::Error::other)?);
         }
+        self.unused = self.patterns.clone();
         Ok(())
+    }
+
+    /// The job's patterns that no file has matched.
+    pub fn unused_patterns(&self) -> impl Iterator<Item = &str> {
+        self.unused.iter().map(Pattern::as_str)
     }
 
     /// Stores a small file.
@@ -125,8 +134,9 @@ impl Target {
     fn claim(&mut self, entry: &Entry, index: u64) -> io::Result<PathBuf> {
         let wanted = paths::relative(Path::new(&entry.path))?;
         let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
-        let is_collected = |path: &Path| self.patterns.iter().any(|pattern| pattern.matches_path_with(path, options));
-        if wanted.file_name().is_none() || !wanted.ancestors().any(is_collected) {
+        let matches = |pattern: &Pattern| wanted.ancestors().any(|path| pattern.matches_path_with(path, options));
+        self.unused.retain(|pattern| !matches(pattern));
+        if wanted.file_name().is_none() || !self.patterns.iter().any(matches) {
             return Err(io::Error::other("the job's patterns do not match it"));
         }
         let writer = Writer { job: self.job, index };

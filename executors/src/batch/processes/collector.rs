@@ -1,4 +1,4 @@
-//! Stores the files of an item that match the collect patterns, in the format of [`collected`].
+//! Stores the files that an item has written, in the format of [`collected`].
 
 use std::{
     fmt::Display,
@@ -14,15 +14,25 @@ use std::{
 use nix::libc::{O_NOFOLLOW, O_NONBLOCK};
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{Failure, cannot, directories::Directories};
-use crate::batch::collected::{self, DIRECTORY, Entry, MAX_FILES, MAX_INLINE_BYTES, Part, RANGE_BYTES};
+use super::{Failure, cannot, directories::files_below, disk::spare_bytes, patterns::Patterns};
+use crate::batch::collected::{self, DIRECTORY, Entry, MAX_FILES, MAX_INLINE_BYTES, Part, RANGE_BYTES, UNMATCHED_INDEX};
 
 /// A larger bundle is written in several parts.
 const BUFFER_BYTES: usize = 128 << 10;
 
+/// The ranges of one item's bundles.
+#[derive(Clone, Default)]
+pub(super) struct Bundles {
+    matched: Range<u64>,
+    unmatched: Range<u64>,
+}
+
 pub(super) struct Collector {
     sandbox: PathBuf,
     index: File,
+    unmatched_index: File,
+    /// The size of the unmatched files that are kept.
+    unmatched_bytes: AtomicU64,
     bundles: File,
     /// The end of the last complete bundle.
     end: Mutex<u64>,
@@ -36,28 +46,27 @@ impl Collector {
         Ok(Collector {
             sandbox: sandbox.to_owned(),
             index: create(&Part::Index.path())?,
+            unmatched_index: create(UNMATCHED_INDEX)?,
+            unmatched_bytes: AtomicU64::new(0),
             bundles: create(&Part::Bundles.path())?,
             end: Mutex::new(0),
             next_file: AtomicU64::new(0),
         })
     }
 
-    /// Appends a bundle with the matches below `root`, and returns its range. `note` gets a line for each skipped match.
-    pub(super) fn collect(
-        &self,
-        directories: &Directories,
-        root: &Path,
-        mut note: impl FnMut(&str),
-    ) -> Result<Range<u64>, Failure> {
+    /// Appends the bundles of the files below `root`. `note` gets a line for each skipped match.
+    pub(super) fn collect(&self, patterns: &Patterns, root: &Path, mut note: impl FnMut(&str)) -> Result<Bundles, Failure> {
         let mut skip = |path: &Path, reason: &str| note(&format!("not collecting {path:?}: {reason}"));
-        let mut bundle = Bundle { collector: self, buffer: Vec::new(), start: None, written: 0, files: 0 };
-        let mut pending = vec![(PathBuf::new(), directories.patterns.at_root())];
+        let mut bundle = self.bundle();
+        let mut has_unmatched = false;
+        let mut pending = vec![(PathBuf::new(), patterns.at_root())];
         while let Some((directory, remaining)) = pending.pop() {
             let absolute = root.join(&directory);
             for entry in fs::read_dir(&absolute).map_err(uncollectable(&absolute))? {
                 let entry = entry.map_err(uncollectable(&absolute))?;
                 let remaining = remaining.enter(&entry.file_name());
                 if !remaining.can_match() {
+                    has_unmatched = true;
                     continue;
                 }
                 let path = directory.join(entry.file_name());
@@ -67,27 +76,63 @@ impl Collector {
                 } else if kind.is_symlink() && entry.path().is_dir() {
                     skip(&path, "it is a link to a directory; copy the directory instead");
                 } else if !remaining.is_match() {
-                    continue;
+                    has_unmatched = true;
                 } else if kind.is_file() {
                     bundle.add(&path, &entry.path())?;
-                } else if directories.is_upload(root, &path) {
-                    if directories.is_overwritten(root, &path) {
-                        skip(&path, "it is a link to an upload that all tasks share; remove it before you write the file");
-                    }
                 } else if let Some(target) = resolve_below(root, &entry.path()) {
                     bundle.add(&path, &target)?;
                 } else {
-                    skip(&path, "it is neither a regular file nor a link to one in the task's directory");
+                    skip(&path, "it is neither a regular file nor a link to one that the task wrote");
                 }
             }
+        }
+        let mut bundles = Bundles { matched: bundle.finish()?, unmatched: 0..0 };
+        if has_unmatched {
+            match self.keep_unmatched(patterns, root) {
+                Ok(range) => bundles.unmatched = range,
+                Err(failure) => note(&format!("not keeping the files that no pattern matches: {}", failure.message)),
+            }
+        }
+        Ok(bundles)
+    }
+
+    fn bundle(&self) -> Bundle<'_> {
+        Bundle { collector: self, buffer: Vec::new(), start: None, written: 0, files: 0 }
+    }
+
+    /// Keeps the other files too, so that a mistyped pattern loses no result.
+    fn keep_unmatched(&self, patterns: &Patterns, root: &Path) -> Result<Range<u64>, Failure> {
+        let mut files = Vec::new();
+        let mut bytes = 0;
+        for entry in files_below(root, |_| true) {
+            let path = entry.path().strip_prefix(root).map_err(uncollectable(root))?.to_owned();
+            let metadata = entry.metadata()?;
+            if metadata.is_file() && !patterns.matches(&path) {
+                bytes += metadata.len();
+                files.push(path);
+            }
+            if files.len() > MAX_FILES {
+                return Err(io::Error::other(format!("there are more than {MAX_FILES}")).into());
+            }
+        }
+        if self.unmatched_bytes.load(Ordering::Relaxed) + bytes > spare_bytes(root)? {
+            return Err(io::Error::other("they would take more than a quarter of the free disk space").into());
+        }
+        self.unmatched_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let mut bundle = self.bundle();
+        for path in files {
+            bundle.add(&path, &root.join(&path))?;
         }
         Ok(bundle.finish()?)
     }
 
-    /// Makes a bundle the item's latest.
-    pub(super) fn publish(&self, position: u32, bundle: Range<u64>) -> io::Result<()> {
+    /// Makes these bundles the item's latest.
+    pub(super) fn publish(&self, position: u32, bundles: Bundles) -> io::Result<()> {
         let offset = u64::from(position) * RANGE_BYTES;
-        self.index.write_all_at(&collected::encode_range(bundle), offset).map_err(cannot("write to", DIRECTORY))
+        for (index, range) in [(&self.index, bundles.matched), (&self.unmatched_index, bundles.unmatched)] {
+            index.write_all_at(&collected::encode_range(range), offset).map_err(cannot("write to", DIRECTORY))?;
+        }
+        Ok(())
     }
 
     /// Returns the number of the new [`Part::File`]. `source` stays, because the directory of a failed item is kept.

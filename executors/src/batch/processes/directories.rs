@@ -1,41 +1,31 @@
-//! The items' own working directories, in which the sandbox's files appear as symbolic links.
+//! The items' own working directories, which start with a copy of the sandbox's files.
 
 use std::{
-    collections::BTreeMap,
     ffi::OsStr,
     fs::{self, DirEntry},
-    io::{self, ErrorKind},
-    os::unix::fs::symlink,
+    io,
     path::{Path, PathBuf},
     sync::OnceLock,
-    time::SystemTime,
 };
 
 use mesos_fetcher::{context, paths};
 
-use super::{cannot, patterns::Patterns};
+use super::{
+    Failure, cannot,
+    copies::{Originals, WorkingCopy},
+    patterns::Patterns,
+};
 use crate::batch::{collected::inputs_directory, output, protocol::Options};
 
 /// Has a directory for each item, named by its position. Relative to the sandbox.
 const DIRECTORY: &str = ".tasks";
-
-enum Node {
-    Directory,
-    /// A link to the same path in the sandbox.
-    Link {
-        target_modified: SystemTime,
-    },
-}
-
-/// What each directory starts with. Parents sort before their entries.
-type Template = BTreeMap<PathBuf, Node>;
 
 pub(super) struct Directories {
     sandbox: PathBuf,
     pub(super) patterns: Patterns,
     has_inputs: bool,
     /// Read when the first item starts, because the uploads are complete by then.
-    template: OnceLock<Template>,
+    originals: OnceLock<Originals>,
 }
 
 impl Directories {
@@ -45,7 +35,7 @@ impl Directories {
             sandbox: sandbox.to_owned(),
             patterns: Patterns::new(&options.collect)?,
             has_inputs: !options.item_inputs.is_empty(),
-            template: OnceLock::new(),
+            originals: OnceLock::new(),
         })
     }
 
@@ -54,103 +44,76 @@ impl Directories {
     }
 
     /// Replaces the directory of an earlier attempt.
-    pub(super) fn create(&self, position: u32) -> io::Result<()> {
+    pub(super) fn create(&self, position: u32, runner: u16, copy: &mut Option<WorkingCopy>) -> io::Result<()> {
         let root = self.path(position);
-        self.fill(&root, position).map_err(|error| context(format!("cannot create {}", root.display()))(error))
+        let Err(error) = self.fill(&root, position, runner, copy) else { return Ok(()) };
+        *copy = None;
+        // The first error is the one to report.
+        let _ = paths::remove(&root);
+        Err(context(format!("cannot create {}", root.display()))(error))
     }
 
-    fn fill(&self, root: &Path, position: u32) -> io::Result<()> {
-        let template = self.template()?;
+    fn fill(&self, root: &Path, position: u32, runner: u16, copy: &mut Option<WorkingCopy>) -> io::Result<()> {
+        let originals = self.originals()?;
         if fs::create_dir(root).is_err() {
             paths::remove(root)?;
             fs::create_dir(root)?;
         }
-        if self.has_inputs
-            && let Err(error) = fs::rename(self.sandbox.join(inputs_directory(position)), root)
-            && error.kind() != ErrorKind::NotFound
-        {
-            return Err(error);
+        if copy.is_none() && !originals.is_empty() {
+            *copy = Some(WorkingCopy::new(originals, runner)?);
         }
-        for (path, node) in template {
-            let created = match node {
-                Node::Directory => fs::create_dir(root.join(path)),
-                Node::Link { .. } => link(&self.sandbox.join(path), &root.join(path)),
-            };
-            match created {
-                // An input takes precedence.
-                Err(error) if matches!(error.kind(), ErrorKind::AlreadyExists | ErrorKind::NotADirectory) => {}
-                created => created?,
+        if let Some(copy) = copy {
+            copy.move_into(originals, root)?;
+        }
+        let inputs = self.sandbox.join(inputs_directory(position));
+        if self.has_inputs && inputs.exists() {
+            merge(&inputs, root)?;
+        }
+        for path in self.patterns.leading_directories() {
+            if !path.ancestors().skip(1).any(|above| above.file_name().is_some() && !paths::is_dir(&root.join(above)))
+                && let Err(error) = fs::create_dir(root.join(path))
+                && error.kind() != io::ErrorKind::AlreadyExists
+            {
+                return Err(error);
             }
         }
         Ok(())
     }
 
-    fn template(&self) -> io::Result<&Template> {
-        if let Some(template) = self.template.get() {
-            return Ok(template);
+    fn originals(&self) -> io::Result<&Originals> {
+        if let Some(originals) = self.originals.get() {
+            return Ok(originals);
         }
-        let mut template = Template::new();
-        let mut pending = vec![(PathBuf::new(), self.patterns.at_root())];
-        while let Some((directory, remaining)) = pending.pop() {
-            for entry in fs::read_dir(self.sandbox.join(&directory))? {
-                let entry = entry?;
-                let path = directory.join(entry.file_name());
-                if is_executors_own(path.as_os_str()) {
-                    continue;
-                }
-                let remaining = remaining.enter(&entry.file_name());
-                let metadata = entry.metadata()?;
-                if metadata.is_dir() && remaining.can_match() {
-                    template.insert(path.clone(), Node::Directory);
-                    pending.push((path, remaining));
-                } else {
-                    template.insert(path, Node::Link { target_modified: metadata.modified()? });
-                }
-            }
-        }
-        for path in self.patterns.leading_directories() {
-            if !path.ancestors().any(|above| matches!(template.get(above), Some(Node::Link { .. }))) {
-                template.insert(path, Node::Directory);
-            }
-        }
-        Ok(self.template.get_or_init(|| template))
+        let originals = Originals::read(&self.sandbox)?;
+        Ok(self.originals.get_or_init(|| originals))
     }
 
-    /// Whether `path` below the item's directory `root` is one of the links that the item started with.
-    pub(super) fn is_upload(&self, root: &Path, path: &Path) -> bool {
-        fs::read_link(root.join(path)).is_ok_and(|target| target == self.sandbox.join(path))
-    }
-
-    /// Whether the target of such a link has changed since the link was created.
-    pub(super) fn is_overwritten(&self, root: &Path, path: &Path) -> bool {
-        let Some(Node::Link { target_modified }) = self.template.get().and_then(|template| template.get(path)) else {
-            return false;
-        };
-        let modified = |base: &Path| base.join(path).symlink_metadata().and_then(|metadata| metadata.modified()).ok();
-        let target = modified(&self.sandbox);
-        target != Some(*target_modified) && target >= modified(root)
-    }
-
-    pub(super) fn has_own_files(&self, root: &Path) -> bool {
-        let is_upload = |path: &Path| path.strip_prefix(root).is_ok_and(|path| self.is_upload(root, path));
-        files_below(root, |_| true).any(|entry| !is_upload(&entry.path()))
+    /// Leaves only what the item has created or changed in its directory.
+    pub(super) fn take_copy(&self, root: &Path, copy: &mut Option<WorkingCopy>) -> Result<(), Failure> {
+        let Some(mut taken) = copy.take() else { return Ok(()) };
+        let originals = self.originals()?;
+        taken.take_from(originals, root).map_err(cannot("separate the results from the inputs of", DIRECTORY))?;
+        *copy = Some(taken);
+        let Some(path) = originals.overwritten.get() else { return Ok(()) };
+        let message = format!(
+            "a task has changed {path:?}, which the tasks share because this agent has no disk space for more copies; \
+             write to a new file"
+        );
+        Err(Failure { cause: None, message })
     }
 }
 
-/// Where an input directory has the link's name, links the target's entries into it.
-fn link(target: &Path, path: &Path) -> io::Result<()> {
-    match symlink(target, path) {
-        Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-            if paths::is_dir(target) && paths::is_dir(path) {
-                for entry in fs::read_dir(target)? {
-                    let name = entry?.file_name();
-                    link(&target.join(&name), &path.join(&name))?;
-                }
-            }
-            Ok(())
-        }
-        linked => linked,
+/// Moves a file or a tree to `target`, where it takes precedence.
+fn merge(source: &Path, target: &Path) -> io::Result<()> {
+    if !paths::is_dir(source) || !paths::is_dir(target) {
+        paths::remove(target)?;
+        return fs::rename(source, target);
     }
+    for entry in fs::read_dir(source)? {
+        let name = entry?.file_name();
+        merge(&source.join(&name), &target.join(&name))?;
+    }
+    fs::remove_dir(source)
 }
 
 /// Whether an entry of the sandbox belongs to the executor. That includes rotated logs, such as `stdout.1`.

@@ -138,6 +138,12 @@ pub(super) fn written_by(leader: Pid) -> u64 {
     std::iter::once(&leader).chain(&below).filter_map(|process| written(process.id.pid)).sum()
 }
 
+/// How much may go to files that the job can do without: a quarter of the free space.
+pub(super) fn spare_bytes(sandbox: &Path) -> io::Result<u64> {
+    let disk = nix::sys::statvfs::statvfs(sandbox)?;
+    Ok(disk.blocks_available() * disk.fragment_size() / 4)
+}
+
 fn own_size(directory: Option<&Path>) -> u64 {
     directory.map_or(0, |directory| size(directory, |_| true, None))
 }

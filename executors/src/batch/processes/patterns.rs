@@ -30,6 +30,10 @@ impl Patterns {
         Remaining::new(self.0.iter().map(Vec::as_slice))
     }
 
+    pub(super) fn matches(&self, path: &Path) -> bool {
+        path.iter().fold(self.at_root(), |remaining, name| remaining.enter(name)).is_match()
+    }
+
     /// The directories that the patterns name before their first wildcard, such as `out` for `out/*.csv`.
     pub(super) fn leading_directories(&self) -> Vec<PathBuf> {
         let mut directories = Vec::new();
@@ -96,8 +100,7 @@ mod tests {
             let path = Path::new(&path);
             let expected = path.ancestors().any(|path| whole.matches_path_with(path, options));
             let patterns = Patterns::new(&[format!("./{pattern}/")]).unwrap();
-            let remaining = path.iter().fold(patterns.at_root(), |remaining, name| remaining.enter(name));
-            prop_assert_eq!(remaining.is_match(), expected);
+            prop_assert_eq!(patterns.matches(path), expected);
         }
     }
 }

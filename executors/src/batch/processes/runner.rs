@@ -30,6 +30,9 @@ use parking_lot::Mutex;
 use super::{
     Failure, Job, cannot,
     cgroup::Cgroup,
+    collector::Bundles,
+    copies::WorkingCopy,
+    directories::files_below,
     disk::{self, Meter},
     log::{Log, line_after},
     sys::{self, Child, Stack},
@@ -79,6 +82,7 @@ impl Runner {
             logs: [Log::create(&job, Stream::Stdout.path(number))?, Log::create(&job, Stream::Stderr.path(number))?],
             cgroup: Cgroup::renew(number, &job.request)?,
             is_cgroup_spent: false,
+            copy: None,
             job,
             control: control.clone(),
             stack: Stack::new(),
@@ -159,6 +163,7 @@ struct Worker {
     cgroup: Option<Cgroup>,
     /// No further item may start in `cgroup`.
     is_cgroup_spent: bool,
+    copy: Option<WorkingCopy>,
     stack: Stack,
     buffer: Vec<u8>,
 }
@@ -175,6 +180,11 @@ impl Worker {
             Ok(outcome) => outcome,
             Err(error) => self.not_started(&error),
         };
+        if let Some(directories) = &self.job.own_directories
+            && let Err(failure) = directories.take_copy(&directory, &mut self.copy)
+        {
+            self.fail(&mut outcome, failure);
+        }
         if let Err(failure) = self.collect(item, &directory, outcome.cause) {
             self.fail(&mut outcome, failure);
         }
@@ -211,22 +221,25 @@ impl Worker {
 
     fn collect(&mut self, item: &Item, directory: &Path, cause: Option<Cause>) -> Result<(), Failure> {
         let Some(collector) = &self.job.collector else { return Ok(()) };
-        let bundle = match &self.job.own_directories {
+        let bundles = match &self.job.own_directories {
             Some(directories) if !matches!(cause, Some(Cause::Executor | Cause::Disk)) => {
-                collector.collect(directories, directory, |line| self.logs[1].note(line))
+                collector.collect(&directories.patterns, directory, |line| self.logs[1].note(line))
             }
-            _ => Ok(0..0),
+            _ => Ok(Bundles::default()),
         };
         // Also after a failure, because the index may refer to the files of an earlier attempt.
-        collector.publish(item.position, bundle.as_ref().map_or(0..0, Clone::clone))?;
-        bundle.map(drop)
+        collector.publish(item.position, bundles.as_ref().cloned().unwrap_or_default())?;
+        bundles.map(drop)
     }
 
     /// Removes the item's own directory, unless the user may still need its files.
     fn clean_up(&mut self, directory: &Path, outcome: &Outcome) {
-        let Some(directories) = &self.job.own_directories else { return };
+        if self.job.own_directories.is_none() {
+            return;
+        }
         let is_collected = self.job.collector.is_some() && outcome.exit_code == 0;
-        let is_kept = !is_collected && outcome.cause != Some(Cause::Disk) && directories.has_own_files(directory);
+        let is_kept =
+            !is_collected && outcome.cause != Some(Cause::Disk) && files_below(directory, |_| true).next().is_some();
         if !is_kept && let Err(error) = paths::remove(directory) {
             self.logs[1].note(&error.to_string());
         }
@@ -238,7 +251,7 @@ impl Worker {
 
     fn execute(&mut self, item: &Item, directory: &Path) -> io::Result<Outcome> {
         if let Some(directories) = &self.job.own_directories {
-            directories.create(item.position)?;
+            directories.create(item.position, self.number, &mut self.copy)?;
         }
         self.renew_spent_cgroup()?;
         let job = self.job.clone();

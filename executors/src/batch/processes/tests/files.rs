@@ -81,8 +81,8 @@ fn skipped_matches_are_named() {
     sandbox.shell("touch -d 2020-01-01 upload stdout");
     let step = "echo a >a; ln -s a inside; ln -s ../../stdout outside; ln -s .. parent; mkfifo pipe; echo new >upload";
     assert_eq!(sandbox.run(0, step).0, 0);
-    assert_eq!(collected(&sandbox, 0), ["a=a", "inside=a"]);
-    for name in ["outside", "parent", "pipe", "upload"] {
+    assert_eq!(collected(&sandbox, 0), ["a=a", "inside=a", "upload=new"]);
+    for name in ["outside", "parent", "pipe"] {
         assert!(sandbox.output(0, Stream::Stderr).contains(&format!("not collecting {name:?}")), "{name}");
     }
     let outcome = sandbox.outcome(0, r"touch $(printf '\377')");
@@ -110,4 +110,40 @@ fn inputs_are_merged_with_uploads() {
     sandbox.shell(&format!("echo input >{inputs}/data/a"));
     assert_eq!(sandbox.run(3, "cat data/*"), (0, "input\nupload\n".into()));
     assert_eq!(sandbox.run(4, "cat data/*"), (0, "upload\nupload\n".into()));
+}
+
+#[test]
+fn each_item_sees_real_files_as_they_were_submitted() {
+    let mut sandbox = collecting(&["data/out/*"]);
+    sandbox.shell("mkdir -p data/out data/empty; echo old >data/out/r; echo a >data/a; echo b >data/b; echo t >top");
+    sandbox.shell("chmod 600 data/a; ln -s a data/link; touch -d 2020-01-01 data/a data/b");
+    let describe = r"find data top -printf '%p %y %m %l\n' -type f -printf '%p %T@\n' -exec cat {} + | LC_ALL=C sort";
+    let submitted = sandbox.shell(describe);
+    let changes = [
+        "echo new >data/out/r",
+        "true",
+        "rm -r data top",
+        "mv data other; ln -s other data",
+        "chmod 600 data/b; cp -p data/b data/a",
+        "chmod 500 data/out; mkdir data/new; echo more >>top",
+        "ln -sf b data/link; rmdir data/empty; touch data/empty",
+        "true",
+    ];
+    for (position, change) in (0..).zip(changes) {
+        assert_eq!(sandbox.run(position, &format!("{describe}; {change}")).0, 0, "{change}");
+        assert_eq!(sandbox.output(position, Stream::Stdout), submitted, "before {change}");
+    }
+    assert_eq!(collected(&sandbox, 0), ["data/out/r=new"]);
+    assert!(collected(&sandbox, 1).is_empty());
+    assert_eq!(sandbox.shell(describe), submitted);
+}
+
+#[test]
+fn unchanged_files_are_copied_once() {
+    let mut sandbox = collecting(&["data/*.out"]);
+    sandbox.shell("mkdir data; echo in >data/in");
+    let step = "stat -c '%i %z' data/in; touch data/1.out; sleep 0.02";
+    assert_eq!(sandbox.run(0, step), sandbox.run(1, step));
+    drop(sandbox.processes);
+    assert!(!sandbox.directory.path().join(copies::DIRECTORY).exists());
 }
