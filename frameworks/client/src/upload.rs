@@ -20,7 +20,7 @@ use mesos_protocol::{
 };
 use serde::de::DeserializeOwned;
 
-pub use self::local::LocalFile;
+pub use self::local::{LocalFile, Times};
 use crate::{
     failure::Failure,
     remote::{Remote, escaped},
@@ -65,8 +65,12 @@ pub async fn read(paths: Vec<PathBuf>) -> Result<Vec<LocalFile>, Failure> {
         if let Some(line) = &mut line {
             line.draw(&format!("reading {shown}"));
         }
-        let file = blocking::run(move || LocalFile::open(&path)).await;
+        let file = blocking::run(move || LocalFile::open(&path).and_then(|file| file.for_sending(file.upload.kind))).await;
         files.push(file.map_err(|error| Failure::new(format!("cannot upload {shown}: {error}")))?);
+    }
+    drop(line);
+    for warning in files.iter().filter_map(|file| file.warning.as_ref()) {
+        eprintln!("warning: {warning}");
     }
     Ok(files)
 }
