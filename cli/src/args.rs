@@ -526,8 +526,11 @@ fn parse(line: Vec<OsString>) -> Result<Cli, clap::Error> {
     if line.iter().any(|word| word == "-h") {
         definition = help::short(definition);
     }
-    let (matches, config) = config::load(definition, line)?;
+    let (matches, config) = config::load(definition, line.clone())?;
     let cli = Cli::from_arg_matches(&matches)?;
+    if let Some(warning) = crate::late_options::warning(&matches, &line) {
+        crate::output::complain(&warning, matches.get_flag("json"));
+    }
     Ok(Cli { config, watched: Some(matches).filter(watch::is_requested), ..cli })
 }
 

@@ -25,6 +25,7 @@ mod frameworks;
 mod help;
 mod http_flags;
 mod keyed;
+mod late_options;
 mod logging;
 mod node_flags;
 mod password;
@@ -89,6 +90,7 @@ fn daemon(name: &str) -> Option<&'static str> {
         "mesos-ps" => Some("ps"),
         "mesos-cat" => Some("cat"),
         "mesos-tail" => Some("tail"),
+        "sbatch" => Some("sbatch"),
         "mpiexec-mesos" => Some("mpi"),
         _ => frameworks::legacy_named(name).map(|framework| framework.name),
     }
