@@ -1,4 +1,4 @@
-//! `mesos batch` and `mesos mpi`.
+//! `mesos batch`, `mesos sbatch` and `mesos mpi`.
 
 mod batch;
 mod mpi;
@@ -19,6 +19,8 @@ subcommands!(Main {
     /// Submit and manage batch jobs: arrays, files of lines, and gangs.
     #[command(subcommand)]
     Batch(batch::BatchCommand) => batch::run,
+    /// Submit a Slurm script as a batch job, with the options and the behaviour of sbatch.
+    Sbatch(batch::sbatch::SbatchArgs) => batch::sbatch::run,
     /// Run an MPI program across agents, and show its output until it ends (mpiexec-mesos).
     #[command(after_help = mpi::flags::EXAMPLES)]
     Mpi(mpi::flags::MpiArgs) => mpi::run,

@@ -32,6 +32,8 @@ pub use self::{indexes::Indexes, views::*};
 
 /// Tasks of one job.
 pub const MAX_TASKS: u32 = 1_000_000;
+/// MiB of memory for one task.
+pub(crate) const MIN_MEM: f64 = 32.0;
 /// Members of one gang.
 pub const MAX_GANG: u32 = 1024;
 /// Bytes of one line of input.

@@ -265,3 +265,20 @@ fn stdin_and_the_warning_signal_reach_a_script() {
     command.stdin(fs::File::open(cluster.room.path("data")).unwrap());
     expect(&cluster.room.launch(command).wait(TIMEOUT), 0, &["add `--stdin -`"]);
 }
+
+#[test]
+fn uploads_are_copies_and_slips_lose_nothing() {
+    let cluster = Cluster::start(1);
+    let prepare = "mkdir -p project/out; echo old >project/out/r; ln -s ../key project/link; umask 77; touch key
+        touch -d @1000 project/key";
+    expect(&cluster.room.launch(cluster.room.command_at("sh", &["-ec", prepare])).wait(TIMEOUT), 0, &[]);
+    let script = "(stat -c '%F %a %Y' project/key; stat -c %a key) >project/out/r; echo trained >model";
+    let ended = cluster.submit("--wait --upload project --upload key --collect project/out/* --collect modle", script);
+    expect(&ended, 0, &["\"project/link\" leads out", "matches modle; `mesos batch get 1 --unmatched"]);
+    assert_eq!(cluster.read("project/out/r"), "regular empty file 600 1000\n600\n");
+    expect(&cluster.run("get 1 --unmatched --to rest"), 0, &["copied 1 file\n"]);
+    assert_eq!(cluster.read("rest/model"), "trained\n");
+
+    expect(&cluster.run("submit --name echo echo --env=A=secret -t 5 in"), 0, &["took --env, -t for itself"]);
+    assert_eq!(cluster.run("submit -- echo --name x").stderr, "");
+}

@@ -95,8 +95,8 @@ fn batch_job_is_found_by_its_name() {
     cluster.expect("batch submit --name=report --wait echo done", 0, &[]);
     cluster.expect("batch logs report", 0, &["done"]);
     cluster.expect("batch remove reprot", 1, &["no job is named reprot"]);
-    cluster.expect("batch submit --name=report true", 0, &[]);
-    cluster.expect("batch remove report", 1, &["several jobs match report"]);
+    cluster.expect("batch submit --name=report --wait true", 0, &[]);
+    cluster.expect("batch remove report", 0, &["removed job 2"]);
 }
 
 #[test]

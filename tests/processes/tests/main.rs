@@ -35,6 +35,7 @@ mod operator_api;
 mod own_actors;
 mod refusals;
 mod run;
+mod sbatch;
 mod security;
 mod services;
 mod start;

@@ -1,11 +1,12 @@
 //! `mesos batch`: submits and manages batch jobs.
 
 pub(crate) mod client;
+mod directives;
 pub(crate) mod flags;
 mod get;
 mod logs;
 mod progress;
-mod sbatch;
+pub(super) mod sbatch;
 mod script;
 mod slurm;
 pub(crate) mod submission;
@@ -15,7 +16,7 @@ mod views;
 mod wait;
 
 use clap::{Args, Subcommand};
-use mesos_client::{deploy::states::StateFilter, failure::Failure, output, remote::names};
+use mesos_client::{deploy::states::StateFilter, failure::Failure, output};
 use serde_json::json;
 
 pub(crate) use self::logs::print_logs;
@@ -84,7 +85,7 @@ pub(crate) enum BatchCommand {
 
 #[derive(Args, Debug)]
 pub(crate) struct JobArgs {
-    /// The job's number or name, as shown by `mesos batch list`.
+    /// The job's number or name, as shown by `mesos batch list`. The name of several jobs means the newest.
     job: String,
     /// Set by `resolve`.
     #[arg(skip)]
@@ -100,7 +101,7 @@ impl JobArgs {
             return Ok(());
         }
         let jobs = Client::with(&self.scheduler, async |client| client.jobs().await)?;
-        let id = names::choose("job", &self.job, &jobs)?.map(|job| job.id);
+        let id = jobs.iter().filter(|job| job.name == self.job).map(|job| job.id).max();
         if id.is_none()
             && let Some((job, index)) = flags::job_and_index(&self.job)
         {
@@ -108,16 +109,6 @@ impl JobArgs {
         }
         self.id = id.ok_or_else(|| Failure::new(format!("no job is named {}; `mesos batch list` shows them", self.job)))?;
         Ok(())
-    }
-}
-
-impl names::Named for JobView {
-    fn id(&self) -> String {
-        self.id.to_string()
-    }
-
-    fn has_name(&self, word: &str) -> bool {
-        self.name == word
     }
 }
 

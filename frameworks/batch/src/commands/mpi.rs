@@ -64,6 +64,7 @@ pub(super) fn has_submitted(job: &JobView) -> bool {
 /// Returns the exit status and its explanation, or an error if the program could not run.
 fn prepare_and_run(args: &MpiArgs, as_json: bool) -> Result<Failure, Failure> {
     let submission = gang::submission(args)?;
+    submission.print_warnings(as_json);
     let installation = Installation::find(args)?;
     signals::hold_back()?;
     let signals = Inbox::watch()?;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use mesos_driver::{access::SecretName, json::Error};
 use mesos_protocol::{labels::group, messages::task_nodes::NAME_VARIABLE, uploads};
 
-use super::{JobSpec, MAX_GANG, MAX_INPUT_BYTES, MAX_TASKS};
+use super::{JobSpec, MAX_GANG, MAX_INPUT_BYTES, MAX_TASKS, MIN_MEM};
 
 const MAX_COMMAND_BYTES: usize = 64 << 10;
 const MAX_FILES: usize = 100;
@@ -38,7 +38,7 @@ impl JobSpec {
         }
         require(self.fetch.iter().all(|uri| !uri.is_empty() && is_one_line(uri, 4096)), "/fetch", "expected URIs or paths")?;
         require((0.01..=1e6).contains(&self.cpus), "/cpus", "expected a number from 0.01 to 1,000,000")?;
-        require((32.0..=1e9).contains(&self.mem), "/mem", "expected MiB, from 32 to 1,000,000,000")?;
+        require((MIN_MEM..=1e9).contains(&self.mem), "/mem", "expected MiB, from 32 to 1,000,000,000")?;
         require((0.0..=1e12).contains(&self.disk), "/disk", "expected MiB, from 0 to 1,000,000,000,000")?;
         require(self.retries <= MAX_RETRIES, "/retries", "expected at most 100")?;
         let is_valid = self.time_limit.is_none_or(|seconds| (0.001..=1e9).contains(&seconds));

@@ -82,7 +82,7 @@ impl Client {
         let mut spec = JobSpec { token: Some(token), ..self.with_defaults(submission).await };
         let mut input = submission.input();
         if !spec.uploads.is_empty()
-            && let Err(failure) = self.store_uploads(&spec, submission).await
+            && let Err(failure) = self.store_uploads(&mut spec, submission).await
         {
             // A cluster may lack the upload store, and files went into the input before there was one.
             input.extend(submission.move_uploads_to_input(&mut spec).ok_or(failure)?);
@@ -102,11 +102,17 @@ impl Client {
         Ok(job)
     }
 
-    async fn store_uploads(&self, spec: &JobSpec, submission: &Submission) -> Result<(), Failure> {
+    async fn store_uploads(&self, spec: &mut JobSpec, submission: &Submission) -> Result<(), Failure> {
         // The scheduler chooses the role, and refuses a bad job before any file is sent.
         let preview: Preview = self.call(Request::post("/v1/jobs/plan", spec), "Nothing was submitted").await?;
         let rollout = preview.rollouts.first().ok_or_else(|| Failure::new("the scheduler names no role; upgrade it"))?;
-        upload::send(self.cluster(), &rollout.role, &submission.uploads).await?;
+        let mut files = Vec::new();
+        for (file, upload) in submission.uploads.iter().zip(&spec.uploads) {
+            let failed = |error| Failure::new(format!("cannot upload {}: {error}", upload.name));
+            files.push(file.for_sending(upload.kind).map_err(failed)?);
+        }
+        upload::send(self.cluster(), &rollout.role, &files).await?;
+        spec.uploads = files.into_iter().map(|file| file.upload).collect();
         Ok(())
     }
 

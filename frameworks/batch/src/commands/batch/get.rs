@@ -20,7 +20,7 @@ use mesos_client::{
     table::printable,
 };
 use mesos_executors::batch::{
-    collected::{Collision, Download, DownloadError, Part, Run, Source, Target},
+    collected::{Collision, Download, DownloadError, Part, Run, Source, Target, UNMATCHED_INDEX},
     inputs::ReadError,
 };
 use mesos_framework::sandbox;
@@ -64,11 +64,20 @@ pub(super) struct Destination {
     /// Also copy the files of failed tasks, which may be incomplete.
     #[arg(long)]
     failed: bool,
+    /// Copy the files that the tasks wrote and no pattern of --collect matches.
+    #[arg(long)]
+    unmatched: bool,
 }
 
 impl Destination {
+    fn flags(&self) -> String {
+        let failed = if self.failed { " --failed" } else { "" };
+        let unmatched = if self.unmatched { " --unmatched" } else { "" };
+        format!("--to {}{failed}{unmatched}", shell_words(&[self.to.to_string_lossy()]))
+    }
+
     pub(super) fn here() -> Destination {
-        Destination { indexes: None, to: ".".into(), failed: false }
+        Destination { indexes: None, to: ".".into(), failed: false, unmatched: false }
     }
 }
 
@@ -107,7 +116,7 @@ pub(super) struct Copied {
     /// The indexes of the tasks whose files could not be written.
     unwritten: Vec<u64>,
     #[serde(skip)]
-    directory: PathBuf,
+    flags: String,
     #[serde(skip)]
     warnings: Vec<String>,
     #[serde(skip)]
@@ -136,10 +145,10 @@ impl Copied {
         }
         let id = job.id;
         let count = self.missing.len() + self.unwritten.len();
-        let directory = shell_words(&[self.directory.to_string_lossy()]);
+        let flags = &self.flags;
         let causes = printable(&self.errors.join("; "));
         let mut why = format!(
-            "the files of {count} tasks were not copied: {causes}. To try again, run `mesos batch get {id} --to {directory}`"
+            "the files of {count} tasks were not copied: {causes}. To try again, run `mesos batch get {id} {flags}`"
         );
         if !self.missing.is_empty() {
             let ranges = self.missing.chunk_by(|one, next| one + 1 == *next).take(MAX_ADVISED).map(|range| match range {
@@ -173,8 +182,8 @@ fn rerun_advice(job: &JobView, indexes: &str) -> String {
 pub(super) struct Collector<'a> {
     client: &'a Client,
     job: JobId,
-    patterns: Vec<String>,
     with_failed: bool,
+    unmatched: bool,
     target: Target,
     /// By position.
     is_wanted: Vec<bool>,
@@ -192,7 +201,10 @@ impl<'a> Collector<'a> {
     pub(super) fn new(client: &'a Client, job: &JobView, destination: &Destination) -> Result<Collector<'a>, Failure> {
         let id = job.id;
         let Some(spec) = job.spec.as_ref().filter(|spec| !spec.collect.is_empty()) else {
-            return Err(Failure::new(format!("job {id} collects no files; submit it with --collect GLOB")));
+            return Err(Failure::new(format!(
+                "job {id} collects no files, because it has no --collect; to read a file in its sandbox, find one of its slots \
+                 with `mesos tasks --all`, and run `mesos cat --task ID --file PATH`"
+            )));
         };
         let mut is_wanted = vec![destination.indexes.is_none(); spec.total() as usize];
         if let Some(indexes) = &destination.indexes {
@@ -205,19 +217,20 @@ impl<'a> Collector<'a> {
         }
         let failed = |error| Failure::new(format!("cannot copy into {}: {error}", destination.to.display()));
         let mut target = Target::open(&destination.to).map_err(failed)?;
-        target.expect(id, &spec.collect).map_err(failed)?;
+        let accepted = if destination.unmatched { &["*".to_owned()] } else { &spec.collect[..] };
+        target.expect(id, accepted).map_err(failed)?;
         Ok(Collector {
             client,
             job: id,
-            patterns: spec.collect.clone(),
             with_failed: destination.failed,
+            unmatched: destination.unmatched,
             target,
             is_wanted,
             first_wanted: 0,
             copied_tasks: 0,
             timeout: Duration::ZERO,
             unreadable: LookupMap::new(),
-            result: Copied { directory: destination.to.clone(), ..Copied::default() },
+            result: Copied { flags: destination.flags(), ..Copied::default() },
         })
     }
 
@@ -243,7 +256,13 @@ impl<'a> Collector<'a> {
     async fn copy_runs(&mut self, executor: u32, sandbox: Option<&Sandbox>, runs: Vec<Run>) {
         let clock = self.client.node().clock();
         let address = Cell::new(sandbox.and_then(|sandbox| sandbox.agent.as_ref()?.parse().ok()));
-        let mut download = Download::new(AgentFiles { client: self.client, sandbox, address, timeout: self.timeout });
+        let mut download = Download::new(AgentFiles {
+            client: self.client,
+            sandbox,
+            address,
+            timeout: self.timeout,
+            unmatched: self.unmatched,
+        });
         for (position, index) in runs.into_iter().flat_map(Run::tasks) {
             let Some(is_wanted @ true) = self.is_wanted.get_mut(position as usize) else { continue };
             if self.unreadable.get(&executor).is_some_and(|since| clock.now() < *since + UNREADABLE_PAUSE) {
@@ -295,8 +314,13 @@ impl<'a> Collector<'a> {
                 .warnings
                 .push(format!("{} files were renamed in all; put $MESOS_ARRAY_INDEX into the names", result.renamed));
         }
-        if self.copied_tasks > 0 && result.copied + result.unchanged == 0 {
-            result.warnings.push(format!("no task wrote a file that matches {}", self.patterns.join(" or ")));
+        if self.copied_tasks > 0 && !self.unmatched {
+            for pattern in self.target.unused_patterns().take(MAX_MESSAGES) {
+                result.warnings.push(format!(
+                    "no task wrote a file that matches {pattern}; `mesos batch get {} --unmatched --to DIR` copies their other files",
+                    self.job
+                ));
+            }
         }
         Ok(result)
     }
@@ -308,24 +332,29 @@ struct AgentFiles<'a> {
     sandbox: Option<&'a Sandbox>,
     address: Cell<Option<SocketAddr>>,
     timeout: Duration,
+    unmatched: bool,
 }
 
 impl Source for AgentFiles<'_> {
     async fn read(&self, part: Part, offset: u64, length: u64) -> Result<Vec<u8>, String> {
         let found = self.sandbox.ok_or("the scheduler no longer knows their sandbox")?;
+        let path = match part {
+            Part::Index if self.unmatched => {
+                format!("{}/{UNMATCHED_INDEX}", sandbox::directory(&found.framework_id, &found.executor_id))
+            }
+            _ => found.path_of(part),
+        };
         let node = self.client.node();
         let deadline = node.clock().now() + self.timeout;
         loop {
             let tried = self.address.get();
             let why = match tried {
                 None => "the agent is gone".to_owned(),
-                Some(agent) => {
-                    match sandbox::read(node, agent, &found.path_of(part), offset, length).await.map_err(read_error) {
-                        Ok(bytes) => return Ok(bytes),
-                        Err(ReadError::Failed(why)) => return Err(format!("{}: {why}", found.host)),
-                        Err(ReadError::Unavailable(why)) => why,
-                    }
-                }
+                Some(agent) => match sandbox::read(node, agent, &path, offset, length).await.map_err(read_error) {
+                    Ok(bytes) => return Ok(bytes),
+                    Err(ReadError::Failed(why)) => return Err(format!("{}: {why}", found.host)),
+                    Err(ReadError::Unavailable(why)) => why,
+                },
             };
             // The agent may have restarted at another address.
             if let Ok(Some((address, _))) = self.client.find_agent(found).await {

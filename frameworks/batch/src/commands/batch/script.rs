@@ -1,7 +1,7 @@
 //! Finds the local script or program that a command runs, and uploads it.
 
 use std::{
-    fs::{self, File},
+    fs::File,
     io::{self, Read},
     os::unix::fs::PermissionsExt,
     path::{Component, Path, PathBuf},
@@ -9,10 +9,10 @@ use std::{
 
 use mesos_protocol::uploads::Kind;
 
-use super::{flags::shell_words, sbatch::Directives, slurm, submission::Submission};
+use super::{directives::Directives, flags::shell_words, slurm, submission::Submission};
 
 /// Only this much of a file is read as a script.
-const MAX_SCRIPT_BYTES: usize = 1 << 20;
+pub(super) const MAX_SCRIPT_BYTES: usize = 1 << 20;
 const INTERPRETERS: [&str; 9] = ["sh", "bash", "zsh", "python", "perl", "ruby", "node", "julia", "Rscript"];
 
 /// A command that names a file of this machine as its program, or as the first argument of an interpreter.
@@ -83,11 +83,7 @@ impl Script {
 
     /// Empty for a binary program.
     fn text(&self) -> String {
-        if self.is_binary() {
-            return String::new();
-        }
-        let line_end = if self.head.contains(&b'\n') { "\r\n" } else { "\r" };
-        String::from_utf8_lossy(&self.head).trim_start_matches('\u{feff}').replace(line_end, "\n")
+        if self.is_binary() { String::new() } else { text_of(&self.head) }
     }
 
     fn has_shebang(&self) -> bool {
@@ -107,7 +103,7 @@ impl Script {
             }
         }
         if text.lines().any(|line| line.trim_start().starts_with("srun ")) {
-            warnings.push("there is no srun; remove that word, or use `mesos mpi`".to_owned());
+            warnings.push("there is no srun; remove that word, or use `mesos sbatch` or `mesos mpi`".to_owned());
         }
         let shown = self.path.to_string_lossy();
         submission.warnings.extend(warnings.into_iter().map(|warning| format!("{shown}: {warning}")));
@@ -158,7 +154,7 @@ impl Script {
         let is_executable = self.path.metadata().is_ok_and(|found| found.permissions().mode() & 0o111 != 0);
         let may_run_in_place = (is_shared || self.path.is_absolute())
             && (is_executable || self.interpreter.is_some())
-            && self.converted().is_none();
+            && converted(&self.head).is_none();
         let has_namesake = submission.spec.uploads.iter().any(|upload| upload.name == name);
         let is_installed = self.path.is_absolute() && (has_namesake || !self.is_users_own());
         if may_run_in_place && (is_installed || (is_shared && self.is_binary())) {
@@ -189,25 +185,25 @@ impl Script {
         directories.iter().flatten().any(|directory| directory.parent().is_some() && self.path.starts_with(directory))
     }
 
-    /// The script without the byte-order mark and line ends of Windows, if the kernel would fail on its first line.
-    fn converted(&self) -> Option<String> {
-        let original = str::from_utf8(&self.head).ok().filter(|text| text.len() < MAX_SCRIPT_BYTES)?;
-        let first_line = original.split('\n').next()?;
-        (first_line.starts_with('\u{feff}') || first_line.contains('\r')).then(|| self.text())
-    }
-
     fn add_copy(&self, submission: &mut Submission) -> io::Result<()> {
-        let uploaded = match self.converted() {
-            Some(text) => {
-                let directory = tempfile::tempdir()?;
-                let path = directory.path().join(self.name());
-                fs::write(&path, text)?;
-                submission.upload(&path)
-            }
-            None => submission.upload(&self.path),
-        };
-        uploaded.map_err(io::Error::other)
+        match converted(&self.head) {
+            Some(text) => submission.upload_bytes(&self.name(), text.as_bytes(), 0o644),
+            None => submission.upload(&self.path).map_err(io::Error::other),
+        }
     }
+}
+
+/// A script without the byte-order mark and line ends of Windows.
+pub(super) fn text_of(script: &[u8]) -> String {
+    let line_end = if script.contains(&b'\n') { "\r\n" } else { "\r" };
+    String::from_utf8_lossy(script).trim_start_matches('\u{feff}').replace(line_end, "\n")
+}
+
+/// That text, if the kernel would fail on the script's first line.
+pub(super) fn converted(script: &[u8]) -> Option<String> {
+    let original = str::from_utf8(script).ok().filter(|text| text.len() < MAX_SCRIPT_BYTES)?;
+    let first_line = original.split('\n').next()?;
+    (first_line.starts_with('\u{feff}') || first_line.contains('\r')).then(|| text_of(script))
 }
 
 fn may_be_supplied(submission: &Submission) -> bool {

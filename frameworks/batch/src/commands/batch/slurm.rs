@@ -13,10 +13,19 @@ use crate::model::{JobSpec, WarningSignal};
 
 /// Any of our flags can come from a variable with one of these prefixes, including keys, tokens and passwords.
 const CREDENTIAL_PREFIXES: [&str; 6] = ["MESOS_", "MESOSPHERE_", "LIBPROCESS_", "MARATHON_", "CHRONOS_", "DCOS_"];
-/// Variables that describe the submitter's session, and are wrong on an agent.
-const SESSION_VARIABLES: &str = "_ HOME USER LOGNAME PWD OLDPWD SHLVL HOSTNAME TMPDIR DISPLAY CUDA_VISIBLE_DEVICES RANK \
-    WORLD_SIZE LOCAL_RANK LOCAL_WORLD_SIZE MASTER_ADDR MASTER_PORT";
-const SESSION_PREFIXES: [&str; 4] = ["SLURM_", "SSH_", "XDG_", "DBUS_"];
+/// Variables that a task gets from its shell or its agent.
+const TASK_VARIABLES: &str = "_ PWD OLDPWD SHLVL HOSTNAME CUDA_VISIBLE_DEVICES";
+/// Variables that describe the submitter's session, and may be wrong on an agent.
+const SESSION_VARIABLES: &str =
+    "HOME USER LOGNAME TMPDIR DISPLAY RANK WORLD_SIZE LOCAL_RANK LOCAL_WORLD_SIZE MASTER_ADDR MASTER_PORT";
+const SESSION_PREFIXES: [&str; 3] = ["SSH_", "XDG_", "DBUS_"];
+
+/// Whether `ALL` includes the variables of the session, as it does in Slurm.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Session {
+    Kept,
+    Dropped,
+}
 
 /// Reads a duration with a unit, or `M`, `M:S`, `H:M:S`, `D-H`, `D-H:M` or `D-H:M:S`.
 pub(super) fn parse_time_limit(text: &str) -> Result<Duration, String> {
@@ -68,13 +77,17 @@ pub(super) fn add_dependencies(spec: &mut JobSpec, text: &str) -> Result<(), Str
 
 /// Reads `ALL`, `NONE`, `NAME` and `NAME=VALUE`, separated by commas. Variables that the job has already stay.
 pub(super) fn export(spec: &mut JobSpec, text: &str) -> Result<(), String> {
-    let own = std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-    for (name, value) in select_variables(text, &own.collect_map())? {
+    for (name, value) in exported(text, Session::Dropped)? {
         if !spec.secrets.contains_key(&name) {
             spec.env.entry(name).or_insert(value);
         }
     }
     Ok(())
+}
+
+pub(super) fn exported(text: &str, session: Session) -> Result<BTreeMap<String, String>, String> {
+    let own = std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+    select_variables(text, &own.collect_map(), session)
 }
 
 /// Sets the counts of tasks and nodes that a script uses. Returns the variables of Slurm that it uses in vain.
@@ -98,13 +111,17 @@ pub(super) fn provide_variables(spec: &mut JobSpec, script: &str) -> BTreeSet<St
     unset
 }
 
-fn select_variables(text: &str, own: &BTreeMap<String, String>) -> Result<BTreeMap<String, String>, String> {
+fn select_variables(
+    text: &str,
+    own: &BTreeMap<String, String>,
+    session: Session,
+) -> Result<BTreeMap<String, String>, String> {
     let mut selected = BTreeMap::new();
     for word in text.split(',') {
         if let Some((name, value)) = word.split_once('=') {
             selected.insert(name.to_owned(), value.to_owned());
         } else if word.eq_ignore_ascii_case("ALL") {
-            for (name, value) in own.iter().filter(|(name, _)| !may_be_credential(name) && !is_of_session(name)) {
+            for (name, value) in own.iter().filter(|(name, _)| is_among_all(name, session)) {
                 selected.entry(name.clone()).or_insert_with(|| value.clone());
             }
         } else if may_be_credential(word) {
@@ -121,6 +138,12 @@ fn may_be_credential(name: &str) -> bool {
     CREDENTIAL_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
 }
 
+fn is_among_all(name: &str, session: Session) -> bool {
+    let is_of_task =
+        TASK_VARIABLES.split(' ').any(|known| known == name) || name.starts_with("SLURM_") || name.starts_with("SLURMD_");
+    !may_be_credential(name) && !is_of_task && (session == Session::Kept || !is_of_session(name))
+}
+
 fn is_of_session(name: &str) -> bool {
     SESSION_VARIABLES.split_whitespace().any(|known| known == name)
         || SESSION_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
@@ -135,9 +158,12 @@ mod tests {
     #[test]
     fn credentials_are_never_exported() {
         let own = ["A", "B", "HOME", "MESOS_TOKEN", "LIBPROCESS_KEY"].map(|name| (name.to_owned(), "1".to_owned())).into();
-        assert_eq!(serde_json::json!(select_variables("B=2,ALL", &own).unwrap()).to_string(), r#"{"A":"1","B":"2"}"#);
-        assert!(select_variables("MESOS_TOKEN", &own).unwrap_err().contains("never exported"));
-        assert!(select_variables("C", &own).unwrap_err().contains("is not set"));
+        assert_eq!(
+            serde_json::json!(select_variables("B=2,ALL", &own, Session::Dropped).unwrap()).to_string(),
+            r#"{"A":"1","B":"2"}"#
+        );
+        assert!(select_variables("MESOS_TOKEN", &own, Session::Dropped).unwrap_err().contains("never exported"));
+        assert!(select_variables("C", &own, Session::Dropped).unwrap_err().contains("is not set"));
     }
 
     #[test]

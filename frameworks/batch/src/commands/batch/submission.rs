@@ -2,11 +2,17 @@
 
 use std::{
     fs::File,
-    io::{self, Read},
+    io::{self, Read, Write},
+    os::unix::fs::OpenOptionsExt,
     path::Path,
 };
 
-use mesos_client::{failure::Failure, upload::LocalFile};
+use mesos_client::{
+    failure::Failure,
+    output::complain,
+    table::printable,
+    upload::{LocalFile, Times},
+};
 use mesos_daemon::config::values::decode_verbatim;
 use mesos_driver::json;
 use mesos_protocol::uploads::Kind;
@@ -79,13 +85,28 @@ impl Submission {
     pub(crate) fn upload(&mut self, path: &Path) -> Result<(), String> {
         let metadata = path.metadata().map_err(|error| error.to_string())?;
         if metadata.is_file() || metadata.is_dir() {
-            let file = LocalFile::open(path).map_err(|error| error.to_string())?;
+            let file = LocalFile::open_with(path, Times::Kept).map_err(|error| error.to_string())?;
+            self.warnings.extend(file.warning.clone());
             self.spec.uploads.push(file.upload.clone());
             self.uploads.push(file);
             return Ok(());
         }
         let name = path.file_name().and_then(|name| name.to_str()).ok_or("its name is not UTF-8; rename the file")?;
         self.add_stream(name, File::open(path).map_err(|error| error.to_string())?)
+    }
+
+    /// Uploads a file that exists only in memory.
+    pub(super) fn upload_bytes(&mut self, name: &str, contents: &[u8], mode: u32) -> io::Result<()> {
+        let directory = tempfile::tempdir()?;
+        let path = directory.path().join(name);
+        File::options().write(true).create_new(true).mode(mode).open(&path)?.write_all(contents)?;
+        self.upload(&path).map_err(io::Error::other)
+    }
+
+    pub(crate) fn print_warnings(&self, as_json: bool) {
+        for warning in &self.warnings {
+            complain(&format!("warning: {}", printable(warning)), as_json);
+        }
     }
 
     /// Adds a file that can be read only once, as the upload store would need it twice.

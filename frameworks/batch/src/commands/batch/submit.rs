@@ -9,7 +9,6 @@ use mesos_client::{
     failure::Failure,
     output::{self, complain},
     rest::read_text,
-    table::printable,
 };
 use serde_json::json;
 
@@ -38,9 +37,7 @@ pub(super) fn run(args: &SubmitArgs, as_json: bool) -> Result<(), Failure> {
         return Err(Failure::new(format!("{file} is not a command; run `mesos {} deploy {file}`", kind.command())));
     }
     let submission = args.submission()?;
-    for warning in &submission.warnings {
-        complain(&format!("warning: {}", printable(warning)), as_json);
-    }
+    submission.print_warnings(as_json);
     if !args.reads_stdin() && stdin_has_data() {
         complain("warning: the tasks do not get this command's stdin; add `--stdin -` if they should", as_json);
     }

@@ -1,0 +1,102 @@
+//! Checks a job against the agents, so that one which could never run is refused at once.
+
+use std::{fs, io, os::unix::fs::MetadataExt, path::Path};
+
+use mesos_client::remote::replies::Agent;
+use mesos_detector::local_ip_towards;
+use mesos_protocol::{resources::Name, values::Scalar};
+
+use super::job::SlurmJob;
+use crate::{commands::batch::directives, model::MIN_MEM};
+
+/// The magic numbers of ext4, XFS, Btrfs, ZFS, F2FS, tmpfs and overlayfs.
+const LOCAL_FILE_SYSTEMS: [&str; 7] = ["ef53", "58465342", "9123683e", "2fc12fc1", "f2f52010", "1021994", "794c7630"];
+/// In MiB, for a cluster that has no agents yet.
+const DEFAULT_MEM_PER_CPU: f64 = 1024.0;
+
+pub(super) struct Host {
+    pub(super) name: String,
+    pub(super) is_this_host: bool,
+    pub(super) cpus: f64,
+    pub(super) mem: f64,
+    pub(super) gpus: f64,
+}
+
+impl Host {
+    pub(super) fn of(agent: &Agent) -> Host {
+        let total = agent.total();
+        let amount = |name: &Name| total.scalar(name).map_or(0.0, Scalar::as_f64);
+        let has_own_address =
+            agent.address.is_some_and(|address| address.ip().is_loopback() || local_ip_towards(address) == address.ip());
+        Host {
+            name: agent.hostname.clone(),
+            is_this_host: has_own_address || agent.hostname == kernel_value("hostname"),
+            cpus: amount(&Name::CPUS),
+            mem: amount(&Name::MEM),
+            gpus: amount(&Name::GPUS),
+        }
+    }
+
+    fn is_among(&self, list: &str) -> bool {
+        list.split(',').any(|name| self.name == name || self.name.starts_with(&format!("{name}.")))
+    }
+}
+
+pub(super) fn kernel_value(name: &str) -> String {
+    fs::read_to_string(format!("/proc/sys/kernel/{name}")).unwrap_or_default().trim().to_owned()
+}
+
+fn file_system(directory: &Path) -> io::Result<String> {
+    Ok(format!("{:x}", rustix::fs::statfs(directory)?.f_type))
+}
+
+/// What `job.sh` needs to tell the directory from another of the same name.
+pub(super) fn identity(directory: &Path) -> io::Result<String> {
+    let found = directory.join(".").metadata()?;
+    let boot = kernel_value("random/boot_id");
+    Ok(format!("{} {} {} {boot} {}", file_system(directory)?, found.dev(), found.ino(), LOCAL_FILE_SYSTEMS.join(" ")))
+}
+
+fn is_only_here(directory: &Path) -> bool {
+    let is_nfs_server = Path::new("/proc/fs/nfsd/exports").exists();
+    !is_nfs_server && file_system(directory).is_ok_and(|kind| LOCAL_FILE_SYSTEMS.contains(&kind.as_str()))
+}
+
+/// Also sets the memory of a job that names none. Without agents, the job waits for some.
+pub(super) fn fit(job: &mut SlurmJob, mut hosts: Vec<Host>, is_shared: bool) -> Result<(), String> {
+    let spec = &mut job.submission.spec;
+    if hosts.is_empty() {
+        if spec.mem == 0.0 {
+            spec.mem = DEFAULT_MEM_PER_CPU * spec.cpus;
+        }
+        return Ok(());
+    }
+    hosts.retain(|host| job.options.get("nodelist").is_none_or(|list| host.is_among(list)));
+    hosts.retain(|host| job.options.get("exclude").is_none_or(|list| !host.is_among(list)));
+    if hosts.is_empty() {
+        return Err("--nodelist or --exclude leaves no agent; list names from `mesos agents`, without ranges".to_owned());
+    }
+    if !is_shared && is_only_here(&job.directory) && hosts.iter().any(|host| !host.is_this_host) {
+        let cause = format!("{} is on a disk of this host", job.directory.display());
+        hosts.retain(|host| host.is_this_host);
+        if hosts.is_empty() {
+            return Err(format!("{cause}, which the agents do not share (if they do, add --shared-dir); {}", job.advice));
+        }
+        directives::apply_hosts(spec, "LIKE", &Vec::from_iter(hosts.iter().map(|host| host.name.as_str())).join(","))?;
+        job.submission.warnings.push(format!("{cause}, so the job runs only here"));
+    }
+    hosts.retain(|host| host.cpus >= spec.cpus && host.mem >= spec.mem && host.gpus >= f64::from(spec.gpus));
+    // In Slurm, --mem=0 asks for all memory of the host.
+    let share = |host: &Host| if job.options.has("mem") { host.mem } else { (host.mem / host.cpus * spec.cpus).floor() };
+    let Some(default) = hosts.iter().map(share).min_by(f64::total_cmp) else {
+        return Err(format!(
+            "no agent is large enough for cpus:{} mem:{} gpus:{}, and all tasks run on one host; `mesos agents` shows their sizes",
+            spec.cpus, spec.mem, spec.gpus
+        ));
+    };
+    if spec.mem == 0.0 {
+        spec.mem = default;
+    }
+    spec.mem = spec.mem.max(MIN_MEM);
+    Ok(())
+}

@@ -1,0 +1,284 @@
+//! Turns a script and its options into a batch job.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+use super::{
+    SbatchArgs, hosts,
+    options::{self, Options, Support},
+};
+use crate::{
+    commands::batch::{
+        directives::{self, Directives},
+        flags::shell_words,
+        script,
+        slurm::{self, Session},
+        submission::Submission,
+    },
+    model::JobSpec,
+};
+
+const SANDBOX_FILES: [(&str, &str); 4] = [
+    ("job.sh", include_str!("job.sh")),
+    ("redirect.sh", include_str!("redirect.sh")),
+    ("srun.sh", include_str!("srun.sh")),
+    ("scontrol.sh", include_str!("scontrol.sh")),
+];
+
+/// Commands that a job does not have, each with what replaces it.
+const MISSING_COMMANDS: [(&str, &str); 7] = [
+    ("sbatch salloc", "`mesos sbatch`"),
+    ("scancel", "`mesos batch cancel`"),
+    ("squeue", "`mesos batch list`"),
+    ("sinfo", "`mesos agents`"),
+    ("sacct sstat seff", "`mesos batch show`"),
+    ("sbcast sgather", "cp"),
+    ("scontrol", "`mesos batch`; only `scontrol show job` and `scontrol show hostnames` work"),
+];
+
+pub(super) struct SlurmJob {
+    /// Its memory is 0 if that depends on the agents.
+    pub(super) submission: Submission,
+    pub(super) options: Options,
+    pub(super) directory: PathBuf,
+    /// What to do if the agents lack the directory.
+    pub(super) advice: String,
+}
+
+impl SlurmJob {
+    pub(super) fn new(args: &SbatchArgs, script: Vec<u8>) -> Result<SlurmJob, String> {
+        let text = script::text_of(&script);
+        if !text.starts_with("#!") {
+            return Err("the script must start with #! and its interpreter, as in #!/bin/bash".to_owned());
+        }
+        check_commands(&text)?;
+        let directives = Directives::parse(&text)?;
+        let options = merge(&directives, &args.options)?;
+        let (name, arguments) = match args.script.split_first() {
+            Some((path, arguments)) => (path.rsplit('/').next().unwrap_or(path), arguments),
+            None => (if options.has("wrap") { "wrap" } else { "sbatch" }, &[][..]),
+        };
+        let mut submission = Submission::new(JobSpec {
+            name: name[..name.floor_char_boundary(100)].to_owned(),
+            command: format!("exec bash job.sh {}", shell_words(arguments)),
+            mem: 0.0,
+            role: args.role.clone(),
+            user: args.user.clone(),
+            slurm_variables: true,
+            ..JobSpec::default()
+        });
+        submission.warnings.extend(directives.late_warning());
+        let directory =
+            std::path::absolute(options.get("chdir").unwrap_or(".")).map_err(|error| format!("--chdir: {error}"))?;
+        let advice = advice(args, &directory);
+        let mut job = SlurmJob { submission, options, directory, advice };
+        job.apply_options()?;
+        job.apply_sizes()?;
+        job.add_settings(args.script.first())
+            .map_err(|error| format!("cannot run in {}: {error}", job.directory.display()))?;
+        job.add_files(&script::converted(&script).map_or(script, String::into_bytes))?;
+        Ok(job)
+    }
+
+    fn apply_options(&mut self) -> Result<(), String> {
+        let spec = &mut self.submission.spec;
+        let mut ignored = Vec::new();
+        for known in options::all() {
+            let Some(value) = self.options.get(known.name) else { continue };
+            if !apply(spec, &known, value).map_err(|why| format!("--{}: {why}", known.name))? {
+                ignored.push(format!("--{}", known.name));
+            }
+        }
+        if spec.time_limit.is_none() && spec.signal.take().is_some() {
+            ignored.push("--signal (there is no --time)".to_owned());
+        }
+        if !ignored.is_empty() {
+            self.submission.warnings.push(format!("these options do not apply, or only in part: {}", ignored.join(", ")));
+        }
+        Ok(())
+    }
+
+    fn apply_sizes(&mut self) -> Result<(), String> {
+        let options = &self.options;
+        let spec = &mut self.submission.spec;
+        let per_node = options.count("ntasks-per-node")?;
+        let given_tasks = options.count("ntasks")?.or(per_node);
+        let tasks = given_tasks.unwrap_or(1);
+        if options.get("nodes").is_some_and(|nodes| nodes.split('-').next() != Some("1"))
+            || per_node.unwrap_or(tasks) < tasks
+        {
+            return Err("a job runs on one host; use --nodes=1 with all tasks on that node, or else `mesos mpi` or \
+                        `mesos batch submit --gang`"
+                .to_owned());
+        }
+        if options.has("gpus-per-task") && !options.has("gres") {
+            spec.gpus = spec.gpus.saturating_mul(tasks);
+        }
+        let for_tasks = tasks * options.count("cpus-per-task")?.unwrap_or(1);
+        let for_gpus = spec.gpus.saturating_mul(options.count("cpus-per-gpu")?.unwrap_or(0));
+        let cpus = for_tasks.max(for_gpus).max(options.count("mincpus")?.unwrap_or(0));
+        spec.cpus = cpus.into();
+
+        let mut variables = vec![("TASKS_PER_NODE", tasks), ("JOB_CPUS_PER_NODE", cpus)];
+        if given_tasks.is_some() {
+            variables.extend([("NTASKS", tasks), ("NPROCS", tasks)]);
+        }
+        if spec.gpus > 0 {
+            variables.push(("GPUS_ON_NODE", spec.gpus));
+        }
+        for (name, variable, factor) in
+            [("mem", "MEM_PER_NODE", 1), ("mem-per-cpu", "MEM_PER_CPU", cpus), ("mem-per-gpu", "MEM_PER_GPU", spec.gpus)]
+        {
+            let Some(value) = options.get(name) else { continue };
+            let size = directives::megabytes(value).map_err(|why| format!("--{name}: {why}"))?;
+            if spec.mem > 0.0 {
+                return Err("--mem, --mem-per-cpu and --mem-per-gpu exclude each other; keep one".to_owned());
+            }
+            spec.mem = size * f64::from(factor);
+            if size > 0.0 {
+                variables.push((variable, size as u32));
+            }
+        }
+        spec.env.extend(variables.into_iter().map(|(name, value)| (format!("SLURM_{name}"), value.to_string())));
+        Ok(())
+    }
+
+    /// `job.sh` reads the variables that start with `MESOS_SBATCH_`.
+    fn add_settings(&mut self, script: Option<&String>) -> io::Result<()> {
+        let variables = &mut self.submission.spec.env;
+        for (&name, value) in &self.options.0 {
+            let prefix = match name {
+                "output" | "error" | "input" | "open-mode" | "signal" | "cpus-per-task" => "MESOS_SBATCH",
+                "ntasks-per-node" | "cpus-per-gpu" | "gpus" | "gpus-per-node" | "gpus-per-task" => "SLURM",
+                "account" | "partition" | "qos" | "dependency" => "SLURM_JOB",
+                _ => continue,
+            };
+            variables.insert(format!("{prefix}_{}", name.to_uppercase().replace('-', "_")), value.clone());
+        }
+        let exports_all =
+            self.options.get("export").is_none_or(|list| list.split(',').any(|word| word.eq_ignore_ascii_case("ALL")));
+        let status = std::fs::read_to_string("/proc/self/status")?;
+        let umask = status.lines().find_map(|line| line.strip_prefix("Umask:")).unwrap_or("022");
+        for (name, value) in [
+            ("DIRECTORY", self.directory.display().to_string()),
+            ("IDENTITY", hosts::identity(&self.directory)?),
+            ("ADVICE", self.advice.clone()),
+            ("SUBMIT_DIR", std::env::current_dir()?.display().to_string()),
+            ("SCRIPT", script.map(std::path::absolute).transpose()?.unwrap_or_default().display().to_string()),
+            ("UMASK", umask.trim().to_owned()),
+            ("LOGIN", (!exports_all || self.options.has("get-user-env")).to_string()),
+        ] {
+            variables.insert(format!("MESOS_SBATCH_{name}"), value);
+        }
+        variables.insert("SLURM_SUBMIT_HOST".to_owned(), hosts::kernel_value("hostname"));
+        Ok(())
+    }
+
+    /// The environment is a file, because `sh -c` would drop the exported functions.
+    fn add_files(&mut self, script: &[u8]) -> Result<(), String> {
+        let exported = slurm::exported(self.options.get("export").unwrap_or("ALL"), Session::Kept);
+        let mut environment = String::new();
+        for (name, value) in exported.map_err(|why| format!("--export: {why}"))? {
+            environment += &format!("{name}={value}\0");
+        }
+        let mut files = vec![("slurm_script", script, 0o700), ("environment", environment.as_bytes(), 0o600)];
+        files.extend(SANDBOX_FILES.map(|(name, text)| (name, text.as_bytes(), 0o755)));
+        for (name, contents, mode) in files {
+            self.submission
+                .upload_bytes(name, contents, mode)
+                .map_err(|error| format!("cannot write to TMPDIR: {error}"))?;
+        }
+        Ok(())
+    }
+}
+
+/// The command line overrides the script.
+fn merge(directives: &Directives, given: &Options) -> Result<Options, String> {
+    let is_memory = |name: &str| name == "mem" || name.starts_with("mem-per-");
+    let mut options = given.clone();
+    for (name, directive) in &directives.options {
+        let Some(known) = options::find(name) else {
+            return Err(format!(
+                "line {}: the option {name:.40?} is unknown or ambiguous; correct or remove it",
+                directive.line
+            ));
+        };
+        if !(is_memory(known.name) && given.0.keys().any(|name| is_memory(name))) {
+            options.0.entry(known.key()).or_insert_with(|| directive.value.clone());
+        }
+    }
+    Ok(options)
+}
+
+/// Returns false if the option, or a part of it, does not apply.
+fn apply(spec: &mut JobSpec, option: &options::Known, value: &str) -> Result<bool, String> {
+    match (option.name, option.support) {
+        ("begin", _) if value == "now" => {}
+        (_, Support::Ignored) => return Ok(false),
+        (_, Support::Refused(advice)) => return Err(format!("it is not supported; {advice}")),
+        ("dependency", _) => slurm::add_dependencies(spec, value)?,
+        ("signal", _) => spec.signal = Some(slurm::parse_signal(value)?),
+        ("open-mode", _) if !["append", "truncate"].contains(&value) => return Err("expected append or truncate".to_owned()),
+        (
+            "array" | "exclude" | "gpus" | "gpus-per-node" | "gpus-per-task" | "gres" | "hold" | "job-name" | "nice"
+            | "nodelist" | "time" | "tmp",
+            _,
+        ) => return directives::apply_one(spec, option.name, value),
+        _ => {}
+    }
+    Ok(true)
+}
+
+/// A shell would go on after "command not found", and the job might succeed with a wrong result.
+fn check_commands(script: &str) -> Result<(), String> {
+    for (number, line) in (1..).zip(script.lines()) {
+        let code = line.split('#').next().unwrap_or_default().replace("$(", ";");
+        for command in code.split([';', '|', '&', '`']) {
+            let mut words =
+                command.split_whitespace().skip_while(|word| ["then", "else", "do", "if", "time"].contains(word));
+            let Some(program) = words.next() else { continue };
+            if program == "scontrol" && ["show job", "show hostname"].iter().any(|known| command.contains(known)) {
+                continue;
+            }
+            if let Some((_, advice)) =
+                MISSING_COMMANDS.iter().find(|(names, _)| names.split(' ').any(|name| name == program))
+            {
+                return Err(format!("line {number}: a job has no {program}; remove it, or use {advice}"));
+            }
+            if program == "srun" && words.any(|word| word == "--multi-prog" || word.starts_with("--container")) {
+                return Err(format!("line {number}: srun has no --multi-prog and no containers; run each program itself"));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The command that copies the directory's files both ways.
+fn advice(args: &SbatchArgs, directory: &Path) -> String {
+    const MAX_LISTED: usize = 8;
+    let script = args.script.first().map(Path::new);
+    let mut words = Vec::from(["mesos", "batch", "submit", "--wait", "--collect", "*"].map(str::to_owned));
+    for name in ["array", "cpus-per-task", "mem", "time", "export"] {
+        words.extend(args.options.get(name).into_iter().flat_map(|value| [format!("--{name}"), value.to_owned()]));
+    }
+    let names = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.file_name());
+    let inputs =
+        names.filter(|name| !name.to_string_lossy().starts_with('.') && script.and_then(Path::file_name) != Some(name));
+    let inputs = Vec::from_iter(inputs.take(MAX_LISTED + 1));
+    let mut note = "";
+    if inputs.len() > MAX_LISTED {
+        note = ", with an --upload PATH for each input";
+    } else {
+        let here = std::env::current_dir().unwrap_or_default();
+        let base = directory.strip_prefix(here).unwrap_or(directory);
+        words.extend(inputs.iter().flat_map(|name| ["--upload".to_owned(), base.join(name).display().to_string()]));
+    }
+    words.push("--".to_owned());
+    match script {
+        Some(_) => words.extend(args.script.iter().cloned()),
+        None => words.push(args.options.get("wrap").unwrap_or("SCRIPT").to_owned()),
+    }
+    format!("submit from a shared directory, or have the files copied by `{}`{note}", shell_words(&words))
+}

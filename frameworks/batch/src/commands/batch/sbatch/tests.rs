@@ -1,0 +1,66 @@
+use super::{hosts::Host, *};
+use crate::{
+    commands::{Main, read},
+    model::JobSpec,
+};
+
+fn host(name: &str, is_this_host: bool) -> Host {
+    Host { name: name.to_owned(), is_this_host, cpus: 8.0, mem: 4096.0, gpus: 2.0 }
+}
+
+fn spec(flags: &str, script: &str, hosts: Vec<Host>) -> Result<JobSpec, String> {
+    let words = ["mesos", "sbatch"].into_iter().chain(flags.split_whitespace()).map(Into::into);
+    let Main::Sbatch(args) = read(words.collect()).map_err(|error| error.to_string())? else { panic!("another command") };
+    let mut job = SlurmJob::new(&args, format!("#!/bin/sh\n{script}").into_bytes())?;
+    hosts::fit(&mut job, hosts, args.shared_dir)?;
+    job.submission.validate().map_err(|failure| failure.why)?;
+    Ok(job.submission.spec)
+}
+
+#[test]
+fn sizes_add_up_as_in_slurm() {
+    for (flags, options, expected) in [
+        ("", "", (1.0, 512.0, 0)),
+        ("", "-n 3 -c2 --mem-per-cpu=100", (6.0, 600.0, 0)),
+        ("--mem 1G -n2", "-n 3 --mem-per-cpu=100", (2.0, 1024.0, 0)),
+        ("", "-N 1-4 --tasks-per-node 2 --gpus-per-task=1 --mem-per-gpu=1g", (2.0, 2048.0, 2)),
+        ("", "--gres=gpu:a100:2 --cpus-per-gpu=3 --mem=0 --part=gpu", (6.0, 4096.0, 2)),
+        ("--wait job.sh -n 4 --mem 1G", "--mem=10", (1.0, 32.0, 0)),
+    ] {
+        let spec = spec(flags, &format!("#SBATCH {options}"), vec![host("a", true)]).unwrap();
+        assert_eq!((spec.cpus, spec.mem, spec.gpus), expected, "{options}");
+    }
+}
+
+#[test]
+fn what_would_change_the_result_is_refused() {
+    for (script, cause) in [
+        ("#SBATCH -N 2", "runs on one host"),
+        ("#SBATCH -n 4 --ntasks-per-node=2", "runs on one host"),
+        ("#SBATCH -n 9", "no agent is large enough"),
+        ("#SBATCH -w b", "leaves no agent"),
+        ("#SBATCH --begin=16:00", "no start time"),
+        ("#SBATCH -d singleton", "expected afterok"),
+        ("#SBATCH --tiem=5", "line 2: the option \"tiem\""),
+        ("#SBATCH --mem=1G --mem-per-cpu=1G", "exclude each other"),
+        ("#SBATCH -D /nonexistent", "cannot run in /nonexistent"),
+        ("# sbatch job.sh\necho use sbatch\nid=$(sbatch next.sh)", "line 4: a job has no sbatch"),
+        ("scontrol show hostnames\nif true; then scontrol requeue 1; fi", "line 3"),
+        ("srun --multi-prog tasks", "no --multi-prog"),
+    ] {
+        let refusal = spec("", script, vec![host("a", true)]).unwrap_err();
+        assert!(refusal.contains(cause), "{script}: {refusal}");
+    }
+}
+
+#[test]
+fn local_directory_keeps_the_job_on_this_host() {
+    if std::path::Path::new("/proc/fs/nfsd/exports").exists() {
+        return eprintln!("skipped: this host may export its disks by NFS");
+    }
+    let refusal = spec("-D /dev/shm job.sh a", "", vec![host("b", false)]).unwrap_err();
+    assert!(refusal.contains("`mesos batch submit --wait --collect '*'") && refusal.contains("-- job.sh a`"), "{refusal}");
+    assert!(spec("-D /dev/shm --shared-dir", "", vec![host("b", false)]).unwrap().constraints.is_empty());
+    let mixed = spec("-D /dev/shm", "", vec![host("a", true), host("b", false)]).unwrap();
+    assert_eq!(mixed.constraints[0].to_string(), r"hostname:LIKE:(a)(\..*)?");
+}
