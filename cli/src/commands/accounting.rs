@@ -75,7 +75,7 @@ pub(super) async fn print(cluster: &Remote, args: &UsageArgs, as_json: bool) -> 
         eprintln!("Since {} UTC", from.strftime("%Y-%m-%d %H:%M"));
     }
     if args.oversized && !as_json && !rows.is_empty() {
-        eprintln!("Peaks leave out cached files and can miss short spikes, so try a new size on one instance first.");
+        eprintln!("Peaks can miss short spikes, so try a new size on one instance first.");
     }
     let nothing = match args.oversized {
         true => "no workload that ran for 10 minutes holds twice what it needs",

@@ -173,7 +173,7 @@ pub struct Usage {
     #[serde(skip)]
     #[doc(hidden)]
     pub mem_shared_bytes: u64,
-    /// The cgroup's high-water mark, less the files that it has cached now.
+    /// The cgroup's high-water mark, which includes cached files.
     #[serde(skip)]
     #[doc(hidden)]
     pub mem_peak_bytes: u64,

@@ -17,7 +17,7 @@ pub struct FinalUsage {
     pub time: Duration,
     /// User and system time.
     pub cpu: Duration,
-    /// An estimate of its peak memory without cached files.
+    /// An estimate of its peak memory. In a cgroup, it includes cached files.
     pub peak_bytes: u64,
 }
 
@@ -32,7 +32,7 @@ impl FinalUsage {
         let reaped = getrusage(UsageWho::RUSAGE_CHILDREN).ok()?;
         let reaped_cpu = Duration::from_micros((reaped.user_time() + reaped.system_time()).num_microseconds() as u64);
         let cgroup = |controller| layout.own_cgroup().filter(|cgroup| cgroup.has(controller));
-        let peak = cgroup("memory").and_then(|cgroup| peak_bytes(cgroup, &cgroup.table("memory.stat")));
+        let peak = cgroup("memory").and_then(peak_bytes);
         Some(FinalUsage {
             time,
             cpu: cgroup("cpu").and_then(cpu_time).unwrap_or(reaped_cpu),

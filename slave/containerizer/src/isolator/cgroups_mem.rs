@@ -6,7 +6,7 @@ use mesos_protocol::{resources::Name, values::Scalar};
 
 use super::{Container, Isolator, NewContainer, posix::host_memory};
 use crate::{
-    cgroup::{Cgroup, Table},
+    cgroup::Cgroup,
     control::Usage,
     item_cgroups,
     plan::{Allocation, Plan, bytes},
@@ -60,16 +60,14 @@ impl Isolator for Memory {
         usage.mem_cache_bytes = usage.mem_file_bytes;
         usage.mem_rss_bytes = usage.mem_anon_bytes.unwrap_or(0);
         usage.mem_shared_bytes = stat.get(cgroup.by_version("total_shmem", "shmem")).unwrap_or(0);
-        usage.mem_peak_bytes = peak_bytes(cgroup, &stat).unwrap_or(0);
+        usage.mem_peak_bytes = peak_bytes(cgroup).unwrap_or(0);
     }
 }
 
-/// An estimate of the most memory that a cgroup has needed, which leaves out cached files. `stat` is its `memory.stat`.
-pub(crate) fn peak_bytes(cgroup: &Cgroup, stat: &Table) -> Option<u64> {
-    let peak = cgroup.number(cgroup.by_version("memory.max_usage_in_bytes", "memory.peak"))?;
-    let cached = stat.get(cgroup.by_version("total_cache", "file"))?;
-    let shared = stat.get(cgroup.by_version("total_shmem", "shmem")).unwrap_or(0);
-    Some((peak + shared).saturating_sub(cached))
+/// The most memory that a cgroup can have needed. Cached files are not subtracted: a spike may have come before them, or
+/// have displaced them.
+pub(crate) fn peak_bytes(cgroup: &Cgroup) -> Option<u64> {
+    cgroup.number(cgroup.by_version("memory.max_usage_in_bytes", "memory.peak"))
 }
 
 /// A failure does not fail the container, because the files of a delegated `--cgroups_root` may be read-only.

@@ -88,12 +88,24 @@ fn suggestion_covers_shared_memory_and_spikes() {
     let holds_shared_memory = "file=$(mktemp -p /dev/shm); exec 3>$file; rm $file; head -c 20M /dev/zero >&3";
     let spikes = "dd if=/dev/zero of=/dev/null bs=20M count=1";
     let task = TaskInfo::command(format!("{holds_shared_memory}; {spikes}; sleep 600"));
-    host.submit("database", task.cpus(0.1).mem(MiB(256)));
-    host.until("both are counted", || {
+    host.submit("database", task.name("database").cpus(0.1).mem(MiB(256)));
+    let memory_of = |name: &str| {
         let reply = mesos_conformance::http::get(&host.master, "/master/usage?min_runtime=1secs", TIMEOUT).unwrap();
         let usage: Value = serde_json::from_str(&reply.body).unwrap();
-        let mem = &usage["oversized"][0]["mem"];
-        mem["mean"].as_f64() > Some(15.0) && mem["peak"].as_f64() > Some(40.0) && mem["suggested"] == 64.0
+        let row = usage["oversized"].as_array().unwrap().iter().find(|row| row["name"] == name);
+        row.map_or(Value::Null, |row| row["mem"].clone())
+    };
+    host.until("both are counted", || {
+        let mem = memory_of("database");
+        mem["mean"].as_f64() > Some(15.0) && mem["peak"].as_f64() > Some(40.0) && mem["suggested"].as_f64() >= Some(64.0)
     });
+
+    let fills_cache = "dd if=/dev/zero of=file bs=1M count=100 conv=fsync; sleep 600";
+    host.submit("cache", TaskInfo::command(fills_cache).name("cache").cpus(1.0).mem(MiB(128)));
+    host.until("a full cache hides the need", || {
+        let mem = memory_of("cache");
+        mem["peak"].as_f64() > Some(100.0) && mem["suggested"].is_null()
+    });
+    host.kill("cache");
     host.kill("database");
 }
