@@ -9,7 +9,7 @@ pub(crate) use self::defaults::complete;
 use crate::{
     entry::{Entry, Expiring, ExpiringKind, Marker, PendingRun, TaskRecord, Update},
     machines::{Change, Kind, Machine},
-    model::{Millis, Request, now},
+    model::{Deploy, Millis, Request, now},
 };
 
 /// Adds the members of one object to another.
@@ -253,7 +253,8 @@ pub(crate) fn updates(task: &TaskRecord) -> Vec<Value> {
 }
 
 pub(crate) fn active_task(entry: &Entry, record: &TaskRecord) -> Value {
-    task(record, request(&entry.record.definition), json!(entry.deploys.get(&record.version)))
+    let deploy = entry.deploys.get(&record.version);
+    task(record, request(&entry.record.definition), json!(deploy), deploy)
 }
 
 /// The id that a task had while it was pending.
@@ -273,7 +274,7 @@ pub(crate) fn pending_id(task: &TaskRecord) -> Value {
     })
 }
 
-pub(crate) fn task(task: &TaskRecord, request: Value, deploy: Value) -> Value {
+pub(crate) fn task(task: &TaskRecord, request: Value, deploy: Value, definition: Option<&Deploy>) -> Value {
     let pending = with(run_members(task.run.as_ref()), json!({ "pendingTaskId": pending_id(task) }));
     let agent = json!({ "value": task.site.agent });
     let offer = json!({ "agentId": agent, "slaveId": agent, "hostname": task.site.location.hostname() });
@@ -294,6 +295,7 @@ pub(crate) fn task(task: &TaskRecord, request: Value, deploy: Value) -> Value {
         "mesosTask": {
             "taskId": { "value": task.id },
             "name": task.request_id,
+            "command": definition.map(|deploy| task.command_object(deploy)),
             "agentId": agent,
             "slaveId": agent,
             "resources": resources,

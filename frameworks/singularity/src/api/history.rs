@@ -184,10 +184,11 @@ fn task_history(scheduler: &Singularity, call: &Call<'_>, task: &TaskRecord, ste
     let request = current.or_else(|| past.changes().next().map(|change| change["request"].clone()));
     let request = request.unwrap_or_else(|| json!({ "id": past.id }));
     let deploy = past.deploy(&task.deploy_id).map(|mut found| found["deploy"].take());
+    let definition = deploy.as_ref().and_then(|deploy| mesos_driver::json::from_value(deploy).ok());
     let deploy = deploy.unwrap_or_else(|| json!({ "requestId": past.id, "id": task.deploy_id }));
     let checks = task.checks.results.iter().map(|result| views::with(json!(result), json!({ "taskId": task.id_object() })));
     json!({
-        "task": views::task(task, request, deploy),
+        "task": views::task(task, request, deploy, definition.as_ref()),
         "taskUpdates": views::updates(task),
         "healthcheckResults": Vec::from_iter(checks),
         "directory": super::sandbox::directory(task, step),

@@ -1,6 +1,7 @@
 //! A task's command line and variables.
 
 use mesos_framework::prelude::*;
+use serde_json::{Value, json};
 
 use super::TaskRecord;
 use crate::model::{Deploy, ExecutorData, Request, RunNow, Texts};
@@ -62,6 +63,17 @@ fn command_of_format_1(deploy: &Deploy, run_arguments: &[String]) -> CommandInfo
 }
 
 impl TaskRecord {
+    /// `mesosTask.command`. It lacks the user's variables and URIs, which may hold passwords.
+    pub(crate) fn command_object(&self, deploy: &Deploy) -> Value {
+        let none = RunNow::default();
+        let run = self.run.as_ref().map_or(&none, |run| &run.body);
+        let CommandInfo { value, shell, arguments, .. } = command(deploy, &run.command_line_args);
+        let ports = if deploy.is_format_1 { &self.site.ports } else { self.offered_ports(deploy, run) };
+        let variables = identity_variables(self).into_iter().chain(port_variables(ports));
+        let variables = Vec::from_iter(variables.map(|(name, value)| json!({ "name": name, "value": value })));
+        json!({ "value": value, "shell": shell, "arguments": arguments, "environment": { "variables": variables } })
+    }
+
     /// Replaces references such as `${TASK_INSTANCE_NO}`.
     pub(super) fn fill_in(&self, deploy: &Deploy, text: &str) -> String {
         let values = [
@@ -86,22 +98,29 @@ fn port_variables(ports: &[u16]) -> impl Iterator<Item = (String, String)> {
     numbered.chain(ports.first().map(|port| ("PORT".to_owned(), port.to_string())))
 }
 
+fn identity_variables(task: &TaskRecord) -> Texts {
+    let variables = [
+        ("INSTANCE_NO", task.instance.to_string()),
+        ("TASK_HOST", task.site.location.hostname().to_owned()),
+        ("TASK_REQUEST_ID", task.request_id.clone()),
+        ("TASK_DEPLOY_ID", task.deploy_id.clone()),
+        ("TASK_ID", task.id.to_string()),
+        ("TASK_RACK_ID", task.rack.clone()),
+        ("AVAILABILITY_ZONE", task.rack.clone()),
+    ];
+    Texts::from_iter(variables.map(|(name, value)| (name.to_owned(), value)))
+}
+
 /// A later value of a variable replaces an earlier one.
 pub(super) fn variables(task: &TaskRecord, request: &Request, deploy: &Deploy, run: &RunNow) -> Texts {
     let resources = run.resources.as_ref().unwrap_or(deploy.resources());
     let own = [
-        ("INSTANCE_NO", task.instance.to_string()),
-        ("TASK_HOST", task.site.location.hostname().to_owned()),
-        ("TASK_REQUEST_ID", request.id.clone()),
-        ("TASK_DEPLOY_ID", deploy.id.clone()),
-        ("TASK_ID", task.id.to_string()),
-        ("TASK_RACK_ID", task.rack.clone()),
-        ("AVAILABILITY_ZONE", task.rack.clone()),
         ("ESTIMATED_INSTANCE_COUNT", request.count().to_string()),
         ("DEPLOY_CPUS", resources.cpus.to_string()),
         ("DEPLOY_MEM", resources.memory_mb.to_string()),
     ];
-    let mut variables = Texts::from_iter(own.map(|(name, value)| (name.to_owned(), value)));
+    let mut variables = identity_variables(task);
+    variables.extend(own.map(|(name, value)| (name.to_owned(), value)));
     if deploy.is_format_1 {
         variables.extend(port_variables(&task.site.ports));
     }

@@ -44,6 +44,23 @@ fn commands() {
 }
 
 #[test]
+fn mesos_task_shows_host_and_ports_but_no_passwords() {
+    let mut rig = Rig::new("");
+    rig.request(json!({}));
+    rig.deploy("v1", json!({ "env": { "PASSWORD": "swordfish" }, "uris": ["http://a:swordfish@localhost/a"] }));
+    let task = rig.0.offer("a", ONE_PORT).remove(0);
+    let command = rig.get(&format!("tasks/task/{}", task.task_id))["mesosTask"]["command"].take();
+    assert_eq!(command["value"], "serve");
+    for name in ["TASK_HOST", "PORT0"] {
+        let expected = json!({ "name": name, "value": variable(&task, name) });
+        assert!(command["environment"]["variables"].as_array().unwrap().contains(&expected), "{command}");
+    }
+    assert!(!command.to_string().contains("swordfish"));
+    rig.0.update(&task.task_id, TaskState::Failed);
+    assert_eq!(rig.get(&format!("history/task/{}", task.task_id))["task"]["mesosTask"]["command"], command);
+}
+
+#[test]
 fn references_uris_threads_and_port_indexes() {
     let id = "${TASK_REQUEST_ID}-${TASK_DEPLOY_ID}-${TASK_STARTED_AT}-${TASK_INSTANCE_NO}-${TASK_HOST}-${TASK_RACK_ID}";
     let network = json!({ "name": "net", "portMappings": [{ "hostPort": 0, "containerPort": 80 }] });
