@@ -1,6 +1,6 @@
 name: kafka
 package:
-  version: "1.1.0"
+  version: "1.1.1"
   description: Apache Kafka, a replicated log of messages
   tags: [messaging, streaming, data]
   tested: Kafka 4.1.1 and 4.2.0 from Maven Central
@@ -40,12 +40,14 @@ options:
     default: {}
     description: Settings for server.properties, such as config.log.retention.hours=24
     refused:
-      "*sasl.jaas.config": set auth=true instead
-      "*sasl.enabled.mechanisms": set auth=true instead
-      "sasl.mechanism.*": set auth=true instead
-      "*ssl.key*": set tls=true instead
-      listener.security.protocol.map: set auth=true or tls=true instead
-      security.inter.broker.protocol: set auth=true or tls=true instead
+      "*sasl.jaas.config if auth": it conflicts with auth=true, so remove one of them
+      "*sasl.enabled.mechanisms if auth": it conflicts with auth=true, so remove one of them
+      "sasl.mechanism.* if auth": it conflicts with auth=true, so remove one of them
+      "*ssl.key* if tls": it conflicts with tls=true, so remove one of them
+      "listener.security.protocol.map if auth": it conflicts with auth=true, so remove one of them
+      "listener.security.protocol.map if tls": it conflicts with tls=true, so remove one of them
+      "security.inter.broker.protocol if auth": it conflicts with auth=true, so remove one of them
+      "security.inter.broker.protocol if tls": it conflicts with tls=true, so remove one of them
       metadata.max.idle.interval.ms: the readiness check needs its default
       metadata.log.dir: the metadata must stay in the volume
 program:
@@ -129,7 +131,9 @@ services:
         process.roles=broker
         listeners=PLAINTEXT://{{ instance.addresses.client }}
         {% endif %}
+        {% if 'security.inter.broker.protocol' not in options.config %}
         inter.broker.listener.name=PLAINTEXT
+        {% endif %}
         controller.listener.names=CONTROLLER
         controller.quorum.bootstrap.servers={{ peers[:3] | map(attribute='addresses.controller') | join(',') }}
         # By default, a broker exits if it finds no quorum within a minute.

@@ -1,6 +1,6 @@
 name: zookeeper
 package:
-  version: "2.0.0"
+  version: "2.0.1"
   description: Apache ZooKeeper, a replicated coordination service
   tags: [coordination, consensus, hadoop]
   tested: ZooKeeper 3.8.6 and 3.9.5 from Maven Central, and 3.8.0 from Debian 12 (libzookeeper-java)
@@ -22,7 +22,9 @@ options:
     type: map
     default: {}
     description: Further settings for zoo.cfg
-    refused: { "enforce.auth.*": set auth=true instead, sessionRequireClientSASLAuth: set auth=true instead }
+    refused:
+      "enforce.auth.* if auth": it conflicts with auth=true, so remove one of them
+      "sessionRequireClientSASLAuth if auth": it conflicts with auth=true, so remove one of them
   version:
     type: string
     default: "3.9.5"

@@ -121,7 +121,10 @@ impl Deployment {
         let Instances::Count(written) = service.instances.get() else { return max_instances(service) };
         let before = self.revisions.get(&self.state.revision).and_then(|revision| revision.services.get(name));
         let is_unchanged = before.is_some_and(|before| before.service.instances.get() == Instances::Count(written));
+        let is_removed = self.is_down() && !self.state.is_kept;
         let count = match self.services.get(name) {
+            // With volumes, the count belongs to the data: fewer instances would lack a part of it, or a quorum.
+            Some(_) if is_removed && service.volume.is_none() => written,
             Some(running) if is_unchanged && !next.services[name].is_counted_by(set) => running.state.count,
             _ => written,
         };

@@ -10,7 +10,7 @@ use super::conflict;
 use crate::{
     deployment::Deployment,
     revision::{Revision, Spec},
-    stack::{Change, hide_passwords},
+    stack::{Change, Instances, Options, hide_passwords},
 };
 
 /// The members of the stack as a whole are the same in each of its specifications.
@@ -85,7 +85,7 @@ pub(super) fn check_volumes(stack: &Deployment, next: &Revision, call: &Call<'_>
     Ok(())
 }
 
-pub(super) fn warnings(stack: &Deployment, next: &Revision, call: &Call<'_>) -> Vec<String> {
+pub(super) fn warnings(stack: &Deployment, next: &Revision, set: &Options, call: &Call<'_>) -> Vec<String> {
     let mut warnings = Vec::new();
     // A scheduler on loopback cannot reach other hosts, so its cluster is on this one.
     let is_local = call.leader.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
@@ -100,9 +100,28 @@ pub(super) fn warnings(stack: &Deployment, next: &Revision, call: &Call<'_>) -> 
         warnings.push("a password in an option is stored unencrypted; --set auth=true uses the secret store".to_owned());
     }
     for (name, spec) in &next.services {
+        for (variable, _) in spec.service.env.iter().filter(|(_, value)| has_shell_variable(&value.0)) {
+            warnings.push(format!(
+                "services.{name}.env.{variable}: ${{...}} is passed on as text; use `secrets` for a password, or else \
+                 `options` and --set"
+            ));
+        }
+        let count = stack.count_after(name, next, set);
+        let has_kept_volumes = stack.is_down() && stack.services.contains_key(name) && spec.service.volume.is_some();
+        if has_kept_volumes && spec.service.instances.get() != Instances::Count(count) {
+            warnings.push(format!(
+                "{name} keeps its scale of {count} together with its volumes; change it with `mesos scale {} N`",
+                spec.group()
+            ));
+        }
         if spec.service.copies_volumes() && spec.service.backup.as_ref().is_some_and(|backup| !backup.schedule.is_empty()) {
             warnings.push(format!("each scheduled backup stops all instances of {name} while it copies their volumes"));
         }
     }
     warnings
+}
+
+/// Whether a template has `${NAME`, as opposed to `${{ … }}`.
+fn has_shell_variable(text: &str) -> bool {
+    text.split("${").skip(1).any(|rest| rest.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_'))
 }

@@ -91,8 +91,10 @@ pub(crate) fn up_observed(
     let revision_bytes = if is_same { 0 } else { table::size(&next.record) };
     let instance_bytes = added_instances(stack, &next, &request.options) * shares::INSTANCE_BYTES;
     shares::check_bytes(services, call, &identity.role, revision_bytes + instance_bytes, step)?;
-    let plan =
-        Plan { warnings: changes::warnings(stack, &next, call), ..plan(stack, &next, number, &request.options, step) };
+    let plan = Plan {
+        warnings: changes::warnings(stack, &next, &request.options, call),
+        ..plan(stack, &next, number, &request.options, step)
+    };
     if request.dry_run {
         let preview = preview::of(stack, &next, &request.options, plan.changes.clone());
         let upload_role = if next.record.uploads.is_empty() { None } else { Some(identity.role.clone()) };

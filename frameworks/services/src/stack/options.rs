@@ -80,14 +80,24 @@ impl OptionSpec {
         if !self.upgrades.is_empty() {
             self.check_series(converted.as_str().ok_or("upgrades needs the type string")?)?;
         }
-        for (pattern, advice) in &self.refused {
+        Ok(converted)
+    }
+
+    /// A condition is part of the pattern, so that release 0.4.0 can still read the stored file.
+    fn check_keys(&self, value: &Value, all: &Options) -> Result<(), String> {
+        for (rule, advice) in &self.refused {
+            let mut keys = value.as_object().ok_or("refused needs the type map")?.keys();
+            let pattern = match rule.split_once(" if ") {
+                Some((_, option)) if all.get(option) == Some(&Value::Bool(false)) => continue,
+                Some((pattern, _)) => pattern,
+                None => rule,
+            };
             let pattern = wildmatch::WildMatch::new(pattern);
-            let mut keys = converted.as_object().ok_or("refused needs the type map")?.keys();
             if let Some(key) = keys.find(|key| pattern.matches(key)) {
                 return Err(format!("{key:.100} cannot be set; {advice:.300}"));
             }
         }
-        Ok(converted)
+        Ok(())
     }
 }
 
@@ -208,6 +218,9 @@ impl StackFile {
             };
             let value = spec.convert(value).map_err(|why| format!("option {name}: {why}"))?;
             values.insert(name, value);
+        }
+        for (name, spec) in &self.options {
+            spec.check_keys(&values[name], &values).map_err(|why| format!("option {name}: {why}"))?;
         }
         if serde_json::json!(values).to_string().len() > MAX_TOTAL_BYTES {
             return Err("the options' values are larger than 32 KiB in all".to_owned());

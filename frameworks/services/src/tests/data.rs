@@ -45,6 +45,32 @@ fn passwords_in_maps_are_hidden_or_refused() {
 }
 
 #[test]
+fn shell_variable_in_env_warns() {
+    for (value, warns) in [("${DB_PASSWORD}", true), ("a:${B:-c}@d", true), ("${{ stack.name }}", false), ("pa$s", false)] {
+        let source = with_members(&format!("env: {{PASSWORD: '{value}'}}"));
+        let (status, plan) = Rig::new().0.call("POST", "/v1/stacks", json!({ "source": source }));
+        assert_eq!((status, plan["warnings"].to_string().contains("`secrets`")), (200, warns), "{value}");
+    }
+}
+
+#[test]
+fn own_security_settings_conflict_only_with_their_option() {
+    for (package, key, option) in [
+        ("kafka", "listener.name.outside.plain.sasl.jaas.config", "auth"),
+        ("kafka", "ssl.keystore.location", "tls"),
+        ("kafka", "listener.security.protocol.map", "tls"),
+        ("kafka", "security.inter.broker.protocol", "auth"),
+        ("zookeeper", "enforce.auth.enabled", "auth"),
+    ] {
+        let install = |is_on: bool| {
+            Rig::new().send(json!({ "package": package, "options": { format!("config.{key}"): "x", option: is_on } }))
+        };
+        install(false).unwrap();
+        assert!(install(true).unwrap_err().contains(&format!("conflicts with {option}=true")), "{key}");
+    }
+}
+
+#[test]
 fn upgrades_go_series_by_series() {
     let upgrades = json!({ "4.1": ["4.2"], "4.2": ["4.10"], "4.10": [] });
     let option: OptionSpec = serde_json::from_value(json!({ "type": "string", "upgrades": upgrades })).unwrap();
