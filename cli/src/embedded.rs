@@ -1,7 +1,9 @@
 //! A cluster inside this process: a master and agents as nodes of their own that talk over QUIC on loopback; executors are
 //! processes. All of it ends with this process. Its files are removed, unless it was given a work directory.
 
-use std::{fs, net::SocketAddr, os::unix::fs::PermissionsExt, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap, fs, net::SocketAddr, os::unix::fs::PermissionsExt, path::PathBuf, sync::Arc, time::Duration,
+};
 
 use libprocess::{Node, Role, keys::ClusterKey, time::secs};
 use mesos_containerizer::{ContainerFlags, ProcessLauncher};
@@ -23,6 +25,8 @@ pub(crate) struct Plan {
     pub(crate) key: Option<ClusterKey>,
     pub(crate) master: mesos_master::Config,
     pub(crate) agent: mesos_slave::Config,
+    /// For the agents' `/flags`.
+    pub(crate) shown_by_agents: BTreeMap<String, String>,
     pub(crate) containers: ContainerFlags,
     pub(crate) masters: u32,
     pub(crate) agents: u32,
@@ -86,7 +90,7 @@ impl Embedded {
         // Tasks of other users must get through to their sandboxes.
         let mode = fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o711));
         mode.map_err(|error| Failure::new(format!("cannot set the permissions of {}: {error}", folder.path().display())))?;
-        let master = node(plan.bind, Role::Master, plan.key.as_ref(), plan.loopback).await?;
+        let master = node(plan.bind, Role::Master, &plan).await?;
         let mut cluster = Embedded { master, other_masters: Vec::new(), agents: Vec::new(), launcher: None, folder };
         match cluster.fill(plan).await {
             Ok(()) => Ok(cluster),
@@ -125,7 +129,7 @@ impl Embedded {
         for offset in 1..plan.masters as u16 {
             let port = if plan.work_dir.is_some() { plan.bind.port().saturating_add(offset) } else { 0 };
             let bind = SocketAddr::new(plan.bind.ip(), port);
-            self.other_masters.push(node(bind, Role::Master, plan.key.as_ref(), plan.loopback).await?);
+            self.other_masters.push(node(bind, Role::Master, plan).await?);
         }
         for (master, number) in self.masters().zip(1..) {
             let work_dir = Some(plan.work_dir.as_deref().unwrap_or(self.folder.path()).join(format!("master-{number}")));
@@ -140,7 +144,7 @@ impl Embedded {
         self.launcher = Some(launcher.clone());
         for number in 1..=plan.agents {
             let bind = SocketAddr::new(plan.bind.ip(), 0);
-            let node = node(bind, Role::Agent, plan.key.as_ref(), plan.loopback).await?;
+            let node = node(bind, Role::Agent, &plan).await?;
             self.agents.push(node.clone());
             let mut config = plan.agent.clone();
             *config.flags_mut() = mesos_slave::Flags {
@@ -174,11 +178,12 @@ impl Embedded {
     }
 }
 
-async fn node(bind: SocketAddr, role: Role, key: Option<&ClusterKey>, loopback: LoopbackFlags) -> Result<Node, Failure> {
+async fn node(bind: SocketAddr, role: Role, plan: &Plan) -> Result<Node, Failure> {
     let builder = Node::builder().bind(bind.to_string()).role(role).daemon().when_idle(mesos_memory::give_back);
-    let builder = match key {
+    let builder = if role == Role::Agent { builder.flags(plan.shown_by_agents.clone()) } else { builder };
+    let builder = match &plan.key {
         Some(key) => builder.key(key.clone()),
         None => builder,
     };
-    loopback.apply(builder).start().await.map_err(Failure::new)
+    plan.loopback.apply(builder).start().await.map_err(Failure::new)
 }

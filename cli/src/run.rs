@@ -48,7 +48,7 @@ use crate::{
     failure::Failure,
     node_flags::KeyFlags,
     output::{GivenUp, Printer, Stream},
-    remote::{FAILOVER_TIMEOUT, Remote, RemoteFlags, all},
+    remote::{Remote, RemoteFlags, all},
     signals::{self, Inbox},
     upload::{self, LocalFile, UploadFlags},
 };
@@ -255,6 +255,7 @@ async fn here(mut args: RunArgs, asked: Asked) -> Result<Outcome, Failure> {
         masters: 1,
         master: args.daemons.master.clone().into(),
         agent: args.daemons.agent.clone().into(),
+        shown_by_agents: Default::default(),
         containers: args.daemons.containers.clone(),
         agents: 1,
         splits_ports: false,
@@ -277,10 +278,10 @@ fn image_cache() -> Option<PathBuf> {
 /// Runs on an existing cluster.
 async fn elsewhere(args: RunArgs, asked: Asked) -> Result<Outcome, Failure> {
     let remote = args.remote().open().await?;
-    let outcome = match asked.signals.unless_signalled(remote.find_leader(FAILOVER_TIMEOUT)).await {
+    let outcome = match asked.signals.unless_signalled(remote.require_leader()).await {
         Some(Ok(_)) => on(&remote, args, asked).await,
         None => return Err(Failure::new("interrupted before a master replied")),
-        Some(Err(error)) => Err(remote.explain_no_leader(&error).await),
+        Some(Err(failure)) => Err(failure),
     };
     // A second shutdown request stops waiting for unresponsive peers.
     let times = 1 + usize::from(outcome.as_ref().is_ok_and(|outcome| outcome.gave_up));

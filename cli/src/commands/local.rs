@@ -46,6 +46,7 @@ pub(super) fn run(args: LocalArgs, as_json: bool) -> Result<(), Failure> {
         key: ClusterKey::resolve(None, true).map_err(Failure::new)?,
         master: args.daemons.master.clone(),
         agent,
+        shown_by_agents: args.daemons.shown_by_agents.clone(),
         containers: args.daemons.agent.containers().clone(),
         masters: args.masters,
         agents: args.agents,

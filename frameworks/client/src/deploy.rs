@@ -2,10 +2,15 @@
 
 pub mod definition;
 mod fit;
+mod images;
 pub mod kind;
+mod near_misses;
 pub mod preview;
 pub mod states;
 mod yaml;
+
+#[doc(hidden)]
+pub use yaml::describe as describe_yaml_error;
 
 /// The default of `--min-uptime`.
 pub const MIN_UPTIME: &str = "3secs";

@@ -232,6 +232,10 @@ pub fn json_of(response: &Response) -> Result<Value, Failure> {
     }
     let Refusal { message, details } = Refusal::deserialize(body).unwrap_or_default();
     let mut why = message.unwrap_or_else(|| String::from_utf8_lossy(&response.body).trim().to_owned());
+    // Marathon says this of a value of the wrong type too, and the user may have written YAML.
+    if why == "Invalid JSON" {
+        why = "a member has an invalid value".to_owned();
+    }
     for Detail { path, errors } in details.into_iter().flatten() {
         why += &format!("\n  {path}: {}", errors.join("; "));
     }

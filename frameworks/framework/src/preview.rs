@@ -20,7 +20,7 @@
 
 use libprocess::time::millis;
 use mesos_driver::placement::{Constraint, Needs};
-use mesos_protocol::{ids::AgentId, resources::Name, roles::Role};
+use mesos_protocol::{container::ContainerKind, ids::AgentId, resources::Name, roles::Role};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use similar::TextDiff;
@@ -108,6 +108,10 @@ pub struct Rollout {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_revocable: bool,
+    /// The containerizer that has to run its image, if it has one.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image_containerizer: Option<ContainerKind>,
     /// No old instance stops before a new one runs.
     #[doc(hidden)]
     pub surges: bool,
@@ -129,6 +133,7 @@ impl Rollout {
             is_one_per_agent: false,
             is_on_every_agent: false,
             is_revocable: demand.is_revocable,
+            image_containerizer: None,
             surges: false,
             instances: Vec::new(),
         }

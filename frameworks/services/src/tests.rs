@@ -66,6 +66,7 @@ fn errors_name_the_place_and_the_fix() {
         ("update: {zzz: 1}", "use one of batch, canary"),
         ("command: twice", "line 5"),
         ("mem: 1GB", r#"expected a number without a unit, found "1GB""#),
+        ("backup:\n      schedule: */5 * * * *", "line 6: a value that starts with * needs quotes"),
         ("settle: 5", "5secs"),
         ("cpus: .nan", "expected a number"),
         ("instances: 1001", "services.web.instances: at most 1000"),
@@ -310,6 +311,32 @@ fn records_of_a_recovery_open() {
     assert_eq!(releases(&rig), 1);
     rig.0.advance(secs(1_807_776_000 - 1_767_225_600));
     assert_eq!(releases(&rig), 0);
+}
+
+#[test]
+fn stopped_stack_opens_with_its_scale() {
+    let mut rig = Rig::new();
+    rig.up(&with_members("")).unwrap();
+    rig.0.call("POST", "/v1/stacks/app/services/web/scale", json!({"instances": 3}));
+    let records: BTreeMap<String, Value> = serde_json::from_str(include_str!("../fixtures/stopped-1.json")).unwrap();
+    rig.0.apply(|_, step| step.put("stack/app", &records["stack/app"]));
+    rig.0.fail_over();
+    rig.0.advance(secs(60));
+    assert_eq!(rig.get("stacks/app")["state"], "down");
+    assert_eq!(rig.up(&with_members("")), Ok(json!(["start web with 3 instances"])));
+}
+
+#[test]
+fn scale_outlives_removal_only_with_volumes() {
+    let mut rig = Rig::with(serde_json::from_str(include_str!("../fixtures/state-1.json")).unwrap());
+    for service in ["db", "web"] {
+        assert_eq!(rig.0.call("POST", &format!("/v1/stacks/app/services/{service}/scale"), json!({"instances": 5})).0, 200);
+    }
+    assert_eq!(rig.0.call("DELETE", "/v1/stacks/app", Value::Null).0, 202);
+    let (_, plan) = rig.0.call("POST", "/v1/stacks", json!({ "name": "app" }));
+    assert!(plan["warnings"].to_string().contains("db keeps its scale of 5"), "{plan}");
+    let services = &rig.get("stacks/app")["services"];
+    assert_eq!([&services[0]["wanted"], &services[1]["wanted"]], [5, 1]);
 }
 
 proptest! {

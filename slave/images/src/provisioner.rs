@@ -189,7 +189,12 @@ impl Provisioner {
     }
 
     fn request(&self, name: &str, secret: Option<&Secret>) -> io::Result<Request> {
-        let disabled = || io::Error::other("images are disabled; start the agent with --image_providers=docker");
+        let disabled = || {
+            io::Error::other(
+                "images are disabled; start the agent as root with --image_providers=docker. Without root, use no image, \
+                 or an app or job with the container type DOCKER and an agent with --containerizers=docker,mesos",
+            )
+        };
         let (store, backend) = self.store.clone().ok_or_else(disabled)?;
         let name = Name::parse(name)?;
         let own = match secret {

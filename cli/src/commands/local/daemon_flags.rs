@@ -1,6 +1,6 @@
 //! `mesos local` takes the flags of both daemons. Its help lists only those that `mesos run` takes too.
 
-use std::ffi::OsString;
+use std::{collections::BTreeMap, ffi::OsString};
 
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, parser::ValueSource};
 
@@ -23,6 +23,7 @@ const EXCLUDED: [&str; 9] = [
 pub(crate) struct DaemonFlags {
     pub(super) master: mesos_master::Config,
     pub(super) agent: mesos_slave::Config,
+    pub(super) shown_by_agents: BTreeMap<String, String>,
 }
 
 fn definition<F: Args>() -> Command {
@@ -34,7 +35,8 @@ fn accepted(daemon: &Command) -> impl Iterator<Item = &Arg> {
 }
 
 /// Parses one daemon's share of the command line, into which the loader has already merged the environment.
-fn read<F: Args>(matches: &ArgMatches) -> Result<F, clap::Error> {
+/// Also returns the values for `/flags`.
+fn read<F: Args>(matches: &ArgMatches) -> Result<(F, BTreeMap<String, String>), clap::Error> {
     let daemon = spelling::as_in_mesos(definition::<F>()).mut_args(|flag| flag.env(None));
     let mut line = vec![OsString::from("mesos")];
     for flag in accepted(&daemon) {
@@ -46,7 +48,8 @@ fn read<F: Args>(matches: &ArgMatches) -> Result<F, clap::Error> {
             line.extend(values.map(|value| OsString::from_iter([prefix.as_os_str(), value])));
         }
     }
-    F::from_arg_matches(&config::load(daemon, line)?.0)
+    let (matches, loaded) = config::load(daemon, line)?;
+    Ok((F::from_arg_matches(&matches)?, loaded.values()))
 }
 
 impl Args for DaemonFlags {
@@ -65,7 +68,10 @@ impl Args for DaemonFlags {
 
 impl FromArgMatches for DaemonFlags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        Ok(DaemonFlags { master: read(matches)?, agent: read(matches)? })
+        let (master, _) = read(matches)?;
+        let (agent, mut shown_by_agents) = read(matches)?;
+        shown_by_agents.retain(|name, _| !EXCLUDED.contains(&name.as_str()));
+        Ok(DaemonFlags { master, agent, shown_by_agents })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

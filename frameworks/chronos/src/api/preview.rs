@@ -43,7 +43,9 @@ pub(super) fn of(jobs: &Jobs, call: &Call<'_>, step: &Step) -> Result<Preview, E
 
     let mut preview = Preview::new(old.map(version));
     preview.warnings = unknown_members(&document).iter().map(ToString::to_string).collect();
-    preview.rollouts.push(Rollout::new(&name, new.definition.demand(&jobs.config)));
+    let mut rollout = Rollout::new(&name, new.definition.demand(&jobs.config));
+    rollout.image_containerizer = new.definition.image_containerizer();
+    preview.rollouts.push(rollout);
     preview.compare(&name, json!(old.map(|old| &old.definition)), json!(new.definition));
     let verb = if old.is_some() { "replace" } else { "add" };
     preview.steps.push(format!("{verb} {name}, which {}", next_run(&new, now)));

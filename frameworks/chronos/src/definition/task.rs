@@ -2,7 +2,10 @@
 
 use mesos_driver::{placement::Needs, prelude::*};
 use mesos_framework::offers::Demand;
-use mesos_protocol::task::{TaskDraft, Uri};
+use mesos_protocol::{
+    container::ContainerKind,
+    task::{TaskDraft, Uri},
+};
 
 use super::Definition;
 use crate::{
@@ -11,6 +14,11 @@ use crate::{
 };
 
 impl Definition {
+    pub(crate) fn image_containerizer(&self) -> Option<ContainerKind> {
+        let container = self.container.as_ref().filter(|container| !container.image.is_empty())?;
+        Some(container.to_mesos(&Vec::from_iter(container.host_ports())).kind)
+    }
+
     pub(crate) fn demand(&self, config: &Config) -> Demand {
         let ports = self.container.iter().flat_map(|container| container.host_ports());
         Demand::new(Needs::new(self.cpus, self.mem, self.disk).ports(ports))

@@ -6,7 +6,7 @@ use clap::Args;
 use mesos_driver::json::{self, Unknown};
 use serde_json::Value;
 
-use super::{kind::Kind, yaml};
+use super::{kind::Kind, near_misses, yaml};
 use crate::{failure::Failure, output, rest::read_text, table::printable};
 
 #[derive(Args, Debug)]
@@ -19,7 +19,7 @@ pub struct DefinitionArgs {
     /// Refuse a definition that has unknown members.
     #[arg(long)]
     strict: bool,
-    /// Do not ask for confirmation if a member looks misspelled.
+    /// Continue even if a member looks misspelled or mistaken.
     #[arg(long, short)]
     yes: bool,
 }
@@ -32,6 +32,11 @@ impl DefinitionArgs {
         let definition = parse(&self.file, &text).map_err(refusal)?;
         if !definition.is_object() && !definition.is_array() {
             return Err(refusal("expected a definition in JSON or YAML, but found no members".into()));
+        }
+        let mistakes = near_misses::find(kind, &definition, "");
+        if !mistakes.is_empty() && !self.yes {
+            let heading = refusal("nothing was changed; correct these members".into()).why;
+            return Err(Failure::new(format!("{heading}\n  {}", mistakes.join("\n  "))));
         }
         let unknown = unknown_members(&definition);
         for member in &unknown {

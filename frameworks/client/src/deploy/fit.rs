@@ -19,6 +19,7 @@ use mesos_protocol::{
 use serde::Serialize;
 use serde_json::json;
 
+use super::images::ImageSupport;
 use crate::remote::replies::{self, Attribute};
 
 #[derive(Serialize)]
@@ -42,12 +43,13 @@ struct Agent {
     location: Location,
     total: Resources,
     free: Resources,
+    images: Option<ImageSupport>,
 }
 
 type Agents = BTreeMap<String, Agent>;
 
 impl Agent {
-    fn read(agent: &replies::Agent, master_region: Option<&String>) -> Agent {
+    fn read(agent: &replies::Agent, master_region: Option<&String>, images: Option<&ImageSupport>) -> Agent {
         let mut fields = BTreeMap::from([("@hostname".to_owned(), agent.hostname.clone())]);
         for (name, value) in &agent.attributes {
             let text = match value {
@@ -68,6 +70,7 @@ impl Agent {
             location: serde_json::from_value(json!(fields)).unwrap_or_default(),
             total: agent.total(),
             free: agent.free(),
+            images: images.cloned(),
         }
     }
 
@@ -77,6 +80,9 @@ impl Agent {
         let mut missing: Vec<_> = broken.map(|constraint| format!("the constraint {constraint} is not met")).collect();
         if rollout.is_one_per_agent && is_occupied {
             missing.push("it already has an instance".to_owned());
+        }
+        if let (Some(images), Some(containerizer)) = (&self.images, rollout.image_containerizer) {
+            missing.extend(images.obstacle(containerizer).map(str::to_owned));
         }
         let needs = rollout.size.needs().roles(rollout.accepted_roles.iter().cloned());
         let needs = if rollout.is_revocable { needs.or_revocable() } else { needs };
@@ -90,10 +96,11 @@ impl Agent {
 }
 
 /// Each rollout gets what the earlier ones leave.
-pub(super) fn estimate(listed: &replies::Agents, rollouts: &[Rollout]) -> Vec<Fit> {
+pub(super) fn estimate(listed: &replies::Agents, images: &BTreeMap<String, ImageSupport>, rollouts: &[Rollout]) -> Vec<Fit> {
     let active = listed.registered.iter().filter(|agent| agent.active);
-    let mut agents: Agents =
-        active.map(|agent| (agent.id.clone(), Agent::read(agent, listed.master_region.as_ref()))).collect();
+    let mut agents: Agents = active
+        .map(|agent| (agent.id.clone(), Agent::read(agent, listed.master_region.as_ref(), images.get(&agent.id))))
+        .collect();
     let mut fits = Vec::new();
     for rollout in rollouts {
         let starts_first = rollout.surges && rollout.instances.iter().any(|instance| instance.effect == Effect::Restart);
@@ -194,11 +201,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn image_fits_only_with_its_containerizer() {
+        use mesos_protocol::container::ContainerKind::{Docker, Mesos};
+
+        for (containerizers, providers, expected) in
+            [("mesos", "docker", [false, true]), ("docker,mesos", "", [true, false]), ("docker", "docker", [true, false])]
+        {
+            let flags = json!({ "containerizers": containerizers, "image_providers": providers });
+            let images: ImageSupport = serde_json::from_value(flags).unwrap();
+            assert_eq!([Docker, Mesos].map(|kind| images.obstacle(kind).is_none()), expected);
+        }
+    }
+
+    #[test]
     fn every_agent_skips_agents_that_are_never_offered() {
         let mut agents = Agents::new();
         for text in ["cpus:2;mem:64", "cpus:2;mem:8", "cpus:2;mem:64;gpus:1", "cpus(ops):2;mem:64"] {
             let total: Resources = text.parse().unwrap();
-            agents.insert(text.to_owned(), Agent { location: Location::default(), free: total.clone(), total });
+            agents
+                .insert(text.to_owned(), Agent { location: Location::default(), free: total.clone(), total, images: None });
         }
         let rollout = Rollout::new("web", Demand::new(Needs::new(1.0, 32.0, 0.0)));
         let fit = place_on_every_agent(&mut agents, &rollout, &BTreeSet::new());
@@ -215,6 +236,6 @@ mod tests {
         let listed = json!({ "master_region": "near", "slaves": [agent("near"), agent("far")] });
         let mut rollout = Rollout::new("web", Demand::new(Needs::new(1.0, 0.0, 0.0)));
         rollout.is_on_every_agent = true;
-        assert_eq!(estimate(&serde_json::from_value(listed).unwrap(), &[rollout])[0].wanted, 1);
+        assert_eq!(estimate(&serde_json::from_value(listed).unwrap(), &BTreeMap::new(), &[rollout])[0].wanted, 1);
     }
 }

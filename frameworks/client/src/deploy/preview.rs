@@ -1,10 +1,12 @@
 //! Prints the result of `--dry-run`.
 
+use std::collections::BTreeMap;
+
 use libprocess::http::Request;
 use mesos_framework::preview::{Effect, Preview};
 use serde_json::{Value, json};
 
-use super::fit;
+use super::{fit, images};
 use crate::{
     failure::Failure,
     output,
@@ -28,7 +30,12 @@ pub async fn request(rest: &Rest, path: &str, definition: &Value) -> Result<Prev
 
 pub async fn print(cluster: &Remote, preview: &Preview, as_json: bool) -> Result<(), Failure> {
     let agents = cluster.agents().await;
-    let fits = agents.map(|agents| fit::estimate(&agents, &preview.rollouts));
+    let has_image = preview.rollouts.iter().any(|rollout| rollout.image_containerizer.is_some());
+    let images = match &agents {
+        Ok(agents) if has_image => images::ask(cluster, agents).await,
+        _ => BTreeMap::new(),
+    };
+    let fits = agents.map(|agents| fit::estimate(&agents, &images, &preview.rollouts));
     if let Err(failure) = &fits {
         eprintln!("warning: cannot tell whether the instances fit: {}", failure.why);
     }

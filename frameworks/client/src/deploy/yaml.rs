@@ -9,12 +9,26 @@ use serde_json::{Map, Value};
 /// need a number, and a variable keeps its value.
 pub(super) fn parse(text: &str) -> Result<Value, String> {
     let options = || serde_saphyr::options! { strict_booleans: true, with_snippet: false };
-    let describe = |error: serde_saphyr::Error| {
-        format!("invalid YAML: {:.500}", error.render_with_formatter(&serde_saphyr::UserMessageFormatter))
-    };
+    let describe = |error| format!("invalid YAML: {}", describe(&error, text));
     let typed: Value = serde_saphyr::from_str_with_options(text, options()).map_err(describe)?;
     serde_saphyr::with_deserializer_from_str_with_options(text, options(), |reader| AsWritten(&typed).deserialize(reader))
         .map_err(describe)
+}
+
+/// The message for an error in `text`. YAML reserves the characters with which many schedules start.
+pub fn describe(error: &serde_saphyr::Error, text: &str) -> String {
+    if let Some(location) = error.location()
+        && let Some(line) = text.lines().nth((location.line() as usize).saturating_sub(1))
+        && let Some(first @ ('*' | '@')) = line.chars().nth((location.column() as usize).saturating_sub(1))
+        && !names_anchor(line)
+    {
+        return format!("line {}: a value that starts with {first} needs quotes", location.line());
+    }
+    format!("{:.500}", error.render_with_formatter(&serde_saphyr::UserMessageFormatter))
+}
+
+fn names_anchor(line: &str) -> bool {
+    line.split('*').skip(1).any(|rest| rest.starts_with(char::is_alphanumeric))
 }
 
 /// Reads a value again, knowing its type from the first pass.
@@ -74,6 +88,15 @@ mod tests {
         let expected =
             json!({ "version": "1.10", "mode": "0755", "country": "NO", "list": [1, 0.5, true, "True", null, ""] });
         assert_eq!(parse(text).unwrap()["b"], expected);
+    }
+
+    #[test]
+    fn unquoted_schedule_asks_for_quotes() {
+        for schedule in ["*/5 * * * *", "* * * * *", "@daily"] {
+            let error = parse(&format!("name: a\nschedule: {schedule}")).unwrap_err();
+            assert!(error.contains("line 2") && error.contains("needs quotes"), "{error}");
+        }
+        assert!(!parse("env: *shared").unwrap_err().contains("quotes"));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, time::Duration};
 
 use libprocess::{
-    AskError,
+    AskError, Role,
     conditions::Kind,
     http::{Request, Response},
     time::{millis, secs},
@@ -71,6 +71,17 @@ impl Remote {
         self.no_leader(error)
     }
 
+    /// The search takes any node without an election for a master of 0.1.0. Such a node can still be inspected.
+    pub(super) fn check_is_master(&self, address: SocketAddr) -> Result<(), Failure> {
+        let connection = self.node.connections().into_iter().find(|connection| connection.peer == address);
+        let found = match connection.map(|connection| connection.role) {
+            Some(Role::Agent) => "an agent",
+            Some(Role::Framework) => "a framework",
+            _ => return Ok(()),
+        };
+        Err(Failure::new(format!("{address} is {found}, not a master; give --master a master's port, by default 5050")))
+    }
+
     /// Sends a request to whichever master leads.
     pub(super) async fn fetch_from_leader(&self, request: Request) -> Result<Response, Failure> {
         let (leader, answer) = self.ask_leader(&request).await?;
@@ -92,6 +103,9 @@ impl Remote {
         let deadline = leader_since + FAILOVER_TIMEOUT;
         loop {
             let answer = self.node.fetch(leader, request.clone(), ANSWER_MAX).await;
+            if answer.as_ref().is_ok_and(|response| !response.is_success()) {
+                self.check_is_master(leader)?;
+            }
             let retry = answer.as_ref().map_or(idempotent, |response| matches!(response.status, 307 | 503));
             if !retry || self.now() >= deadline {
                 return Ok((leader, answer));

@@ -17,7 +17,7 @@ impl Remote {
     /// Waits for an election to finish.
     pub async fn require_leader(&self) -> Result<SocketAddr, Failure> {
         match self.find_leader(FAILOVER_TIMEOUT).await {
-            Ok(leader) => Ok(leader),
+            Ok(leader) => self.check_is_master(leader).map(|()| leader),
             Err(error) => Err(self.explain_no_leader(&error).await),
         }
     }

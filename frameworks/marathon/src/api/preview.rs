@@ -5,6 +5,7 @@ use mesos_framework::{
     offers::Demand,
     preview::{Effect, Instance, Preview, Rollout, Size},
 };
+use mesos_protocol::container::ContainerKind;
 use serde_json::{Value, json};
 
 use super::{Call, apps::Update, groups::edit_group, pods::edit_pod};
@@ -14,8 +15,9 @@ use crate::{
     catalog::{Catalog, Edits},
     error::Result,
     model::{
-        App, Definition, Id,
+        App, Definition, Id, Spec,
         app::{EVERY_AGENT, SINGLE_INSTANCE},
+        container::Engine,
         file::{FileKind, unknown_members},
         input,
     },
@@ -57,6 +59,7 @@ impl Call {
         rollout.accepted_roles = config.accepted_roles(&app);
         rollout.constraints = app.parsed_constraints();
         rollout.is_one_per_agent = app.has_flag(EVERY_AGENT);
+        rollout.image_containerizer = image_containerizer(&new.spec);
 
         let instances = self.status(&new.id).await?.instances;
         let ready = instances.iter().filter(|one| one.is_ready()).count();
@@ -100,6 +103,16 @@ fn edits(catalog: &Catalog, rights: &Rights, file: &Value) -> Result<Edits> {
 fn demand(app: &App) -> Demand {
     let ports: Vec<u16> = app.ports().iter().filter_map(|port| port.host_port).collect();
     Demand::new(needs(app, &ports))
+}
+
+fn image_containerizer(spec: &Spec) -> Option<ContainerKind> {
+    match spec {
+        Spec::App(App { container: Some(container), .. }) if container.docker.is_some() => {
+            Some(if container.engine == Engine::Docker { ContainerKind::Docker } else { ContainerKind::Mesos })
+        }
+        Spec::Pod(pod) if pod.containers.iter().any(|container| container.image.is_some()) => Some(ContainerKind::Mesos),
+        _ => None,
+    }
 }
 
 /// The canonical form, which has each setting once.

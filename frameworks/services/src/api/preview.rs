@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use mesos_framework::preview::{Effect, Instance, Preview, Rollout, Size};
+use mesos_protocol::container::ContainerKind;
 
 use crate::{
     deployment::Deployment,
@@ -30,6 +31,9 @@ fn rollout(stack: &Deployment, spec: &Spec, count: u32, version: Option<u64>) ->
     let mut rollout = Rollout::new(&spec.group(), spec.demand().count(count));
     rollout.size.disk += spec.policy.volume.unwrap_or(0.0);
     rollout.is_one_per_agent = spec.policy.is_one_per_agent;
+    if !spec.program.image.is_empty() {
+        rollout.image_containerizer = Some(ContainerKind::Mesos);
+    }
     rollout.surges = spec.policy.surges && !spec.policy.is_stateful;
     rollout.is_on_every_agent = spec.service.is_on_every_agent() && count > 0;
     if rollout.is_on_every_agent {

@@ -27,17 +27,17 @@ impl StackFile {
         };
         serde_saphyr::from_str_with_options(source, options()).map_err(|error| {
             let document = serde_saphyr::from_str_with_options(source, options()).unwrap_or_default();
-            compose::explain(&document).unwrap_or_else(|| describe(&error))
+            compose::explain(&document).unwrap_or_else(|| describe(&error, source))
         })
     }
 }
 
-fn describe(error: &Error) -> String {
+fn describe(error: &Error, source: &str) -> String {
     match error.original_error() {
         Error::SerdeUnknownField { field, expected, location } => {
             format!("line {}: unknown member {field:.60?}{}", location.line(), suggestion(field, expected.iter().copied()))
         }
-        _ => format!("{:.500}", error.render_with_formatter(&serde_saphyr::UserMessageFormatter)),
+        _ => mesos_client::deploy::describe_yaml_error(error, source),
     }
 }
 
