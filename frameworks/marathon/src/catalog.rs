@@ -87,14 +87,15 @@ impl Catalog {
         self.history(id).iter().rev().take_while(|definition| !definition.is_removed())
     }
 
-    /// The newest version that differs from the current one, and that no rollback has undone.
+    /// The newest version that differs from the current one, and that no rollback has undone. It stops no running app.
     pub(crate) fn rollback_target(&self, current: &Definition) -> Option<Time> {
         let mut restored = None;
         for old in self.versions(&current.id) {
             if restored.is_some_and(|restored| old.version > restored) {
                 continue;
             }
-            if old.spec != current.spec {
+            let would_stop = old.spec.instances() == 0 && current.spec.instances() > 0;
+            if old.spec != current.spec && !would_stop {
                 return Some(old.version);
             }
             restored = old.restores;

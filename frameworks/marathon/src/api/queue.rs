@@ -120,6 +120,8 @@ impl Call {
         explanation["warnings"] = warnings.into();
         explanation["isRollback"] = definition.restores.is_some().into();
         explanation["rollbackVersion"] = json!(self.state.catalog.rollback_target(definition));
+        let mut counts = self.state.catalog.versions(id).map(|version| version.spec.instances());
+        explanation["lastInstances"] = json!(counts.find(|count| *count > 0));
         ok(explanation)
     }
 

@@ -20,7 +20,7 @@ impl Catalog {
                 let Ok(sibling) = id.resolve_dependency(path) else { continue };
                 let is_usable = |other: &Id| exists(other) && other != id && !other.descendants().contains(id);
                 let mut others = [id.parent().resolve(path), Id::parse(path)].into_iter().flatten();
-                let is_unambiguous = matches!(edit.spec, Some(Spec::Group(_))) && path.starts_with("..");
+                let is_unambiguous = matches!(edit.spec, Some(Spec::Group(_))) && Id::leads_up(path);
                 let target =
                     if is_unambiguous || exists(&sibling) { sibling } else { others.find(is_usable).unwrap_or(sibling) };
                 resolved.push((id.clone(), index, target));

@@ -73,10 +73,12 @@ fn history_is_bounded() {
 fn group_dependency_starts_at_the_group() {
     let catalog = &mut Catalog::new(Head::default(), 100..200);
     apply(catalog, json!({ "store": { "cmd": "x" } })).unwrap();
-    let group = Group { dependencies: vec!["../store".into()], ..Group::settings(None) };
-    let mut edits = Edits::from([(id("shop/c"), Edit::put(Spec::Group(group)))]);
-    catalog.resolve_dependencies(&mut edits);
-    assert_eq!(edits[&id("shop/c")].spec.as_ref().unwrap().dependencies(), ["/shop/store"]);
+    for path in ["../store", "./../store", "sub/../../store"] {
+        let group = Group { dependencies: vec![path.into()], ..Group::settings(None) };
+        let mut edits = Edits::from([(id("shop/c"), Edit::put(Spec::Group(group)))]);
+        catalog.resolve_dependencies(&mut edits);
+        assert_eq!(edits[&id("shop/c")].spec.as_ref().unwrap().dependencies(), ["/shop/store"], "{path}");
+    }
 }
 
 #[test]
@@ -135,6 +137,16 @@ fn stored_rollback_is_not_undone() {
         catalog.push(definition.clone());
         assert_eq!(catalog.rollback_target(definition), target);
     }
+}
+
+#[test]
+fn rollback_skips_a_stop() {
+    let catalog = &mut Catalog::new(Head::default(), 100..200);
+    for (command, instances) in [("old", 2), ("old", 0), ("new", 2)] {
+        apply(catalog, json!({ "a": { "cmd": command, "instances": instances } })).unwrap();
+    }
+    let history = catalog.history(&id("a"));
+    assert_eq!(catalog.rollback_target(&history[2]), Some(history[0].version));
 }
 
 #[test]

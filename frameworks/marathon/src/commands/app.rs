@@ -144,11 +144,14 @@ pub(super) fn run(command: AppCommand, as_json: bool) -> Result<(), Failure> {
     };
     match command {
         AppCommand::Deploy { file, change, marathon } => {
-            let definition = file.read(Kind::App, crate::unknown_members)?;
+            let mut definition = file.read(Kind::App, crate::unknown_members)?;
             if file.dry_run {
-                return dry_run(&marathon, &definition, as_json);
+                return dry_run(&marathon, definition, as_json);
             }
-            marathon.with(async |rest| changes::deploy(rest, definition, &change, as_json).await)
+            marathon.with(async |rest| {
+                changes::keep_scale(rest, &mut definition).await?;
+                changes::deploy(rest, definition, &change, as_json).await
+            })
         }
         AppCommand::List { filter, marathon } => marathon.with(async |rest| views::list_all(rest, &filter, as_json).await),
         AppCommand::Show(app) => app.marathon.with(async |rest| views::show_one(rest, &app.id, as_json).await),
@@ -164,9 +167,11 @@ pub(super) fn run(command: AppCommand, as_json: bool) -> Result<(), Failure> {
     }
 }
 
-fn dry_run(marathon: &MarathonFlags, definition: &Value, as_json: bool) -> Result<(), Failure> {
-    let (planned, remote) = marathon
-        .with(async |rest| Ok((preview::request(rest, "/v2/plan", definition).await?, marathon.cluster(rest).await?)))?;
+fn dry_run(marathon: &MarathonFlags, mut definition: Value, as_json: bool) -> Result<(), Failure> {
+    let (planned, remote) = marathon.with(async |rest| {
+        changes::keep_scale(rest, &mut definition).await?;
+        Ok((preview::request(rest, "/v2/plan", &definition).await?, marathon.cluster(rest).await?))
+    })?;
     on(&remote, async |cluster| preview::print(cluster, &planned, as_json).await)
 }
 

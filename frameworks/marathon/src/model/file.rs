@@ -3,7 +3,11 @@
 use mesos_driver::json::{Members, Unknown};
 use serde_json::Value;
 
-use super::{App, Group, Pod, app::UnreachableTimeouts, input::Legacy};
+use super::{
+    App, Group, Id, Pod,
+    app::UnreachableTimeouts,
+    input::{Legacy, read_id},
+};
 
 /// Responses have these members, and users send responses back.
 const APP_STATUS: &[&str] = &[
@@ -89,4 +93,43 @@ fn allow(members: &Members<'_>, kind: FileKind, definition: &Value) {
             allow_each(FileKind::Pod, &definition["pods"]);
         }
     }
+}
+
+/// The apps and pods of a file that have no `instances`, each with the object that the member belongs in.
+pub(crate) fn without_instances(file: &mut Value) -> Vec<(Id, &mut Value)> {
+    let mut found = Vec::new();
+    let (kind, _) = FileKind::of(file);
+    let definition = if file["app"].is_object() { &mut file["app"] } else { file };
+    let mut pending = vec![(kind, Id::root(), definition)];
+    while let Some((kind, group, definition)) = pending.pop() {
+        let id = read_id(definition, &group).unwrap_or(group);
+        match (kind, definition) {
+            (FileKind::App | FileKind::Pod, definition) => {
+                found.extend(count_holder(kind, definition).map(|holder| (id, holder)))
+            }
+            (_, Value::Array(apps)) => pending.extend(apps.iter_mut().map(|app| (FileKind::App, id.clone(), app))),
+            (_, Value::Object(members)) => {
+                for (name, list) in members {
+                    let kind = match name.as_str() {
+                        "apps" => FileKind::App,
+                        "pods" => FileKind::Pod,
+                        "groups" => FileKind::Group,
+                        _ => continue,
+                    };
+                    pending.extend(list.as_array_mut().into_iter().flatten().map(|member| (kind, id.clone(), member)));
+                }
+            }
+            _ => {}
+        }
+    }
+    found
+}
+
+/// `None` if the definition has a count, only restores a version, or is invalid.
+fn count_holder(kind: FileKind, definition: &mut Value) -> Option<&mut Value> {
+    let members = definition.as_object()?;
+    let restores_version = members.iter().all(|(name, value)| name == "id" || name == "version" || value.is_null());
+    let holder = if kind == FileKind::Pod { &mut definition["scaling"] } else { definition };
+    let lacks_count = holder.is_null() || (holder.is_object() && holder["instances"].is_null());
+    if lacks_count && !restores_version { Some(holder) } else { None }
 }

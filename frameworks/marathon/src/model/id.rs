@@ -77,7 +77,21 @@ impl Id {
 
     /// Resolves a dependency so that `db` and `../db` both name a sibling.
     pub(crate) fn resolve_dependency(&self, path: &str) -> Result<Id, String> {
-        if path.starts_with("..") { self.resolve(path) } else { self.parent().resolve(path) }
+        if Id::leads_up(path) { self.resolve(path) } else { self.parent().resolve(path) }
+    }
+
+    /// Whether a relative path leaves the place where it starts, as `../db` and `sub/../../db` do.
+    pub(crate) fn leads_up(path: &str) -> bool {
+        let mut depth = 0;
+        for segment in path.split('/') {
+            match segment {
+                "" | "." => {}
+                ".." if depth == 0 => return true,
+                ".." => depth -= 1,
+                _ => depth += 1,
+            }
+        }
+        false
     }
 
     /// The range that holds exactly the ids below this group.

@@ -25,8 +25,9 @@ use super::{
     replies::{AppState, Deployment, Lock},
     uptime,
     views::summary,
+    why_path,
 };
-use crate::FileKind;
+use crate::{FileKind, model::file::without_instances};
 
 /// Progress is shown for this many apps of a step.
 const MAX_WATCHED: usize = 20;
@@ -98,6 +99,18 @@ impl Outline {
         };
         Outline { id, apps: Vec::deserialize(apps).unwrap_or_default() }
     }
+}
+
+/// Writes the present counts into a file that has none. The REST API would reset them to 1.
+pub(super) async fn keep_scale(rest: &Rest, file: &mut Value) -> Result<(), Failure> {
+    for (id, holder) in without_instances(file) {
+        let response = rest.send(Request::get(&why_path(id.as_str()))).await?;
+        let is_new_or_refused = (400..500).contains(&response.status);
+        if !is_new_or_refused {
+            holder["instances"] = rest.decode::<AppState>(&response)?.running_count().into();
+        }
+    }
+    Ok(())
 }
 
 pub(super) async fn deploy(rest: &Rest, file: Value, flags: &ChangeFlags, as_json: bool) -> Result<(), Failure> {

@@ -22,6 +22,9 @@ fn tasks(state: &AppState) -> Vec<String> {
 pub(super) fn print_newest(app: &AppArgs, output: OutputFlags, as_json: bool) -> Result<(), Failure> {
     let args = app.marathon.with(async |rest| {
         let state = explain(rest, &app.id).await?;
+        if state.wanted == 0 && tasks(&state).is_empty() {
+            return Err(Failure::new(format!("{0} is stopped; `mesos logs {0}` prints its last task", state.id)));
+        }
         let task = tasks(&state).pop().ok_or_else(|| Failure::new(format!("no task has started\n{}", summary(&state))))?;
         // The newest task may not have crashed yet.
         if state.is_failing && !output.names_streams() && !as_json {

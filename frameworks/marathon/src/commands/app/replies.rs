@@ -11,6 +11,8 @@ pub(super) struct AppState {
     pub(super) id: String,
     pub(super) kind: String,
     pub(super) wanted: u64,
+    /// The newest number of instances above 0. Marathon 0.4.0 lacks the member.
+    last_instances: Option<u32>,
     pub(super) ready: u64,
     pub(super) outdated: u64,
     pub(super) failures: u64,
@@ -31,6 +33,11 @@ fn present<'de, D: Deserializer<'de>>(member: D) -> Result<Option<Option<String>
 }
 
 impl AppState {
+    /// The present number of instances, or that before a stop.
+    pub(super) fn running_count(&self) -> u32 {
+        self.last_instances.unwrap_or(self.wanted.max(1) as u32)
+    }
+
     pub(super) fn failed_task(&self) -> Option<String> {
         self.last_task_failure.as_ref().map(|failure| failure.task_id.clone())
     }

@@ -17,7 +17,10 @@ pub(crate) fn apply(request: &ChangeRequest<'_>) -> Result<String, Failure> {
     let (command, undo) = match request.change {
         Change::Stop => (AppCommand::Scale { target, instances: 0 }, scale_back(0)),
         Change::Scale(instances) => (AppCommand::Scale { target, instances }, scale_back(instances)),
-        Change::Restart if count == 0 => return Err(request.error(format!("it is stopped; run `mesos scale {id} 1`"))),
+        Change::Restart if count == 0 => {
+            let instances = target.app.marathon.with(async |rest| explain(rest, id).await)?.running_count();
+            (AppCommand::Scale { target, instances }, format!("run `mesos stop {id}`"))
+        }
         Change::Restart => (AppCommand::Restart(target), String::new()),
         Change::Rollback => {
             let versions =
