@@ -168,7 +168,7 @@ fn run_now(
     arguments: &str,
 ) -> Result<Option<&'static str>, Error> {
     if View::new(jobs, call, step).find_to_change(name)?.definition.disabled {
-        return Err(Error::Invalid("the job is disabled; set \"disabled\": false to run it"));
+        return Err(Error::Invalid("the job is disabled; enable it with `mesos restart NAME`, or set \"disabled\": false"));
     }
     if arguments.len() > MAX_ARGUMENT_BYTES || arguments.contains(char::is_control) {
         return Err(Error::Invalid("arguments must be one line of at most 1,024 bytes"));

@@ -28,7 +28,7 @@ pub(crate) enum Command {
         #[arg(long)]
         destroy_data: bool,
     },
-    /// Replace a workload's tasks, or resume a stopped job or stack.
+    /// Replace a workload's tasks, or start it again after a stop.
     #[command(after_help = "Examples:\n  mesos restart web\n  mesos restart shop.db-0")]
     Restart(Target),
     /// Change the number of a workload's instances.

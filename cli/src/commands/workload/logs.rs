@@ -1,10 +1,14 @@
 //! `mesos logs NAME`: chooses the tasks whose output is meant.
 
-use std::{cell::RefCell, collections::BTreeSet};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use libprocess::time::secs;
 use mesos_client::commands::PrintLogs;
 use mesos_framework::workloads::{State, WorkloadView};
+use mesos_protocol::labels::TaskLabel;
 
 use super::details::summary;
 use crate::{
@@ -74,13 +78,17 @@ fn own_command(Target { task, workload, .. }: &Target) -> Option<PrintLogs> {
 async fn print(cluster: &Remote, target: Target, args: &LogsArgs, as_json: bool) -> Result<(), Failure> {
     if let Some(task) = &target.task {
         target.note_hidden_workload(&args.task);
-        print_task(cluster, args, &task.id, &task.framework_id, as_json).await?;
-        let is_of_workload =
-            target.workload.is_some_and(|one| one.scheduler.is_some() && one.framework_id == task.framework_id);
-        if args.output.follow && is_of_workload && !as_json {
-            follow_successors(cluster, args, task).await?;
+        let is_own = |one: &Workload| one.scheduler.is_some() && one.framework_id == task.framework_id;
+        let follows_workload = args.output.follow && target.workload.as_ref().is_some_and(is_own);
+        // One task's JSON is a single value, which cannot grow. The merged output has a value for each line.
+        let needs_lines = follows_workload && as_json && target.workload.as_ref().is_some_and(|one| one.view.wanted > 0);
+        if !needs_lines {
+            print_task(cluster, args, &task.id, &task.framework_id, as_json).await?;
+            if follows_workload && !as_json {
+                follow_successors(cluster, args, task).await?;
+            }
+            return Ok(());
         }
-        return Ok(());
     }
     let Some(workload) = target.workload else {
         if logs::forgotten(cluster, &args.task, args.framework.clone()).await?.is_some() {
@@ -88,8 +96,18 @@ async fn print(cluster: &Remote, target: Target, args: &LogsArgs, as_json: bool)
         }
         return Err(Workloads::open(cluster, args.framework.as_deref()).await?.unknown("logs", &args.task, &[]).await);
     };
-    let tasks = tasks_of(&workload.view);
+    let mut tasks = tasks_of(&workload.view);
+    let is_stopped = workload.view.state == State::Stopped;
+    if is_stopped && !args.output.follow {
+        let last = last_tasks(cluster, &workload, &args.task).await?;
+        if !last.is_empty() {
+            tasks = last;
+        }
+    }
     match tasks.as_slice() {
+        [] if is_stopped && !args.output.follow => {
+            return Err(Failure::new(format!("the master knows none of its tasks\n{}", summary(&workload))));
+        }
         [] if !args.output.follow => return Err(Failure::new(format!("no task has started\n{}", summary(&workload)))),
         [(_, task)] if !args.output.follow => return print_task(cluster, args, task, &workload.framework_id, as_json).await,
         _ if args.archived => {
@@ -176,6 +194,24 @@ async fn previous_task(cluster: &Remote, target: &Target) -> Result<Task, Failur
     let last = target.workload.as_ref().and_then(|workload| workload.view.last_task.as_ref());
     let is_related = |task: &Task| names.contains(&task.name) || last.is_some_and(|last| last.as_str() == task.id);
     tasks.into_iter().rfind(|task| task.is_over() && !shown.contains(&task.id) && is_related(task)).ok_or_else(none)
+}
+
+/// The newest task of each name that a stopped workload has had. Only the master still knows them.
+async fn last_tasks(cluster: &Remote, workload: &Workload, name: &str) -> Result<Vec<(String, String)>, Failure> {
+    let name = name.rsplit(':').next().unwrap_or(name);
+    // The tasks of a stack are labelled STACK.SERVICE.
+    let is_meant = |label: &str| match workload.view.kind.as_str() {
+        "stack" => label == name || label.split('.').next() == Some(name),
+        _ => label == workload.view.id,
+    };
+    let mut newest = BTreeMap::new();
+    for task in cluster.tasks(&[("framework_id", &workload.framework_id)]).await? {
+        let mut labels = task.json["labels"].as_array().into_iter().flatten();
+        if labels.any(|label| label["key"] == TaskLabel::Workload.key() && label["value"].as_str().is_some_and(is_meant)) {
+            newest.insert(printable(&task.name), task.id.clone());
+        }
+    }
+    Ok(Vec::from_iter(newest))
 }
 
 /// The name and the task of each instance; or else the task that ended last.

@@ -3,7 +3,8 @@
 use std::fs;
 
 use libprocess::os::process::Account;
-use mesos_conformance::{TIMEOUT, clusters::Local};
+use mesos_conformance::{TIMEOUT, clusters::Local, http};
+use serde_json::Value;
 
 use crate::{inspection::on_terminal, services::Cluster};
 
@@ -57,6 +58,52 @@ fn deploy_recognises_files_and_ambiguous_names_list_choices() {
     assert!(!cluster.expect("list --state idle", 0, &["report"]).contains("web"));
     assert!(!cluster.expect("list --framework services", 0, &["stack"]).contains("/web"));
     cluster.expect("list --framework nobody", 1, &["no connected framework nobody"]);
+
+    cluster.expect("stop services:web", 0, &[]);
+    cluster.expect("logs services:web", 0, &["web.front-0 | front"]);
+    cluster.expect("stop report", 0, &[]);
+    cluster.expect("job run report", 1, &["`mesos restart"]);
+    check_mistakes(&cluster);
+    check_scale_is_kept(&cluster);
+}
+
+fn check_mistakes(cluster: &Local) {
+    for (definition, status, texts) in [
+        ("{name: a, command: date, cron: '@daily'}", 1, ["/cron", r#"write "schedule""#]),
+        ("{id: a, cmd: date, image: b, replicas: 2}", 1, ["container.docker.image", r#"write "instances""#]),
+        ("{id: a, cmd: date, mem: 1GB}", 1, ["/mem", "write 1024"]),
+        ("{id: a, cmd: date, cpus: 500m}", 1, ["invalid value", "/cpus: expected a number"]),
+        ("{id: a, container: {docker: {image: b}}}", 0, ["0 of 1", "--containerizers=docker"]),
+        ("{name: a, container: {type: MESOS, image: b}}", 0, ["0 of 1", "--image_providers=docker"]),
+        ("{name: a, services: {b: {image: c}}}", 0, ["0 of 1", "without root"]),
+    ] {
+        fs::write(cluster.room.path("file.yaml"), definition).unwrap();
+        cluster.expect("deploy file.yaml --dry-run", status, &texts);
+    }
+    let trusted = http::get(&cluster.master, "/master/trusted-frameworks", TIMEOUT).unwrap();
+    let trusted: Value = serde_json::from_str(&trusted.body).unwrap();
+    let framework = trusted["frameworks"][0]["address"].as_str().unwrap();
+    for command in ["status", "list", "tasks", "app list", "run true"] {
+        cluster.expect(
+            &format!("{command} --master {framework}"),
+            if command == "run true" { 125 } else { 1 },
+            &["is a framework, not a master"],
+        );
+    }
+}
+
+fn check_scale_is_kept(cluster: &Local) {
+    let container = "{name: c, resources: {cpus: 0.1, mem: 32}, exec: {command: {shell: exec sleep 600}}}";
+    let group = format!("id: g\ngroups: [{{id: h, pods: [{{id: pod, containers: [{container}]}}]}}]");
+    for (id, definition) in [("/g/h/pod", group), ("/web", APP.replace("instances: 2\n", ""))] {
+        fs::write(cluster.room.path("file.yaml"), definition).unwrap();
+        cluster.expect("deploy file.yaml --min-uptime 0secs", 0, &[]);
+        cluster.expect(&format!("app scale {id} 3 --min-uptime 0secs"), 0, &[]);
+        cluster.expect("deploy file.yaml --dry-run", 0, &["no changes"]);
+        cluster.expect(&format!("app scale {id} 0 --min-uptime 0secs"), 0, &[]);
+        cluster.expect("deploy file.yaml --min-uptime 0secs", 0, &[]);
+        cluster.expect(&format!("why app {id}"), 0, &["3 of 3"]);
+    }
 }
 
 #[test]

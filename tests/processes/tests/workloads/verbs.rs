@@ -23,9 +23,14 @@ const UNDO: &str = "undo";
 /// Applies the verbs to a workload that has one running instance.
 pub(super) fn check(cluster: &Local, framework: &str, name: &str) {
     let steps: &[(&str, Then)] = match framework {
-        "marathon" => {
-            &[("scale 2", Runs(2)), ("stop", Runs(0)), ("restart", Refused("mesos scale")), (UNDO, Runs(2)), ("rm", Gone)]
-        }
+        "marathon" => &[
+            ("scale 2", Runs(2)),
+            ("stop", Runs(0)),
+            (UNDO, Runs(2)),
+            ("stop", Runs(0)),
+            ("restart", Runs(2)),
+            ("rm", Gone),
+        ],
         "services" => &[
             ("restart", Replaced),
             ("scale 2", Runs(2)),
@@ -92,17 +97,22 @@ fn exact_name_beats_a_prefix_and_logs_follow_a_rollback() {
     deploy("envy-prod", 1, "first");
     cluster.expect("kill envy", 1, &["does not name one task"]);
     cluster.expect("exec envy true", 125, &["is not running"]);
-    cluster.expect("logs envy", 1, &["no task has started"]);
+    cluster.expect("logs envy", 1, &["none of its tasks", "stopped"]);
     cluster.expect("logs envy-prod --previous", 1, &["no earlier task"]);
     cluster.expect("logs envy-prod --since 1h", 2, &["--lines"]);
 
     let mut following = cluster.start_command("logs -f envy-prod");
     following.wait_for("first\n", TIMEOUT);
+    let mut as_json = cluster.start_command("logs -f envy-prod --json");
+    as_json.wait_for(r#""line":"first""#, TIMEOUT);
     deploy("envy-prod", 1, "second");
+    as_json.wait_for(r#""line":"second""#, TIMEOUT);
     following.wait_until("it has the successor's output", TIMEOUT, |logs| logs.stdout() == "first\nsecond\n");
     assert_eq!(cluster.expect("logs envy-prod --previous", 0, &[]), "first\n");
     cluster.expect("rollback envy-prod", 0, &["mesos rollback /envy-prod --to "]);
     following.wait_until("it has followed again", TIMEOUT, |logs| logs.stdout() == "first\nsecond\nfirst\n");
     cluster.expect("stop envy-prod", 0, &[]);
     assert_eq!(following.wait(TIMEOUT).status, 0);
+    assert_eq!(cluster.expect("logs /envy-prod", 0, &[]), "first\n");
+    cluster.expect("app logs envy-prod", 1, &["is stopped", "`mesos logs /envy-prod`"]);
 }

@@ -44,7 +44,7 @@ fn reasons(state: &JobRow) -> Vec<String> {
     let mut reasons: Vec<_> = active.map(|run| format!("a run is {}", run.describe())).collect();
     reasons.extend(state.runs.iter().find(|run| run.ended.is_some()).map(|run| format!("last result: {}", run.describe())));
     reasons.push(match &state.next_run {
-        _ if state.disabled => "it is disabled; set \"disabled\": false to run it".to_owned(),
+        _ if state.disabled => "it is disabled; enable it with `mesos restart NAME`".to_owned(),
         Some(time) => format!("the next run is at {time}"),
         None if !state.parents.is_empty() => format!("it runs {}, once each has succeeded", state.trigger()),
         None => "its schedule has no further run; start one with `mesos job run`".to_owned(),
