@@ -60,6 +60,9 @@ pub struct Entry {
     pub size: u64,
     /// Whether it has the execute permission.
     pub executable: bool,
+    /// Whether only its owner may read it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub private: bool,
     /// Its modification time, in nanoseconds since the Unix epoch.
     pub modified: u64,
     /// The number of its [`Part::File`], unless its contents follow.

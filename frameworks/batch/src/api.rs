@@ -12,6 +12,7 @@ use mesos_framework::{
     prelude::*,
     preview::{Preview, Rollout},
 };
+use mesos_protocol::container::ContainerKind;
 use serde_json::{Value, json};
 
 use crate::{
@@ -160,7 +161,9 @@ fn preview(batch: &Batch, call: &Call<'_>, step: &Step) -> Result<Response, ApiE
     let at_once = spec.total().min(spec.max_running.unwrap_or(u32::MAX));
     let mut preview = Preview::new(None);
     preview.steps.push(format!("run {tasks}"));
-    preview.rollouts.push(Rollout::new(&spec.name, definition.demand(at_once)));
+    let mut rollout = Rollout::new(&spec.name, definition.demand(at_once));
+    rollout.image_containerizer = spec.image.is_some().then_some(ContainerKind::Mesos);
+    preview.rollouts.push(rollout);
     preview.compare(&spec.name, Value::Null, json!(spec));
     Ok(Response::json(&preview))
 }

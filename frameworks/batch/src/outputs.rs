@@ -22,7 +22,7 @@ const MAX_READS: usize = 256;
 pub(crate) fn list(job: &Job, from: u32, count: usize, is_wanted: impl Fn(Status) -> bool) -> Listing {
     let mut listing = Listing::default();
     let mut cells = job.progress.cells(from);
-    for (position, cell) in cells.by_ref().take(count).filter(|(_, cell)| is_wanted(cell.status)) {
+    for (position, cell) in cells.by_ref().take(count).filter(|(_, cell)| cell.executor != 0 && is_wanted(cell.status)) {
         listing.push(cell.executor, position, job.spec().index_at(position));
     }
     listing.next = cells.next().map(|(position, _)| position);

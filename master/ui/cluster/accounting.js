@@ -94,7 +94,7 @@ function oversized(rows) {
     { title: "Instance hours", class: "number wide", cell: (row) => hours(row.instance_hours) },
   ];
   const none = empty("No suggestions", "A workload is listed if it has run for 10 minutes and holds twice what it needs.");
-  const legend = muted("Allocated → suggested, for one instance. Peaks leave out cached files and can miss short spikes.");
+  const legend = muted("Allocated → suggested, for one instance. Peaks can miss short spikes.");
   return card("Oversized workloads", rows.length > 0 ? table(columns, rows) : none, legend);
 }
 

@@ -272,12 +272,26 @@ fn uploads_are_copies_and_slips_lose_nothing() {
     let prepare = "mkdir -p project/out; echo old >project/out/r; ln -s ../key project/link; umask 77; touch key
         touch -d @1000 project/key";
     expect(&cluster.room.launch(cluster.room.command_at("sh", &["-ec", prepare])).wait(TIMEOUT), 0, &[]);
-    let script = "(stat -c '%F %a %Y' project/key; stat -c %a key) >project/out/r; echo trained >model";
+    let script = "(stat -c '%F %a %Y' project/key; stat -c %a key) >project/out/r; umask 77; echo trained >model";
     let ended = cluster.submit("--wait --upload project --upload key --collect project/out/* --collect modle", script);
     expect(&ended, 0, &["\"project/link\" leads out", "matches modle; `mesos batch get 1 --unmatched"]);
     assert_eq!(cluster.read("project/out/r"), "regular empty file 600 1000\n600\n");
     expect(&cluster.run("get 1 --unmatched --to rest"), 0, &["copied 1 file\n"]);
     assert_eq!(cluster.read("rest/model"), "trained\n");
+    assert_eq!(cluster.room.path("rest/model").metadata().unwrap().permissions().mode() & 0o777, 0o600);
+
+    // As if an earlier command had met task 2 first.
+    expect(&cluster.submit("--array 1-2%1 --collect same --wait", "seq $MESOS_ARRAY_INDEX >same"), 0, &[]);
+    for (from, to) in [("same", "same.task-1"), ("same.task-2", "same")] {
+        fs::rename(cluster.room.path(from), cluster.room.path(to)).unwrap();
+    }
+    expect(&cluster.run("get 2"), 0, &["copied 0 files; 2 already there"]);
+
+    expect(&cluster.submit("--array 1-9%1 --collect saved", "echo half >saved; touch $DIR/started; sleep 1000"), 0, &[]);
+    assert!(cluster.room.eventually(TIMEOUT, || cluster.room.path("started").exists()));
+    cluster.stdout("cancel 3");
+    expect(&cluster.run("get 3 --failed --wait"), 1, &["copied 1 file"]);
+    assert_eq!(cluster.read("saved"), "half\n");
 
     expect(&cluster.run("submit --name echo echo --env=A=secret -t 5 in"), 0, &["took --env, -t for itself"]);
     assert_eq!(cluster.run("submit -- echo --name x").stderr, "");

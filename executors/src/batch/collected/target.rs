@@ -140,6 +140,12 @@ impl Target {
             return Err(io::Error::other("the job's patterns do not match it"));
         }
         let writer = Writer { job: self.job, index };
+        // An earlier command may have met the tasks in another order.
+        let renamed = PathBuf::from(format!("{}.task-{index}", wanted.display()));
+        if !self.writers.contains_key(&wanted) && is_complete(&self.root.join(&renamed), entry) {
+            self.writers.insert(renamed.clone(), writer);
+            return paths::prepare(&self.root, &renamed);
+        }
         let mut path = wanted.clone();
         while self.writers.get(&path).is_some_and(|other| *other != writer) {
             path.as_mut_os_string().push(format!(".task-{index}"));
@@ -156,6 +162,7 @@ impl Target {
         let number = entry.file.map_or("small".to_owned(), |number| number.to_string());
         let temporary = path.with_file_name(format!(".mesos-{}-{index}-{number}-{}.part", self.job, entry.modified));
         let mode = if entry.executable { 0o777 } else { 0o666 };
+        let mode = if entry.private { mode & 0o700 } else { mode };
         let file = File::options().append(true).create(true).mode(mode).custom_flags(O_NOFOLLOW).open(&temporary)?;
         // Some network file systems have no locks, which is no reason to fail.
         if matches!(file.try_lock(), Err(fs::TryLockError::WouldBlock)) {

@@ -30,7 +30,7 @@ impl Sandbox {
     fn with(mut self, path: &str, contents: &[u8]) -> Sandbox {
         let size = contents.len() as u64;
         let file = (size > MAX_INLINE_BYTES).then_some(self.parts.len() as u64);
-        let entry = Entry { path: path.to_owned(), size, executable: false, modified: 5_000_000_000, file };
+        let entry = Entry { path: path.to_owned(), size, executable: false, private: false, modified: 5_000_000_000, file };
         let bundles = self.parts.entry(Part::Bundles).or_default();
         let start = bundles.len() as u64;
         bundles.extend(format!("{}\n", serde_json::json!(entry)).bytes());

@@ -21,8 +21,10 @@ use crate::batch::collected::{self, DIRECTORY, Entry, MAX_FILES, MAX_INLINE_BYTE
 const BUFFER_BYTES: usize = 128 << 10;
 
 /// The ranges of one item's bundles.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub(super) struct Bundles {
+    /// Of the first match that is missing. It fails the item.
+    pub(super) failure: Option<Failure>,
     matched: Range<u64>,
     unmatched: Range<u64>,
 }
@@ -62,7 +64,14 @@ impl Collector {
         let mut pending = vec![(PathBuf::new(), patterns.at_root())];
         while let Some((directory, remaining)) = pending.pop() {
             let absolute = root.join(&directory);
-            for entry in fs::read_dir(&absolute).map_err(uncollectable(&absolute))? {
+            let entries = match fs::read_dir(&absolute) {
+                Ok(entries) => entries,
+                Err(error) => {
+                    bundle.failure.get_or_insert(uncollectable(&absolute)(error));
+                    continue;
+                }
+            };
+            for entry in entries {
                 let entry = entry.map_err(uncollectable(&absolute))?;
                 let remaining = remaining.enter(&entry.file_name());
                 if !remaining.can_match() {
@@ -86,9 +95,9 @@ impl Collector {
                 }
             }
         }
-        let mut bundles = Bundles { matched: bundle.finish()?, unmatched: 0..0 };
+        let mut bundles = Bundles { failure: bundle.failure.take(), matched: bundle.finish()?, unmatched: 0..0 };
         if has_unmatched {
-            match self.keep_unmatched(patterns, root) {
+            match self.keep_unmatched(patterns, root, &mut note) {
                 Ok(range) => bundles.unmatched = range,
                 Err(failure) => note(&format!("not keeping the files that no pattern matches: {}", failure.message)),
             }
@@ -97,11 +106,11 @@ impl Collector {
     }
 
     fn bundle(&self) -> Bundle<'_> {
-        Bundle { collector: self, buffer: Vec::new(), start: None, written: 0, files: 0 }
+        Bundle { collector: self, buffer: Vec::new(), start: None, written: 0, files: 0, failure: None }
     }
 
     /// Keeps the other files too, so that a mistyped pattern loses no result.
-    fn keep_unmatched(&self, patterns: &Patterns, root: &Path) -> Result<Range<u64>, Failure> {
+    fn keep_unmatched(&self, patterns: &Patterns, root: &Path, mut note: impl FnMut(&str)) -> Result<Range<u64>, Failure> {
         let mut files = Vec::new();
         let mut bytes = 0;
         for entry in files_below(root, |_| true) {
@@ -123,14 +132,17 @@ impl Collector {
         for path in files {
             bundle.add(&path, &root.join(&path))?;
         }
+        if let Some(failure) = &bundle.failure {
+            note(&failure.message);
+        }
         Ok(bundle.finish()?)
     }
 
     /// Makes these bundles the item's latest.
-    pub(super) fn publish(&self, position: u32, bundles: Bundles) -> io::Result<()> {
+    pub(super) fn publish(&self, position: u32, bundles: &Bundles) -> io::Result<()> {
         let offset = u64::from(position) * RANGE_BYTES;
-        for (index, range) in [(&self.index, bundles.matched), (&self.unmatched_index, bundles.unmatched)] {
-            index.write_all_at(&collected::encode_range(range), offset).map_err(cannot("write to", DIRECTORY))?;
+        for (index, range) in [(&self.index, &bundles.matched), (&self.unmatched_index, &bundles.unmatched)] {
+            index.write_all_at(&collected::encode_range(range.clone()), offset).map_err(cannot("write to", DIRECTORY))?;
         }
         Ok(())
     }
@@ -164,10 +176,25 @@ struct Bundle<'a> {
     start: Option<MutexGuard<'a, u64>>,
     written: u64,
     files: usize,
+    /// Of the first file that was left out.
+    failure: Option<Failure>,
 }
 
 impl Bundle<'_> {
+    /// A file that cannot be collected does not cost the others.
     fn add(&mut self, path: &Path, source: &Path) -> Result<(), Failure> {
+        let length = self.buffer.len();
+        match self.append(path, source) {
+            Err(failure) if failure.cause.is_none() => {
+                self.buffer.truncate(length);
+                self.failure.get_or_insert(failure);
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    fn append(&mut self, path: &Path, source: &Path) -> Result<(), Failure> {
         let name = path.to_str().ok_or("its name is not UTF-8; rename it").map_err(uncollectable(path))?;
         self.files += 1;
         if self.files > MAX_FILES {
@@ -181,6 +208,7 @@ impl Bundle<'_> {
             path: name.to_owned(),
             size: metadata.len(),
             executable: metadata.mode() & 0o100 != 0,
+            private: metadata.mode() & 0o077 == 0,
             modified: metadata.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos() as u64,
             file: if metadata.len() > MAX_INLINE_BYTES { Some(self.collector.store_large(source)?) } else { None },
         };

@@ -228,8 +228,8 @@ impl Worker {
             _ => Ok(Bundles::default()),
         };
         // Also after a failure, because the index may refer to the files of an earlier attempt.
-        collector.publish(item.position, bundles.as_ref().cloned().unwrap_or_default())?;
-        bundles.map(drop)
+        collector.publish(item.position, bundles.as_ref().unwrap_or(&Bundles::default()))?;
+        bundles?.failure.map_or(Ok(()), Err)
     }
 
     /// Removes the item's own directory, unless the user may still need its files.

@@ -86,7 +86,9 @@ fn number(call: &Call<'_>, name: &str) -> Result<Option<u32>, ApiError> {
 pub(super) fn outputs(job: &Job, call: &Call<'_>) -> Result<OutputPage, ApiError> {
     let with_failed = call.query("failed").map_or(Ok(false), str::parse);
     let with_failed = with_failed.map_err(|_| ApiError::bad_request("failed: expected true or false"))?;
-    let is_wanted = |status: Status| status == Status::Succeeded || (with_failed && status.is_failure());
+    // Until the job has ended, a cancelled task may still be writing.
+    let has_ended = job.stage().has_ended();
+    let is_wanted = |status: Status| status == Status::Succeeded || (with_failed && (status.is_failure() || has_ended));
     let listing = outputs::list(job, number(call, "from")?.unwrap_or(0), outputs::LISTING_TASKS, is_wanted);
     let executors = listing.runs.iter().map(|run| run.executor).collect_set();
     let sandboxes =

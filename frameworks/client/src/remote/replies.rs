@@ -72,7 +72,7 @@ impl Agent {
         self.used_resources_full.iter().filter_map(resource).collect()
     }
 
-    pub(crate) fn total(&self) -> Resources {
+    pub fn total(&self) -> Resources {
         let mut total = self.reserved();
         total.extend(self.unreserved_resources_full.iter().filter_map(resource));
         total

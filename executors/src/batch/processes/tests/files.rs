@@ -85,9 +85,9 @@ fn skipped_matches_are_named() {
     for name in ["outside", "parent", "pipe"] {
         assert!(sandbox.output(0, Stream::Stderr).contains(&format!("not collecting {name:?}")), "{name}");
     }
-    let outcome = sandbox.outcome(0, r"touch $(printf '\377')");
+    let outcome = sandbox.outcome(0, r"touch good $(printf '\377')");
     assert_eq!((outcome.exit_code, outcome.cause), (1, None));
-    assert!(outcome.tail.ends_with(b"not UTF-8; rename it\n") && collected(&sandbox, 0).is_empty());
+    assert!(outcome.tail.ends_with(b"not UTF-8; rename it\n") && collected(&sandbox, 0) == ["good="]);
 }
 
 #[test]

@@ -61,7 +61,7 @@ pub(super) struct Destination {
     /// Copy into this directory.
     #[arg(long, default_value = ".", value_name = "DIR")]
     to: PathBuf,
-    /// Also copy the files of failed tasks, which may be incomplete.
+    /// Also copy the files of failed and cancelled tasks, which may be incomplete.
     #[arg(long)]
     failed: bool,
     /// Copy the files that the tasks wrote and no pattern of --collect matches.
@@ -100,6 +100,9 @@ pub(super) fn run(args: &GetArgs, as_json: bool) -> Result<(), Failure> {
     }
     if job.counts.failed > 0 && !args.destination.failed {
         complain(&format!("warning: {} tasks failed; add --failed to get their files too", job.counts.failed), as_json);
+    }
+    if job.state == JobState::Cancelled && !args.destination.failed {
+        complain("warning: add --failed to get the files of cancelled tasks too", as_json);
     }
     copied.report(&job, as_json)
 }
@@ -203,7 +206,8 @@ impl<'a> Collector<'a> {
         let Some(spec) = job.spec.as_ref().filter(|spec| !spec.collect.is_empty()) else {
             return Err(Failure::new(format!(
                 "job {id} collects no files, because it has no --collect; to read a file in its sandbox, find one of its slots \
-                 with `mesos tasks --all`, and run `mesos cat --task ID --file PATH`"
+                 with `mesos tasks --all`, and run `mesos cat --task ID --file PATH`; with --task-dir, the first \
+                 task's PATH starts with .tasks/0/"
             )));
         };
         let mut is_wanted = vec![destination.indexes.is_none(); spec.total() as usize];
@@ -262,6 +266,7 @@ impl<'a> Collector<'a> {
             address,
             timeout: self.timeout,
             unmatched: self.unmatched,
+            with_failed: self.with_failed,
         });
         for (position, index) in runs.into_iter().flat_map(Run::tasks) {
             let Some(is_wanted @ true) = self.is_wanted.get_mut(position as usize) else { continue };
@@ -333,6 +338,7 @@ struct AgentFiles<'a> {
     address: Cell<Option<SocketAddr>>,
     timeout: Duration,
     unmatched: bool,
+    with_failed: bool,
 }
 
 impl Source for AgentFiles<'_> {
@@ -351,6 +357,11 @@ impl Source for AgentFiles<'_> {
             let why = match tried {
                 None => "the agent is gone".to_owned(),
                 Some(agent) => match sandbox::read(node, agent, &path, offset, length).await.map_err(read_error) {
+                    // The index may end before a task that was cancelled in the executor's queue.
+                    Ok(mut bytes) if part == Part::Index && self.with_failed => {
+                        bytes.resize(length as usize, 0);
+                        return Ok(bytes);
+                    }
                     Ok(bytes) => return Ok(bytes),
                     Err(ReadError::Failed(why)) => return Err(format!("{}: {why}", found.host)),
                     Err(ReadError::Unavailable(why)) => why,

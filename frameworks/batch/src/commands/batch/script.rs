@@ -102,7 +102,7 @@ impl Script {
                 warnings.push(format!("these variables are not set: {}", unset.join(", ")));
             }
         }
-        if text.lines().any(|line| line.trim_start().starts_with("srun ")) {
+        if calls(&text, "srun") {
             warnings.push("there is no srun; remove that word, or use `mesos sbatch` or `mesos mpi`".to_owned());
         }
         let shown = self.path.to_string_lossy();
@@ -206,6 +206,31 @@ pub(super) fn converted(script: &[u8]) -> Option<String> {
     (first_line.starts_with('\u{feff}') || first_line.contains('\r')).then(|| text_of(script))
 }
 
+/// The line number and the words of a script's commands, as far as they show without running a shell.
+pub(super) fn commands(script: &str) -> Vec<(usize, Vec<&str>)> {
+    let mut commands = Vec::new();
+    let mut lines = (1..).zip(script.lines());
+    while let Some((number, line)) = lines.next() {
+        let code = line.split('#').next().unwrap_or_default();
+        for command in code.split([';', '|', '&', '`']).flat_map(|part| part.split("$(")) {
+            let words = command.split_whitespace().skip_while(|word| ["then", "else", "do", "if", "time"].contains(word));
+            commands.push((number, words.collect()));
+        }
+        // A here-document is text.
+        if let Some(word) =
+            code.split_once("<<").and_then(|(_, rest)| rest.trim_start_matches('-').split_whitespace().next())
+            && let Some(length) = lines.clone().position(|(_, line)| line.trim() == word.trim_matches(['\'', '"']))
+        {
+            lines.nth(length);
+        }
+    }
+    commands
+}
+
+pub(super) fn calls(script: &str, program: &str) -> bool {
+    commands(script).iter().any(|(_, words)| words.first() == Some(&program))
+}
+
 fn may_be_supplied(submission: &Submission) -> bool {
     submission.spec.image.is_some() || !submission.spec.fetch.is_empty()
 }
@@ -228,6 +253,14 @@ mod tests {
     use super::*;
 
     proptest! {
+        #[test]
+        fn calls_are_told_from_text(before in "[a-c é]{0,8}", separator in r"; |&& |\n|; then |\$\(") {
+            let script = format!("echo {before}{separator}srun a");
+            prop_assert!(calls(&script, "srun"));
+            let quoted = format!("cat <<'END'\n{script}\nEND\necho srun # ;srun\nlast");
+            prop_assert!(!calls(&quoted, "srun") && calls(&quoted, "last"));
+        }
+
         #[test]
         fn first_word_is_that_of_a_shell(command in "[a.é/ '\"\\\\=]{0,8}") {
             if let (Some((word, _)), Some(words)) = (first_word(&command), shlex::split(&command)) {

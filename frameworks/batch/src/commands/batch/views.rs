@@ -175,7 +175,15 @@ fn spec_fields(spec: &JobSpec) -> Vec<(&'static str, String)> {
             "upload",
             joined(spec.input.files.iter().map(|file| &file.name).chain(spec.uploads.iter().map(|upload| &upload.name))),
         ),
-        ("env", joined(spec.env.iter().map(|(name, value)| format!("{name}={value}")))),
+        (
+            "env",
+            joined(
+                spec.env
+                    .iter()
+                    .filter(|(name, _)| !name.starts_with("MESOS_SBATCH_"))
+                    .map(|(name, value)| format!("{name}={value}")),
+            ),
+        ),
         ("secrets", joined(spec.secrets.iter().map(|(name, secret)| format!("{name}={secret}")))),
         ("constraints", joined(&spec.constraints)),
         ("revocable", joined(spec.revocable.then_some("yes"))),

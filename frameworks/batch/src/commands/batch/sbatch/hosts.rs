@@ -71,6 +71,11 @@ pub(super) fn fit(job: &mut SlurmJob, mut hosts: Vec<Host>, is_shared: bool) -> 
         }
         return Ok(());
     }
+    if let Some(list) = job.options.get("exclude")
+        && let Some(name) = list.split(',').find(|name| !hosts.iter().any(|host| host.is_among(name)))
+    {
+        job.submission.warnings.push(format!("--exclude: no agent has the host name {name}; `mesos agents` shows them"));
+    }
     hosts.retain(|host| job.options.get("nodelist").is_none_or(|list| host.is_among(list)));
     hosts.retain(|host| job.options.get("exclude").is_none_or(|list| !host.is_among(list)));
     if hosts.is_empty() {

@@ -38,6 +38,10 @@ const MISSING_COMMANDS: [(&str, &str); 7] = [
     ("scontrol", "`mesos batch`; only `scontrol show job` and `scontrol show hostnames` work"),
 ];
 
+/// The usual ones. `srun.sh` refuses any other that it lacks.
+const MISSING_SRUN_OPTIONS: [&str; 7] =
+    ["--multi-prog", "--container", "--time", "-t", "--bcast", "--het-group", "--signal"];
+
 pub(super) struct SlurmJob {
     /// Its memory is 0 if that depends on the agents.
     pub(super) submission: Submission,
@@ -72,7 +76,7 @@ impl SlurmJob {
         submission.warnings.extend(directives.late_warning());
         let directory =
             std::path::absolute(options.get("chdir").unwrap_or(".")).map_err(|error| format!("--chdir: {error}"))?;
-        let advice = advice(args, &directory);
+        let advice = advice(args, &options, &text, &directory);
         let mut job = SlurmJob { submission, options, directory, advice };
         job.apply_options()?;
         job.apply_sizes()?;
@@ -233,52 +237,55 @@ fn apply(spec: &mut JobSpec, option: &options::Known, value: &str) -> Result<boo
 
 /// A shell would go on after "command not found", and the job might succeed with a wrong result.
 fn check_commands(script: &str) -> Result<(), String> {
-    for (number, line) in (1..).zip(script.lines()) {
-        let code = line.split('#').next().unwrap_or_default().replace("$(", ";");
-        for command in code.split([';', '|', '&', '`']) {
-            let mut words =
-                command.split_whitespace().skip_while(|word| ["then", "else", "do", "if", "time"].contains(word));
-            let Some(program) = words.next() else { continue };
-            if program == "scontrol" && ["show job", "show hostname"].iter().any(|known| command.contains(known)) {
-                continue;
-            }
-            if let Some((_, advice)) =
-                MISSING_COMMANDS.iter().find(|(names, _)| names.split(' ').any(|name| name == program))
-            {
-                return Err(format!("line {number}: a job has no {program}; remove it, or use {advice}"));
-            }
-            if program == "srun" && words.any(|word| word == "--multi-prog" || word.starts_with("--container")) {
-                return Err(format!("line {number}: srun has no --multi-prog and no containers; run each program itself"));
-            }
+    for (number, words) in script::commands(script) {
+        let Some((&program, arguments)) = words.split_first() else { continue };
+        if program == "scontrol" && ["show job", "show hostname"].iter().any(|known| arguments.join(" ").contains(known)) {
+            continue;
+        }
+        if let Some((_, advice)) = MISSING_COMMANDS.iter().find(|(names, _)| names.split(' ').any(|name| name == program)) {
+            return Err(format!("line {number}: a job has no {program}; remove it, or use {advice}"));
+        }
+        let mut options = arguments.iter().take_while(|word| word.starts_with(|c: char| c == '-' || c.is_ascii_digit()));
+        if program == "srun"
+            && let Some(option) = options.find(|word| MISSING_SRUN_OPTIONS.iter().any(|missing| word.starts_with(missing)))
+        {
+            return Err(format!("line {number}: srun has no {option:.40}; remove it"));
         }
     }
     Ok(())
 }
 
 /// The command that copies the directory's files both ways.
-fn advice(args: &SbatchArgs, directory: &Path) -> String {
+fn advice(args: &SbatchArgs, options: &Options, text: &str, directory: &Path) -> String {
     const MAX_LISTED: usize = 8;
     let script = args.script.first().map(Path::new);
-    let mut words = Vec::from(["mesos", "batch", "submit", "--wait", "--collect", "*"].map(str::to_owned));
-    for name in ["array", "cpus-per-task", "mem", "time", "export"] {
+    let export = options.get("export").unwrap_or("ALL");
+    let mut words =
+        Vec::from(["mesos", "batch", "submit", "--wait", "--collect", "*", "--export", export].map(str::to_owned));
+    for name in ["array", "cpus-per-task", "mem", "time"] {
         words.extend(args.options.get(name).into_iter().flat_map(|value| [format!("--{name}"), value.to_owned()]));
     }
-    let names = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.file_name());
-    let inputs =
-        names.filter(|name| !name.to_string_lossy().starts_with('.') && script.and_then(Path::file_name) != Some(name));
-    let inputs = Vec::from_iter(inputs.take(MAX_LISTED + 1));
-    let mut note = "";
+    let is_input = |name: &String| {
+        script.is_none_or(|script| !script.ends_with(name)) && (!name.starts_with('.') || text.contains(name.as_str()))
+    };
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+    let inputs = Vec::from_iter(names.filter(is_input).take(MAX_LISTED + 1));
+    let mut note = String::new();
     if inputs.len() > MAX_LISTED {
-        note = ", with an --upload PATH for each input";
+        note += ", with an --upload PATH for each input";
     } else {
         let here = std::env::current_dir().unwrap_or_default();
         let base = directory.strip_prefix(here).unwrap_or(directory);
         words.extend(inputs.iter().flat_map(|name| ["--upload".to_owned(), base.join(name).display().to_string()]));
     }
+    if script::calls(text, "srun") || script::calls(text, "module") {
+        note += "; first remove srun and module from the script";
+    }
     words.push("--".to_owned());
     match script {
         Some(_) => words.extend(args.script.iter().cloned()),
-        None => words.push(args.options.get("wrap").unwrap_or("SCRIPT").to_owned()),
+        None => words.push(options.get("wrap").unwrap_or("SCRIPT").to_owned()),
     }
     format!("submit from a shared directory, or have the files copied by `{}`{note}", shell_words(&words))
 }

@@ -153,7 +153,7 @@ while ((${#_pids[@]} > 0)); do
         if kill -0 "${_pids[_rank]}" 2>/dev/null; then continue; fi
         wait "${_pids[_rank]}"
         _status=$?
-        rm "$MESOS_SBATCH_STATE/tasks/${_pids[_rank]}"
+        rm -f "$MESOS_SBATCH_STATE/tasks/${_pids[_rank]}"
         unset '_pids[_rank]'
         if ((_status == 0)); then continue; fi
         echo "srun: error: task $_rank exited with status $_status" >&2
