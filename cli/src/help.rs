@@ -60,7 +60,8 @@ fn rows(root: &Command, names: &str) -> String {
 pub(crate) fn common(root: Command) -> Command {
     let text = rows(&root, COMMON);
     let kinds = expand(&root, "ADDED").map(|command| command.get_visible_aliases().next().unwrap_or(command.get_name()));
-    let kinds = Vec::from_iter(kinds).join(", ");
+    let lines = Vec::from_iter(Vec::from_iter(kinds).chunks(7).map(|line| line.join(", ")));
+    let kinds = lines.join(",\n          ");
     root.help_template(format!("{{about}}\n\nUsage: {{usage}}\n\n{text}\nBy kind:  {kinds}\n{OTHERS}"))
 }
 

@@ -83,7 +83,7 @@ mod tests {
             {
                 let (name, of) = (flag.get_id(), command.get_name());
                 let variable = flag.get_env().and_then(|name| name.to_str()).unwrap_or_default();
-                let is_own = crate::frameworks::named(of).is_some()
+                let is_own = (crate::frameworks::named(of).is_some() || of == "sbatch")
                     && [of.to_uppercase().as_str(), "MESOSPHERE"].iter().any(|own| variable.starts_with(own));
                 assert!(is_own || variable.starts_with("MESOS_"), "--{name} of {of} has no variable");
                 assert!(flag.get_help().is_some_and(|help| help.to_string().len() > 10), "--{name} of {of} has no help");

@@ -32,7 +32,7 @@ const OPTIONS: &[(&str, Support)] = &[
     ("t,time=", Applied("The time limit, as in 30 (minutes) or 1-12:00:00")),
     ("signal=", Applied("Signal the steps, or with B: the script, before the time limit, as in B:USR1@60")),
     ("J,job-name=", Applied("The job's name [default: the script's]")),
-    ("D,chdir= workdir=", Applied("The working directory [default: the current one]")),
+    ("D,chdir=", Applied("The working directory [default: the current one]")),
     ("o,output=", Applied("The file for stdout [default: slurm-%j.out, or slurm-%A_%a.out]")),
     ("e,error=", Applied("The file for stderr [default: that of stdout]")),
     ("i,input=", Applied("The file for stdin")),
@@ -87,6 +87,8 @@ pub(crate) fn all() -> impl Iterator<Item = Known> {
 
 /// Like sbatch, it takes the start of a name if that is unambiguous.
 pub(super) fn find(name: &str) -> Option<Known> {
+    // Scripts for old releases of Slurm have this name.
+    let name = if name == "workdir" { "chdir" } else { name };
     let mut longer = all().filter(|known| known.name.starts_with(name));
     match (longer.next(), longer.next()) {
         (only, None) => only,
@@ -98,7 +100,6 @@ impl Known {
     /// The name under which an older spelling is stored.
     pub(super) fn key(&self) -> &'static str {
         match self.name {
-            "workdir" => "chdir",
             "tasks-per-node" => "ntasks-per-node",
             name => name,
         }
@@ -120,7 +121,8 @@ impl Known {
         let flag = flag.env(format!("SBATCH_{variable}"));
         match self.support {
             Applied(help) => flag.help(help).hide(self.key() != self.name),
-            Ignored | Refused(_) => flag.hide(true),
+            Ignored => flag.help("Has no effect").hide(true),
+            Refused(_) => flag.help("Not supported").hide(true),
         }
     }
 }
