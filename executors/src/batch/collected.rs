@@ -9,7 +9,7 @@ mod target;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{collections::BTreeMap, ffi::OsStr, ops::Range};
 
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +22,10 @@ pub use self::{
 pub const DIRECTORY: &str = ".batch/collected-1";
 /// Like [`Part::Index`], for the bundles of the files that no pattern matches. Executors of release 0.4.0 lack it.
 pub const UNMATCHED_INDEX: &str = ".batch/collected-1/unmatched";
+/// The range in [`UNMATCHED_INDEX`] of an item whose files were too large to keep.
+pub(super) const DISCARDED: Range<u64> = u64::MAX..u64::MAX;
+/// Has a directory for each item that has one of its own, named by its position. Relative to the sandbox.
+pub const ITEM_DIRECTORIES: &str = ".tasks";
 /// A file of up to this size may be in its bundle.
 pub const MAX_INLINE_BYTES: u64 = 64 << 10;
 /// Files of one item.
@@ -141,4 +145,14 @@ impl Listing {
 /// Where the files from other jobs wait for the item at `position`, relative to the sandbox.
 pub fn inputs_directory(position: u32) -> String {
     format!(".batch/inputs/{position}")
+}
+
+/// Whether an entry of the sandbox belongs to the executor. That includes rotated logs, such as `stdout.1`.
+pub fn is_executors_own(name: &OsStr) -> bool {
+    let name = name.to_string_lossy();
+    let log = match name.split_once('.') {
+        Some((log, number)) if number.parse::<u8>().is_ok() => log,
+        _ => &name,
+    };
+    matches!(log, "stdout" | "stderr") || name == ITEM_DIRECTORIES || name == super::output::DIRECTORY
 }

@@ -9,6 +9,7 @@ mod directories;
 mod disk;
 mod log;
 mod patterns;
+mod pipes;
 mod program;
 mod runner;
 mod sys;

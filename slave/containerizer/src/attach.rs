@@ -32,6 +32,7 @@ use crate::{
     monitor::Monitor,
     output::{self, open_terminal},
     plan::Layout,
+    pod::input::Input,
     sockets, sys,
 };
 
@@ -69,12 +70,14 @@ impl Streams {
                 [slave.try_clone()?, slave.try_clone()?, slave],
             )
         } else {
-            let (stdin, stdout, stderr) = (io::pipe()?, io::pipe()?, io::pipe()?);
+            let (mut input, stdin) = Input::open(None)?;
+            let input = input.attach()?.try_clone_to_owned()?;
+            let (stdout, stderr) = (io::pipe()?, io::pipe()?);
             let outputs = vec![
                 (register(relay(stdout.0)?, reactor)?, ContainerOutput::Stdout as Label),
                 (register(relay(stderr.0)?, reactor)?, ContainerOutput::Stderr as Label),
             ];
-            (register(stdin.1.into(), reactor)?, outputs, [stdin.0.into(), stdout.1.into(), stderr.1.into()])
+            (register(input, reactor)?, outputs, [stdin, stdout.1.into(), stderr.1.into()])
         };
         if let Some(user) = &layout.user {
             theirs.iter().try_for_each(|stream| fchown(stream, Some(user.uid), None))?;
@@ -108,7 +111,7 @@ impl Streams {
     }
 }
 
-/// Returns a socket with a pipe's content. The agent's shared threads must not read the pipe; see `output/reader.rs`.
+/// Returns a socket with a pipe's content. The agent's shared threads must not read the pipe; see [`mesos_fetcher::pipe`].
 fn relay(pipe: PipeReader) -> io::Result<OwnedFd> {
     let (reader, writer) = UnixStream::pair()?;
     std::thread::Builder::new().name("session-output".into()).spawn(move || forward::copy(pipe, writer))?;
@@ -157,7 +160,7 @@ impl ContainerIo for Streams {
         if self.is_terminal {
             self.reactor.spawn(self.write(vec![END_OF_FILE]));
         } else if let Some(input) = self.input.lock().take() {
-            // This fails for the pipe of a session, which has no other writer.
+            // An error means that the input has ended already.
             let _ = shutdown(input.as_raw_fd(), Shutdown::Write);
         }
     }

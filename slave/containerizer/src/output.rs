@@ -2,8 +2,6 @@
 //!
 //! The container writes to a pipe, because `echo > /dev/stdout` would reopen and truncate a file.
 
-mod reader;
-
 use std::{
     fs::{self, File, OpenOptions},
     io::{self, Write},
@@ -14,10 +12,10 @@ use std::{
     path::PathBuf,
 };
 
+use mesos_fetcher::pipe::Reader;
 use mesos_protocol::container::TtyInfo;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 
-use self::reader::Reader;
 use crate::{
     dir::Dir, isolator::refuse, log_limits::Rotation, log_spool, plan::Plan, pod::log::TimedLog, record::cannot, sys,
 };

@@ -296,7 +296,6 @@ impl Supervisor {
             ];
             let readable = sources.iter().flatten().chain(&pipes).map(|fd| PollFd::new(*fd, PollFlags::POLLIN));
             let mut fds: Vec<_> = readable.chain(self.oom.iter().flat_map(OomWatch::pollables)).collect();
-            fds.extend(self.input.as_ref().and_then(Input::pollable));
             match poll(&mut fds, timeout) {
                 Err(Errno::EINTR) => continue,
                 polled => polled?,
@@ -323,11 +322,8 @@ impl Supervisor {
                 self.serve_executor();
             }
             if let Some(listener) = self.terminal.as_ref().filter(|_| attached) {
-                let input = self.input.as_ref().map_or(self.output[0].reader(), Input::for_agents);
-                let _ = listener.accept().and_then(|(agent, _)| descriptors::send(&agent, input));
-            }
-            if let Some(input) = &mut self.input {
-                input.copy();
+                let input = self.input.as_mut().map_or(Ok(self.output[0].reader()), Input::attach);
+                let _ = listener.accept().and_then(|(agent, _)| descriptors::send(&agent, input?));
             }
             for pipe in &mut self.output {
                 // A failed write is retried in the next round.

@@ -18,6 +18,8 @@ pub mod integrity;
 pub mod objects;
 pub mod paths;
 #[doc(hidden)]
+pub mod pipe;
+#[doc(hidden)]
 pub mod programs;
 #[doc(hidden)]
 pub mod progress;

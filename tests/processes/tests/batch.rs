@@ -291,6 +291,15 @@ fn uploads_are_copies_and_slips_lose_nothing() {
     assert!(cluster.room.eventually(TIMEOUT, || cluster.room.path("started").exists()));
     cluster.stdout("cancel 3");
     expect(&cluster.run("get 3 --failed --wait"), 1, &["copied 1 file"]);
+
+    let script = "[ $MESOS_ARRAY_INDEX = 3 ] || { mkdir -p out; ln -sfn . out/loop; seq 20000 >out/$MESOS_ARRAY_INDEX; }";
+    for (id, flags) in [(4, "--wait --array 1-3%1"), (5, "--wait --array 1-3 --task-dir")] {
+        expect(&cluster.submit(flags, script), 0, &[]);
+        let advised = format!("get {id} --unmatched --to job-{id}");
+        expect(&cluster.run(&format!("get {id} --unmatched")), 1, &[&advised]);
+        expect(&cluster.run(&advised), 0, &["copied 2 files\n"]);
+        assert_eq!(cluster.read(&format!("job-{id}/out/2")).lines().count(), 20_000);
+    }
     assert_eq!(cluster.read("saved"), "half\n");
 
     expect(&cluster.run("submit --name echo echo --env=A=secret -t 5 in"), 0, &["took --env, -t for itself"]);

@@ -4,7 +4,7 @@ use std::{collections::VecDeque, io, ops::Range};
 
 use futures_util::{StreamExt, stream};
 
-use super::{Entry, MAX_INLINE_BYTES, Part, RANGE_BYTES, Target, decode_range};
+use super::{DISCARDED, Entry, MAX_INLINE_BYTES, Part, RANGE_BYTES, Target, decode_range};
 
 /// The most that an agent returns for one request.
 const BLOCK_BYTES: u64 = 64 << 10;
@@ -29,6 +29,9 @@ pub enum DownloadError {
     /// Something else has written to a file, or the executor could not.
     #[error("{0} is damaged or incomplete")]
     Damaged(String),
+    /// See [`UNMATCHED_INDEX`](super::UNMATCHED_INDEX).
+    #[error("their agent had no space for the files that no pattern matches; submit the job with a --collect for them")]
+    Discarded,
     /// A file cannot be written.
     #[error("cannot write {0:?}: {1}")]
     Target(String, io::Error),
@@ -62,6 +65,9 @@ impl<S: Source> Download<S> {
         let start = u64::from(position) * RANGE_BYTES;
         let range = self.read(Part::Index, start..start + RANGE_BYTES).await?;
         let mut bundle = decode_range(range.try_into().map_err(|_| damaged(Part::Index))?);
+        if bundle == DISCARDED {
+            return Err(DownloadError::Discarded);
+        }
         while !bundle.is_empty() {
             let line = self.read_line(bundle.start).await?;
             bundle.start += line.len() as u64;
@@ -79,7 +85,8 @@ impl<S: Source> Download<S> {
         Ok(())
     }
 
-    async fn copy_large(&self, entry: &Entry, part: Part, index: u64, target: &mut Target) -> Result<(), DownloadError> {
+    /// Copies one file that is a whole part.
+    pub async fn copy_large(&self, entry: &Entry, part: Part, index: u64, target: &mut Target) -> Result<(), DownloadError> {
         let unwritable = |error| DownloadError::Target(entry.path.clone(), error);
         let Some(mut partial) = target.resume(entry, index).map_err(unwritable)? else { return Ok(()) };
         let read = async |offset: u64| {

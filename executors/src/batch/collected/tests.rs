@@ -1,4 +1,9 @@
-use std::{cell::Cell, fs, os::unix::fs::symlink, path::Path};
+use std::{
+    cell::Cell,
+    fs,
+    os::unix::fs::{MetadataExt, symlink},
+    path::Path,
+};
 
 use libprocess::os::blocking;
 use proptest::prelude::*;
@@ -60,6 +65,17 @@ fn version_1_is_read() {
     let root = tempfile::tempdir().unwrap();
     sandbox.copy_to(root.path()).unwrap();
     assert_eq!(fs::read(root.path().join("out/a")).unwrap(), b"hi");
+}
+
+#[test]
+fn private_and_discarded_files_of_version_1_are_read() {
+    let bundle = b"{\"path\":\"out/a\",\"size\":0,\"executable\":false,\"private\":true,\"modified\":7,\"file\":null}\n";
+    let mut index = [[0; 16], [0xff; 16]].concat();
+    index[8] = bundle.len() as u8;
+    let sandbox = Sandbox { parts: [(Part::Index, index), (Part::Bundles, bundle.into())].into(), ..Sandbox::default() };
+    let root = tempfile::tempdir().unwrap();
+    assert!(matches!(sandbox.copy_to(root.path()), Err(DownloadError::Discarded)));
+    assert_eq!(root.path().join("out/a").metadata().unwrap().mode() & 0o777, 0o600);
 }
 
 #[test]

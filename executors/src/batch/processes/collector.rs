@@ -95,11 +95,18 @@ impl Collector {
                 }
             }
         }
+        if bundle.files > MAX_FILES {
+            let message = format!(
+                "more than {MAX_FILES} files match; put them into an archive. `mesos batch get --failed` copies these"
+            );
+            bundle.failure = Some(Failure { cause: None, message });
+        }
         let mut bundles = Bundles { failure: bundle.failure.take(), matched: bundle.finish()?, unmatched: 0..0 };
         if has_unmatched {
             match self.keep_unmatched(patterns, root, &mut note) {
                 Ok(range) => bundles.unmatched = range,
-                Err(failure) => note(&format!("not keeping the files that no pattern matches: {}", failure.message)),
+                // The item's directory then stays.
+                Err(failure) => bundles.failure = Some(failure),
             }
         }
         Ok(bundles)
@@ -109,27 +116,27 @@ impl Collector {
         Bundle { collector: self, buffer: Vec::new(), start: None, written: 0, files: 0, failure: None }
     }
 
-    /// Keeps the other files too, so that a mistyped pattern loses no result.
+    /// Keeps the other files too, so that a mistyped pattern loses no result. If every pattern has a match, they are probably
+    /// temporary files, which must not fill the disk.
     fn keep_unmatched(&self, patterns: &Patterns, root: &Path, mut note: impl FnMut(&str)) -> Result<Range<u64>, Failure> {
-        let mut files = Vec::new();
-        let mut bytes = 0;
-        for entry in files_below(root, |_| true) {
-            let path = entry.path().strip_prefix(root).map_err(uncollectable(root))?.to_owned();
-            let metadata = entry.metadata()?;
-            if metadata.is_file() && !patterns.matches(&path) {
-                bytes += metadata.len();
-                files.push(path);
-            }
-            if files.len() > MAX_FILES {
-                return Err(io::Error::other(format!("there are more than {MAX_FILES}")).into());
-            }
-        }
-        if self.unmatched_bytes.load(Ordering::Relaxed) + bytes > spare_bytes(root)? {
-            return Err(io::Error::other("they would take more than a quarter of the free disk space").into());
+        let paths =
+            || files_below(root, |_| true).filter_map(|entry| Some(entry.path().strip_prefix(root).ok()?.to_owned()));
+        let unmatched = || {
+            paths().filter(|path| !patterns.matches(path)).filter_map(|path| {
+                let metadata = root.join(&path).symlink_metadata().ok()?;
+                metadata.is_file().then_some((path, metadata.len()))
+            })
+        };
+        let bytes: u64 = unmatched().map(|(_, size)| size).sum();
+        if self.unmatched_bytes.load(Ordering::Relaxed) + bytes > spare_bytes(root)? && patterns.all_match(paths()) {
+            note(
+                "not keeping the files that no pattern matches: they would take more than a quarter of the free disk space",
+            );
+            return Ok(collected::DISCARDED);
         }
         self.unmatched_bytes.fetch_add(bytes, Ordering::Relaxed);
         let mut bundle = self.bundle();
-        for path in files {
+        for (path, _) in unmatched() {
             bundle.add(&path, &root.join(&path))?;
         }
         if let Some(failure) = &bundle.failure {
@@ -197,9 +204,6 @@ impl Bundle<'_> {
     fn append(&mut self, path: &Path, source: &Path) -> Result<(), Failure> {
         let name = path.to_str().ok_or("its name is not UTF-8; rename it").map_err(uncollectable(path))?;
         self.files += 1;
-        if self.files > MAX_FILES {
-            return Err(uncollectable(path)(format!("more than {MAX_FILES} files match; put them into an archive")));
-        }
         // A process that has outlived the item may have replaced the file.
         let opened = File::options().read(true).custom_flags(O_NOFOLLOW | O_NONBLOCK).open(source);
         let mut file = opened.map_err(uncollectable(path))?;

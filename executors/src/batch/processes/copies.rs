@@ -15,7 +15,8 @@ use std::{
 use libprocess::collections::LookupMap;
 use mesos_fetcher::{context, paths};
 
-use super::{directories::is_executors_own, disk::spare_bytes};
+use super::disk::spare_bytes;
+use crate::batch::collected::is_executors_own;
 
 /// Has each runner's copy between two items. Relative to the sandbox.
 pub(super) const DIRECTORY: &str = ".batch/copies";

@@ -15,10 +15,10 @@ use super::{
     copies::{Originals, WorkingCopy},
     patterns::Patterns,
 };
-use crate::batch::{collected::inputs_directory, output, protocol::Options};
-
-/// Has a directory for each item, named by its position. Relative to the sandbox.
-const DIRECTORY: &str = ".tasks";
+use crate::batch::{
+    collected::{ITEM_DIRECTORIES, inputs_directory},
+    protocol::Options,
+};
 
 pub(super) struct Directories {
     sandbox: PathBuf,
@@ -30,7 +30,7 @@ pub(super) struct Directories {
 
 impl Directories {
     pub(super) fn new(sandbox: &Path, options: &Options) -> io::Result<Directories> {
-        fs::create_dir_all(sandbox.join(DIRECTORY)).map_err(cannot("create", DIRECTORY))?;
+        fs::create_dir_all(sandbox.join(ITEM_DIRECTORIES)).map_err(cannot("create", ITEM_DIRECTORIES))?;
         Ok(Directories {
             sandbox: sandbox.to_owned(),
             patterns: Patterns::new(&options.collect)?,
@@ -40,7 +40,7 @@ impl Directories {
     }
 
     pub(super) fn path(&self, position: u32) -> PathBuf {
-        self.sandbox.join(format!("{DIRECTORY}/{position}"))
+        self.sandbox.join(format!("{ITEM_DIRECTORIES}/{position}"))
     }
 
     /// Replaces the directory of an earlier attempt.
@@ -92,7 +92,7 @@ impl Directories {
     pub(super) fn take_copy(&self, root: &Path, copy: &mut Option<WorkingCopy>) -> Result<(), Failure> {
         let Some(mut taken) = copy.take() else { return Ok(()) };
         let originals = self.originals()?;
-        taken.take_from(originals, root).map_err(cannot("separate the results from the inputs of", DIRECTORY))?;
+        taken.take_from(originals, root).map_err(cannot("separate the results from the inputs of", ITEM_DIRECTORIES))?;
         *copy = Some(taken);
         let Some(path) = originals.overwritten.get() else { return Ok(()) };
         let message = format!(
@@ -114,16 +114,6 @@ fn merge(source: &Path, target: &Path) -> io::Result<()> {
         merge(&source.join(&name), &target.join(&name))?;
     }
     fs::remove_dir(source)
-}
-
-/// Whether an entry of the sandbox belongs to the executor. That includes rotated logs, such as `stdout.1`.
-pub(super) fn is_executors_own(name: &OsStr) -> bool {
-    let name = name.to_string_lossy();
-    let log = match name.split_once('.') {
-        Some((log, number)) if number.parse::<u8>().is_ok() => log,
-        _ => &name,
-    };
-    matches!(log, "stdout" | "stderr") || name == DIRECTORY || name == output::DIRECTORY
 }
 
 /// Everything but directories, in and below the entries of `root` that `includes` accepts. Follows no link, and skips what it

@@ -18,12 +18,8 @@ use mesos_protocol::units::display_bytes;
 use nix::{sys::time::TimeSpec, time::ClockId, unistd::Pid};
 use parking_lot::Mutex;
 
-use super::{
-    Failure,
-    cgroup::number_after,
-    directories::{files_below, is_executors_own},
-};
-use crate::batch::protocol::Cause;
+use super::{Failure, cgroup::number_after, directories::files_below};
+use crate::batch::{collected::is_executors_own, protocol::Cause};
 
 /// The unit of `st_blocks` and `ru_oublock`.
 pub(super) const BLOCK_BYTES: u64 = 512;

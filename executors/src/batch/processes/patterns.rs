@@ -34,6 +34,15 @@ impl Patterns {
         path.iter().fold(self.at_root(), |remaining, name| remaining.enter(name)).is_match()
     }
 
+    /// Whether each pattern matches at least one of the paths.
+    pub(super) fn all_match(&self, paths: impl Iterator<Item = PathBuf>) -> bool {
+        let mut unused = Vec::from_iter(self.0.iter().map(|pattern| Patterns(vec![pattern.clone()])));
+        for path in paths {
+            unused.retain(|pattern| !pattern.matches(&path));
+        }
+        unused.is_empty()
+    }
+
     /// The directories that the patterns name before their first wildcard, such as `out` for `out/*.csv`.
     pub(super) fn leading_directories(&self) -> Vec<PathBuf> {
         let mut directories = Vec::new();

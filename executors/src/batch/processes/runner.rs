@@ -1,11 +1,8 @@
 //! A thread that runs one item at a time.
-//!
-//! Output passes through pipes. With the shared files as its descriptors, `echo >/dev/stderr` would truncate the output of
-//! earlier items.
 
 use std::{
-    io::{self, ErrorKind, PipeReader, PipeWriter, Read},
-    os::{fd::AsFd, unix::fs::FileExt},
+    io::{self, ErrorKind},
+    os::unix::fs::FileExt,
     path::Path,
     process::ExitStatus,
     sync::{Arc, mpsc},
@@ -18,9 +15,8 @@ use libprocess::{
 };
 use mesos_fetcher::paths;
 use nix::{
-    errno::Errno,
     libc::WNOHANG,
-    poll::{PollFd, PollFlags, PollTimeout, poll},
+    poll::PollTimeout,
     sys::signal::{SigSet, killpg},
     time::ClockId,
     unistd::Pid,
@@ -35,6 +31,7 @@ use super::{
     directories::files_below,
     disk::{self, Meter},
     log::{Log, line_after},
+    pipes::Pipes,
     sys::{self, Child, Stack},
     usage::Reaped,
 };
@@ -48,9 +45,6 @@ use crate::{
 };
 
 const THREAD_STACK_BYTES: usize = 256 << 10;
-const BUFFER_BYTES: usize = 64 << 10;
-/// Reads that empty the largest pipe. A process that has left the group could refill it forever.
-const DRAIN_READS: usize = 16;
 /// The interval for checking whether a process group is gone, once its leader has exited.
 const GROUP_POLL_MILLIS: u8 = 5;
 /// The number of such checks after SIGKILL. A process that survives them belongs to another user, or hangs in the kernel.
@@ -86,7 +80,7 @@ impl Runner {
             job,
             control: control.clone(),
             stack: Stack::new(),
-            buffer: vec![0; BUFFER_BYTES],
+            pipes: Pipes::new()?,
         };
         let (items, received) = mpsc::sync_channel::<(Item, Reply<Outcome>)>(1);
         std::thread::Builder::new().name(format!("runner-{number}")).stack_size(THREAD_STACK_BYTES).spawn(move || {
@@ -142,9 +136,6 @@ fn signal_item(group: Pid, with: Signal) {
     }
 }
 
-/// The writers stay open here too. Otherwise their end would wake the thread just before the process exits.
-type Pipes = [(PipeReader, PipeWriter); 2];
-
 /// What is measured of the running item.
 struct Watch<'a> {
     reaped: Reaped,
@@ -165,7 +156,7 @@ struct Worker {
     is_cgroup_spent: bool,
     copy: Option<WorkingCopy>,
     stack: Stack,
-    buffer: Vec<u8>,
+    pipes: Pipes,
 }
 
 impl Worker {
@@ -258,8 +249,8 @@ impl Worker {
         let own_directory = job.own_directories.is_some().then_some(directory);
         let disk = job.disk_quota.as_ref().map(|quota| quota.meter(own_directory)).transpose()?;
         let mut watch = Watch { reaped: Reaped::default(), disk, earlier_output: self.output_bytes(), excess: None };
-        let pipes = [io::pipe()?, io::pipe()?];
-        let writers = pipes.each_ref().map(|(_, writer)| writer.as_fd());
+        self.pipes.renew()?;
+        let writers = self.pipes.writers();
         let child = self.job.program.spawn(&item.environment, directory, writers, self.cgroup.as_ref(), &mut self.stack)?;
         let mut control = self.control.lock();
         control.group = Some(child.pid);
@@ -271,7 +262,7 @@ impl Worker {
         }
         drop(control);
 
-        let status = self.wait(&child, &pipes, &mut watch);
+        let status = self.wait(&child, &mut watch);
         if status.is_err() {
             let _ = killpg(child.pid, Signal::SIGKILL);
             self.control.lock().group = None;
@@ -325,12 +316,12 @@ impl Worker {
     }
 
     /// Copies output until the leader exits. Kills the item if it exceeds a limit.
-    fn wait_for_leader(&mut self, child: &Child, pipes: &Pipes, watch: &mut Watch<'_>) -> io::Result<()> {
+    fn wait_for_leader(&mut self, child: &Child, watch: &mut Watch<'_>) -> io::Result<()> {
         let has_limits = self.cgroup.is_some() || watch.disk.is_some();
         let timeout = if has_limits { LIMITS_POLL_MILLIS.into() } else { PollTimeout::NONE };
         let now = || ClockId::CLOCK_MONOTONIC.now().map(Duration::from);
         let mut checked = now()?;
-        while !self.copy_output(pipes, Some(child), timeout)?.has_exited {
+        while !self.pipes.copy(&mut self.logs, Some(child), timeout)? {
             if watch.excess.is_none() && (now()? - checked).as_millis() >= LIMITS_POLL_MILLIS.into() {
                 watch.excess = self.check_limits(child.pid, watch).err();
                 checked = now()?;
@@ -343,8 +334,8 @@ impl Worker {
     }
 
     /// Copies output until the whole process group is gone, and returns the leader's status.
-    fn wait(&mut self, child: &Child, pipes: &Pipes, watch: &mut Watch<'_>) -> io::Result<ExitStatus> {
-        self.wait_for_leader(child, pipes, watch)?;
+    fn wait(&mut self, child: &Child, watch: &mut Watch<'_>) -> io::Result<ExitStatus> {
+        self.wait_for_leader(child, watch)?;
         // Before the leader is reaped, its id cannot belong to another group.
         self.kill_unless_in_grace_period(child.pid);
         let status = sys::wait(child.pid.as_raw(), 0, &mut watch.reaped)?.ok_or(ErrorKind::NotFound)?;
@@ -355,19 +346,15 @@ impl Worker {
         {
             if member.is_none() {
                 polls += u32::from(self.kill_unless_in_grace_period(child.pid));
-                self.copy_output(pipes, None, GROUP_POLL_MILLIS.into())?;
+                self.pipes.copy(&mut self.logs, None, GROUP_POLL_MILLIS.into())?;
             }
         }
         // Processes in other groups die with the cgroup, and get the grace period too. The group's id may be reused meanwhile.
         self.control.lock().group = None;
         while self.is_in_grace_period() && self.cgroup.as_ref().is_some_and(Cgroup::has_processes) {
-            self.copy_output(pipes, None, LIMITS_POLL_MILLIS.into())?;
+            self.pipes.copy(&mut self.logs, None, LIMITS_POLL_MILLIS.into())?;
         }
-        for _ in 0..DRAIN_READS {
-            if !self.copy_output(pipes, None, PollTimeout::ZERO)?.has_copied {
-                break;
-            }
-        }
+        self.pipes.drain(&mut self.logs)?;
         Ok(status)
     }
 
@@ -383,26 +370,4 @@ impl Worker {
         }
         !is_in_grace_period
     }
-
-    /// Waits for output or for the child's exit, and reads each pipe at most once.
-    fn copy_output(&mut self, pipes: &Pipes, child: Option<&Child>, timeout: PollTimeout) -> io::Result<Polled> {
-        let sources = pipes.iter().map(|(reader, _)| reader.as_fd()).chain(child.map(|child| child.pidfd.as_fd()));
-        let mut fds: Vec<_> = sources.map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
-        while let Err(error) = poll(&mut fds, timeout) {
-            if error != Errno::EINTR {
-                return Err(error.into());
-            }
-        }
-        let is_ready = |position: usize| fds.get(position).is_some_and(|fd| fd.any() == Some(true));
-        for (position, (reader, _)) in pipes.iter().enumerate().filter(|(position, _)| is_ready(*position)) {
-            let count = (&*reader).read(&mut self.buffer)?;
-            self.logs[position].append(&self.buffer[..count]);
-        }
-        Ok(Polled { has_copied: is_ready(0) || is_ready(1), has_exited: is_ready(2) })
-    }
-}
-
-struct Polled {
-    has_copied: bool,
-    has_exited: bool,
 }

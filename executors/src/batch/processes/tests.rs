@@ -142,6 +142,23 @@ fn background_processes_end_with_their_item() {
 }
 
 #[test]
+fn locked_stdout_does_not_hold_up_the_item() {
+    let splices = "import os, socket
+silent, other = socket.socketpair()
+other.send(b'x' * 100)
+os.splice(silent.fileno(), 1, 10)
+open('started', 'w')
+while True: os.splice(silent.fileno(), 1, 10)";
+    let mut sandbox = Sandbox::new(EVAL);
+    let step =
+        format!("python3 -c \"{splices}\" & until [ -e started ] || ! kill -0 $!; do sleep 0.1; done; seq 100000 >&2");
+    assert_eq!(sandbox.run(0, &step).0, 0);
+    assert!(sandbox.output(0, Stream::Stdout).starts_with("xxxxxxxxxx"), "it needs python3");
+    assert_eq!(sandbox.output(0, Stream::Stderr).lines().count(), 100_000);
+    assert_eq!(sandbox.run(1, "echo next"), (0, "next\n".into()));
+}
+
+#[test]
 fn signals_reach_only_their_item() {
     let mut sandbox = Sandbox::new(EVAL);
     let stubborn = sandbox.start(0, 0, r#"sh -c 'trap "" TERM; echo $$; exec sleep 1000'; true"#);

@@ -42,9 +42,9 @@ pub(crate) fn change(
             Err(change.refuse(format!("it has not ended; run `mesos stop {id}`, and then `mesos batch wait {id}`")))
         }
         Change::Restart => control::retry(batch, call, id, step).map(|id| format!("run `mesos stop {id}`")),
-        Change::Remove { destroy_data: false } if !job.spec().collect.is_empty() => Err(ApiError::new(
+        Change::Remove { destroy_data: false } if job.spec().has_task_directories() => Err(ApiError::new(
             409,
-            format!("its collected files would be lost; copy them with `mesos batch get {id}`, and add --destroy-data"),
+            format!("its tasks' files would be lost; copy them with `mesos batch get {id}`, and add --destroy-data"),
         )),
         Change::Remove { .. } => remove(batch, call, id, step).map(|()| "submit it again".to_owned()),
         Change::Scale(count) => {

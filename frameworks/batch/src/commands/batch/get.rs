@@ -1,39 +1,30 @@
 //! `mesos batch get`, and the copying during `submit --collect --wait`.
 
+mod sources;
+
 use std::{
-    cell::Cell,
+    collections::BTreeSet,
     io::{self, Write},
-    net::SocketAddr,
     path::PathBuf,
     time::Duration,
 };
 
 use clap::Args;
-use libprocess::{
-    collections::LookupMap,
-    time::{millis, secs},
-};
+use libprocess::{collections::LookupMap, time::secs};
 use mesos_client::{
     failure::Failure,
     output::{self, complain},
     remote::FAILOVER_TIMEOUT,
     table::printable,
 };
-use mesos_executors::batch::{
-    collected::{Collision, Download, DownloadError, Part, Run, Source, Target, UNMATCHED_INDEX},
-    inputs::ReadError,
-};
-use mesos_framework::sandbox;
+use mesos_executors::batch::collected::{Collision, Download, DownloadError, Run, Target};
 use serde::Serialize;
 use serde_json::json;
 
+use self::sources::{AgentFiles, Bundles};
 use super::{JobArgs, client::Client, flags::shell_words, parse_indexes, wait};
-use crate::{
-    model::{Indexes, JobId, JobState, JobView, Sandbox},
-    outputs::read_error,
-};
+use crate::model::{Indexes, JobId, JobSpec, JobState, JobView, Sandbox};
 
-const RETRY_DELAY: Duration = millis(500);
 /// While a job runs, a sandbox that could not be read is left alone for this long.
 const UNREADABLE_PAUSE: Duration = secs(60);
 /// The number of collisions and errors that are described.
@@ -64,7 +55,7 @@ pub(super) struct Destination {
     /// Also copy the files of failed and cancelled tasks, which may be incomplete.
     #[arg(long)]
     failed: bool,
-    /// Copy the files that the tasks wrote and no pattern of --collect matches.
+    /// Copy the files that the tasks wrote and no pattern of --collect matches, also if the job has none.
     #[arg(long)]
     unmatched: bool,
 }
@@ -118,6 +109,9 @@ pub(super) struct Copied {
     missing: Vec<u64>,
     /// The indexes of the tasks whose files could not be written.
     unwritten: Vec<u64>,
+    /// The indexes of the tasks whose unmatched files were too large to keep.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    discarded: Vec<u64>,
     #[serde(skip)]
     flags: String,
     #[serde(skip)]
@@ -147,12 +141,16 @@ impl Copied {
             return Ok(());
         }
         let id = job.id;
-        let count = self.missing.len() + self.unwritten.len();
+        let count = self.missing.len() + self.unwritten.len() + self.discarded.len();
         let flags = &self.flags;
         let causes = printable(&self.errors.join("; "));
-        let mut why = format!(
-            "the files of {count} tasks were not copied: {causes}. To try again, run `mesos batch get {id} {flags}`"
-        );
+        let mut why = format!("the files of {count} tasks were not copied: {causes}");
+        if count > self.discarded.len() {
+            why += &format!(". To try again, run `mesos batch get {id} {flags}`");
+        }
+        if !self.unwritten.is_empty() {
+            why += " once that is fixed, or with another directory after --to";
+        }
         if !self.missing.is_empty() {
             let ranges = self.missing.chunk_by(|one, next| one + 1 == *next).take(MAX_ADVISED).map(|range| match range {
                 [first, .., last] => format!("{first}-{last}"),
@@ -181,11 +179,44 @@ fn rerun_advice(job: &JobView, indexes: &str) -> String {
     }
 }
 
+/// Where a job's files are in its sandboxes.
+#[derive(Clone, Copy)]
+enum Layout {
+    Collected,
+    TaskDirectories,
+    SharedSandbox,
+}
+
+impl Layout {
+    fn of(job: &JobView, spec: &JobSpec, destination: &Destination) -> Result<Layout, Failure> {
+        let id = job.id;
+        if !spec.collect.is_empty() {
+            return Ok(Layout::Collected);
+        }
+        if let Some(directory) = &spec.wdir {
+            return Err(Failure::new(format!("job {id} collects no files; its tasks write to {}", printable(directory))));
+        }
+        // A sandbox also has the uploads, which must not replace their originals.
+        let is_here = destination.to.canonicalize().ok() == std::env::current_dir().ok();
+        if !destination.unmatched || is_here || !job.state.has_ended() {
+            return Err(Failure::new(format!(
+                "job {id} collects no files, because it has no --collect; once it has ended, \
+                 `mesos batch get {id} --unmatched --to job-{id}` copies all that it has left"
+            )));
+        }
+        Ok(if spec.has_task_directories() { Layout::TaskDirectories } else { Layout::SharedSandbox })
+    }
+}
+
 /// Copies the files of each task once.
 pub(super) struct Collector<'a> {
     client: &'a Client,
     job: JobId,
+    layout: Layout,
+    /// The executors whose shared sandbox has been copied.
+    copied_sandboxes: BTreeSet<u32>,
     with_failed: bool,
+    with_cancelled: bool,
     unmatched: bool,
     target: Target,
     /// By position.
@@ -203,13 +234,8 @@ pub(super) struct Collector<'a> {
 impl<'a> Collector<'a> {
     pub(super) fn new(client: &'a Client, job: &JobView, destination: &Destination) -> Result<Collector<'a>, Failure> {
         let id = job.id;
-        let Some(spec) = job.spec.as_ref().filter(|spec| !spec.collect.is_empty()) else {
-            return Err(Failure::new(format!(
-                "job {id} collects no files, because it has no --collect; to read a file in its sandbox, find one of its slots \
-                 with `mesos tasks --all`, and run `mesos cat --task ID --file PATH`; with --task-dir, the first \
-                 task's PATH starts with .tasks/0/"
-            )));
-        };
+        let spec = job.spec.as_ref().ok_or_else(|| Failure::new(format!("the scheduler did not describe job {id}")))?;
+        let layout = Layout::of(job, spec, destination)?;
         let mut is_wanted = vec![destination.indexes.is_none(); spec.total() as usize];
         if let Some(indexes) = &destination.indexes {
             for position in indexes.iter().filter_map(|index| spec.position_of(index)) {
@@ -226,7 +252,10 @@ impl<'a> Collector<'a> {
         Ok(Collector {
             client,
             job: id,
+            layout,
+            copied_sandboxes: BTreeSet::new(),
             with_failed: destination.failed,
+            with_cancelled: false,
             unmatched: destination.unmatched,
             target,
             is_wanted,
@@ -243,6 +272,8 @@ impl<'a> Collector<'a> {
         self.result.errors.clear();
         self.result.missing.clear();
         self.result.unwritten.clear();
+        self.result.discarded.clear();
+        self.copied_sandboxes.clear();
         while self.is_wanted.get(self.first_wanted) == Some(&false) {
             self.first_wanted += 1;
         }
@@ -259,28 +290,35 @@ impl<'a> Collector<'a> {
 
     async fn copy_runs(&mut self, executor: u32, sandbox: Option<&Sandbox>, runs: Vec<Run>) {
         let clock = self.client.node().clock();
-        let address = Cell::new(sandbox.and_then(|sandbox| sandbox.agent.as_ref()?.parse().ok()));
-        let mut download = Download::new(AgentFiles {
-            client: self.client,
-            sandbox,
-            address,
-            timeout: self.timeout,
-            unmatched: self.unmatched,
-            with_failed: self.with_failed,
-        });
+        let files = AgentFiles::new(self.client, sandbox, self.timeout);
+        let mut download =
+            Download::new(Bundles { files: &files, unmatched: self.unmatched, with_cancelled: self.with_cancelled });
         for (position, index) in runs.into_iter().flat_map(Run::tasks) {
             let Some(is_wanted @ true) = self.is_wanted.get_mut(position as usize) else { continue };
             if self.unreadable.get(&executor).is_some_and(|since| clock.now() < *since + UNREADABLE_PAUSE) {
                 self.result.missing.push(index);
                 continue;
             }
-            match download.copy(position, index, &mut self.target).await {
+            let copied = match self.layout {
+                Layout::Collected => download.copy(position, index, &mut self.target).await,
+                Layout::TaskDirectories => files.copy_directory(Some(position), index, &mut self.target).await,
+                Layout::SharedSandbox if self.copied_sandboxes.contains(&executor) => Ok(()),
+                Layout::SharedSandbox => {
+                    self.copied_sandboxes.insert(executor);
+                    files.copy_directory(None, index, &mut self.target).await
+                }
+            };
+            match copied {
                 Ok(()) => {
                     *is_wanted = false;
                     self.copied_tasks += 1;
                 }
                 Err(error @ DownloadError::Target(..)) => {
                     self.result.unwritten.push(index);
+                    self.result.add_error(error.to_string());
+                }
+                Err(error @ DownloadError::Discarded) => {
+                    self.result.discarded.push(index);
                     self.result.add_error(error.to_string());
                 }
                 Err(error) => {
@@ -310,6 +348,7 @@ impl<'a> Collector<'a> {
     pub(super) async fn finish(mut self) -> Result<Copied, Failure> {
         self.timeout = FAILOVER_TIMEOUT;
         self.unreadable.clear();
+        self.with_cancelled = self.with_failed && self.client.job(self.job).await?.counts.cancelled > 0;
         self.copy_ended().await?;
         let Target { copied, replaced, unchanged, .. } = self.target;
         let mut result = Copied { copied, replaced, unchanged, ..self.result };
@@ -328,54 +367,6 @@ impl<'a> Collector<'a> {
             }
         }
         Ok(result)
-    }
-}
-
-/// One sandbox, through its agent's files API.
-struct AgentFiles<'a> {
-    client: &'a Client,
-    sandbox: Option<&'a Sandbox>,
-    address: Cell<Option<SocketAddr>>,
-    timeout: Duration,
-    unmatched: bool,
-    with_failed: bool,
-}
-
-impl Source for AgentFiles<'_> {
-    async fn read(&self, part: Part, offset: u64, length: u64) -> Result<Vec<u8>, String> {
-        let found = self.sandbox.ok_or("the scheduler no longer knows their sandbox")?;
-        let path = match part {
-            Part::Index if self.unmatched => {
-                format!("{}/{UNMATCHED_INDEX}", sandbox::directory(&found.framework_id, &found.executor_id))
-            }
-            _ => found.path_of(part),
-        };
-        let node = self.client.node();
-        let deadline = node.clock().now() + self.timeout;
-        loop {
-            let tried = self.address.get();
-            let why = match tried {
-                None => "the agent is gone".to_owned(),
-                Some(agent) => match sandbox::read(node, agent, &path, offset, length).await.map_err(read_error) {
-                    // The index may end before a task that was cancelled in the executor's queue.
-                    Ok(mut bytes) if part == Part::Index && self.with_failed => {
-                        bytes.resize(length as usize, 0);
-                        return Ok(bytes);
-                    }
-                    Ok(bytes) => return Ok(bytes),
-                    Err(ReadError::Failed(why)) => return Err(format!("{}: {why}", found.host)),
-                    Err(ReadError::Unavailable(why)) => why,
-                },
-            };
-            // The agent may have restarted at another address.
-            if let Ok(Some((address, _))) = self.client.find_agent(found).await {
-                self.address.set(Some(address));
-            }
-            if node.clock().now() >= deadline && self.address.get() == tried {
-                return Err(format!("{}: {why}", found.host));
-            }
-            node.sleep(RETRY_DELAY).await;
-        }
     }
 }
 

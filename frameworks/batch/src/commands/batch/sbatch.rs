@@ -3,6 +3,7 @@
 mod hosts;
 mod job;
 pub(super) mod options;
+mod srun;
 #[cfg(test)]
 mod tests;
 

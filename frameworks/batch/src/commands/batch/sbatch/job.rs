@@ -23,7 +23,7 @@ use crate::{
 const SANDBOX_FILES: [(&str, &str); 4] = [
     ("job.sh", include_str!("job.sh")),
     ("redirect.sh", include_str!("redirect.sh")),
-    ("srun.sh", include_str!("srun.sh")),
+    ("srun.sh", super::srun::SCRIPT),
     ("scontrol.sh", include_str!("scontrol.sh")),
 ];
 
@@ -37,10 +37,6 @@ const MISSING_COMMANDS: [(&str, &str); 7] = [
     ("sbcast sgather", "cp"),
     ("scontrol", "`mesos batch`; only `scontrol show job` and `scontrol show hostnames` work"),
 ];
-
-/// The usual ones. `srun.sh` refuses any other that it lacks.
-const MISSING_SRUN_OPTIONS: [&str; 7] =
-    ["--multi-prog", "--container", "--time", "-t", "--bcast", "--het-group", "--signal"];
 
 pub(super) struct SlurmJob {
     /// Its memory is 0 if that depends on the agents.
@@ -245,9 +241,8 @@ fn check_commands(script: &str) -> Result<(), String> {
         if let Some((_, advice)) = MISSING_COMMANDS.iter().find(|(names, _)| names.split(' ').any(|name| name == program)) {
             return Err(format!("line {number}: a job has no {program}; remove it, or use {advice}"));
         }
-        let mut options = arguments.iter().take_while(|word| word.starts_with(|c: char| c == '-' || c.is_ascii_digit()));
         if program == "srun"
-            && let Some(option) = options.find(|word| MISSING_SRUN_OPTIONS.iter().any(|missing| word.starts_with(missing)))
+            && let Some(option) = super::srun::missing_option(arguments)
         {
             return Err(format!("line {number}: srun has no {option:.40}; remove it"));
         }

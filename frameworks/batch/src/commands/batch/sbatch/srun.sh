@@ -56,13 +56,15 @@ run_task() {
     SLURM_LOCALID=$SLURM_PROCID SLURM_TASK_PID=$BASHPID exec -- "$@"
 }
 
+# srun.rs reads these lists too.
 _applied=ntasks:,ntasks-per-node:,tasks-per-node:,cpus-per-task:,gpus-per-task:,nodes:,input:,output:,error:,open-mode:,chdir:
 _applied+=,export:,mpi:,label,overlap,overcommit,kill-on-bad-exit::
 # These only place or describe tasks within the job's resources.
 _without_effect=exclusive::,exact,unbuffered,verbose,quiet,oversubscribe,preserve-env,no-kill,wait:,job-name:,partition:,account:
 _without_effect+=,qos:,nodelist:,mem:,mem-per-cpu:,gres:,gpus:,gpus-per-node:,cpu-bind:,cpu_bind:,mem-bind:,gpu-bind:,hint:
 _without_effect+=,distribution:,threads-per-core:,ntasks-per-core:,ntasks-per-socket:,resv-ports::,constraint:,jobid:,pty
-_words=$(getopt -n '' -o +n:c:N:i:o:e:D:lOK::uvQsEkW:J:p:A:q:w:G:m:C: -l "$_applied,$_without_effect" -- "$@" 2>&1) ||
+_short=n:c:N:i:o:e:D:lOK::uvQsEkW:J:p:A:q:w:G:m:C:
+_words=$(getopt -n '' -o "+$_short" -l "$_applied,$_without_effect" -- "$@" 2>&1) ||
     refuse "this option is not supported${_words%%$'\n'*}"
 eval "set -- $_words"
 _cpus=${SRUN_CPUS_PER_TASK:-${SLURM_CPUS_PER_TASK:-1}}

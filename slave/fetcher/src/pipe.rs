@@ -1,4 +1,4 @@
-//! Reads a container's output pipe on a thread.
+//! Reads a program's output pipe on a thread.
 //!
 //! While a program splices from a socket to a pipe, the kernel keeps the pipe locked until the socket has data. A read then
 //! blocks despite `O_NONBLOCK`, and no signal interrupts it. `poll` does not take that lock.
@@ -10,7 +10,10 @@ use std::{
         fd::{AsFd, BorrowedFd},
         unix::net::UnixStream,
     },
-    sync::mpsc::{Receiver, sync_channel},
+    sync::{
+        Arc,
+        mpsc::{Receiver, SyncSender, sync_channel},
+    },
     thread,
 };
 
@@ -25,26 +28,37 @@ const READ_MAX: usize = 1 << 20;
 /// A new read is awaited for this long, which keeps stdout and stderr in order in a pod's log.
 const READ_MILLIS: u16 = 100;
 
-pub(super) struct Reader {
-    pub(super) file: File,
+pub struct Reader {
+    pub file: Arc<File>,
     /// It starts with the first output, so a silent container has none.
     worker: Option<Worker>,
 }
 
 struct Worker {
-    /// One byte requests a read, and one byte announces its result.
+    requests: SyncSender<Arc<File>>,
+    /// One byte announces a result.
     socket: UnixStream,
     results: Receiver<io::Result<Vec<u8>>>,
     is_reading: bool,
 }
 
 impl Reader {
-    pub(super) fn new(file: File) -> Reader {
-        Reader { file, worker: None }
+    pub fn new(file: File) -> Reader {
+        Reader { file: Arc::new(file), worker: None }
+    }
+
+    /// Closes the pipe, and keeps the thread for the next one.
+    pub fn switch_to(&mut self, next: File) {
+        self.worker.take_if(|worker| worker.is_reading);
+        let file = std::mem::replace(&mut self.file, Arc::new(next));
+        // Closing takes the pipe's lock too, which only a remaining writer can hold.
+        if has_writer(&file) {
+            let _ = thread::Builder::new().spawn(move || drop(file));
+        }
     }
 
     /// It becomes readable when [`read`](Self::read) has something to do.
-    pub(super) fn pollable(&self) -> BorrowedFd<'_> {
+    pub fn pollable(&self) -> BorrowedFd<'_> {
         match &self.worker {
             Some(worker) if worker.is_reading => worker.socket.as_fd(),
             _ => self.file.as_fd(),
@@ -52,22 +66,22 @@ impl Reader {
     }
 
     /// Waits for the read in progress. Returns false if there is none, or if it has not ended in time.
-    pub(super) fn await_result(&self, millis: u16) -> bool {
+    pub fn await_result(&self, millis: u16) -> bool {
         self.worker.as_ref().is_some_and(|worker| worker.is_reading && is_readable(&worker.socket, millis))
     }
 
     /// Returns the pipe's content. If the read takes long, a later call returns its result.
-    pub(super) fn read(&mut self) -> io::Result<Vec<u8>> {
+    pub fn read(&mut self) -> io::Result<Vec<u8>> {
         if !is_readable(self.pollable(), 0) {
             return Ok(Vec::new());
         }
         if self.worker.is_none() {
-            self.worker = Worker::start(&self.file).ok();
+            self.worker = Worker::start().ok();
         }
         // At the limit of processes, a read that may block is better than none.
         let Some(worker) = &mut self.worker else { return read_available(&self.file) };
         if !worker.is_reading {
-            worker.socket.write_all(&[0])?;
+            worker.requests.send(self.file.clone()).map_err(io::Error::other)?;
             worker.is_reading = true;
         }
         if !is_readable(&worker.socket, READ_MILLIS) {
@@ -80,19 +94,24 @@ impl Reader {
 }
 
 impl Worker {
-    fn start(file: &File) -> io::Result<Worker> {
-        let file = file.try_clone()?;
+    fn start() -> io::Result<Worker> {
         let (socket, mut theirs) = UnixStream::pair()?;
+        let (requests, files) = sync_channel::<Arc<File>>(1);
         let (sender, results) = sync_channel(1);
         thread::Builder::new().spawn(move || -> io::Result<()> {
-            loop {
-                theirs.read_exact(&mut [0])?;
+            for file in files {
                 sender.send(read_available(&file)).map_err(io::Error::other)?;
                 theirs.write_all(&[0])?;
             }
+            Ok(())
         })?;
-        Ok(Worker { socket, results, is_reading: false })
+        Ok(Worker { requests, socket, results, is_reading: false })
     }
+}
+
+fn has_writer(pipe: &File) -> bool {
+    // Without any flag, only a hang-up is reported.
+    poll(&mut [PollFd::new(pipe.as_fd(), PollFlags::empty())], 0u16) != Ok(1)
 }
 
 fn is_readable(fd: impl AsFd, millis: u16) -> bool {
