@@ -4,7 +4,6 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::UdpSocket;
 use std::os::unix::fs::PermissionsExt;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use mesos_conformance::processes::{Process, descendants};
@@ -202,7 +201,8 @@ fn node_of_another_cluster_is_refused() {
         &format!("--work_dir={}", theirs.path("agent").display()),
         "--registration_backoff_factor=10ms",
     ]);
-    thread::sleep(Duration::from_secs(4));
+    let refusals = || crate::security::strangers::counter(&address, "transport/peers_refused");
+    assert!(ours.eventually(TIMEOUT, || refusals() >= 3.0), "{}", stranger.stderr());
     assert!(stranger.runs(), "it keeps trying: {}", stranger.stderr());
     assert_eq!(length(&ours.json(&["agents", "--master", &address]).unwrap()), 1);
     let ended = theirs.run(&["run", "--master", &address, "true"], TIMEOUT);

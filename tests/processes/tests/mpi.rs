@@ -127,8 +127,13 @@ fn open_mpi_returns_output_and_status() {
 }
 
 #[test]
-fn rank_that_skips_finalize_is_named() {
+fn threads_and_failed_ranks() {
     let Some(cluster) = Cluster::new("mpich") else { return };
+    rank_that_skips_finalize_is_named(&cluster);
+    threads_follow_cpus_unless_set(&cluster);
+}
+
+fn rank_that_skips_finalize_is_named(cluster: &Cluster) {
     let ended = cluster.run(&["./allreduce", "crash", "0"]);
     let is_named = |line: &str| line.starts_with("mesos: rank 3 on ") && line.ends_with("without calling MPI_Finalize");
     assert!(ended.status == 1 && ended.stderr.lines().any(is_named), "{ended:?}");
@@ -136,9 +141,7 @@ fn rank_that_skips_finalize_is_named() {
     cluster.expect("batch logs 1", 0, &["output went to `mesos mpi`"]);
 }
 
-#[test]
-fn threads_follow_cpus_unless_set() {
-    let Some(cluster) = Cluster::new("mpich") else { return };
+fn threads_follow_cpus_unless_set(cluster: &Cluster) {
     for (flags, threads) in [("-c0.5", "1\n"), ("-c2", "2\n"), ("-c2 --env=OMP_NUM_THREADS=7", "7\n")] {
         assert_eq!(
             cluster.expect(&format!("mpi --mpiexec=mpiexec.mpich {flags} printenv OMP_NUM_THREADS"), 0, &[]),

@@ -8,5 +8,5 @@ mod local_users;
 mod login;
 mod marathon;
 mod setup;
-mod strangers;
+pub(crate) mod strangers;
 mod users;

@@ -1,15 +1,18 @@
 //! A task's text stays intact, and its secrets stay hidden: names, arguments, environment and sandbox files.
 
-use mesos_conformance::http;
+use mesos_conformance::{TIMEOUT, http};
 use serde_json::Value;
 
 use crate::faults::Cluster;
 
-const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
-
 #[test]
-fn joined_words_warn_and_no_shell_keeps_them() {
+fn text_stays_intact() {
     let cluster = Cluster::small();
+    non_ascii_task_can_be_paged_and_killed(&cluster);
+    joined_words_warn_and_no_shell_keeps_them(&cluster);
+}
+
+fn joined_words_warn_and_no_shell_keeps_them(cluster: &Cluster) {
     let run =
         |flag| cluster.room.run(&["run", "--master", &cluster.address, flag, "--", "sh", "-c", "echo one two"], TIMEOUT);
     let joined = run("--name=joined");
@@ -20,9 +23,7 @@ fn joined_words_warn_and_no_shell_keeps_them() {
     assert!(missing.status != 0 && missing.stderr.contains("no-such-program"), "{missing:?}");
 }
 
-#[test]
-fn non_ascii_task_can_be_paged_and_killed() {
-    let cluster = Cluster::small();
+fn non_ascii_task_can_be_paged_and_killed(cluster: &Cluster) {
     let script = "yes 日 | head -n 30000 | tr -d '\\n' >text; echo written; sleep 600";
     let mut run = cluster.room.start(&["run", "--master", &cluster.address, "--name", "Übung", script]);
     run.wait_for("written\n", TIMEOUT);

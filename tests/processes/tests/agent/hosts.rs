@@ -8,9 +8,14 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use super::*;
 
 #[test]
-fn whole_tree_gets_the_grace_period() {
+fn process_trees_and_their_output() {
     let site = Site::new(&[]);
     let _agent = site.agent("");
+    whole_tree_gets_the_grace_period(&site);
+    reopening_stdout_loses_nothing(&site);
+}
+
+fn whole_tree_gets_the_grace_period(site: &Site) {
     site.start("task", r#"sh -c 'trap "sleep 1.5; echo cleaned; exit" TERM; echo $$; while :; do sleep 0.1; done'; true"#);
     site.kill("task");
     assert!(site.file("task", "stdout").ends_with("cleaned\n"));
@@ -38,14 +43,11 @@ fn process_without_its_main_thread_is_killed() {
     assert!(stat().is_err());
 }
 
-#[test]
-fn reopening_stdout_loses_nothing() {
-    let site = Site::new(&[]);
-    let _agent = site.agent("");
+fn reopening_stdout_loses_nothing(site: &Site) {
     let command = "echo one; echo two >/dev/stdout; echo one >&2; echo two >/dev/stderr; seq 100000 | tee /dev/stderr";
-    site.run("task", TaskInfo::command(command));
+    site.run("reopens", TaskInfo::command(command));
     let expected = (1..=100_000).fold("one\ntwo\n".to_owned(), |text, line| text + &format!("{line}\n"));
-    assert!(site.file("task", "stdout") == expected && site.file("task", "stderr") == expected);
+    assert!(site.file("reopens", "stdout") == expected && site.file("reopens", "stderr") == expected);
 }
 
 #[test]

@@ -22,9 +22,15 @@ fn printed_pid(site: &Site, id: &str, process: &str) -> i32 {
 }
 
 #[test]
-fn processes_have_their_own_logs() {
+fn processes_and_health_checks() {
     let site = Site::new(&[]);
     let _agent = site.agent("");
+    processes_have_their_own_logs(&site);
+    health_checks_and_shutdown_requests_use_http(&site);
+    a_snoozed_health_check_passes(&site);
+}
+
+fn processes_have_their_own_logs(site: &Site) {
     let retried = "echo one >/dev/stderr; echo two >/dev/stderr; test -e tried || { touch tried; exit 1; }";
     let processes = json!([
         { "name": "setup", "cmdline": "echo export SIZE=9 >.thermos_profile; echo {{mesos.instance}} $COLOR; test ~ -ef ." },
@@ -38,13 +44,10 @@ fn processes_have_their_own_logs() {
     assert_eq!(site.file("steps", ".logs/setup/0/stdout"), "7 red\n");
     assert!(site.file("steps", "stderr").contains("thermos: process retried exited with status 1\n"));
     assert!(!site.sandbox("steps").join(".logs/loud").exists());
-    assert!(!runs(printed_pid(&site, "steps", "quiet")));
+    assert!(!runs(printed_pid(site, "steps", "quiet")));
 }
 
-#[test]
-fn health_checks_and_shutdown_requests_use_http() {
-    let site = Site::new(&[]);
-    let _agent = site.agent("");
+fn health_checks_and_shutdown_requests_use_http(site: &Site) {
     let posts = Arc::<Mutex<Vec<String>>>::default();
     let seen = posts.clone();
     let server = MockServer::start(move |request| {
@@ -69,7 +72,7 @@ fn health_checks_and_shutdown_requests_use_http() {
 
     submit("web", json!({}), port);
     site.reaches("web", TaskState::Running);
-    let pid = printed_pid(&site, "web", "main");
+    let pid = printed_pid(site, "web", "main");
     site.kill("web");
     site.until("both requests arrive", || *posts.lock() == ["/quitquitquit", "/abortabortabort"]);
     assert!(site.file("web", "stdout").ends_with("terminated\n") && !runs(pid));
@@ -122,15 +125,15 @@ fn processes_survive_an_agent_restart_and_can_be_inspected() {
     assert!(!runs(second));
 }
 
-#[test]
-fn a_snoozed_health_check_passes() {
-    let site = Site::new(&[]);
-    let _agent = site.agent("");
+fn a_snoozed_health_check_passes(site: &Site) {
     let processes = json!([{ "name": "main", "cmdline": "touch .healthchecksnooze; sleep 1000" }]);
     let checker = json!({ "shell": { "shell_command": "false" } });
     let health = json!({ "health_checker": checker, "initial_interval_secs": 1000, "interval_secs": 0.1 });
-    site.submit("web", draft("web", json!({ "task": { "processes": processes }, "health_check_config": health }), None));
-    site.reaches("web", TaskState::Running);
+    site.submit(
+        "snoozed",
+        draft("snoozed", json!({ "task": { "processes": processes }, "health_check_config": health }), None),
+    );
+    site.reaches("snoozed", TaskState::Running);
 }
 
 #[test]

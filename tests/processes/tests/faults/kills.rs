@@ -49,10 +49,18 @@ fn failed(run: Program, words: &[&str]) {
 }
 
 #[test]
-fn a_killed_task_is_asked_first_and_then_every_descendant_ends() {
+fn one_agent_outlasts_killed_tasks() {
     let cluster = Cluster::small();
+    a_killed_task_is_asked_first_and_then_every_descendant_ends(&cluster);
+    a_task_whose_executor_is_killed_fails_with_the_reason_and_leaves_nothing(&cluster);
+    a_task_whose_watching_process_is_killed_fails_and_leaves_nothing(&cluster);
+    an_executor_that_is_killed_with_what_watches_over_it_leaves_nothing(&cluster);
+    a_second_agent_in_a_work_folder_is_refused(&cluster);
+}
+
+fn a_killed_task_is_asked_first_and_then_every_descendant_ends(cluster: &Cluster) {
     let naps = Naps::new();
-    let mut run = running(&cluster, &naps);
+    let mut run = running(cluster, &naps);
     let tasks = cluster.room.json(&["tasks", "--master", &cluster.address]).unwrap();
     let id = tasks["tasks"][0]["id"].as_str().unwrap_or_else(|| panic!("{tasks}")).to_owned();
     let begun = Instant::now();
@@ -98,21 +106,17 @@ fn a_task_is_killed_by_plain_http_on_this_machine_if_it_is_clear_which() {
     naps.are_gone(&cluster.room);
 }
 
-#[test]
-fn a_task_whose_executor_is_killed_fails_with_the_reason_and_leaves_nothing() {
-    let cluster = Cluster::small();
+fn a_task_whose_executor_is_killed_fails_with_the_reason_and_leaves_nothing(cluster: &Cluster) {
     let naps = Naps::new();
-    let run = running(&cluster, &naps);
+    let run = running(cluster, &naps);
     cluster.one_of_agent("mesos-executor").kill();
     naps.are_gone(&cluster.room);
     failed(run, &["TASK_FAILED", "Killed", "REASON_EXECUTOR_TERMINATED"]);
 }
 
-#[test]
-fn a_task_whose_watching_process_is_killed_fails_and_leaves_nothing() {
-    let cluster = Cluster::small();
+fn a_task_whose_watching_process_is_killed_fails_and_leaves_nothing(cluster: &Cluster) {
     let naps = Naps::new();
-    let run = running(&cluster, &naps);
+    let run = running(cluster, &naps);
     cluster.one_of_agent("mesos-supervise").kill();
     naps.are_gone(&cluster.room);
     // The reason depends on which reports first: the executor (task killed) or the agent (executor killed).
@@ -201,11 +205,9 @@ fn traceable(naps: &Naps) -> String {
     )
 }
 
-#[test]
-fn an_executor_that_is_killed_with_what_watches_over_it_leaves_nothing() {
-    let cluster = Cluster::small();
+fn an_executor_that_is_killed_with_what_watches_over_it_leaves_nothing(cluster: &Cluster) {
     let naps = Naps::new();
-    let run = running(&cluster, &naps);
+    let run = running(cluster, &naps);
     kill_together(&[cluster.one_of_agent("mesos-supervise"), cluster.one_of_agent("mesos-executor")]);
     naps.are_gone(&cluster.room);
     failed(run, &["TASK_FAILED", "REASON_EXECUTOR_TERMINATED"]);
@@ -251,12 +253,10 @@ fn what_is_left_when_the_starter_is_killed_with_all_others_ends_before_the_next_
     assert_eq!(std::fs::read_dir(records).unwrap().count(), 0);
 }
 
-#[test]
-fn a_second_agent_in_a_work_folder_is_refused() {
-    let cluster = Cluster::small();
+fn a_second_agent_in_a_work_folder_is_refused(cluster: &Cluster) {
     let work = format!("--work_dir={}", cluster.room.path(&format!("agent-{}", cluster.agent_port)).display());
     let naps = Naps::new();
-    let mut run = running(&cluster, &naps);
+    let mut run = running(cluster, &naps);
     let second = ["agent", "--ip=127.0.0.1", "--port=0", &format!("--master={}", cluster.address), &work];
     let ended = cluster.room.run(&second, TIMEOUT);
     assert_eq!(ended.status, 1, "{}", ended.stderr);

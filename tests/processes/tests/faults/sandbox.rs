@@ -14,8 +14,15 @@ fn variables(printed: &str) -> BTreeMap<&str, &str> {
 }
 
 #[test]
-fn a_task_is_told_who_and_where_it_is_and_its_output_is_in_its_sandbox() {
+fn tasks_get_their_context() {
     let cluster = Cluster::small();
+    a_task_is_told_who_and_where_it_is_and_its_output_is_in_its_sandbox(&cluster);
+    a_task_leads_a_session_of_its_own_and_inherits_neither_descriptors_nor_ignored_signals(&cluster);
+    an_agent_of_root_starts_tasks_as_their_user_to_whom_the_sandbox_belongs(&cluster);
+    a_task_of_a_user_that_the_machine_does_not_know_fails_and_says_so(&cluster);
+}
+
+fn a_task_is_told_who_and_where_it_is_and_its_output_is_in_its_sandbox(cluster: &Cluster) {
     let mut command = cluster.room.command(&["run", "--master", &cluster.address, "--env", "OWN=yes"]);
     command.args(["env; echo HERE=$(pwd -P); echo to stderr >&2; echo FILES=$(ls -A)"]).env("OF_AGENT_ONLY", "secret");
     let ended = cluster.room.launch(command).wait(TIMEOUT);
@@ -55,9 +62,7 @@ fn a_task_is_told_who_and_where_it_is_and_its_output_is_in_its_sandbox() {
     assert_eq!(fs::metadata(&sandbox).unwrap().permissions().mode() & 0o7777, 0o750);
 }
 
-#[test]
-fn a_task_leads_a_session_of_its_own_and_inherits_neither_descriptors_nor_ignored_signals() {
-    let cluster = Cluster::small();
+fn a_task_leads_a_session_of_its_own_and_inherits_neither_descriptors_nor_ignored_signals(cluster: &Cluster) {
     let look = "read -r pid name state parent group session rest < /proc/self/stat; echo $pid $group $session; \
                 grep -E '^Sig(Blk|Ign)' /proc/self/status; ls -l /proc/self/fd";
     // Start it as a shell starts a detached background job.
@@ -78,9 +83,7 @@ fn a_task_leads_a_session_of_its_own_and_inherits_neither_descriptors_nor_ignore
     assert!(links[0] == "/dev/null" && links[1].starts_with("pipe:") && links[2].starts_with("pipe:"), "{links:?}");
 }
 
-#[test]
-fn an_agent_of_root_starts_tasks_as_their_user_to_whom_the_sandbox_belongs() {
-    let cluster = Cluster::small();
+fn an_agent_of_root_starts_tasks_as_their_user_to_whom_the_sandbox_belongs(cluster: &Cluster) {
     if !skip::needs_root() {
         return;
     }
@@ -95,9 +98,7 @@ fn an_agent_of_root_starts_tasks_as_their_user_to_whom_the_sandbox_belongs() {
     assert_eq!(ended.stdout, "root\n", "its agent was told not to switch: {}", ended.stderr);
 }
 
-#[test]
-fn a_task_of_a_user_that_the_machine_does_not_know_fails_and_says_so() {
-    let cluster = Cluster::small();
+fn a_task_of_a_user_that_the_machine_does_not_know_fails_and_says_so(cluster: &Cluster) {
     if !skip::needs_root() {
         return;
     }

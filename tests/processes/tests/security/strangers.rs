@@ -28,7 +28,7 @@ fn refusals(log: &str) -> BTreeMap<String, usize> {
 }
 
 /// The counter of that name at a node.
-fn counter(address: &str, name: &str) -> f64 {
+pub(crate) fn counter(address: &str, name: &str) -> f64 {
     let page = http::get(address, "/metrics/snapshot", TIMEOUT).unwrap().body;
     let from = page.find('{').unwrap_or_default();
     let value: serde_json::Value = serde_json::Deserializer::from_str(&page[from..]).into_iter().next().unwrap().unwrap();

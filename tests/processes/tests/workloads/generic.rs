@@ -217,8 +217,13 @@ fn logs_follow_a_truncated_file() {
 }
 
 #[test]
-fn task_keeps_a_name_that_a_workload_has_too() {
+fn ambiguous_names_are_resolved() {
     let cluster = Cluster::with("chronos", 1);
+    task_keeps_a_name_that_a_workload_has_too(&cluster);
+    job_may_have_a_number_as_its_name(&cluster);
+}
+
+fn task_keeps_a_name_that_a_workload_has_too(cluster: &Cluster) {
     cluster.write("job.yaml", JOB);
     cluster.expect("deploy job.yaml", 0, &[]);
     cluster.expect("run --name=report echo mine", 0, &[]);
@@ -226,9 +231,7 @@ fn task_keeps_a_name_that_a_workload_has_too() {
     cluster.expect("logs chronos:report", 1, &["no task has started"]);
 }
 
-#[test]
-fn job_may_have_a_number_as_its_name() {
-    let cluster = Cluster::with("chronos", 1);
+fn job_may_have_a_number_as_its_name(cluster: &Cluster) {
     cluster.write("job.yaml", &JOB.replace("report", "12"));
     cluster.expect("deploy job.yaml", 0, &["added 12: 0 0 1 1 *"]);
 }
