@@ -48,7 +48,6 @@ options:
       "listener.security.protocol.map if tls": it conflicts with tls=true, so remove one of them
       "security.inter.broker.protocol if auth": it conflicts with auth=true, so remove one of them
       "security.inter.broker.protocol if tls": it conflicts with tls=true, so remove one of them
-      metadata.max.idle.interval.ms: the readiness check needs its default
       metadata.log.dir: the metadata must stay in the volume
 program:
   needs: [bash]
@@ -280,8 +279,12 @@ services:
             server=$!
         }
 
-        # The leading controller appends to the metadata twice a second.
         has_quorum() {
+            if grep -q '^metadata\.max\.idle\.interval\.ms=' server.properties; then
+                grep -qs '"leaderId":[0-9]' $metadata/quorum-state
+                return
+            fi
+            # By default, the leading controller appends to the metadata twice a second.
             written=$(stat -c %Y $metadata/*.log 2>/dev/null | tail -n 1)
             [ $(($(date +%s) - ${written:-0})) -lt 15 ]
         }
