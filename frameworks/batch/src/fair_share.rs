@@ -72,7 +72,7 @@ impl FairShare {
             }
             return Ok(shares);
         }
-        shares.accounts = stored.list(SHARE_PREFIX)?;
+        shares.accounts = stored.models(SHARE_PREFIX)?;
         for job in jobs.filter(|job| job.executors.slots() > 0) {
             shares.account_to_change(job, step).weight += slot_weight(job) * u64::from(job.executors.slots());
         }

@@ -93,7 +93,7 @@ impl Framework for Batch {
         let mut batch = Batch {
             config: config.clone(),
             jobs: BTreeMap::new(),
-            last_id: stored.get(storage::LAST_JOB)?.unwrap_or(0),
+            last_id: stored.model(storage::LAST_JOB)?.unwrap_or(0),
             tokens: BTreeMap::new(),
             dependencies: Dependencies::default(),
             ended: BTreeSet::new(),

@@ -66,7 +66,7 @@ pub(crate) fn capacity(bytes: usize, step: &Step) -> Capacity {
 
 pub(crate) fn load(stored: &Snapshot, step: &mut Step) -> Result<BTreeMap<JobId, Job>, LoadError> {
     let mut jobs = BTreeMap::new();
-    for (id, definition) in stored.list::<Definition>(&format!("{DEFINITION}/"))? {
+    for (id, definition) in stored.models::<Definition>(&format!("{DEFINITION}/"))? {
         let id = id.parse().map_err(|error| LoadError::new(format!("{DEFINITION}/{id}"), error))?;
         jobs.insert(id, load_job(id, definition, stored, step)?);
     }
@@ -83,14 +83,14 @@ pub(crate) fn load(stored: &Snapshot, step: &mut Step) -> Result<BTreeMap<JobId,
 }
 
 fn load_job(id: JobId, definition: Definition, stored: &Snapshot, step: &mut Step) -> Result<Job, LoadError> {
-    let state: State = stored.get(&key(STATE, id))?.ok_or_else(|| LoadError::new(key(STATE, id), "it is missing"))?;
+    let state: State = stored.model(&key(STATE, id))?.ok_or_else(|| LoadError::new(key(STATE, id), "it is missing"))?;
     let mut job = Job::new(id, definition, state);
     let pages = Progress::load(job.spec().total(), items(stored, TASKS, id)?);
     let (progress, assigned) = pages.map_err(|why| LoadError::new(key(TASKS, id), why))?;
     job.progress = progress;
     job.sandboxes = json_items(stored, SANDBOX, id)?;
     job.tails = json_items(stored, TAIL, id)?;
-    job.usages = Usages::load(items(stored, USAGE, id)?, stored.get(&key(MAX_USAGE, id))?);
+    job.usages = Usages::load(items(stored, USAGE, id)?, stored.model(&key(MAX_USAGE, id))?);
     if !job.has_succeeded() {
         job.input.parts = items(stored, INPUT, id)?.into_values().collect();
         if job.input.missing(&job.definition.spec.input) == 0 {
@@ -111,7 +111,7 @@ fn items(stored: &Snapshot, kind: &str, job: JobId) -> Result<BTreeMap<u32, Blob
 }
 
 fn json_items<T: DeserializeOwned>(stored: &Snapshot, kind: &str, job: JobId) -> Result<BTreeMap<u32, T>, LoadError> {
-    let read = |(number, value): (u32, Blob)| match serde_json::from_slice(&value) {
+    let read = |(number, value): (u32, Blob)| match mesos_driver::json::exact_from_slice(&value) {
         Ok(value) => Ok((number, value)),
         Err(error) => Err(LoadError::new(item_key(kind, job, number), error)),
     };

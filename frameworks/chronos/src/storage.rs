@@ -33,9 +33,9 @@ pub(crate) fn history_key(sequence: u64, name: &str) -> String {
 
 pub(crate) fn load_jobs(stored: &Snapshot) -> Result<Vec<Job>, LoadError> {
     let mut jobs = Vec::new();
-    for (name, definition) in stored.list::<Definition>(JOB_PREFIX)? {
+    for (name, definition) in stored.models::<Definition>(JOB_PREFIX)? {
         let state: State =
-            stored.get(&state_key(&name))?.ok_or_else(|| LoadError::new(state_key(&name), "it is missing"))?;
+            stored.model(&state_key(&name))?.ok_or_else(|| LoadError::new(state_key(&name), "it is missing"))?;
         let parse = || Schedule::parse(&definition.schedule, &definition.schedule_time_zone, state.cursor.since);
         let schedule = definition.parents.is_empty().then(parse).transpose();
         let schedule = schedule.map_err(|error| LoadError::new(job_key(&name), error))?;
@@ -51,7 +51,7 @@ pub(crate) fn load_history(stored: &Snapshot) -> Result<History, LoadError> {
         let Some((Ok(sequence), name)) = rest.split_once('/').map(|(sequence, name)| (sequence.parse(), name)) else {
             return Err(LoadError::new(key, "invalid sequence number"));
         };
-        let entry = serde_json::from_slice(value).map_err(|error| LoadError::new(&key, error))?;
+        let entry = mesos_driver::json::exact_from_slice(value).map_err(|error| LoadError::new(&key, error))?;
         history.restore(sequence, name, entry, key.len() + value.len());
     }
     Ok(history)

@@ -120,7 +120,7 @@ impl Rest {
             json_of(response).map_err(|failure| Failure::new(printable(&failure.why)))?;
         }
         let body = if response.body.is_empty() { b"null" } else { &response.body[..] };
-        serde_json::from_slice(body).map_err(unreadable)
+        mesos_driver::json::exact_from_slice(body).map_err(unreadable)
     }
 
     /// Finds an instance that answers, or says why there is none.
@@ -267,9 +267,9 @@ fn is_unavailable(response: &Response) -> bool {
 
 /// Gives a type to a reply that `--json` prints as it is.
 pub fn typed<T: DeserializeOwned>(reply: &Value) -> Result<T, Failure> {
-    T::deserialize(reply).map_err(unreadable)
+    mesos_driver::json::exact_from_value(reply).map_err(unreadable)
 }
 
-fn unreadable(error: serde_json::Error) -> Failure {
+fn unreadable(error: mesos_driver::json::Error) -> Failure {
     Failure::new(printable(&format!("cannot read the scheduler's reply: {error}; use a `mesos` of its version")))
 }

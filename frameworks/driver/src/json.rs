@@ -4,15 +4,16 @@
 //! for an integer, `null` for an absent field, and enum variants in any case. Serde bypasses these conversions inside
 //! `flatten`, `tag` and `untagged`.
 
-mod lenient;
+mod access;
 mod members;
+mod reader;
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use serde_path_to_error::Segment;
 
 #[doc(hidden)]
 pub use self::members::{Members, Unknown, nearest};
+use self::reader::{Mode, Reader};
 
 /// Why a document was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -68,27 +69,32 @@ pub fn text(bytes: &[u8]) -> Result<String, Error> {
 
 /// Converts a parsed document leniently.
 pub fn from_value<T: DeserializeOwned>(value: &Value) -> Result<T, Error> {
-    deserialize(value, None)
+    deserialize(value, Mode::Lenient(None))
 }
 
-/// Every lenient read goes through here, so that each model is compiled for only one lenient deserializer.
-fn deserialize<T: DeserializeOwned>(value: &Value, members: Option<&Members<'_>>) -> Result<T, Error> {
-    serde_path_to_error::deserialize(lenient::Lenient(value, members)).map_err(with_path)
+/// Reads what a program has written, without conversions. Unlike with `serde_json`, `T` is not compiled for a second
+/// deserializer. Members come in the order of their names, and integers have at most 64 bits.
+#[doc(hidden)]
+pub fn exact_from_slice<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
+    exact_from_value(&parse(bytes)?)
 }
 
-fn with_path(error: serde_path_to_error::Error<serde_json::Error>) -> Error {
-    let step = |segment: &Segment| match segment {
-        Segment::Seq { index } => format!("({index})"),
-        Segment::Map { key } => format!("/{key}"),
-        Segment::Enum { .. } | Segment::Unknown => String::new(),
-    };
-    let path: String = error.path().iter().map(step).collect();
-    Error::at(format!("/{}", path.trim_start_matches('/')), error.inner())
+/// See [`exact_from_slice`].
+#[doc(hidden)]
+pub fn exact_from_value<T: DeserializeOwned>(value: &Value) -> Result<T, Error> {
+    deserialize(value, Mode::Exact)
+}
+
+fn deserialize<T: DeserializeOwned>(value: &Value, mode: Mode<'_>) -> Result<T, Error> {
+    T::deserialize(Reader { value, mode }).map_err(access::Error::at_root)
 }
 
 #[cfg(test)]
 mod tests {
-    use serde::Deserialize;
+    use std::{collections::BTreeMap, time::Duration};
+
+    use proptest::prelude::*;
+    use serde::{Deserialize, Serialize};
 
     use super::*;
 
@@ -116,6 +122,44 @@ mod tests {
         let text = format!("\u{feff}\r\n{text}");
         assert_eq!(from_slice(text.as_bytes()), app);
         assert_eq!(from_slice(&text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()), app);
+    }
+
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    enum Stored {
+        Unit,
+        Numbers(u64, i64, f64),
+        Named { text: Option<String>, time: Duration },
+        List(Vec<Stored>),
+        Map(BTreeMap<i32, Option<Stored>>),
+    }
+
+    fn stored() -> impl Strategy<Value = Stored> {
+        let leaf = prop_oneof![
+            Just(Stored::Unit),
+            (any::<u64>(), any::<i64>(), -1e20..1e20).prop_map(|(a, b, c)| Stored::Numbers(a, b, c)),
+            any::<(Option<String>, Duration)>().prop_map(|(text, time)| Stored::Named { text, time }),
+        ];
+        leaf.prop_recursive(3, 20, 4, |inner| {
+            prop_oneof![
+                prop::collection::vec(inner.clone(), 0..4).prop_map(Stored::List),
+                prop::collection::btree_map(any::<i32>(), prop::option::of(inner), 0..4).prop_map(Stored::Map),
+            ]
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn exact_mode_agrees_with_serde_json(value in stored()) {
+            let bytes = serde_json::to_vec(&value).unwrap();
+            prop_assert_eq!(exact_from_slice::<Stored>(&bytes).unwrap(), serde_json::from_slice(&bytes).unwrap());
+        }
+    }
+
+    #[test]
+    fn exact_mode_converts_nothing() {
+        for member in [r#""cpus":"1""#, r#""ports":[2.0]"#, r#""label":7"#, r#""mode":"HOST""#, r#""children":null"#] {
+            assert!(exact_from_slice::<App>(format!("{{{member}}}").as_bytes()).is_err(), "{member}");
+        }
     }
 
     #[test]

@@ -135,12 +135,27 @@ pub struct History<T> {
 impl<T: Serialize + DeserializeOwned> History<T> {
     /// Reads the keys that start with `prefix`, such as `history/task/`.
     pub fn load(stored: &Snapshot, prefix: &'static str, retention: Retention) -> Result<History<T>, LoadError> {
+        History::load_with(stored, prefix, retention, |bytes| serde_json::from_slice(bytes))
+    }
+
+    /// Like [`load`](Self::load), for the types of [`Snapshot::models`].
+    #[doc(hidden)]
+    pub fn load_models(stored: &Snapshot, prefix: &'static str, retention: Retention) -> Result<History<T>, LoadError> {
+        History::load_with(stored, prefix, retention, mesos_driver::json::exact_from_slice)
+    }
+
+    fn load_with<E: ToString>(
+        stored: &Snapshot,
+        prefix: &'static str,
+        retention: Retention,
+        read: fn(&[u8]) -> Result<Record<T>, E>,
+    ) -> Result<History<T>, LoadError> {
         let (records, by_id, by_owner, team_bytes, team_counts) = Default::default();
         let mut history = History { prefix, retention, records, by_id, by_owner, bytes: 0, team_bytes, team_counts };
         for (name, value) in stored.bytes(prefix) {
             let error = |why: String| LoadError::new(format!("{prefix}{name}"), why);
             let number = name.parse::<u64>().map_err(|why| error(why.to_string()))?;
-            let record: Record<T> = serde_json::from_slice(value).map_err(|why| error(why.to_string()))?;
+            let record = read(value).map_err(|why| error(why.to_string()))?;
             history.index(number, Record { bytes: value.len(), ..record });
         }
         Ok(history)

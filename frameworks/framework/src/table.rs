@@ -43,7 +43,7 @@ mod batches;
 use std::collections::BTreeMap;
 
 use libprocess::collections::Collect;
-use mesos_driver::state::Entry;
+use mesos_driver::{json, state::Entry};
 use mesos_protocol::values::Blob;
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -98,9 +98,29 @@ impl Snapshot {
 
     /// Like [`bytes`](Self::bytes), for JSON values.
     pub fn list<T: DeserializeOwned>(&self, prefix: &str) -> Result<BTreeMap<String, T>, LoadError> {
+        self.list_with(prefix, |bytes| serde_json::from_slice(bytes))
+    }
+
+    /// Like [`get`](Self::get), for types that requests also contain. See [`json::exact_from_slice`].
+    #[doc(hidden)]
+    pub fn model<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, LoadError> {
+        self.0.get(key).map(|value| json::exact_from_slice(value).map_err(|error| LoadError::new(key, error))).transpose()
+    }
+
+    /// Like [`list`](Self::list), for such types.
+    #[doc(hidden)]
+    pub fn models<T: DeserializeOwned>(&self, prefix: &str) -> Result<BTreeMap<String, T>, LoadError> {
+        self.list_with(prefix, json::exact_from_slice)
+    }
+
+    fn list_with<T, E: ToString>(
+        &self,
+        prefix: &str,
+        read: fn(&[u8]) -> Result<T, E>,
+    ) -> Result<BTreeMap<String, T>, LoadError> {
         let mut values = BTreeMap::new();
         for (name, value) in self.bytes(prefix) {
-            let value = serde_json::from_slice(value).map_err(|error| LoadError::new(format!("{prefix}{name}"), error))?;
+            let value = read(value).map_err(|error| LoadError::new(format!("{prefix}{name}"), error))?;
             values.insert(name.to_owned(), value);
         }
         Ok(values)
@@ -132,6 +152,12 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Reads the keys that start with `prefix`, such as `job/`.
     pub fn load(stored: &Snapshot, prefix: &'static str) -> Result<Table<T>, LoadError> {
         Ok(Table { prefix, rows: stored.list(prefix)? })
+    }
+
+    /// Like [`load`](Self::load), through [`Snapshot::models`].
+    #[doc(hidden)]
+    pub fn load_models(stored: &Snapshot, prefix: &'static str) -> Result<Table<T>, LoadError> {
+        Ok(Table { prefix, rows: stored.models(prefix)? })
     }
 
     /// All rows.

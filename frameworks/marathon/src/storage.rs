@@ -99,15 +99,15 @@ pub(crate) fn size(definition: &Definition) -> usize {
 /// Reads everything, and fails unless all of it is readable.
 pub(crate) async fn load(store: &Store) -> Result<State, Exit> {
     let stored = Snapshot::from_iter(store.list("").await?);
-    if let Some(Format { format }) = stored.get(HEAD)? {
+    if let Some(Format { format }) = stored.model(HEAD)? {
         table::check_format(HEAD, format, FORMAT)?;
     }
-    let head: Head = stored.get(HEAD)?.unwrap_or_default();
+    let head: Head = stored.model(HEAD)?.unwrap_or_default();
     let (definitions, uncommitted): (Vec<_>, Vec<_>) = stored
-        .list::<Arc<Definition>>("definition/")?
+        .models::<Arc<Definition>>("definition/")?
         .into_values()
         .partition(|definition| definition.version <= head.version);
-    let deployments = stored.list("deployment/")?.into_values().collect();
+    let deployments = stored.models("deployment/")?.into_values().collect();
     let apps = read_apps(&stored, &definitions)?;
     table::commit(store, uncommitted.iter().map(|definition| Write::delete(definition_key(definition))).collect()).await?;
     Ok(State { head, definitions, deployments, apps })
@@ -140,9 +140,9 @@ impl AppState {
         for (item, _) in stored.bytes(&app_key(id, "")) {
             let key = app_key(id, item);
             match item {
-                TARGET => state.target = stored.get(&key)?,
-                FAILURE => state.failure = stored.get(&key)?,
-                _ => state.instances.extend(stored.get(&key)?.map(|instance| (item.to_owned(), instance))),
+                TARGET => state.target = stored.model(&key)?,
+                FAILURE => state.failure = stored.model(&key)?,
+                _ => state.instances.extend(stored.model(&key)?.map(|instance| (item.to_owned(), instance))),
             }
         }
         Ok(state)

@@ -58,7 +58,7 @@ impl Framework for Myriad {
 
     fn load(flags: &Config, stored: &Snapshot, step: &mut Step) -> Result<Myriad, LoadError> {
         let mut nodes = BTreeMap::new();
-        for (name, node) in stored.list(NODE_PREFIX)? {
+        for (name, node) in stored.models(NODE_PREFIX)? {
             nodes.insert(name.parse().map_err(|error| LoadError::new(format!("{NODE_PREFIX}{name}"), error))?, node);
         }
         step.wake_at(TICK, step.now());

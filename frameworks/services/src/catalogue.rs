@@ -63,7 +63,7 @@ impl Catalogue {
         let parse = |(file, source): &(&str, &str)| Entry::parse(source).map_err(|why| LoadError::new(*file, why));
         let entries = BUILT_IN.iter().map(parse).collect::<Result<_, _>>()?;
         let mut catalogue = Catalogue { built_in: Repository { origin: String::new(), entries }, added: BTreeMap::new() };
-        for (name, origin) in stored.list(storage::REPOSITORIES)? {
+        for (name, origin) in stored.models(storage::REPOSITORIES)? {
             let mut entries = Vec::new();
             for (number, source) in stored.bytes(&storage::package(&name, "")) {
                 entries.push(parse(&(&storage::package(&name, number), &String::from_utf8_lossy(source)))?);

@@ -61,7 +61,7 @@ impl Deployment {
     pub(crate) fn load(state: State, stored: &Snapshot, step: &mut Step) -> Result<Deployment, LoadError> {
         let name = state.identity.name.clone();
         let mut stack = Deployment { state, revisions: BTreeMap::new(), services: BTreeMap::new() };
-        for (number, record) in stored.list::<Record>(&storage::revision(&name, ""))? {
+        for (number, record) in stored.models::<Record>(&storage::revision(&name, ""))? {
             let error = |why: String| LoadError::new(storage::revision(&name, &number), why);
             let number = number.parse().map_err(|_| error("it is not a number".to_owned()))?;
             stack.revisions.insert(number, Revision::new(&stack.state.identity, number, record).map_err(error)?);
@@ -69,7 +69,7 @@ impl Deployment {
         if !stack.revisions.contains_key(&stack.state.revision) {
             return Err(LoadError::new(storage::revision(&name, stack.state.revision), "it is missing"));
         }
-        for (service, state) in stored.list::<service::State>(&storage::service(&format!("{name}.")))? {
+        for (service, state) in stored.models::<service::State>(&storage::service(&format!("{name}.")))? {
             let group = format!("{name}.{service}");
             let spec = stack.revisions.values().rev().find_map(|revision| revision.services.get(&service));
             let spec = spec.ok_or_else(|| LoadError::new(storage::service(&group), "no revision has this service"))?;

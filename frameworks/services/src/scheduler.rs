@@ -67,7 +67,7 @@ impl Framework for Services {
             name: step.settings().name.clone().unwrap_or_else(|| Self::DESCRIPTOR.name.to_owned()),
         };
         step.look_for_volumes(&default_role(step));
-        for (name, state) in stored.list(storage::STACKS)? {
+        for (name, state) in stored.models(storage::STACKS)? {
             services.stacks.insert(name.clone(), Deployment::load(state, stored, step)?);
             services.on_stack_changed(&name);
         }

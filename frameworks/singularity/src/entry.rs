@@ -139,13 +139,13 @@ impl Entry {
         let id = record.definition.id.clone();
         let mut entry = Entry::new(record);
         entry.replicas = Replicas::load(&id, stored, step)?;
-        for (version, deploy) in stored.list::<storage::StoredDeploy>(&storage::deploy(&id, ""))? {
+        for (version, deploy) in stored.models::<storage::StoredDeploy>(&storage::deploy(&id, ""))? {
             let number = version.parse().map_err(|error| LoadError::new(storage::deploy(&id, version), error))?;
             entry.deploys.insert(number, deploy.migrate());
         }
-        let runs = stored.list::<PendingRun>(&storage::run(&id, ""))?;
+        let runs = stored.models::<PendingRun>(&storage::run(&id, ""))?;
         entry.runs.extend(runs.into_values().map(|run| (run.number, run)));
-        let tasks = stored.list::<TaskRecord>(&storage::task(&id, ""))?;
+        let tasks = stored.models::<TaskRecord>(&storage::task(&id, ""))?;
         entry.tasks.extend(tasks.into_values().map(|task| (task.id.clone(), task)));
         let marked = entry.record.active.iter().chain(entry.record.pending.as_ref().map(|pending| &pending.marker));
         let mut versions = marked.map(|marker| marker.version).chain(entry.tasks.values().map(|task| task.version));

@@ -61,9 +61,9 @@ impl Journal {
     pub(crate) fn load(config: &Config, stored: &Snapshot, step: &mut Step) -> Result<Journal, LoadError> {
         let retention = |per_owner, mebibytes: usize| Retention::new(per_owner, mebibytes << 20, config.history_age);
         Ok(Journal {
-            tasks: History::load(stored, storage::TASK_HISTORY, retention(1000, 8))?,
-            deploys: History::load(stored, storage::DEPLOY_HISTORY, retention(100, 4))?,
-            requests: History::load(stored, storage::REQUEST_HISTORY, retention(100, 2))?,
+            tasks: History::load_models(stored, storage::TASK_HISTORY, retention(1000, 8))?,
+            deploys: History::load_models(stored, storage::DEPLOY_HISTORY, retention(100, 4))?,
+            requests: History::load_models(stored, storage::REQUEST_HISTORY, retention(100, 2))?,
             webhooks: Webhooks::load(stored, step)?,
             mail: None,
         })

@@ -72,7 +72,10 @@ pub(crate) struct Machines {
 impl Machines {
     pub(crate) fn load(config: &Config, stored: &Snapshot, step: &mut Step) -> Result<Machines, LoadError> {
         let mut machines = Machines {
-            all: BTreeMap::from([(Kind::Agent, stored.list(storage::AGENTS)?), (Kind::Rack, stored.list(storage::RACKS)?)]),
+            all: BTreeMap::from([
+                (Kind::Agent, stored.models(storage::AGENTS)?),
+                (Kind::Rack, stored.models(storage::RACKS)?),
+            ]),
             members: LookupMap::new(),
             usable: BTreeMap::new(),
             have_racks_changed: false,

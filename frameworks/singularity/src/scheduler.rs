@@ -57,7 +57,7 @@ impl Framework for Singularity {
     fn load(config: &Config, stored: &Snapshot, step: &mut Step) -> Result<Singularity, LoadError> {
         let (journal, machines) = (Journal::load(config, stored, step)?, Machines::load(config, stored, step)?);
         let mut entries = BTreeMap::new();
-        for (id, record) in stored.list(storage::REQUESTS)? {
+        for (id, record) in stored.models(storage::REQUESTS)? {
             entries.insert(id, Entry::load(record, stored, step)?);
         }
         Ok(Singularity {

@@ -13,7 +13,9 @@
 
 use std::fmt::Display;
 
+use mesos_driver::json;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::model::Deploy;
 
@@ -30,11 +32,21 @@ pub(crate) const REQUEST_HISTORY: &str = "history/request/";
 
 /// A deploy with the format in which it was made, which decides what some of its members mean.
 #[derive(Serialize, Deserialize)]
+#[serde(try_from = "Value")]
 pub(crate) struct StoredDeploy {
     /// Absent in format 1.
     format: Option<u32>,
     #[serde(flatten)]
     deploy: Deploy,
+}
+
+/// Reading through `flatten` would compile `Deploy` for a second deserializer.
+impl TryFrom<Value> for StoredDeploy {
+    type Error = json::Error;
+
+    fn try_from(value: Value) -> Result<StoredDeploy, json::Error> {
+        Ok(StoredDeploy { format: json::exact_from_value(&value["format"])?, deploy: json::exact_from_value(&value)? })
+    }
 }
 
 impl StoredDeploy {

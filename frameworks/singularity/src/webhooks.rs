@@ -46,7 +46,8 @@ pub(crate) struct Webhooks {
 
 impl Webhooks {
     pub(crate) fn load(stored: &Snapshot, step: &mut Step) -> Result<Webhooks, LoadError> {
-        let (table, outbox) = (Table::load(stored, storage::WEBHOOKS)?, History::load(stored, storage::OUTBOX, RETENTION)?);
+        let (table, outbox) =
+            (Table::load_models(stored, storage::WEBHOOKS)?, History::load_models(stored, storage::OUTBOX, RETENTION)?);
         let mut webhooks = Webhooks { table, outbox, sending: Default::default() };
         let ids = Vec::from_iter(webhooks.table.rows().keys().cloned());
         for id in &ids {

@@ -25,7 +25,8 @@ pub async fn request(rest: &Rest, path: &str, definition: &Value) -> Result<Prev
         404 | 405 => Failure::new(format!("{}; --dry-run needs a framework of release 0.3.0 or later", failure.why)),
         _ => failure,
     })?;
-    serde_json::from_value(reply).map_err(|error| Failure::new(format!("the reply to POST {path} is no plan: {error}")))
+    mesos_driver::json::exact_from_value(&reply)
+        .map_err(|error| Failure::new(format!("the reply to POST {path} is no plan: {error}")))
 }
 
 pub async fn print(cluster: &Remote, preview: &Preview, as_json: bool) -> Result<(), Failure> {

@@ -51,7 +51,7 @@ impl<'a> Members<'a> {
     /// Allows all that `T` reads from a part of the document.
     pub fn read<T: DeserializeOwned>(&self, part: &Value) {
         // Invalid values are reported when the document is read for use.
-        let _ = super::deserialize::<T>(part, Some(self));
+        let _ = super::deserialize::<T>(part, super::Mode::Lenient(Some(self)));
     }
 
     /// Allows these members in one of the document's objects.
