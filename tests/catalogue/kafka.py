@@ -108,7 +108,8 @@ with SeparateHosts(agents=5) as cluster:
     else:
         raise AssertionError("the default configuration accepts a large message")
     tasks = {instance["task"] for instance in cluster.instances()}
-    cluster.mesos("package", "upgrade", "kafka", "--set", "config.message.max.bytes=2000000", "--wait", timeout=900)
+    settings = ["--set", "config.message.max.bytes=2000000", "--set", "config.metadata.max.idle.interval.ms=0"]
+    cluster.mesos("package", "upgrade", "kafka", *settings, "--wait", timeout=900)
     assert tasks.isdisjoint(instance["task"] for instance in cluster.instances())
     run(*send_large, input=large)
     assert consume(brokers, "demo") == ["hello", large]
