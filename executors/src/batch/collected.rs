@@ -22,8 +22,8 @@ pub use self::{
 pub const DIRECTORY: &str = ".batch/collected-1";
 /// Like [`Part::Index`], for the bundles of the files that no pattern matches. Executors of release 0.4.0 lack it.
 pub const UNMATCHED_INDEX: &str = ".batch/collected-1/unmatched";
-/// The range in [`UNMATCHED_INDEX`] of an item whose files were too large to keep.
-pub(super) const DISCARDED: Range<u64> = u64::MAX..u64::MAX;
+/// Like [`UNMATCHED_INDEX`], for a line with the item's [`Omissions`].
+pub const OMISSIONS_INDEX: &str = ".batch/collected-1/omissions";
 /// Has a directory for each item that has one of its own, named by its position. Relative to the sandbox.
 pub const ITEM_DIRECTORIES: &str = ".tasks";
 /// A file of up to this size may be in its bundle.
@@ -71,6 +71,15 @@ pub struct Entry {
     pub modified: u64,
     /// The number of its [`Part::File`], unless its contents follow.
     pub file: Option<u64>,
+}
+
+/// What an item's inputs or bundles lack.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Omissions {
+    /// The first few of the lines that its stderr has got.
+    pub warnings: Vec<String>,
+    /// The number of unmatched files for which there was no space.
+    pub discarded: u64,
 }
 
 /// The start and the end in little-endian order. An item without files has an empty range.
@@ -145,6 +154,11 @@ impl Listing {
 /// Where the files from other jobs wait for the item at `position`, relative to the sandbox.
 pub fn inputs_directory(position: u32) -> String {
     format!(".batch/inputs/{position}")
+}
+
+/// Has a warning on each line about the files from other jobs, for one item or for all.
+pub(super) fn input_warnings(position: Option<u32>) -> String {
+    format!(".batch/inputs/{}.warnings", position.map_or("all".to_owned(), |position| position.to_string()))
 }
 
 /// Whether an entry of the sandbox belongs to the executor. That includes rotated logs, such as `stdout.1`.

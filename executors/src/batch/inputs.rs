@@ -151,11 +151,19 @@ impl Inputs {
         let transfer = Transfer { inputs: self.clone(), guard: Arc::downgrade(&guard.0) };
         blocking::run(move || {
             let mut target = open_target(&transfer.inputs.sandbox, selection)?;
+            let mut warnings = String::new();
             for job in jobs {
+                let before = target.copied + target.unchanged;
                 let copied = blocking::wait(transfer.copy(job, selection, &mut target));
                 copied.map_err(|why| io::Error::other(format!("cannot get the files of job {job}: {why}")))?;
+                if target.copied + target.unchanged == before {
+                    warnings += &format!("it got no file from job {job}; check that job's --collect\n");
+                }
             }
-            Ok(())
+            if target.replaced > 0 {
+                warnings += &format!("--input-from has replaced {} uploaded files of the same name\n", target.replaced);
+            }
+            store_warnings(&transfer.inputs.sandbox, selection, &warnings)
         })
     }
 }
@@ -166,6 +174,16 @@ fn open_target(sandbox: &Path, selection: Selection) -> io::Result<Target> {
     // An attempt that was stopped may have left files.
     paths::remove(&directory)?;
     Target::open(&directory)
+}
+
+fn store_warnings(sandbox: &Path, selection: Selection, warnings: &str) -> io::Result<()> {
+    let position = if let Selection::ForItem(position) = selection { Some(position) } else { None };
+    let path = sandbox.join(collected::input_warnings(position));
+    if warnings.is_empty() {
+        return paths::remove(&path);
+    }
+    std::fs::create_dir_all(path.with_file_name(""))?;
+    std::fs::write(path, warnings)
 }
 
 struct Transfer {

@@ -101,14 +101,13 @@ impl Snapshot {
         self.list_with(prefix, |bytes| serde_json::from_slice(bytes))
     }
 
-    /// Like [`get`](Self::get), for types that requests also contain. See [`json::exact_from_slice`].
-    #[doc(hidden)]
+    /// Like [`get`](Self::get), for types that requests also contain. It shares their deserializer, so there is less to
+    /// compile. Members come in the order of their names, and integers have at most 64 bits.
     pub fn model<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, LoadError> {
         self.0.get(key).map(|value| json::exact_from_slice(value).map_err(|error| LoadError::new(key, error))).transpose()
     }
 
-    /// Like [`list`](Self::list), for such types.
-    #[doc(hidden)]
+    /// Like [`list`](Self::list), for the types of [`model`](Self::model).
     pub fn models<T: DeserializeOwned>(&self, prefix: &str) -> Result<BTreeMap<String, T>, LoadError> {
         self.list_with(prefix, json::exact_from_slice)
     }

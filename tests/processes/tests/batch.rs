@@ -300,6 +300,10 @@ fn uploads_are_copies_and_slips_lose_nothing() {
         expect(&cluster.run(&advised), 0, &["copied 2 files\n"]);
         assert_eq!(cluster.read(&format!("job-{id}/out/2")).lines().count(), 20_000);
     }
+
+    expect(&cluster.submit("--collect prts", "touch parts"), 0, &[]);
+    let ended = cluster.submit("--wait --input-from 6 --collect linked", "mkdir real; ln -s real linked");
+    expect(&ended, 0, &["it got no file from job 6", "not collecting \"linked\""]);
     assert_eq!(cluster.read("saved"), "half\n");
 
     expect(&cluster.run("submit --name echo echo --env=A=secret -t 5 in"), 0, &["took --env, -t for itself"]);

@@ -4,7 +4,7 @@ use std::{collections::VecDeque, io, ops::Range};
 
 use futures_util::{StreamExt, stream};
 
-use super::{DISCARDED, Entry, MAX_INLINE_BYTES, Part, RANGE_BYTES, Target, decode_range};
+use super::{Entry, MAX_INLINE_BYTES, Omissions, Part, RANGE_BYTES, Target, decode_range};
 
 /// The most that an agent returns for one request.
 const BLOCK_BYTES: u64 = 64 << 10;
@@ -29,9 +29,6 @@ pub enum DownloadError {
     /// Something else has written to a file, or the executor could not.
     #[error("{0} is damaged or incomplete")]
     Damaged(String),
-    /// See [`UNMATCHED_INDEX`](super::UNMATCHED_INDEX).
-    #[error("their agent had no space for the files that no pattern matches; submit the job with a --collect for them")]
-    Discarded,
     /// A file cannot be written.
     #[error("cannot write {0:?}: {1}")]
     Target(String, io::Error),
@@ -62,18 +59,13 @@ impl<S: Source> Download<S> {
 
     /// Copies the files of one task.
     pub async fn copy(&mut self, position: u32, index: u64, target: &mut Target) -> Result<(), DownloadError> {
-        let start = u64::from(position) * RANGE_BYTES;
-        let range = self.read(Part::Index, start..start + RANGE_BYTES).await?;
-        let mut bundle = decode_range(range.try_into().map_err(|_| damaged(Part::Index))?);
-        if bundle == DISCARDED {
-            return Err(DownloadError::Discarded);
-        }
+        let mut bundle = self.range_of(position).await?;
         while !bundle.is_empty() {
             let line = self.read_line(bundle.start).await?;
             bundle.start += line.len() as u64;
             let entry: Entry = serde_json::from_slice(&line).map_err(|_| damaged(Part::Bundles))?;
             match entry.file {
-                Some(number) => self.copy_large(&entry, Part::File(number), index, target).await?,
+                Some(number) => self.copy_large(&entry, number, index, target).await?,
                 None if entry.size > MAX_INLINE_BYTES => return Err(damaged(Part::Bundles)),
                 None => {
                     let contents = self.read(Part::Bundles, bundle.start..bundle.start + entry.size).await?;
@@ -85,8 +77,30 @@ impl<S: Source> Download<S> {
         Ok(())
     }
 
+    /// For a source whose index is [`OMISSIONS_INDEX`](super::OMISSIONS_INDEX).
+    pub async fn omissions(&mut self, position: u32) -> Result<Omissions, DownloadError> {
+        let range = self.range_of(position).await?;
+        if range.is_empty() {
+            return Ok(Omissions::default());
+        }
+        serde_json::from_slice(&self.read_line(range.start).await?).map_err(|_| damaged(Part::Bundles))
+    }
+
+    async fn range_of(&mut self, position: u32) -> Result<Range<u64>, DownloadError> {
+        let start = u64::from(position) * RANGE_BYTES;
+        let range = self.read(Part::Index, start..start + RANGE_BYTES).await?;
+        Ok(decode_range(range.try_into().map_err(|_| damaged(Part::Index))?))
+    }
+
     /// Copies one file that is a whole part.
-    pub async fn copy_large(&self, entry: &Entry, part: Part, index: u64, target: &mut Target) -> Result<(), DownloadError> {
+    pub async fn copy_large(
+        &self,
+        entry: &Entry,
+        number: u64,
+        index: u64,
+        target: &mut Target,
+    ) -> Result<(), DownloadError> {
+        let part = Part::File(number);
         let unwritable = |error| DownloadError::Target(entry.path.clone(), error);
         let Some(mut partial) = target.resume(entry, index).map_err(unwritable)? else { return Ok(()) };
         let read = async |offset: u64| {

@@ -68,14 +68,22 @@ fn version_1_is_read() {
 }
 
 #[test]
-fn private_and_discarded_files_of_version_1_are_read() {
+fn private_files_of_version_1_are_read() {
     let bundle = b"{\"path\":\"out/a\",\"size\":0,\"executable\":false,\"private\":true,\"modified\":7,\"file\":null}\n";
-    let mut index = [[0; 16], [0xff; 16]].concat();
+    let mut index = vec![0; 16];
     index[8] = bundle.len() as u8;
     let sandbox = Sandbox { parts: [(Part::Index, index), (Part::Bundles, bundle.into())].into(), ..Sandbox::default() };
     let root = tempfile::tempdir().unwrap();
-    assert!(matches!(sandbox.copy_to(root.path()), Err(DownloadError::Discarded)));
+    sandbox.copy_to(root.path()).unwrap();
     assert_eq!(root.path().join("out/a").metadata().unwrap().mode() & 0o777, 0o600);
+}
+
+#[test]
+fn omissions_of_version_1_are_read() {
+    let line = b"{\"warnings\":[\"a\"],\"discarded\":2}\n";
+    let parts = [(Part::Index, encode_range(0..line.len() as u64).into()), (Part::Bundles, line.into())].into();
+    let omissions = blocking::wait(Download::new(&Sandbox { parts, ..Sandbox::default() }).omissions(0)).unwrap();
+    assert_eq!(omissions, Omissions { warnings: vec!["a".to_owned()], discarded: 2 });
 }
 
 #[test]

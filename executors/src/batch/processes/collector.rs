@@ -14,8 +14,15 @@ use std::{
 use nix::libc::{O_NOFOLLOW, O_NONBLOCK};
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{Failure, cannot, directories::files_below, disk::spare_bytes, patterns::Patterns};
-use crate::batch::collected::{self, DIRECTORY, Entry, MAX_FILES, MAX_INLINE_BYTES, Part, RANGE_BYTES, UNMATCHED_INDEX};
+use super::{
+    Failure, cannot,
+    directories::files_below,
+    disk::{is_nearly_full, spare_bytes},
+    patterns::Patterns,
+};
+use crate::batch::collected::{
+    self, DIRECTORY, Entry, MAX_FILES, MAX_INLINE_BYTES, OMISSIONS_INDEX, Omissions, Part, RANGE_BYTES, UNMATCHED_INDEX,
+};
 
 /// A larger bundle is written in several parts.
 const BUFFER_BYTES: usize = 128 << 10;
@@ -27,12 +34,14 @@ pub(super) struct Bundles {
     pub(super) failure: Option<Failure>,
     matched: Range<u64>,
     unmatched: Range<u64>,
+    discarded: u64,
 }
 
 pub(super) struct Collector {
     sandbox: PathBuf,
     index: File,
     unmatched_index: File,
+    omissions_index: File,
     /// The size of the unmatched files that are kept.
     unmatched_bytes: AtomicU64,
     bundles: File,
@@ -49,6 +58,7 @@ impl Collector {
             sandbox: sandbox.to_owned(),
             index: create(&Part::Index.path())?,
             unmatched_index: create(UNMATCHED_INDEX)?,
+            omissions_index: create(OMISSIONS_INDEX)?,
             unmatched_bytes: AtomicU64::new(0),
             bundles: create(&Part::Bundles.path())?,
             end: Mutex::new(0),
@@ -101,13 +111,10 @@ impl Collector {
             );
             bundle.failure = Some(Failure { cause: None, message });
         }
-        let mut bundles = Bundles { failure: bundle.failure.take(), matched: bundle.finish()?, unmatched: 0..0 };
-        if has_unmatched {
-            match self.keep_unmatched(patterns, root, &mut note) {
-                Ok(range) => bundles.unmatched = range,
-                // The item's directory then stays.
-                Err(failure) => bundles.failure = Some(failure),
-            }
+        let mut bundles = Bundles { failure: bundle.failure.take(), matched: bundle.finish()?, ..Bundles::default() };
+        if has_unmatched && let Err(failure) = self.keep_unmatched(patterns, root, &mut bundles, &mut note) {
+            // The item's directory then stays.
+            bundles.failure = Some(failure);
         }
         Ok(bundles)
     }
@@ -116,39 +123,56 @@ impl Collector {
         Bundle { collector: self, buffer: Vec::new(), start: None, written: 0, files: 0, failure: None }
     }
 
-    /// Keeps the other files too, so that a mistyped pattern loses no result. If every pattern has a match, they are probably
-    /// temporary files, which must not fill the disk.
-    fn keep_unmatched(&self, patterns: &Patterns, root: &Path, mut note: impl FnMut(&str)) -> Result<Range<u64>, Failure> {
+    /// Keeps the other files too, so that a mistyped pattern loses no result. They may be temporary files instead, which must
+    /// not fill the disk, because the agent would then delete the results of ended jobs.
+    fn keep_unmatched(
+        &self,
+        patterns: &Patterns,
+        root: &Path,
+        bundles: &mut Bundles,
+        mut note: impl FnMut(&str),
+    ) -> Result<(), Failure> {
         let paths =
             || files_below(root, |_| true).filter_map(|entry| Some(entry.path().strip_prefix(root).ok()?.to_owned()));
-        let unmatched = || {
-            paths().filter(|path| !patterns.matches(path)).filter_map(|path| {
-                let metadata = root.join(&path).symlink_metadata().ok()?;
-                metadata.is_file().then_some((path, metadata.len()))
-            })
-        };
-        let bytes: u64 = unmatched().map(|(_, size)| size).sum();
-        if self.unmatched_bytes.load(Ordering::Relaxed) + bytes > spare_bytes(root)? && patterns.all_match(paths()) {
-            note(
-                "not keeping the files that no pattern matches: they would take more than a quarter of the free disk space",
-            );
-            return Ok(collected::DISCARDED);
-        }
-        self.unmatched_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let mut files = Vec::from_iter(paths().filter(|path| !patterns.matches(path)).filter_map(|path| {
+            let metadata = root.join(&path).symlink_metadata().ok()?;
+            metadata.is_file().then_some((metadata.len(), path))
+        }));
+        files.sort_unstable();
+        let keeps_all = !is_nearly_full(root)? && !patterns.all_match(paths());
+        let spare = spare_bytes(root)?;
         let mut bundle = self.bundle();
-        for (path, _) in unmatched() {
-            bundle.add(&path, &root.join(&path))?;
+        for (position, (size, path)) in files.iter().enumerate() {
+            if !keeps_all && self.unmatched_bytes.load(Ordering::Relaxed) + size > spare {
+                let count = files.len() - position;
+                note(&format!("the agent has no space to keep {count} files that no pattern matches, such as {path:?}"));
+                bundles.discarded = count as u64;
+                break;
+            }
+            self.unmatched_bytes.fetch_add(*size, Ordering::Relaxed);
+            bundle.add(path, &root.join(path))?;
         }
         if let Some(failure) = &bundle.failure {
             note(&failure.message);
         }
-        Ok(bundle.finish()?)
+        bundles.unmatched = bundle.finish()?;
+        Ok(())
     }
 
     /// Makes these bundles the item's latest.
-    pub(super) fn publish(&self, position: u32, bundles: &Bundles) -> io::Result<()> {
+    pub(super) fn publish(&self, position: u32, bundles: &Bundles, warnings: Vec<String>) -> io::Result<()> {
+        let mut line = self.bundle();
+        if !warnings.is_empty() {
+            serde_json::to_writer(&mut line.buffer, &Omissions { warnings, discarded: bundles.discarded })?;
+            line.buffer.push(b'\n');
+        }
+        let omissions = line.finish()?;
         let offset = u64::from(position) * RANGE_BYTES;
-        for (index, range) in [(&self.index, &bundles.matched), (&self.unmatched_index, &bundles.unmatched)] {
+        for (index, range) in [
+            (&self.index, &bundles.matched),
+            (&self.unmatched_index, &bundles.unmatched),
+            (&self.omissions_index, &omissions),
+        ] {
             index.write_all_at(&collected::encode_range(range.clone()), offset).map_err(cannot("write to", DIRECTORY))?;
         }
         Ok(())

@@ -140,6 +140,12 @@ pub(super) fn spare_bytes(sandbox: &Path) -> io::Result<u64> {
     Ok(disk.blocks_available() * disk.fragment_size() / 4)
 }
 
+/// Whether less than a fifth is free. By default, the agent deletes all ended sandboxes at a tenth.
+pub(super) fn is_nearly_full(sandbox: &Path) -> io::Result<bool> {
+    let disk = nix::sys::statvfs::statvfs(sandbox)?;
+    Ok(disk.blocks_available() < (disk.blocks() - disk.blocks_free() + disk.blocks_available()) / 5)
+}
+
 fn own_size(directory: Option<&Path>) -> u64 {
     directory.map_or(0, |directory| size(directory, |_| true, None))
 }

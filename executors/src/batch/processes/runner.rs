@@ -1,6 +1,7 @@
 //! A thread that runs one item at a time.
 
 use std::{
+    fs,
     io::{self, ErrorKind},
     os::unix::fs::FileExt,
     path::Path,
@@ -38,6 +39,7 @@ use super::{
 use crate::{
     batch::{
         Outcome,
+        collected::input_warnings,
         output::{INDEX, Record, Stream, offset_of},
         protocol::{Cause, Item},
     },
@@ -45,6 +47,8 @@ use crate::{
 };
 
 const THREAD_STACK_BYTES: usize = 256 << 10;
+/// Of one item, for `mesos batch get`. Its stderr has all.
+const MAX_WARNINGS: usize = 5;
 /// The interval for checking whether a process group is gone, once its leader has exited.
 const GROUP_POLL_MILLIS: u8 = 5;
 /// The number of such checks after SIGKILL. A process that survives them belongs to another user, or hangs in the kernel.
@@ -212,14 +216,32 @@ impl Worker {
 
     fn collect(&mut self, item: &Item, directory: &Path, cause: Option<Cause>) -> Result<(), Failure> {
         let Some(collector) = &self.job.collector else { return Ok(()) };
+        let mut warnings = Vec::new();
+        let mut warn = |line: &str| {
+            self.logs[1].note(line);
+            if warnings.len() < MAX_WARNINGS {
+                warnings.push(format!("{line:.500}"));
+            }
+        };
+        for position in [None, Some(item.position)] {
+            for line in fs::read_to_string(self.job.sandbox.join(input_warnings(position))).unwrap_or_default().lines() {
+                warn(line);
+            }
+        }
         let bundles = match &self.job.own_directories {
             Some(directories) if !matches!(cause, Some(Cause::Executor | Cause::Disk)) => {
-                collector.collect(&directories.patterns, directory, |line| self.logs[1].note(line))
+                collector.collect(&directories.patterns, directory, warn)
             }
             _ => Ok(Bundles::default()),
         };
+        if cause == Some(Cause::Disk) {
+            warnings.push("its files were deleted, because they exceeded --disk".to_owned());
+        }
+        if let Err(failure) | Ok(Bundles { failure: Some(failure), .. }) = &bundles {
+            warnings.push(format!("{:.500}", failure.message));
+        }
         // Also after a failure, because the index may refer to the files of an earlier attempt.
-        collector.publish(item.position, bundles.as_ref().unwrap_or(&Bundles::default()))?;
+        collector.publish(item.position, bundles.as_ref().unwrap_or(&Bundles::default()), warnings)?;
         bundles?.failure.map_or(Ok(()), Err)
     }
 

@@ -10,6 +10,7 @@ use crate::{
     Batch,
     job::Job,
     model::{JobState, JobView},
+    progress::Status,
 };
 
 pub(crate) fn describe(batch: &Batch, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {
@@ -42,16 +43,22 @@ pub(crate) fn change(
             Err(change.refuse(format!("it has not ended; run `mesos stop {id}`, and then `mesos batch wait {id}`")))
         }
         Change::Restart => control::retry(batch, call, id, step).map(|id| format!("run `mesos stop {id}`")),
-        Change::Remove { destroy_data: false } if job.spec().has_task_directories() => Err(ApiError::new(
-            409,
-            format!("its tasks' files would be lost; copy them with `mesos batch get {id}`, and add --destroy-data"),
-        )),
+        Change::Remove { destroy_data: false } if may_have_results(job) => {
+            let flags = if job.spec().collect.is_empty() { " --unmatched --to DIR" } else { "" };
+            let advice = format!("copy them with `mesos batch get {id}{flags}` if you need them, and add --destroy-data");
+            Err(ApiError::new(409, format!("its tasks' files would be lost; {advice}")))
+        }
         Change::Remove { .. } => remove(batch, call, id, step).map(|()| "submit it again".to_owned()),
         Change::Scale(count) => {
             Err(change.refuse(format!("`mesos batch limit {id} {count}` sets how many tasks run at a time")))
         }
         _ => Err(change.refuse("a batch job has no versions; use `mesos batch submit` again")),
     }
+}
+
+/// Whether its sandboxes may have files that the user needs. Only its record tells where they are.
+fn may_have_results(job: &Job) -> bool {
+    job.spec().has_task_directories() || (job.spec().wdir.is_none() && job.progress.count(Status::Succeeded) > 0)
 }
 
 fn describe_job(job: &Job, summary: JobView, step: &Step) -> WorkloadView {

@@ -153,10 +153,10 @@ fn large_unmatched_files_are_kept_if_a_pattern_has_no_match() {
     let mut sandbox = collecting(&["log", "result"]);
     // A sparse file.
     let size = 4 * disk::spare_bytes(sandbox.directory.path()).unwrap();
-    assert_eq!(sandbox.run(0, &format!("touch log result; truncate -s {size} scratch")).0, 0);
+    let kept = r#"grep -oE '"path":"(small|scratch|results)"' .batch/collected-1/bundles | cut -d'"' -f4"#;
+    assert_eq!(sandbox.run(0, &format!("touch log result small; truncate -s {size} scratch")).0, 0);
+    assert!(sandbox.output(0, Stream::Stderr).contains("no space to keep 1 files"));
+    assert_eq!(sandbox.shell(kept), "small\n");
     assert_eq!(sandbox.run(1, &format!("touch log; truncate -s {size} results")).0, 0);
-    assert!(sandbox.output(0, Stream::Stderr).starts_with("not keeping"));
-    assert_eq!(sandbox.shell("stat -c %s .batch/collected-1/[0-9]"), format!("{size}\n"));
-    assert_eq!(sandbox.shell("grep -o 'scratch\\|results' .batch/collected-1/bundles"), "results\n");
-    assert_eq!(fs::read(sandbox.directory.path().join(".batch/collected-1/unmatched")).unwrap()[..16], [0xff; 16]);
+    assert_eq!(sandbox.shell(kept).contains("results"), !disk::is_nearly_full(sandbox.directory.path()).unwrap());
 }

@@ -85,7 +85,9 @@ impl Client {
             && let Err(failure) = self.store_uploads(&mut spec, submission).await
         {
             // A cluster may lack the upload store, and files went into the input before there was one.
-            input.extend(submission.move_uploads_to_input(&mut spec).ok_or(failure)?);
+            let refusal =
+                || advise(&failure, "Without the upload store, a job takes up to 48 MiB of files, and no directory");
+            input.extend(submission.move_uploads_to_input(&mut spec).ok_or_else(refusal)?);
         }
 
         let advice = "The job may exist, so check `mesos batch list` before you submit it again";

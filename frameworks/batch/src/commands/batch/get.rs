@@ -17,7 +17,9 @@ use mesos_client::{
     remote::FAILOVER_TIMEOUT,
     table::printable,
 };
-use mesos_executors::batch::collected::{Collision, Download, DownloadError, Run, Target};
+use mesos_executors::batch::collected::{
+    Collision, Download, DownloadError, OMISSIONS_INDEX, Omissions, Run, Target, UNMATCHED_INDEX,
+};
 use serde::Serialize;
 use serde_json::json;
 
@@ -224,6 +226,7 @@ pub(super) struct Collector<'a> {
     /// No earlier position is wanted.
     first_wanted: usize,
     copied_tasks: usize,
+    warned_tasks: usize,
     /// How long to wait for an agent.
     timeout: Duration,
     /// When each executor's sandbox could not be read.
@@ -261,6 +264,7 @@ impl<'a> Collector<'a> {
             is_wanted,
             first_wanted: 0,
             copied_tasks: 0,
+            warned_tasks: 0,
             timeout: Duration::ZERO,
             unreadable: LookupMap::new(),
             result: Copied { flags: destination.flags(), ..Copied::default() },
@@ -272,7 +276,6 @@ impl<'a> Collector<'a> {
         self.result.errors.clear();
         self.result.missing.clear();
         self.result.unwritten.clear();
-        self.result.discarded.clear();
         self.copied_sandboxes.clear();
         while self.is_wanted.get(self.first_wanted) == Some(&false) {
             self.first_wanted += 1;
@@ -291,8 +294,9 @@ impl<'a> Collector<'a> {
     async fn copy_runs(&mut self, executor: u32, sandbox: Option<&Sandbox>, runs: Vec<Run>) {
         let clock = self.client.node().clock();
         let files = AgentFiles::new(self.client, sandbox, self.timeout);
-        let mut download =
-            Download::new(Bundles { files: &files, unmatched: self.unmatched, with_cancelled: self.with_cancelled });
+        let open = |index| Download::new(Bundles { files: &files, index, with_cancelled: self.with_cancelled });
+        let mut download = open(self.unmatched.then_some(UNMATCHED_INDEX));
+        let mut omitted = matches!(self.layout, Layout::Collected).then(|| open(Some(OMISSIONS_INDEX)));
         for (position, index) in runs.into_iter().flat_map(Run::tasks) {
             let Some(is_wanted @ true) = self.is_wanted.get_mut(position as usize) else { continue };
             if self.unreadable.get(&executor).is_some_and(|since| clock.now() < *since + UNREADABLE_PAUSE) {
@@ -312,13 +316,16 @@ impl<'a> Collector<'a> {
                 Ok(()) => {
                     *is_wanted = false;
                     self.copied_tasks += 1;
+                    if let Some(download) = &mut omitted {
+                        match download.omissions(position).await {
+                            Ok(omissions) => self.note_omissions(index, omissions),
+                            // An executor of release 0.4.0 records none.
+                            Err(_) => omitted = None,
+                        }
+                    }
                 }
                 Err(error @ DownloadError::Target(..)) => {
                     self.result.unwritten.push(index);
-                    self.result.add_error(error.to_string());
-                }
-                Err(error @ DownloadError::Discarded) => {
-                    self.result.discarded.push(index);
                     self.result.add_error(error.to_string());
                 }
                 Err(error) => {
@@ -330,6 +337,16 @@ impl<'a> Collector<'a> {
                 }
             }
             self.note_collisions();
+        }
+    }
+
+    fn note_omissions(&mut self, index: u64, Omissions { warnings, discarded }: Omissions) {
+        if discarded > 0 && self.unmatched {
+            self.result.discarded.push(index);
+        }
+        self.warned_tasks += usize::from(!warnings.is_empty());
+        if self.warned_tasks <= MAX_MESSAGES {
+            self.result.warnings.extend(warnings.iter().map(|warning| format!("task {index}: {warning}")));
         }
     }
 
@@ -358,10 +375,19 @@ impl<'a> Collector<'a> {
                 .warnings
                 .push(format!("{} files were renamed in all; put $MESOS_ARRAY_INDEX into the names", result.renamed));
         }
+        if self.warned_tasks > MAX_MESSAGES {
+            result.warnings.push(format!("{} tasks have such warnings in their stderr", self.warned_tasks));
+        }
+        if !result.discarded.is_empty() {
+            result.add_error(
+                "their agents had no space for all unmatched files; submit them with a --collect for those".into(),
+            );
+        }
         if self.copied_tasks > 0 && !self.unmatched {
+            let failed = if self.with_failed { " --failed" } else { "" };
             for pattern in self.target.unused_patterns().take(MAX_MESSAGES) {
                 result.warnings.push(format!(
-                    "no task wrote a file that matches {pattern}; `mesos batch get {} --unmatched --to DIR` copies their other files",
+                    "no collected file matches {pattern}; `mesos batch get {}{failed} --unmatched --to DIR` copies their other files",
                     self.job
                 ));
             }

@@ -309,6 +309,7 @@ impl Report {
                 let flag = match first.exceeded.as_deref() {
                     Some("memory") => " --mem SIZE",
                     Some(_) => " --disk SIZE",
+                    None if first.timed_out => " --time-limit TIME",
                     None => "",
                 };
                 lines.push(format!("`mesos batch retry {id}{flag}` runs the failed tasks again"));

@@ -4,7 +4,7 @@ use std::{cell::Cell, net::SocketAddr, time::Duration};
 
 use libprocess::{http::Request, time::millis};
 use mesos_executors::batch::{
-    collected::{Download, DownloadError, Entry, ITEM_DIRECTORIES, Part, Source, Target, UNMATCHED_INDEX, is_executors_own},
+    collected::{Download, DownloadError, Entry, ITEM_DIRECTORIES, Part, Source, Target, is_executors_own},
     inputs::ReadError,
 };
 use mesos_framework::{http::ApiError, sandbox};
@@ -67,7 +67,7 @@ impl<'a> AgentFiles<'a> {
                 } else if listed.mode.starts_with('-') {
                     number += 1;
                     let download = Download::new(OneFile { files: self, path: in_sandbox });
-                    download.copy_large(&listed.entry(path, number), Part::File(number), index, target).await?;
+                    download.copy_large(&listed.entry(path, number), number, index, target).await?;
                 }
             }
         }
@@ -149,14 +149,18 @@ impl Source for OneFile<'_> {
 /// What the executor has collected.
 pub(super) struct Bundles<'a> {
     pub(super) files: &'a AgentFiles<'a>,
-    pub(super) unmatched: bool,
+    /// Replaces [`Part::Index`].
+    pub(super) index: Option<&'static str>,
     /// The index may end before a task that was cancelled in the executor's queue.
     pub(super) with_cancelled: bool,
 }
 
 impl Source for Bundles<'_> {
     async fn read(&self, part: Part, offset: u64, length: u64) -> Result<Vec<u8>, String> {
-        let path = if part == Part::Index && self.unmatched { UNMATCHED_INDEX.to_owned() } else { part.path() };
+        let path = match self.index {
+            Some(index) if part == Part::Index => index.to_owned(),
+            _ => part.path(),
+        };
         let mut bytes = self.files.read(&path, offset, length).await?;
         if part == Part::Index && self.with_cancelled {
             bytes.resize(length as usize, 0);
