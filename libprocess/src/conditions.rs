@@ -104,7 +104,7 @@ impl Conditions<'_> {
         }
     }
 
-    /// Records that the peers agree with `time`, which was just read from the wall clock.
+    /// Records that the peers agree on `time`. The wall clock is trusted while it stays close to that.
     pub fn confirm_clock(self, time: Duration) {
         self.0.conditions.0.lock().clock = ClockTrust::Confirmed(time.saturating_sub(self.0.clock.now()));
         self.set("clock", None);

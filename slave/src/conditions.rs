@@ -138,7 +138,7 @@ async fn time_of(node: Node, leader: SocketAddr) -> Option<Duration> {
 fn judge_clock(node: &Node, leaders_time: Duration) {
     let own = node.clock().since_epoch();
     if own.abs_diff(leaders_time) <= MAX_CLOCK_SKEW {
-        node.conditions().confirm_clock(own);
+        node.conditions().confirm_clock(leaders_time);
     } else {
         node.conditions().contradict_clock("the masters", leaders_time);
     }

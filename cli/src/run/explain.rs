@@ -126,6 +126,10 @@ fn advice(needs: &Resources, agents: &[Agent], own_id: Option<&str>, cluster: &C
             holders.join(", ")
         );
     }
+    let is_excluded = |agent: &&Value| agent["unhealthy"] == true && suitable.contains(text(agent, "id").as_str());
+    if !suitable.is_empty() && list(&cluster.agents, "slaves").filter(is_excluded).count() == suitable.len() {
+        return "the agents with enough resources are unhealthy; `mesos status` names the causes".into();
+    }
     if !suitable.is_empty() {
         let id = own_id.unwrap_or("ID");
         return format!("enough is free, but none of it was offered; while this waits, run `mesos why framework {id}`");

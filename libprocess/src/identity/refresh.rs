@@ -82,6 +82,8 @@ struct Refresher {
     next_renewal: Duration,
     /// The node's count of refused connections at the last renewal.
     refusals: u64,
+    /// The renewed certificate is not on disk yet.
+    is_unsaved: bool,
     /// The last error about the key file, which is logged once.
     key_error: Option<String>,
 }
@@ -103,6 +105,7 @@ impl Identity {
             reported: self.version.load(Ordering::SeqCst),
             next_renewal: zero,
             refusals: 0,
+            is_unsaved: false,
             key_error: None,
         };
         let heartbeat = network.settings.heartbeat;
@@ -199,6 +202,9 @@ impl Refresher {
         if core.clock.now() >= self.next_renewal {
             self.renew_if_due(core, master).await;
         }
+        if self.is_unsaved {
+            self.save(core).await;
+        }
     }
 
     /// Tells the agents that there is something to poll for.
@@ -271,9 +277,17 @@ impl Refresher {
             self.identity.reconnect(|peer| peer.role == Role::Master);
         }
         self.identity.drop_retired(&old.authorities);
-        if let Err(error) = self.identity.save().await {
-            tracing::error!(%error, "cannot store the renewed certificate");
-        }
+        self.is_unsaved = true;
+    }
+
+    async fn save(&mut self, core: &NodeCore) {
+        let condition = self.identity.save().await.err().map(|error| {
+            let message =
+                format!("its renewed certificate would be lost at a restart: {error}; make the directory writable");
+            Condition::new(Kind::CertificateExpiring, message)
+        });
+        self.is_unsaved = condition.is_some();
+        core.conditions().set("stored certificate", condition);
     }
 }
 

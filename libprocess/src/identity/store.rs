@@ -61,7 +61,8 @@ impl Stored {
                 Some(error) => error.describe("node key"),
                 None => error.to_string(),
             };
-            let fix = "repair the directory, or remove it to start with a new identity, which ends an agent's tasks";
+            let fix = "repair the directory, or remove it to start with a new identity; on an agent, also remove the directory \
+                       `meta` beside it, which ends the agent's tasks";
             io::Error::new(error.kind(), format!("cannot use the identity in {}: {cause}; {fix}", directory.display()))
         })
     }

@@ -94,7 +94,7 @@ fn stalls_exclude_a_third_unless_overridden() {
 fn agent_with_a_wrong_clock_is_excluded() {
     simulate(seeds(3).quick(1), async |sim| {
         let cluster = Cluster::new(&sim).agents(3).start().await;
-        for (error, expected) in [(mins(4), 0), (hours(1), 1), (mins(0), 0)] {
+        for (error, expected) in [(mins(4), 0), (mins(6), 1), (mins(4), 0), (mins(8), 1), (hours(1), 1), (mins(0), 0)] {
             sim.set_date(&cluster.agent(0).node, cluster.master().clock().since_epoch() + error);
             wait(&cluster, 8).await;
             assert_eq!(excluded(&cluster).await, expected);

@@ -27,6 +27,11 @@ fn status_names_an_agent_whose_certificate_has_expired() {
     let address = format!("127.0.0.1:{port}");
     let builder = site.builder(&token).bind(address.as_str()).enrol_at(move || Ok(vec![at]));
     let node = Running::start(builder.identity_dir(site.room.path("a/identity"))).unwrap();
+    let obstacle = site.room.path("a/identity/identity.new");
+    site.wait("no write is in progress", || std::fs::create_dir(&obstacle).is_ok());
+    site.wait("a failed write warns", || node.0.conditions().has(Kind::CertificateExpiring));
+    std::fs::remove_dir(obstacle).unwrap();
+    site.wait("the certificate is stored", || node.0.conditions().list().is_empty());
     drop(issuer);
     site.wait("the node warns", || node.0.conditions().has(Kind::CertificateExpiring));
     assert!(node.0.conditions().is_healthy());
