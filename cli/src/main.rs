@@ -44,6 +44,7 @@ use mesos_client::{failure, identity, output, remote, rest, signals, table, tail
 
 fn main() -> ExitCode {
     mesos_memory::settle();
+    mesos_node::advice::install();
     let mut words = std::env::args_os().skip(1);
     let first = words.next();
     // The starter forks, so it must run before any descriptor is opened or thread started.

@@ -9,6 +9,10 @@ mod http;
 use std::{fmt, net::SocketAddr, process::ExitCode, time::Duration};
 
 use libprocess::{os::blocking, prelude::*};
+use mesos_node::{
+    link::{self, Link, Stage},
+    results,
+};
 use mesos_protocol::{
     executor::ExecutorInfo,
     framework::FrameworkInfo,
@@ -17,10 +21,6 @@ use mesos_protocol::{
     status::{Source, TaskState, TaskStatus},
     task::{KillPolicy, TaskInfo},
     values::Blob,
-};
-use mesos_task::{
-    link::{self, Link, Stage},
-    results,
 };
 
 pub(crate) use self::actor::Message;
@@ -131,6 +131,7 @@ impl Driver {
 ///
 /// Returns when the actor has exited and the agent has its last update. The exit status is 0 after [`Exit::Normal`].
 pub fn main<E: Actor<Args = Driver, Message: From<Event>>>() -> ExitCode {
+    mesos_node::advice::install();
     let outcome = blocking::wait(async {
         let node = start_node().await?;
         let outcome = run_over_http::<E>(&node, |driver| driver).await;

@@ -98,7 +98,7 @@ pub trait Actor: Sized + Send + 'static {
         std::future::ready(())
     }
 
-    /// Returns the state that `mesos state` and `/inspect/state` show.
+    /// Returns the state that `/inspect/state` shows.
     fn inspect(&self) -> Inspection {
         Inspection::opaque()
     }

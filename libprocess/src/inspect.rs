@@ -30,6 +30,7 @@ use serde_json::json;
 use crate::{
     DeadLetter, DeadLetterFeed, Strategy, Trace, TraceFilter, TraceRecord,
     actor::Inspection,
+    advice::Tool,
     engine::Job,
     http::{Access, Request, Response, Writer, pipe},
     inspect::handler_times::HandlerTime,
@@ -269,9 +270,9 @@ pub(crate) fn name_in(request: &Request) -> Result<String, Response> {
 
 pub(crate) fn nobody(core: &NodeCore, name: &str) -> Response {
     if let Some(restart) = core.restarts.get(name) {
-        return Response::error(404, &format!("{name} is not running {}; `mesos exits` shows why", restart.activity()));
+        return Response::error(404, &format!("{name} is not running {}; {} shows why", restart.activity(), Tool::Exits));
     }
-    Response::error(404, &format!("no actor named {name} on this node; `mesos tree` or /inspect/tree lists them"))
+    Response::error(404, &format!("no actor named {name} on this node; {} lists them", Tool::Tree))
 }
 
 fn mailbox(core: &Arc<NodeCore>, request: &Request) -> Response {
@@ -404,7 +405,7 @@ async fn state(core: Arc<NodeCore>, request: Request) -> Response {
             );
             let why = match facts.is_empty() {
                 true => error.to_string(),
-                false => format!("it {}; `mesos why actor` finds the cause", facts.join(" and ")),
+                false => format!("it {}; {} finds the cause", facts.join(" and "), Tool::Why("")),
             };
             Response::error(504, &format!("cannot get the state of {name}: {why}"))
         }

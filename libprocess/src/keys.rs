@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::rotation::RotationStep;
 use self::rotation::Second;
-use crate::{Node, Role, transport::tls};
+use crate::{Node, Role, advice::Tool, transport::tls};
 
 /// The environment variable that holds the path of the cluster key.
 pub const KEY_VARIABLE: &str = "MESOS_CLUSTER_KEY";
@@ -72,8 +72,9 @@ impl KeyFileError {
             }
             KeyFileError::Malformed { path } => format!(
                 "{} is not a {noun} (one line of 64 hexadecimal digits); restore it from a copy, or, only for a new \
-                 cluster, move it away and create one with `mesos cluster new-key FILE`",
-                path.display()
+                 cluster, move it away and create one with {}",
+                path.display(),
+                Tool::NewKey
             ),
         }
     }

@@ -15,6 +15,8 @@
 
 mod actor;
 #[doc(hidden)]
+pub mod advice;
+#[doc(hidden)]
 pub mod backoff;
 #[cfg(test)]
 mod changed_types;

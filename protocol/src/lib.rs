@@ -18,6 +18,7 @@ pub mod checks;
 pub mod constraints;
 pub mod container;
 pub mod executor;
+#[cfg(feature = "flags")]
 pub mod flags;
 pub mod framework;
 pub mod ids;

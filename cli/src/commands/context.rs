@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
-use mesos_driver::login::{Context, Contexts, NO_CONTEXT};
+use mesos_node::login::{Context, Contexts, NO_CONTEXT};
 use serde_json::{Value, json};
 
 use super::{list, show, text};

@@ -8,7 +8,7 @@ use std::{
 use clap::Args;
 use libprocess::{Role, http::Credential, identity::check_principal, os::blocking};
 use mesos_detector::{Detector, zookeeper};
-use mesos_driver::login::{self, Context, Contexts, Master, Tokens, Trusted};
+use mesos_node::login::{self, Context, Contexts, Master, Tokens, Trusted};
 use nix::unistd::{Uid, User};
 
 use super::{complain, context::describe};

@@ -2,15 +2,19 @@
 //!
 //! The crate needs the Mesos sources to build, so its files come from there too, and always match the library.
 
+mod libraries;
+mod sources;
+
 use std::{
     fs,
-    io::ErrorKind,
+    io::{self, ErrorKind},
     path::{Path, PathBuf},
 };
 
 use clap::{Args, Subcommand};
 use serde_json::json;
 
+use self::sources::Sources;
 use crate::{failure::Failure, output};
 
 const EXAMPLES: &str = "\
@@ -32,9 +36,7 @@ const RESERVED: &[&str] =
 #[derive(Subcommand, Debug)]
 pub(crate) enum NewCommand {
     /// Create a Rust crate with actors that run on every agent, their stack file, a client and tests.
-    #[command(
-        after_help = "Examples:\n  mesos new actors ping && cd ping && cargo build --release\n  mesos new actors bank --keyed"
-    )]
+    #[command(after_help = "Examples:\n  mesos new actors ping && cd ping && cargo test\n  mesos new actors bank --keyed")]
     Actors {
         #[command(flatten)]
         args: NewArgs,
@@ -45,34 +47,62 @@ pub(crate) enum NewCommand {
     /// Create a Rust crate with a highly available job queue and its tests, to build your own framework from.
     #[command(after_help = EXAMPLES)]
     Framework(NewArgs),
+    /// Upgrade the Mesos libraries of the crate in this directory to this release, unless they were edited.
+    Libraries,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct NewArgs {
     /// Name of the directory to create, and of the stack or framework. A framework's program is mesos-NAME.
     name: String,
-    /// Checkout of Mesos whose crates it depends on [default: the one that this program was built from].
+    /// Depend on the libraries in this checkout of Mesos [default: write this program's copy of them into the crate].
     #[arg(long, value_name = "DIR")]
     source: Option<PathBuf>,
+    /// Depend on the libraries at the newest commit of this repository.
+    #[arg(long, value_name = "URL", conflicts_with = "source")]
+    git: Option<String>,
 }
 
 /// Each file of a crate, with its text.
 type Files = Vec<(String, String)>;
 
 pub(super) fn run(command: NewCommand, as_json: bool) -> Result<(), Failure> {
-    let (NewCommand::Actors { args, .. } | NewCommand::Framework(args)) = &command;
-    let NewArgs { name, source } = args;
-    let (kind, program) = match command {
-        NewCommand::Actors { .. } => ("stack", name.clone()),
-        NewCommand::Framework(_) => ("framework", format!("mesos-{name}")),
+    match command {
+        NewCommand::Actors { args, keyed } => {
+            check_spelling("stack", &args.name)?;
+            new_crate(&args, &args.name, if keyed { keyed_files } else { actor_files }, as_json)
+        }
+        NewCommand::Framework(args) => {
+            check_spelling("framework", &args.name)?;
+            new_crate(&args, &format!("mesos-{}", args.name), framework_files, as_json)
+        }
+        NewCommand::Libraries => libraries::upgrade(as_json),
+    }
+}
+
+fn new_crate(
+    args: &NewArgs,
+    program: &str,
+    own_files: fn(&str, &Sources) -> Result<Files, Failure>,
+    as_json: bool,
+) -> Result<(), Failure> {
+    let name = &args.name;
+    let sources = match (&args.source, &args.git) {
+        (Some(directory), _) => Sources::directory(directory)?,
+        (None, Some(url)) => Sources::git(url)?,
+        (None, None) => Sources::Embedded,
     };
-    check_spelling(kind, name)?;
-    let sources = Sources::open(&source.clone().unwrap_or_else(own_source))?;
-    let mut files = match command {
-        NewCommand::Actors { keyed: false, .. } => actor_files(name, &sources)?,
-        NewCommand::Actors { keyed: true, .. } => keyed_files(name, &sources)?,
-        NewCommand::Framework(_) => framework_files(name, &sources)?,
-    };
+    let mut files = own_files(name, &sources)?;
+    let mut libraries = Files::new();
+    for (path, text) in &mut files {
+        if path == "README.md" {
+            *text += sources.describe();
+        } else if path == "Cargo.toml" && matches!(sources, Sources::Embedded) {
+            libraries = libraries::files(libraries::named_in(text));
+            *text += &format!("exclude = [\"{}\"]\n", libraries::DIRECTORY);
+        }
+    }
+    files.extend(libraries.into_iter().map(|(path, text)| (format!("{}/{path}", libraries::DIRECTORY), text)));
     // Cargo keeps the locked versions that the crate needs, and drops the others.
     let lock = sources.read("Cargo.lock")?;
     if lock.contains(&format!("name = \"{program}\"")) {
@@ -81,48 +111,10 @@ pub(super) fn run(command: NewCommand, as_json: bool) -> Result<(), Failure> {
     files.push(("Cargo.lock".to_owned(), lock));
     files.push((".rustfmt.toml".to_owned(), sources.read(".rustfmt.toml")?));
     create(Path::new(name), &files)?;
-    let next = match command {
-        // The stack file uploads the optimised program, and a second profile would compile the libraries twice.
-        NewCommand::Actors { .. } => "cargo build --release",
-        NewCommand::Framework(_) => "cargo test",
-    };
     match as_json {
         true => output::json(&json!({ "directory": name, "program": program })),
-        false => output::line(format!("Created the crate {program}. Next: cd {name} && {next}")),
+        false => output::line(format!("Created the crate {program}. Next: cd {name} && cargo test")),
     }
-}
-
-fn own_source() -> PathBuf {
-    let cli = Path::new(env!("CARGO_MANIFEST_DIR"));
-    cli.parent().unwrap_or(cli).to_owned()
-}
-
-/// The absolute path of a checkout.
-struct Sources(String);
-
-impl Sources {
-    fn open(path: &Path) -> Result<Sources, Failure> {
-        let path = path.canonicalize().map_err(|error| no_sources(path, &error))?;
-        match path.to_str().filter(|path| !path.contains(char::is_control)) {
-            Some(path) => Ok(Sources(path.to_owned())),
-            None => Err(Failure::new(format!("Cargo cannot use the path {path:?}; move the sources, and set --source"))),
-        }
-    }
-
-    fn read(&self, file: &str) -> Result<String, Failure> {
-        let path = Path::new(&self.0).join(file);
-        fs::read_to_string(&path).map_err(|error| no_sources(&path, &error))
-    }
-
-    /// A crate's path for a manifest. Without control characters, a JSON string is also a TOML string.
-    fn quoted(&self, directory: &str) -> String {
-        json!(format!("{}/{directory}", self.0)).to_string()
-    }
-}
-
-fn no_sources(path: &Path, error: &std::io::Error) -> Failure {
-    let fix = "clone the repository of Mesos, and set --source to that directory";
-    Failure::new(format!("cannot find the Mesos sources: {}: {error}; {fix}", path.display()))
 }
 
 fn reserved(by: &str, name: &str) -> Failure {
@@ -140,9 +132,9 @@ fn task_manifest(name: &str, library: &str, directory: &str, sources: &Sources) 
     Ok(format!(
         include_str!("new/actors/Cargo.toml.in"),
         name = name,
-        libprocess = sources.quoted("libprocess"),
+        libprocess = sources.dependency("libprocess"),
         library = library,
-        path = sources.quoted(directory),
+        path = sources.dependency(directory),
     ))
 }
 
@@ -189,9 +181,9 @@ fn framework_files(name: &str, sources: &Sources) -> Result<Files, Failure> {
     let manifest = format!(
         include_str!("new/framework/Cargo.toml.in"),
         name = name,
-        libprocess = sources.quoted("libprocess"),
-        framework = sources.quoted("frameworks/framework"),
-        kit = sources.quoted("tests/kit"),
+        libprocess = sources.dependency("libprocess"),
+        framework = sources.dependency("frameworks/framework"),
+        kit = sources.dependency("tests/kit"),
     );
     let files = [
         ("Cargo.toml", manifest),
@@ -219,10 +211,17 @@ fn create(directory: &Path, files: &Files) -> Result<(), Failure> {
         ErrorKind::AlreadyExists => Failure::new(format!("{shown} exists already; remove it, or choose another name")),
         _ => Failure::new(format!("cannot create {shown}: {error}; change to a directory that you can write to")),
     })?;
-    let written = fs::create_dir(directory.join("src"))
-        .and_then(|()| files.iter().try_for_each(|(path, text)| fs::write(directory.join(path), text)));
-    written.map_err(|error| {
+    write_files(directory, files).map_err(|error| {
         let _ = fs::remove_dir_all(directory);
         Failure::new(format!("cannot write to {shown}: {error}"))
     })
+}
+
+fn write_files(directory: &Path, files: &Files) -> io::Result<()> {
+    for (path, text) in files {
+        let path = directory.join(path);
+        fs::create_dir_all(path.with_file_name(""))?;
+        fs::write(path, text)?;
+    }
+    Ok(())
 }

@@ -1,7 +1,7 @@
 //! `mesos version`: of this program, and of a cluster.
 
 use libprocess::os::blocking;
-use mesos_driver::login::NO_CONTEXT;
+use mesos_node::login::NO_CONTEXT;
 use serde_json::json;
 
 use super::text;

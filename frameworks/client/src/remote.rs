@@ -27,7 +27,7 @@ use libprocess::{
 };
 use mesos_daemon::KeyFlags;
 use mesos_detector::Detector;
-use mesos_driver::login::{NO_CONTEXT, Options, Selection};
+use mesos_node::login::{NO_CONTEXT, Options, Selection};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 

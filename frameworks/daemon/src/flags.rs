@@ -19,8 +19,8 @@ use libprocess::{
 };
 use mesos_access::security::Security;
 use mesos_detector::{Detector, local_ip_towards};
-use mesos_driver::login::Options;
-use mesos_task::daemon::Enrolment;
+use mesos_node::daemon::Enrolment;
+use mesos_node::login::Options;
 
 use super::{KeyFlags, LogFlags, LoopbackFlags, TlsFlags, UpkeepFlags, config::ConfigFlags};
 
@@ -82,7 +82,7 @@ impl DaemonFlags {
             return Ok(None);
         }
         hold_signals_back()?;
-        let enrolment = blocking::wait(mesos_task::daemon::enrol()).map_err(super::describe)?.ok_or(
+        let enrolment = blocking::wait(mesos_node::daemon::enrol()).map_err(super::describe)?.ok_or(
             "--task_identity needs a task with an identity; set `framework: true` in its service, and upgrade the agent to 0.4.0",
         )?;
         if self.master == DEFAULT_MASTER {

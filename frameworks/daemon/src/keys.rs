@@ -11,8 +11,8 @@ use clap::Args;
 use libprocess::{Builder, Node, Role, http::Credential, identity::JoinToken, keys::ClusterKey};
 use mesos_access::security::Security;
 use mesos_detector::local_ip_towards;
-use mesos_driver::login::{Context, Login, Options};
-use mesos_task::daemon::Enrolment;
+use mesos_node::daemon::Enrolment;
+use mesos_node::login::{Context, Login, Options};
 
 use super::{LoopbackFlags, secrets};
 

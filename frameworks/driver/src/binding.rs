@@ -7,7 +7,6 @@ use mesos_protocol::{
 };
 
 use crate::{Driver, desk::Call};
-pub use crate::{identity::NodeIdentity, state::until};
 
 /// What a framework subscribes with.
 #[derive(Clone, Debug)]

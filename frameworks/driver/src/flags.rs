@@ -3,7 +3,6 @@
 use std::{net::SocketAddr, time::Duration};
 
 use clap::{Arg, Args, Command};
-use mesos_detector::Detector;
 use mesos_protocol::{framework::FrameworkInfo, roles::Role, units::parse_duration};
 
 /// A framework's command-line flags. They override the [`FrameworkInfo`] in its code.
@@ -72,7 +71,7 @@ impl Flags {
 /// # Errors
 /// The list is empty or malformed, or none of its hosts resolves.
 pub fn masters(text: &str) -> Result<Vec<SocketAddr>, String> {
-    Detector::new(text).and_then(|detector| detector.addresses()).map_err(|error| error.to_string())
+    mesos_node::masters(text)
 }
 
 /// Makes `-` and `_` interchangeable in the long flags of a command and its subcommands.

@@ -30,8 +30,6 @@ mod identity;
 pub mod json;
 pub mod leader;
 pub mod logging;
-#[doc(hidden)]
-pub mod login;
 pub mod placement;
 mod program;
 mod roles;

@@ -8,7 +8,7 @@ use libprocess::{Actor, Exit, Node, Pid, os::blocking, time::secs};
 use crate::{
     Event,
     flags::{Flags, same_dashes},
-    identity::NodeIdentity,
+    identity::IdentityFlags,
     logging, scheduler,
 };
 
@@ -22,6 +22,7 @@ where
     F: Actor,
     F::Message: From<Event>,
 {
+    mesos_node::advice::install();
     let program = match read() {
         Ok(program) => program,
         // Help and version come this way as well, with 0.
@@ -57,7 +58,10 @@ struct Program {
     #[arg(long, env = "MESOS_PORT", default_value_t = 0)]
     port: u16,
     #[command(flatten)]
-    identity: NodeIdentity,
+    identity_flags: IdentityFlags,
+    /// Set by `read`.
+    #[arg(skip)]
+    identity: mesos_node::identity::NodeIdentity,
     /// Log level: error, warn, info, debug or trace, or a filter such as `libprocess=debug,warn`.
     #[arg(long = "log_level", env = "MESOS_LOG_LEVEL", default_value = "warn")]
     log_level: logging::Level,
@@ -71,6 +75,7 @@ fn read() -> Result<Program, clap::Error> {
     let mut command = same_dashes(Program::augment_args(Command::new(name)).mut_arg("master", optional));
     let mut program = Program::from_arg_matches(&command.try_get_matches_from_mut(std::env::args_os())?)?;
     let master = Some(program.framework.master.as_str()).filter(|master| !master.is_empty());
+    program.identity = program.identity_flags.clone().into();
     let masters = program.identity.select(master).map_err(|why| command.error(ErrorKind::ValueValidation, why))?;
     program.framework.master = masters.ok_or_else(|| {
         command

@@ -20,8 +20,6 @@ pub use mesos_protocol::messages::state::{Entry, StateError, Write};
 
 use crate::cluster;
 use client::Client;
-#[doc(hidden)]
-pub use client::until;
 pub use lease::Lease;
 use sequence::Sequencer;
 

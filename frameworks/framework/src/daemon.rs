@@ -20,6 +20,7 @@ use crate::{Descriptor, Framework, Settings, http::STATUS_ROUTE};
 ///
 /// The exit status is 0 after a signal, 1 after a failure, and 2 for invalid flags.
 pub fn main<F: Framework>() -> ExitCode {
+    mesos_node::advice::install();
     main_with::<F>(std::env::args_os().collect())
 }
 

@@ -289,7 +289,7 @@ impl<F: Framework> Host<F> {
 
     fn admit_tasks(&self) {
         if let (true, Some(framework_id)) = (self.admits_tasks, &self.instance.step.framework_id) {
-            mesos_task::link::admit_tasks_of(&self.node, framework_id);
+            mesos_node::link::admit_tasks_of(&self.node, framework_id);
         }
     }
 

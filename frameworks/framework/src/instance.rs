@@ -159,7 +159,7 @@ impl<F: Framework> Instance<F> {
             return None;
         };
         // A reconciliation has overtaken the update, which the agent resends until it is acknowledged.
-        if mesos_task::results::is_missing(status) {
+        if mesos_node::results::is_missing(status) {
             self.awaited_results.entry(task.id).or_insert(self.step.now + RESULT_TIMEOUT);
             return None;
         }

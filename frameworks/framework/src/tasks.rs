@@ -22,14 +22,14 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use mesos_driver::placement::Location;
+#[doc(inline)]
+pub use mesos_node::results::result_of;
 use mesos_protocol::{
     ids::{AgentId, TaskId},
     resources::Resources,
     roles::Role,
     status::{Reason, TaskState, TaskStatus},
 };
-#[doc(inline)]
-pub use mesos_task::results::result_of;
 use serde::{Deserialize, Serialize};
 
 use crate::offers::{Rank, weight_of};

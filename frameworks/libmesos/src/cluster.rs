@@ -13,7 +13,8 @@ use libprocess::{
     time::{millis, secs},
 };
 use mesos_detector::{Detector, Error};
-use mesos_driver::{Flags, binding::NodeIdentity};
+use mesos_driver::Flags;
+use mesos_node::identity::NodeIdentity;
 
 const SEARCH_PAUSE: Duration = millis(500);
 const WARNING_INTERVAL: Duration = secs(30);

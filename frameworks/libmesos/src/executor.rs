@@ -4,8 +4,8 @@ use std::{pin::pin, sync::Arc};
 
 use jni::{Env, objects::JObject};
 use libprocess::{Node, os::blocking};
-use mesos_driver::binding::until;
 use mesos_executors::{driver, prelude::*};
+use mesos_node::until;
 use mesos_v1::AgentInfo;
 use parking_lot::{Condvar, Mutex};
 

@@ -9,7 +9,7 @@ use std::{
 use futures_util::future::{BoxFuture, FutureExt, Shared};
 use jni::{Env, JValue, objects::JObject};
 use libprocess::{Reply, os::blocking, time::secs};
-use mesos_driver::binding::until;
+use mesos_node::until;
 use parking_lot::{Condvar, Mutex};
 
 use crate::java::{self, Result};

@@ -17,8 +17,9 @@ use jni::{Env, objects::JObject};
 use libprocess::{Exit, Node, Pid, Reply, time::secs};
 use mesos_driver::{
     DeferredUpdate, Driver,
-    binding::{self, Subscription, until},
+    binding::{self, Subscription},
 };
+use mesos_node::until;
 use mesos_protocol::{
     framework::FrameworkInfo,
     ids::{FrameworkId, UpdateUuid},

@@ -6,12 +6,15 @@ use std::{collections::BTreeSet, fmt::Debug, net::SocketAddr, sync::Arc, time::D
 
 use libprocess::{identity::tasks::Candidate, prelude::*};
 use mesos_detector::Detector;
-use mesos_driver::binding::{NodeIdentity, until};
+use mesos_node::{
+    identity::NodeIdentity,
+    link::{self, JOIN_TIMEOUT, Link, Stage},
+    until,
+};
 use mesos_protocol::messages::task_nodes::{ACTOR, Refusal, Request, Response, ToMaster, split_name};
 use parking_lot::Mutex;
 
 pub use self::named::Named;
-use crate::link::{self, JOIN_TIMEOUT, Link, Stage};
 
 /// How long a client uses the addresses of a name before it asks again.
 pub(crate) const CACHE_TIME: Duration = millis(500);

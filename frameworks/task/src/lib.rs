@@ -10,18 +10,12 @@
 //! ```
 //!
 //! In a task, the node gets its address, its certificate and its peers from the cluster. Elsewhere it runs alone on loopback.
+//!
+//! The default feature `zookeeper` lets a [`Client`] find the masters through a `zk://` URL.
 
-mod admission;
 mod client;
-#[doc(hidden)]
-pub mod daemon;
-mod keeper;
-#[doc(hidden)]
-pub mod link;
 mod load;
 mod program;
-#[doc(hidden)]
-pub mod results;
 pub mod testing;
 
 pub use self::{

@@ -4,17 +4,14 @@ use std::{env, path::PathBuf, process::ExitCode, time::Duration};
 
 use libprocess::{
     keys::ClusterKey,
+    logging::subscriber as logging,
     os::{blocking, signals},
     prelude::*,
 };
-use mesos_driver::logging;
+use mesos_node::link::{self, JOIN_TIMEOUT, Link, Stage};
 use mesos_protocol::{messages::task_nodes::READY_FILE, units::parse_duration};
 
-use crate::{
-    client::CACHE_TIME,
-    link::{self, JOIN_TIMEOUT, Link, Stage},
-    load,
-};
+use crate::{client::CACHE_TIME, load};
 
 const DEFAULT_LOG_FILTER: &str = "info,libprocess=warn,actix_server=warn";
 
@@ -57,12 +54,16 @@ pub fn main(start: impl AsyncFnOnce(&Node) -> Result<(), Exit>) -> ExitCode {
 /// # Errors
 /// The task has no group, no master has answered for a minute, or the journal cannot be opened.
 pub async fn node() -> Result<Node, Exit> {
+    mesos_node::advice::install();
     let filter = env::var("MESOS_LOG_LEVEL").unwrap_or_else(|_| DEFAULT_LOG_FILTER.to_owned());
     logging::to_stderr(&filter.parse().map_err(|why| Exit::failed(format!("invalid MESOS_LOG_LEVEL: {why}")))?, false);
     let builder = || Node::builder().ends_with_its_top(DEFAULT_DRAIN_TIME);
     let node = match link::start_node(builder(), Stage::Starting).await? {
         Some((node, link)) => {
             link.confirmed(JOIN_TIMEOUT).await?;
+            if cfg!(debug_assertions) {
+                tracing::warn!("this program is not optimised; for real workloads, build it with `cargo build --release`");
+            }
             node
         }
         None if env::var_os("MESOS_SANDBOX").is_some() => {

@@ -28,7 +28,6 @@ impl Site {
     /// [join one cluster](Node::join_cluster).
     pub async fn open(node: &Node, config: SiteConfig) -> Result<Site, Exit> {
         check_range("instance", config.instance, 0..=63)?;
-        return_large_blocks();
         let instances = config.instances;
         let site = Site { node: node.clone(), config: Arc::new(config.into()), started: Arc::default() };
         site.resize(instances)?;
@@ -85,17 +84,6 @@ impl Site {
 
     fn types(&self) -> Vec<Arc<KeyedType>> {
         self.started.lock().values().map(|started| started.keyed.clone()).collect()
-    }
-}
-
-/// Makes glibc return freed blocks of 512 KiB or more to the system. By default it raises that threshold to the size of a
-/// snapshot, and then keeps several snapshots' worth of memory for each thread that has encoded one.
-fn return_large_blocks() {
-    #[cfg(target_env = "gnu")]
-    #[allow(unsafe_code, reason = "mallopt has no safe wrapper")]
-    // SAFETY: it takes plain numbers.
-    unsafe {
-        libc::mallopt(libc::M_MMAP_THRESHOLD, 512 << 10);
     }
 }
 

@@ -12,7 +12,7 @@ use std::{
 use futures_util::FutureExt;
 
 use super::{Condition, Kind};
-use crate::{Node, engine::Job, inspect::preview::STARTING, os::files::Io, time::secs};
+use crate::{Node, advice::Tool, engine::Job, inspect::preview::STARTING, os::files::Io, time::secs};
 
 /// The pause between two calls of [`Monitor::tick`].
 pub const TICK: Duration = secs(1);
@@ -155,7 +155,9 @@ impl DiskWatch {
             Ok(()) => node.conditions().set(&self.source, None),
             Err(error) => {
                 let (kind, remedy) = match error.kind() {
-                    io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => (Kind::DiskFull, "free some space"),
+                    io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+                        (Kind::DiskFull, "free some space or inodes")
+                    }
                     _ => (Kind::DiskFailing, "see the kernel log, and repair or remount the file system"),
                 };
                 node.conditions().set(&self.source, Some(Condition::new(kind, format!("{error}; {remedy}"))));
@@ -186,11 +188,10 @@ impl ActorWatch {
         self.ticks = if lacks_progress { self.ticks + 1 } else { 0 };
         let condition = (self.ticks >= self.limit).then(|| {
             let message = format!(
-                "the actor {0} has finished no message for over {2} s; see `mesos why actor {0}@{1}`, or restart \
-                 the daemon",
+                "the actor {} has finished no message for over {} s; see {}, or restart the daemon",
                 self.name,
-                node.address(),
-                self.limit
+                self.limit,
+                Tool::Why(&format!("{}@{}", self.name, node.address()))
             );
             Condition::new(Kind::ActorStuck, message)
         });

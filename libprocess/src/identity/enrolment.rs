@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Identity;
 use crate::{
+    advice::Tool,
     node::role::Role,
     os::blocking,
     transport::{
@@ -136,7 +137,7 @@ impl Identity {
             self.show_expired_certificate().await;
         }
         let expired = if self.options.token.is_some() { "the join token" } else { "this node's certificate" };
-        let fix = "create a token with `mesos cluster token`, or correct this host's clock if it is ahead";
+        let fix = format!("create a token with {}, or correct this host's clock if it is ahead", Tool::NewToken(None));
         Err(refusal.unwrap_or_else(|| denied(format!("{expired} has expired; {fix}"))))
     }
 
@@ -172,7 +173,7 @@ impl Identity {
                 Err(error) if error.denied => failure = denied(format!("cannot enrol at {master}: {error}")),
                 Err(_) if failure.denied => {}
                 Err(error) => {
-                    let fix = "check --master (or MESOS_MASTER), and that the master is running";
+                    let fix = format!("check {}, and that the master is running", Tool::Issuers);
                     failure = Broken::new(format!("cannot enrol at {master}: {error}; {fix}"));
                 }
             }

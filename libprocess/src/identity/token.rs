@@ -11,6 +11,7 @@ use std::{
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 
 use crate::{
+    advice::Tool,
     keys::ClusterKey,
     node::role::Role,
     transport::tls::{
@@ -137,7 +138,10 @@ impl FromStr for JoinToken {
         // An editor may have wrapped the line, or added a byte-order mark.
         let text: String = text.trim_start_matches('\u{feff}').split_whitespace().collect();
         JoinToken::decode(&text).ok_or_else(|| {
-            invalid("the join token is malformed or cut off; pass the output of `mesos cluster token`, or file://PATH")
+            invalid(format!(
+                "the join token is malformed or cut off; pass the output of {}, or file://PATH",
+                Tool::NewToken(None)
+            ))
         })
     }
 }

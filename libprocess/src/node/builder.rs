@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, io, net::SocketAddr, path::PathBuf, sync::Arc, 
 use futures_util::future::BoxFuture;
 
 use crate::{
+    advice::Tool,
     engine::{
         threads::{Idling, SharedThread, Threads, cores},
         time_slice::Slice,
@@ -496,8 +497,7 @@ impl Builder {
             (Some(granted), role) if granted == role => return Ok(Trust::Enrolled(grant)),
             (Some(_), Role::Master) => return Err(io::Error::other("a master needs the cluster key; remove --join_token")),
             (Some(granted), role) => {
-                let why =
-                    format!("the join token has the role {granted}; create one with `mesos cluster token --role {role}`");
+                let why = format!("the join token has the role {granted}; create one with {}", Tool::NewToken(Some(role)));
                 return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
             }
         }
@@ -507,9 +507,10 @@ impl Builder {
         };
         key.map(Trust::Cluster).ok_or_else(|| {
             let why = format!(
-                "{} can be reached from other machines, so a cluster key is needed: create one with `mesos cluster new-key \
-                 FILE` and set --cluster-key FILE, enrol with --join_token, or disable authentication with --insecure",
-                bound.local
+                "{} can be reached from other machines, so a cluster key is needed: create one with {} and {}",
+                bound.local,
+                Tool::NewKey,
+                Tool::Identities
             );
             io::Error::new(io::ErrorKind::PermissionDenied, why)
         })

@@ -36,6 +36,7 @@ use super::{
     large::PASSED_MAX,
 };
 use crate::actor::message_context::MessageContext;
+use crate::advice::Tool;
 
 /// High-water mark of the bulk lane's send buffer.
 pub(crate) const FILLING_MAX: usize = 128 << 10;
@@ -154,7 +155,8 @@ impl Outbox {
                 if crowded {
                     tracing::warn!(
                         node = %to.node,
-                        "new channels are blocked behind an unhandled large message; find the stuck receiver with `mesos top`"
+                        "new channels are blocked behind an unhandled large message; find the stuck receiver with {}",
+                        Tool::Top
                     );
                 }
             }

@@ -7,6 +7,7 @@ mod endpoint;
 mod round;
 #[cfg(test)]
 mod tests;
+#[cfg_attr(not(feature = "zookeeper"), path = "zookeeper/disabled.rs")]
 pub mod zookeeper;
 
 use std::{

@@ -27,9 +27,21 @@ pub fn version() -> v1::VersionInfo {
     }
 }
 
-/// Makes `/version` report the API level, with this release as `product_version`.
+/// Makes `/version` report the API level, this release, and what decides whether the host can run a program.
 pub fn serve_version(node: &Node) {
-    node.set_version(&legacy::merge(legacy::message(&version()), json!({ "product_version": env!("CARGO_PKG_VERSION") })));
+    let own = json!({ "product_version": env!("CARGO_PKG_VERSION"), "architecture": std::env::consts::ARCH, "glibc": host_glibc() });
+    node.set_version(&legacy::merge(legacy::message(&version()), own));
+}
+
+#[allow(unsafe_code, reason = "gnu_get_libc_version has no safe wrapper")]
+fn host_glibc() -> Option<&'static str> {
+    cfg_select! {
+        all(target_env = "gnu", not(target_feature = "crt-static")) => {
+            // SAFETY: it returns a static string.
+            unsafe { std::ffi::CStr::from_ptr(libc::gnu_get_libc_version()) }.to_str().ok()
+        }
+        _ => None,
+    }
 }
 
 /// Refuses a restricted local user with 403.

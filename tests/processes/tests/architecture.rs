@@ -16,11 +16,12 @@ const EDGES: &[(&str, &[&str])] = &[
     ("protocol", &["libprocess/wire"]),
     ("protocol/detector", &["protocol", "libprocess"]),
     ("protocol/access", &["protocol/detector", "protocol", "libprocess"]),
+    ("protocol/node", &["protocol/access", "protocol/detector", "protocol", "libprocess"]),
     ("protocol/http/client", &[]),
     ("protocol/v1", &["protocol"]),
     ("master/allocator", &["protocol"]),
     ("slave/containerizer", &["slave/fetcher", "slave/images", "protocol", "libprocess"]),
-    ("executors", &["frameworks/task", "slave/fetcher", "protocol/v1", "protocol/http/client", "protocol", "libprocess"]),
+    ("executors", &["protocol/node", "slave/fetcher", "protocol/v1", "protocol/http/client", "protocol", "libprocess"]),
     (
         "slave",
         &[
@@ -48,17 +49,20 @@ const EDGES: &[(&str, &[&str])] = &[
             "libprocess",
         ],
     ),
-    ("frameworks/driver", &["protocol/access", "protocol/detector", "protocol/v1", "protocol", "libprocess"]),
-    ("frameworks/task", &["frameworks/driver", "protocol/detector", "protocol", "libprocess"]),
+    (
+        "frameworks/driver",
+        &["protocol/node", "protocol/access", "protocol/detector", "protocol/v1", "protocol", "libprocess"],
+    ),
+    ("frameworks/task", &["protocol/node", "protocol/detector", "protocol", "libprocess"]),
     ("frameworks/task/keyed", &["frameworks/task", "libprocess/keyed", "protocol", "libprocess"]),
-    ("frameworks/daemon", &["frameworks/task", "frameworks/driver", "protocol/access", "protocol/detector", "libprocess"]),
+    ("frameworks/daemon", &["protocol/node", "frameworks/driver", "protocol/access", "protocol/detector", "libprocess"]),
     // Only its example uses the executors.
     (
         "frameworks/framework",
         &[
             "executors",
             "protocol/access",
-            "frameworks/task",
+            "protocol/node",
             "frameworks/daemon",
             "frameworks/driver",
             "protocol/http/client",
@@ -69,6 +73,7 @@ const EDGES: &[(&str, &[&str])] = &[
     (
         "frameworks/client",
         &[
+            "protocol/node",
             "libprocess",
             "protocol/access",
             "frameworks/daemon",
@@ -139,7 +144,16 @@ const EDGES: &[(&str, &[&str])] = &[
     ("frameworks/myriad", &["frameworks/client", "frameworks/framework", "frameworks/driver", "protocol", "libprocess"]),
     (
         "frameworks/libmesos",
-        &["cli/features", "frameworks/driver", "executors", "protocol/detector", "protocol/v1", "protocol", "libprocess"],
+        &[
+            "cli/features",
+            "protocol/node",
+            "frameworks/driver",
+            "executors",
+            "protocol/detector",
+            "protocol/v1",
+            "protocol",
+            "libprocess",
+        ],
     ),
     (
         "frameworks/chronos",
@@ -176,6 +190,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ),
     ("cli/features", &[]),
     ("cli/memory", &["libprocess"]),
+    ("cli/sources", &[]),
     ("cli", EVERYTHING),
 ];
 
@@ -216,6 +231,8 @@ const EVERYTHING: &[&str] = &[
     "protocol/access",
     "cli/features",
     "cli/memory",
+    "cli/sources",
+    "protocol/node",
 ];
 
 /// Libraries that may be named in one place: their crates, the folders whose manifests name them, and the sources.

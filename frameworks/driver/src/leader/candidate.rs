@@ -15,8 +15,9 @@ use serde_json::json;
 use super::{Election, HttpCall, Leadership, proxy, sections};
 use crate::{
     Backoff, cluster,
-    state::{Error, Lease, StateError, Store, until},
+    state::{Error, Lease, StateError, Store},
 };
+use mesos_node::until;
 
 const CAMPAIGN: Key = Key("campaign");
 const CAMPAIGN_INTERVAL: Duration = millis(250);

@@ -1,13 +1,14 @@
 //! Sends state requests to the leader, and retries them across leader changes.
 
-use std::{net::SocketAddr, pin::pin, time::Duration};
+use std::{net::SocketAddr, time::Duration};
 
-use futures_util::future::{BoxFuture, Either, FutureExt, Shared, select};
+use futures_util::future::{BoxFuture, FutureExt, Shared};
 use libprocess::{
     Address, AskError, Node, Pid, Reply,
     time::{millis, secs},
 };
 use mesos_detector::{Detector, Error as SearchError};
+use mesos_node::until;
 use mesos_protocol::messages::authentication::Authenticated;
 use mesos_protocol::messages::state::{ACTOR, MAX_BATCH_BYTES, Request, StateError};
 use parking_lot::Mutex;
@@ -126,13 +127,5 @@ impl Client {
         let (reply, found) = Reply::pair();
         self.node.run_beside(async move { reply.send(detector.find_polling(&node, 2 * MIN_DELAY).await) });
         search.insert(found.map(Result::ok).boxed().shared()).clone()
-    }
-}
-
-/// Runs `work`, and gives up when `stop` completes.
-pub async fn until<T>(stop: impl Future, work: impl Future<Output = T>) -> Option<T> {
-    match select(pin!(work), pin!(stop)).await {
-        Either::Left((result, _)) => Some(result),
-        Either::Right(_) => None,
     }
 }

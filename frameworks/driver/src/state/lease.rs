@@ -7,7 +7,8 @@ use libprocess::{Reply, time::millis};
 use mesos_protocol::messages::state::{Request, StateError};
 use parking_lot::Mutex;
 
-use super::{Error, Store, client::until, new_session};
+use super::{Error, Store, new_session};
+use mesos_node::until;
 
 /// How often a standby asks for the lease.
 const STANDBY_INTERVAL: Duration = millis(250);

@@ -1,13 +1,13 @@
 //! The resources of custom executors, and the results of their tasks.
 
 use libprocess::Wire;
+use mesos_node::results::attach;
 use mesos_protocol::{
     executor::ExecutorInfo,
     ids::{ExecutorId, FrameworkId, OfferId},
     offer::Offer,
     status::Source,
 };
-use mesos_task::results::attach;
 
 use crate::{prelude::*, tasks::result_of, testing::Harness};
 

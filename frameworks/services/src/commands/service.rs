@@ -1,9 +1,11 @@
 //! `mesos service`: runs and inspects stacks.
 
 mod backups;
+mod build;
 pub(super) mod client;
 mod credentials;
 mod logs;
+mod platform;
 pub(super) mod up;
 mod uploads;
 pub(super) mod verbs;
@@ -164,6 +166,9 @@ pub(crate) struct StackArgs {
     /// A stack file in YAML or JSON, or - for stdin [default: the one that the stack --name has].
     #[arg(required_unless_present = "name")]
     file: Option<PathBuf>,
+    /// First compile the uploads in target/ with Cargo, unoptimised. For servers, write --build=release.
+    #[arg(long, value_name = "PROFILE", num_args = 0..=1, require_equals = true, default_missing_value = "dev", requires = "file")]
+    build: Option<String>,
     #[command(flatten)]
     names: NameFlags,
     #[command(flatten)]
@@ -259,7 +264,7 @@ impl StackArgs {
             let stack =
                 model::StackFile::parse(&source).map_err(|why| Failure::new(format!("{}: {why}", file.display())))?;
             request.source = Some(source);
-            uploads::attach(client, file, &stack, &mut request).await?;
+            uploads::attach(client, file, &stack, self.build.as_deref(), &mut request).await?;
         }
         up::submit(client, &request, wait, as_json).await
     }

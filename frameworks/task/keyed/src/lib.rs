@@ -19,4 +19,7 @@ pub mod testing;
 pub use libprocess_keyed::{Config, Keyed, KeyedContext, Keys, Site};
 pub use mesos_task::{Client, Error};
 
-pub use self::{client::connect, program::main};
+pub use self::{
+    client::connect,
+    program::{main, return_large_blocks},
+};

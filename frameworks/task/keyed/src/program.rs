@@ -19,6 +19,7 @@ const NOT_KEYED: &str = "this program has keyed actors, but its task is not a ke
 /// In a service with `keyed: true`, the replicas are in the volume, and follow the service's scaling and backups. Outside a task,
 /// the node is the only instance, and has its data in `./keyed`. In any other task, the program exits with an error.
 pub fn main(start: impl AsyncFnOnce(&Node) -> Result<(), Exit>) -> ExitCode {
+    return_large_blocks();
     let Some(sandbox) = env::var_os("MESOS_SANDBOX").map(PathBuf::from) else {
         return mesos_task::main(async |node| {
             Site::open(node, SiteConfig::new(0, 1, DIRECTORY)).await?;
@@ -32,6 +33,19 @@ pub fn main(start: impl AsyncFnOnce(&Node) -> Result<(), Exit>) -> ExitCode {
         return ExitCode::FAILURE;
     };
     mesos_task::main(async |node| start_instance(node, sandbox, volume, start).await)
+}
+
+/// Makes glibc return freed blocks of 512 KiB or more to the system. By default it raises that threshold to the size of a
+/// snapshot, and then keeps several snapshots' worth of memory for each thread that has encoded one.
+///
+/// It affects the whole process. [`main`] calls it, and a program that opens its [`Site`] itself should too.
+pub fn return_large_blocks() {
+    #[cfg(target_env = "gnu")]
+    #[allow(unsafe_code, reason = "mallopt has no safe wrapper")]
+    // SAFETY: it takes plain numbers.
+    unsafe {
+        libc::mallopt(libc::M_MMAP_THRESHOLD, 512 << 10);
+    }
 }
 
 pub(crate) async fn start_instance(

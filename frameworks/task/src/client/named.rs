@@ -3,7 +3,7 @@
 use std::{fmt::Debug, marker::PhantomData, net::SocketAddr, sync::Arc, time::Duration};
 
 use libprocess::{ConnectError, Name, collections::LookupMap, prelude::*};
-use mesos_driver::binding::until;
+use mesos_node::until;
 use mesos_protocol::messages::task_nodes::Refusal;
 use parking_lot::Mutex;
 

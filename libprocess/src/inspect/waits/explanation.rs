@@ -6,6 +6,7 @@ use libprocess_wire::Address;
 use serde::{Deserialize, Serialize};
 
 use super::{Kind, Wait, report::BusyActor};
+use crate::advice::Tool;
 
 /// Where a chain of waits ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -54,18 +55,17 @@ pub struct Step {
 impl Explanation {
     pub(super) fn new(cause: Cause, steps: Vec<Step>, cycle_from: Option<usize>) -> Explanation {
         let last = steps.last().map_or("", |step| &step.label);
-        let word = shell_word(last);
         let in_cycle = steps.len() - cycle_from.unwrap_or(0);
         let (summary, fix) = match cause {
             Cause::Deadlock => (
                 format!("deadlock: {in_cycle} actors await each other"),
-                format!("`mesos actor kill {word}` ends it; to prevent it, replace one await with ctx.request or ctx.pipe"),
+                format!("{} ends it; to prevent it, replace one await with ctx.request or ctx.pipe", Tool::Kill(last)),
             ),
             Cause::PossibleDeadlock => (
                 format!("possible deadlock: {in_cycle} actors await each other, but another actor may still reply"),
-                format!("if it lasts, `mesos actor kill {word}` ends it"),
+                format!("if it lasts, {} ends it", Tool::Kill(last)),
             ),
-            Cause::Suspended => (format!("suspended: {last} handles no messages"), format!("run `mesos actor resume {word}`")),
+            Cause::Suspended => (format!("suspended: {last} handles no messages"), format!("run {}", Tool::Resume(last))),
             Cause::BlockedThread => (
                 format!("blocked thread: a handler of {last} holds its thread, so no other actor runs there"),
                 "move the slow call into node.offload, or start the actor with .blocking(); no command can interrupt the call"
@@ -73,7 +73,7 @@ impl Explanation {
             ),
             Cause::UnreachableNode => (
                 format!("unreachable node: the node of {last} could not be asked"),
-                "check its process and its network; `mesos connections` shows the links to it".to_owned(),
+                format!("check its process and its network; {} shows the links to it", Tool::Connections),
             ),
             Cause::SlowDisk => (
                 format!("slow disk: {last} awaits its node's journal"),
@@ -83,24 +83,24 @@ impl Explanation {
                 format!("timer: {last} sleeps in a handler, or awaits something with a timeout"),
                 "use ctx.after or ctx.pipe, so that it handles other messages meanwhile".to_owned(),
             ),
-            Cause::Restarting => (format!("restart back-off: {last} has not started again after a failure"), "`mesos exits` shows why".to_owned()),
+            Cause::Restarting => (format!("restart back-off: {last} has not started again after a failure"), format!("{} shows why", Tool::Exits)),
             Cause::OtherFuture => (
                 format!("slow handler: {last} awaits something that is not recorded, such as I/O, a lock or a channel"),
-                format!("`mesos actor kill {word}` ends it; to keep the mailbox moving, run the future with ctx.pipe"),
+                format!("{} ends it; to keep the mailbox moving, run the future with ctx.pipe", Tool::Kill(last)),
             ),
             Cause::Working => {
-                (format!("not stuck: {last} is handling messages"), format!("`mesos mailbox {word}` shows their times"))
+                (format!("not stuck: {last} is handling messages"), format!("{} shows their times", Tool::Mailbox(last)))
             }
             Cause::Idle if steps.len() == 1 => (
                 format!("not stuck: {last} has no messages"),
-                "if it should have some, see `mesos deadletters` and `mesos connections`".to_owned(),
+                format!("if it should have some, see {} and {}", Tool::DeadLetters, Tool::Connections),
             ),
             Cause::Idle => (
                 format!("no reply yet: {last} has stored or forwarded the request, or a message is in transit"),
-                format!("see `mesos state {word}` and `mesos connections`"),
+                format!("see {} and {}", Tool::State(last), Tool::Connections),
             ),
             Cause::Unknown => {
-                (format!("unknown: the node of {last} has too many busy actors"), format!("see `mesos mailbox {word}`"))
+                (format!("unknown: the node of {last} has too many busy actors"), format!("see {}", Tool::Mailbox(last)))
             }
         };
         Explanation { cause, summary, steps, cycle_from, fix }
@@ -111,14 +111,6 @@ impl Explanation {
         let steps = self.steps.iter().map(|step| format!("  {} {}", step.label, step.text));
         std::iter::once(self.summary.clone()).chain(steps).collect()
     }
-}
-
-/// Users paste the advice into a shell, and programs choose their actors' names.
-fn shell_word(text: &str) -> String {
-    if text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./@:%".contains(c)) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 fn seconds(ms: u64) -> String {

@@ -287,7 +287,7 @@ async fn without_a_key_no_other_machine_is_let_in_and_the_refusal_says_what_to_d
     }
     let loopback: SocketAddr = "127.0.0.1:0".parse().unwrap();
     let refused = Node::builder().bind("0.0.0.0:0").advertise(loopback).start().await.unwrap_err().to_string();
-    for word in ["mesos cluster new-key", "--cluster-key", "--insecure"] {
+    for word in ["ClusterKey::generate", "Builder::key", "Builder::insecure"] {
         assert!(refused.contains(word), "{refused}");
     }
 }

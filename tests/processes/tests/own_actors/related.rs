@@ -1,8 +1,8 @@
 //! Groups that reach each other, with real certificates. The nodes run in the test, so they outlive their tasks.
 
 use libprocess::keys::ExecutorCredential;
+use mesos_node::link::{Link, Stage};
 use mesos_protocol::ids::ContainerId;
-use mesos_task::link::{Link, Stage};
 
 use super::*;
 

@@ -1,11 +1,9 @@
 //! The actor nodes of tasks: groups, stable names and their clients. Simulated nodes have no certificates.
 
 use libprocess::{Address, Node, Reply, Wire};
+use mesos_node::link::{Link, Stage};
 use mesos_protocol::messages::task_nodes::{ACTOR, Caller, Origin, Refusal, Request, ToMaster};
-use mesos_task::{
-    Client,
-    link::{Link, Stage},
-};
+use mesos_task::Client;
 
 use super::*;
 

@@ -5,15 +5,29 @@ use std::path::Path;
 use libprocess::collections::Collect;
 use mesos_client::{failure::Failure, upload};
 
-use super::client::Client;
+use super::{build, client::Client, platform};
 use crate::model::{Plan, StackFile, UpRequest};
 
 /// Adds the checksums to the request, and sends the files unless it is a dry run. `file` is where the stack was read.
-pub(super) async fn attach(client: &Client, file: &Path, stack: &StackFile, request: &mut UpRequest) -> Result<(), Failure> {
+pub(super) async fn attach(
+    client: &Client,
+    file: &Path,
+    stack: &StackFile,
+    build_profile: Option<&str>,
+    request: &mut UpRequest,
+) -> Result<(), Failure> {
     let directory = file.parent().unwrap_or(Path::new(""));
-    let paths = stack.upload_paths();
-    let local = upload::read(paths.iter().map(|path| directory.join(path)).collect()).await?;
-    request.uploads = paths.into_iter().zip(local.iter().map(|file| file.upload.clone())).collect_map();
+    let mut paths = stack.upload_paths().iter().map(|path| (path.clone(), directory.join(path))).collect_map();
+    if let Some(profile) = build_profile {
+        build::run(directory, profile, &mut paths).await?;
+    }
+    let local = upload::read(paths.values().cloned().collect()).await?;
+    for service in stack.services.values() {
+        for path in &service.upload {
+            platform::check(client.cluster(), service, &paths[path]).await?;
+        }
+    }
+    request.uploads = paths.into_keys().zip(local.iter().map(|file| file.upload.clone())).collect_map();
     if local.is_empty() || request.dry_run {
         return Ok(());
     }

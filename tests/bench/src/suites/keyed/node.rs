@@ -24,6 +24,7 @@ pub(super) struct Settings {
 pub(super) async fn serve(arguments: &[String]) -> Outcome<Vec<f64>> {
     // A program from `mesos new actors --keyed` has the system's allocator.
     mesos_memory::bypass();
+    mesos_keyed::return_large_blocks();
     let settings: Settings = serde_json::from_str(&arguments.concat())?;
     let address = settings.addresses[usize::from(settings.instance)];
     let builder = Node::builder().bind(address.to_string()).cluster_key(settings.key_file);

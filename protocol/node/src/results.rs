@@ -1,4 +1,4 @@
-//! A task's typed result, which travels in its last status update. It is not a stable interface.
+//! A task's typed result, which travels in its last status update.
 
 use libprocess::{Wire, codec};
 use mesos_protocol::{labels::StatusLabel, status::TaskStatus};

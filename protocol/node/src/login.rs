@@ -1,5 +1,5 @@
 //! Selects a program's cluster, and authenticates its node with a saved login or a password. The `mesos` command shares it
-//! with [`main`](crate::main), and docs/login.md describes the order. It is not a stable interface.
+//! with frameworks and clients, and docs/login.md describes the order.
 
 mod contexts;
 mod password;

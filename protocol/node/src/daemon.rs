@@ -1,4 +1,4 @@
-//! How a framework's daemon that runs in a task joins the cluster. It is not a stable interface.
+//! How a framework's daemon that runs in a task joins the cluster.
 //!
 //! A task certificate opens no port of a master. So the daemon keeps its ordinary node, and a second, small one gets it a
 //! short-lived join token.

@@ -1,4 +1,4 @@
-//! Starts a node inside a container, and links it to its group. It is not a stable interface.
+//! Starts a node inside a container, and links it to its group.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -50,7 +50,7 @@ pub async fn start_node(builder: Builder, stage: Stage) -> Result<Option<(Node, 
 }
 
 /// The node's name within its container, if it has one.
-pub(crate) fn own_name() -> Result<Option<String>, Exit> {
+pub fn own_name() -> Result<Option<String>, Exit> {
     let name = std::env::var_os(NAME_VARIABLE).unwrap_or_default().to_string_lossy().into_owned();
     check_node_name(&name).map_err(Exit::failed)?;
     Ok(if name.is_empty() { None } else { Some(name) })
@@ -146,7 +146,7 @@ impl Link {
         }
     }
 
-    pub(crate) async fn ask(&self, request: Request, timeout: Duration) -> Result<Response, Refusal> {
+    pub async fn ask(&self, request: Request, timeout: Duration) -> Result<Response, Refusal> {
         self.0.ask(|reply| Message::Ask(request, reply), timeout).await.map_err(Refusal::no_reply)?
     }
 }

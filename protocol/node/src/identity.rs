@@ -1,0 +1,94 @@
+//! How the node of a framework or a client authenticates.
+
+use std::{
+    env,
+    net::{IpAddr, SocketAddr},
+    path::PathBuf,
+};
+
+use libprocess::{Builder, Node, Role, http::Credential};
+use mesos_access::security::Security;
+use mesos_detector::Detector;
+
+use crate::login::{Login, Options};
+
+/// The values of the flags of the same names.
+#[derive(Clone, Debug, Default)]
+pub struct NodeIdentity {
+    pub cluster_key: Option<PathBuf>,
+    pub join_token: Option<String>,
+    pub credential: Option<Credential>,
+    pub context: Option<String>,
+    pub insecure: bool,
+    /// Set by [`select`](Self::select).
+    pub login: Option<Login>,
+}
+
+pub fn read_credential(path: &str) -> Result<Credential, String> {
+    let text = std::fs::read_to_string(path.strip_prefix("file://").unwrap_or(path));
+    Credential::from_json(&text.map_err(|error| format!("cannot read it: {error}"))?)
+}
+
+impl NodeIdentity {
+    /// Reads the flags' environment variables.
+    ///
+    /// # Errors
+    /// A value is invalid.
+    pub fn from_environment() -> Result<NodeIdentity, String> {
+        let credential = env::var_os("MESOS_CREDENTIAL").map(|path| read_credential(&path.to_string_lossy())).transpose();
+        let text = |name| env::var_os(name).map(|value| value.to_string_lossy().into_owned());
+        Ok(NodeIdentity {
+            cluster_key: env::var_os("MESOS_CLUSTER_KEY").map(PathBuf::from),
+            join_token: text("MESOS_JOIN_TOKEN"),
+            credential: credential.map_err(|why| format!("MESOS_CREDENTIAL is invalid: {why}"))?,
+            context: text("MESOS_CONTEXT"),
+            ..NodeIdentity::default()
+        })
+    }
+
+    /// Chooses the login, and returns the masters: `master`, or else those of the context or of this host.
+    ///
+    /// # Errors
+    /// As for [`Options::select`].
+    pub fn select(&mut self, master: Option<&str>) -> Result<Option<String>, String> {
+        let options = Options {
+            master,
+            context: self.context.as_deref(),
+            has_identity: self.cluster_key.is_some() || self.join_token.is_some() || self.insecure,
+            credential: self.credential.as_ref(),
+            config_root: None,
+        };
+        let selection = options.select()?;
+        self.login = selection.login;
+        Ok(selection.masters)
+    }
+
+    /// Starts a framework's node, by default on the local address that routes to the masters.
+    ///
+    /// # Errors
+    /// No master resolves, the address cannot be bound, or the login fails.
+    pub async fn start(&self, builder: Builder, masters: &str, ip: Option<IpAddr>, port: u16) -> Result<Node, String> {
+        let master = Detector::new(masters).and_then(|detector| detector.route()).map_err(|error| error.to_string())?;
+        let ip = ip.unwrap_or_else(|| mesos_detector::local_ip_towards(master));
+        let bind = SocketAddr::new(ip, port).to_string();
+        let mut builder = builder.bind(bind).role(Role::Framework).insecure(self.insecure).prepare(|node| {
+            node.set_gate(Security::for_client());
+            Ok(())
+        });
+        if let Some(login) = &self.login {
+            return login.start(builder, masters, Role::Framework).await;
+        }
+        if let Some(file) = &self.cluster_key {
+            builder = builder.cluster_key(file);
+        }
+        if let Some(token) = &self.join_token {
+            let token = token.parse().map_err(|error| format!("{error}"))?;
+            let masters = masters.to_owned();
+            builder = builder.join_token(token).enrol_at(move || crate::masters(&masters));
+        }
+        if let Some(credential) = &self.credential {
+            builder = builder.credential(credential.clone());
+        }
+        builder.start().await.map_err(|error| error.to_string())
+    }
+}
