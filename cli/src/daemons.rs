@@ -123,7 +123,7 @@ fn live(
 ) -> Result<(), Failure> {
     let (node, supervisor) = blocking::wait(start)?;
     announce(as_json, what, &node)?;
-    match blocking::wait(node.run_until_told(SHUTDOWN_TIMEOUT, until_over(&node, &supervisor, wind_down))) {
+    match blocking::wait(node.run_until_signal(SHUTDOWN_TIMEOUT, until_over(&node, &supervisor, wind_down))) {
         Ok(()) | Err(Exit::Normal | Exit::Shutdown) => Ok(()),
         Err(why) => Err(Failure::new(format!("the {what} gave up: {}", Failure::from(why).why))),
     }
@@ -138,7 +138,7 @@ async fn until_over(node: &Node, supervisor: &Supervisor, wind_down: Option<Wind
         signals::watch(&[LEISURELY], move |_| {
             let Some(wound_down) = wound_down.take() else { return };
             let winding = wind_down(node.clone());
-            node.run_beside(async move {
+            node.spawn_future(async move {
                 winding.await;
                 drop(wound_down);
             });

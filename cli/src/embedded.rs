@@ -179,7 +179,7 @@ impl Embedded {
 }
 
 async fn node(bind: SocketAddr, role: Role, plan: &Plan) -> Result<Node, Failure> {
-    let builder = Node::builder().bind(bind.to_string()).role(role).daemon().when_idle(mesos_memory::give_back);
+    let builder = Node::builder().bind(bind.to_string()).role(role).daemon().on_idle(mesos_memory::give_back);
     let builder = if role == Role::Agent { builder.flags(plan.shown_by_agents.clone()) } else { builder };
     let builder = match &plan.key {
         Some(key) => builder.key(key.clone()),

@@ -99,8 +99,8 @@ impl BindFlags {
     ) -> Result<Node, Failure> {
         let ip = self.ip_discovery_command.as_deref().map_or(Ok(self.ip), discover_ip)?;
         let bind = SocketAddr::new(ip, self.port.unwrap_or(default_port));
-        let mut builder = self.key.builder(bind, role)?.daemon().flags(flags).join_through(self.join.iter().cloned());
-        builder = builder.heartbeat(self.heartbeat).node_lost_after(10 * self.heartbeat);
+        let mut builder = self.key.builder(bind, role)?.daemon().flags(flags).seeds(self.join.iter().cloned());
+        builder = builder.heartbeat(self.heartbeat).peer_timeout(10 * self.heartbeat);
         if self.advertise_ip.is_some() || self.advertise_port.is_some() {
             let ip = self.advertise_ip.unwrap_or(ip);
             builder = builder.advertise(SocketAddr::new(ip, self.advertise_port.unwrap_or(bind.port())));

@@ -322,7 +322,8 @@ async fn on(remote: &Remote, mut args: RunArgs, asked: Asked) -> Result<Outcome,
         outcome: outcomes,
     };
     let flags = Flags { user: args.user, ..Flags::of_master(remote.master_list()) };
-    let ended = uploads.keep_during(remote, mesos_driver::run_with_farewell::<Run>(node, flags, order, FAREWELL_MAX)).await;
+    let ended =
+        uploads.keep_during(remote, mesos_driver::run_with_teardown_timeout::<Run>(node, flags, order, FAREWELL_MAX)).await;
     given_up.give_up();
     match (outcome.try_recv(), ended) {
         (Ok(outcome), _) => Ok(outcome),

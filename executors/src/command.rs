@@ -17,7 +17,7 @@ mod tests;
 
 use std::{path::PathBuf, process::ExitStatus, sync::Arc, time::Duration};
 
-use libprocess::{Room, prelude::*};
+use libprocess::{CapacityNotice, prelude::*};
 use mesos_protocol::{
     ids::{ContainerId, ExecutorId, FrameworkId, TaskId, UpdateUuid},
     messages::agent_executor::{ToAgent, ToExecutor},
@@ -96,7 +96,7 @@ pub enum Message {
     /// Background work has finished, such as a check's probe.
     Done,
     /// The outbox to the agent can send again.
-    Room(Room),
+    CapacityNotice(CapacityNotice),
 }
 
 /// Runs one task.
@@ -128,7 +128,13 @@ impl Actor for Executor {
         let span = tracing::info_span!("executor", task_id = %args.executor_id, framework_id = %args.framework_id, agent_id);
         let ids = (args.framework_id, args.executor_id, args.container_id);
         let mut executor = Executor {
-            session: Session::<Self>::new(ids, &args.environment, args.agent, || Message::Register, Message::Room)?,
+            session: Session::<Self>::new(
+                ids,
+                &args.environment,
+                args.agent,
+                || Message::Register,
+                Message::CapacityNotice,
+            )?,
             abandoned: false,
             span,
             runner: args.runner,
@@ -160,7 +166,7 @@ impl Actor for Executor {
                 self.on_probes_finished(ctx);
                 self.send_replies(ctx);
             }
-            Message::Room(room) => self.session.agent.go_on(room, ctx),
+            Message::CapacityNotice(notice) => self.session.agent.resume(notice, ctx),
         }
         Ok(())
     }

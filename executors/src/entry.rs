@@ -98,7 +98,7 @@ fn reconnect() {
             let _ = executor.tell(Message::Register);
         }
     };
-    node.run_beside(async move {
+    node.spawn_future(async move {
         register();
         node.sleep(REDIAL_AFTER).await;
         register();
@@ -168,7 +168,7 @@ async fn live(identity: Identity, mut environment: Vec<(String, String)>, creden
         sandbox: identity.sandbox,
     };
     let executor = node.spawn::<Executor>("executor", args).await.map_err(|error| error.to_string())?;
-    let exit = node.ended(&executor).await;
+    let exit = node.wait_for_exit(&executor).await;
     node.shut_down(FLUSH_MAX).await;
     Ok(exit)
 }

@@ -289,9 +289,9 @@ impl DefaultExecutor {
 
     async fn on_update(&mut self, sender: &Sender, mut status: TaskStatus, ctx: &mut Context<Self>) -> Result<(), Exit> {
         let task_id = status.task_id.clone();
-        let from = sender.pid.as_ref().map(|pid| pid.address().with_life(None));
+        let from = sender.pid.as_ref().map(|pid| pid.address().with_incarnation(None));
         let Some((task, uuid)) = self.tasks.get_mut(&task_id).zip(status.uuid) else { return Ok(()) };
-        let Some(actor) = task.actor.clone().filter(|actor| Some(actor.address().with_life(None)) == from) else {
+        let Some(actor) = task.actor.clone().filter(|actor| Some(actor.address().with_incarnation(None)) == from) else {
             return Ok(());
         };
         status.container_status.get_or_insert_default().container_id = task.container_id.clone();

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{Outbox, Room, prelude::*};
+use libprocess::{CapacityNotice, Outbox, prelude::*};
 use mesos_protocol::{
     ids::{ContainerId, ExecutorId, FrameworkId, TaskId, UpdateUuid},
     messages::{
@@ -59,13 +59,13 @@ impl<A: Actor> Session<A> {
         environment: &[(String, String)],
         agent: Pid<ToAgent>,
         retry: fn() -> A::Message,
-        room: fn(Room) -> A::Message,
+        notice: fn(CapacityNotice) -> A::Message,
     ) -> Result<Self, Exit> {
         let checkpoint = variable(environment, "MESOS_CHECKPOINT") == Some("1");
         let recovery_timeout = variable(environment, "MESOS_RECOVERY_TIMEOUT").filter(|_| checkpoint);
         Ok(Session {
             ids,
-            agent: Outbox::new(WAITING_MAX, room).to(agent),
+            agent: Outbox::new(WAITING_MAX, notice).to(agent),
             retry,
             monitoring: false,
             registered: false,
@@ -80,7 +80,8 @@ impl<A: Actor> Session<A> {
     pub(crate) fn is_agent(&self, sender: &Sender) -> bool {
         let pids = sender.pid.as_ref().zip(self.agent.receiver());
         matches!(sender.role, Role::Agent | Role::Anyone)
-            || pids.is_some_and(|(from, agent)| from.address().with_life(None) == agent.address().with_life(None))
+            || pids
+                .is_some_and(|(from, agent)| from.address().with_incarnation(None) == agent.address().with_incarnation(None))
     }
 
     /// Whether the recovery timeout has expired.

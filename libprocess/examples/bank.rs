@@ -116,9 +116,9 @@ async fn serve(folder: &str, address: &str) -> Result<(), Exit> {
         node.open_journal(folder).await?;
         let bank = node.spawn::<Bank>("bank", ()).await?;
         println!("the bank is open at {}", node.address());
-        Err(node.ended(&bank).await)
+        Err(node.wait_for_exit(&bank).await)
     };
-    node.run_until_told(secs(30), open).await
+    node.run_until_signal(secs(30), open).await
 }
 
 async fn counter(address: &str) -> Result<(Node, Pid<Counter>), Exit> {

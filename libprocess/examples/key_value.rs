@@ -116,7 +116,7 @@ impl Actor for Listener {
 
     async fn start(_: (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.serve();
-        ctx.join(LISTENERS).await?;
+        ctx.join_group(LISTENERS).await?;
         Ok(Listener)
     }
 
@@ -127,21 +127,21 @@ impl Actor for Listener {
 }
 
 async fn serve(folder: &str, address: &str) -> Result<(), Exit> {
-    let node = Node::builder().bind(address).join([]).start().await?;
+    let node = Node::builder().bind(address).seeds(libprocess::membership::Seed::NONE).start().await?;
     // Told to end, it first does what it has accepted.
     let open = async {
         node.open_journal(folder).await?;
         let stores = node.supervisor("stores").intensity(3, mins(1)).start().await?;
         stores.child::<Store>("store", ()).start().await?;
         println!("the store is open at {}", node.address());
-        Err(node.ended(&stores.pid()).await)
+        Err(node.wait_for_exit(&stores.pid()).await)
     };
-    node.run_until_told(secs(10), open).await
+    node.run_until_signal(secs(10), open).await
 }
 
 /// Takes part in the store's cluster and finds it there by its name.
 async fn find(address: &str) -> Result<(Node, Pid<Request>), Exit> {
-    let node = Node::builder().bind("127.0.0.1:0").join([address.parse()?]).start().await?;
+    let node = Node::builder().bind("127.0.0.1:0").seeds([address.parse()?]).start().await?;
     let until = node.clock().now() + secs(10);
     loop {
         if let Some(store) = node.whereis(STORE) {
@@ -182,7 +182,7 @@ async fn main_of(words: &[&str]) -> Result<(), Exit> {
         ["listen", _] => {
             let listener = node.spawn::<Listener>("listener", ()).await?;
             println!("listening at {}", node.address());
-            node.ended(&listener).await;
+            node.wait_for_exit(&listener).await;
         }
         [word, ..] => return Err(Exit::failed(format!("{word} with these words is no command"))),
         [] => {}

@@ -114,7 +114,7 @@ async fn dinner(meals: u32) -> Result<(), Exit> {
         guests.push(node.spawn::<Philosopher>(name, (name, mine, meals)).spread().await?);
     }
     for guest in &guests {
-        node.ended(guest).await;
+        node.wait_for_exit(guest).await;
     }
     println!("all have eaten");
     node.shut_down(secs(1)).await;

@@ -101,7 +101,7 @@ impl Actor for Pool {
 async fn work(jobs: u32) -> Result<(), Exit> {
     let node = Node::builder().start().await?;
     let pool = node.spawn::<Pool>("pool", jobs).await?;
-    node.ended(&pool).await;
+    node.wait_for_exit(&pool).await;
     node.shut_down(secs(1)).await;
     Ok(())
 }

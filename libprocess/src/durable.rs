@@ -87,6 +87,16 @@ pub trait Durable: Actor {
     }
 }
 
+/// # Durable state
+/// ```
+/// # use libprocess::prelude::*;
+/// # #[derive(Debug, Clone, Serialize, Deserialize)] struct Order;
+/// # impl Wire for Order { const NAME: &'static str = "order"; const VERSION: u16 = 1; }
+/// # async fn example<Shop: libprocess::Durable<Event = Order>>(ctx: &mut Context<Shop>, empty: Shop) -> Result<(), Exit> {
+/// let mut shop = ctx.recover(empty).await?;
+/// ctx.persist(&mut shop, Order).await?;
+/// # Ok(()) }
+/// ```
 impl<A: Durable> Context<A> {
     /// Replays this actor's events onto an initial state. Call it first in `start`.
     ///

@@ -19,7 +19,7 @@
 //!
 //!     async fn start(_: (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
 //!         ctx.serve();
-//!         ctx.join("printers").await?;
+//!         ctx.join_group("printers").await?;
 //!         Ok(Printer)
 //!     }
 //!
@@ -28,8 +28,8 @@
 //!
 //! simulate(seeds(3), async |sim| {
 //!     let (one, two) = (sim.node("10.0.0.1:5050").start().await, sim.node("10.0.0.2:5050").start().await);
-//!     two.join_cluster([one.address()]).unwrap();
-//!     one.join_cluster([]).unwrap();
+//!     two.join([one.address()]).unwrap();
+//!     one.join(libprocess::membership::Seed::NONE).unwrap();
 //!     let mut office = Probe::<GroupChanged>::new(&two, "office").await;
 //!     two.watch_group("printers", &office.pid(), |change| change).await.unwrap();
 //!     let printer = one.spawn::<Printer>("laser", ()).await.unwrap();
@@ -117,7 +117,7 @@ impl<A: Actor> Context<A> {
     ///
     /// # Errors
     /// See [`Node::join_group`].
-    pub async fn join(&mut self, group: impl Into<Name>) -> Result<(), ClusterError> {
+    pub async fn join_group(&mut self, group: impl Into<Name>) -> Result<(), ClusterError> {
         self.node().join_group(group, &self.me()).await
     }
 
@@ -125,7 +125,7 @@ impl<A: Actor> Context<A> {
     ///
     /// # Errors
     /// See [`Node::leave_group`].
-    pub async fn leave(&mut self, group: impl Into<Name>) -> Result<(), ClusterError> {
+    pub async fn leave_group(&mut self, group: impl Into<Name>) -> Result<(), ClusterError> {
         self.node().leave_group(group, &self.me()).await
     }
 

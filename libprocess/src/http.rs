@@ -9,12 +9,16 @@
 //!
 //! Streaming bodies use a bounded [`pipe()`].
 
+// These come first on the pages of `Node` and `Context`.
+pub(crate) mod fetch;
+
+pub(crate) mod routes;
+
 mod availability;
 mod bodies;
 mod client;
 mod connection;
 mod credential;
-pub(crate) mod fetch;
 mod files;
 mod gate;
 mod guards;
@@ -24,7 +28,6 @@ mod limit;
 mod local_users;
 mod page;
 mod pipe;
-pub(crate) mod routes;
 pub(crate) mod server;
 mod state;
 mod tls;
@@ -240,7 +243,7 @@ impl Request {
     }
 
     /// Describes the caller's identity and address, for logs.
-    pub fn asked_by(&self) -> String {
+    pub fn describe_caller(&self) -> String {
         let at = self.asker.as_deref().unwrap_or("this process");
         match (&self.principal, self.role) {
             (Some(principal), _) => format!("{principal} at {at}"),

@@ -22,7 +22,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess_wire::{Life, Reply};
+use libprocess_wire::{Incarnation, Reply};
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::json;
@@ -94,9 +94,9 @@ pub struct ActorInfo {
 
 /// Cached size of an incarnation's future by actor type, since a running one cannot be measured.
 #[derive(Default)]
-pub(crate) struct LifeSizes(Mutex<BTreeMap<&'static str, usize>>);
+pub(crate) struct IncarnationSizes(Mutex<BTreeMap<&'static str, usize>>);
 
-impl LifeSizes {
+impl IncarnationSizes {
     /// The measured size, or else the cached one; 0 if no actor of that type has been idle yet.
     fn of(&self, kind: &'static str, measured: Option<usize>) -> usize {
         let mut known = self.0.lock();
@@ -129,14 +129,14 @@ fn listed(core: &NodeCore) -> Vec<Arc<dyn AnySlot>> {
 /// An actor's shallow size in bytes.
 fn taken_by(slot: &Arc<dyn AnySlot>, core: &NodeCore) -> usize {
     let (mailbox, measured) = slot.memory();
-    mailbox + core.http().life_sizes.of((slot.head().kind)(), measured)
+    mailbox + core.http().incarnation_sizes.of((slot.head().kind)(), measured)
 }
 
 fn info(slot: &Arc<dyn AnySlot>, core: &NodeCore, errors: &BTreeMap<String, String>) -> ActorInfo {
     let head = slot.head();
     let (queue, capacity, oldest) = slot.depth();
     let counter = crate::actor::lifecycle::present(&**slot);
-    let life = (counter != 0).then_some(Life { node: core.life, counter });
+    let life = (counter != 0).then_some(Incarnation { node: core.life, counter });
     // Read this first, so that a turn that ends meanwhile is counted next time instead of twice.
     let busy = Duration::from_nanos(head.busy_nanos.load(Ordering::Acquire));
     let turn = head.worker.turn_of(counter);
@@ -144,7 +144,7 @@ fn info(slot: &Arc<dyn AnySlot>, core: &NodeCore, errors: &BTreeMap<String, Stri
     let strategy = head.family.lock().relations.as_ref().and_then(|relations| relations.strategy);
     ActorInfo {
         id: head.name.to_string(),
-        pid: slot.pid().with_life(life).to_string(),
+        pid: slot.pid().with_incarnation(life).to_string(),
         kind: (head.kind)().to_owned(),
         parent: parent(slot).map(|parent| parent.head().name.to_string()),
         strategy,

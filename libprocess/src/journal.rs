@@ -434,7 +434,7 @@ impl Journal {
         let mut recall = Recall::default();
         while let Some((id, reply)) = self.cold.pop_first() {
             let Some(stream) = self.streams.get(&id) else { continue };
-            if !recall.has_room(stream) {
+            if !recall.has_capacity(stream) {
                 self.cold.insert(id, reply);
                 break;
             }
@@ -522,7 +522,7 @@ impl Actor for Journal {
         let layouts = layouts::load(&*disk, &place.folder).await?;
         let journal = Journal::new(place, disk, found, layouts, watermark.clone());
         let node = ctx.node();
-        ctx.on_own_time(|ctx| ctx.pipe(async move { watermark.run(&node).await }, |never| match never {}));
+        ctx.without_deadline(|ctx| ctx.pipe(async move { watermark.run(&node).await }, |never| match never {}));
         Ok(journal)
     }
 
@@ -567,9 +567,16 @@ pub(crate) fn is_journal(slot: &dyn AnySlot) -> bool {
     slot.own_route(TypeId::of::<Message>()).is_some()
 }
 
+/// # The journal of durable actors
+/// ```
+/// # use libprocess::prelude::*;
+/// # async fn example(node: Node) -> Result<(), Exit> {
+/// node.open_journal("/var/lib/shop").await?;
+/// # Ok(()) }
+/// ```
 impl Node {
     /// Opens the journal for this node's [`Durable`](crate::Durable) actors. If the journal fails later, the node shuts
-    /// down and [`Node::until_ended`] returns the reason.
+    /// down and [`Node::wait_for_shutdown`] returns the reason.
     ///
     /// # Errors
     /// The directory is inaccessible, or the journal is corrupt or already open.
@@ -604,8 +611,8 @@ impl Node {
         Box::pin(async move {
             let journal = self.spawn::<Journal>(NAME, place).spread().await?;
             let node = self.clone();
-            self.run_beside(async move {
-                let why = node.ended(&journal).await;
+            self.spawn_future(async move {
+                let why = node.wait_for_exit(&journal).await;
                 if node.core.is_down() {
                     return;
                 }

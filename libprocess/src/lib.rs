@@ -10,10 +10,37 @@
 //! An actor handles one message at a time, and every queue is bounded. Time and randomness come only from the [`Context`],
 //! so the same actors run on threads and in the deterministic simulator ([`testing`]). This crate does not depend on Mesos.
 //!
-//! Start with the [`guide`]. A few API names differ from the usual terms: [`Life`] is an incarnation, a *door* is a port,
-//! and *room* is capacity.
+//! Start with the [`guide`]. [`Node`] and [`Context`] have an example for each subject.
 
+// The pages of `Node` and `Context` list their methods in this order.
 mod actor;
+
+mod node;
+
+mod durable;
+
+pub mod journal;
+
+pub mod membership;
+
+pub mod names;
+
+pub mod groups;
+
+pub mod pool;
+
+pub mod router;
+
+pub mod topics;
+
+mod inspect;
+
+pub mod spans;
+
+pub mod http;
+
+pub mod identity;
+
 #[doc(hidden)]
 pub mod advice;
 #[doc(hidden)]
@@ -22,37 +49,25 @@ pub mod backoff;
 mod changed_types;
 #[doc(hidden)]
 pub mod collections;
+mod compat;
 #[doc(hidden)]
 pub mod conditions;
-mod durable;
 mod engine;
-pub mod groups;
 #[doc(hidden)]
 pub mod hosted;
-pub mod http;
-pub mod identity;
-mod inspect;
-pub mod journal;
 pub mod keys;
 pub mod logging;
 mod mailbox;
-pub mod membership;
 pub mod metrics;
 #[cfg(test)]
 #[path = "../wire/src/mutations.rs"]
 mod mutations;
-pub mod names;
-mod node;
 pub mod os;
 mod panics;
-pub mod pool;
 pub mod reliable;
-pub mod router;
-pub mod spans;
 mod supervisor;
 mod sync;
 pub mod testing;
-pub mod topics;
 mod transport;
 pub mod ui;
 
@@ -60,10 +75,12 @@ use libprocess_wire::{lock, primitives};
 
 pub use actor::context::{Context, Key, TimerName};
 pub use actor::lifecycle::{StopCause, after_success};
-pub use actor::outbox::{Outbox, Room};
+pub use actor::outbox::{CapacityNotice, Outbox};
 pub use actor::port::Sender;
 pub use actor::spawn::{Spawn, SpawnError, Spawning};
 pub use actor::{Actor, Exit, ExitNotice, Inspection, Relation};
+#[allow(deprecated)]
+pub use compat::{ReceiverRoom, Room, Supervising, run_all_until_told};
 pub use durable::Durable;
 #[doc(hidden)]
 pub use durable::round_trip::check as check_round_trip;
@@ -78,18 +95,20 @@ pub use inspect::{ActorInfo, Branch};
 #[doc(hidden)]
 pub use inspect::{types::TypeStats, waits};
 pub use libprocess_wire::{
-    self as wire, Address, AskError, Conversions, Life, Name, NodeLife, Pid, Reply, TellError, Untyped, Unwanted, Wire,
-    WireType, codec,
+    self as wire, Address, AskError, Conversions, Incarnation, Name, NodeIncarnation, Pid, Reply, TellError, Untyped,
+    Unwanted, Wire, WireType, codec,
 };
+#[allow(deprecated)]
+pub use libprocess_wire::{Life, NodeLife};
 pub use mailbox::{CAPACITY, Overflow};
 pub use node::builder::Builder;
 pub use node::dead_letters::{DeadLetter, DeadLetterFeed, DeadLetters};
 pub use node::role::Role;
-pub use node::{ConnectError, ExitRecord, Exits, Node, Phase, run_all_until_told};
+pub use node::{ConnectError, ExitRecord, Exits, Node, Phase, run_all_until_signal};
 #[doc(hidden)]
 pub use panics::quietly as without_panic_messages;
-pub use supervisor::{ChildInfo, ChildPolicy, NewChild, Restart, Shutdown, Strategy, Supervising, Supervisor};
-pub use transport::connections::{ConnectionInfo, ReceiverRoom, ReceiverWindow};
+pub use supervisor::{ChildInfo, ChildPolicy, NewChild, Restart, Shutdown, Strategy, Supervisor, SupervisorBuilder};
+pub use transport::connections::{ConnectionInfo, ReceiverCredit, ReceiverWindow};
 
 #[doc = include_str!("../docs/guide.md")]
 pub mod guide {}

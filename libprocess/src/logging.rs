@@ -23,11 +23,13 @@ use tracing::{Level, level_filters::LevelFilter};
 pub(crate) use self::recent::recent_lines;
 #[doc(inline)]
 pub use self::subscriber::init;
+#[allow(deprecated)]
+pub use crate::compat::take_back;
 
 /// The most verbose override as a number, or 0 for none.
 static HIGHEST: AtomicU8 = AtomicU8::new(0);
 
-/// Identifies one override, for [`take_back`].
+/// Identifies one override, for [`revert`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Change(u64);
 
@@ -76,7 +78,7 @@ pub fn raise(level: Option<Level>) -> Change {
 }
 
 /// Reverts an override, unless a later one has replaced it.
-pub fn take_back(old: Change) {
+pub fn revert(old: Change) {
     change(|raised, _| {
         raised.all.take_if(|(_, change)| *change == old);
         raised.actors.retain(|_, (_, change)| *change != old);

@@ -37,7 +37,7 @@ pub(crate) use self::{
 use crate::{
     actor::{
         Exit, ExitNotice, Inspection,
-        lifecycle::{LifeFuture, Relations},
+        lifecycle::{IncarnationFuture, Relations},
     },
     engine::Worker,
     inspect::preview::Waiting,
@@ -123,8 +123,8 @@ impl Rare {
     }
 
     /// Takes the wakers that are due when `left` messages remain in the batch.
-    fn woken(&mut self, has_room: bool, left: u32) -> Vec<Waker> {
-        let mut woken = if has_room { std::mem::take(&mut self.for_room) } else { Vec::new() };
+    fn woken(&mut self, has_capacity: bool, left: u32) -> Vec<Waker> {
+        let mut woken = if has_capacity { std::mem::take(&mut self.for_room) } else { Vec::new() };
         if left <= self.progress_at {
             woken.append(&mut self.for_progress);
             self.progress_at = 0;
@@ -193,7 +193,7 @@ pub(crate) struct Slot<M> {
     /// Entries that the reader has taken but not yet handled.
     batch: Lock<VecDeque<Envelope<M>>>,
     /// Locked for a whole turn, however long. No other code blocks on this lock; see [`AnySlot::vanish`].
-    pub(crate) future: Lock<Option<LifeFuture>>,
+    pub(crate) future: Lock<Option<IncarnationFuture>>,
 }
 
 /// A mailbox of any message type.

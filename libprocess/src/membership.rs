@@ -1,7 +1,7 @@
 //! Gossip-based cluster membership, which also replicates names and groups.
 //!
 //! ```text
-//!   Node::join_cluster(seeds) ─▶ actor `members` ◀══ pings, updates, digests ═══▶ `members` of a few other nodes
+//!   Node::join(seeds) ─▶ actor `members` ◀══ pings, updates, digests ═══▶ `members` of a few other nodes
 //!                                    │ writes                                     (neighbours on a ring, about log2 of all)
 //!                                    ▼
 //!   members(), whereis(), group() ◀─ directory        watchers ◀─ changes, one by one
@@ -20,8 +20,8 @@
 //! simulate(seeds(3), async |sim| {
 //!     let one = sim.node("10.0.0.1:5050").start().await;
 //!     let two = sim.node("10.0.0.2:5050").start().await;
-//!     one.join_cluster([]).unwrap();                       // the first node has no seeds
-//!     two.join_cluster([one.address()]).unwrap();
+//!     one.join(libprocess::membership::Seed::NONE).unwrap();                       // the first node has no seeds
+//!     two.join([one.address()]).unwrap();
 //!     sim.clock().advance(secs(1)).await;
 //!     assert_eq!(one.members(), two.members());
 //!     assert_eq!(one.members().len(), 2);
@@ -41,7 +41,7 @@ mod tests;
 
 use std::{fmt, fmt::Debug, net::SocketAddr, sync::Arc, time::Duration};
 
-use libprocess_wire::{Address, AskError, Name, NodeLife, Pid, Reply};
+use libprocess_wire::{Address, AskError, Name, NodeIncarnation, Pid, Reply};
 use serde::{Deserialize, Serialize};
 
 use self::actor::{Handover, Membership, NAME};
@@ -99,7 +99,7 @@ pub struct Member {
     /// Its advertised address.
     pub node: SocketAddr,
     /// Its current incarnation.
-    pub life: NodeLife,
+    pub life: NodeIncarnation,
     /// The role that it claims. Only a connection to it authenticates that role.
     pub role: Role,
     /// A member's liveness.
@@ -218,27 +218,32 @@ impl NodeCore {
     }
 }
 
+/// # Members, names and groups of a cluster
+/// ```
+/// # use libprocess::prelude::*;
+/// # #[derive(Debug, Clone, Serialize, Deserialize)] struct Order;
+/// # impl Wire for Order { const NAME: &'static str = "order"; const VERSION: u16 = 1; }
+/// # async fn example(node: Node) -> Result<(), Exit> {
+/// node.join(["shops.example.org:5050".parse::<libprocess::membership::Seed>()?])?;
+/// for shop in node.group::<Order>("shops") {
+///     shop.send(Order).await?;
+/// }
+/// # Ok(()) }
+/// ```
 impl Node {
-    /// Joins a cluster through any of these seeds. With no seeds, waits to be contacted. Later calls add seeds. See
-    /// [`membership`](crate::membership).
+    /// Joins a cluster through any of these addresses or host names. With [`Seed::NONE`], it waits to be contacted. Later calls
+    /// add seeds.
+    ///
+    /// Each attempt resolves a name and tries all its addresses. Failed lookups are logged and retried.
     ///
     /// # Errors
     /// The node is shutting down.
-    pub fn join_cluster(&self, seeds: impl IntoIterator<Item = SocketAddr>) -> Result<(), ClusterError> {
-        self.join_cluster_through(seeds.into_iter().map(Seed::At))
-    }
-
-    /// Like [`Node::join_cluster`], but accepts host names. Each attempt resolves the name and tries all its addresses.
-    /// Failed lookups are logged and retried.
-    ///
-    /// # Errors
-    /// The node is shutting down.
-    pub fn join_cluster_through(&self, seeds: impl IntoIterator<Item = Seed>) -> Result<(), ClusterError> {
+    pub fn join(&self, seeds: impl IntoIterator<Item = impl Into<Seed>>) -> Result<(), ClusterError> {
         if self.core.is_down() {
             return Err(ClusterError::NotStarted(SpawnError::ShuttingDown));
         }
-        let (node, seeds) = (self.clone(), seeds.into_iter().collect());
-        self.run_beside(async move {
+        let (node, seeds) = (self.clone(), seeds.into_iter().map(Into::into).collect());
+        self.spawn_future(async move {
             if let Err(why) = node.join_now(seeds).await {
                 tracing::error!(%why, "cannot join the cluster");
             }
@@ -246,7 +251,7 @@ impl Node {
         Ok(())
     }
 
-    /// Like [`Node::join_cluster_through`], but forgets the earlier seeds. Use it if seeds come and go, because a node
+    /// Like [`Node::join`], but forgets the earlier seeds. Use it if seeds come and go, because a node
     /// retries an absent seed for ever.
     ///
     /// # Errors
@@ -319,6 +324,15 @@ impl Node {
     }
 }
 
+/// # Members, names and groups of a cluster
+/// ```
+/// # use libprocess::prelude::*;
+/// # #[derive(Debug, Clone, Serialize, Deserialize)] struct Order;
+/// # impl Wire for Order { const NAME: &'static str = "order"; const VERSION: u16 = 1; }
+/// # async fn example<Shop: Actor<Args = (), Message = Order>>(ctx: &mut Context<Shop>) -> Result<(), Exit> {
+/// ctx.join_group("shops").await?;
+/// # Ok(()) }
+/// ```
 impl<A: Actor> Context<A> {
     /// Notifies this actor of membership changes.
     ///

@@ -34,8 +34,8 @@
 //!
 //! simulate(seeds(3), async |sim| {
 //!     let (one, two) = (sim.node("10.0.0.1:5050").start().await, sim.node("10.0.0.2:5050").start().await);
-//!     two.join_cluster([one.address()]).unwrap();
-//!     one.join_cluster([]).unwrap();
+//!     two.join([one.address()]).unwrap();
+//!     one.join(libprocess::membership::Seed::NONE).unwrap();
 //!     one.spawn::<Leader>("anna", ()).await.unwrap();
 //!     sim.clock().advance(secs(1)).await;
 //!     let leader = two.whereis::<Message>("leader").unwrap();

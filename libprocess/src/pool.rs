@@ -40,30 +40,32 @@ use std::{fmt, ops::RangeInclusive, sync::Arc, time::Duration};
 
 use libprocess_wire::{Name, Pid};
 
+#[allow(deprecated)]
+pub use crate::compat::Pooling;
 use crate::{
     Actor, Context, Exit, Node, Restart, SpawnError, Supervisor,
     mailbox::{Mark, Parent},
     node::NodeCore,
     router::{Router, Routing},
-    supervisor::Supervising,
+    supervisor::SupervisorBuilder,
 };
 
 /// A builder for a pool.
 #[must_use = "call start"]
-pub struct Pooling<A: Actor> {
+pub struct PoolBuilder<A: Actor> {
     core: Arc<NodeCore>,
     name: Name,
     args: A::Args,
     workers: usize,
-    supervising: Supervising,
+    supervising: SupervisorBuilder,
     routing: Routing<A::Message>,
     capacity: Option<usize>,
 }
 
-impl<A: Actor> Pooling<A> {
+impl<A: Actor> PoolBuilder<A> {
     fn new(core: &Arc<NodeCore>, name: Name, args: A::Args, workers: usize, parent: Option<Arc<Parent>>) -> Self {
-        let supervising = Supervising::new(core.clone(), name.clone(), parent);
-        Pooling { core: core.clone(), name, args, workers, supervising, routing: Routing::LeastBusy, capacity: None }
+        let supervising = SupervisorBuilder::new(core.clone(), name.clone(), parent);
+        PoolBuilder { core: core.clone(), name, args, workers, supervising, routing: Routing::LeastBusy, capacity: None }
     }
 
     /// Sets the routing strategy. Default: [`Routing::LeastBusy`].
@@ -78,7 +80,7 @@ impl<A: Actor> Pooling<A> {
         self
     }
 
-    /// Waits before each restart of a worker, see [`Supervising::backoff`].
+    /// Waits before each restart of a worker, see [`SupervisorBuilder::backoff`].
     pub fn backoff(mut self, times: RangeInclusive<Duration>) -> Self {
         self.supervising = self.supervising.backoff(times);
         self
@@ -95,19 +97,19 @@ impl<A: Actor> Pooling<A> {
     /// # Errors
     /// A name is taken or a worker fails to start. Workers that had started are stopped.
     pub async fn start(self) -> Result<Pool<A>, SpawnError> {
-        let Pooling { core, name, args, workers, supervising, routing, capacity } = self;
+        let PoolBuilder { core, name, args, workers, supervising, routing, capacity } = self;
         let supervisor = supervising.start().await?;
         let router = Router::of_set(core, name.clone(), routing, Some(supervisor.pid()));
         let mut pool = Pool { name, args, supervisor, router, capacity, started: 0, names: Vec::new() };
         if let Err(error) = pool.resize(workers).await {
-            pool.end(Duration::from_secs(5)).await;
+            pool.shut_down(Duration::from_secs(5)).await;
             return Err(error);
         }
         Ok(pool)
     }
 }
 
-/// A handle to a pool. Dropping it has no effect: the pool stops with its parent or on [`Pool::end`].
+/// A handle to a pool. Dropping it has no effect: the pool stops with its parent or on [`Pool::shut_down`].
 pub struct Pool<A: Actor> {
     name: Name,
     args: A::Args,
@@ -161,15 +163,15 @@ impl<A: Actor> Pool<A> {
         let node = Node::from_core(self.router.core().clone());
         // Ask all of them to stop before waiting for any.
         let lives: Vec<Pid<A::Message>> = retiring.iter().map(Pid::pin).collect();
-        for life in &lives {
-            if let Some((slot, counter)) = crate::actor::context::local(&life.erase()) {
+        for incarnation in &lives {
+            if let Some((slot, counter)) = crate::actor::context::local(&incarnation.erase()) {
                 // An error means that the worker has already exited.
                 let _over = slot.mark(counter, Mark::Stop(Exit::Normal));
             }
         }
-        for (life, name) in lives.iter().zip(names) {
-            if life.life().is_some() {
-                node.ended(life).await;
+        for (incarnation, name) in lives.iter().zip(names) {
+            if incarnation.incarnation().is_some() {
+                node.wait_for_exit(incarnation).await;
             }
             // Remove the child, or it would be restarted if it failed meanwhile.
             let _ = self.supervisor.stop_child(name).await;
@@ -178,7 +180,7 @@ impl<A: Actor> Pool<A> {
     }
 
     /// Drains and stops all workers, and kills those that exceed `timeout`.
-    pub async fn end(mut self, timeout: Duration) {
+    pub async fn shut_down(mut self, timeout: Duration) {
         let node = Node::from_core(self.router.core().clone());
         let supervisor = self.supervisor.pid();
         let core = node.core.clone();
@@ -191,19 +193,38 @@ impl<A: Actor> Pool<A> {
     }
 }
 
+/// # Pools, routers and topics
+/// ```
+/// # use libprocess::prelude::*;
+/// # #[derive(Debug, Clone, Serialize, Deserialize)] struct Order;
+/// # impl Wire for Order { const NAME: &'static str = "order"; const VERSION: u16 = 1; }
+/// # async fn example<Shop: Actor<Args = (), Message = Order>>(node: Node) -> Result<(), Exit> {
+/// let pool = node.pool::<Shop>("tills", (), 4).start().await?;
+/// node.topic("orders").publish(Order);
+/// # Ok(()) }
+/// ```
 impl Node {
     /// A pool of `workers` at the top of the tree.
-    pub fn pool<A: Actor>(&self, name: impl Into<Name>, args: A::Args, workers: usize) -> Pooling<A> {
-        Pooling::new(&self.core, name.into(), args, workers, None)
+    pub fn pool<A: Actor>(&self, name: impl Into<Name>, args: A::Args, workers: usize) -> PoolBuilder<A> {
+        PoolBuilder::new(&self.core, name.into(), args, workers, None)
     }
 }
 
+/// # Pools and topics
+/// ```
+/// # use libprocess::prelude::*;
+/// # #[derive(Debug, Clone, Serialize, Deserialize)] struct Order;
+/// # impl Wire for Order { const NAME: &'static str = "order"; const VERSION: u16 = 1; }
+/// # async fn example<Shop: Actor<Args = (), Message = Order>>(ctx: &mut Context<Shop>) -> Result<(), Exit> {
+/// let pool = ctx.pool::<Shop>("tills", (), 4).start().await?;
+/// # Ok(()) }
+/// ```
 impl<A: Actor> Context<A> {
     /// A pool of `workers` that ends with this actor.
-    pub fn pool<W: Actor>(&mut self, name: impl Into<Name>, args: W::Args, workers: usize) -> Pooling<W> {
+    pub fn pool<W: Actor>(&mut self, name: impl Into<Name>, args: W::Args, workers: usize) -> PoolBuilder<W> {
         let core = self.node().core;
         let parent = self.as_parent();
-        Pooling::new(&core, name.into(), args, workers, Some(parent))
+        PoolBuilder::new(&core, name.into(), args, workers, Some(parent))
     }
 }
 

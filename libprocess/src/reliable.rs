@@ -8,10 +8,10 @@
 //!
 //! [`Outgoing`] and [`Incoming`] are plain data for an actor's state. In memory they cover network loss. In durable actors
 //! they also cover restarts: the sender persists `put` and `confirmed`, and the receiver persists a message's effect in the
-//! same event as [`Incoming::took`].
+//! same event as [`Incoming::mark_handled`].
 //!
 //! A receiver that has lost its state rejects the rest of a stream. The sender detects this with [`Outgoing::is_forgotten`]
-//! and can resend with [`Outgoing::begin_anew`].
+//! and can resend with [`Outgoing::reset_stream`].
 //!
 //! A receiver tracks a bounded number of streams. It never evicts one, because it could then not recognise duplicates. Call
 //! [`Incoming::forget`] when a sender reports that it is done.
@@ -77,8 +77,8 @@
 //!     async fn handle(&mut self, message: ToReader, _ctx: &mut Context<Self>) -> Result<(), Exit> {
 //!         match message {
 //!             ToReader::Page(writer, page) => {
-//!                 if self.incoming.look(&page) == Taken::New {
-//!                     self.incoming.took(page.stream, page.number);
+//!                 if self.incoming.classify(&page) == Taken::New {
+//!                     self.incoming.mark_handled(page.stream, page.number);
 //!                     self.pages.push(page.message);
 //!                 }
 //!                 if let Some(writer) = writer.as_pid::<Read>() {
@@ -214,7 +214,7 @@ impl<M: Clone> Outgoing<M> {
 
     /// Moves the unacknowledged messages to a new stream id. Any that were handled but not acknowledged will be handled
     /// twice.
-    pub fn begin_anew(&mut self, stream: u64) {
+    pub fn reset_stream(&mut self, stream: u64) {
         (self.stream, self.first) = (stream, 1);
         self.restart();
     }
@@ -255,7 +255,7 @@ impl<M: Clone> Outgoing<M> {
 /// The classification of an incoming message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Taken {
-    /// The next in sequence. Handle it, call [`Incoming::took`], and acknowledge.
+    /// The next in sequence. Handle it, call [`Incoming::mark_handled`], and acknowledge.
     New,
     /// A duplicate. Only acknowledge.
     Again,
@@ -284,7 +284,7 @@ impl Incoming {
     }
 
     /// Classifies a message without changing any state.
-    pub fn look<M>(&self, message: &Numbered<M>) -> Taken {
+    pub fn classify<M>(&self, message: &Numbered<M>) -> Taken {
         let Numbered { stream, number, .. } = *message;
         if self.taken.len() >= self.bound && !self.taken.contains_key(&stream) {
             // Log once per attempt of the sender, not once per message.
@@ -305,7 +305,7 @@ impl Incoming {
     }
 
     /// Records a message as handled. A durable receiver calls this in `apply`.
-    pub fn took(&mut self, stream: u64, number: u64) {
+    pub fn mark_handled(&mut self, stream: u64, number: u64) {
         let last = self.taken.entry(stream).or_default();
         *last = number.max(*last);
     }

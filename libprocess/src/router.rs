@@ -47,7 +47,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess_wire::{Address, AnyRoute, AskError, Life, Name, Pid, Reply, Route, Runtime, TellError, Term, Wire};
+use libprocess_wire::{Address, AnyRoute, AskError, Incarnation, Name, Pid, Reply, Route, Runtime, TellError, Term, Wire};
 use parking_lot::RwLock;
 
 pub use self::requests::Asked;
@@ -99,9 +99,9 @@ impl<M> Debug for Routing<M> {
 }
 
 /// One of a route's delivery methods.
-trait Put<M>: Fn(&dyn Route<M>, Option<Life>, &mut Option<M>) -> Result<(), AskError> + Copy {}
+trait Put<M>: Fn(&dyn Route<M>, Option<Incarnation>, &mut Option<M>) -> Result<(), AskError> + Copy {}
 
-impl<M, F: Fn(&dyn Route<M>, Option<Life>, &mut Option<M>) -> Result<(), AskError> + Copy> Put<M> for F {}
+impl<M, F: Fn(&dyn Route<M>, Option<Incarnation>, &mut Option<M>) -> Result<(), AskError> + Copy> Put<M> for F {}
 
 /// A member of the router.
 struct Target<M: 'static> {
@@ -122,14 +122,14 @@ impl<M: 'static> Target<M> {
 
     /// False if the member is known to have exited. Always true for a remote member.
     fn is_there(&self) -> bool {
-        self.slot.as_ref().is_none_or(|slot| match self.pid.life() {
+        self.slot.as_ref().is_none_or(|slot| match self.pid.incarnation() {
             Some(life) => slot.counter() == life.counter && slot.head().node.life == life.node,
             None => slot.counter() != 0,
         })
     }
 
     fn give(&self, message: &mut Option<M>, put: impl Put<M>) -> Result<(), AskError> {
-        let given = put(&**self.pid.route(), self.pid.life(), message);
+        let given = put(&**self.pid.route(), self.pid.incarnation(), message);
         given.inspect_err(|cause| self.refuses.store(*cause != AskError::Full, Ordering::Relaxed))
     }
 
@@ -362,7 +362,7 @@ impl<M: Debug + Send + 'static> AnyRoute for Shared<M> {
         Address::new(self.name.clone(), self.core.address())
     }
 
-    fn life(&self) -> Option<Life> {
+    fn life(&self) -> Option<Incarnation> {
         self.anchor.as_ref().and_then(|anchor| anchor.route().life())
     }
 
@@ -380,30 +380,31 @@ impl<M: Debug + Send + 'static> AnyRoute for Shared<M> {
 }
 
 impl<M: Debug + Send + 'static> Route<M> for Shared<M> {
-    fn offer(&self, _life: Option<Life>, message: &mut Option<M>) -> Result<(), AskError> {
+    fn offer(&self, _life: Option<Incarnation>, message: &mut Option<M>) -> Result<(), AskError> {
         self.give(message, |route, life, message| route.offer(life, message))
     }
 
-    fn offer_or_wait(&self, _life: Option<Life>, message: &mut Option<M>) -> Result<(), AskError> {
+    fn offer_or_wait(&self, _life: Option<Incarnation>, message: &mut Option<M>) -> Result<(), AskError> {
         self.give(message, |route, life, message| route.offer_or_wait(life, message))
     }
 
-    fn ask(&self, _life: Option<Life>, message: &mut Option<M>, term: Term) -> Result<(), AskError> {
+    fn ask(&self, _life: Option<Incarnation>, message: &mut Option<M>, term: Term) -> Result<(), AskError> {
         self.give(message, |route, life, message| route.ask(life, message, term))
     }
 
-    fn poll_room(&self, _life: Option<Life>, message: Option<&M>, cx: &mut TaskContext<'_>) -> Poll<()> {
+    fn poll_room(&self, _life: Option<Incarnation>, message: Option<&M>, cx: &mut TaskContext<'_>) -> Poll<()> {
         let targets = lock::read(&self.targets);
-        let has_room = |target: &Target<M>| target.pid.route().poll_room(target.pid.life(), message, cx).is_ready();
+        let has_capacity =
+            |target: &Target<M>| target.pid.route().poll_room(target.pid.incarnation(), message, cx).is_ready();
         let ready = match (self.routing, message) {
             // A keyed message can only wait for its own member.
             (Routing::ConsistentHash(_), Some(message)) => {
-                targets.all.get(self.first(&targets, message)).is_none_or(has_room)
+                targets.all.get(self.first(&targets, message)).is_none_or(has_capacity)
             }
             _ => {
                 let is_full = |target: &&Target<M>| target.is_there() && !target.refuses.load(Ordering::Relaxed);
                 let mut full = targets.all.iter().filter(is_full).peekable();
-                full.peek().is_none() || full.any(has_room)
+                full.peek().is_none() || full.any(has_capacity)
             }
         };
         if ready {

@@ -21,7 +21,7 @@ mod terminate;
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
-use libprocess_wire::{AskError, Life, Name, Pid, Reply, waits::Need};
+use libprocess_wire::{AskError, Incarnation, Name, Pid, Reply, waits::Need};
 
 use self::{
     children::Child,
@@ -53,7 +53,7 @@ enum Parentage {
 
 /// A builder for a supervisor.
 #[must_use = "call start"]
-pub struct Supervising {
+pub struct SupervisorBuilder {
     core: Arc<NodeCore>,
     name: Name,
     above: Parentage,
@@ -61,10 +61,10 @@ pub struct Supervising {
     placement: Placement,
 }
 
-impl Supervising {
+impl SupervisorBuilder {
     pub(crate) fn new(core: Arc<NodeCore>, name: Name, parent: Option<Arc<Parent>>) -> Self {
         let above = parent.map_or(Parentage::Nobody, Parentage::Actor);
-        Supervising { core, name, above, settings: Settings::default(), placement: Placement::Beside }
+        SupervisorBuilder { core, name, above, settings: Settings::default(), placement: Placement::Beside }
     }
 
     /// Which children are restarted when one ends: [`Strategy::OneForOne`] by default.
@@ -119,9 +119,9 @@ impl Supervising {
     }
 
     /// Adds a nested supervisor as a static child, with no shutdown timeout.
-    pub fn group(mut self, name: impl Into<Name>, group: impl FnOnce(Supervising) -> Supervising) -> Self {
+    pub fn group(mut self, name: impl Into<Name>, group: impl FnOnce(SupervisorBuilder) -> SupervisorBuilder) -> Self {
         let name = name.into();
-        let inner = group(Supervising::new(self.core.clone(), name.clone(), None));
+        let inner = group(SupervisorBuilder::new(self.core.clone(), name.clone(), None));
         self.settings.first.push((name, policy::supervisor(inner.settings, inner.placement)));
         self
     }
@@ -137,7 +137,7 @@ impl Supervising {
     // Boxed, so that it is compiled once. An `async fn` is compiled in every crate that awaits it.
     fn start_boxed(self) -> BoxFuture<'static, Result<Supervisor, SpawnError>> {
         Box::pin(async move {
-            let Supervising { core, name, above, settings, placement } = self;
+            let SupervisorBuilder { core, name, above, settings, placement } = self;
             let parent = match above {
                 Parentage::Supervisor(pid) => {
                     let recipe = policy::supervisor(settings, placement);
@@ -153,7 +153,7 @@ impl Supervising {
             let (slot, counter) = spawn.shutdown(Shutdown::Unlimited).begin().await?;
             let pid = Pid::from_route(typed::<Request>(slot));
             if top {
-                core.watch_top(&pid.erase().with_life(Some(Life { node: core.life, counter })));
+                core.watch_top(&pid.erase().with_incarnation(Some(Incarnation { node: core.life, counter })));
             }
             Ok(Supervisor { pid, core })
         })
@@ -189,8 +189,8 @@ impl Supervisor {
     }
 
     /// Returns a builder for a nested supervisor.
-    pub fn supervisor(&self, name: impl Into<Name>) -> Supervising {
-        let mut inner = Supervising::new(self.core.clone(), name.into(), None);
+    pub fn supervisor(&self, name: impl Into<Name>) -> SupervisorBuilder {
+        let mut inner = SupervisorBuilder::new(self.core.clone(), name.into(), None);
         inner.above = Parentage::Supervisor(self.pid.clone());
         inner
     }

@@ -19,8 +19,8 @@
 //!
 //! simulate(seeds(3), async |sim| {
 //!     let (one, two) = (sim.node("10.0.0.1:5050").start().await, sim.node("10.0.0.2:5050").start().await);
-//!     two.join_cluster([one.address()]).unwrap();
-//!     one.join_cluster([]).unwrap();
+//!     two.join([one.address()]).unwrap();
+//!     one.join(libprocess::membership::Seed::NONE).unwrap();
 //!     let mut reader = Probe::<News>::new(&two, "reader").await;
 //!     let topic = two.topic::<News>("news");
 //!     let reads = topic.subscribe(&reader.pid(), Slow::DropOldest(100), |news| news).await.unwrap();
@@ -46,7 +46,7 @@ use std::{
 use libprocess_wire::{Name, Pid, Reply, Wire};
 
 use crate::{
-    Actor, Context, Exit, ExitNotice, Inspection, Node, Outbox, Relation, Room, SpawnError,
+    Actor, CapacityNotice, Context, Exit, ExitNotice, Inspection, Node, Outbox, Relation, SpawnError,
     membership::{ClusterError, checked},
     router::{Router, Routing},
 };
@@ -210,7 +210,7 @@ enum Asked<M: 'static> {
         reply: Reply<()>,
     },
     /// The subscriber of that number has capacity.
-    Room(u64, Room),
+    CapacityNotice(u64, CapacityNotice),
 }
 
 impl<M: Debug> Debug for Asked<M> {
@@ -218,7 +218,7 @@ impl<M: Debug> Debug for Asked<M> {
         match self {
             Asked::Published(message) => write!(f, "Published({message:?})"),
             Asked::Subscribe { .. } => f.write_str("Subscribe"),
-            Asked::Room(number, _) => write!(f, "Room({number})"),
+            Asked::CapacityNotice(number, _) => write!(f, "CapacityNotice({number})"),
         }
     }
 }
@@ -243,7 +243,7 @@ impl<M: Wire + Clone + Debug, W: Debug + Send + 'static> Subscriber<M> for NewSu
 
     fn line(self: Box<Self>, number: u64) -> Box<dyn Line<M>> {
         let NewSubscriber { to, map, slow, counts } = *self;
-        let out = Outbox::new(slow.bound(), move |room| Asked::Room(number, room)).to(to);
+        let out = Outbox::new(slow.bound(), move |room| Asked::CapacityNotice(number, room)).to(to);
         Box::new(Queue { out, map, slow, counts })
     }
 }
@@ -254,7 +254,7 @@ trait Line<M: 'static>: Send {
     fn post(&mut self, message: &M, ctx: &mut Context<Hub<M>>) -> bool
     where
         M: Wire + Clone + Debug;
-    fn go_on(&mut self, room: Room, ctx: &mut Context<Hub<M>>)
+    fn go_on(&mut self, room: CapacityNotice, ctx: &mut Context<Hub<M>>)
     where
         M: Wire + Clone + Debug;
     /// Number of buffered messages.
@@ -297,8 +297,8 @@ impl<M: Wire + Clone + Debug, W: Debug + Send + 'static> Line<M> for Queue<M, W>
         true
     }
 
-    fn go_on(&mut self, room: Room, ctx: &mut Context<Hub<M>>) {
-        self.out.go_on(room, ctx);
+    fn go_on(&mut self, room: CapacityNotice, ctx: &mut Context<Hub<M>>) {
+        self.out.resume(room, ctx);
     }
 
     fn waiting(&mut self) -> usize {
@@ -345,7 +345,7 @@ impl<M: Wire + Clone + Debug> Actor for Hub<M> {
         match message {
             Asked::Published(message) => self.on_published(&message, ctx),
             Asked::Subscribe { subscriber, reply } => return self.on_subscribe(subscriber, reply, ctx).await,
-            Asked::Room(number, room) => self.on_room(number, room, ctx),
+            Asked::CapacityNotice(number, room) => self.on_capacity(number, room, ctx),
         }
         self.leave_if_idle(ctx).await
     }
@@ -399,7 +399,7 @@ impl<M: Wire + Clone + Debug> Hub<M> {
         let monitor = ctx.monitor(&pid);
         if self.subscribers.is_empty() {
             let group = ctx.name().clone();
-            ctx.join(group).await?;
+            ctx.join_group(group).await?;
             self.stands = true;
         }
         self.subscribers.insert(self.last, Entry { line: subscriber.line(self.last), pid, monitor });
@@ -411,12 +411,12 @@ impl<M: Wire + Clone + Debug> Hub<M> {
     async fn leave_if_idle(&mut self, ctx: &mut Context<Self>) -> Result<(), Exit> {
         if self.subscribers.is_empty() && std::mem::replace(&mut self.stands, false) {
             let group = ctx.name().clone();
-            ctx.leave(group).await?;
+            ctx.leave_group(group).await?;
         }
         Ok(())
     }
 
-    fn on_room(&mut self, number: u64, room: Room, ctx: &mut Context<Self>) {
+    fn on_capacity(&mut self, number: u64, room: CapacityNotice, ctx: &mut Context<Self>) {
         if let Some(entry) = self.subscribers.get_mut(&number) {
             entry.line.go_on(room, ctx);
             self.remove_if_done(number, ctx);

@@ -7,7 +7,7 @@ use std::{
     path::Path,
 };
 
-use libprocess::os::process::{Children, Copied, EndedChild, Launch, Output, Signal, become_subreaper, look, signal};
+use libprocess::os::process::{Children, Copied, EndedChild, Launch, Output, Signal, become_subreaper, look_up, signal};
 
 /// The tests, by name.
 const TESTS: [(&str, fn()); 5] = [
@@ -60,7 +60,7 @@ fn a_copy_has_the_name_place_and_descriptors_it_was_given() {
         let mut links: Vec<_> = links.filter_map(|link| Some(link.ok()?.display().to_string())).collect();
         links.retain(|link| !link.starts_with("/proc/"));
         links.sort();
-        let own = look(std::process::id() as i32).unwrap().unwrap();
+        let own = look_up(std::process::id() as i32).unwrap().unwrap();
         println!("{given}");
         println!("{}", own.session == own.id.pid && own.group == own.id.pid);
         println!("{}", std::env::current_dir().unwrap().display());
@@ -69,7 +69,7 @@ fn a_copy_has_the_name_place_and_descriptors_it_was_given() {
         0
     });
     let copied = copied.unwrap();
-    assert_eq!(look(copied.id().pid).unwrap().unwrap().id, copied.id());
+    assert_eq!(look_up(copied.id().pid).unwrap().unwrap().id, copied.id());
     assert_eq!(ended(copied), (Some(0), None));
     let lines: Vec<String> = text(&out).lines().map(str::to_owned).collect();
     let place = dir.path().canonicalize().unwrap().display().to_string();
@@ -157,11 +157,11 @@ fn children_are_heard_of_as_they_end_and_what_a_killed_one_left_is_killed() {
         ours.read_exact(&mut below).unwrap();
         signal(killed, Signal::SIGKILL).unwrap();
         until(&children, EndedChild { pid: killed.pid, well: false });
-        let orphan = look(i32::from_ne_bytes(below)).unwrap().unwrap();
+        let orphan = look_up(i32::from_ne_bytes(below)).unwrap().unwrap();
         assert_eq!(orphan.parent, std::process::id() as i32);
         assert_eq!(children.kill_others(|pid| pid == kept.pid, std::time::Duration::from_secs(5)).unwrap(), 1);
         until(&children, EndedChild { pid: orphan.id.pid, well: false });
-        assert!(!look(kept.pid).unwrap().unwrap().has_ended());
+        assert!(!look_up(kept.pid).unwrap().unwrap().has_ended());
         signal(kept, Signal::SIGKILL).unwrap();
         until(&children, EndedChild { pid: kept.pid, well: false });
         u8::from(!children.are_none())

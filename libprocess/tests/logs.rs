@@ -78,11 +78,11 @@ fn every_end_is_logged_with_its_actor_and_reason() {
         for (name, message) in [("panics", Do::Panic), ("fails", Do::Fail), ("ends", Do::End)] {
             let actor = node.spawn::<Puppet>(name, ()).await.unwrap();
             actor.tell(message).unwrap();
-            node.ended(&actor).await;
+            node.wait_for_exit(&actor).await;
         }
         let killed = node.spawn::<Puppet>("killed", ()).await.unwrap();
         node.kill(&killed);
-        node.ended(&killed).await;
+        node.wait_for_exit(&killed).await;
         let stopped = node.spawn::<Puppet>("stopped", ()).await.unwrap();
         node.stop(&stopped, secs(1)).await;
     });

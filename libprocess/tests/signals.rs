@@ -12,7 +12,7 @@ use libprocess::{
     http::{Request, Response},
     os::{
         blocking,
-        process::{Signal, look, signal},
+        process::{Signal, look_up, signal},
         signals::ENDING,
     },
     testing::HANG_TIMEOUT,
@@ -95,7 +95,7 @@ impl Bank {
     }
 
     fn told(&self, what: Signal) {
-        signal(look(self.process.id() as i32).unwrap().unwrap().id, what).unwrap();
+        signal(look_up(self.process.id() as i32).unwrap().unwrap().id, what).unwrap();
     }
 
     fn ignores(&self, signal: Signal) -> bool {

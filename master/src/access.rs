@@ -146,7 +146,7 @@ impl Actor for Server {
             }
             Message::Node(sender, messages::Request::CheckPassword { name, password, source, reply }) => {
                 let checking = passwords.check_for(node, &sender, &name, &password.0, source);
-                node.run_beside(async move { reply.send(checking.await) });
+                node.spawn_future(async move { reply.send(checking.await) });
             }
             Message::Node(_, messages::Request::LogFormat { reply }) => reply.send(log::FORMAT),
             Message::Node(..) => {}
@@ -188,7 +188,7 @@ impl Server {
         let serving = handler(self.services.clone(), request);
         let serving = async move { reply.send(serving.await.unwrap_or_else(|refusal| refusal)) };
         // The caller's deadline must not cut a commit short.
-        ctx.on_own_time(|ctx| ctx.pipe(serving, |()| Message::Finished(slot)));
+        ctx.without_deadline(|ctx| ctx.pipe(serving, |()| Message::Finished(slot)));
     }
 }
 

@@ -194,7 +194,7 @@ impl Actor for Allocator {
             }
             Message::Told(true) => {}
             Message::Metrics { reply } => {
-                let values = self.known.as_ref().map(|known| known.allocator.metrics(ctx.clock().now(), ctx.waiting()));
+                let values = self.known.as_ref().map(|known| known.allocator.metrics(ctx.clock().now(), ctx.mailbox_len()));
                 reply.send(values.unwrap_or_default());
                 return Ok(());
             }

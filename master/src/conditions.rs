@@ -154,7 +154,7 @@ impl Watcher {
         }
         self.cluster_key = Some(key.clone());
         // This actor must not wait for the disk.
-        node.clone().run_beside(async move {
+        node.clone().spawn_future(async move {
             if let Err(error) = crate::key_check::remember(&node, &work_dir, &key).await {
                 tracing::warn!(%error, "cannot store the fingerprint of the cluster key");
             }
@@ -199,7 +199,7 @@ impl Watcher {
             Polled::OlderRelease => peer.vote = Vote::Agrees,
             // Its last conditions stay, because they may explain the silence.
             Polled::Silent(addresses) => {
-                if addresses.iter().any(|address| node.refused_for_dates(*address)) {
+                if addresses.iter().any(|address| node.has_certificate_date_error(*address)) {
                     *known = vec![Condition::new(Kind::ClockWrong, mesos_detector::WRONG_DATES.to_owned())];
                 }
                 peer.vote = Vote::None;

@@ -98,7 +98,7 @@ impl Actor for Server {
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         // A batch must not inherit the deadline of the one request that starts it.
-        ctx.on_own_time(|ctx| {
+        ctx.without_deadline(|ctx| {
             match message {
                 Message::Client(sender, request) => self.on_request(&sender, None, request, ctx),
                 Message::WithCredential(sender, wrapped) => {

@@ -301,6 +301,6 @@ impl Views {
             let rendered: Rendered = render.await;
             replies.into_iter().for_each(|reply| reply.send(rendered.clone()));
         };
-        ctx.on_own_time(|ctx| ctx.pipe(render_and_reply, move |()| Message::Rendered(index)));
+        ctx.without_deadline(|ctx| ctx.pipe(render_and_reply, move |()| Message::Rendered(index)));
     }
 }

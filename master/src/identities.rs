@@ -68,11 +68,11 @@ impl Actor for Server {
             Message::Status(_, reply) => reply.send(self.status(&ctx.node())),
             Message::Edit(field, parse, request, reply) => match self.parse(field, parse, &request, ctx) {
                 Ok(edit) => {
-                    tracing::info!(?edit, caller = request.asked_by(), "operator request");
+                    tracing::info!(?edit, caller = request.describe_caller(), "operator request");
                     self.running += 1;
                     let (node, replica) = (ctx.node(), self.replica.clone());
                     let commit = async move { reply.send(commit(&node, &replica, edit).await) };
-                    ctx.on_own_time(|ctx| ctx.pipe(commit, |()| Message::Finished));
+                    ctx.without_deadline(|ctx| ctx.pipe(commit, |()| Message::Finished));
                 }
                 Err(refusal) => reply.send(refusal),
             },

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use libprocess::http::{Access, Request, Response};
 use libprocess::prelude::*;
-use libprocess::{Phase, Room};
+use libprocess::{CapacityNotice, Phase};
 use mesos_protocol::ids::{AgentId, FrameworkId, UpdateUuid};
 use mesos_protocol::messages::{conditions, master_agent, master_scheduler, operations};
 
@@ -125,9 +125,9 @@ pub(crate) enum Message {
         outcomes: Result<Vec<Result<(), Refused>>, AskError>,
     },
     /// An agent's outbox can send again.
-    AgentRoom(AgentId, Room),
+    AgentCapacity(AgentId, CapacityNotice),
     /// A framework's outbox can send again.
-    FrameworkRoom(FrameworkId, Room),
+    FrameworkCapacity(FrameworkId, CapacityNotice),
     /// A timer fired.
     Due(Timer),
     /// Time to send heartbeats to all frameworks.
@@ -300,15 +300,15 @@ impl Actor for Leader {
             Message::Allocated(allocation) => self.master.on_allocated(allocation),
             Message::FactsTaken { generation, understood } => self.on_facts_taken(generation, understood),
             Message::Applied { changes, outcomes } => self.on_applied(changes, outcomes, ctx)?,
-            Message::AgentRoom(id, room) => self.links.agent_has_room(&id, room, ctx),
-            Message::FrameworkRoom(id, room) => {
-                self.links.framework_has_room(&id, room, ctx);
+            Message::AgentCapacity(id, room) => self.links.agent_has_capacity(&id, room, ctx),
+            Message::FrameworkCapacity(id, room) => {
+                self.links.framework_has_capacity(&id, room, ctx);
                 if self.master.has_questions(&id) {
                     self.asking.insert(id);
                 }
             }
             Message::Due(timer) => {
-                self.master.is_overloaded = ctx.waiting() >= MAILBOX_CAPACITY / 4;
+                self.master.is_overloaded = ctx.mailbox_len() >= MAILBOX_CAPACITY / 4;
                 self.master.on_timer(timer);
             }
             Message::HeartbeatDue => self.on_heartbeat_due(),
@@ -399,7 +399,7 @@ impl Leader {
     }
 
     fn on_facts_taken(&mut self, generation: u64, understood: bool) {
-        if self.master.allocator_life().0 == generation {
+        if self.master.allocator_incarnation().0 == generation {
             // An incarnation that could not apply the facts exits, and its successor gets the full state.
             self.telling = !understood;
         }
@@ -529,7 +529,7 @@ impl Leader {
 
     /// Sends the queued facts to the allocator, unless a message is in flight.
     fn tell_allocator(&mut self, ctx: &mut Context<Self>) {
-        let (generation, taken) = self.master.allocator_life();
+        let (generation, taken) = self.master.allocator_incarnation();
         let nothing = self.feed.len() == 0 && taken == self.told_taken && !self.tell_all && self.requests.queries.is_empty();
         let Some(allocator) = self.allocator.clone().filter(|_| !self.telling && !nothing) else { return };
         let (all, upto, facts) = (std::mem::take(&mut self.tell_all), self.master.facts(), self.feed.take());

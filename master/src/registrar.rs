@@ -86,7 +86,7 @@ impl Actor for Registrar {
                 ));
             }
         }
-        ctx.on_own_time(|ctx| self.write_next(ctx));
+        ctx.without_deadline(|ctx| self.write_next(ctx));
         self.queued.set(self.pending.len() as f64);
         if let Some(done) = self.drained.take_if(|_| !self.writing) {
             done.send(());

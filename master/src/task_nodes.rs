@@ -223,7 +223,7 @@ impl Server {
             Ok(snapshot.await?.visible_to(&Approver::default()).view)
         };
         let requests = std::mem::take(&mut self.unchecked);
-        ctx.on_own_time(|ctx| ctx.pipe(view, |view| Message::Viewed(view, requests)));
+        ctx.without_deadline(|ctx| ctx.pipe(view, |view| Message::Viewed(view, requests)));
     }
 
     fn on_viewed(&mut self, view: Result<View, AskError>, requests: Vec<Relayed>, ctx: &mut Context<Self>) {
@@ -435,7 +435,7 @@ impl Server {
             Ok(slot) => slot,
             Err(why) => return reply.send(http::Response::error(503, &why)),
         };
-        self.node.run_beside(async move {
+        self.node.spawn_future(async move {
             reply.send(response.await);
             drop(slot);
         });

@@ -184,7 +184,7 @@ impl Server {
 
 /// The caller's deadline must not cut a write or a copy short.
 fn run(slot: Slot, ctx: &mut Context<Server>, work: impl Future<Output = ()> + Send + 'static) {
-    ctx.on_own_time(|ctx| ctx.pipe(work, |()| Message::Finished(slot)));
+    ctx.without_deadline(|ctx| ctx.pipe(work, |()| Message::Finished(slot)));
 }
 
 /// Replies for a master that has no store.

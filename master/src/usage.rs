@@ -88,7 +88,7 @@ impl Actor for Server {
         }
         if self.may_commit && !self.queue.is_empty() {
             // A batch must not inherit the deadline of the one report that starts it.
-            ctx.on_own_time(|ctx| self.commit(ctx));
+            ctx.without_deadline(|ctx| self.commit(ctx));
         }
         Ok(())
     }

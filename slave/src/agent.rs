@@ -41,7 +41,7 @@ mod uploads;
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use libprocess::{
-    Outbox, Phase as Phases, Room,
+    CapacityNotice, Outbox, Phase as Phases,
     collections::LookupMap,
     http::{Request, Response},
     prelude::*,
@@ -181,7 +181,7 @@ pub(crate) enum Message {
     /// From the fetcher.
     Download(mesos_protocol::uploads::Download),
     /// An outbox can send again.
-    Room(To, Room),
+    CapacityNotice(To, CapacityNotice),
 }
 
 /// Identifies an outbox.
@@ -271,7 +271,7 @@ impl Actor for Agent {
         ctx.join_shutdown(Phases::Drain, Message::Drain);
         ctx.every(RESEND_EVERY, RESEND, || Message::Resend);
         let operations = operations::Operations::load(&args, ctx.node()).await?;
-        let outbox = |to: To| move |room| Message::Room(to.clone(), room);
+        let outbox = |to: To| move |room| Message::CapacityNotice(to.clone(), room);
         let history = History::new(args.config.api.max_completed_executors_per_framework);
         let mut agent = Agent {
             phase: Phase::Recovering,
@@ -299,7 +299,7 @@ impl Actor for Agent {
             metrics: Metrics::new(&ctx.node()),
             args,
         };
-        agent.usage.point_at(agent.args.usage.clone());
+        agent.usage.set_receiver(agent.args.usage.clone());
         agent.recover(ctx).await?;
         crate::metrics::report_resources(&ctx.node(), ctx.me());
         Ok(agent)
@@ -347,7 +347,7 @@ impl Actor for Agent {
             Message::Download(download) => self.relay_download(download, ctx),
             Message::Lending(request) => self.on_lending(request, ctx),
             Message::Query(query) => self.on_query(query, ctx),
-            Message::Room(to, room) => self.on_room(&to, room, ctx),
+            Message::CapacityNotice(to, room) => self.on_capacity(&to, room, ctx),
         }
         self.commit(ctx);
         self.launch_waiting(ctx);
@@ -392,17 +392,17 @@ impl Actor for Agent {
 }
 
 impl Agent {
-    fn on_room(&mut self, to: &To, room: Room, ctx: &mut Context<Self>) {
+    fn on_capacity(&mut self, to: &To, room: CapacityNotice, ctx: &mut Context<Self>) {
         match to {
-            To::Master => self.master.go_on(room, ctx),
-            To::Runs => self.runs.go_on(room, ctx),
-            To::Containerizer => self.containerizer.go_on(room, ctx),
-            To::StatusUpdates => self.status_updates.go_on(room, ctx),
-            To::Usage => self.usage.go_on(room, ctx),
-            To::Reports => self.reports.go_on(room, ctx),
+            To::Master => self.master.resume(room, ctx),
+            To::Runs => self.runs.resume(room, ctx),
+            To::Containerizer => self.containerizer.resume(room, ctx),
+            To::StatusUpdates => self.status_updates.resume(room, ctx),
+            To::Usage => self.usage.resume(room, ctx),
+            To::Reports => self.reports.resume(room, ctx),
             To::Executor(container_id) => {
                 if let Some(executor) = self.state.executor_mut(container_id) {
-                    executor.outbox.go_on(room, ctx);
+                    executor.outbox.resume(room, ctx);
                 }
             }
         }

@@ -217,7 +217,7 @@ impl Actor for Server {
             }
             Message::Request(route, request, reply) => {
                 self.requests += 1;
-                ctx.on_own_time(|ctx| ctx.pipe(respond(self.api.clone(), route, request, reply), |()| Message::Done));
+                ctx.without_deadline(|ctx| ctx.pipe(respond(self.api.clone(), route, request, reply), |()| Message::Done));
             }
             Message::Done => self.requests -= 1,
         }

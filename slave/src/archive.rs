@@ -74,7 +74,7 @@ impl Archive {
     /// Queues a manifest for upload, without waiting for the disk.
     pub(crate) fn add(self: &Arc<Self>, manifest: Manifest) {
         let archive = self.clone();
-        self.node.run_beside(async move {
+        self.node.spawn_future(async move {
             if let Err(error) = archive.write(&manifest).await {
                 tracing::warn!(task_id = %manifest.task_id, %error, "cannot queue a task for the log archive");
             }

@@ -78,7 +78,7 @@ mod tests {
     fn old_container_can_start_a_node() {
         wait(async {
             let builder = || Node::builder().bind("127.0.0.1:0").threads(1);
-            let agent = builder().key(ClusterKey::generate()).role(Role::Agent).certificate_valid(secs(6));
+            let agent = builder().key(ClusterKey::generate()).role(Role::Agent).certificate_lifetime(secs(6));
             let agent = agent.start().await.unwrap();
             agent.spawn::<Port>(ACTOR, ()).await.unwrap();
             let variable = issue_for_nodes(&agent, &ContainerId::new("pod").unwrap()).unwrap();

@@ -183,7 +183,7 @@ async fn start_actors(node: &Node, config: Config, launcher: Arc<dyn Launcher>) 
     }
     if config.recovery.recover == config::Recover::Cleanup {
         let agent = node.clone();
-        node.run_beside(async move {
+        node.spawn_future(async move {
             wind_down(&agent).await;
             agent.shut_down(CONTAINERS_END_WITHIN).await;
         });

@@ -9,7 +9,7 @@ mod streams;
 
 use std::time::Duration;
 
-use libprocess::{Outbox, Room, TimerName, prelude::*};
+use libprocess::{CapacityNotice, Outbox, TimerName, prelude::*};
 use mesos_protocol::{
     ids::{FrameworkId, UpdateUuid},
     status::TaskStatus,
@@ -61,7 +61,7 @@ pub(crate) enum Message {
     /// It is time to send an update again.
     Retry(TaskKey),
     /// The outbox to the agent can send again.
-    Room(Room),
+    CapacityNotice(CapacityNotice),
 }
 
 /// An event for the agent.
@@ -97,7 +97,7 @@ impl Actor for StatusUpdates {
     async fn start(planted: Planted, _ctx: &mut Context<Self>) -> Result<Self, Exit> {
         Ok(StatusUpdates {
             streams: Streams::paused(),
-            agent: Outbox::new(WAITING_MAX, Message::Room),
+            agent: Outbox::new(WAITING_MAX, Message::CapacityNotice),
             drained: None,
             planted,
         })
@@ -126,7 +126,7 @@ impl Actor for StatusUpdates {
                 self.drained = Some(done);
             }
             Message::DrainOver => self.drained.take().into_iter().for_each(|done| done.send(())),
-            Message::Room(room) => self.agent.go_on(room, ctx),
+            Message::CapacityNotice(notice) => self.agent.resume(notice, ctx),
         }
         if self.drained.is_some() && self.streams.has_nothing_to_send() {
             self.drained.take().into_iter().for_each(|done| done.send(()));
@@ -146,7 +146,7 @@ fn timer(key: &TaskKey) -> TimerName {
 impl StatusUpdates {
     fn on_attach(&mut self, agent: Pid<agent::Message>) {
         self.streams = Streams::paused();
-        self.agent.point_at(Some(agent));
+        self.agent.set_receiver(Some(agent));
     }
 
     fn on_update(&mut self, framework_id: FrameworkId, status: TaskStatus, ctx: &mut Context<Self>) {

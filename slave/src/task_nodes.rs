@@ -218,7 +218,7 @@ impl Relay {
             ..Default::default()
         };
         let relay = node.clone();
-        node.run_beside(
+        node.spawn_future(
             async move { reply.send(relay.relay_inspection(address, &view, inner.on_behalf_of(&request)).await) },
         );
     }

@@ -179,7 +179,7 @@ impl Accountant {
             Round::AfterChange => (CHANGE_DELAY, Key("change")),
         };
         if self.rounds.insert(round) {
-            ctx.on_own_time(|ctx| ctx.after(delay, key, Message::Due(round)));
+            ctx.without_deadline(|ctx| ctx.after(delay, key, Message::Due(round)));
         }
     }
 

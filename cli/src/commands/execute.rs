@@ -27,7 +27,9 @@ pub(super) fn run(args: &ExecuteArgs, as_json: bool) -> Result<(), Failure> {
         plan.framework.roles = vec![role.unwrap_or_default()];
         let flags = Flags { user, ..Flags::of_master(cluster.master_list()) };
         let (failures, failure) = mpsc::channel();
-        match mesos_driver::run_with_farewell::<Execute>(&cluster.node, flags, (plan, failures), TEARDOWN_TIMEOUT).await {
+        match mesos_driver::run_with_teardown_timeout::<Execute>(&cluster.node, flags, (plan, failures), TEARDOWN_TIMEOUT)
+            .await
+        {
             Exit::Normal => failure.try_recv().map_or(Ok(()), Err),
             other => Err(other.into()),
         }

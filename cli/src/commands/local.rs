@@ -17,7 +17,7 @@ use libprocess::{
     http::Request,
     keys::ClusterKey,
     os::{blocking, folder_lock::FolderLock},
-    run_all_until_told,
+    run_all_until_signal,
 };
 use mesos_framework::LocalNeeds;
 
@@ -115,7 +115,7 @@ async fn serve(cluster: &Embedded, args: &LocalArgs, as_json: bool) -> Result<()
         frameworks.push(Framework { kind, node, top });
     }
     let nodes = frameworks.iter().map(|framework| &framework.node).chain(&cluster.agents).chain(cluster.masters());
-    run_all_until_told(&Vec::from_iter(nodes.cloned()), SHUTDOWN_TIMEOUT, async {
+    run_all_until_signal(&Vec::from_iter(nodes.cloned()), SHUTDOWN_TIMEOUT, async {
         for framework in &frameworks {
             // Any API request waits until the framework leads. After a crash, its old lease has to expire first.
             framework.node.serve(Request::get(framework.kind.routes()[0])).await;

@@ -136,7 +136,7 @@ impl Issuer {
             reply.send(signed.unwrap_or_else(|error| Err(error.to_string())));
         };
         // The count must fall even if the caller has given up.
-        ctx.on_own_time(|ctx| ctx.pipe(lookup, |()| Message::LookupFinished));
+        ctx.without_deadline(|ctx| ctx.pipe(lookup, |()| Message::LookupFinished));
     }
 }
 

@@ -77,7 +77,7 @@ pub(super) async fn run(cluster: &Remote, args: &TopArgs) -> Result<(), Failure>
     let keys = top.clone();
     let thread = std::thread::Builder::new().name("keys".into()).spawn(move || read_keys(event::read, &keys));
     thread.map_err(|error| Failure::new(format!("cannot start a thread: {error}")))?;
-    let why = cluster.node.ended(&top).await;
+    let why = cluster.node.wait_for_exit(&top).await;
     drop(borrowed);
     match why {
         Exit::Normal | Exit::NoSuchActor | Exit::Shutdown => Ok(()),

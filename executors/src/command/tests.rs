@@ -32,8 +32,8 @@ fn task(script: &str) -> mesos_protocol::task::TaskDraft {
 
 impl Bench {
     async fn start(sim: &Sim, capacity: usize) -> Bench {
-        let node = sim.node("10.0.0.1:5051").every_capacity(capacity).start().await;
-        let agent = Probe::<ToAgent>::at_door(&node, "agent").await;
+        let node = sim.node("10.0.0.1:5051").override_capacity(capacity).start().await;
+        let agent = Probe::<ToAgent>::with_port(&node, "agent").await;
         let written: Arc<Mutex<Vec<(String, String)>>> = Arc::default();
         let kept = written.clone();
         let write: crate::runner::Write = Arc::new(move |file: &str, bytes: &[u8]| {
@@ -133,7 +133,7 @@ fn a_task_starts_runs_and_finishes_in_that_order() {
             let last = bench.update(secs(6)).await;
             assert_eq!((last.state, last.message.as_deref()), (Finished, Some("Command exited with status 0")));
             assert_eq!(bench.agent.next(secs(1)).await, ToAgent::Exiting);
-            assert_eq!(bench.node.ended(&bench.executor).await, Exit::NoSuchActor, "it ends when all is told");
+            assert_eq!(bench.node.wait_for_exit(&bench.executor).await, Exit::NoSuchActor, "it ends when all is told");
             assert_eq!(*bench.written.lock(), [("stdout".to_owned(), "hi\n".to_owned())]);
         });
     }
@@ -277,7 +277,7 @@ fn an_executor_without_a_task_ends_at_once_when_told_to() {
         let bench = Bench::registered(&sim).await;
         bench.tell(ToExecutor::Shutdown).await;
         sim.settle().await;
-        assert_eq!(bench.node.ended(&bench.executor).await, Exit::NoSuchActor);
+        assert_eq!(bench.node.wait_for_exit(&bench.executor).await, Exit::NoSuchActor);
     });
 }
 
@@ -289,7 +289,7 @@ fn an_executor_whose_agent_is_gone_ends_its_task() {
         assert_eq!(bench.states(2).await, [Starting, Running]);
         bench.node.kill(&bench.agent.pid());
         sim.clock().advance(secs(2000)).await;
-        assert_eq!(bench.node.ended(&bench.executor).await, Exit::NoSuchActor);
+        assert_eq!(bench.node.wait_for_exit(&bench.executor).await, Exit::NoSuchActor);
         assert!(bench.written.lock().is_empty());
     });
 }
@@ -313,7 +313,7 @@ fn an_executor_that_nobody_listens_to_ends() {
         bench.launch(task("true"), plain()).await;
         bench.heard(secs(1)).await;
         sim.clock().advance(ACKNOWLEDGE_MAX + secs(1)).await;
-        assert_eq!(bench.node.ended(&bench.executor).await, Exit::NoSuchActor);
+        assert_eq!(bench.node.wait_for_exit(&bench.executor).await, Exit::NoSuchActor);
     });
 }
 
@@ -340,7 +340,7 @@ fn an_executor_whose_agent_cannot_go_on_ends_with_the_reason() {
     simulate(seeds(5), async |sim| {
         let bench = Bench::registered(&sim).await;
         bench.tell(ToExecutor::Error { message: "the disk is gone".into() }).await;
-        let why = bench.node.ended(&bench.executor).await;
+        let why = bench.node.wait_for_exit(&bench.executor).await;
         assert!(why.to_string().contains("the disk is gone"), "{why}");
     });
 }

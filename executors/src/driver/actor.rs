@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fmt::Debug, time::Duration};
 
-use libprocess::{Outbox, Room, prelude::*};
+use libprocess::{CapacityNotice, Outbox, prelude::*};
 use mesos_protocol::{
     ids::TaskId,
     messages::agent_executor::{ToAgent, ToExecutor},
@@ -39,8 +39,8 @@ pub(crate) enum Message {
     Resend,
     Forget(TaskId),
     GiveUp(Exit),
-    AgentRoom(Room),
-    ExecutorRoom(Room),
+    AgentCapacity(CapacityNotice),
+    ExecutorCapacity(CapacityNotice),
 }
 
 pub(super) struct DriverActor<M: From<Event> + Debug + Send + 'static> {
@@ -65,8 +65,8 @@ impl<M: From<Event> + Debug + Send + 'static> Actor for DriverActor<M> {
         ctx.every(RESEND_EVERY, Key("resend"), || Message::Resend);
         let ids = (identity.framework_id, identity.executor_id, identity.container_id);
         Ok(DriverActor {
-            session: Session::<Self>::new(ids, &environment, agent, || Message::Register, Message::AgentRoom)?,
-            executor: Outbox::new(QUEUE_MAX, Message::ExecutorRoom),
+            session: Session::<Self>::new(ids, &environment, agent, || Message::Register, Message::AgentCapacity)?,
+            executor: Outbox::new(QUEUE_MAX, Message::ExecutorCapacity),
             monitor: None,
             tasks: BTreeSet::new(),
             shutdown_grace_period: Duration::ZERO,
@@ -83,7 +83,7 @@ impl<M: From<Event> + Debug + Send + 'static> Actor for DriverActor<M> {
                 let executor =
                     ctx.node().find::<M>(EXECUTOR).ok_or_else(|| Exit::failed("the executor exited while starting"))?;
                 self.monitor = Some(ctx.monitor(&executor));
-                self.executor.point_at(Some(executor));
+                self.executor.set_receiver(Some(executor));
                 self.session.register(ctx);
             }
             Message::Agent(sender, message) if self.session.is_agent(&sender) => self.on_agent(message, ctx)?,
@@ -100,8 +100,8 @@ impl<M: From<Event> + Debug + Send + 'static> Actor for DriverActor<M> {
             Message::Resend => self.session.resend(ctx),
             Message::Forget(task_id) => drop(self.tasks.remove(&task_id)),
             Message::GiveUp(cause) => return Err(cause),
-            Message::AgentRoom(room) => self.session.agent.go_on(room, ctx),
-            Message::ExecutorRoom(room) => self.executor.go_on(room, ctx),
+            Message::AgentCapacity(room) => self.session.agent.resume(room, ctx),
+            Message::ExecutorCapacity(room) => self.executor.resume(room, ctx),
         }
         if self.session.updates.len().max(self.executor.waiting().len()) >= QUEUE_MAX {
             return Err(Exit::failed(format!("the executor has {QUEUE_MAX} unacknowledged updates or unhandled events")));
@@ -233,7 +233,7 @@ impl<M: From<Event> + Debug + Send + 'static> DriverActor<M> {
         match (&self.executor_exit, &self.abandoned) {
             (Some(_), Some(cause)) => ctx.exit(cause.clone()),
             // The executor's last updates may still be in the mailbox.
-            (Some(exit), None) if self.session.updates.is_empty() && ctx.waiting() == 0 => ctx.exit(exit.clone()),
+            (Some(exit), None) if self.session.updates.is_empty() && ctx.mailbox_len() == 0 => ctx.exit(exit.clone()),
             _ => {}
         }
     }

@@ -22,7 +22,7 @@ use libprocess::{
     Node, backoff,
     os::{
         blocking,
-        process::{Child, Launch, Output, ProcessId, Signal, look, signal},
+        process::{Child, Launch, Output, ProcessId, Signal, look_up, signal},
     },
     time::{millis, secs},
 };
@@ -92,7 +92,7 @@ async fn before<T>(limit: impl Future<Output = ()>, work: impl Future<Output = T
 }
 
 fn is_alive(process: ProcessId) -> bool {
-    look(process.pid).is_ok_and(|found| found.is_some_and(|found| found.id == process && !found.has_ended()))
+    look_up(process.pid).is_ok_and(|found| found.is_some_and(|found| found.id == process && !found.has_ended()))
 }
 
 impl DockerRunner {
@@ -171,7 +171,7 @@ impl DockerRunner {
         let pid = container["State"]["Pid"].as_i64().unwrap_or_default() as i32;
         let cgroups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
         if let Some(id) = container["Id"].as_str().filter(|id| cgroups.contains(id))
-            && let Ok(Some(process)) = look(pid)
+            && let Ok(Some(process)) = look_up(pid)
         {
             state.process = Some(process.id);
             if self.live_restore {

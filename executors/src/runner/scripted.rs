@@ -116,7 +116,7 @@ impl Runner for ScriptedRunner {
         };
         let (reply, answer) = Reply::pair();
         *self.running.lock() = Running { ended: Some(reply), ..Running::default() };
-        self.node.run_beside(follow(parse(&script), self.node.clone(), self.write.clone(), self.running.clone()));
+        self.node.spawn_future(follow(parse(&script), self.node.clone(), self.write.clone(), self.running.clone()));
         let ended = Box::pin(async move {
             let status = answer.await.map_err(|error| error.to_string())?;
             Ok(ExitStatus::from_raw(status))

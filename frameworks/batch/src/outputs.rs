@@ -143,7 +143,7 @@ impl Actor for Relay {
                     // If this leader has stepped down, the executor asks the next one.
                     let _ = scheduler.apply(|_, step| requester.reply(result, step)).await;
                 };
-                ctx.on_own_time(|ctx| ctx.pipe(relay, |()| Message::Replied));
+                ctx.without_deadline(|ctx| ctx.pipe(relay, |()| Message::Replied));
             }
         }
         Ok(())

@@ -181,7 +181,7 @@ async fn copy(
     if finished.is_none() {
         finish_with_task(cluster, task, name, &tail).await;
     }
-    node.ended(&tail).await;
+    node.wait_for_exit(&tail).await;
     outcome(node, &printer, end.try_recv().unwrap_or(Ended::Complete)).await
 }
 

@@ -31,7 +31,7 @@ pub fn hold_back_all() -> Result<(), Failure> {
 }
 
 fn hold(those: &[Signal]) -> Result<(), Failure> {
-    signals::hold_back(those).map_err(|error| Failure::new(format!("signals cannot be held back: {error}")))
+    signals::block(those).map_err(|error| Failure::new(format!("signals cannot be held back: {error}")))
 }
 
 /// Calls `on` with each termination signal, from a thread of its own.

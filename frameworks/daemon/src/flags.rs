@@ -140,5 +140,5 @@ impl DaemonFlags {
 
 /// Threads inherit this, so it must precede the first node.
 fn hold_signals_back() -> Result<(), String> {
-    signals::hold_back(&ENDING).map_err(|error| format!("signals cannot be held back: {error}"))
+    signals::block(&ENDING).map_err(|error| format!("signals cannot be held back: {error}"))
 }

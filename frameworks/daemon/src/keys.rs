@@ -127,7 +127,7 @@ impl KeyFlags {
 
     /// Why `peer` refused `node`, and the fix.
     pub fn refusal(&self, node: &Node, peer: SocketAddr) -> &'static str {
-        if node.refused_for_dates(peer) { mesos_detector::WRONG_DATES } else { self.advice() }
+        if node.has_certificate_date_error(peer) { mesos_detector::WRONG_DATES } else { self.advice() }
     }
 
     /// A node at this address in this role, about to start.
@@ -135,7 +135,7 @@ impl KeyFlags {
         let masters = self.masters.clone().or_else(|| std::env::var("MESOS_MASTER").ok());
         let mut builder = Node::builder().bind(bind.to_string()).role(role).insecure(self.insecure);
         if let Some(hook) = IDLE_HOOK.get() {
-            builder = builder.when_idle(*hook);
+            builder = builder.on_idle(*hook);
         }
         // A master relays requests of others, which must not gain its principal.
         // A login's password must not become a proof, against which its receiver could test guesses.

@@ -186,7 +186,7 @@ pub async fn preview(node: &Node, config: &Config) -> Result<String, Exit> {
     for kind in config.frameworks() {
         // The HTTP client has to run on one of the node's threads.
         let ((reply, snapshot), upstream, caller) = (Reply::pair(), config.upstream(kind)?, node.clone());
-        node.run_beside(async move { reply.send(upstream.snapshot(&caller).await) });
+        node.spawn_future(async move { reply.send(upstream.snapshot(&caller).await) });
         snapshots.push(snapshot.await??);
     }
     let config = &config.for_snapshots(&snapshots);
@@ -203,7 +203,7 @@ pub async fn start(node: &Node, config: Config) -> Result<Pid, Exit> {
     haproxy::check_setup(&config).map_err(Exit::failed)?;
     // With only URLs, the node stays on loopback and need not belong to the cluster.
     if config.marathon_node().is_some() && !config.marathon.is_empty() {
-        node.run_beside(access::follow_policy(node.clone(), config.upstream(Kind::Marathon)?));
+        node.spawn_future(access::follow_policy(node.clone(), config.upstream(Kind::Marathon)?));
     }
     let mut supervisor = node.supervisor("lb").strategy(Strategy::RestForOne).with::<balancer::Balancer>(
         "balancer",

@@ -86,6 +86,6 @@ pub fn master(driver: &Driver) -> Option<Pid> {
 /// Waits until the driver's actor has exited, as it does after a teardown.
 pub async fn ended(driver: &Driver, node: &Node) {
     if let Some(actor) = driver.desk.driver.get() {
-        node.ended(actor).await;
+        node.wait_for_exit(actor).await;
     }
 }

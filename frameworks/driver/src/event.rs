@@ -2,7 +2,7 @@
 
 use std::{fmt, ops::Deref, sync::Arc};
 
-use libprocess::{Life, after_success};
+use libprocess::{Incarnation, after_success};
 use mesos_protocol::{
     ids::{AgentId, ClusterId, ExecutorId, FrameworkId, OfferId},
     offer::{InverseOffer, Offer},
@@ -156,6 +156,6 @@ impl fmt::Debug for Update {
 /// What is needed to tell the driver that an update was handled.
 pub(crate) struct Receipt {
     pub(crate) status: Handled,
-    pub(crate) framework: Life,
+    pub(crate) framework: Incarnation,
     pub(crate) desk: Arc<Desk>,
 }

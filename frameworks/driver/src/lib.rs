@@ -22,6 +22,7 @@ mod backoff;
 #[doc(hidden)]
 pub mod binding;
 mod cluster;
+mod compat;
 mod desk;
 mod driver;
 mod event;
@@ -42,6 +43,8 @@ pub use backoff::Backoff;
 #[doc(hidden)]
 pub use cluster::{call_master, read_master, read_master_if_served};
 pub use cluster::{current_user, join};
+#[allow(deprecated)]
+pub use compat::run_with_farewell;
 pub use driver::Driver;
 pub use event::{DeferredUpdate, Event, Update};
 #[doc(hidden)]
@@ -52,7 +55,7 @@ pub use flags::{Flags, masters, same_dashes};
 pub use mesos_protocol::messages::MASTER_PORT;
 #[doc(hidden)]
 pub use program::exit_reason;
-pub use program::{main, run, run_with_farewell};
+pub use program::{main, run, run_with_teardown_timeout};
 pub use roles::RoleSet;
 
 /// The types that most frameworks use.

@@ -106,12 +106,12 @@ where
     F: Actor,
     F::Message: From<Event>,
 {
-    run_with_farewell::<F>(node, flags, args, scheduler::FAREWELL_MAX).await
+    run_with_teardown_timeout::<F>(node, flags, args, scheduler::FAREWELL_MAX).await
 }
 
-/// Like [`run`], but waits at most `farewell` for the teardown. If the teardown is lost, the master removes the framework
+/// Like [`run`], but waits at most `teardown_timeout` for the teardown. If the teardown is lost, the master removes the framework
 /// after its failover timeout.
-pub async fn run_with_farewell<F>(node: &Node, flags: Flags, args: F::Args, farewell: Duration) -> Exit
+pub async fn run_with_teardown_timeout<F>(node: &Node, flags: Flags, args: F::Args, teardown_timeout: Duration) -> Exit
 where
     F: Actor,
     F::Message: From<Event>,
@@ -126,7 +126,7 @@ where
     };
     let ended = exit_reason(node, &framework).await;
     if let Some(driver) = node.find::<scheduler::Message>("driver") {
-        let (mut said, mut over) = (pin!(node.ended(&driver)), pin!(node.sleep(farewell)));
+        let (mut said, mut over) = (pin!(node.wait_for_exit(&driver)), pin!(node.sleep(teardown_timeout)));
         poll_fn(|cx| match (said.as_mut().poll(cx), over.as_mut().poll(cx)) {
             (Poll::Pending, Poll::Pending) => Poll::Pending,
             _ => Poll::Ready(()),
@@ -140,7 +140,7 @@ where
 /// does that the master refuses before its starter gets to run again.
 #[doc(hidden)]
 pub async fn exit_reason<M: 'static>(node: &Node, actor: &Pid<M>) -> Exit {
-    let reason = node.ended(actor).await;
+    let reason = node.wait_for_exit(actor).await;
     if reason != Exit::NoSuchActor {
         return reason;
     }

@@ -7,7 +7,8 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use libprocess::{
-    Actor, Address, Context, Exit, ExitNotice, Inspection, Key, Life, Name, Outbox, Pid, Relation, Room, Sender, backoff,
+    Actor, Address, CapacityNotice, Context, Exit, ExitNotice, Incarnation, Inspection, Key, Name, Outbox, Pid, Relation,
+    Sender, backoff,
     time::{mins, secs},
 };
 use mesos_detector::Detector;
@@ -84,16 +85,16 @@ pub(crate) enum Message {
     /// The master has not confirmed the teardown.
     FarewellDue,
     /// The framework has capacity again.
-    RoomAtFramework(Room),
+    CapacityAtFramework(CapacityNotice),
     /// The master has capacity again.
-    RoomAtMaster(Room),
+    CapacityAtMaster(CapacityNotice),
 }
 
 pub(crate) struct Args<M: 'static> {
     /// The framework incarnation that the driver serves.
     pub(crate) framework: Pid<M>,
     pub(crate) name: Name,
-    pub(crate) life: Life,
+    pub(crate) life: Incarnation,
     pub(crate) subscription: Subscription,
     /// The identity of the framework's previous incarnation.
     pub(crate) known: Option<Identity>,
@@ -123,7 +124,7 @@ impl<M> Clone for Args<M> {
 pub(crate) struct Scheduler<M: From<Event> + std::fmt::Debug + Send + 'static> {
     framework: Pid<M>,
     name: Name,
-    life: Life,
+    life: Incarnation,
     cluster: Pid<cluster::Message>,
     desk: Arc<Desk>,
     session: Session,
@@ -158,8 +159,8 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Actor for Scheduler<M> {
         desk.sits(ctx.me());
         ctx.every(RECONCILE_EVERY, RECONCILE, || Message::ReconcileDue);
         let mut driver = Scheduler {
-            events: Outbox::new(EVENTS_MAX, Message::RoomAtFramework).to(framework.clone()),
-            calls: Outbox::new(CALLS_MAX, Message::RoomAtMaster),
+            events: Outbox::new(EVENTS_MAX, Message::CapacityAtFramework).to(framework.clone()),
+            calls: Outbox::new(CALLS_MAX, Message::CapacityAtMaster),
             session: Session::new(info, known),
             framework,
             name,
@@ -194,8 +195,8 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Actor for Scheduler<M> {
             Message::Beat => self.on_beat(ctx),
             Message::ReconcileDue => self.session.repeat(),
             Message::FarewellDue => self.on_farewell_due(ctx),
-            Message::RoomAtFramework(room) => self.events.go_on(room, ctx),
-            Message::RoomAtMaster(room) => self.calls.go_on(room, ctx),
+            Message::CapacityAtFramework(room) => self.events.resume(room, ctx),
+            Message::CapacityAtMaster(room) => self.calls.resume(room, ctx),
         }
         self.clear_desk();
         self.apply_effects(ctx)
@@ -207,7 +208,7 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Actor for Scheduler<M> {
                 self.on_lost(&notice.reason.to_string(), ctx);
                 self.apply_effects(ctx)
             }
-            Relation::Link if notice.pid.life() == Some(self.life) => self.on_framework_ended(&notice.reason, ctx),
+            Relation::Link if notice.pid.incarnation() == Some(self.life) => self.on_framework_ended(&notice.reason, ctx),
             _ => Ok(()),
         }
     }
@@ -294,7 +295,7 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Scheduler<M> {
         self.retries = None;
         self.attempts = 0;
         self.unwatch(ctx);
-        self.calls.point_at(from.as_pid::<ToMaster>());
+        self.calls.set_receiver(from.as_pid::<ToMaster>());
         *self.desk.master.lock() = from.pid.clone();
         self.watched = from.pid.clone().map(|master| {
             let reference = ctx.monitor(&master);
@@ -333,7 +334,7 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Scheduler<M> {
         tracing::warn!(framework = %self.name, %why, "lost the master; searching for the leader");
         self.unwatch(ctx);
         ctx.cancel(BEAT);
-        self.calls.point_at(None);
+        self.calls.set_receiver(None);
         *self.desk.master.lock() = None;
         self.session.on_lost();
         self.attempts = 0;

@@ -193,7 +193,7 @@ fn a_master_of_another_cluster_ends_the_framework_with_a_reason_that_says_so() {
         let mut master = Master::start(&node, 3).await;
         master.cluster = "c2";
         master.subscribe().await;
-        let Exit::Failed(why) = node.ended(&shop).await else { panic!("it goes on") };
+        let Exit::Failed(why) = node.wait_for_exit(&shop).await else { panic!("it goes on") };
         assert!(why.contains("cluster c2") && why.contains("cluster c1"), "{why}");
     });
 }
@@ -204,7 +204,7 @@ fn an_error_of_the_master_ends_the_framework_with_its_reason() {
         let (node, mut master) = Master::on_a_node(&sim).await;
         let (shop, _) = open(&node, &mut master).await;
         master.tell(|term| ToScheduler::Error { term, message: "the role is not allowed".into() });
-        assert_eq!(node.ended(&shop).await, Exit::failed("the role is not allowed"));
+        assert_eq!(node.wait_for_exit(&shop).await, Exit::failed("the role is not allowed"));
     });
 }
 
@@ -235,7 +235,7 @@ fn a_framework_on_a_node_without_a_cluster_is_told_what_to_do() {
 #[test]
 fn everything_also_works_when_each_mailbox_holds_one_message() {
     simulate(seeds(100), async |sim| {
-        let node = sim.node(MASTER).every_capacity(1).start().await;
+        let node = sim.node(MASTER).override_capacity(1).start().await;
         mesos_driver::join(&node, mesos_driver::Flags::of_master(MASTER)).await.unwrap();
         let mut master = Master::start(&node, 1).await;
         let shop = node.spawn::<Shop>("shop", ()).await.unwrap();

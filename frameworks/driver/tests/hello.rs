@@ -36,7 +36,7 @@ fn hello_runs_five_tasks_and_leaves() {
                 assert!(matches!(master.next(secs(1)).await, Some(ToMaster::Acknowledge { .. })));
             }
         }
-        assert_eq!(node.ended(&hello).await, Exit::NoSuchActor);
+        assert_eq!(node.wait_for_exit(&hello).await, Exit::NoSuchActor);
         assert!(matches!(master.next(secs(1)).await, Some(ToMaster::Teardown { .. })));
     });
 }

@@ -129,7 +129,7 @@ impl Actor for Backend {
         let supervisor = ctx.supervisor("sessions").intensity(100, secs(1)).spread().start().await?;
         ctx.link(&supervisor.pid());
         ctx.port(Message::Api);
-        ctx.join(membership::group(&shared.config.name)).await?;
+        ctx.join_group(membership::group(&shared.config.name)).await?;
         ctx.join_shutdown(Phase::StopAccepting, Message::StopAccepting);
         let me = ctx.me();
         ctx.node().metrics().ask_all("events/", move || {
@@ -148,7 +148,7 @@ impl Actor for Backend {
             Message::Metrics(reply) => reply.send(self.metrics()),
             Message::StopAccepting(reply) => {
                 self.shared.is_stopping.store(true, Relaxed);
-                ctx.leave(membership::group(&self.shared.config.name)).await?;
+                ctx.leave_group(membership::group(&self.shared.config.name)).await?;
                 reply.send(());
             }
         }

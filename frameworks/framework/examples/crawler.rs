@@ -139,7 +139,7 @@ impl Actor for Fetcher {
         match event {
             Event::Launch(task) => {
                 let (fetcher, node) = (self.clone(), ctx.node());
-                ctx.node().run_beside(async move {
+                ctx.node().spawn_future(async move {
                     let url = String::from_utf8_lossy(task.data.as_deref().unwrap_or_default());
                     let found = Found(fetcher.links(&url, &node).await.map_err(|why| why.to_string()));
                     let _ = fetcher.driver.finish_with(&task.task_id, &found).await; // fails only while the executor exits

@@ -237,7 +237,7 @@ impl<F: Framework> Actor for Host<F> {
         self.uncommitted += 1;
         // Messages that are already queued share this one's commit.
         let mut sleep = Duration::ZERO;
-        if is_wake || ctx.waiting() == 0 || self.uncommitted >= MAX_UNCOMMITTED {
+        if is_wake || ctx.mailbox_len() == 0 || self.uncommitted >= MAX_UNCOMMITTED {
             self.commit().await?;
             self.start_deferred(ctx);
             self.start_listings(ctx);
@@ -300,10 +300,10 @@ impl<F: Framework> Host<F> {
                 Message(Input::Resumed(call, callback.map(|callback| Box::new(callback) as Box<dyn Any + Send>), slot))
             };
             // The current message may be another request, whose deadline must not apply.
-            ctx.on_own_time(|ctx| ctx.pipe(running, resume));
+            ctx.without_deadline(|ctx| ctx.pipe(running, resume));
         }
         while let Some((key, fetch)) = self.instance.step.fetches.start() {
-            ctx.on_own_time(|ctx| ctx.pipe(fetch.send(), move |result| Message(Input::Fetched(key, result))));
+            ctx.without_deadline(|ctx| ctx.pipe(fetch.send(), move |result| Message(Input::Fetched(key, result))));
         }
     }
 
@@ -313,11 +313,11 @@ impl<F: Framework> Host<F> {
         if step.claims.lost.inventory.start(step.now) {
             let (node, keys, framework) = (self.node.clone(), step.claims.keys, framework.clone());
             let read = async move { Listing::read(&node, keys, &framework).await };
-            ctx.on_own_time(|ctx| ctx.pipe(read, |result| Message(Input::Listed(result))));
+            ctx.without_deadline(|ctx| ctx.pipe(read, |result| Message(Input::Listed(result))));
         }
         if step.agents.start_read(step.now) {
             let read = capacity::all_agents(self.node.clone());
-            ctx.on_own_time(|ctx| ctx.pipe(read, |result| Message(Input::Agents(result))));
+            ctx.without_deadline(|ctx| ctx.pipe(read, |result| Message(Input::Agents(result))));
         }
     }
 

@@ -199,7 +199,7 @@ impl Actor for Channel {
         {
             self.is_sending = true;
             let sending = delivery.send_with_retries(ctx.node());
-            ctx.on_own_time(|ctx| ctx.pipe(sending, |()| Message::Sent));
+            ctx.without_deadline(|ctx| ctx.pipe(sending, |()| Message::Sent));
         }
         Ok(())
     }

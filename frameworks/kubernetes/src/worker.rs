@@ -13,7 +13,7 @@ impl Actor for Worker {
     type Message = Result<(), Exit>;
 
     async fn start(run: Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.on_own_time(|ctx| ctx.pipe(run(), |result| result));
+        ctx.without_deadline(|ctx| ctx.pipe(run(), |result| result));
         Ok(Worker)
     }
 

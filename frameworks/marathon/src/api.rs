@@ -81,7 +81,7 @@ impl Actor for Api {
                 let response = reply.while_wanted(Box::pin(respond(self.shared.clone(), self.registry.clone(), request)));
                 let answer = async move { response.await.map(|response| reply.send(response)) };
                 // The caller's deadline must not cut a commit short.
-                ctx.on_own_time(|ctx| ctx.pipe(answer, |_| Message::Answered(slot)));
+                ctx.without_deadline(|ctx| ctx.pipe(answer, |_| Message::Answered(slot)));
             }
             Message::Answered(slot) => drop(slot),
         }

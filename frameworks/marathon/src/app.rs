@@ -217,7 +217,7 @@ impl Actor for AppActor {
         if !self.busy && (self.unsettled || !self.dirty.is_empty() || !self.effects.is_empty()) {
             // Messages that are already queued share the commit.
             self.busy = true;
-            ctx.on_own_time(|ctx| ctx.pipe(std::future::ready(()), |()| Message::Settle));
+            ctx.without_deadline(|ctx| ctx.pipe(std::future::ready(()), |()| Message::Settle));
         }
         Ok(())
     }

@@ -108,7 +108,7 @@ impl Actor for Deployment {
         if let Some(deadline) = deployment.plan.record.deadline {
             ctx.after(deadline.since(deployment.shared.now()), Key("deadline"), Message::TimedOut);
         }
-        ctx.on_own_time(|ctx| ctx.pipe(std::future::ready(0), Message::Begin));
+        ctx.without_deadline(|ctx| ctx.pipe(std::future::ready(0), Message::Begin));
         Ok(deployment)
     }
 

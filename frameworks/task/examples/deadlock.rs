@@ -27,7 +27,7 @@ impl Actor for Account {
 
     async fn start((): (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.serve();
-        ctx.join("accounts").await?;
+        ctx.join_group("accounts").await?;
         ctx.after(millis(100), Key("audit"), Message::Audit);
         Ok(Account)
     }

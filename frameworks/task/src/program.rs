@@ -57,7 +57,7 @@ pub async fn node() -> Result<Node, Exit> {
     mesos_node::advice::install();
     let filter = env::var("MESOS_LOG_LEVEL").unwrap_or_else(|_| DEFAULT_LOG_FILTER.to_owned());
     logging::to_stderr(&filter.parse().map_err(|why| Exit::failed(format!("invalid MESOS_LOG_LEVEL: {why}")))?, false);
-    let builder = || Node::builder().ends_with_its_top(DEFAULT_DRAIN_TIME);
+    let builder = || Node::builder().shut_down_on_failure(DEFAULT_DRAIN_TIME);
     let node = match link::start_node(builder(), Stage::Starting).await? {
         Some((node, link)) => {
             link.confirmed(JOIN_TIMEOUT).await?;
@@ -78,7 +78,7 @@ pub async fn node() -> Result<Node, Exit> {
             if ClusterKey::resolve(None, true).is_err() {
                 builder = builder.key(ClusterKey::generate());
             }
-            let node = builder.join([]).start().await?;
+            let node = builder.seeds(libprocess::membership::Seed::NONE).start().await?;
             tracing::info!("running alone; inspect it with `mesos tree --context none --node {}`", node.address());
             node
         }
@@ -116,7 +116,7 @@ pub async fn serve(node: &Node) -> Result<(), Exit> {
     })?;
     let serving = async {
         mark_ready(node).await?;
-        node.until_ended().await
+        node.wait_for_shutdown().await
     };
     if let Some(ended) = running.while_wanted(serving).await {
         return ended;
@@ -124,7 +124,7 @@ pub async fn serve(node: &Node) -> Result<(), Exit> {
     let grace_period = env::var("MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD").ok().and_then(|text| parse_duration(&text).ok());
     // The node's timers stop with it, so a second signal must also end the wait.
     let stopping = stop(node, grace_period.map_or(DEFAULT_DRAIN_TIME, |grace_period| grace_period / 2));
-    futures_util::future::select(Box::pin(stopping), Box::pin(node.until_ended())).await;
+    futures_util::future::select(Box::pin(stopping), Box::pin(node.wait_for_shutdown())).await;
     Ok(())
 }
 
@@ -140,7 +140,7 @@ async fn mark_ready(node: &Node) -> Result<(), Exit> {
         .await
         .map_err(|error| Exit::failed(format!("cannot create {READY_FILE} in the sandbox: {error}")))?;
     let running = node.clone();
-    node.run_beside(async move {
+    node.spawn_future(async move {
         loop {
             running.sleep(TOUCH_INTERVAL).await;
             if let Err(error) = touch(file.clone()).await {

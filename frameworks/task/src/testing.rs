@@ -13,9 +13,9 @@ pub async fn group(sim: &Sim, count: u8, start: impl AsyncFn(&Node) -> Result<()
     let addresses = (1..=count).map(|host| SocketAddr::from((Ipv4Addr::new(10, 200, 0, host), 31000)));
     let mut nodes = Vec::new();
     for address in addresses {
-        let node = sim.node(&address.to_string()).ends_with_its_top(secs(5)).start().await;
+        let node = sim.node(&address.to_string()).shut_down_on_failure(secs(5)).start().await;
         node.open_journal("/journal").await.expect("cannot open the journal");
-        node.join_cluster(nodes.iter().map(Node::address)).expect("cannot join the group");
+        node.join(nodes.iter().map(Node::address)).expect("cannot join the group");
         start(&node).await.expect("the program failed to start");
         nodes.push(node);
     }

@@ -91,7 +91,7 @@ impl Actor for Host {
         host.open_stored_replicas(ctx).await?;
         host.tick(ctx).await?;
         ctx.port(|_, request| Message::Request(request));
-        ctx.join(host.peers.group.clone()).await?;
+        ctx.join_group(host.peers.group.clone()).await?;
         ctx.join_shutdown(Phase::StopAccepting, Message::Stop);
         ctx.every(POLL_INTERVAL, Key("tick"), || Message::Tick);
         Ok(host)

@@ -11,7 +11,7 @@ use std::{
 
 use futures_util::FutureExt;
 use libprocess::{
-    Life, WireType, codec,
+    Incarnation, WireType, codec,
     collections::LookupMap,
     hosted,
     prelude::*,
@@ -215,7 +215,7 @@ impl<M: Wire> AnyRoute for KeyRoute<M> {
         Address::new(actor_name(name, &self.key), node.address())
     }
 
-    fn life(&self) -> Option<Life> {
+    fn life(&self) -> Option<Incarnation> {
         None
     }
 
@@ -234,15 +234,15 @@ impl<M: Wire> AnyRoute for KeyRoute<M> {
 }
 
 impl<M: Wire> Route<M> for KeyRoute<M> {
-    fn offer(&self, _: Option<Life>, message: &mut Option<M>) -> Result<(), AskError> {
+    fn offer(&self, _: Option<Incarnation>, message: &mut Option<M>) -> Result<(), AskError> {
         self.submit(message, None)
     }
 
-    fn ask(&self, _: Option<Life>, message: &mut Option<M>, term: Term) -> Result<(), AskError> {
+    fn ask(&self, _: Option<Incarnation>, message: &mut Option<M>, term: Term) -> Result<(), AskError> {
         self.submit(message, Some(term.ends))
     }
 
-    fn poll_room(&self, _: Option<Life>, _: Option<&M>, cx: &mut task::Context<'_>) -> Poll<()> {
+    fn poll_room(&self, _: Option<Incarnation>, _: Option<&M>, cx: &mut task::Context<'_>) -> Poll<()> {
         let mut usage = self.keys.gateway.usage.lock();
         let Some(budget) = usage.exhausted(&self.key) else { return Poll::Ready(()) };
         if !budget.waiters.iter().any(|waiter| waiter.will_wake(cx.waker())) {

@@ -160,7 +160,7 @@ impl Actor for Owner {
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         let deadline = ctx.deadline();
-        ctx.on_own_time(|ctx| self.dispatch(message, deadline, ctx))
+        ctx.without_deadline(|ctx| self.dispatch(message, deadline, ctx))
     }
 
     async fn exited(&mut self, notice: ExitNotice, ctx: &mut Context<Self>) -> Result<(), Exit> {

@@ -25,7 +25,7 @@ pub(crate) struct Started {
 
 impl Site {
     /// Call it once on each node, before [`Keyed::start`](crate::Keyed::start). The nodes must
-    /// [join one cluster](Node::join_cluster).
+    /// [join one cluster](Node::join).
     pub async fn open(node: &Node, config: SiteConfig) -> Result<Site, Exit> {
         check_range("instance", config.instance, 0..=63)?;
         let instances = config.instances;

@@ -67,7 +67,7 @@ async fn run() -> Result<(), Exit> {
     };
     let config = Config::new().directory(directory.into()).peers(peers.split(',').map(str::to_owned).collect());
     let node = Node::builder().bind(address).start().await?;
-    node.run_until_told(secs(5), count(&node, config)).await
+    node.run_until_signal(secs(5), count(&node, config)).await
 }
 
 fn main() -> ExitCode {

@@ -121,7 +121,7 @@ impl Actor for ReplicaActor {
         let actor = ReplicaActor { shared, store, formation, group: Arc::default(), tasks, peer_requests, monitored: None };
         let (running, failure) = (Running(actor.shared.clone()), actor.run(network, applier));
         let job = race(failure, executor.map(|never| match never {})).map(move |error| running.fail(&error));
-        ctx.on_own_time(|ctx| ctx.pipe(job, Message::Failed));
+        ctx.without_deadline(|ctx| ctx.pipe(job, Message::Failed));
         Ok(actor)
     }
 
@@ -238,7 +238,7 @@ impl ReplicaActor {
             self.formation.invite(from, group);
             return reply.send(Err(Rejection::Joining));
         };
-        let caller = Caller { address: from, life: sender.pid.as_ref().and_then(Pid::life) };
+        let caller = Caller { address: from, life: sender.pid.as_ref().and_then(Pid::incarnation) };
         if let Request::Append { vote, .. } = &request
             && group.heard_leader(*vote, from)
             && let Some(leader) = sender.pid

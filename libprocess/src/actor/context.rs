@@ -8,7 +8,7 @@ mod timers;
 use std::{collections::BTreeSet, fmt::Debug, future::Future, panic::AssertUnwindSafe, pin::Pin, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
-use libprocess_wire::{AskError, Dropped, Life, Name, Pid, Reply, Route, Wire, dropping_because};
+use libprocess_wire::{AskError, Dropped, Incarnation, Name, Pid, Reply, Route, Wire, dropping_because};
 
 use self::timers::Armed;
 pub use self::timers::{Key, TimerName};
@@ -75,6 +75,163 @@ pub(crate) struct Rare {
     observation: Option<Box<Observation>>,
 }
 
+/// # This actor
+/// ```
+/// # use libprocess::prelude::*;
+/// # #[derive(Debug, Clone, Serialize, Deserialize)] struct Order;
+/// # impl Wire for Order { const NAME: &'static str = "order"; const VERSION: u16 = 1; }
+/// # async fn example<Shop: Actor<Args = (), Message = Order>>(ctx: &mut Context<Shop>) -> Result<(), Exit> {
+/// if ctx.mailbox_len() > 400 {
+///     ctx.exit(Exit::failed("too far behind"));
+/// }
+/// # Ok(()) }
+/// ```
+impl<A: Actor> Context<A> {
+    /// This actor's name-bound PID.
+    pub fn me(&self) -> Pid<A::Message> {
+        Pid::from_route(self.slot.clone() as Arc<dyn Route<A::Message>>)
+    }
+
+    /// The node that this actor runs on.
+    pub fn node(&self) -> Node {
+        Node::from_core(self.core().clone())
+    }
+
+    /// This actor's name on its node.
+    pub fn name(&self) -> &Name {
+        &self.slot.head.name
+    }
+
+    /// Ends this actor after the current message.
+    pub fn exit(&mut self, why: Exit) {
+        self.rare().exit.get_or_insert(why);
+    }
+
+    /// The node's clock. Use no other source of time, so that simulations are reproducible.
+    pub fn clock(&self) -> Clock {
+        Clock::new(self.core().clock.clone())
+    }
+
+    /// The node's random number generator. Use no other, so that simulations are reproducible.
+    pub fn random(&self) -> Random {
+        Random::new(self.core().clone())
+    }
+
+    /// The node's disk.
+    pub fn disk(&self) -> Arc<dyn Disk> {
+        self.core().disk.clone()
+    }
+
+    /// Number of queued messages.
+    pub fn mailbox_len(&self) -> usize {
+        AnySlot::depth(&*self.slot).0
+    }
+
+    /// The current incarnation.
+    pub fn incarnation(&self) -> Incarnation {
+        Incarnation { node: self.core().life, counter: self.counter }
+    }
+
+    /// Traps exits: the default [`Actor::exited`] no longer ends this actor when a linked actor fails.
+    pub fn trap_exits(&mut self) {
+        self.pace.traps_exits = true;
+    }
+
+    /// True if [`Context::trap_exits`] was called.
+    pub fn traps_exits(&self) -> bool {
+        self.pace.traps_exits
+    }
+}
+
+/// # Waiting without blocking the mailbox
+/// ```
+/// # use libprocess::prelude::*;
+/// # #[derive(Debug, Clone, Serialize, Deserialize)] struct Order;
+/// # impl Wire for Order { const NAME: &'static str = "order"; const VERSION: u16 = 1; }
+/// # async fn example<Shop: Actor<Args = (), Message = Order>>(ctx: &mut Context<Shop>) -> Result<(), Exit> {
+/// let checked = ctx.node().offload(|| std::fs::exists("order.txt"));
+/// ctx.pipe(checked, |_exists| Order);
+/// # Ok(()) }
+/// ```
+impl<A: Actor> Context<A> {
+    /// Runs `future` in the background and delivers its output as the message built by `then`. The future is cancelled when
+    /// this incarnation exits. If it panics, the actor fails.
+    pub fn pipe<T: Send + 'static>(
+        &mut self,
+        future: impl Future<Output = T> + Send + 'static,
+        then: impl FnOnce(T) -> A::Message + Send + 'static,
+    ) {
+        self.comes_back(future.map(then));
+    }
+
+    /// Sends a request without blocking the mailbox. The result arrives as the message built by `then`.
+    pub fn request<M: Send + 'static, T: Send + 'static>(
+        &mut self,
+        pid: &Pid<M>,
+        question: impl FnOnce(Reply<T>) -> M,
+        timeout: Duration,
+        then: impl FnOnce(Result<T, AskError>) -> A::Message + Send + 'static,
+    ) {
+        let job = self.comes_back(pid.ask(question, timeout).map(then));
+        keep_job(&mut self.rare().requests, job);
+    }
+
+    /// The deadline of the current message on the node's clock, if it is a request or was caused by one. Nested requests
+    /// inherit it, including those of piped futures.
+    pub fn deadline(&self) -> Option<Duration> {
+        message_context::current()?.deadline
+    }
+
+    /// Time until [`Context::deadline`], or zero once it has passed.
+    pub fn time_left(&self) -> Option<Duration> {
+        Some(self.deadline()?.saturating_sub(self.core().clock.now()))
+    }
+
+    /// Runs `f` without the inherited deadline, for work that must finish even if the caller gives up.
+    pub fn without_deadline<R>(&mut self, f: impl FnOnce(&mut Self) -> R) -> R {
+        match message_context::current() {
+            Some(msg_context) => with_context(MessageContext { deadline: None, ..msg_context }, || f(self)),
+            None => f(self),
+        }
+    }
+}
+
+/// # Ports for other nodes
+/// ```
+/// # use libprocess::prelude::*;
+/// # #[derive(Debug, Clone, Serialize, Deserialize)] struct Order;
+/// # impl Wire for Order { const NAME: &'static str = "order"; const VERSION: u16 = 1; }
+/// # async fn example<Shop: Actor<Args = (), Message = Order>>(ctx: &mut Context<Shop>) -> Result<(), Exit> {
+/// let port: Pid<Order> = ctx.port_for(&[Role::Operator], |_sender, order| order);
+/// # Ok(()) }
+/// ```
+impl<A: Actor> Context<A> {
+    /// Opens a port for the actor's own message type. An actor without ports is reachable only on its own node.
+    pub fn serve(&mut self)
+    where
+        A::Message: Wire,
+    {
+        port::serve(&self.slot);
+    }
+
+    /// Opens a port: a PID through which this actor accepts protocol `D` from local and remote senders. `map` converts the
+    /// authenticated sender and the message into the actor's message type. Executors are not admitted; see
+    /// [`Context::port_for`].
+    pub fn port<D: Wire + Debug>(&mut self, map: impl Fn(Sender, D) -> A::Message + Send + Sync + 'static) -> Pid<D> {
+        port::open(&self.slot, None, map)
+    }
+
+    /// Opens a port that admits remote senders only if they have one of these roles. With `--insecure`, it admits all
+    /// senders.
+    pub fn port_for<D: Wire + Debug>(
+        &mut self,
+        roles: &[Role],
+        map: impl Fn(Sender, D) -> A::Message + Send + Sync + 'static,
+    ) -> Pid<D> {
+        port::open(&self.slot, Some(roles), map)
+    }
+}
+
 impl<A: Actor> Context<A> {
     pub(crate) fn new(slot: Arc<Slot<A::Message>>, counter: u64) -> Self {
         Context { slot, pace: SliceUsage::new(), variants: None, counter, recent: RecentMessages::default(), rare: None }
@@ -87,51 +244,6 @@ impl<A: Actor> Context<A> {
     #[inline]
     pub(crate) fn any(&mut self) -> AnyContext<'_> {
         AnyContext { slot: &*self.slot, counter: self.counter, pace: &mut self.pace, rare: &mut self.rare }
-    }
-
-    /// This actor's name-bound PID.
-    pub fn me(&self) -> Pid<A::Message> {
-        Pid::from_route(self.slot.clone() as Arc<dyn Route<A::Message>>)
-    }
-
-    /// The current incarnation.
-    pub fn life(&self) -> Life {
-        Life { node: self.core().life, counter: self.counter }
-    }
-
-    /// This actor's name on its node.
-    pub fn name(&self) -> &Name {
-        &self.slot.head.name
-    }
-
-    /// The node that this actor runs on.
-    pub fn node(&self) -> Node {
-        Node::from_core(self.core().clone())
-    }
-
-    /// Number of queued messages.
-    pub fn waiting(&self) -> usize {
-        AnySlot::depth(&*self.slot).0
-    }
-
-    /// The node's clock. Use no other source of time, so that simulations are reproducible.
-    pub fn clock(&self) -> Clock {
-        Clock::new(self.core().clock.clone())
-    }
-
-    /// The node's disk.
-    pub fn disk(&self) -> Arc<dyn Disk> {
-        self.core().disk.clone()
-    }
-
-    /// The node's random number generator. Use no other, so that simulations are reproducible.
-    pub fn random(&self) -> Random {
-        Random::new(self.core().clone())
-    }
-
-    /// Ends this actor after the current message.
-    pub fn exit(&mut self, why: Exit) {
-        self.rare().exit.get_or_insert(why);
     }
 
     #[inline]
@@ -170,26 +282,6 @@ impl<A: Actor> Context<A> {
         self.rare().planted = Some(text);
     }
 
-    /// Traps exits: the default [`Actor::exited`] no longer ends this actor when a linked actor fails.
-    pub fn trap_exits(&mut self) {
-        self.pace.traps_exits = true;
-    }
-
-    /// True if [`Context::trap_exits`] was called.
-    pub fn traps_exits(&self) -> bool {
-        self.pace.traps_exits
-    }
-
-    /// Runs `future` in the background and delivers its output as the message built by `then`. The future is cancelled when
-    /// this incarnation exits. If it panics, the actor fails.
-    pub fn pipe<T: Send + 'static>(
-        &mut self,
-        future: impl Future<Output = T> + Send + 'static,
-        then: impl FnOnce(T) -> A::Message + Send + 'static,
-    ) {
-        self.comes_back(future.map(then));
-    }
-
     fn comes_back(&mut self, message: impl Future<Output = A::Message> + Send + 'static) -> Arc<Job> {
         let (weak, counter) = (self.slot.me.clone(), self.counter);
         self.any().job(Box::pin(message.map(move |message| {
@@ -199,39 +291,8 @@ impl<A: Actor> Context<A> {
         })))
     }
 
-    /// Sends a request without blocking the mailbox. The result arrives as the message built by `then`.
-    pub fn request<M: Send + 'static, T: Send + 'static>(
-        &mut self,
-        pid: &Pid<M>,
-        question: impl FnOnce(Reply<T>) -> M,
-        timeout: Duration,
-        then: impl FnOnce(Result<T, AskError>) -> A::Message + Send + 'static,
-    ) {
-        let job = self.comes_back(pid.ask(question, timeout).map(then));
-        keep_job(&mut self.rare().requests, job);
-    }
-
     pub(crate) fn take_observation(&mut self) -> Option<Box<Observation>> {
         self.rare.as_mut().and_then(|rare| rare.observation.take())
-    }
-
-    /// The deadline of the current message on the node's clock, if it is a request or was caused by one. Nested requests
-    /// inherit it, including those of piped futures.
-    pub fn deadline(&self) -> Option<Duration> {
-        message_context::current()?.deadline
-    }
-
-    /// Time until [`Context::deadline`], or zero once it has passed.
-    pub fn time_left(&self) -> Option<Duration> {
-        Some(self.deadline()?.saturating_sub(self.core().clock.now()))
-    }
-
-    /// Runs `f` without the inherited deadline, for work that must finish even if the caller gives up.
-    pub fn on_own_time<R>(&mut self, f: impl FnOnce(&mut Self) -> R) -> R {
-        match message_context::current() {
-            Some(msg_context) => with_context(MessageContext { deadline: None, ..msg_context }, || f(self)),
-            None => f(self),
-        }
     }
 
     /// The id of the actor's history in the node's journal, once it has recovered.
@@ -241,31 +302,6 @@ impl<A: Actor> Context<A> {
 
     pub(crate) fn set_history(&mut self, stream: Option<u32>) {
         self.rare().history = stream;
-    }
-
-    /// Opens a port: a PID through which this actor accepts protocol `D` from local and remote senders. `map` converts the
-    /// authenticated sender and the message into the actor's message type. Executors are not admitted; see
-    /// [`Context::port_for`].
-    pub fn port<D: Wire + Debug>(&mut self, map: impl Fn(Sender, D) -> A::Message + Send + Sync + 'static) -> Pid<D> {
-        port::open(&self.slot, None, map)
-    }
-
-    /// Opens a port that admits remote senders only if they have one of these roles. With `--insecure`, it admits all
-    /// senders.
-    pub fn port_for<D: Wire + Debug>(
-        &mut self,
-        roles: &[Role],
-        map: impl Fn(Sender, D) -> A::Message + Send + Sync + 'static,
-    ) -> Pid<D> {
-        port::open(&self.slot, Some(roles), map)
-    }
-
-    /// Opens a port for the actor's own message type. An actor without ports is reachable only on its own node.
-    pub fn serve(&mut self)
-    where
-        A::Message: Wire,
-    {
-        port::serve(&self.slot);
     }
 }
 
@@ -331,7 +367,7 @@ fn keep_job(jobs: &mut Vec<Arc<Job>>, job: Arc<Job>) {
 pub(crate) fn local(pid: &Pid) -> Option<(Arc<dyn AnySlot>, u64)> {
     let actor = pid.route().clone().into_any().downcast::<LocalActor>().ok()?;
     let slot = actor.0.clone();
-    let counter = match pid.life() {
+    let counter = match pid.incarnation() {
         None => crate::actor::lifecycle::present(&*slot),
         Some(life) if life.node == slot.head().node.life => life.counter,
         Some(_) => 0,

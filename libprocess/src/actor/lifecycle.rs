@@ -57,7 +57,7 @@ use crate::{
     supervisor::{Shutdown, Strategy},
 };
 
-pub(crate) type LifeFuture = Pin<Box<dyn Future<Output = Exit> + Send>>;
+pub(crate) type IncarnationFuture = Pin<Box<dyn Future<Output = Exit> + Send>>;
 
 /// Default time for a child to stop before it is killed. A supervisor can override it.
 pub(crate) const SHUTDOWN: Duration = Duration::from_secs(5);

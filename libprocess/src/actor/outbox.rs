@@ -9,10 +9,9 @@ use libprocess_wire::{Pid, TellError};
 
 use crate::{Actor, Context};
 
-/// Tells an [`Outbox`]'s owner that the receiver has capacity again. Pass it to [`Outbox::go_on`].
+/// Tells an [`Outbox`]'s owner that the receiver has capacity again. Pass it to [`Outbox::resume`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[doc(alias = "capacity")]
-pub struct Room {
+pub struct CapacityNotice {
     /// The receiver's generation. The outbox ignores this notice if its receiver has changed since.
     line: u64,
 }
@@ -23,9 +22,9 @@ pub struct Outbox<A: Actor, M: 'static> {
     line: u64,
     /// Messages queued behind the one that waits for capacity, oldest first.
     waiting: VecDeque<M>,
-    waits_for_room: bool,
+    waits_for_capacity: bool,
     bound: usize,
-    room: Arc<dyn Fn(Room) -> A::Message + Send + Sync>,
+    room: Arc<dyn Fn(CapacityNotice) -> A::Message + Send + Sync>,
     lost: u64,
 }
 
@@ -39,26 +38,26 @@ impl<A: Actor, M: 'static> Debug for Outbox<A, M> {
 }
 
 impl<A: Actor, M: Debug + Send + 'static> Outbox<A, M> {
-    /// Creates an outbox without a receiver that buffers up to `bound` messages. `room` wraps a [`Room`] in a message for
-    /// the owner, who must pass it to [`Outbox::go_on`]. With several outboxes, that message should say which one is meant.
-    pub fn new(bound: usize, room: impl Fn(Room) -> A::Message + Send + Sync + 'static) -> Self {
+    /// Creates an outbox without a receiver that buffers up to `bound` messages. `notice` builds the message for
+    /// the owner, who must pass it to [`Outbox::resume`]. With several outboxes, that message should say which one is meant.
+    pub fn new(bound: usize, room: impl Fn(CapacityNotice) -> A::Message + Send + Sync + 'static) -> Self {
         let room = Arc::new(room);
-        Outbox { to: None, line: 0, waiting: VecDeque::new(), waits_for_room: false, bound, room, lost: 0 }
+        Outbox { to: None, line: 0, waiting: VecDeque::new(), waits_for_capacity: false, bound, room, lost: 0 }
     }
 
     /// Sets the receiver.
     #[must_use]
     pub fn to(mut self, receiver: Pid<M>) -> Self {
-        self.point_at(Some(receiver));
+        self.set_receiver(Some(receiver));
         self
     }
 
     /// Changes or clears the receiver, and drops the buffered messages.
-    pub fn point_at(&mut self, receiver: Option<Pid<M>>) {
+    pub fn set_receiver(&mut self, receiver: Option<Pid<M>>) {
         self.to = receiver;
         self.line += 1;
         self.waiting.clear();
-        self.waits_for_room = false;
+        self.waits_for_capacity = false;
     }
 
     /// The receiver.
@@ -73,7 +72,7 @@ impl<A: Actor, M: Debug + Send + 'static> Outbox<A, M> {
 
     /// Whether all posted messages have been sent.
     pub fn is_empty(&self) -> bool {
-        self.waiting.is_empty() && !self.waits_for_room
+        self.waiting.is_empty() && !self.waits_for_capacity
     }
 
     /// Number of messages dropped because the receiver was missing or the buffer was full.
@@ -83,7 +82,7 @@ impl<A: Actor, M: Debug + Send + 'static> Outbox<A, M> {
 
     /// Queues a message. Returns false if it was dropped; see [`Outbox::lost`].
     pub fn post(&mut self, message: M, ctx: &mut Context<A>) -> bool {
-        if self.waits_for_room {
+        if self.waits_for_capacity {
             let fits = self.waiting.len() < self.bound;
             match fits {
                 true => self.waiting.push_back(message),
@@ -95,13 +94,12 @@ impl<A: Actor, M: Debug + Send + 'static> Outbox<A, M> {
     }
 
     /// Resumes sending buffered messages.
-    #[doc(alias = "resume")]
-    pub fn go_on(&mut self, room: Room, ctx: &mut Context<A>) {
+    pub fn resume(&mut self, room: CapacityNotice, ctx: &mut Context<A>) {
         if room.line != self.line {
             return;
         }
-        self.waits_for_room = false;
-        while !self.waits_for_room
+        self.waits_for_capacity = false;
+        while !self.waits_for_capacity
             && let Some(message) = self.waiting.pop_front()
         {
             self.send(message, ctx);
@@ -116,10 +114,10 @@ impl<A: Actor, M: Debug + Send + 'static> Outbox<A, M> {
         match receiver.tell(message) {
             Ok(()) => true,
             Err(TellError::Full(message)) => {
-                self.waits_for_room = true;
+                self.waits_for_capacity = true;
                 let (receiver, room, line) = (receiver.clone(), self.room.clone(), self.line);
                 // If the receiver exits meanwhile, the message is lost, as if it had been sent just before the exit.
-                ctx.pipe(async move { drop(receiver.send(message).await) }, move |()| room(Room { line }));
+                ctx.pipe(async move { drop(receiver.send(message).await) }, move |()| room(CapacityNotice { line }));
                 true
             }
             Err(_gone) => {
@@ -145,7 +143,7 @@ mod tests {
     #[derive(Debug)]
     enum Message {
         Send(u32),
-        Room(Room),
+        CapacityNotice(CapacityNotice),
     }
 
     impl Actor for Source {
@@ -153,7 +151,7 @@ mod tests {
         type Message = Message;
 
         async fn start((to, bound): Self::Args, _ctx: &mut Context<Self>) -> Result<Self, Exit> {
-            Ok(Source(Outbox::new(bound, Message::Room).to(to)))
+            Ok(Source(Outbox::new(bound, Message::CapacityNotice).to(to)))
         }
 
         async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
@@ -163,7 +161,7 @@ mod tests {
                         self.0.post(n, ctx);
                     }
                 }
-                Message::Room(room) => self.0.go_on(room, ctx),
+                Message::CapacityNotice(room) => self.0.resume(room, ctx),
             }
             Ok(())
         }
@@ -172,7 +170,7 @@ mod tests {
     #[test]
     fn a_full_mailbox_delays_messages_and_keeps_their_order() {
         simulate(seeds(20), async |sim| {
-            let node = sim.node("10.0.0.1:1").every_capacity(1).start().await;
+            let node = sim.node("10.0.0.1:1").override_capacity(1).start().await;
             let mut probe = Probe::<u32>::new(&node, "probe").await;
             let source = node.spawn::<Source>("source", (probe.pid(), 100)).await.unwrap();
             source.tell(Message::Send(50)).unwrap();
@@ -185,7 +183,7 @@ mod tests {
     #[test]
     fn what_goes_beyond_the_bound_is_dropped_and_counted() {
         simulate(seeds(20), async |sim| {
-            let node = sim.node("10.0.0.1:1").every_capacity(1).start().await;
+            let node = sim.node("10.0.0.1:1").override_capacity(1).start().await;
             let mut probe = Probe::<u32>::new(&node, "probe").await;
             let source = node.spawn::<Source>("source", (probe.pid(), 3)).await.unwrap();
             source.tell(Message::Send(50)).unwrap();

@@ -9,7 +9,7 @@ use std::{
     task::{Context as TaskContext, Poll},
 };
 
-use libprocess_wire::{Address, AnyRoute, AskError, Life, Pid, Route, Runtime, Term, Wire, WireType, codec};
+use libprocess_wire::{Address, AnyRoute, AskError, Incarnation, Pid, Route, Runtime, Term, Wire, WireType, codec};
 
 use crate::{
     actor::{
@@ -79,13 +79,13 @@ pub(crate) struct Encoded<'a> {
 /// The transport's interface to a port.
 pub(crate) trait Inlet: Send + Sync {
     /// Reserves a mailbox slot, or wakes the task when one is free.
-    fn poll_reserve(&self, life: Option<Life>, cx: &mut TaskContext<'_>) -> Poll<Result<(), AskError>>;
+    fn poll_reserve(&self, life: Option<Incarnation>, cx: &mut TaskContext<'_>) -> Poll<Result<(), AskError>>;
     /// Reserves a mailbox slot without waiting.
-    fn try_reserve(&self, life: Option<Life>) -> Result<(), AskError>;
+    fn try_reserve(&self, life: Option<Incarnation>) -> Result<(), AskError>;
     /// Decodes a message and delivers it, with its context, into the slot reserved for that incarnation.
     fn deliver(
         &self,
-        life: Option<Life>,
+        life: Option<Incarnation>,
         encoded: Encoded<'_>,
         from: (u64, &Sender),
         msg_context: Option<MessageContext>,
@@ -95,7 +95,7 @@ pub(crate) trait Inlet: Send + Sync {
     /// Delivers a decoded message and its context into the slot reserved for that incarnation.
     fn put(
         &self,
-        life: Option<Life>,
+        life: Option<Incarnation>,
         decoded: Box<dyn Any + Send>,
         from: (u64, &Sender),
         msg_context: Option<MessageContext>,
@@ -234,7 +234,7 @@ impl<W: Adapter> Drop for Reservation<'_, W> {
 #[inline]
 fn enter<W: Adapter>(
     way: &W,
-    life: Option<Life>,
+    life: Option<Incarnation>,
     read: impl FnOnce() -> Result<W::Wired, AskError>,
     (from, sender): (u64, &Sender),
     msg_context: Option<MessageContext>,
@@ -250,17 +250,17 @@ fn enter<W: Adapter>(
 }
 
 impl<W: Adapter> Inlet for W {
-    fn try_reserve(&self, life: Option<Life>) -> Result<(), AskError> {
+    fn try_reserve(&self, life: Option<Incarnation>) -> Result<(), AskError> {
         self.slot().reserve(life, WhenFull::Waits)
     }
 
-    fn poll_reserve(&self, life: Option<Life>, cx: &mut TaskContext<'_>) -> Poll<Result<(), AskError>> {
+    fn poll_reserve(&self, life: Option<Incarnation>, cx: &mut TaskContext<'_>) -> Poll<Result<(), AskError>> {
         self.slot().poll_reserve(life, cx)
     }
 
     fn deliver(
         &self,
-        life: Option<Life>,
+        life: Option<Incarnation>,
         encoded: Encoded<'_>,
         from: (u64, &Sender),
         msg_context: Option<MessageContext>,
@@ -278,7 +278,7 @@ impl<W: Adapter> Inlet for W {
 
     fn put(
         &self,
-        life: Option<Life>,
+        life: Option<Incarnation>,
         decoded: Box<dyn Any + Send>,
         from: (u64, &Sender),
         msg_context: Option<MessageContext>,
@@ -309,7 +309,7 @@ impl<M: Debug + Send + 'static, D: Wire + Debug> AnyRoute for Port<M, D> {
         self.slot.address()
     }
 
-    fn life(&self) -> Option<Life> {
+    fn life(&self) -> Option<Incarnation> {
         self.slot.life()
     }
 
@@ -329,7 +329,7 @@ impl<M: Debug + Send + 'static, D: Wire + Debug> AnyRoute for Port<M, D> {
 impl<M: Debug + Send + 'static, D: Wire + Debug> Port<M, D> {
     fn take(
         &self,
-        life: Option<Life>,
+        life: Option<Incarnation>,
         message: &mut Option<D>,
         sender: WhenFull,
         msg_context: Option<MessageContext>,
@@ -353,19 +353,19 @@ impl<M: Debug + Send + 'static, D: Wire + Debug> Port<M, D> {
 }
 
 impl<M: Debug + Send + 'static, D: Wire + Debug> Route<D> for Port<M, D> {
-    fn offer(&self, life: Option<Life>, message: &mut Option<D>) -> Result<(), AskError> {
+    fn offer(&self, life: Option<Incarnation>, message: &mut Option<D>) -> Result<(), AskError> {
         self.take(life, message, WhenFull::None, MessageContext::going(None))
     }
 
-    fn offer_or_wait(&self, life: Option<Life>, message: &mut Option<D>) -> Result<(), AskError> {
+    fn offer_or_wait(&self, life: Option<Incarnation>, message: &mut Option<D>) -> Result<(), AskError> {
         self.take(life, message, WhenFull::Waits, MessageContext::going(None))
     }
 
-    fn ask(&self, life: Option<Life>, message: &mut Option<D>, term: Term) -> Result<(), AskError> {
+    fn ask(&self, life: Option<Incarnation>, message: &mut Option<D>, term: Term) -> Result<(), AskError> {
         self.take(life, message, WhenFull::None, MessageContext::going(Some(term.ends)))
     }
 
-    fn poll_room(&self, _life: Option<Life>, _message: Option<&D>, cx: &mut TaskContext<'_>) -> Poll<()> {
+    fn poll_room(&self, _life: Option<Incarnation>, _message: Option<&D>, cx: &mut TaskContext<'_>) -> Poll<()> {
         self.slot.poll_room(cx)
     }
 }

@@ -79,6 +79,18 @@ impl States {
     }
 }
 
+/// # States and the stash
+/// ```
+/// # use libprocess::prelude::*;
+/// # #[derive(Debug, Clone, Serialize, Deserialize)] struct Order;
+/// # impl Wire for Order { const NAME: &'static str = "order"; const VERSION: u16 = 1; }
+/// # async fn example<Shop: Actor<Args = (), Message = Order>>(ctx: &mut Context<Shop>) -> Result<(), Exit> {
+/// ctx.enter_state("closed");
+/// ctx.stash(Order).map_err(|_| Exit::failed("the stash is full"))?;
+/// // Later:
+/// ctx.unstash_all();
+/// # Ok(()) }
+/// ```
 impl<A: Actor> Context<A> {
     fn stashed_messages(&mut self) -> &mut VecDeque<Envelope<A::Message>> {
         let slot = self.slot.me.clone();

@@ -27,7 +27,7 @@ async fn monitored(sim: &Sim) -> Node {
     node.conditions().serve_ready();
     let mut monitor = Monitor::new(node.clone(), Some("/".into()), &["central"]);
     let own = node.clone();
-    node.run_beside(async move {
+    node.spawn_future(async move {
         loop {
             own.sleep(TICK).await;
             monitor.tick();

@@ -228,7 +228,7 @@ impl World {
     }
 
     /// Runs a future on the test body's worker, so that it outlives the node that started it.
-    pub(crate) fn run_beside(&self, work: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn spawn_future(&self, work: impl Future<Output = ()> + Send + 'static) {
         let first = self.workers.lock().first().map(|placed| placed.worker.clone());
         if let Some(worker) = first {
             Job::start(&worker, work);

@@ -35,12 +35,12 @@ const TIME_MAX: Duration = Duration::from_secs(60);
 pub(super) struct Bodies(AtomicUsize);
 
 /// One body's memory reservation, released on drop.
-pub(super) struct Room<'a> {
+pub(super) struct Reservation<'a> {
     of: &'a Bodies,
     bytes: usize,
 }
 
-impl Room<'_> {
+impl Reservation<'_> {
     /// Grows the reservation. Returns false if that would exceed the node's limit.
     fn grow(&mut self, by: usize) -> bool {
         let held = |held: usize| Some(held + by).filter(|held| *held <= TOGETHER_MAX);
@@ -50,7 +50,7 @@ impl Room<'_> {
     }
 }
 
-impl Drop for Room<'_> {
+impl Drop for Reservation<'_> {
     fn drop(&mut self) {
         self.of.0.fetch_sub(self.bytes, Ordering::Relaxed);
     }
@@ -62,8 +62,8 @@ impl Bodies {
         &self,
         core: &Arc<NodeCore>,
         mut body: impl Stream<Item = Result<P, E>> + Unpin,
-    ) -> Result<(Vec<u8>, Room<'_>), Response> {
-        let (mut whole, mut room) = (Vec::new(), Room { of: self, bytes: 0 });
+    ) -> Result<(Vec<u8>, Reservation<'_>), Response> {
+        let (mut whole, mut reservation) = (Vec::new(), Reservation { of: self, bytes: 0 });
         let mut deadline = pin!(core.sleep(TIME_MAX));
         loop {
             let next = match select(body.next(), select(deadline.as_mut(), pin!(core.sleep(STILL_MAX)))).await {
@@ -76,13 +76,13 @@ impl Bodies {
                     return Err(Response::error(408, &why));
                 }
             };
-            let Some(piece) = next else { return Ok((whole, room)) };
+            let Some(piece) = next else { return Ok((whole, reservation)) };
             let piece = piece.map_err(|error| Response::error(400, &format!("the body cannot be read: {error}")))?;
             let piece = piece.as_ref();
             if whole.len() + piece.len() > BODY_MAX {
                 return Err(Response::error(413, &format!("the body is longer than {BODY_MAX} bytes")));
             }
-            if !room.grow(piece.len()) {
+            if !reservation.grow(piece.len()) {
                 return Err(Response::error(503, "too many large requests are in progress; retry later"));
             }
             whole.extend_from_slice(piece);
@@ -117,9 +117,9 @@ mod tests {
                 };
                 Box::pin(stream::unfold(4, next))
             };
-            let (whole, room) = bodies.take_in(&node.core, slow(secs(9))).await.ok().unwrap();
+            let (whole, reservation) = bodies.take_in(&node.core, slow(secs(9))).await.ok().unwrap();
             assert_eq!((whole.len(), bodies.0.load(Ordering::Relaxed)), (20, 20));
-            drop(room);
+            drop(reservation);
             let begun = sim.clock().now();
             let refused = bodies.take_in(&node.core, slow(secs(11))).await.err().unwrap();
             assert_eq!((refused.status, sim.clock().now() - begun), (408, secs(10)));
@@ -140,9 +140,9 @@ mod tests {
             assert_eq!(bodies.take_in(&node.core, long(5)).await.err().unwrap().status, 413);
             let mut held = Vec::new();
             for _ in 0..TOGETHER_MAX / BODY_MAX {
-                let (whole, room) = bodies.take_in(&node.core, long(4)).await.ok().unwrap();
+                let (whole, reservation) = bodies.take_in(&node.core, long(4)).await.ok().unwrap();
                 assert_eq!(whole.len(), BODY_MAX);
-                held.push(room);
+                held.push(reservation);
             }
             assert_eq!(bodies.take_in(&node.core, long(1)).await.err().unwrap().status, 503);
             assert!(bodies.take_in(&node.core, long(0)).await.is_ok(), "one without a body needs no room");

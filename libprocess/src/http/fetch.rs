@@ -178,7 +178,7 @@ fn sendable(response: Response, most: usize) -> Response {
 
 /// Forwards chunks until the stream ends or the receiver exits.
 async fn relay(node: &Node, reader: &Reader, pieces: &Pid<Piece>) {
-    let mut gone = std::pin::pin!(node.ended(pieces));
+    let mut gone = std::pin::pin!(node.wait_for_exit(pieces));
     loop {
         let next = poll_fn(|cx| {
             if gone.as_mut().poll(cx).is_ready() {
@@ -273,6 +273,14 @@ impl Actor for Taker {
     }
 }
 
+/// # HTTP routes and their guards
+/// ```
+/// # use libprocess::prelude::*;
+/// # async fn example(node: Node) -> Result<(), Exit> {
+/// let response = node.serve(libprocess::http::Request::get("/health")).await;
+/// assert!(response.is_success());
+/// # Ok(()) }
+/// ```
 impl Node {
     /// Handles a request as if it came from this machine.
     pub async fn serve(&self, request: Request) -> Response {
@@ -331,7 +339,7 @@ impl Node {
         let args = (Arc::new(parking_lot::Mutex::new(Some(writer))), other);
         let taker = self.spawn::<Taker>(name, args).await.map_err(|_| AskError::ConnectionLost)?;
         let waiting = taker.clone();
-        self.run_beside(async move {
+        self.spawn_future(async move {
             over.await;
             // The actor may have exited already.
             let _ = waiting.tell(Taken::ReaderGone);

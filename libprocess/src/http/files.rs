@@ -131,7 +131,7 @@ impl Files {
         }
         response.headers.insert("content-length".to_owned(), (end - begin).to_string());
         let (writer, reader) = pipe();
-        node.run_beside(give(file, begin, end, writer));
+        node.spawn_future(give(file, begin, end, writer));
         Response { stream: Some(reader), ..response }
     }
 }

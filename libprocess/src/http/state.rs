@@ -11,7 +11,7 @@ use parking_lot::RwLock;
 
 use super::{Gate, Guards, Settings, availability::Availability, limit::Turns, routes::Routes, server::Handle};
 use crate::{
-    inspect::{LifeSizes, control::Acts},
+    inspect::{IncarnationSizes, control::Acts},
     node::{Extension, NodeCore},
 };
 
@@ -34,7 +34,7 @@ pub(crate) struct State {
     /// Rate limiter for metrics snapshots.
     pub(crate) snapshots: Turns,
     pub(crate) acts: Acts,
-    pub(crate) life_sizes: LifeSizes,
+    pub(crate) incarnation_sizes: IncarnationSizes,
     pub(crate) watches: crate::ui::watch::Streams,
 }
 

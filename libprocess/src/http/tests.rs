@@ -127,7 +127,7 @@ async fn a_failed_or_forgotten_answer_is_an_error_and_routes_end_with_their_acto
     assert_eq!(body(&node, "/echo/drop").await, (500, "the actor dropped the request without replying\n".into()));
     assert_eq!(body(&node, "/echo/panic").await, (500, "panic: asked to\n".into()));
     // The reply is dropped while the panic unwinds, a moment before the name is free.
-    node.ended(&echo).await;
+    node.wait_for_exit(&echo).await;
     assert_eq!(body(&node, "/echo").await.0, 404);
     node.spawn::<Echo>("echo", ()).await.unwrap();
     assert_eq!(body(&node, "/echo").await.0, 200);

@@ -168,6 +168,15 @@ impl Identity {
     }
 }
 
+/// # Certificates and logins
+/// ```
+/// # use libprocess::prelude::*;
+/// # async fn example(node: Node) -> Result<(), Exit> {
+/// for peer in node.peer_certificates() {
+///     println!("{} is {:?}", peer.address, peer.principal);
+/// }
+/// # Ok(()) }
+/// ```
 impl Node {
     /// Makes a master accept [logins](ClusterAuthority::log_in). `check` gets the credential and the client's address, and
     /// must limit failed attempts. Only the first call has an effect.

@@ -42,7 +42,7 @@ pub(crate) struct Acts(Mutex<VecDeque<Act>>);
 
 impl NodeCore {
     fn acted(&self, request: &Request, act: &str, to: &str) {
-        let who = request.asked_by();
+        let who = request.describe_caller();
         tracing::warn!(%who, act, to, "operator action");
         let at = self.clock.since_epoch().as_secs_f64();
         let mut acts = self.http().acts.0.lock();
@@ -53,9 +53,16 @@ impl NodeCore {
     }
 }
 
+/// # Inspection and tracing
+/// ```
+/// # use libprocess::prelude::*;
+/// # async fn example(node: Node) -> Result<(), Exit> {
+/// println!("{:#?}", node.mailbox("shop"));
+/// # Ok(()) }
+/// ```
 impl Node {
     /// Recent operator actions on this node, oldest first.
-    pub fn acts(&self) -> Vec<Act> {
+    pub fn audit_log(&self) -> Vec<Act> {
         self.core.http().acts.0.lock().iter().cloned().collect()
     }
 }
@@ -93,7 +100,7 @@ pub(crate) fn serve(core: &Arc<NodeCore>) {
     });
     let me = Arc::downgrade(core);
     core.route_fn("/inspect/acts", Access::Read, "audit log of operator actions", move |_| {
-        let acts = me.upgrade().map(|core| Node::from_core(core).acts()).unwrap_or_default();
+        let acts = me.upgrade().map(|core| Node::from_core(core).audit_log()).unwrap_or_default();
         Response::json(&acts)
     });
     let me = Arc::downgrade(core);
@@ -110,7 +117,7 @@ fn target(core: &NodeCore, request: &Request) -> Result<(String, Arc<dyn AnySlot
     }
     let name = crate::inspect::name_in(request)?;
     let slot = core.registry.get(&name).ok_or_else(|| crate::inspect::nobody(core, &name))?;
-    let life = libprocess_wire::Life { node: core.life, counter: present(&*slot) };
+    let life = libprocess_wire::Incarnation { node: core.life, counter: present(&*slot) };
     if let Some(meant) = request.query.get("life").filter(|meant| **meant != life.to_string()) {
         let why = format!("{name} is incarnation {life}, not {meant}; omit the incarnation to address the current one");
         return Err(Response::error(404, &why));
@@ -229,5 +236,5 @@ fn toggle(core: &Arc<NodeCore>, request: &Request) -> Response {
 /// Reverts a log level override after `time`, unless a later one has replaced it.
 fn take_back_after(core: &Arc<NodeCore>, time: Duration, change: logging::Change) {
     let worker = core.engine.main_worker();
-    worker.arm(worker.now() + time, crate::engine::Fire::Run(Box::new(move || logging::take_back(change))));
+    worker.arm(worker.now() + time, crate::engine::Fire::Run(Box::new(move || logging::revert(change))));
 }

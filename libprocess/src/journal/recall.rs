@@ -37,7 +37,7 @@ type Found = Result<Vec<(u32, Stored)>, JournalError>;
 
 impl Recall {
     /// Whether another history fits the memory limit. The first one always does.
-    pub(super) fn has_room(&self, stream: &Stream) -> bool {
+    pub(super) fn has_capacity(&self, stream: &Stream) -> bool {
         self.histories.is_empty() || self.bytes + stream.needed() <= HELD_MAX
     }
 

@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures_util::task::ArcWake;
-use libprocess_wire::{Address, AnyRoute, AskError, Dropped, Life, Pid, Route, Runtime, Term, dropping_because};
+use libprocess_wire::{Address, AnyRoute, AskError, Dropped, Incarnation, Pid, Route, Runtime, Term, dropping_because};
 
 use super::{
     AnySlot, Body, CONTROL, Control, Envelope, Head, LocalActor, Mark, Overflow, SAMPLE, SUSPENDED, Slot, WhenFull,
@@ -222,9 +222,9 @@ impl<M: Debug + Send + 'static> AnyRoute for Slot<M> {
         Address { name: self.head.name.clone(), node: self.head.node.address(), life: None }
     }
 
-    fn life(&self) -> Option<Life> {
+    fn life(&self) -> Option<Incarnation> {
         let counter = self.counter();
-        (counter != 0).then_some(Life { node: self.head.node.life, counter })
+        (counter != 0).then_some(Incarnation { node: self.head.node.life, counter })
     }
 
     fn runtime(&self) -> &dyn Runtime {
@@ -252,23 +252,23 @@ impl<M: Debug + Send + 'static> AnyRoute for Slot<M> {
 
 impl<M: Debug + Send + 'static> Route<M> for Slot<M> {
     #[inline]
-    fn offer(&self, life: Option<Life>, message: &mut Option<M>) -> Result<(), AskError> {
+    fn offer(&self, life: Option<Incarnation>, message: &mut Option<M>) -> Result<(), AskError> {
         self.tell(life, message, WhenFull::None)
     }
 
     #[inline]
-    fn offer_or_wait(&self, life: Option<Life>, message: &mut Option<M>) -> Result<(), AskError> {
+    fn offer_or_wait(&self, life: Option<Incarnation>, message: &mut Option<M>) -> Result<(), AskError> {
         self.tell(life, message, WhenFull::Waits)
     }
 
-    fn ask(&self, life: Option<Life>, message: &mut Option<M>, term: Term) -> Result<(), AskError> {
+    fn ask(&self, life: Option<Incarnation>, message: &mut Option<M>, term: Term) -> Result<(), AskError> {
         let from = crate::node::current_sender();
         let msg_context = MessageContext::going(Some(term.ends)).unwrap_or_default();
         let told = self.deliver_with_context(life, message, (from, WhenFull::None), msg_context, Some(term.asked));
         self.noted(told, message, from)
     }
 
-    fn poll_room(&self, _life: Option<Life>, _message: Option<&M>, cx: &mut std::task::Context<'_>) -> Poll<()> {
+    fn poll_room(&self, _life: Option<Incarnation>, _message: Option<&M>, cx: &mut std::task::Context<'_>) -> Poll<()> {
         Slot::poll_room(self, cx)
     }
 }
@@ -286,7 +286,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
     }
 
     #[inline(always)]
-    fn tell(&self, life: Option<Life>, message: &mut Option<M>, sender: WhenFull) -> Result<(), AskError> {
+    fn tell(&self, life: Option<Incarnation>, message: &mut Option<M>, sender: WhenFull) -> Result<(), AskError> {
         let (from, msg_context) = message_context::sender();
         let told = match msg_context {
             None => self.deliver(life, message, from, sender),

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, fmt::Debug, sync::atomic::Ordering};
 
-use libprocess_wire::{AskError, Dropped, Life, dropping_because};
+use libprocess_wire::{AskError, Dropped, Incarnation, dropping_because};
 
 use super::{Body, Envelope, Senders, Slot};
 use crate::actor::Exit;
@@ -23,7 +23,7 @@ pub enum Overflow {
 impl<M: Debug + Send + 'static> Slot<M> {
     /// Applies a dropping overflow policy. The dropped message becomes a dead letter, and a request in it fails with `Full`.
     #[cold]
-    pub(super) fn displace(&self, life: Option<Life>, body: Body<M>, from: u64) -> Result<(), AskError> {
+    pub(super) fn displace(&self, life: Option<Incarnation>, body: Body<M>, from: u64) -> Result<(), AskError> {
         // Take both locks: the oldest message may be in the reader's batch, and no other sender may take the freed slot.
         let (mut batch, mut senders) = (self.batch.lock(), self.senders.lock());
         if !self.admits(life) {

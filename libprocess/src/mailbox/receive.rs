@@ -154,11 +154,11 @@ impl<M: Debug + Send + 'static> Slot<M> {
         let mut senders = self.senders.lock();
         let left = self.head.remaining.load(Ordering::Relaxed);
         let waiting = senders.queue.len() as u32 + left;
-        let has_room = waiting - left.min(senders.taken_next()) <= senders.capacity / 2;
-        if has_room {
+        let has_capacity = waiting - left.min(senders.taken_next()) <= senders.capacity / 2;
+        if has_capacity {
             senders.room = senders.capacity.saturating_sub(waiting);
         }
-        let woken = senders.rare.as_mut().map(|rare| rare.woken(has_room, left)).unwrap_or_default();
+        let woken = senders.rare.as_mut().map(|rare| rare.woken(has_capacity, left)).unwrap_or_default();
         self.plan_waking(&senders);
         drop(senders);
         woken.into_iter().for_each(Waker::wake);

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess_wire::{AskError, Life};
+use libprocess_wire::{AskError, Incarnation};
 
 use super::{AnySlot, Body, Envelope, Overflow, Rare, SAMPLE, Senders, Slot, moves};
 use crate::{
@@ -62,7 +62,7 @@ impl<M> Senders<M> {
 impl Rare {
     /// Registers a capacity waiter. Waiters never deregister, so a long list is returned for waking, at most once a second.
     /// Tasks that still wait then register again.
-    fn wait_for_room(&mut self, waker: &Waker, now_ms: u32) -> Vec<Waker> {
+    fn wait_for_capacity(&mut self, waker: &Waker, now_ms: u32) -> Vec<Waker> {
         let mut asked = Vec::new();
         if self.for_room.last().is_some_and(|last| last.will_wake(waker)) {
             return asked;
@@ -117,13 +117,13 @@ impl<M: Debug + Send + 'static> Slot<M> {
     #[inline]
     pub(crate) fn deliver(
         &self,
-        life: Option<Life>,
+        life: Option<Incarnation>,
         message: &mut Option<M>,
         from: u64,
         sender: WhenFull,
     ) -> Result<(), AskError> {
         let mut senders = self.senders.lock();
-        if let Err(cause) = self.take_room(&mut senders, life, sender) {
+        if let Err(cause) = self.take_capacity(&mut senders, life, sender) {
             return self.no_room(senders, cause, life, message, from);
         }
         let sent_ms = self.sent_ms(&senders, || self.head.worker.clock.lately());
@@ -139,7 +139,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
     /// Like [`Slot::deliver`], with a message context and, for a request, its send time.
     pub(super) fn deliver_with_context(
         &self,
-        life: Option<Life>,
+        life: Option<Incarnation>,
         message: &mut Option<M>,
         (from, sender): (u64, WhenFull),
         msg_context: MessageContext,
@@ -149,7 +149,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
         // Box outside the lock. The message is returned if there is no capacity.
         let contextual = Box::new(WithContext { msg_context, message: held });
         let mut senders = self.senders.lock();
-        if let Err(cause) = self.take_room(&mut senders, life, sender) {
+        if let Err(cause) = self.take_capacity(&mut senders, life, sender) {
             let displaces = cause == AskError::Full && senders.overflow != Overflow::Wait;
             drop(senders);
             if displaces {
@@ -174,7 +174,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
         &self,
         senders: Guard<'_, Senders<M>>,
         cause: AskError,
-        life: Option<Life>,
+        life: Option<Incarnation>,
         message: &mut Option<M>,
         from: u64,
     ) -> Result<(), AskError> {
@@ -188,7 +188,12 @@ impl<M: Debug + Send + 'static> Slot<M> {
 
     /// Claims capacity for one message.
     #[inline]
-    pub(super) fn take_room(&self, senders: &mut Senders<M>, life: Option<Life>, sender: WhenFull) -> Result<(), AskError> {
+    pub(super) fn take_capacity(
+        &self,
+        senders: &mut Senders<M>,
+        life: Option<Incarnation>,
+        sender: WhenFull,
+    ) -> Result<(), AskError> {
         if !self.admits(life) {
             return Err(AskError::NoSuchActor);
         }
@@ -218,7 +223,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
     }
 
     #[inline]
-    pub(super) fn admits(&self, life: Option<Life>) -> bool {
+    pub(super) fn admits(&self, life: Option<Incarnation>) -> bool {
         match life {
             None => self.counter() != 0,
             Some(life) => life.counter == self.counter() && life.node == self.head.node.life && life.counter != 0,
@@ -240,9 +245,9 @@ impl<M: Debug + Send + 'static> Slot<M> {
     }
 
     /// Reserves a slot for one message.
-    pub(crate) fn reserve(&self, life: Option<Life>, sender: WhenFull) -> Result<(), AskError> {
+    pub(crate) fn reserve(&self, life: Option<Incarnation>, sender: WhenFull) -> Result<(), AskError> {
         let mut senders = self.senders.lock();
-        match self.take_room(&mut senders, life, sender) {
+        match self.take_capacity(&mut senders, life, sender) {
             // The overflow policy applies on delivery.
             Err(AskError::Full) if senders.overflow != Overflow::Wait => Ok(()),
             taken => taken,
@@ -250,7 +255,11 @@ impl<M: Debug + Send + 'static> Slot<M> {
     }
 
     /// Reserves a slot, or wakes the task when one is free.
-    pub(crate) fn poll_reserve(&self, life: Option<Life>, cx: &mut std::task::Context<'_>) -> Poll<Result<(), AskError>> {
+    pub(crate) fn poll_reserve(
+        &self,
+        life: Option<Incarnation>,
+        cx: &mut std::task::Context<'_>,
+    ) -> Poll<Result<(), AskError>> {
         loop {
             match self.reserve(life, WhenFull::Waits) {
                 Err(AskError::Full) if self.poll_room(cx).is_pending() => return Poll::Pending,
@@ -272,7 +281,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
         }
         senders.shared = SHARED;
         let now_ms = self.head.worker.clock.lately().as_millis() as u32;
-        let asked = senders.rare.get_or_insert_default().wait_for_room(cx.waker(), now_ms);
+        let asked = senders.rare.get_or_insert_default().wait_for_capacity(cx.waker(), now_ms);
         self.plan_waking(&senders);
         drop(senders);
         asked.into_iter().for_each(Waker::wake);
@@ -313,7 +322,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
     /// Delivers into a slot reserved for that incarnation.
     pub(crate) fn deliver_into_reserve(
         &self,
-        life: Option<Life>,
+        life: Option<Incarnation>,
         message: M,
         from: u64,
         msg_context: Option<MessageContext>,

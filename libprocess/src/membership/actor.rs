@@ -219,8 +219,13 @@ impl Actor for Membership {
         ctx.port(Message::Heard);
         let node = ctx.node();
         let incarnation = u64::try_from(ctx.clock().since_epoch().as_micros()).unwrap_or(0).max(1);
-        let record =
-            Record { node: node.address(), life: node.life(), role: node.role(), incarnation, state: MemberState::Alive };
+        let record = Record {
+            node: node.address(),
+            life: node.incarnation(),
+            role: node.role(),
+            incarnation,
+            state: MemberState::Alive,
+        };
         let mut membership = Membership {
             core: std::sync::Arc::downgrade(&node.core),
             handover,
@@ -321,8 +326,8 @@ fn claim(owner: &Record, entry: &Entry) -> Claim {
 }
 
 fn actor(owner: &Record, entry: &Entry) -> Address {
-    let life = libprocess_wire::Life { node: owner.life, counter: entry.counter };
-    Address::new(entry.key.actor.clone(), owner.node).with_life(Some(life))
+    let life = libprocess_wire::Incarnation { node: owner.life, counter: entry.counter };
+    Address::new(entry.key.actor.clone(), owner.node).with_incarnation(Some(life))
 }
 
 impl Membership {

@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, ops::Bound};
 
-use libprocess_wire::NodeLife;
+use libprocess_wire::NodeIncarnation;
 
 use super::gossip::{Change, Delta, Entry, EntryKey, Place};
 use crate::collections::LookupMap;
@@ -107,7 +107,7 @@ impl EntryLog {
     // --- at the owner and replicas ----------------------------------------------------------------------------------
 
     /// Up to `CHANGES_MAX` changes after the given position, or `None` if there are none.
-    pub(crate) fn after(&self, owner: SocketAddr, life: NodeLife, place: Place) -> Option<Delta> {
+    pub(crate) fn after(&self, owner: SocketAddr, life: NodeIncarnation, place: Place) -> Option<Delta> {
         if place >= self.place {
             return None;
         }

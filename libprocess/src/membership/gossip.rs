@@ -4,7 +4,7 @@
 
 use std::net::SocketAddr;
 
-use libprocess_wire::{Name, NodeLife, Wire};
+use libprocess_wire::{Name, NodeIncarnation, Wire};
 use serde::{Deserialize, Serialize};
 
 use super::MemberState;
@@ -15,7 +15,7 @@ use crate::Role;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub(crate) node: SocketAddr,
-    pub(crate) life: NodeLife,
+    pub(crate) life: NodeIncarnation,
     pub(crate) role: Role,
     /// Starts at the join time in microseconds since the Unix epoch, so that a later incarnation is greater.
     pub(crate) incarnation: u64,
@@ -74,7 +74,7 @@ pub(crate) enum Change {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Delta {
     pub(crate) owner: SocketAddr,
-    pub(crate) life: NodeLife,
+    pub(crate) life: NodeIncarnation,
     pub(crate) epoch: u64,
     pub(crate) from: u64,
     pub(crate) to: u64,
@@ -106,7 +106,7 @@ pub(crate) enum Gossip {
     /// Sent when digests differ: the sender's summaries for the addresses after `after` and up to `until`, in order.
     Compare { after: Option<SocketAddr>, until: Option<SocketAddr>, known: Vec<Summary> },
     /// Requests the changes in `owner`'s log after `place`.
-    Pull { owner: SocketAddr, life: NodeLife, place: Place },
+    Pull { owner: SocketAddr, life: NodeIncarnation, place: Place },
 }
 
 impl Wire for Gossip {

@@ -16,6 +16,11 @@ pub enum Seed {
     },
 }
 
+impl Seed {
+    /// The seeds of a cluster's first node.
+    pub const NONE: [Seed; 0] = [];
+}
+
 impl From<SocketAddr> for Seed {
     fn from(address: SocketAddr) -> Seed {
         Seed::At(address)

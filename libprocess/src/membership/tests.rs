@@ -70,8 +70,8 @@ impl Actor for Holder {
                 }
                 reply.send(taken);
             }
-            Say::Join(group) => ctx.join(group).await?,
-            Say::Leave(group) => ctx.leave(group).await?,
+            Say::Join(group) => ctx.join_group(group).await?,
+            Say::Leave(group) => ctx.leave_group(group).await?,
         }
         Ok(())
     }
@@ -86,7 +86,7 @@ async fn cluster(sim: &Sim, nodes: usize) -> Vec<Node> {
     let mut all: Vec<Node> = Vec::new();
     for n in 0..nodes {
         let node = sim.node(&format!("10.0.{}.{}:5050", n / 200, n % 200 + 1)).start().await;
-        node.join_cluster(all.first().map(Node::address)).unwrap();
+        node.join(all.first().map(Node::address)).unwrap();
         all.push(node);
     }
     sim.clock().advance(secs(2)).await;
@@ -130,7 +130,7 @@ fn a_node_that_leaves_is_gone_at_once_and_one_that_crashed_within_its_time() {
         expect_members(&nodes, 4);
         // The restarted node has a new incarnation, and is counted once.
         let back = sim.restart(&crashed).await;
-        back.join_cluster([nodes[0].address()]).unwrap();
+        back.join([nodes[0].address()]).unwrap();
         sim.clock().advance(secs(2)).await;
         nodes.push(back);
         expect_members(&nodes, 5);
@@ -162,7 +162,7 @@ fn restricted_cluster_ignores_other_nodes() {
             nodes.push(sim.node(address).role(role).start().await);
         }
         nodes[..2].iter().for_each(|node| node.restrict_cluster(|sender| sender.role == Role::Framework));
-        nodes.iter().for_each(|node| node.join_cluster(nodes.iter().map(Node::address)).unwrap());
+        nodes.iter().for_each(|node| node.join(nodes.iter().map(Node::address)).unwrap());
         sim.clock().advance(secs(30)).await;
         assert_eq!(Vec::from_iter(nodes.iter().map(|node| node.members().len())), [2, 2, 1]);
     });
@@ -177,7 +177,7 @@ fn replaced_seed_is_not_contacted() {
             sim.clock().advance(secs(30)).await;
         }
         let (old, new) = (sim.node("10.0.0.2:1").start().await, sim.node("10.0.0.3:1").start().await);
-        [&old, &new].into_iter().for_each(|seed| seed.join_cluster([]).unwrap());
+        [&old, &new].into_iter().for_each(|seed| seed.join(Seed::NONE).unwrap());
         sim.clock().advance(secs(30)).await;
         assert_eq!((old.members().len(), new.members().len()), (1, 2));
     });
@@ -193,7 +193,7 @@ fn watchers_hear_of_members_that_come_and_go() {
             assert_eq!(probe.next(secs(1)).await.node, node.address());
         }
         let third = sim.node("10.0.9.9:5050").start().await;
-        third.join_cluster([nodes[1].address()]).unwrap();
+        third.join([nodes[1].address()]).unwrap();
         let seen = probe.next(secs(2)).await;
         assert_eq!((seen.node, seen.state), (third.address(), MemberState::Alive));
         third.leave_cluster().await;
@@ -491,11 +491,11 @@ fn an_actor_that_speaks_for_a_node_and_fails_again_and_again_ends_with_its_super
             if let Some(speaker) = nodes[0].find::<Message>(NAME) {
                 sim.panic(&speaker, "planted");
             }
-            nodes[0].join_cluster([]).unwrap();
+            nodes[0].join(Seed::NONE).unwrap();
             sim.clock().advance(secs(1)).await;
         }
         assert!(nodes[0].find::<Message>(NAME).is_none(), "more than three failures within a minute");
-        nodes[0].join_cluster([nodes[1].address()]).unwrap();
+        nodes[0].join([nodes[1].address()]).unwrap();
         sim.clock().advance(secs(2)).await;
         expect_members(&nodes, 3);
     });
@@ -503,10 +503,10 @@ fn an_actor_that_speaks_for_a_node_and_fails_again_and_again_ends_with_its_super
 
 #[tokio::test]
 async fn nodes_join_through_the_name_of_a_host_and_through_others_when_one_is_not_known() {
-    let first = Node::builder().bind("127.0.0.1:0").insecure(true).join([]).start().await.unwrap();
+    let first = Node::builder().bind("127.0.0.1:0").insecure(true).seeds(Seed::NONE).start().await.unwrap();
     let seeds = ["no-such-host.invalid:5050".to_owned(), format!("localhost:{}", first.address().port())];
     let seeds = seeds.map(|seed| seed.parse::<Seed>().unwrap());
-    let second = Node::builder().bind("127.0.0.1:0").insecure(true).join_through(seeds).start().await.unwrap();
+    let second = Node::builder().bind("127.0.0.1:0").insecure(true).seeds(seeds).start().await.unwrap();
     let until = first.clock().now() + secs(20);
     while first.members().len() < 2 || second.members().len() < 2 {
         assert!(first.clock().now() < until, "{:?} {:?}", first.members(), second.members());

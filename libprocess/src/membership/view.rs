@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess_wire::NodeLife;
+use libprocess_wire::NodeIncarnation;
 
 use super::{
     MemberState,
@@ -273,7 +273,7 @@ impl View {
     }
 
     /// The changes in a node's log after `place`.
-    pub(crate) fn after(&self, owner: &SocketAddr, life: NodeLife, place: Place) -> Option<Delta> {
+    pub(crate) fn after(&self, owner: &SocketAddr, life: NodeIncarnation, place: Place) -> Option<Delta> {
         let known = self.members.get(owner).filter(|known| known.record.life == life)?;
         known.entry_log.after(*owner, life, place)
     }

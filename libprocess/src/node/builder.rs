@@ -58,7 +58,7 @@ pub struct Builder {
     insecure: bool,
     credential: Option<ExecutorCredential>,
     settings: Settings,
-    certificate_valid: Duration,
+    certificate_lifetime: Duration,
     flags: BTreeMap<String, String>,
     join: Option<Vec<Seed>>,
     http: http::Settings,
@@ -89,7 +89,7 @@ impl Builder {
             insecure: false,
             credential: None,
             settings: Settings::default(),
-            certificate_valid: tls::VALID,
+            certificate_lifetime: tls::VALID,
             flags: BTreeMap::new(),
             join: None,
             http: http::Settings::default(),
@@ -188,7 +188,7 @@ impl Builder {
 
     /// Sets a hook that makes the memory allocator release free memory. Idle workers call it after many actors have exited,
     /// and the node's system thread calls it twice a second. It must be fast when there is nothing to release.
-    pub fn when_idle(mut self, do_this: fn()) -> Self {
+    pub fn on_idle(mut self, do_this: fn()) -> Self {
         self.options.when_idle = Some(do_this);
         self
     }
@@ -202,19 +202,14 @@ impl Builder {
 
     /// Sets how long a peer may be silent before it is lost. Default: 10 s. Between a master and an agent it is at least three
     /// of the peer's heartbeat intervals.
-    pub fn node_lost_after(mut self, silence: Duration) -> Self {
+    pub fn peer_timeout(mut self, silence: Duration) -> Self {
         self.settings.silence = silence;
         self
     }
 
-    /// Joins a cluster through these seeds. See [`Node::join_cluster`].
-    pub fn join(self, seeds: impl IntoIterator<Item = SocketAddr>) -> Self {
-        self.join_through(seeds.into_iter().map(Seed::At))
-    }
-
-    /// Like [`Builder::join`], but accepts host names. See [`Node::join_cluster_through`].
-    pub fn join_through(mut self, seeds: impl IntoIterator<Item = Seed>) -> Self {
-        self.join.get_or_insert_default().extend(seeds);
+    /// Joins a cluster through these addresses or host names. See [`Node::join`].
+    pub fn seeds(mut self, seeds: impl IntoIterator<Item = impl Into<Seed>>) -> Self {
+        self.join.get_or_insert_default().extend(seeds.into_iter().map(Into::into));
         self
     }
 
@@ -226,13 +221,13 @@ impl Builder {
     }
 
     /// Sets the lifetime of the node's certificate, which is renewed after two thirds of it. Default: 30 days.
-    pub fn certificate_valid(mut self, time: Duration) -> Self {
-        self.certificate_valid = time;
+    pub fn certificate_lifetime(mut self, time: Duration) -> Self {
+        self.certificate_lifetime = time;
         self
     }
 
     /// Limits the encoded size of remote messages and replies, in both directions. The default and maximum is 64 MB.
-    pub fn message_max(mut self, bytes: usize) -> Self {
+    pub fn max_message_size(mut self, bytes: usize) -> Self {
         self.settings.message_max = bytes.min(libprocess_wire::codec::LIMIT as usize);
         self
     }
@@ -329,20 +324,20 @@ impl Builder {
     }
 
     /// Overrides the capacity of every mailbox, for testing backpressure.
-    pub fn every_capacity(mut self, messages: usize) -> Self {
+    pub fn override_capacity(mut self, messages: usize) -> Self {
         self.options.capacity = Some(messages);
         self
     }
 
     /// Sets the time slice after which an actor yields. Default: 256 messages (minimum 32) or 500 µs. Time is checked only
     /// between some messages, so a slice can last about twice as long.
-    pub fn turn(mut self, messages: u32, time: Duration) -> Self {
+    pub fn time_slice(mut self, messages: u32, time: Duration) -> Self {
         self.options.slice = Slice::new(messages, time);
         self
     }
 
-    /// Shuts the node down with this timeout when a top-level supervisor fails. [`Node::until_ended`] returns the reason.
-    pub fn ends_with_its_top(mut self, timeout: Duration) -> Self {
+    /// Shuts the node down with this timeout when a top-level supervisor fails. [`Node::wait_for_shutdown`] returns the reason.
+    pub fn shut_down_on_failure(mut self, timeout: Duration) -> Self {
         self.options.ends_with_top = Some(timeout);
         self
     }
@@ -439,7 +434,7 @@ impl Builder {
         let core = &node.core;
         let (listener, anonymous) = match sockets {
             Some((Bound { udp, tcp, local, advertised }, trust, stored)) => {
-                let valid = self.certificate_valid;
+                let valid = self.certificate_lifetime;
                 core.locate(advertised);
                 let identity = Identity::new(core, trust.clone(), stored, self.identity, valid);
                 core.identity.get_or_init(|| identity.clone());

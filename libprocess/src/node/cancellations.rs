@@ -16,7 +16,7 @@ use std::{
     task::Waker,
 };
 
-use libprocess_wire::{Asked, NodeLife, Token};
+use libprocess_wire::{Asked, NodeIncarnation, Token};
 use parking_lot::Mutex;
 
 /// Maximum number of cancelled requests remembered per node. The oldest are evicted first.
@@ -51,7 +51,7 @@ pub(crate) fn asks_for_itself() -> Option<SocketAddr> {
 struct Table {
     /// The sequence number of each node's last loss.
     lost: BTreeMap<SocketAddr, u64>,
-    given_up: BTreeMap<SocketAddr, BTreeMap<u64, NodeLife>>,
+    given_up: BTreeMap<SocketAddr, BTreeMap<u64, NodeIncarnation>>,
     /// Tasks that are working on a reply, by node, request and key.
     attending: BTreeMap<(SocketAddr, u64, u64), Waker>,
     keys: u64,
@@ -79,7 +79,7 @@ impl Cancellations {
     }
 
     /// Records a cancellation from the caller's node.
-    pub(crate) fn give_up(&self, node: SocketAddr, life: NodeLife, question: u64) {
+    pub(crate) fn give_up(&self, node: SocketAddr, life: NodeIncarnation, question: u64) {
         let mut table = self.table.lock();
         let of_node = table.given_up.entry(node).or_default();
         let added = of_node.insert(question, life).is_none();

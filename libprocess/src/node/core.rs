@@ -13,8 +13,8 @@ use std::{
 };
 
 use libprocess_wire::{
-    Address, AskError, Asked, Encode, Exported, Far, LetGo, Life, Name, NodeLife, Path, Pid, Protocol, Route, Runtime,
-    Scope, Term, TimerKey, Token, Wire, with_scope,
+    Address, AskError, Asked, Encode, Exported, Far, Incarnation, LetGo, Name, NodeIncarnation, Path, Pid, Protocol, Route,
+    Runtime, Scope, Term, TimerKey, Token, Wire, with_scope,
 };
 
 use super::{Exits, Ports, ShutdownState, sender};
@@ -43,7 +43,7 @@ pub(crate) trait Extension: Any + Send + Sync {
 /// A node's shared state.
 pub(crate) struct NodeCore {
     pub(crate) me: Weak<NodeCore>,
-    pub(crate) life: NodeLife,
+    pub(crate) life: NodeIncarnation,
     pub(crate) role: Role,
     pub(crate) clock: Arc<ClockSource>,
     pub(crate) engine: Arc<dyn Engine>,
@@ -257,7 +257,7 @@ impl NodeCore {
             Some(route) => *route,
             None => Arc::new(Far::<M>::new(address.clone(), self.path(address))) as Arc<dyn Route<M>>,
         };
-        Pid::from_route(route).with_life(address.life)
+        Pid::from_route(route).with_incarnation(address.life)
     }
 
     /// An untyped PID for a local or remote address.
@@ -265,7 +265,7 @@ impl NodeCore {
         if address.node == self.address()
             && let Some(slot) = self.registry.get(&address.name)
         {
-            return slot.pid().with_life(address.life);
+            return slot.pid().with_incarnation(address.life);
         }
         Pid::foreign(address.clone(), self.path(address))
     }
@@ -455,7 +455,7 @@ impl Path for Nowhere {
     fn poll_room(&self, _to: &Address, _protocol: Protocol, _cx: &mut TaskContext<'_>) -> Poll<()> {
         Poll::Ready(())
     }
-    fn life(&self, _to: &Address) -> Option<Life> {
+    fn life(&self, _to: &Address) -> Option<Incarnation> {
         None
     }
     fn runtime(&self) -> &dyn Runtime {

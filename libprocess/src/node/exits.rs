@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess_wire::{Life, Name, NodeLife};
+use libprocess_wire::{Incarnation, Name, NodeIncarnation};
 use parking_lot::Mutex;
 use serde::Serialize;
 
@@ -100,12 +100,12 @@ struct Recent {
 /// Recent actor exits.
 pub struct Exits {
     clock: Arc<ClockSource>,
-    node: NodeLife,
+    node: NodeIncarnation,
     kept: Mutex<Recent>,
 }
 
 impl Exits {
-    pub(crate) fn new(clock: Arc<ClockSource>, node: NodeLife) -> Exits {
+    pub(crate) fn new(clock: Arc<ClockSource>, node: NodeIncarnation) -> Exits {
         Exits { clock, node, kept: Mutex::default() }
     }
 
@@ -120,7 +120,7 @@ impl Exits {
     }
 
     fn record(&self, ended: &Ended) -> ExitRecord {
-        let life = Life { node: self.node, counter: ended.counter };
+        let life = Incarnation { node: self.node, counter: ended.counter };
         ExitRecord {
             at: ended.at.as_secs_f64(),
             id: ended.name.to_string(),

@@ -57,7 +57,7 @@ impl RemoteSenders {
     pub(crate) fn enter(&self, core: &NodeCore, pid: Option<&Pid>, node: SocketAddr) -> Origin {
         let number = ELSEWHERE | self.next.fetch_add(1, Ordering::Relaxed);
         let name = match pid {
-            Some(pid) => pid.address().with_life(None).to_string(),
+            Some(pid) => pid.address().with_incarnation(None).to_string(),
             None => format!("(outside of actors)@{node}"),
         };
         self.names.lock().insert(number, name);
@@ -68,10 +68,10 @@ impl RemoteSenders {
 impl NodeCore {
     /// A sender's name: `name` if local, `name@ip:port` if remote.
     pub(crate) fn sender_name(&self, from: u64) -> String {
-        self.sender_among(from, |from| self.name_of_life(from))
+        self.sender_among(from, |from| self.name_of_incarnation(from))
     }
 
-    fn name_of_life(&self, counter: u64) -> Option<String> {
+    fn name_of_incarnation(&self, counter: u64) -> Option<String> {
         if let Some(known) = self.remote_senders.searched.lock().get(&counter) {
             return known.clone();
         }

@@ -8,7 +8,7 @@ use std::{
     task::{Context as TaskContext, Poll},
 };
 
-use libprocess_wire::Life;
+use libprocess_wire::Incarnation;
 
 use super::NodeCore;
 use crate::{
@@ -197,11 +197,11 @@ pub(crate) fn local_sender(node: &Arc<NodeCore>) -> (u64, Sender) {
     let (role, address, node) = (node.role, Some(node.address()), Some(node.clone()));
     match current_slot() {
         Some((counter, slot)) => {
-            let life = Life { node: slot.head().node.life, counter };
+            let life = Incarnation { node: slot.head().node.life, counter };
             (
                 counter,
                 Sender {
-                    pid: Some(slot.pid().with_life(Some(life))),
+                    pid: Some(slot.pid().with_incarnation(Some(life))),
                     role,
                     executor: None,
                     address,

@@ -272,6 +272,13 @@ impl Drop for DetachedShutdown {
     }
 }
 
+/// # Shutting down
+/// ```
+/// # use libprocess::prelude::*;
+/// # async fn example(node: Node) -> Result<(), Exit> {
+/// node.run_until_signal(secs(10), node.wait_for_shutdown()).await?;
+/// # Ok(()) }
+/// ```
 impl Node {
     /// Shuts the node down and waits for it to stop.
     ///
@@ -435,12 +442,21 @@ impl Node {
     ///
     /// # Errors
     /// The journal failed, or a top-level supervisor failed under
-    /// [`Builder::ends_with_its_top`](crate::Builder::ends_with_its_top).
-    pub async fn until_ended(&self) -> Result<(), Exit> {
+    /// [`Builder::shut_down_on_failure`](crate::Builder::shut_down_on_failure).
+    pub async fn wait_for_shutdown(&self) -> Result<(), Exit> {
         self.core.ending.over().await.map_or(Ok(()), Err)
     }
 }
 
+/// # Shutdown of the node
+/// ```
+/// # use libprocess::prelude::*;
+/// # #[derive(Debug, Clone, Serialize, Deserialize)] struct Order;
+/// # impl Wire for Order { const NAME: &'static str = "order"; const VERSION: u16 = 1; }
+/// # async fn example<Shop: Actor<Args = (), Message = Order>>(ctx: &mut Context<Shop>) -> Result<(), Exit> {
+/// ctx.drain_at_shutdown();
+/// # Ok(()) }
+/// ```
 impl<A: Actor> Context<A> {
     /// Joins a shutdown phase. When the phase starts, `message` is queued for this actor. The phase waits until the reply
     /// is sent or dropped, or the shutdown times out.

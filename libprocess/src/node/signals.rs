@@ -18,27 +18,26 @@ impl Node {
     /// ```no_run
     /// # use libprocess::prelude::*;
     /// # async fn serve(node: Node, shop: Pid<String>) -> Result<(), Exit> {
-    /// node.run_until_told(secs(10), async { Err(node.ended(&shop).await) }).await
+    /// node.run_until_signal(secs(10), async { Err(node.wait_for_exit(&shop).await) }).await
     /// # }
     /// ```
     ///
     /// # Errors
     /// `work` failed before any signal arrived, or signal handlers cannot be installed.
-    #[doc(alias = "signal")]
-    pub async fn run_until_told<E: From<Exit>>(
+    pub async fn run_until_signal<E: From<Exit>>(
         &self,
         timeout: Duration,
         work: impl Future<Output = Result<(), E>>,
     ) -> Result<(), E> {
-        run_all_until_told(slice::from_ref(self), timeout, work).await
+        run_all_until_signal(slice::from_ref(self), timeout, work).await
     }
 }
 
-/// Like [`Node::run_until_told`] for several nodes, which shut down in turn, each with this timeout.
+/// Like [`Node::run_until_signal`] for several nodes, which shut down in turn, each with this timeout.
 ///
 /// # Errors
-/// See [`Node::run_until_told`].
-pub async fn run_all_until_told<E: From<Exit>>(
+/// See [`Node::run_until_signal`].
+pub async fn run_all_until_signal<E: From<Exit>>(
     nodes: &[Node],
     timeout: Duration,
     work: impl Future<Output = Result<(), E>>,

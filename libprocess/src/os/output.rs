@@ -53,7 +53,7 @@ impl Output {
     /// The reader has gone, or the disk is full.
     pub fn offer(&self, bytes: &[u8]) -> io::Result<usize> {
         let _one_at_a_time = WRITING.lock();
-        if !self.has_room(0)? {
+        if !self.has_capacity(0)? {
             return Ok(0);
         }
         match write(&self.0, &bytes[..bytes.len().min(ROOM)]) {
@@ -72,14 +72,14 @@ impl Output {
                 return Err(io::ErrorKind::TimedOut.into());
             }
             match self.offer(bytes)? {
-                0 => drop(self.has_room(LOOK_EVERY_MS)?),
+                0 => drop(self.has_capacity(LOOK_EVERY_MS)?),
                 taken => bytes = &bytes[taken..],
             }
         }
         Ok(())
     }
 
-    fn has_room(&self, within_ms: u8) -> io::Result<bool> {
+    fn has_capacity(&self, within_ms: u8) -> io::Result<bool> {
         match poll(&mut [PollFd::new(self.0.as_fd(), PollFlags::POLLOUT)], within_ms) {
             Err(Errno::EINTR) => Ok(false),
             ready => Ok(ready? > 0),

@@ -21,6 +21,8 @@ mod wait;
 
 use std::io;
 
+#[allow(deprecated)]
+pub use crate::compat::look;
 pub use account::Account;
 pub use children::{Children, EndedChild};
 pub use handle::ProcessHandle;
@@ -29,7 +31,7 @@ use nix::sys::prctl;
 pub use nix::sys::signal::Signal;
 pub use status::{describe_signal, describe_status};
 pub use tree::{
-    ProcessId, ProcessInfo, all, descendants, has_children, kill_descendants, kill_tree, look, me, reap_orphans, signal,
+    ProcessId, ProcessInfo, all, descendants, has_children, kill_descendants, kill_tree, look_up, me, reap_orphans, signal,
     signal_tree, tree,
 };
 

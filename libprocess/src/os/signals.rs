@@ -12,6 +12,8 @@ use tokio::{
 };
 
 use super::process::ignores;
+#[allow(deprecated)]
+pub use crate::compat::hold_back;
 
 /// Signals that ask a program to end.
 pub const ENDING: [Signal; 3] = [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP];
@@ -24,7 +26,7 @@ const OF_TERMINALS: [Signal; 2] = [Signal::SIGINT, Signal::SIGHUP];
 ///
 /// # Errors
 /// The system call fails.
-pub fn hold_back(signals: &[Signal]) -> io::Result<()> {
+pub fn block(signals: &[Signal]) -> io::Result<()> {
     Ok(set(signals).thread_block()?)
 }
 

@@ -53,7 +53,7 @@ fn no_accepted_message_is_lost_while_a_pool_grows_and_shrinks() {
         // Keep sending while the pool is resized.
         let (pid, accepted) = (pool.pid(), Arc::new(AtomicU64::new(0)));
         let (sender, count) = (node.clone(), accepted.clone());
-        node.run_beside(async move {
+        node.spawn_future(async move {
             for n in 0..300 {
                 match pid.tell(Work::Job(n)) {
                     Ok(()) => drop(count.fetch_add(1, Ordering::Relaxed)),
@@ -134,7 +134,7 @@ fn a_pool_that_ends_does_what_it_was_told_and_leaves_nobody() {
         for n in 0..30 {
             pool.pid().tell(Work::Job(n)).unwrap();
         }
-        pool.end(secs(10)).await;
+        pool.shut_down(secs(10)).await;
         for _ in 0..30 {
             done.next(millis(1)).await;
         }

@@ -31,9 +31,9 @@ proptest! {
                 }
             }
             for numbered in arriving {
-                if incoming.look(&numbered) == Taken::New {
+                if incoming.classify(&numbered) == Taken::New {
                     took.push(numbered.message);
-                    incoming.took(numbered.stream, numbered.number);
+                    incoming.mark_handled(numbered.stream, numbered.number);
                 }
                 if fates.next().unwrap_or(255) % 4 > 0 {
                     out.confirmed(incoming.confirm(numbered.stream));
@@ -58,8 +58,8 @@ fn a_stream_that_its_receiver_has_forgotten_begins_anew_with_what_is_left() {
     let (mut out, mut incoming) = (Outgoing::new(1, 10), Incoming::new(4));
     let take = |incoming: &mut Incoming, sent: Vec<Numbered<u8>>| {
         let taken = sent.into_iter().filter(|sent| {
-            let is_new = incoming.look(sent) == Taken::New;
-            is_new.then(|| incoming.took(sent.stream, sent.number)).is_some()
+            let is_new = incoming.classify(sent) == Taken::New;
+            is_new.then(|| incoming.mark_handled(sent.stream, sent.number)).is_some()
         });
         taken.map(|sent| sent.message).collect::<Vec<_>>()
     };
@@ -72,7 +72,7 @@ fn a_stream_that_its_receiver_has_forgotten_begins_anew_with_what_is_left() {
     incoming = Incoming::new(4);
     assert_eq!(take(&mut incoming, out.due(Duration::ZERO)), [0; 0]);
     assert!(out.is_forgotten(incoming.confirm(1)));
-    out.begin_anew(2);
+    out.reset_stream(2);
     assert_eq!(take(&mut incoming, out.due(Duration::ZERO)), [8, 9]);
     assert!(out.confirmed(incoming.confirm(2)) && out.waiting() == 0);
 }
@@ -114,14 +114,14 @@ fn numbered(stream: u64, number: u64) -> Numbered<()> {
 #[test]
 fn a_stream_that_was_idle_while_many_others_sent_goes_on_where_it_was() {
     let mut incoming = Incoming::new(16);
-    incoming.took(1, 500);
+    incoming.mark_handled(1, 500);
     for stream in 2..=40 {
-        if incoming.look(&numbered(stream, 1)) == Taken::New {
-            incoming.took(stream, 1);
+        if incoming.classify(&numbered(stream, 1)) == Taken::New {
+            incoming.mark_handled(stream, 1);
         }
     }
-    assert_eq!(incoming.look(&numbered(1, 500)), Taken::Again, "it would be handled twice");
-    assert_eq!(incoming.look(&numbered(1, 501)), Taken::New);
+    assert_eq!(incoming.classify(&numbered(1, 500)), Taken::Again, "it would be handled twice");
+    assert_eq!(incoming.classify(&numbered(1, 501)), Taken::New);
 }
 
 /// One side's state as recovered after a restart.
@@ -147,10 +147,10 @@ proptest! {
             now += Duration::from_secs(1);
             for out in &mut senders {
                 for sent in out.due(now) {
-                    let taken = incoming.look(&sent);
+                    let taken = incoming.classify(&sent);
                     refused |= taken == Taken::Refused;
                     if taken == Taken::New {
-                        incoming.took(sent.stream, sent.number);
+                        incoming.mark_handled(sent.stream, sent.number);
                         took.entry(sent.stream).or_default().push(sent.message);
                     }
                     if rng.below(2) == 0 {
@@ -298,7 +298,7 @@ impl Wire for Booked {
 impl Durable for Bank {
     type Event = Booked;
     fn apply(&mut self, Booked::Payment { stream, number, amount }: &Booked) {
-        self.incoming.took(*stream, *number);
+        self.incoming.mark_handled(*stream, *number);
         self.total += amount;
         self.payments.push(*amount);
     }
@@ -323,7 +323,7 @@ impl Actor for Bank {
         match message {
             BankMessage::Payer(sender, ToBank::Pay(payment)) => {
                 let Numbered { stream, number, message: amount } = payment;
-                if self.incoming.look(&payment) == Taken::New {
+                if self.incoming.classify(&payment) == Taken::New {
                     ctx.persist(self, Booked::Payment { stream, number, amount }).await?;
                 }
                 if let Some(payer) = sender.as_pid::<ToPayer>() {
@@ -354,14 +354,14 @@ async fn pay(sim: Sim) {
         start(&sim, node, &bank).await;
     }
     sim.network().lose(0.1);
-    sim.network().double(0.1);
+    sim.network().duplicate(0.1);
     let mut asked = Vec::new();
     for n in 0..40 {
         let payer = nodes[0].find::<PayerMessage>("payer").unwrap();
         payer.ask(|reply| PayerMessage::Pay(n, reply), secs(30)).await.unwrap();
         asked.push(n);
         sim.clock().advance(sim.random().duration(Duration::from_millis(300))).await;
-        if sim.random().below(8) == 0 && sim.strikes("crashes") {
+        if sim.random().below(8) == 0 && sim.should_inject("crashes") {
             let which = sim.random().below(2) as usize;
             sim.crash(&nodes[which]);
             nodes[which] = sim.restart(&nodes[which]).await;

@@ -25,8 +25,8 @@ async fn workers(sim: &Sim, nodes: usize) -> (Vec<Node>, Vec<Probe<Job>>) {
     let (mut all, mut probes): (Vec<Node>, Vec<Probe<Job>>) = (Vec::new(), Vec::new());
     for n in 0..nodes {
         let node = sim.node(&format!("10.0.0.{}:5050", n + 1)).start().await;
-        node.join_cluster(all.first().map(Node::address)).unwrap();
-        let probe = Probe::at_door(&node, format!("worker-{n}")).await;
+        node.join(all.first().map(Node::address)).unwrap();
+        let probe = Probe::with_port(&node, format!("worker-{n}")).await;
         node.join_group("workers", &probe.pid()).await.unwrap();
         probes.push(probe);
         all.push(node);
@@ -134,11 +134,11 @@ fn the_least_busy_member_gets_the_next_message() {
 /// Two workers here that do nothing, and two on another node.
 async fn idlers_and_others(sim: &Sim) -> (Node, Vec<Probe<Job>>) {
     let (here, there) = (sim.node("10.0.0.1:5050").start().await, sim.node("10.0.0.2:5050").start().await);
-    here.join_cluster(None).unwrap();
-    there.join_cluster([here.address()]).unwrap();
+    here.join(crate::membership::Seed::NONE).unwrap();
+    there.join([here.address()]).unwrap();
     let mut probes = Vec::new();
     for (node, name) in [(&here, "a"), (&there, "b"), (&here, "c"), (&there, "d")] {
-        let probe = Probe::at_door(node, name).await;
+        let probe = Probe::with_port(node, name).await;
         node.join_group("workers", &probe.pid()).await.unwrap();
         probes.push(probe);
     }
@@ -201,7 +201,7 @@ fn whoever_answered_all_questions_goes_before_one_that_did_not_also_on_another_n
 #[test]
 fn a_full_member_is_passed_over_and_full_is_told_when_all_are() {
     simulate(seeds(20), async |sim| {
-        let node = sim.node("10.0.0.1:5050").every_capacity(4).start().await;
+        let node = sim.node("10.0.0.1:5050").override_capacity(4).start().await;
         let (one, mut two) = (Probe::<Job>::new(&node, "one").await, Probe::<Job>::new(&node, "two").await);
         for probe in [&one, &two] {
             node.join_group("workers", &probe.pid()).await.unwrap();
@@ -254,7 +254,7 @@ fn a_change_in_a_group_of_very_many_costs_a_look_at_each_of_them() {
 #[test]
 fn whoever_waits_for_a_key_waits_for_its_member_and_for_nobody_else() {
     simulate(seeds(20), async |sim| {
-        let node = sim.node("10.0.0.1:5050").every_capacity(4).start().await;
+        let node = sim.node("10.0.0.1:5050").override_capacity(4).start().await;
         let (one, two) = (Probe::<Job>::new(&node, "one").await, Probe::<Job>::new(&node, "two").await);
         for probe in [&one, &two] {
             node.join_group("workers", &probe.pid()).await.unwrap();
@@ -270,20 +270,20 @@ fn whoever_waits_for_a_key_waits_for_its_member_and_for_nobody_else() {
         };
         let mut message = Some(Job((0..).find(is_of_one).unwrap()));
         let route = router.pid().route().clone();
-        let has_room = |message: &Option<Job>| {
+        let has_capacity = |message: &Option<Job>| {
             let (route, message) = (route.clone(), message.clone());
             std::future::poll_fn(move |cx| Poll::Ready(route.poll_room(None, message.as_ref(), cx).is_ready()))
         };
         assert_eq!(route.offer(None, &mut message), Err(AskError::Full));
         node.suspend(&two.pid(), false);
         sim.settle().await;
-        assert!(!has_room(&message).await, "the other one has some");
+        assert!(!has_capacity(&message).await, "the other one has some");
         // One member frees capacity between the refusal and the poll, while the other is full.
         node.suspend(&two.pid(), true);
         while two.pid().tell(Job(0)).is_ok() {}
         node.suspend(&one.pid(), false);
         sim.settle().await;
-        assert!(has_room(&message).await);
+        assert!(has_capacity(&message).await);
         assert_eq!(route.offer(None, &mut message), Ok(()));
     });
 }
@@ -305,7 +305,7 @@ impl Actor for Clerk {
 
     async fn start((): (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.serve();
-        ctx.join("clerks").await?;
+        ctx.join_group("clerks").await?;
         Ok(Clerk)
     }
 
@@ -319,8 +319,8 @@ impl Actor for Clerk {
 /// Two nodes with a clerk each.
 async fn clerks(sim: &Sim) -> (Node, Node) {
     let (here, there) = (sim.node("10.0.0.1:5050").start().await, sim.node("10.0.0.2:5050").start().await);
-    here.join_cluster(None).unwrap();
-    there.join_cluster([here.address()]).unwrap();
+    here.join(crate::membership::Seed::NONE).unwrap();
+    there.join([here.address()]).unwrap();
     for node in [&here, &there] {
         node.spawn::<Clerk>("clerk", ()).await.unwrap();
     }
@@ -395,7 +395,7 @@ fn whoever_waits_for_room_finds_a_member_that_joins() {
     simulate(seeds(10), async |sim| {
         let node = sim.node("10.0.0.1:5050").start().await;
         let (router, _stuck) = stuck(&node).await;
-        node.run_beside(async move { router.pid().send(Job(1)).await.unwrap() });
+        node.spawn_future(async move { router.pid().send(Job(1)).await.unwrap() });
         sim.clock().advance(secs(1)).await;
         let mut new = Probe::<Job>::new(&node, "new").await;
         node.join_group("workers", &new.pid()).await.unwrap();
@@ -411,7 +411,7 @@ fn the_room_of_a_member_that_refuses_the_message_ends_no_wait() {
         let router = Router::of_set(node.core.clone(), "set".into(), Routing::RoundRobin, None);
         router.add(stuck.pid());
         router.add(node.pid(&Address::new("no name is so long".repeat(20), "10.0.0.2:5050".parse().unwrap())));
-        node.run_beside(async move { router.pid().send(Job(1)).await.unwrap() });
+        node.spawn_future(async move { router.pid().send(Job(1)).await.unwrap() });
         sim.clock().advance(secs(1)).await;
         assert!(node.suspend(&stuck.pid(), false));
         assert_eq!((stuck.next(secs(1)).await, stuck.next(secs(1)).await), (Job(0), Job(1)));

@@ -31,7 +31,7 @@ impl Child {
 
 struct Place {
     /// The child's first incarnation counter. Counters increase, so the entries are sorted by it.
-    first_life: u64,
+    first_incarnation: u64,
     /// `None` once the child is removed.
     child: Option<Child>,
 }
@@ -50,7 +50,7 @@ impl Children {
     /// Adds a child that has just started its first incarnation.
     pub(super) fn push(&mut self, mut child: Child, (slot, life): (Arc<dyn AnySlot>, u64)) {
         child.running = Some(slot);
-        self.places.push(Place { first_life: life, child: Some(child) });
+        self.places.push(Place { first_incarnation: life, child: Some(child) });
     }
 
     pub(super) fn reserve(&mut self, more: usize) {
@@ -75,24 +75,24 @@ impl Children {
     pub(super) fn life(&self, at: usize) -> Option<u64> {
         let place = self.places.get(at)?;
         place.child.as_ref()?.running.as_ref()?;
-        Some(self.present.get(&place.first_life).copied().unwrap_or(place.first_life))
+        Some(self.present.get(&place.first_incarnation).copied().unwrap_or(place.first_incarnation))
     }
 
     /// The index of the child with this current incarnation.
-    pub(super) fn of_life(&self, life: u64) -> Option<usize> {
-        let first_life = self.first.get(&life).copied().unwrap_or(life);
-        let at = self.at_place(first_life)?;
+    pub(super) fn of_incarnation(&self, life: u64) -> Option<usize> {
+        let first_incarnation = self.first.get(&life).copied().unwrap_or(life);
+        let at = self.at_place(first_incarnation)?;
         (self.life(at) == Some(life)).then_some(at)
     }
 
     /// A child's stable key, which survives index changes.
     pub(super) fn place(&self, at: usize) -> Option<u64> {
-        self.places.get(at).map(|place| place.first_life)
+        self.places.get(at).map(|place| place.first_incarnation)
     }
 
     /// The index for a key from `place`.
     pub(super) fn at_place(&self, place: u64) -> Option<usize> {
-        self.places.binary_search_by_key(&place, |place| place.first_life).ok()
+        self.places.binary_search_by_key(&place, |place| place.first_incarnation).ok()
     }
 
     /// Records a child's restart.
@@ -100,16 +100,16 @@ impl Children {
         let Some(place) = self.places.get_mut(at) else { return };
         if let Some(child) = &mut place.child {
             child.running = Some(slot);
-            self.present.insert(place.first_life, life);
-            self.first.insert(life, place.first_life);
+            self.present.insert(place.first_incarnation, life);
+            self.first.insert(life, place.first_incarnation);
         }
     }
 
     /// Takes a child's exited or exiting incarnation. The child keeps its position.
-    pub(super) fn take_life(&mut self, at: usize) -> Option<(Arc<dyn AnySlot>, u64)> {
+    pub(super) fn take_incarnation(&mut self, at: usize) -> Option<(Arc<dyn AnySlot>, u64)> {
         let life = self.life(at)?;
         let place = self.places.get_mut(at)?;
-        if self.present.remove(&place.first_life).is_some() {
+        if self.present.remove(&place.first_incarnation).is_some() {
             self.first.remove(&life);
         }
         Some((place.child.as_mut()?.running.take()?, life))

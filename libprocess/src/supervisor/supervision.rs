@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess_wire::{Life, Name, Reply};
+use libprocess_wire::{Incarnation, Name, Reply};
 
 use super::{
     children::{Child, Children},
@@ -78,7 +78,7 @@ pub struct ChildInfo {
     /// The child's name.
     pub name: Name,
     /// Its current incarnation; `None` while it waits for its restart.
-    pub life: Option<Life>,
+    pub life: Option<Incarnation>,
     /// The child's restart policy.
     pub restart: Restart,
 }
@@ -143,10 +143,10 @@ impl Actor for Supervision {
     }
 
     async fn exited(&mut self, notice: ExitNotice, ctx: &mut Context<Self>) -> Result<(), Exit> {
-        let Some(life) = notice.pid.life().filter(|_| notice.relation == Relation::Child) else { return Ok(()) };
+        let Some(life) = notice.pid.incarnation().filter(|_| notice.relation == Relation::Child) else { return Ok(()) };
         // Ignore incarnations that this supervisor stopped itself, which are no longer listed.
-        let Some(at) = self.children.of_life(life.counter) else { return Ok(()) };
-        let Some((slot, _)) = self.children.take_life(at) else { return Ok(()) };
+        let Some(at) = self.children.of_incarnation(life.counter) else { return Ok(()) };
+        let Some((slot, _)) = self.children.take_incarnation(at) else { return Ok(()) };
         let Some(child) = self.children.get(at) else { return Ok(()) };
         let again = match child.recipe.policy().restart {
             Restart::Permanent => true,
@@ -184,7 +184,7 @@ impl Actor for Supervision {
 impl Drop for Supervision {
     fn drop(&mut self) {
         for at in 0..self.children.end() {
-            let running = self.children.take_life(at);
+            let running = self.children.take_incarnation(at);
             let shutdown = self.children.get(at).map(|child| child.recipe.policy().shutdown);
             if let (Some((slot, life)), Some(shutdown)) = (running, shutdown) {
                 crate::actor::lifecycle::adopt(&slot, life, shutdown);
@@ -243,7 +243,7 @@ impl Supervision {
     async fn on_stop(&mut self, name: &Name, reply: Reply<bool>, ctx: &mut Context<Self>) {
         let found = self.named(name, ctx);
         if let Some(at) = found {
-            let running = self.children.take_life(at);
+            let running = self.children.take_incarnation(at);
             self.setbacks.remove(name);
             self.exited.remove(name);
             ctx.cancel((RESTART, name));
@@ -255,10 +255,10 @@ impl Supervision {
     }
 
     fn on_list(&self, reply: Reply<Vec<ChildInfo>>, ctx: &Context<Self>) {
-        let node = ctx.life().node;
+        let node = ctx.incarnation().node;
         let info = |(at, child): (usize, &Child)| ChildInfo {
             name: child.name.clone(),
-            life: self.children.life(at).map(|counter| Life { node, counter }),
+            life: self.children.life(at).map(|counter| Incarnation { node, counter }),
             restart: child.recipe.policy().restart,
         };
         reply.send(self.children.iter().map(info).collect());
@@ -277,7 +277,7 @@ impl Supervision {
 
     /// Finds a child through the incarnation that holds its name, or by a scan if it awaits its restart.
     fn named(&self, name: &Name, ctx: &Context<Self>) -> Option<usize> {
-        let holder = ctx.slot.head.node.registry.get(name).and_then(|slot| self.children.of_life(slot.counter()));
+        let holder = ctx.slot.head.node.registry.get(name).and_then(|slot| self.children.of_incarnation(slot.counter()));
         holder.or_else(|| self.children.iter().find(|(_, child)| child.name == *name).map(|(at, _)| at))
     }
 
@@ -391,7 +391,7 @@ impl Supervision {
     /// Ends the children from `first` on, in reverse order.
     async fn end_from(&mut self, first: usize, cause: Arc<StopCause>, ctx: &mut Context<Self>) {
         for at in (first..self.children.end()).rev() {
-            let running = self.children.take_life(at);
+            let running = self.children.take_incarnation(at);
             let Some(shutdown) = self.children.get(at).map(|child| child.recipe.policy().shutdown) else { continue };
             end(running, shutdown, &cause, ctx).await;
         }

@@ -181,13 +181,13 @@ impl Network {
     }
 
     /// Duplicates remote messages with this probability.
-    pub fn double(&self, share: f64) {
+    pub fn duplicate(&self, share: f64) {
         self.filters.faults.ask(kind(Verdict::Double), share > 0.0);
         self.filters.shares.lock().doubled = share;
     }
 
     /// Delays and reorders remote messages with this probability.
-    pub fn late(&self, share: f64, by: RangeInclusive<Duration>) {
+    pub fn reorder(&self, share: f64, by: RangeInclusive<Duration>) {
         self.filters.faults.ask(kind(Verdict::Delay(*by.end())), share > 0.0);
         self.filters.shares.lock().late = Some((share, by));
     }

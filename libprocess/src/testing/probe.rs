@@ -144,7 +144,7 @@ impl<M: Debug + Send + 'static> Probe<M> {
     ///
     /// # Panics
     /// On timeout.
-    pub async fn next_heard(&mut self, timeout: Duration) -> Heard<M> {
+    pub async fn next_with_sender(&mut self, timeout: Duration) -> Heard<M> {
         let heard = self.try_next(timeout).await;
         heard.unwrap_or_else(|| panic!("{} received no message within {timeout:?}", self.pid))
     }
@@ -154,7 +154,7 @@ impl<M: Debug + Send + 'static> Probe<M> {
     /// # Panics
     /// On timeout.
     pub async fn next(&mut self, timeout: Duration) -> M {
-        self.next_heard(timeout).await.message
+        self.next_with_sender(timeout).await.message
     }
 
     /// Asserts that no message arrives for this long.
@@ -178,8 +178,7 @@ impl<M: Wire + Debug> Probe<M> {
     ///
     /// # Panics
     /// If the name is taken.
-    #[doc(alias = "port")]
-    pub async fn at_door(node: &Node, name: impl Into<Name>) -> Probe<M> {
+    pub async fn with_port(node: &Node, name: impl Into<Name>) -> Probe<M> {
         let ear = Ear::new();
         let porter = node.spawn::<Porter<M>>(name, ear.clone()).await;
         let porter = porter.unwrap_or_else(|error| panic!("the probe did not start: {error}"));

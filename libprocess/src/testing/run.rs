@@ -92,13 +92,13 @@ impl Seeds {
     }
 
     /// Fails a run after this much virtual time. Default: 30 days.
-    pub fn time_max(mut self, time: Duration) -> Seeds {
+    pub fn max_time(mut self, time: Duration) -> Seeds {
         self.limits.time = time;
         self
     }
 
     /// Fails a run after this many steps. Default: 20 million.
-    pub fn steps_max(mut self, steps: u64) -> Seeds {
+    pub fn max_steps(mut self, steps: u64) -> Seeds {
         self.limits.steps = steps;
         self
     }

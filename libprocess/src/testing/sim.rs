@@ -131,12 +131,12 @@ impl Sim {
     /// # use libprocess::testing::{seeds, simulate};
     /// # simulate(seeds(1), async |sim| {
     /// # let node = sim.node("10.0.0.1:5050").start().await;
-    /// if sim.random().below(4) == 0 && sim.strikes("cuts") {
+    /// if sim.random().below(4) == 0 && sim.should_inject("cuts") {
     ///     sim.network().cut(&node);
     /// }
     /// # });
     /// ```
-    pub fn strikes(&self, kind: &'static str) -> bool {
+    pub fn should_inject(&self, kind: &'static str) -> bool {
         self.0.faults.strikes(kind)
     }
 
@@ -236,7 +236,7 @@ impl Sim {
         NodeSpec { sim: self.clone(), address: node.address(), shape }.start().await
     }
 
-    /// Simulates SIGSTOP until [`Sim::go_on`]. Connections stay open.
+    /// Simulates SIGSTOP until [`Sim::resume`]. Connections stay open.
     pub fn pause(&self, node: &Node) {
         self.0.world.trace.event(&format!("{} stands still", node.address()));
         self.0.faults.note("stopped nodes");
@@ -244,8 +244,7 @@ impl Sim {
     }
 
     /// Resumes a paused node, like SIGCONT.
-    #[doc(alias = "resume")]
-    pub fn go_on(&self, node: &Node) {
+    pub fn resume(&self, node: &Node) {
         self.0.world.trace.event(&format!("{} goes on", node.address()));
         self.0.world.let_run(node.core.engine.main_worker(), true);
     }
@@ -340,13 +339,13 @@ impl NodeSpec {
     }
 
     /// Overrides the capacity of every mailbox, for testing backpressure.
-    pub fn every_capacity(mut self, messages: usize) -> Self {
+    pub fn override_capacity(mut self, messages: usize) -> Self {
         self.shape.options.capacity = Some(messages);
         self
     }
 
-    /// As [`Builder::ends_with_its_top`](crate::Builder::ends_with_its_top).
-    pub fn ends_with_its_top(mut self, timeout: Duration) -> Self {
+    /// As [`Builder::shut_down_on_failure`](crate::Builder::shut_down_on_failure).
+    pub fn shut_down_on_failure(mut self, timeout: Duration) -> Self {
         self.shape.options.ends_with_top = Some(timeout);
         self
     }

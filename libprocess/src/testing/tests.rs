@@ -132,7 +132,7 @@ fn everybody_waiting_for_somebody_is_told_with_who_waits() {
         let node = sim.node("10.0.0.1:5050").start().await;
         let stuck = node.spawn::<Stuck>("stuck", ()).await.unwrap();
         stuck.tell(()).unwrap();
-        node.ended(&stuck).await;
+        node.wait_for_exit(&stuck).await;
     });
     let failure = run.failure().unwrap();
     assert!(failure.contains("no runnable actor and no timer"), "{failure}");
@@ -146,16 +146,16 @@ fn a_run_that_never_ends_passes_a_limit() {
         let a = node.spawn::<Pinger>("a", u32::MAX).await.unwrap();
         a.tell(Ping::Other(a.clone())).unwrap();
         a.tell(Ping::Ball(0)).unwrap();
-        node.ended(&a).await;
+        node.wait_for_exit(&a).await;
     };
     let limited = |seeds: Seeds| {
         let failed = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| simulate(seeds.must_fail(), busy)));
         crate::actor::lifecycle::panic_text(&*failed.unwrap_err()).to_string()
     };
-    let text = limited(Seeds::of([1]).steps_max(1000));
+    let text = limited(Seeds::of([1]).max_steps(1000));
     assert!(text.contains("limit of 1000 steps"), "{text}");
     let idle = std::panic::catch_unwind(|| {
-        let seeds = Seeds::of([1]).time_max(secs(60)).must_fail();
+        let seeds = Seeds::of([1]).max_time(secs(60)).must_fail();
         simulate(seeds, async |sim: Sim| sim.clock().advance(secs(61)).await)
     });
     let text = crate::actor::lifecycle::panic_text(&*idle.unwrap_err());
@@ -172,7 +172,7 @@ fn a_panic_of_an_actor_fails_the_run_unless_expected() {
             let node = sim.node("10.0.0.1:5050").start().await;
             let a = node.spawn::<Pinger>("a", 1).await.unwrap();
             a.tell(Ping::Panic).unwrap();
-            assert_eq!(node.ended(&a).await, Exit::Panic("planted".into()));
+            assert_eq!(node.wait_for_exit(&a).await, Exit::Panic("planted".into()));
         })
     };
     assert_eq!(run(true).failure(), None);
@@ -183,7 +183,7 @@ fn a_panic_of_an_actor_fails_the_run_unless_expected() {
 #[test]
 fn a_crashed_node_is_silent_and_returns_with_a_new_life() {
     let report = simulate(seeds(20), async |sim| {
-        let node = sim.node("10.0.0.1:5050").every_capacity(3).start().await;
+        let node = sim.node("10.0.0.1:5050").override_capacity(3).start().await;
         let a = node.spawn::<Pinger>("a", 1).await.unwrap();
         for _ in 0..3 {
             a.tell(Ping::Later).unwrap();
@@ -192,7 +192,7 @@ fn a_crashed_node_is_silent_and_returns_with_a_new_life() {
         assert!(matches!(a.tell(Ping::Later), Err(TellError::NoSuchActor(_))));
         let again = sim.restart(&node).await;
         assert_eq!(again.address(), node.address());
-        assert_ne!(again.life(), node.life());
+        assert_ne!(again.incarnation(), node.incarnation());
         let a = again.spawn::<Pinger>("a", 1).await.unwrap();
         a.tell(Ping::Later).unwrap();
         sim.settle().await;
@@ -252,7 +252,7 @@ fn a_stopped_node_does_nothing_and_goes_on_where_it_stood() {
         assert_eq!(a.ask(Ping::Now, secs(60)).await, Err(AskError::TimedOut));
         let asked = a.ask(Ping::Now, hours(1));
         sim.clock().advance(secs(60)).await;
-        sim.go_on(&node);
+        sim.resume(&node);
         assert_eq!(asked.await, Ok(secs(120)));
     });
     report.faults.expect_some();
@@ -343,15 +343,15 @@ fn fails_when_four_messages_are_lost() {
     }
     simulate(seeds(20), async |sim| {
         let (a, b) = (sim.node("10.0.0.1:5050").start().await, sim.node("10.0.0.2:5050").start().await);
-        let mut probe = Probe::<Numbered>::at_door(&b, "probe").await;
+        let mut probe = Probe::<Numbered>::with_port(&b, "probe").await;
         sim.disk(&b).fail_next_sync();
         let _ = b.disk().write_atomic("/file".as_ref(), vec![1]).await;
         sim.network().lose(0.2);
-        sim.network().double(0.2);
+        sim.network().duplicate(0.2);
         let there = a.pid::<Numbered>(&probe.pid().address());
         for n in 0..100 {
             there.send(Numbered(n)).await.unwrap();
-            if sim.random().below(10) == 0 && sim.strikes("cuts") {
+            if sim.random().below(10) == 0 && sim.should_inject("cuts") {
                 sim.network().cut_between(&a, &b);
                 sim.clock().advance(secs(1)).await;
                 sim.network().heal();

@@ -29,8 +29,8 @@ fn subscribers_on_all_nodes_hear_each_message_once_and_in_order() {
     simulate(seeds(20), async |sim| {
         let one = sim.node("10.0.0.1:5050").start().await;
         let two = sim.node("10.0.0.2:5050").start().await;
-        one.join_cluster([]).unwrap();
-        two.join_cluster([one.address()]).unwrap();
+        one.join(crate::membership::Seed::NONE).unwrap();
+        two.join([one.address()]).unwrap();
         let mut probes = Vec::new();
         for (node, name) in [(&one, "a"), (&two, "b"), (&two, "c")] {
             let probe = Probe::<News>::new(node, name).await;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use libprocess_wire::NodeLife;
+use libprocess_wire::NodeIncarnation;
 
 use crate::actor::message_context::MessageContext;
 
@@ -28,7 +28,7 @@ pub(crate) enum What {
     },
     Answer {
         question: u64,
-        life: NodeLife,
+        life: NodeIncarnation,
     },
 }
 

@@ -21,8 +21,7 @@ pub(crate) struct LinkStats {
 
 /// Flow-control credit for one remote actor.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[doc(alias = "credit")]
-pub struct ReceiverRoom {
+pub struct ReceiverCredit {
     /// The remote receiver's name.
     pub to: String,
     /// Bytes that may be sent now. Below 1, `tell` returns `Full`.
@@ -72,7 +71,7 @@ pub struct ConnectionInfo {
     /// Messages unacknowledged when the peer was lost. Each is a dead letter.
     pub messages_lost: u64,
     /// Send credit per remote actor.
-    pub credit: Vec<ReceiverRoom>,
+    pub credit: Vec<ReceiverCredit>,
     /// Receive windows per local actor.
     pub windows: Vec<ReceiverWindow>,
 }

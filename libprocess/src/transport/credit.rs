@@ -99,14 +99,14 @@ impl Credit {
     /// Whether one more message may be sent. It may exceed the remaining credit, so that an encoded message is never
     /// refused.
     #[inline]
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.left.load(Ordering::Relaxed) > 0
     }
 
     /// Whether `from` may send one more message, on credit or from the reserve.
     #[inline]
-    pub(crate) fn has_room_for(&self, from: u64) -> bool {
-        self.has_room() || self.reserve.load(Ordering::Relaxed) > 0 && !self.debtors.lock().contains(&from)
+    pub(crate) fn has_capacity_for(&self, from: u64) -> bool {
+        self.has_capacity() || self.reserve.load(Ordering::Relaxed) > 0 && !self.debtors.lock().contains(&from)
     }
 
     pub(crate) fn has_request_reserve(&self) -> bool {
@@ -123,8 +123,8 @@ impl Credit {
     #[inline]
     pub(crate) fn charge(&self, from: u64, cost: usize, others_wait: impl FnOnce() -> bool) -> bool {
         let is_large = cost > PASSED_MAX + MESSAGE_COST;
-        let is_paid = !is_large && self.has_room_for(from) || !self.is_overdrawn() && !others_wait();
-        if !self.has_room() {
+        let is_paid = !is_large && self.has_capacity_for(from) || !self.is_overdrawn() && !others_wait();
+        if !self.has_capacity() {
             let taken = if is_large { RESERVE_FOR_LARGE } else { cost };
             self.reserve.store(self.reserve.load(Ordering::Relaxed).saturating_sub(taken), Ordering::Relaxed);
             self.request_reserve.store(self.request_reserve.load(Ordering::Relaxed).saturating_sub(cost), Ordering::Relaxed);
@@ -142,7 +142,7 @@ impl Credit {
 
     /// Called after a grant has paid for the waiting messages. Clears the debtors if credit remains.
     pub(crate) fn settle(&self) {
-        if self.has_room() {
+        if self.has_capacity() {
             self.debtors.lock().clear();
         }
     }
@@ -166,7 +166,7 @@ impl Credit {
     pub(crate) fn give(&self, bytes: u64) -> bool {
         let before = self.left();
         self.left.store(before.saturating_add_unsigned(bytes), Ordering::Relaxed);
-        before <= 0 && self.has_room()
+        before <= 0 && self.has_capacity()
     }
 
     /// Whether any sender is blocked regardless of credit.
@@ -191,7 +191,7 @@ impl Credit {
 
     /// Resets the credit after an association ends. It is unknown what arrived, so one message is always allowed, from which
     /// the receiver learns what to grant.
-    pub(crate) fn begin_anew(&self, left: i64) {
+    pub(crate) fn reset_stream(&self, left: i64) {
         self.blocked.store(0, Ordering::Relaxed);
         self.reserve.store(0, Ordering::Relaxed);
         self.request_reserve.store(0, Ordering::Relaxed);
@@ -573,7 +573,7 @@ mod tests {
         account.close(2);
         assert_eq!(account.open(3, credit.begin()), Some((3, given)));
         account.disown();
-        credit.begin_anew(credit.left());
+        credit.reset_stream(credit.left());
         assert_eq!(credit.left(), 1, "one message may go");
         assert_eq!(account.open(9, credit.begin()), Some((9, given - 1)));
         account.close(9);
@@ -596,9 +596,9 @@ mod tests {
     fn one_message_may_be_longer_than_what_is_left() {
         let credit = Credit::new("a".into());
         credit.spend(WINDOW_FIRST - 1);
-        assert!(credit.has_room());
+        assert!(credit.has_capacity());
         credit.spend(1 << 20);
-        assert!(!credit.has_room() && !credit.give((1 << 20) - 1));
+        assert!(!credit.has_capacity() && !credit.give((1 << 20) - 1));
         assert!(credit.give(1));
     }
 }

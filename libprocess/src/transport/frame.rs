@@ -21,7 +21,7 @@
 
 use std::{fmt, net::SocketAddr};
 
-use libprocess_wire::{AskError, Life, NodeLife, codec};
+use libprocess_wire::{AskError, Incarnation, NodeIncarnation, codec};
 use serde::{Deserialize, Serialize};
 
 use crate::actor::{Exit, message_context::CONTEXT_MAX};
@@ -87,7 +87,7 @@ pub(crate) enum Frame<'a> {
     /// A message preceded by its context.
     WithContext { channel: u32, number: u64, ask: u64, rest: &'a [u8] },
     /// The result of a request made by the receiving node.
-    Answer { question: u64, life: NodeLife, result: Result<&'a [u8], AskError> },
+    Answer { question: u64, life: NodeIncarnation, result: Result<&'a [u8], AskError> },
     /// A fragment of a message or reply.
     Part { part: u32, body: &'a [u8] },
     /// Anything else.
@@ -111,7 +111,7 @@ pub(crate) struct Hello {
     /// Advertised address of the node: its id.
     pub(crate) node: SocketAddr,
     /// The node's incarnation.
-    pub(crate) life: NodeLife,
+    pub(crate) life: NodeIncarnation,
     /// The id that this side expects the peer to have.
     pub(crate) to: SocketAddr,
     /// The link id, chosen by the dialling side and echoed by the other.
@@ -167,7 +167,7 @@ pub(crate) enum Control {
         from: String,
         from_counter: u64,
         to: String,
-        life: Option<Life>,
+        life: Option<Incarnation>,
         protocol: String,
         version: u16,
         credit: i64,
@@ -185,12 +185,12 @@ pub(crate) enum Control {
     Watch {
         key: u64,
         name: String,
-        life: Option<Life>,
+        life: Option<Incarnation>,
     },
     /// Reports the incarnation that a watch is bound to.
     Watching {
         key: u64,
-        life: Life,
+        life: Incarnation,
     },
     Unwatch {
         key: u64,
@@ -198,32 +198,32 @@ pub(crate) enum Control {
     /// The watched incarnation ended, after it had sent all messages below `after`.
     Exited {
         key: u64,
-        life: Option<Life>,
+        life: Option<Incarnation>,
         reason: Exit,
         after: u64,
     },
     /// `from`, of the sender's node, is linked to `to`, in the incarnation that the next watch finds.
     Link {
         to: String,
-        to_life: Option<Life>,
+        to_life: Option<Incarnation>,
         from: String,
-        from_life: Life,
+        from_life: Incarnation,
     },
     /// `from`, which was linked to `to`, has exited.
     LinkEnded {
         to: String,
-        to_life: Option<Life>,
+        to_life: Option<Incarnation>,
         from: String,
-        from_life: Life,
+        from_life: Incarnation,
         reason: Exit,
         after: u64,
     },
     /// Removes the link between `from` and `to`.
     Unlink {
         to: String,
-        to_life: Option<Life>,
+        to_life: Option<Incarnation>,
         from: String,
-        from_life: Life,
+        from_life: Incarnation,
     },
     /// A heartbeat, which also acknowledges messages below `bulk` and control frames below `control`.
     Heartbeat {
@@ -235,13 +235,13 @@ pub(crate) enum Control {
     Connect {
         id: u64,
         name: String,
-        life: Option<Life>,
+        life: Option<Incarnation>,
         protocol: String,
         version: u16,
     },
     Connected {
         id: u64,
-        result: Result<Life, AskError>,
+        result: Result<Incarnation, AskError>,
     },
     /// Acknowledges messages below `bulk` and control frames below `control`.
     Ack {
@@ -262,7 +262,7 @@ pub(crate) enum Control {
     LargeAnswer {
         part: u32,
         question: u64,
-        life: NodeLife,
+        life: NodeIncarnation,
         bytes: u64,
     },
     /// An oversized message is next on that channel to `to`, and waits to be admitted.
@@ -459,7 +459,7 @@ pub(crate) fn put_part(out: &mut Vec<u8>, part: u32, body: &[u8]) {
 }
 
 /// Appends a reply; its body must not be longer than [`WHOLE_MAX`].
-pub(crate) fn put_answer(out: &mut Vec<u8>, question: u64, life: NodeLife, result: Result<&[u8], AskError>) {
+pub(crate) fn put_answer(out: &mut Vec<u8>, question: u64, life: NodeIncarnation, result: Result<&[u8], AskError>) {
     let body = result.unwrap_or_default();
     out.extend_from_slice(&((ANSWER_HEADER + body.len()) as u32).to_le_bytes());
     out.push(ANSWER);

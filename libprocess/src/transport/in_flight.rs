@@ -34,7 +34,7 @@ impl Default for InFlight {
 impl InFlight {
     /// Whether another piece may be sent.
     #[inline]
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.bytes < self.window
     }
 
@@ -74,7 +74,7 @@ mod tests {
         let (mut ahead, mut number, mut now) = (InFlight::default(), 0, Duration::from_secs(5));
         for _ in 0..trips {
             let begun = number;
-            while ahead.has_room() {
+            while ahead.has_capacity() {
                 number += 1;
                 ahead.put(number, 64 << 10);
             }
@@ -98,12 +98,12 @@ mod tests {
     fn what_was_read_makes_room_and_a_pause_leads_back_to_the_least() {
         let mut ahead = InFlight::default();
         for number in 1..=4 {
-            assert!(ahead.has_room());
+            assert!(ahead.has_capacity());
             ahead.put(number, 64 << 10);
         }
-        assert!(!ahead.has_room());
+        assert!(!ahead.has_capacity());
         ahead.read(1, Duration::from_micros(10), || panic!("nothing is measured over so short a time"));
-        assert!(ahead.has_room());
+        assert!(ahead.has_capacity());
         ahead.put(5, 64 << 10);
         ahead.read(6, Duration::from_secs(60), || Duration::from_millis(50));
         assert_eq!(ahead.window - LEAST, (320.0 * 1024.0 * 0.05 / 60.0) as usize);

@@ -25,7 +25,7 @@ use std::{
     },
 };
 
-use libprocess_wire::{Name, NodeLife};
+use libprocess_wire::{Name, NodeIncarnation};
 use parking_lot::{Mutex, MutexGuard};
 
 use self::{
@@ -95,7 +95,7 @@ impl Inbox {
     }
 
     /// Switches to a new link, with the peer's authenticated identity and incarnation.
-    pub(crate) fn link_up(&self, link: u64, proof: &PeerIdentity, life: NodeLife) {
+    pub(crate) fn link_up(&self, link: u64, proof: &PeerIdentity, life: NodeIncarnation) {
         let mut reading = self.reading.lock();
         reading.link = link;
         reading.counting.begun = false;
@@ -121,13 +121,13 @@ impl Inbox {
 
     /// Resets channels and sequence numbers after an association ends. Queued messages still count against credit.
     pub(crate) fn forget(&self, peer: &Arc<Peer>, core: &Arc<NodeCore>) {
-        let mut before = self.begin_anew();
+        let mut before = self.reset_stream();
         // Ignore protocol errors, since the link is closing anyway.
         let _ = before.settle(peer, core);
         look_after_closed(peer, core, before.channels.iter().map(|open| &open.channel));
     }
 
-    fn begin_anew(&self) -> Reading {
+    fn reset_stream(&self) -> Reading {
         let mut reading = self.reading.lock();
         // Each failed attempt to connect gets here, and must not copy the names of an earlier connection again.
         reading.receivers.retain(|_, receiver| receiver.strong_count() > 0);
@@ -212,7 +212,7 @@ impl Inbox {
 
     /// Drops all backlogs after the node is gone.
     pub(crate) fn vanish(&self) {
-        let before = self.begin_anew();
+        let before = self.reset_stream();
         for receiver in before.receivers.values().filter_map(Weak::upgrade) {
             let left = std::mem::take(&mut *receiver.queue.lock());
             drop(left);

@@ -13,7 +13,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use libprocess_wire::{Name, NodeLife};
+use libprocess_wire::{Name, NodeIncarnation};
 
 use super::frame::{self, Control, OVERSIZED, PART_MAX, WHOLE_MAX};
 
@@ -30,7 +30,7 @@ const BEGUN_MAX: usize = 128 << 20;
 #[derive(Clone, Copy)]
 enum What {
     Message { channel: u32 },
-    Answer { question: u64, life: NodeLife },
+    Answer { question: u64, life: NodeIncarnation },
 }
 
 impl What {
@@ -217,7 +217,7 @@ impl Streams {
     }
 
     /// Puts a large reply into a stream of its own.
-    pub(crate) fn answer(&mut self, question: u64, life: NodeLife, body: Vec<u8>) {
+    pub(crate) fn answer(&mut self, question: u64, life: NodeIncarnation, body: Vec<u8>) {
         let entry = self.entry((0, 0), Vec::new(), body);
         let key = self.open(0, Name::from(""), What::Answer { question, life }, entry);
         self.order.push_back(key);

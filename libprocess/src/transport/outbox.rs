@@ -21,7 +21,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess_wire::{Address, AskError, Name, NodeLife, Protocol};
+use libprocess_wire::{Address, AskError, Name, NodeIncarnation, Protocol};
 use parking_lot::Mutex;
 
 use self::{
@@ -79,7 +79,7 @@ pub(crate) struct Outbox {
 
 impl Outbox {
     /// Whether the buffer has capacity. One message may exceed it, so that an encoded message is never refused.
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.level.load(Ordering::Relaxed) < FILLING_MAX
     }
 
@@ -104,7 +104,7 @@ impl Outbox {
             let to = &to.name;
             let credit = out.credits.get(to).map(|known| &known.credit);
             let blocked = || credit.is_some_and(|credit| credit.blocks_some()) && out.streams.is_blocked(from, to);
-            if credit.is_none_or(|credit| credit.has_room_for(from)) && !blocked() {
+            if credit.is_none_or(|credit| credit.has_capacity_for(from)) && !blocked() {
                 return Poll::Ready(());
             }
             out.starved.enter(to, cx.waker());
@@ -223,7 +223,12 @@ impl Outbox {
     }
 
     /// Appends a reply. A large one uses the bulk lane, so that it does not delay small replies and notices.
-    pub(crate) fn answer(&self, question: u64, life: NodeLife, result: Result<&[u8], AskError>) -> Result<Put, AskError> {
+    pub(crate) fn answer(
+        &self,
+        question: u64,
+        life: NodeIncarnation,
+        result: Result<&[u8], AskError>,
+    ) -> Result<Put, AskError> {
         self.put(|out| {
             let waiting = out.control.len() + self.control_kept.load(Ordering::Relaxed);
             let result = match result {
@@ -363,7 +368,7 @@ impl Outbox {
         let has_more = credit.give(bytes);
         let writer = if has_more && out.pay(&credit) { out.parked.take() } else { None };
         credit.settle();
-        let woken = if has_more && credit.has_room() { out.starved.take(&credit.to) } else { Vec::new() };
+        let woken = if has_more && credit.has_capacity() { out.starved.take(&credit.to) } else { Vec::new() };
         if !woken.is_empty() {
             credit.refill_request_reserve();
         }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use libprocess_wire::{
-    Address, AskError, Encode, Life, Name, Path, Protocol, Runtime, Scope, WireType, codec::CodecError, with_scope,
+    Address, AskError, Encode, Incarnation, Name, Path, Protocol, Runtime, Scope, WireType, codec::CodecError, with_scope,
 };
 
 use super::{
@@ -87,8 +87,8 @@ impl PeerPath {
 
     /// Whether both the outbox and the receiver's credit allow another message.
     #[inline]
-    fn has_room(&self, peer: &Arc<Peer>, to: &Name, is_request: bool) -> bool {
-        if !peer.outbox.has_room() || peer.negotiation.is_full() {
+    fn has_capacity(&self, peer: &Arc<Peer>, to: &Name, is_request: bool) -> bool {
+        if !peer.outbox.has_capacity() || peer.negotiation.is_full() {
             return false;
         }
         if Arc::ptr_eq(peer, &self.peer) {
@@ -103,7 +103,7 @@ impl PeerPath {
     #[inline]
     fn admits(peer: &Arc<Peer>, credit: &Credit, is_request: bool) -> bool {
         let from = current_sender();
-        let has_credit = credit.has_room_for(from) || is_request && credit.has_request_reserve();
+        let has_credit = credit.has_capacity_for(from) || is_request && credit.has_request_reserve();
         has_credit && !(credit.blocks_some() && peer.outbox.is_blocked(from, &credit.to))
     }
 
@@ -180,7 +180,7 @@ impl PeerPath {
         let protocol = message_type.protocol;
         let peer = self.peer.target();
         let waits = || peer.outbox.is_crowded() && peer.outbox.shuts_out(current_sender(), to, protocol);
-        if !self.has_room(peer, &to.name, ends.is_some()) || waits() {
+        if !self.has_capacity(peer, &to.name, ends.is_some()) || waits() {
             return Err(AskError::Full);
         }
         if to.name.len() > NAME_MAX || protocol.0.len() > NAME_MAX {
@@ -220,8 +220,8 @@ impl Path for PeerPath {
         peer.outbox.poll_room(current_sender(), to, protocol, cx)
     }
 
-    fn life(&self, to: &Address) -> Option<Life> {
-        self.peer.target().life_of(&to.name)
+    fn life(&self, to: &Address) -> Option<Incarnation> {
+        self.peer.target().incarnation_of(&to.name)
     }
 
     fn runtime(&self) -> &dyn Runtime {
@@ -295,9 +295,9 @@ impl Path for LocalPath {
         Poll::Pending
     }
 
-    fn life(&self, to: &Address) -> Option<Life> {
+    fn life(&self, to: &Address) -> Option<Incarnation> {
         let counter = self.core.registry.get(&to.name)?.counter();
-        (counter != 0).then_some(Life { node: self.core.life, counter })
+        (counter != 0).then_some(Incarnation { node: self.core.life, counter })
     }
 
     fn runtime(&self) -> &dyn Runtime {

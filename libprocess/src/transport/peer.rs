@@ -31,13 +31,13 @@ use std::{
     time::Duration,
 };
 
-use libprocess_wire::{AskError, Life, NodeLife, Path};
+use libprocess_wire::{AskError, Incarnation, NodeIncarnation, Path};
 use parking_lot::Mutex;
 
 use self::negotiation::Negotiation;
 pub(crate) use self::outgoing::Outgoing;
 use super::{
-    connections::{ConnectionInfo, ReceiverRoom, ReceiverWindow},
+    connections::{ConnectionInfo, ReceiverCredit, ReceiverWindow},
     frame::{Control, GIVES_UP},
     inbox::Inbox,
     network::Network,
@@ -59,7 +59,7 @@ const RENEWS: Duration = Duration::from_secs(1);
 #[derive(Default)]
 struct State {
     session: Option<Session>,
-    life: Option<NodeLife>,
+    life: Option<NodeIncarnation>,
     role: Option<Role>,
     /// The id of the most recent link.
     last_link: u64,
@@ -97,7 +97,7 @@ pub(crate) enum Loss {
     /// The peer shut down gracefully, and all its messages have arrived.
     Ended,
     /// The peer restarted with a new incarnation.
-    NewLife,
+    NewIncarnation,
     /// One side rejected the other.
     Denied,
     /// The peer declared this node lost, or the association's state is inconsistent.
@@ -177,7 +177,7 @@ impl Peer {
     }
 
     /// The peer's last known incarnation.
-    pub(crate) fn life(&self) -> Option<NodeLife> {
+    pub(crate) fn life(&self) -> Option<NodeIncarnation> {
         self.state.lock().life
     }
 
@@ -249,7 +249,7 @@ impl Peer {
         self.filtered.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn life_of(&self, name: &str) -> Option<Life> {
+    pub(crate) fn incarnation_of(&self, name: &str) -> Option<Incarnation> {
         self.relations.lock().life(name)
     }
 
@@ -294,7 +294,7 @@ impl Peer {
         let msg_context = stats.unwrap_or_default();
         let (frames_queued, bytes_queued) = self.outbox.queued();
         let count = |count: &AtomicU64| count.load(Ordering::Relaxed);
-        let room = |(to, left): (libprocess_wire::Name, i64)| ReceiverRoom { to: to.as_ref().to_owned(), left };
+        let notice = |(to, left): (libprocess_wire::Name, i64)| ReceiverCredit { to: to.as_ref().to_owned(), left };
         let window = |(to, held, window): (libprocess_wire::Name, usize, usize)| {
             let to = to.as_ref().to_owned();
             ReceiverWindow { to, held, window }
@@ -314,7 +314,7 @@ impl Peer {
             messages_received: count(&self.inbox.received),
             messages_doubled: count(&self.inbox.doubled),
             messages_lost: count(&self.inbox.lost),
-            credit: self.outbox.credits().into_iter().map(room).collect(),
+            credit: self.outbox.credits().into_iter().map(notice).collect(),
             windows: self.inbox.windows().into_iter().map(window).collect(),
         }
     }
@@ -400,7 +400,7 @@ impl Peer {
     ///
     /// The caller may send again as soon as it has the reply, so credit for the handled request is sent first. That order
     /// does not hold for a large reply, which uses the other lane.
-    pub(crate) fn answer(self: &Arc<Self>, question: u64, life: NodeLife, result: Result<&[u8], AskError>) {
+    pub(crate) fn answer(self: &Arc<Self>, question: u64, life: NodeIncarnation, result: Result<&[u8], AskError>) {
         // Outside the handler, the request was handled earlier and its credit has been granted.
         let Some(slow) = self.inbox.slow_one_here() else { return self.answer_now(question, life, result) };
         // Use a job: dropping a reply also gets here, so the caller may hold a mailbox lock.
@@ -412,7 +412,7 @@ impl Peer {
         });
     }
 
-    fn answer_now(&self, question: u64, life: NodeLife, result: Result<&[u8], AskError>) {
+    fn answer_now(&self, question: u64, life: NodeIncarnation, result: Result<&[u8], AskError>) {
         let most = self.core().map_or(0, |core| core.message_max());
         let result = result.and_then(|body| if body.len() > most { Err(AskError::TooLarge) } else { Ok(body) });
         if self.life().is_none_or(|known| known == life) {

@@ -76,7 +76,7 @@ pub(super) async fn watch_over(network: Arc<Network>, peer: Arc<Peer>, number: u
                         continue;
                     }
                     if theirs.node == peer.address && peer.life() != Some(theirs.life) {
-                        return peer.lost(&core, Loss::NewLife);
+                        return peer.lost(&core, Loss::NewIncarnation);
                     }
                 }
                 Ok((_, _, Greeted::Goodbye(Goodbye::Ending, node))) if node == peer.address => {

@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
 };
 
-use libprocess_wire::{Address, Life, Name, Reply};
+use libprocess_wire::{Address, Incarnation, Name, Reply};
 
 use super::frame::Control;
 use crate::{
@@ -38,9 +38,9 @@ pub(crate) struct Watching {
     /// The watcher's name, if it is an actor.
     pub(crate) by: Option<Name>,
     /// The watcher's incarnation, if it initiated a link. Its exit is reported to the peer while this is held.
-    linker: Option<Arc<Life>>,
+    linker: Option<Arc<Incarnation>>,
     /// Incarnations that the watcher unlinked before the peer reported which one this watch is bound to.
-    unlinked: BTreeSet<Life>,
+    unlinked: BTreeSet<Incarnation>,
 }
 
 impl Watching {
@@ -77,7 +77,7 @@ impl Watching {
 
     /// Whether unlinking `life` (any incarnation for `None`) removes this watch. If its incarnation is still unknown, the
     /// unlink is recorded.
-    fn is_taken_back(&mut self, life: Option<Life>) -> bool {
+    fn is_taken_back(&mut self, life: Option<Incarnation>) -> bool {
         if let (Some(life), None) = (life, self.target.life) {
             self.unlinked.insert(life);
         }
@@ -85,7 +85,7 @@ impl Watching {
     }
 
     /// Binds the watch to the reported incarnation. Returns false if the watcher has already linked or unlinked that one.
-    fn holds(&mut self, life: Life) -> bool {
+    fn holds(&mut self, life: Incarnation) -> bool {
         if self.target.life.is_some() {
             return true;
         }
@@ -119,11 +119,11 @@ pub(crate) struct Relations {
     /// Keys of actors' watches, by remote and local actor name.
     pairs: BTreeMap<(Name, Name), Vec<u64>>,
     /// Local incarnations that the peer watches. Each entry keeps its watcher active.
-    pub(crate) watched: BTreeMap<u64, Arc<Life>>,
+    pub(crate) watched: BTreeMap<u64, Arc<Incarnation>>,
     /// The remote actor that links to the target of the peer's next watch.
     pub(crate) linking: Option<Address>,
     pub(crate) connecting: BTreeMap<u64, Connecting>,
-    lives: BTreeMap<Name, Life>,
+    lives: BTreeMap<Name, Incarnation>,
 }
 
 impl Relations {
@@ -144,7 +144,13 @@ impl Relations {
     }
 
     /// Adds a watch, with the watcher's incarnation if it initiated a link. Returns the frames to send.
-    pub(crate) fn watch(&mut self, key: u64, target: Address, watcher: Watcher, linker: Option<Arc<Life>>) -> Vec<Control> {
+    pub(crate) fn watch(
+        &mut self,
+        key: u64,
+        target: Address,
+        watcher: Watcher,
+        linker: Option<Arc<Incarnation>>,
+    ) -> Vec<Control> {
         let by = match &watcher {
             Watcher::Local { slot, .. } => slot.upgrade().map(|slot| slot.head().name.clone()),
             Watcher::Call { .. } => None,
@@ -234,7 +240,13 @@ impl Relations {
 
     /// Keys of the watches for a link from the remote actor `from` to a local actor, optionally in one incarnation. There
     /// are two if both sides linked concurrently.
-    pub(crate) fn link_watches(&self, from: &str, from_life: Life, to: &str, to_life: Option<Life>) -> Vec<u64> {
+    pub(crate) fn link_watches(
+        &self,
+        from: &str,
+        from_life: Incarnation,
+        to: &str,
+        to_life: Option<Incarnation>,
+    ) -> Vec<u64> {
         let is_of = |watcher: &Watcher| match watcher {
             Watcher::Local { counter, relation: Relation::Link, .. } => to_life.is_none_or(|life| life.counter == *counter),
             _ => false,
@@ -251,7 +263,7 @@ impl Relations {
     }
 
     /// Binds a watch to the reported incarnation. Returns false if the watch is no longer wanted.
-    pub(crate) fn holds(&mut self, key: u64, life: Life) -> bool {
+    pub(crate) fn holds(&mut self, key: u64, life: Incarnation) -> bool {
         let Some(watching) = self.watching.get_mut(&key) else { return true };
         let (holds, name) = (watching.holds(life), watching.target.name.clone());
         self.lives_of(name, life);
@@ -259,19 +271,19 @@ impl Relations {
     }
 
     /// Remembers the incarnation of an actor of the peer.
-    pub(crate) fn lives_of(&mut self, name: Name, life: Life) {
+    pub(crate) fn lives_of(&mut self, name: Name, life: Incarnation) {
         if self.lives.len() < LIVES_MAX || self.lives.contains_key(&name) {
             self.lives.insert(name, life);
         }
     }
 
     /// A remote actor's last known incarnation.
-    pub(crate) fn life(&self, name: &str) -> Option<Life> {
+    pub(crate) fn life(&self, name: &str) -> Option<Incarnation> {
         self.lives.get(name).copied()
     }
 
     /// Forgets a remote incarnation that has exited.
-    pub(crate) fn life_ended(&mut self, name: &str, life: Option<Life>) {
+    pub(crate) fn incarnation_ended(&mut self, name: &str, life: Option<Incarnation>) {
         if life.is_some() && self.life(name) == life {
             self.lives.remove(name);
         }
@@ -283,7 +295,7 @@ impl Relations {
     }
 
     /// True if one more of this node's actors may be watched.
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.watched.len() < WATCHED_MAX
     }
 
@@ -292,7 +304,7 @@ impl Relations {
         &mut self,
         key: u64,
         slot: &Arc<dyn AnySlot>,
-        life: Life,
+        life: Incarnation,
         call: impl FnOnce(&ExitNotice) + Send + 'static,
     ) -> bool {
         let Some(watched) = when_ended(slot, life, call) else { return false };
@@ -313,9 +325,9 @@ mod tests {
             let node = sim.node("10.0.0.1:5050").start().await;
             let probe = Probe::<u64>::new(&node, "here").await;
             let (slot, counter) = crate::actor::context::local(&probe.pid().erase()).unwrap();
-            let here = Arc::new(probe.pid().pin().life().unwrap());
-            let life = Life { node: 7, counter: 1 };
-            let far = |n: u64| Address::new(format!("far-{n}"), ([10, 0, 0, 2], 1).into()).with_life(Some(life));
+            let here = Arc::new(probe.pid().pin().incarnation().unwrap());
+            let life = Incarnation { node: 7, counter: 1 };
+            let far = |n: u64| Address::new(format!("far-{n}"), ([10, 0, 0, 2], 1).into()).with_incarnation(Some(life));
             let mut relations = Relations::default();
             for n in 0..MANY {
                 let watcher = Watcher::Local { slot: Arc::downgrade(&slot), counter, relation: Relation::Link };

@@ -167,7 +167,7 @@ mod tests {
 
     #[test]
     fn an_executor_that_renews_shows_a_valid_certificate_at_any_time_of_a_year_and_one_that_does_not_stands_outside() {
-        simulate(seeds(2).quick(1).time_max(hours(24 * 400)), async |sim| {
+        simulate(seeds(2).quick(1).max_time(hours(24 * 400)), async |sim| {
             let node = sim.node("10.0.0.1:1").start().await;
             let agent: std::net::SocketAddr = "10.0.0.7:5051".parse().unwrap();
             let trust = Trust::Cluster(ClusterKey::generate());
@@ -192,7 +192,7 @@ mod tests {
                 }
                 Box::pin(std::future::ready(ends))
             };
-            node.run_beside(keep_valid(weak, ends, renew));
+            node.spawn_future(keep_valid(weak, ends, renew));
             for day in 0..365 {
                 let held = shown.lock().0.clone();
                 assert!(issuer.is_valid(&held, now()), "on day {day}");
@@ -221,7 +221,7 @@ mod tests {
                 held.lock().extend(renewed.map(|_| clock()));
                 Box::pin(std::future::ready(renewed))
             };
-            node.run_beside(keep_valid(Arc::downgrade(&node.core), now() + VALID, renew));
+            node.spawn_future(keep_valid(Arc::downgrade(&node.core), now() + VALID, renew));
             let right = now() + days(100);
             for (date, renewals) in [(right, 1), (right + days(31), 2), (right, 3), (right + days(1), 3)] {
                 sim.set_date(&node, date);

@@ -268,7 +268,7 @@ fn on_control(at: &At, core: &Arc<NodeCore>, frame: Frame<'_>) -> Result<(), Str
             }
         }
         Control::Link { from, from_life, .. } => {
-            peer.on_link(Address::new(from, peer.address).with_life(Some(from_life)));
+            peer.on_link(Address::new(from, peer.address).with_incarnation(Some(from_life)));
         }
         Control::Unlink { to, to_life, from, from_life } => peer.on_unlink(&to, to_life, &from, from_life),
         Control::Heartbeat { bulk, control, .. } | Control::Ack { bulk, control } => {

@@ -182,7 +182,7 @@ impl Actor for Listener {
 
 async fn node_with(key: &ClusterKey) -> Node {
     let node = Node::builder().bind("127.0.0.1:0").key(key.clone()).threads(2).heartbeat(Duration::from_millis(100));
-    node.node_lost_after(Duration::from_secs(2)).start().await.unwrap()
+    node.peer_timeout(Duration::from_secs(2)).start().await.unwrap()
 }
 
 async fn pair() -> (Node, Node) {
@@ -242,6 +242,6 @@ fn metric(node: &Node, name: &str) -> f64 {
 async fn ended(node: &Node, pid: &Pid<Word>, time: Duration) -> Option<Exit> {
     let (reply, answer) = Reply::<Exit>::pair();
     let (watching, watched) = (node.clone(), pid.clone());
-    node.run_beside(async move { reply.send(watching.ended(&watched).await) });
+    node.spawn_future(async move { reply.send(watching.wait_for_exit(&watched).await) });
     crate::transport::handshake::within(&node.core, time, answer).await.and_then(Result::ok)
 }

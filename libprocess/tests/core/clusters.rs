@@ -50,7 +50,7 @@ fn nodes_on_sockets_find_each_other_and_what_is_named_there_until_it_leaves() {
     block_on(async {
         let key = ClusterKey::generate();
         let start = async |seeds: Vec<std::net::SocketAddr>| {
-            let node = Node::builder().bind("127.0.0.1:0").key(key.clone()).threads(1).join(seeds);
+            let node = Node::builder().bind("127.0.0.1:0").key(key.clone()).threads(1).seeds(seeds);
             node.start().await.unwrap()
         };
         let first = start(vec![]).await;
@@ -113,7 +113,7 @@ fn no_accepted_message_is_lost_while_threads_send_to_a_pool_that_changes_its_siz
         }
         stop.store(1, Ordering::Relaxed);
         senders.into_iter().for_each(|sender| sender.join().unwrap());
-        pool.end(secs(20)).await;
+        pool.shut_down(secs(20)).await;
         assert_eq!(sum.load(Ordering::Relaxed), sent.load(Ordering::Relaxed));
         assert_eq!(node.dead_letters().total(), 0);
         node.shut_down(secs(1)).await;

@@ -92,7 +92,7 @@ impl Actor for Worker {
                         let first = move |reply| Message::Hold(Duration::ZERO, reply);
                         ctx.request(&to, first, mins(10), move |_| Message::WentOn(me, time, reply));
                     }
-                    How::OnOwnTime => ctx.on_own_time(|ctx| {
+                    How::OnOwnTime => ctx.without_deadline(|ctx| {
                         ctx.request(&to, hold, mins(10), move |left| Message::Passed(left, reply));
                     }),
                 }

@@ -164,11 +164,11 @@ fn a_door_pid_follows_the_restart_of_its_name() {
 fn a_probe_at_a_door_knows_who_spoke() {
     simulate(seeds(20), async |sim| {
         let node = sim.node(NODE).start().await;
-        let mut greets = Probe::<Greet>::at_door(&node, "greets").await;
-        let counts = Probe::<Count>::at_door(&node, "counts").await;
+        let mut greets = Probe::<Greet>::with_port(&node, "greets").await;
+        let counts = Probe::<Count>::with_port(&node, "counts").await;
         let guest = node.spawn::<Guest>("guest", ()).await.unwrap();
         guest.tell(Visit::Go(greets.pid(), counts.pid())).unwrap();
-        let heard = greets.next_heard(secs(1)).await;
+        let heard = greets.next_with_sender(secs(1)).await;
         assert_eq!(heard.message.0, "0");
         let back = heard.from.unwrap().as_pid::<Count>().unwrap();
         back.tell(Count(42)).unwrap();

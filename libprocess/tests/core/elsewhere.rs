@@ -118,7 +118,7 @@ async fn is_linked_with_the_second_life(
 ) {
     if a_ends {
         here.kill(a);
-        assert_eq!(there.ended(b).await, Exit::Killed);
+        assert_eq!(there.wait_for_exit(b).await, Exit::Killed);
     } else {
         there.kill(b);
         sim.clock().advance(secs(1)).await;
@@ -241,7 +241,7 @@ fn whoever_links_itself_to_an_actor_elsewhere_that_still_starts_takes_it_along()
                 starting.await.unwrap();
                 here.kill(&a);
             }
-            assert_eq!(there.ended(&late).await, Exit::Killed);
+            assert_eq!(there.wait_for_exit(&late).await, Exit::Killed);
         });
     }
 }
@@ -264,7 +264,7 @@ fn no_notice_of_a_link_with_one_elsewhere_comes_after_an_unlink_though_it_waits_
         a.tell(Do::Link(far_b)).unwrap();
         sim.clock().advance(secs(1)).await;
         there.kill(&b);
-        assert_eq!(here.ended(&a).await, Exit::Killed);
+        assert_eq!(here.wait_for_exit(&a).await, Exit::Killed);
     });
 }
 
@@ -328,7 +328,7 @@ fn linking_somebody_elsewhere_who_is_gone_ends_the_linker() {
         there.kill(&b);
         sim.settle().await;
         a.tell(Do::Link(far_b)).unwrap();
-        assert_eq!(here.ended(&a).await, Exit::NoSuchActor);
+        assert_eq!(here.wait_for_exit(&a).await, Exit::NoSuchActor);
     });
 }
 

@@ -128,7 +128,7 @@ fn a_stop_that_takes_too_long_becomes_a_kill() {
         let node = sim.node(NODE).start().await;
         let slow = Script { slow_stop: mins(9), ..Script::new(&journal) };
         let a = node.spawn::<Puppet>("a", slow).await.unwrap();
-        let ended = node.ended(&a);
+        let ended = node.wait_for_exit(&a);
         node.stop(&a, secs(3)).await;
         assert_eq!(sim.clock().now(), secs(3));
         assert_eq!(journal.of("a"), ["start"]);
@@ -147,12 +147,12 @@ fn the_reason_of_every_end_is_told() {
         for (message, reason) in reasons {
             let a = puppet(&node, "a", &journal).await;
             a.tell(message).unwrap();
-            assert_eq!(node.ended(&a).await, reason);
+            assert_eq!(node.wait_for_exit(&a).await, reason);
         }
         let a = puppet(&node, "a", &journal).await;
         node.kill(&a);
-        assert_eq!(node.ended(&a).await, Exit::Killed);
-        assert_eq!(node.ended(&a).await, Exit::NoSuchActor, "whoever asks too late");
+        assert_eq!(node.wait_for_exit(&a).await, Exit::Killed);
+        assert_eq!(node.wait_for_exit(&a).await, Exit::NoSuchActor, "whoever asks too late");
     });
 }
 
@@ -249,7 +249,7 @@ fn a_panic_of_what_an_actor_waits_for_is_its_own() {
         let node = sim.node(NODE).start().await;
         let waits = node.spawn::<Waits>("waits", ()).await.unwrap();
         waits.tell(1).unwrap();
-        assert_eq!(node.ended(&waits).await, Exit::Panic("planted".into()));
+        assert_eq!(node.wait_for_exit(&waits).await, Exit::Panic("planted".into()));
         assert_eq!(sim.clock().now(), secs(1));
     });
 }

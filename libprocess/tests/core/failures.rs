@@ -56,7 +56,7 @@ fn panics_in_start_and_drop_become_reasons() {
         assert_eq!(node.spawn::<Bomb>("a", false).await, Err(SpawnError::Failed(Exit::Panic("bomb in start".into()))));
         let bomb = node.spawn::<Bomb>("a", true).await.unwrap();
         bomb.tell(()).unwrap();
-        assert_eq!(node.ended(&bomb).await, Exit::Panic("bomb in handler".into()));
+        assert_eq!(node.wait_for_exit(&bomb).await, Exit::Panic("bomb in handler".into()));
     });
 }
 

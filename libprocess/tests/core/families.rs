@@ -101,10 +101,10 @@ fn a_child_that_still_starts_ends_with_its_supervisor() {
         let (journal, node) = (Journal::default(), sim.node(NODE).start().await);
         let top = node.supervisor("top").start().await.unwrap();
         let (pid, slow) = (top.pid(), top.child::<Slow>("slow", (secs(60), journal.clone())));
-        sim.test_node().run_beside(async move { drop(slow.start().await) });
+        sim.test_node().spawn_future(async move { drop(slow.start().await) });
         sim.clock().advance(secs(1)).await;
         node.kill(&pid);
-        assert_eq!(node.ended(&pid).await, Exit::Killed);
+        assert_eq!(node.wait_for_exit(&pid).await, Exit::Killed);
         assert_eq!(sim.clock().now(), secs(1 + 5), "it had the time of any child");
         assert!(node.find::<()>("slow").is_none());
         sim.clock().advance(mins(2)).await;
@@ -128,12 +128,12 @@ fn a_top_that_fails_right_after_its_start_ends_the_node_too() {
         }
     }
     simulate(seeds(30), async |sim| {
-        let node = sim.node(NODE).ends_with_its_top(secs(5)).start().await;
+        let node = sim.node(NODE).shut_down_on_failure(secs(5)).start().await;
         let top = node.supervisor("top").intensity(0, mins(1)).with::<Hasty>("hasty", (), |child| child);
         // The exit notice is queued while the supervisor starts another child.
         let top = top.with::<Slow>("slow", (secs(1), Journal::default()), |child| child);
         drop(top.start().await);
-        assert!(matches!(node.until_ended().await, Err(Exit::Failed(why)) if why.starts_with("hasty ended 1 times")));
+        assert!(matches!(node.wait_for_shutdown().await, Err(Exit::Failed(why)) if why.starts_with("hasty ended 1 times")));
     });
 }
 

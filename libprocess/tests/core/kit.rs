@@ -126,7 +126,7 @@ impl Actor for Puppet {
     async fn handle(&mut self, message: Do, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match message {
             Do::Note(n) => self.note(n),
-            Do::Answer(reply) => reply.send(ctx.life().counter),
+            Do::Answer(reply) => reply.send(ctx.incarnation().counter),
             Do::Forget(reply) => drop(reply),
             Do::Hold(time, reply) => {
                 ctx.node().sleep(time).await;

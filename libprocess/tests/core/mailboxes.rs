@@ -61,7 +61,7 @@ fn a_full_mailbox_gives_the_message_back_and_send_waits_for_room() {
 fn capacity_1_everywhere_still_delivers_all_and_notices_and_timers_are_never_refused() {
     simulate(seeds(100), async |sim| {
         let journal = Journal::default();
-        let node = sim.node(NODE).every_capacity(1).start().await;
+        let node = sim.node(NODE).override_capacity(1).start().await;
         let hub = puppet(&node, "hub", &journal).await;
         let mut others = Vec::new();
         for name in ["a", "b", "c"] {
@@ -203,7 +203,7 @@ fn whoever_only_tells_gets_room_beside_others_who_wait_for_it_all_the_time() {
         let slow = node.spawn::<Puppet>("slow", Script::new(&journal)).capacity(capacity).await.unwrap();
         for _ in 0..3 {
             let (node, slow) = (node.clone(), slow.clone());
-            node.clone().run_beside(async move {
+            node.clone().spawn_future(async move {
                 // Ends with the receiver.
                 while slow.send(Do::Hold(secs(1), Reply::pair().0)).await.is_ok() {}
             });

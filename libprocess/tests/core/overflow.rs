@@ -200,7 +200,7 @@ async fn beside_a_flood(builder: libprocess::Node, each: Duration) -> Vec<u64> {
 
 #[tokio::test]
 async fn a_flood_of_slow_messages_leaves_a_small_actor_its_turns() {
-    let node = Node::builder().threads(1).turn(256, Duration::from_micros(500)).start().await.unwrap();
+    let node = Node::builder().threads(1).time_slice(256, Duration::from_micros(500)).start().await.unwrap();
     let mut between = beside_a_flood(node, Duration::from_micros(200)).await;
     between.sort_unstable();
     // A turn of 500 µs has three messages of 200 µs, or some more if the clock check comes late.
@@ -210,7 +210,7 @@ async fn a_flood_of_slow_messages_leaves_a_small_actor_its_turns() {
 
 #[tokio::test]
 async fn a_flood_of_quick_messages_leaves_a_small_actor_its_turns() {
-    let node = Node::builder().threads(1).turn(64, secs(1)).start().await.unwrap();
+    let node = Node::builder().threads(1).time_slice(64, secs(1)).start().await.unwrap();
     let between = beside_a_flood(node, Duration::ZERO).await;
     assert!(between.iter().all(|handled| *handled <= 64), "{between:?}");
 }

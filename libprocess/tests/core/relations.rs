@@ -59,7 +59,7 @@ fn linked_actors_share_their_fate_both_ways() {
             sim.settle().await;
             let (victim, heir, name) = if killed_first { (&a, &b, "b") } else { (&b, &a, "a") };
             node.kill(victim);
-            assert_eq!(node.ended(heir).await, Exit::Killed);
+            assert_eq!(node.wait_for_exit(heir).await, Exit::Killed);
             sim.settle().await;
             assert_eq!(journal.of(name).last().unwrap(), "stop: killed");
         }
@@ -191,7 +191,7 @@ fn no_notice_of_a_link_comes_after_an_unlink_though_it_waits_already() {
         a.tell(Do::Link(b.erase())).unwrap();
         sim.settle().await;
         node.kill(&b);
-        assert_eq!(node.ended(&a).await, Exit::Killed);
+        assert_eq!(node.wait_for_exit(&a).await, Exit::Killed);
     });
 }
 
@@ -219,7 +219,7 @@ fn linking_somebody_who_is_gone_ends_the_linker() {
         sim.settle().await;
         let before = sim.clock().now();
         a.tell(Do::Link(b.erase())).unwrap();
-        assert_eq!((node.ended(&a).await, sim.clock().now()), (Exit::NoSuchActor, before), "at once");
+        assert_eq!((node.wait_for_exit(&a).await, sim.clock().now()), (Exit::NoSuchActor, before), "at once");
     });
 }
 

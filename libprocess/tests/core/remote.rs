@@ -113,7 +113,7 @@ const B: &str = "10.0.0.2:5050";
 
 async fn pair(sim: &Sim, capacity: Option<usize>) -> Pair {
     let node = |address| match capacity {
-        Some(capacity) => sim.node(address).every_capacity(capacity),
+        Some(capacity) => sim.node(address).override_capacity(capacity),
         None => sim.node(address),
     };
     let (a, b) = (node(A).start().await, node(B).start().await);
@@ -134,7 +134,7 @@ fn tells_asks_forwarded_replies_and_pids_cross_nodes() {
         let Pair { a, listener, heard, .. } = pair(&sim, None).await;
         listener.tell(Say::Number(1)).unwrap();
         assert_eq!(listener.ask(|reply| Say::Echo(5, reply), secs(5)).await, Ok(5));
-        let mut mine = Probe::<Say>::at_door(&a, "mine").await;
+        let mut mine = Probe::<Say>::with_port(&a, "mine").await;
         listener.tell(Say::TellTo(mine.pid(), 9)).unwrap();
         assert!(matches!(mine.next(secs(5)).await, Say::Number(9)));
         let third = sim.node("10.0.0.3:5050").start().await;
@@ -149,7 +149,7 @@ fn tells_asks_forwarded_replies_and_pids_cross_nodes() {
 fn runs_with_a_network_repeat_exactly_too() {
     let body = async |sim: Sim| {
         let Pair { speaker, listener, a, .. } = pair(&sim, Some(1)).await;
-        sim.network().late(0.2, millis(1)..=millis(50));
+        sim.network().reorder(0.2, millis(1)..=millis(50));
         speaker.send(Order::Send { to: listener, from: 0, count: 30, pause: millis(3) }).await.unwrap();
         sim.clock().advance(millis(40)).await;
         sim.network().break_links(&a);
@@ -285,7 +285,7 @@ fn a_node_that_returns_with_a_new_life_ends_what_held_on_to_the_old_one() {
         sim.clock().advance(secs(30)).await;
         assert!(ends.lines().len() == 1 && ends.lines()[0].contains("listener: node lost"), "{:?}", ends.lines());
         assert_eq!(listener.ask(|reply| Say::Echo(4, reply), secs(5)).await, Ok(4), "bound to the name");
-        if pinned.life().is_some() {
+        if pinned.incarnation().is_some() {
             let answer = pinned.ask(|reply| Say::Echo(4, reply), secs(5)).await;
             assert_eq!(answer, Err(AskError::NoSuchActor), "bound to the former life");
         }
@@ -300,7 +300,7 @@ fn links_and_monitors_cross_nodes() {
         speaker.tell(Order::Link(listener.erase())).unwrap();
         sim.clock().advance(secs(1)).await;
         listener.tell(Say::Fail).unwrap();
-        assert_eq!(a.ended(&speaker).await, Exit::failed("planted"));
+        assert_eq!(a.wait_for_exit(&speaker).await, Exit::failed("planted"));
         assert!(ends.lines()[0].ends_with("listener: failed: planted"));
     });
     simulate(seeds(50), async |sim| {
@@ -309,7 +309,7 @@ fn links_and_monitors_cross_nodes() {
         sim.clock().advance(secs(1)).await;
         a.kill(&speaker);
         let there = b.pid::<Say>(&listener.address());
-        assert_eq!(b.ended(&there).await, Exit::Killed, "the other half of the link");
+        assert_eq!(b.wait_for_exit(&there).await, Exit::Killed, "the other half of the link");
     });
 }
 
@@ -318,8 +318,8 @@ fn filters_lose_double_and_delay_whole_messages_and_are_counted() {
     let report = simulate(seeds(50), async |sim| {
         let Pair { speaker, listener, heard, .. } = pair(&sim, None).await;
         sim.network().lose(0.1);
-        sim.network().double(0.1);
-        sim.network().late(0.1, millis(1)..=millis(200));
+        sim.network().duplicate(0.1);
+        sim.network().reorder(0.1, millis(1)..=millis(200));
         speaker.tell(Order::Send { to: listener.clone(), from: 0, count: 100, pause: millis(5) }).unwrap();
         sim.clock().advance(secs(20)).await;
         let faults = sim.faults();

@@ -94,14 +94,14 @@ fn a_node_ends_in_phases_and_loses_no_accepted_work() {
         let (node, journal, shop) = shop(&sim, secs(2), false).await;
         let orders: Vec<_> = (0..5).map(|n| shop.ask(|reply| Message::Order(n, reply), mins(1))).collect();
         let ending = node.clone();
-        sim.test_node().run_beside(async move { ending.shut_down(secs(10)).await });
+        sim.test_node().spawn_future(async move { ending.shut_down(secs(10)).await });
         sim.clock().advance(secs(1)).await;
         let late = shop.ask(|reply| Message::Order(9, reply), mins(1)).await;
         assert_eq!(late, Ok(false), "nothing new is accepted");
         for order in orders {
             assert_eq!(order.await, Ok(true));
         }
-        assert_eq!(node.until_ended().await, Ok(()));
+        assert_eq!(node.wait_for_shutdown().await, Ok(()));
         let lines = journal.lines();
         assert_eq!(lines[..2], ["StopAccepting at 0ns", "Drain at 0ns"]);
         assert!(lines[2..7].iter().all(|line| line.starts_with("worked")), "{lines:?}");
@@ -136,11 +136,11 @@ fn a_second_call_hurries_the_first() {
             let slow = Script { slow_stop: mins(60), ..Script::new(&journal) };
             let _slow = node.spawn::<Puppet>("slow", slow).await.unwrap();
             let (ending, begun) = (node.clone(), sim.clock().now());
-            sim.test_node().run_beside(async move { ending.shut_down(mins(60)).await });
+            sim.test_node().spawn_future(async move { ending.shut_down(mins(60)).await });
             sim.clock().advance(secs(2)).await;
             node.shut_down(secs(1)).await;
             assert_eq!(sim.clock().now(), ends_at, "begun at {begun:?}");
-            assert_eq!((node.actors(), node.until_ended().await), (0, Ok(())));
+            assert_eq!((node.actors(), node.wait_for_shutdown().await), (0, Ok(())));
         }
     });
 }
@@ -164,7 +164,7 @@ fn a_node_that_one_of_its_own_actors_ends_goes_on_with_that_without_it() {
         let (node, journal) = (sim.node(NODE).start().await, Journal::default());
         let _other = node.spawn::<Puppet>("other", Script::new(&journal)).await.unwrap();
         node.spawn::<Ender>("ender", ()).await.unwrap().tell(()).unwrap();
-        assert_eq!(node.until_ended().await, Ok(()));
+        assert_eq!(node.wait_for_shutdown().await, Ok(()));
         assert_eq!(sim.clock().now(), secs(5), "it was killed in its time");
         assert_eq!(journal.of("other"), ["start", "stop: shutdown"]);
         node.shut_down(secs(1)).await;
@@ -176,10 +176,10 @@ fn during_the_phases_actors_may_start_others_and_afterwards_none() {
     simulate(seeds(20), async |sim| {
         let (node, journal, _shop) = shop(&sim, secs(2), true).await;
         let ending = node.clone();
-        sim.test_node().run_beside(async move { ending.shut_down(secs(5)).await });
+        sim.test_node().spawn_future(async move { ending.shut_down(secs(5)).await });
         sim.clock().advance(secs(1)).await;
         assert!(node.spawn::<Puppet>("helper", Script::new(&journal)).await.is_ok());
-        node.until_ended().await.unwrap();
+        node.wait_for_shutdown().await.unwrap();
         assert_eq!(journal.of("helper"), ["start", "stop: shutdown"]);
         let late = node.spawn::<Puppet>("late", Script::new(&journal)).await;
         assert_eq!(late.err(), Some(SpawnError::ShuttingDown));
@@ -238,7 +238,7 @@ fn what_waits_is_handled_before_a_finish_and_not_before_a_stop() {
         (0..3).for_each(|n| slow.tell(n).unwrap());
         node.finish(&slow);
         slow.tell(3).unwrap();
-        assert_eq!(node.ended(&slow).await, Exit::Shutdown);
+        assert_eq!(node.wait_for_exit(&slow).await, Exit::Shutdown);
         assert_eq!(sim.clock().now(), secs(3));
         assert_eq!(journal.take(), ["0", "1", "2", "stop: shutdown"]);
         assert_eq!(node.dead_letters().total(), 1, "what came after the finish");
@@ -304,7 +304,7 @@ fn an_actor_that_is_to_finish_handles_the_answers_to_its_requests_but_waits_for_
 #[test]
 fn a_restart_that_falls_due_while_the_node_ends_does_not_change_the_order_of_ends() {
     simulate(seeds(30), async |sim| {
-        let (node, journal) = (sim.node(NODE).ends_with_its_top(secs(1)).start().await, Journal::default());
+        let (node, journal) = (sim.node(NODE).shut_down_on_failure(secs(1)).start().await, Journal::default());
         let top = node.supervisor("top").backoff(secs(1)..=secs(1)).start().await.unwrap();
         top.child::<Puppet>("store", Script::new(&journal)).start().await.unwrap();
         top.child::<Puppet>("flaky", Script::new(&journal)).start().await.unwrap().tell(Do::Fail).unwrap();
@@ -313,7 +313,7 @@ fn a_restart_that_falls_due_while_the_node_ends_does_not_change_the_order_of_end
         journal.take();
         node.shut_down(secs(10)).await;
         assert_eq!(journal.lines(), ["user stop: shutdown", "store stop: shutdown"]);
-        assert_eq!(node.until_ended().await, Ok(()));
+        assert_eq!(node.wait_for_shutdown().await, Ok(()));
     });
 }
 
@@ -324,7 +324,7 @@ fn work_that_keeps_coming_leaves_time_for_the_last_phase() {
         for n in 0..8 {
             let stage =
                 node.spawn::<Stage>(format!("stage-{n}"), (secs(1), None, Journal::default())).capacity(2).await.unwrap();
-            node.run_beside(async move { while stage.send(0).await.is_ok() {} });
+            node.spawn_future(async move { while stage.send(0).await.is_ok() {} });
         }
         sim.settle().await;
         let leaves_in_time = async {

@@ -98,7 +98,7 @@ fn a_fourth_failure_within_the_time_goes_one_level_up() {
         }
         journal.take();
         pids[0].tell(Do::Fail).unwrap();
-        let Exit::Failed(why) = node.ended(&top.pid()).await else { panic!("the supervisor must fail") };
+        let Exit::Failed(why) = node.wait_for_exit(&top.pid()).await else { panic!("the supervisor must fail") };
         assert!(why.contains("a ended 4 times within 60s"), "{why}");
         sim.settle().await;
         assert_eq!(journal.take(), ["a stop: failed: planted", "c stop: shutdown", "b stop: shutdown"]);
@@ -248,7 +248,7 @@ fn a_start_that_fails_again_and_again_counts_as_failures() {
         assert_eq!(lines[2..], ["fails to start", "fails to start", "fails to start", "start"]);
         *script.failing_starts.lock().unwrap() = 100;
         a.tell(Do::Fail).unwrap();
-        assert!(matches!(node.ended(&top.pid()).await, Exit::Failed(_)));
+        assert!(matches!(node.wait_for_exit(&top.pid()).await, Exit::Failed(_)));
     });
 }
 
@@ -272,7 +272,7 @@ fn a_first_start_that_fails_is_told_and_leaves_no_child() {
 fn killing_any_child_at_any_time_never_ends_with_a_child_missing() {
     simulate(seeds(200).quick(100), async |sim| {
         let journal = Journal::default();
-        let node = sim.node(NODE).every_capacity(1).start().await;
+        let node = sim.node(NODE).override_capacity(1).start().await;
         let strategies = [Strategy::OneForOne, Strategy::RestForOne, Strategy::OneForAll];
         let strategy = strategies[sim.random().below(3) as usize];
         let top = node.supervisor("top").strategy(strategy).intensity(1000, mins(1)).backoff(millis(1)..=millis(20));
@@ -403,7 +403,7 @@ fn a_supervisor_whose_first_child_does_not_start_ends_those_before_it() {
 fn failures_go_upward_to_the_node_which_ends_in_order() {
     simulate(seeds(50), async |sim| {
         let journal = Journal::default();
-        let node = sim.node(NODE).ends_with_its_top(secs(5)).start().await;
+        let node = sim.node(NODE).shut_down_on_failure(secs(5)).start().await;
         let _other = puppet(&node, "other", &journal).await;
         let script = || Script::new(&journal);
         let top = node.supervisor("top").intensity(1, mins(1)).with::<Puppet>("a", script(), |child| child);
@@ -414,7 +414,7 @@ fn failures_go_upward_to_the_node_which_ends_in_order() {
             x.tell(Do::Fail).unwrap();
             sim.settle().await;
         }
-        let Err(Exit::Failed(why)) = node.until_ended().await else { panic!("it must end with the failure") };
+        let Err(Exit::Failed(why)) = node.wait_for_shutdown().await else { panic!("it must end with the failure") };
         assert!(why.starts_with("inner ended 2 times within 60s, last reason: failed: x ended 1 times within"), "{why}");
         let lines = journal.lines();
         assert_eq!(lines[lines.len() - 2..], ["a stop: shutdown", "other stop: shutdown"]);
@@ -431,7 +431,7 @@ fn without_that_option_the_node_outlives_its_top() {
         let top = node.supervisor("top").intensity(0, mins(1)).with::<Puppet>("a", Script::new(&journal), |child| child);
         let top = top.start().await.unwrap();
         node.find::<Do>("a").unwrap().tell(Do::Fail).unwrap();
-        assert!(matches!(node.ended(&top.pid()).await, Exit::Failed(_)));
+        assert!(matches!(node.wait_for_exit(&top.pid()).await, Exit::Failed(_)));
         sim.clock().advance(mins(1)).await;
         assert!(other.ask(Do::Answer, secs(1)).await.is_ok());
     });
@@ -460,7 +460,7 @@ fn supervisors_added_later_fail_upward_as_well() {
         let inner = top.supervisor("inner").intensity(0, mins(1)).start().await.unwrap();
         let x = inner.child::<Puppet>("x", Script::new(&journal)).start().await.unwrap();
         x.tell(Do::Fail).unwrap();
-        assert!(matches!(node.ended(&top.pid()).await, Exit::Failed(why) if why.starts_with("inner ended 1 times")));
+        assert!(matches!(node.wait_for_exit(&top.pid()).await, Exit::Failed(why) if why.starts_with("inner ended 1 times")));
     });
 }
 

@@ -111,7 +111,7 @@ fn a_node_ends_without_the_actors_that_block_its_threads_for_ever() {
         let begun = Instant::now();
         node.shut_down(millis(500)).await;
         assert!(begun.elapsed() < secs(10), "{:?}", begun.elapsed());
-        assert!(node.until_ended().await.is_ok());
+        assert!(node.wait_for_shutdown().await.is_ok());
         assert_eq!(journal.of("healthy"), ["start", "stop: shutdown"]);
     });
 }
@@ -201,7 +201,7 @@ fn order_and_bounds_hold_across_threads() {
             assert!(matches!(probe.next(HANG_TIMEOUT).await, Do::Note(m) if m == n));
         }
         a.send(Do::End).await.unwrap();
-        assert!(matches!(node.ended(&a).await, Exit::Normal | Exit::NoSuchActor));
+        assert!(matches!(node.wait_for_exit(&a).await, Exit::Normal | Exit::NoSuchActor));
         let notes = journal.of("a");
         assert_eq!(notes.len(), 5002);
         assert!((0..5000).all(|n| notes[n + 1] == n.to_string()));
@@ -229,7 +229,7 @@ fn senders_at_full_speed_displace_the_oldest_and_nothing_is_lost_uncounted() {
             });
             node.suspend(&news, false);
             node.finish(&news);
-            node.ended(&news).await;
+            node.wait_for_exit(&news).await;
             let handled: Vec<u64> = journal.of("news").iter().filter_map(|line| line.parse().ok()).collect();
             let displaced = node.dead_letters().total();
             assert_eq!(handled.len() as u64 + displaced, SENDERS * EACH);
@@ -318,7 +318,7 @@ fn after_the_end_of_many_actors_each_thread_gives_back_what_it_can() {
             let has_actors = std::thread::current().name() != Some("libprocess");
             GIVEN_BACK.fetch_add(usize::from(has_actors), Ordering::Relaxed);
         };
-        let node = Node::builder().threads(2).when_idle(gives_back).start().await.unwrap();
+        let node = Node::builder().threads(2).on_idle(gives_back).start().await.unwrap();
         let supervisor = node.supervisor("many").start().await.unwrap();
         let names = (0..MANY).map(|n| (format!("idle-{n}").into(), ()));
         supervisor.children::<Blocks>(names).await.unwrap();
@@ -341,7 +341,7 @@ fn memory_is_given_back_again_and_again_though_no_actor_ends_and_their_thread_ne
         let gives_back = || {
             CALLS.fetch_add(1, Ordering::Relaxed);
         };
-        let node = Node::builder().threads(1).when_idle(gives_back).start().await.unwrap();
+        let node = Node::builder().threads(1).on_idle(gives_back).start().await.unwrap();
         let (go_on, held) = channel();
         node.spawn::<Blocks>("busy", ()).await.unwrap().tell(held).unwrap();
         let before = CALLS.load(Ordering::Relaxed);

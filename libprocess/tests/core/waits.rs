@@ -220,7 +220,7 @@ fn send_to_own_full_mailbox_fails() {
         let node = sim.node(NODE).start().await;
         let actor = node.spawn::<Relay>("a", ()).await.unwrap();
         actor.tell(Work::Flood(actor.clone())).unwrap();
-        assert!(node.ended(&actor).await.to_string().contains("await itself"));
+        assert!(node.wait_for_exit(&actor).await.to_string().contains("await itself"));
     });
 }
 
@@ -244,13 +244,13 @@ impl Actor for Blocker {
 fn blocked_node_stays_a_member_and_names_the_blocker() {
     let key = ClusterKey::generate();
     let builder = || Node::builder().bind("127.0.0.1:0").role(Role::Operator).key(key.clone()).threads(2);
-    let blocked = block_on(builder().join([]).start()).unwrap();
+    let blocked = block_on(builder().seeds(libprocess::membership::Seed::NONE).start()).unwrap();
     let victim = block_on(blocked.spawn::<Relay>("victim", ()).into_future()).unwrap();
     let (_release, held) = mpsc::channel();
     block_on(blocked.spawn::<Blocker>("blocker", ()).into_future()).unwrap().tell(held).unwrap();
     victim.tell(Work::Noise).unwrap();
 
-    let peer = block_on(builder().join([blocked.address()]).start()).unwrap();
+    let peer = block_on(builder().seeds([blocked.address()]).start()).unwrap();
     until("the blocked node's gossip", || peer.members().len() == 2 && blocked.members().len() == 2);
     until("the report", || block_on(why(&peer, &victim)).summary.starts_with("blocked thread: a handler of blocker@"));
 }

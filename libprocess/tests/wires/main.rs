@@ -139,7 +139,7 @@ pub(crate) async fn sum(counter: &Pid<Note>, count: u64, time: Duration) -> (u64
 async fn serve() {
     let node = Node::builder().bind(setting("BIND")).advertise(setting("ADVERTISE").parse().unwrap()).insecure(true);
     let lost = Duration::from_millis(setting("LOST_MS").parse().unwrap());
-    let node = node.threads(1).heartbeat(lost / 10).node_lost_after(lost).start().await;
+    let node = node.threads(1).heartbeat(lost / 10).peer_timeout(lost).start().await;
     let node = match node {
         Ok(node) => node,
         Err(error) => return say("failed", error),

@@ -55,7 +55,7 @@ impl Drop for Namespaces {
 pub(crate) async fn send() {
     const COUNT: u64 = 3_000;
     let node = Node::builder().bind("10.77.0.1:7001").insecure(true).threads(1);
-    let node = node.heartbeat(LOST / 10).node_lost_after(LOST).start().await.unwrap();
+    let node = node.heartbeat(LOST / 10).peer_timeout(LOST).start().await.unwrap();
     let counter = node.connect::<Note>("counter@10.77.0.2:7002").await.unwrap();
     let watched = counter.pin();
     say("begins", "");
@@ -68,7 +68,7 @@ pub(crate) async fn send() {
     // From the moment at which the starting test takes the link down.
     wait_for_parent();
     let begun = Instant::now();
-    let why = node.ended(&watched).await;
+    let why = node.wait_for_exit(&watched).await;
     say("noticed", format!("{} {why}", begun.elapsed().as_millis()));
     wait_for_parent();
     let mut again = None;

@@ -4,26 +4,27 @@
 
 use std::{fmt, net::SocketAddr, str::FromStr, sync::Arc};
 
+#[allow(deprecated)]
+pub use crate::compat::{Life, NodeLife};
 use serde::{Deserialize, Serialize};
 
 /// Name of an actor, unique on its node.
 pub type Name = Arc<str>;
 
 /// A node's incarnation: a random id chosen at start. A peer that returns with a new one has restarted.
-#[doc(alias = "incarnation")]
-pub type NodeLife = u64;
+pub type NodeIncarnation = u64;
 
 /// An actor's incarnation: one run from start to exit. Each restart gets a new one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-#[doc(alias = "incarnation")]
-pub struct Life {
+#[serde(rename = "Life")] // stored layouts have this name
+pub struct Incarnation {
     /// The incarnation of the actor's node.
-    pub node: NodeLife,
+    pub node: NodeIncarnation,
     /// Counts the actors of that node, from 1.
     pub counter: u64,
 }
 
-impl fmt::Display for Life {
+impl fmt::Display for Incarnation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:016x}-{}", self.node, self.counter)
     }
@@ -37,7 +38,7 @@ pub struct Address {
     /// Advertised address of the node; QUIC and HTTP share its port number.
     pub node: SocketAddr,
     /// The incarnation, or `None` to address the name's current holder.
-    pub life: Option<Life>,
+    pub life: Option<Incarnation>,
 }
 
 impl Address {
@@ -47,7 +48,7 @@ impl Address {
     }
 
     /// Pins it to the given incarnation.
-    pub fn with_life(mut self, life: Option<Life>) -> Self {
+    pub fn with_incarnation(mut self, life: Option<Incarnation>) -> Self {
         self.life = life;
         self
     }
@@ -134,7 +135,7 @@ impl FromStr for Address {
             return Err(AddressError::new(text, "the name before @ is empty"));
         }
         let (node, life) = match rest.split_once('#') {
-            Some((node, life)) => (node, Some(parse_life(text, life)?)),
+            Some((node, life)) => (node, Some(parse_incarnation(text, life)?)),
             None => (rest, None),
         };
         let node = node.parse().map_err(|_| AddressError::new(text, "what follows @ is not ip:port"))?;
@@ -142,7 +143,7 @@ impl FromStr for Address {
     }
 }
 
-fn parse_life(text: &str, life: &str) -> Result<Life, AddressError> {
+fn parse_incarnation(text: &str, life: &str) -> Result<Incarnation, AddressError> {
     let bad = || AddressError::new(text, "what follows # is not 16 hexadecimal digits, a dash and a number");
     let (node, counter) = life.split_once('-').ok_or_else(bad)?;
     let hex = node.len() == 16 && node.bytes().all(|b| b.is_ascii_hexdigit());
@@ -152,7 +153,7 @@ fn parse_life(text: &str, life: &str) -> Result<Life, AddressError> {
     }
     let node = u64::from_str_radix(node, 16).map_err(|_| bad())?;
     let counter = counter.parse().map_err(|_| bad())?;
-    Ok(Life { node, counter })
+    Ok(Incarnation { node, counter })
 }
 
 #[cfg(test)]
@@ -166,8 +167,8 @@ mod tests {
             name in "\\PC{1,40}", ip: u32, port: u16, life: Option<(u64, u64)>,
         ) {
             let node = SocketAddr::from((std::net::Ipv4Addr::from(ip), port));
-            let life = life.map(|(node, counter)| Life { node, counter });
-            let address = Address::new(name, node).with_life(life);
+            let life = life.map(|(node, counter)| Incarnation { node, counter });
+            let address = Address::new(name, node).with_incarnation(life);
             prop_assert_eq!(address.to_string().parse::<Address>().unwrap(), address);
         }
 

@@ -13,6 +13,7 @@
 
 pub mod address;
 pub mod codec;
+mod compat;
 #[doc(hidden)]
 pub mod condition;
 mod conversions;
@@ -33,7 +34,7 @@ pub mod units;
 pub mod waits;
 mod wire_type;
 
-pub use address::{Address, AddressError, Life, Name, NodeLife};
+pub use address::{Address, AddressError, Incarnation, Name, NodeIncarnation};
 pub use conversions::{Conversions, Down, Unconverted};
 pub use error::{AskError, TellError};
 pub use oneshot::{Answer, Dropped, dropping_because};
@@ -44,6 +45,8 @@ pub use reply::{LetGo, Reply, Token, Unwanted};
 pub use scope::{Asked, Exported, Scope, enter_scope, with_scope};
 pub use wire_type::WireType;
 
+#[allow(deprecated)]
+pub use crate::compat::{Life, NodeLife};
 use serde::{Serialize, de::DeserializeOwned};
 
 /// A message type that can cross the network.

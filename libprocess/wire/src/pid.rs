@@ -17,7 +17,7 @@ use std::{
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{
-    Address, Answer, AskError, Life, Reply, TellError, Wire, WireType, codec,
+    Address, Answer, AskError, Incarnation, Reply, TellError, Wire, WireType, codec,
     oneshot::{Dropped, dropping_because},
     waits::{self, Need, Record},
 };
@@ -67,7 +67,7 @@ pub trait AnyRoute: std::marker::Send + Sync + 'static {
     /// The name-bound address.
     fn address(&self) -> Address;
     /// The current incarnation, where it is known.
-    fn life(&self) -> Option<Life>;
+    fn life(&self) -> Option<Incarnation>;
     /// Clock and timers of the node that holds this route.
     fn runtime(&self) -> &dyn Runtime;
     /// Whether the caller is the target's own handler, so that awaiting a reply would deadlock.
@@ -87,25 +87,25 @@ pub trait Route<M>: AnyRoute {
     ///
     /// # Errors
     /// Why delivery failed.
-    fn offer(&self, life: Option<Life>, message: &mut Option<M>) -> Result<(), AskError>;
+    fn offer(&self, life: Option<Incarnation>, message: &mut Option<M>) -> Result<(), AskError>;
     /// Like [`Route::offer`], for a sender that will wait. Such senders get most of the freed capacity, so they do not
     /// starve.
     ///
     /// # Errors
     /// See [`Route::offer`].
     #[inline]
-    fn offer_or_wait(&self, life: Option<Life>, message: &mut Option<M>) -> Result<(), AskError> {
+    fn offer_or_wait(&self, life: Option<Incarnation>, message: &mut Option<M>) -> Result<(), AskError> {
         self.offer(life, message)
     }
     /// Like [`Route::offer`], for a message with a deadline.
     ///
     /// # Errors
     /// See [`Route::offer`].
-    fn ask(&self, life: Option<Life>, message: &mut Option<M>, _term: Term) -> Result<(), AskError> {
+    fn ask(&self, life: Option<Incarnation>, message: &mut Option<M>, _term: Term) -> Result<(), AskError> {
         self.offer(life, message)
     }
     /// After a `Full` error, becomes ready when a retry may succeed or the receiver is gone.
-    fn poll_room(&self, life: Option<Life>, message: Option<&M>, cx: &mut Context<'_>) -> Poll<()>;
+    fn poll_room(&self, life: Option<Incarnation>, message: Option<&M>, cx: &mut Context<'_>) -> Poll<()>;
 }
 
 /// A handle for sending messages to a local or remote actor. Cheap to clone.
@@ -114,7 +114,7 @@ pub trait Route<M>: AnyRoute {
 /// untyped `Pid` can be printed, compared, linked, monitored and inspected.
 pub struct Pid<M = Untyped> {
     route: Arc<dyn Route<M>>,
-    life: Option<Life>,
+    life: Option<Incarnation>,
 }
 
 impl<M: 'static> Pid<M> {
@@ -130,11 +130,11 @@ impl<M: 'static> Pid<M> {
 
     /// Name, node, and incarnation if bound to one.
     pub fn address(&self) -> Address {
-        self.route.address().with_life(self.life)
+        self.route.address().with_incarnation(self.life)
     }
 
     /// The incarnation it is bound to; `None` when bound to the name.
-    pub fn life(&self) -> Option<Life> {
+    pub fn incarnation(&self) -> Option<Incarnation> {
         self.life
     }
 
@@ -144,13 +144,13 @@ impl<M: 'static> Pid<M> {
     }
 
     /// Pins it to the given incarnation.
-    pub fn with_life(&self, life: Option<Life>) -> Self {
+    pub fn with_incarnation(&self, life: Option<Incarnation>) -> Self {
         Pid { route: self.route.clone(), life }
     }
 
     /// Returns a name-bound PID.
     pub fn unpin(&self) -> Self {
-        self.with_life(None)
+        self.with_incarnation(None)
     }
 
     /// The same address without its message type.
@@ -272,7 +272,7 @@ impl<M: 'static> AnyRoute for Erased<M> {
     fn address(&self) -> Address {
         self.0.address()
     }
-    fn life(&self) -> Option<Life> {
+    fn life(&self) -> Option<Incarnation> {
         self.0.life()
     }
     fn runtime(&self) -> &dyn Runtime {
@@ -284,13 +284,13 @@ impl<M: 'static> AnyRoute for Erased<M> {
 }
 
 impl<M: 'static> Route<Untyped> for Erased<M> {
-    fn offer(&self, _life: Option<Life>, message: &mut Option<Untyped>) -> Result<(), AskError> {
+    fn offer(&self, _life: Option<Incarnation>, message: &mut Option<Untyped>) -> Result<(), AskError> {
         match *message {
             Some(message) => match message {},
             None => Ok(()),
         }
     }
-    fn poll_room(&self, _life: Option<Life>, _message: Option<&Untyped>, _cx: &mut Context<'_>) -> Poll<()> {
+    fn poll_room(&self, _life: Option<Incarnation>, _message: Option<&Untyped>, _cx: &mut Context<'_>) -> Poll<()> {
         Poll::Ready(())
     }
 }
@@ -452,7 +452,7 @@ pub trait Path: std::marker::Send + Sync + 'static {
     /// Wakes the task when there may be capacity again for such messages to that receiver.
     fn poll_room(&self, to: &Address, protocol: Protocol, cx: &mut Context<'_>) -> Poll<()>;
     /// The last known incarnation of the named actor.
-    fn life(&self, to: &Address) -> Option<Life>;
+    fn life(&self, to: &Address) -> Option<Incarnation>;
     /// Clock and timers of this node.
     fn runtime(&self) -> &dyn Runtime;
 }
@@ -469,14 +469,14 @@ pub struct Far<M> {
 impl<M: Wire> Far<M> {
     /// Creates a name-bound route.
     pub fn new(address: Address, path: Arc<dyn Path>) -> Self {
-        Far { address: address.with_life(None), path, wire: OnceLock::new(), message: PhantomData }
+        Far { address: address.with_incarnation(None), path, wire: OnceLock::new(), message: PhantomData }
     }
 }
 
 impl<M: Wire> Far<M> {
-    fn put(&self, life: Option<Life>, message: &mut Option<M>, ends: Option<Duration>) -> Result<(), AskError> {
+    fn put(&self, life: Option<Incarnation>, message: &mut Option<M>, ends: Option<Duration>) -> Result<(), AskError> {
         let Some(held) = message.as_ref() else { return Ok(()) };
-        let to = self.address.clone().with_life(life);
+        let to = self.address.clone().with_incarnation(life);
         let wire = self.wire.get_or_init(|| {
             let wire = WireType::of::<M>();
             // Tracing runs user code, so do it before the transport needs the layout under its locks.
@@ -499,7 +499,7 @@ impl<M: 'static> AnyRoute for Far<M> {
     fn address(&self) -> Address {
         self.address.clone()
     }
-    fn life(&self) -> Option<Life> {
+    fn life(&self) -> Option<Incarnation> {
         self.path.life(&self.address)
     }
     fn runtime(&self) -> &dyn Runtime {
@@ -511,16 +511,16 @@ impl<M: 'static> AnyRoute for Far<M> {
 }
 
 impl<M: Wire> Route<M> for Far<M> {
-    fn offer(&self, life: Option<Life>, message: &mut Option<M>) -> Result<(), AskError> {
+    fn offer(&self, life: Option<Incarnation>, message: &mut Option<M>) -> Result<(), AskError> {
         self.put(life, message, None)
     }
 
-    fn ask(&self, life: Option<Life>, message: &mut Option<M>, term: Term) -> Result<(), AskError> {
+    fn ask(&self, life: Option<Incarnation>, message: &mut Option<M>, term: Term) -> Result<(), AskError> {
         self.put(life, message, Some(term.ends))
     }
 
-    fn poll_room(&self, life: Option<Life>, _message: Option<&M>, cx: &mut Context<'_>) -> Poll<()> {
-        self.path.poll_room(&self.address.clone().with_life(life), (M::NAME, M::VERSION), cx)
+    fn poll_room(&self, life: Option<Incarnation>, _message: Option<&M>, cx: &mut Context<'_>) -> Poll<()> {
+        self.path.poll_room(&self.address.clone().with_incarnation(life), (M::NAME, M::VERSION), cx)
     }
 }
 
@@ -551,7 +551,7 @@ impl AnyRoute for Foreign {
     fn address(&self) -> Address {
         self.0.clone()
     }
-    fn life(&self) -> Option<Life> {
+    fn life(&self) -> Option<Incarnation> {
         self.1.life(&self.0)
     }
     fn runtime(&self) -> &dyn Runtime {
@@ -563,13 +563,13 @@ impl AnyRoute for Foreign {
 }
 
 impl Route<Untyped> for Foreign {
-    fn offer(&self, _life: Option<Life>, message: &mut Option<Untyped>) -> Result<(), AskError> {
+    fn offer(&self, _life: Option<Incarnation>, message: &mut Option<Untyped>) -> Result<(), AskError> {
         match *message {
             Some(message) => match message {},
             None => Ok(()),
         }
     }
-    fn poll_room(&self, _life: Option<Life>, _message: Option<&Untyped>, _cx: &mut Context<'_>) -> Poll<()> {
+    fn poll_room(&self, _life: Option<Incarnation>, _message: Option<&Untyped>, _cx: &mut Context<'_>) -> Poll<()> {
         Poll::Ready(())
     }
 }
@@ -578,7 +578,7 @@ impl Pid {
     /// The PID of an address over a path; for runtimes.
     pub fn foreign(address: Address, path: Arc<dyn Path>) -> Pid {
         let life = address.life;
-        Pid { route: Arc::new(Foreign(address.with_life(None), path)), life }
+        Pid { route: Arc::new(Foreign(address.with_incarnation(None), path)), life }
     }
 }
 

@@ -19,7 +19,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwn
 
 use self::adapted::{AdaptedPort, AnyUnwanted};
 use crate::{
-    AskError, NodeLife, TimerKey, codec,
+    AskError, NodeIncarnation, TimerKey, codec,
     layout::tracer,
     oneshot::{Answer, Dropped, OneShot, dropped},
     scope::{self, Asked, Exported, Scope},
@@ -31,7 +31,7 @@ pub struct Token {
     /// Advertised address of the asking node.
     pub node: SocketAddr,
     /// That node's incarnation. A restarted node must not get the reply.
-    pub life: NodeLife,
+    pub life: NodeIncarnation,
     /// The request's id on that node.
     pub id: u64,
 }

@@ -108,7 +108,7 @@ impl Admin {
             Ok(body) => body,
             Err(why) => return reply.send(Response::error(400, &why)),
         };
-        tracing::info!(target: "audit", ?action, address, to, caller = request.asked_by(), "operator request");
+        tracing::info!(target: "audit", ?action, address, to, caller = request.describe_caller(), "operator request");
         self.running += 1;
         let (node, replica) = (ctx.node(), self.replica.clone());
         let conditions = self.conditions.clone();
@@ -133,7 +133,7 @@ impl Admin {
             };
             reply.send(outcome.map_or_else(|error| failure(&error), |()| list(&replica.status(), &conditions)));
         };
-        ctx.on_own_time(|ctx| ctx.pipe(operation, |()| Message::Finished));
+        ctx.without_deadline(|ctx| ctx.pipe(operation, |()| Message::Finished));
     }
 }
 

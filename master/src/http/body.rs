@@ -81,7 +81,7 @@ impl Body {
         response.headers.insert("vary".into(), header.into());
         response.headers.extend(gzip.then(|| ("content-encoding".into(), "gzip".into())));
         let sender = node.clone();
-        node.run_beside(async move {
+        node.spawn_future(async move {
             if write(&sender, &writer, self.encoded(gzip)).await.is_ok() {
                 writer.close();
             }

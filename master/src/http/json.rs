@@ -164,7 +164,7 @@ impl<'a> Renderer<'a> {
         };
         let extended = self.query.extended.then(|| {
             json!({
-                "pid": agent.address.clone().with_life(None).to_string(),
+                "pid": agent.address.clone().with_incarnation(None).to_string(),
                 "agent_address": agent.address.node,
                 "unhealthy": agent.health.is_excluded().then_some(true),
                 "connected": agent.connected,
@@ -192,7 +192,7 @@ impl<'a> Renderer<'a> {
         let address = framework.address.clone().filter(|address| !address.name.starts_with(stream::NAME));
         let members = json!({
             "name": info.name,
-            "pid": address.map(|address| address.with_life(None).to_string()),
+            "pid": address.map(|address| address.with_incarnation(None).to_string()),
             "used_resources": legacy::resources(&sums.used),
             "offered_resources": legacy::resources(&sums.offered),
             "capabilities": info.capabilities.iter().map(|capability| capability.name()).collect::<Value>(),

@@ -120,7 +120,7 @@ pub(super) async fn open(services: Services, request: Request) -> Result<Respons
         launched.stream.ok_or_else(|| Response::error(502, "the agent sent no output stream; check its version"))?;
     audit(&request, "opening a terminal", &task_id);
     let (writer, reader) = pipe();
-    services.node.run_beside(async move {
+    services.node.spawn_future(async move {
         let failure =
             match select(pin!(show(&node, &registration, size, &output, &writer)), pin!(writer.reader_closed())).await {
                 Either::Left((outcome, _)) => outcome.err(),

@@ -159,7 +159,7 @@ impl Master {
         let replaced = self.replaced.remove(&id);
         if let Err(why) = outcome {
             if let Some(Waiting::Joining(agent)) = waiting {
-                self.state.leave_place(&agent.from.with_life(None), &id);
+                self.state.leave_place(&agent.from.with_incarnation(None), &id);
             }
             // The agent retries, and is then handled according to the registry's state.
             return tracing::warn!(%why, "a change of the registry was refused");

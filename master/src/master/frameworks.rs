@@ -138,8 +138,8 @@ impl Master {
         let epoch = self.moment.epoch;
         let Some(framework) = self.state.frameworks.get(id) else { return };
         let earlier = framework.address.clone().filter(|_| framework.connected);
-        let same_life = earlier.as_ref() == Some(&from);
-        if let Some(earlier) = earlier.filter(|_| !same_life) {
+        let same_incarnation = earlier.as_ref() == Some(&from);
+        if let Some(earlier) = earlier.filter(|_| !same_incarnation) {
             self.effect(Effect::FrameworkDisconnected(id.clone()));
             self.refuse(earlier, "Framework failed over: another scheduler subscribed with its id".to_owned());
             self.rescind_of(id, Rescind::FailedOver);
@@ -153,7 +153,7 @@ impl Master {
         }
         framework.address = Some(from.clone());
         framework.connected = true;
-        if !same_life {
+        if !same_incarnation {
             self.effect(Effect::Cancel(Timer::Failover(id.clone())));
             self.effect(Effect::FrameworkConnected(id.clone(), from));
         }

@@ -98,7 +98,7 @@ impl Master {
     }
 
     /// The current allocator incarnation, and the number of its last processed allocation.
-    pub(crate) fn allocator_life(&self) -> (u64, u64) {
+    pub(crate) fn allocator_incarnation(&self) -> (u64, u64) {
         (self.generation, self.taken)
     }
 }

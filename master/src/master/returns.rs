@@ -52,7 +52,7 @@ impl Master {
         if let Err(reason) = checked.and_then(|()| self.require_machine_up(&info.hostname, &from)) {
             return self.turn_away(from, reason, false);
         }
-        let place = from.clone().with_life(None);
+        let place = from.clone().with_incarnation(None);
         if let Some(id) = self.state.places.get(&place).cloned() {
             if let Some(Waiting::Joining(_)) = self.waiting.get(&id) {
                 return;
@@ -110,7 +110,7 @@ impl Master {
 
     /// Records the agent's new address.
     fn appear(&mut self, id: &AgentId, from: Address) {
-        self.state.places.insert(from.clone().with_life(None), id.clone());
+        self.state.places.insert(from.clone().with_incarnation(None), id.clone());
         self.effect(Effect::AgentConnected(id.clone(), from));
         self.effect(Effect::Cancel(Timer::Reregister(id.clone())));
     }

@@ -87,7 +87,7 @@ struct World {
 
 fn address(name: &str, life: u64) -> Address {
     let address: Address = format!("{name}@10.0.0.1:5051").parse().unwrap();
-    address.with_life(Some(libprocess::Life { node: 1, counter: life }))
+    address.with_incarnation(Some(libprocess::Incarnation { node: 1, counter: life }))
 }
 
 /// The description of agent `n`.
@@ -267,7 +267,7 @@ impl World {
     }
 
     fn tell_allocator(&mut self, now: Duration) {
-        let (generation, taken) = self.master.allocator_life();
+        let (generation, taken) = self.master.allocator_incarnation();
         if std::mem::take(&mut self.tell_all) {
             self.allocator = Some(Known::new(Options::default(), generation));
         }

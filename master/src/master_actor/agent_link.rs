@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use libprocess::prelude::*;
-use libprocess::{Outbox, Room};
+use libprocess::{CapacityNotice, Outbox};
 use mesos_access::secrets::messages as secrets;
 use mesos_access::shares::{Slot, Slots};
 use mesos_protocol::ids::{AgentId, FrameworkId};
@@ -113,7 +113,7 @@ pub(super) struct AgentLink {
 
 impl AgentLink {
     pub(super) fn new(id: AgentId, address: Address, ctx: &mut Context<Leader>) -> AgentLink {
-        let (node, resume) = (ctx.node(), move |room| Message::AgentRoom(id.clone(), room));
+        let (node, resume) = (ctx.node(), move |notice| Message::AgentCapacity(id.clone(), notice));
         let pid: Pid<master_agent::ToAgent> = node.pid(&address);
         AgentLink {
             monitor: ctx.monitor(&pid),
@@ -150,12 +150,12 @@ impl AgentLink {
         (!accepted).then(|| self.address.clone())
     }
 
-    pub(super) fn resume(&mut self, room: Room, ctx: &mut Context<Leader>) {
+    pub(super) fn resume(&mut self, notice: CapacityNotice, ctx: &mut Context<Leader>) {
         // Only one outbox is waiting.
-        self.base.go_on(room, ctx);
-        self.operations.go_on(room, ctx);
-        self.executors.go_on(room, ctx);
-        self.secrets.go_on(room, ctx);
+        self.base.resume(notice, ctx);
+        self.operations.resume(notice, ctx);
+        self.executors.resume(notice, ctx);
+        self.secrets.resume(notice, ctx);
         while self.is_idle()
             && let Some(message) = self.backlog.pop()
         {

@@ -36,7 +36,7 @@ impl Leader {
 
     pub(super) fn on_invitations_due(&mut self, ctx: &mut Context<Self>) {
         // The responses may be waiting in the mailbox.
-        if !std::mem::take(&mut self.invitations.has_progressed) && ctx.waiting() < WINDOW {
+        if !std::mem::take(&mut self.invitations.has_progressed) && ctx.mailbox_len() < WINDOW {
             self.invite(WINDOW / 2, ctx);
         }
         if !self.invitations.uninvited.is_empty() {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use libprocess::prelude::*;
-use libprocess::{Outbox, Room, collections::LookupMap};
+use libprocess::{CapacityNotice, Outbox, collections::LookupMap};
 use mesos_allocator::InverseAnswer;
 use mesos_protocol::constraints::OfferConstraints;
 use mesos_protocol::executor::ExecutorInfo;
@@ -57,7 +57,7 @@ impl<M: Wire + std::fmt::Debug + Send> Link<M> {
     fn new(
         address: Address,
         bound: usize,
-        room: impl Fn(Room) -> Message + Send + Sync + 'static,
+        room: impl Fn(CapacityNotice) -> Message + Send + Sync + 'static,
         ctx: &mut Context<Leader>,
     ) -> Link<M> {
         let pid: Pid<M> = ctx.node().pid(&address);
@@ -105,7 +105,8 @@ impl Links {
         }
         self.disconnect_framework(&id, ctx);
         let room = id.clone();
-        let link = Link::new(address.clone(), QUEUED_MAX, move |answer| Message::FrameworkRoom(room.clone(), answer), ctx);
+        let link =
+            Link::new(address.clone(), QUEUED_MAX, move |answer| Message::FrameworkCapacity(room.clone(), answer), ctx);
         self.monitors.insert(link.monitor, Peer::Framework(id.clone(), address));
         self.frameworks.insert(id, link);
     }
@@ -160,15 +161,15 @@ impl Links {
         self.agents.values().all(AgentLink::is_idle)
     }
 
-    pub(super) fn agent_has_room(&mut self, id: &AgentId, room: Room, ctx: &mut Context<Leader>) {
+    pub(super) fn agent_has_capacity(&mut self, id: &AgentId, room: CapacityNotice, ctx: &mut Context<Leader>) {
         if let Some(link) = self.agents.get_mut(id) {
             link.resume(room, ctx);
         }
     }
 
-    pub(super) fn framework_has_room(&mut self, id: &FrameworkId, room: Room, ctx: &mut Context<Leader>) {
+    pub(super) fn framework_has_capacity(&mut self, id: &FrameworkId, room: CapacityNotice, ctx: &mut Context<Leader>) {
         if let Some(link) = self.frameworks.get_mut(id) {
-            link.outbox.go_on(room, ctx);
+            link.outbox.resume(room, ctx);
             if !link.is_crowded() {
                 self.crowded.remove(id);
             } else if let Some(backlog) = self.crowded.get_mut(id) {

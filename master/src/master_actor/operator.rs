@@ -190,7 +190,7 @@ impl Leader {
             Err(refusal) => return reply.send(refusal.into()),
         };
         if let Err(denied) = self.master.authorize_call(request, &action) {
-            tracing::info!(target: "audit", call = ?kind, caller = request.asked_by(), "denied");
+            tracing::info!(target: "audit", call = ?kind, caller = request.describe_caller(), "denied");
             return reply.send(denied.into());
         }
         mesos_http::security::audit(request, "operator call", format_args!("{kind:?} {}", action.object()));

@@ -169,6 +169,6 @@ impl Agent {
 
     /// The address without the incarnation.
     pub(crate) fn place(&self) -> Address {
-        self.address.clone().with_life(None)
+        self.address.clone().with_incarnation(None)
     }
 }

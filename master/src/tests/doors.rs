@@ -48,11 +48,11 @@ fn a_peer_that_links_itself_to_the_master_fails_alone() {
         let Stage { node } = Stage::new(&sim, flags()).await;
         let peer = sim.node("10.0.0.2:1").role(Role::Framework).start().await;
         let master = Address::new("master", node.address());
-        let life = node.untyped(&master).pin();
+        let incarnation = node.untyped(&master).pin();
         let linked = peer.spawn::<Linked>("linked", peer.untyped(&master)).await.unwrap();
         sim.clock().advance(secs(1)).await;
         linked.tell(()).unwrap();
         sim.clock().advance(secs(1)).await;
-        assert_eq!(node.untyped(&master).pin(), life);
+        assert_eq!(node.untyped(&master).pin(), incarnation);
     });
 }

@@ -12,7 +12,7 @@ use super::kit::*;
 fn ending(sim: &Sim, stage: &Stage, timeout: Duration) -> Answer<Duration> {
     let (node, clock) = (stage.node.clone(), sim.clock());
     let (done, ended) = Reply::pair();
-    sim.test_node().run_beside(async move {
+    sim.test_node().spawn_future(async move {
         let begun = clock.now();
         node.shut_down(timeout).await;
         done.send(clock.now() - begun);
@@ -41,7 +41,7 @@ impl Actor for Lingers {
 
 /// A master that has sent three launches to a stalled agent, which has not received them yet.
 async fn accepted(sim: &Sim) -> (Stage, Scheduler, Agent) {
-    let stage = Stage::on(sim.node("10.0.0.1:5050").every_capacity(1).start().await, flags()).await;
+    let stage = Stage::on(sim.node("10.0.0.1:5050").override_capacity(1).start().await, flags()).await;
     let (agent, agent_id) = stage.admitted("db-7").await;
     let (mut shop, framework_id) = stage.subscribed(FrameworkInfo::named("shop")).await;
     let offer = shop.next("Offers", offers).await.remove(0);

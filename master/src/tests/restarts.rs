@@ -161,7 +161,7 @@ fn updates_that_an_agent_tells_of_when_it_comes_back_are_shown_all_the_same() {
 #[test]
 fn with_every_mailbox_at_capacity_one_nobody_waits_for_ever() {
     simulate(seeds(40), async |sim| {
-        let node = sim.node("10.0.0.1:5050").every_capacity(1).start().await;
+        let node = sim.node("10.0.0.1:5050").override_capacity(1).start().await;
         let stage = Stage::on(node, flags()).await;
         let mut agents = Vec::new();
         for name in ["a", "b", "c"] {

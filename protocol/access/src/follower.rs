@@ -230,7 +230,7 @@ impl Follower {
         self.watches += 1;
         let number = self.watches;
         // The request must not inherit the deadline of the previous one.
-        ctx.on_own_time(|ctx| ctx.pipe(watching, move |reply| Message::Watched(number, reply)));
+        ctx.without_deadline(|ctx| ctx.pipe(watching, move |reply| Message::Watched(number, reply)));
     }
 
     fn retry(&mut self, ctx: &mut Context<Self>) {
@@ -240,7 +240,7 @@ impl Follower {
         // In a large cluster, the agent reports the new leader. A node without a policy cannot wait for that.
         let least = self.known.map(|_| self.args.detector.search_delay(&ctx.node(), &ctx.random()));
         let delay = delay.max(least.unwrap_or_default());
-        ctx.on_own_time(|ctx| ctx.after(delay, RETRY, Message::SearchDue));
+        ctx.without_deadline(|ctx| ctx.after(delay, RETRY, Message::SearchDue));
     }
 
     fn apply(&mut self, Update { version, is_partial, mut policy }: Update) {
@@ -284,7 +284,7 @@ impl Follower {
             return reply.send(Err(Refusal::Unavailable("no master is reachable".to_owned())));
         };
         let checking = messages::check_password(node.clone(), master, credential, source);
-        node.run_beside(async move { reply.send(checking.await) });
+        node.spawn_future(async move { reply.send(checking.await) });
     }
 
     /// The search for a leader keeps the node connected to the masters that are up.

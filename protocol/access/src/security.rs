@@ -268,7 +268,7 @@ impl Gate for Security {
         let or_outdated = |refusal| self.outdated_users(node, &caller).unwrap_or(refusal);
         self.check_login(request.is_from_login()).map_err(|why| or_outdated(Response::error(403, &why)))?;
         routes::check(self, &Approver::new(node.gate(), &caller), route, request).map_err(|denied| {
-            tracing::info!(target: "audit", caller = request.asked_by(), path = ?request.path, "denied");
+            tracing::info!(target: "audit", caller = request.describe_caller(), path = ?request.path, "denied");
             or_outdated(self.challenge(denied.into(), request))
         })
     }
@@ -300,6 +300,6 @@ pub fn awaits_policy(node: &Node) -> bool {
 
 /// Logs a change with the caller that asked for it.
 pub fn audit(request: &Request, action: &str, object: impl std::fmt::Display) {
-    let (caller, uid) = (request.asked_by(), request.socket_owner());
+    let (caller, uid) = (request.describe_caller(), request.socket_owner());
     tracing::info!(target: "audit", caller, uid, object = object.to_string(), "{action}");
 }

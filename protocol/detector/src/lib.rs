@@ -91,14 +91,14 @@ pub enum Error {
     WrongDates(SocketAddr),
 }
 
-/// The cause and the fix of a refusal for which [`Node::refused_for_dates`] holds.
+/// The cause and the fix of a refusal for which [`Node::has_certificate_date_error`] holds.
 pub const WRONG_DATES: &str = "the clocks of the two hosts differ by more than a day, or a certificate has expired; compare \
     `date -u` on both, and run NTP";
 
 impl Error {
     /// The error for [`AskError::Refused`] from a master.
     pub fn refusal(node: &Node, master: SocketAddr) -> Error {
-        if node.refused_for_dates(master) { Error::WrongDates(master) } else { Error::Refused(master) }
+        if node.has_certificate_date_error(master) { Error::WrongDates(master) } else { Error::Refused(master) }
     }
 
     /// Whether a master is running but does not admit the caller, which an immediate retry will not change.

@@ -72,7 +72,7 @@ fn stopped_leader_does_not_hide_an_election() {
         let election = client.sleep(millis(500)).map(|()| *elected.lock() = Some(masters[1].address()));
         assert_eq!(future::join(detector.find(&client), election).await.0, Ok(masters[1].address()));
         assert!(client.clock().now() - start < secs(1));
-        sim.go_on(&masters[0]);
+        sim.resume(&masters[0]);
     });
 }
 

@@ -173,7 +173,7 @@ impl Keeper {
             name: self.args.name.clone(),
         };
         let asked = self.ask(Request::Sync(sync.clone()));
-        ctx.on_own_time(|ctx| ctx.pipe(asked, |response| Message::Synced(sync, response)));
+        ctx.without_deadline(|ctx| ctx.pipe(asked, |response| Message::Synced(sync, response)));
     }
 
     fn retry(&mut self, refusal: Refusal, ctx: &mut Context<Self>) {
@@ -183,7 +183,7 @@ impl Keeper {
         self.refusal = Some(refusal);
         let delay = self.retry_delay + ctx.random().duration(self.retry_delay);
         self.retry_delay = backoff::doubled(self.retry_delay, MAX_RETRY_DELAY);
-        ctx.on_own_time(|ctx| ctx.after(delay, RETRY, Message::SyncDue));
+        ctx.without_deadline(|ctx| ctx.after(delay, RETRY, Message::SyncDue));
     }
 
     async fn on_roster(&mut self, sync: &Sync, mut roster: Roster, ctx: &mut Context<Self>) -> Result<(), Exit> {

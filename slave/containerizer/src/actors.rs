@@ -17,7 +17,7 @@ pub(crate) mod recovery;
 pub(crate) mod table;
 mod transfers;
 
-use libprocess::{Supervising, prelude::*};
+use libprocess::{SupervisorBuilder, prelude::*};
 
 pub use self::{
     client::Client,
@@ -33,7 +33,7 @@ const SHUTDOWN_TIMEOUT: std::time::Duration = secs(10);
 ///
 /// # Errors
 /// A name is taken, or the node is shutting down.
-pub async fn start(supervisor: Supervising, prefix: &str, client: &Client) -> Result<Pid<Command>, SpawnError> {
+pub async fn start(supervisor: SupervisorBuilder, prefix: &str, client: &Client) -> Result<Pid<Command>, SpawnError> {
     let fetcher = format!("{prefix}fetcher");
     let provisioner = format!("{prefix}provisioner");
     let args = containerizer::Args { client: client.clone(), fetcher: fetcher.clone(), provisioner: provisioner.clone() };

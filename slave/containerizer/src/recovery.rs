@@ -131,7 +131,7 @@ impl WorkDir {
 mod tests {
     use std::process::{Child, Command, Stdio};
 
-    use libprocess::os::process::{ProcessId, look};
+    use libprocess::os::process::{ProcessId, look_up};
 
     use super::*;
     use crate::{
@@ -147,7 +147,7 @@ mod tests {
         }
 
         fn id(&self) -> ProcessId {
-            look(self.0.id() as i32).unwrap().unwrap().id
+            look_up(self.0.id() as i32).unwrap().unwrap().id
         }
 
         fn runs(&mut self) -> bool {

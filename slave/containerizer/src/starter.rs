@@ -73,9 +73,9 @@ fn run(executor: ExecutorMain) -> io::Result<()> {
     become_subreaper()?;
     let children = Children::watch()?;
     let mut containers = BTreeSet::new();
-    let mut agent_lives = true;
-    while agent_lives || !children.are_none() {
-        let asked = children.wait(agent_lives.then(|| agent.as_fd()))?;
+    let mut agent_incarnations = true;
+    while agent_incarnations || !children.are_none() {
+        let asked = children.wait(agent_incarnations.then(|| agent.as_fd()))?;
         let ended = children.take_ended()?;
         // A `supervise` process that exits cleanly leaves no orphans. Any other exit may, even an orphan's, because a
         // multithreaded process can appear dead while it still has children.
@@ -86,7 +86,7 @@ fn run(executor: ExecutorMain) -> io::Result<()> {
             match descriptors::receive(&agent)? {
                 Some(container) => containers.extend(start_one(container.into(), executor)?),
                 None => {
-                    agent_lives = false;
+                    agent_incarnations = false;
                     // The reader of the agent's log must see end of file, although detached containers run on.
                     nix::unistd::dup2_stderr(std::fs::File::options().write(true).open("/dev/null")?)?;
                 }

@@ -10,7 +10,7 @@ use std::{
 
 use libprocess::os::{
     blocking,
-    process::{Launch, Output, ProcessId, Signal, describe_status, look},
+    process::{Launch, Output, ProcessId, Signal, describe_status, look_up},
 };
 use nix::{
     sys::{
@@ -32,7 +32,7 @@ struct Group(ProcessId);
 
 impl Drop for Group {
     fn drop(&mut self) {
-        if look(self.0.pid).is_ok_and(|leader| leader.is_some_and(|leader| leader.id == self.0)) {
+        if look_up(self.0.pid).is_ok_and(|leader| leader.is_some_and(|leader| leader.id == self.0)) {
             let _ = killpg(Pid::from_raw(self.0.pid), Signal::SIGKILL);
         }
     }

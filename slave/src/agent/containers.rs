@@ -137,7 +137,7 @@ impl Agent {
             credential: Credential::default(),
         };
         let to = To::Executor(container_id.clone());
-        let outbox = Outbox::new(TO_EXECUTOR_MAX, move |room| Message::Room(to.clone(), room));
+        let outbox = Outbox::new(TO_EXECUTOR_MAX, move |notice| Message::CapacityNotice(to.clone(), notice));
         framework.add_executor(info, run, config, outbox);
         self.state.containers.insert(container_id, (framework_id.clone(), executor_id));
     }
@@ -217,7 +217,7 @@ impl Agent {
         if let Some(stream) = executor.outbox.receiver().filter(|_| executor.http) {
             ctx.finish_child(stream);
         }
-        executor.outbox.point_at(None);
+        executor.outbox.set_receiver(None);
         let outcome = self.args.host.actors.outcome(container_id).unwrap_or_default();
         let (verdict, limitation) = match outcome.limitation {
             Some(limit) => {

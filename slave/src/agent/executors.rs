@@ -85,7 +85,7 @@ impl Agent {
             return;
         }
         if executor.outbox.receiver() != Some(pid) {
-            executor.outbox.point_at(Some(pid.clone()));
+            executor.outbox.set_receiver(Some(pid.clone()));
         }
         let terminating = executor.phase() == Phase::Terminating;
         if !terminating {

@@ -250,7 +250,7 @@ impl Agent {
         tracing::warn!(reason, "the master told this agent to exit");
         self.status_updates.post(crate::status_updates::Message::Pause, ctx);
         let node = ctx.node();
-        ctx.node().run_beside(async move {
+        ctx.node().spawn_future(async move {
             crate::wind_down(&node).await;
             node.shut_down(crate::CONTAINERS_END_WITHIN).await;
         });

@@ -183,10 +183,10 @@ impl Agent {
             mesos_access::follower::leader_changed(&ctx.node(), address);
         }
         if self.leader.replace(address) != Some(address) {
-            self.master.point_at(Some(ctx.node().pid(&Address::new("master", address))));
-            self.runs.point_at(Some(ctx.node().pid(&Address::new("master", address))));
+            self.master.set_receiver(Some(ctx.node().pid(&Address::new("master", address))));
+            self.runs.set_receiver(Some(ctx.node().pid(&Address::new("master", address))));
             self.attempts = Attempts::default();
-            self.reports.point_at(Some(ctx.node().pid(&Address::new("master", address))));
+            self.reports.set_receiver(Some(ctx.node().pid(&Address::new("master", address))));
         }
         let Attempts { sent, refused, .. } = self.attempts;
         if sent > 1 && sent.is_power_of_two() && !refused {
@@ -279,7 +279,7 @@ impl Agent {
     pub(super) fn master_behind(&self, sender: &Sender) -> Option<Pid<ToMaster>> {
         let pid = sender.as_pid::<ToMaster>().filter(|_| matches!(sender.role, Role::Master | Role::Anyone))?;
         let known = self.master.receiver()?;
-        (pid.with_life(None) == known.with_life(None)).then_some(pid)
+        (pid.with_incarnation(None) == known.with_incarnation(None)).then_some(pid)
     }
 
     fn on_registered(

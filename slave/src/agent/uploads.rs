@@ -22,7 +22,7 @@ impl Agent {
             return reply.send(Err(DownloadError::Unavailable("the agent knows no leading master".to_owned())));
         };
         let store: Pid<Download> = node.pid(&Address::new(ACTOR, leader));
-        node.run_beside(async move {
+        node.spawn_future(async move {
             reply.send(match store.ask(|reply| Download { file, offset, reply }, TIMEOUT).await {
                 Ok(outcome) => outcome,
                 Err(error) => Err(DownloadError::Unavailable(format!("the master {leader} did not send it: {error}"))),

@@ -74,7 +74,7 @@ impl Drop for Session {
         let (api, id) = (self.0.clone(), self.1.1.clone());
         let killed = api.host.containers.signal(&id, SIGKILL);
         // Each step fails if the container is already gone.
-        self.0.node.run_beside(async move {
+        self.0.node.spawn_future(async move {
             let _ = killed.await;
             let _ = api.host.containers.wait(&id).await;
             api.node.sleep(SESSION_RETENTION).await;

@@ -120,7 +120,7 @@ impl Api {
     /// Starts an [authorized](Self::authorized) launch. Returns false if the container already exists.
     pub(super) async fn start_container(&self, launch: ContainerLaunch, request: &Request) -> Result<bool, Response> {
         let id = launch.id.clone();
-        tracing::info!(target: "audit", container = %id, user = launch.command.user, caller = request.asked_by(), "launching a container");
+        tracing::info!(target: "audit", container = %id, user = launch.command.user, caller = request.describe_caller(), "launching a container");
         match self.host.containers.launch(launch).await {
             Ok(()) => {
                 self.record_token_launch(request, &id);
@@ -170,7 +170,7 @@ impl Api {
         }
         self.require_owner(&request, &id).await?;
         self.authorize_container(&request, &id, Use::Kill).await?;
-        tracing::info!(target: "audit", container = %id, signal, caller = request.asked_by(), "signalling a container");
+        tracing::info!(target: "audit", container = %id, signal, caller = request.describe_caller(), "signalling a container");
         self.host.containers.signal(&id, signal).await.map_err(|error| refusal(&error, 400))?;
         Ok(empty(200))
     }

@@ -18,19 +18,19 @@ pub(crate) async fn break_links(cluster: &mut Cluster, until: Until) {
     while until.wait(secs(20)).await {
         let agent = cluster.agent(chance.below(cluster.agents().len() as u64) as usize);
         match chance.below(6) {
-            0 if sim.strikes("broken links") => drop(network.break_links(&agent.node)),
-            1 if sim.strikes("broken links") => drop(network.break_links(cluster.master())),
-            2 | 3 if sim.strikes("cuts") => {
+            0 if sim.should_inject("broken links") => drop(network.break_links(&agent.node)),
+            1 if sim.should_inject("broken links") => drop(network.break_links(cluster.master())),
+            2 | 3 if sim.should_inject("cuts") => {
                 cluster.cut(agent);
                 until.wait(STILL_MAX).await;
                 network.heal();
             }
-            4 if sim.strikes("cuts") => {
+            4 if sim.should_inject("cuts") => {
                 network.cut_between(cluster.master(), &agent.node);
                 until.wait(STILL_MAX).await;
                 network.heal();
             }
-            5 if sim.strikes("slow links") => {
+            5 if sim.should_inject("slow links") => {
                 network.delay(millis(1)..=millis(1 + chance.below(3000)));
                 until.wait(secs(20)).await;
                 network.delay(Network::DELAY);

@@ -27,7 +27,7 @@ async fn fail_masters(cluster: &mut Cluster, until: &Until) {
         };
         let nodes: Vec<Node> = victims.iter().map(|n| cluster.masters()[*n].clone()).collect();
         match random.below(5) {
-            kind @ (0 | 1) if sim.strikes("master crashes") => {
+            kind @ (0 | 1) if sim.should_inject("master crashes") => {
                 let stop = if kind == 0 { Sim::kill } else { Sim::crash };
                 nodes.iter().for_each(|node| stop(&sim, node));
                 for victim in victims {
@@ -35,18 +35,18 @@ async fn fail_masters(cluster: &mut Cluster, until: &Until) {
                     cluster.restart_member(victim).await;
                 }
             }
-            2 if sim.strikes("master pauses") => {
+            2 if sim.should_inject("master pauses") => {
                 nodes.iter().for_each(|node| sim.pause(node));
                 until.wait(secs(20)).await;
-                nodes.iter().for_each(|node| sim.go_on(node));
+                nodes.iter().for_each(|node| sim.resume(node));
             }
-            3 if sim.strikes("partitions") => {
+            3 if sim.should_inject("partitions") => {
                 sim.network().partition(&nodes.iter().collect::<Vec<_>>());
                 until.wait(secs(20)).await;
                 cluster.heal();
             }
             // Agents and frameworks still reach the isolated leader.
-            4 if sim.strikes("partitions") => {
+            4 if sim.should_inject("partitions") => {
                 let masters = cluster.masters();
                 (1..3).for_each(|n| sim.network().cut_between(&masters[leader], &masters[(leader + n) % 3]));
                 until.wait(secs(20)).await;

@@ -15,8 +15,8 @@ use crate::{
 fn lose_some(cluster: &Cluster) {
     let network = cluster.sim().network();
     network.lose(0.04);
-    network.double(0.03);
-    network.late(0.03, millis(1)..=secs(30));
+    network.duplicate(0.03);
+    network.reorder(0.03, millis(1)..=secs(30));
 }
 
 pub(crate) async fn lose_messages(cluster: &mut Cluster, until: Until) {

@@ -36,7 +36,7 @@ impl Options {
     pub(crate) async fn node(&self, sim: &Sim, address: &str, role: Role) -> Node {
         let spec = sim.node(address).role(role);
         match self.capacity {
-            Some(capacity) => spec.every_capacity(capacity).start().await,
+            Some(capacity) => spec.override_capacity(capacity).start().await,
             None => spec.start().await,
         }
     }

@@ -259,7 +259,7 @@ impl Machine {
         let port = ports.fetch_add(1, Ordering::Relaxed);
         let spec = sim.node(&SocketAddr::new(*ip, port).to_string()).role(Role::Executor);
         let spec = match capacity {
-            Some(capacity) => spec.every_capacity(*capacity),
+            Some(capacity) => spec.override_capacity(*capacity),
             None => spec,
         };
         let node = spec.start().await;
@@ -281,7 +281,7 @@ impl Machine {
         });
         self.0.containers.lock().insert(config.container_id, process.clone());
         let watched = process.clone();
-        sim.test_node().run_beside(async move {
+        sim.test_node().spawn_future(async move {
             if !watched.runs() {
                 return;
             }
@@ -332,7 +332,7 @@ impl Machine {
                 let args = Args { framework_id, executor_id, container_id, agent, runner, environment, sandbox };
                 Box::pin(async move {
                     match node.spawn::<Executor>("executor", args).await {
-                        Ok(executor) => node.ended(&executor).await,
+                        Ok(executor) => node.wait_for_exit(&executor).await,
                         Err(error) => error.into(),
                     }
                 })

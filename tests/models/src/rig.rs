@@ -7,7 +7,7 @@ use std::{
     task::{Context, Poll, Wake, Waker},
 };
 
-use libprocess_wire::{Life, Pid};
+use libprocess_wire::{Incarnation, Pid};
 
 use crate::{
     actor::Exit,
@@ -22,7 +22,7 @@ pub(crate) type Message = primitives::Arc<u32>;
 pub(crate) type Mailbox = Arc<Slot<Message>>;
 
 /// An actor's first incarnation.
-pub(crate) const FIRST: Life = Life { node: 0, counter: 1 };
+pub(crate) const FIRST: Incarnation = Incarnation { node: 0, counter: 1 };
 
 /// Marks an exit notice in the list of handled messages.
 pub(crate) const NOTICE: u32 = 1000;

@@ -127,7 +127,7 @@ pub(crate) mod lifecycle {
         libprocess::mailbox::{AnySlot, Head, Slot},
     };
 
-    pub(crate) type LifeFuture = Pin<Box<dyn Future<Output = Exit> + Send>>;
+    pub(crate) type IncarnationFuture = Pin<Box<dyn Future<Output = Exit> + Send>>;
 
     pub(crate) struct Relations;
 
@@ -162,13 +162,13 @@ pub(crate) mod node {
         time::Duration,
     };
 
-    use libprocess_wire::{Name, NodeLife, Runtime, TimerKey};
+    use libprocess_wire::{Name, NodeIncarnation, Runtime, TimerKey};
 
     use crate::{actor::Exit, engine::Worker, rig::Message};
 
     #[derive(Default)]
     pub(crate) struct NodeCore {
-        pub(crate) life: NodeLife,
+        pub(crate) life: NodeIncarnation,
         pub(crate) dead_letters: DeadLetters,
         pub(crate) observers: Observers,
         pub(crate) given_up: AtomicU64,

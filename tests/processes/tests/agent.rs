@@ -224,5 +224,5 @@ fn stop(agent: Program, signal: Signal) -> i32 {
 }
 
 fn runs(pid: i32) -> bool {
-    libprocess::os::process::look(pid).unwrap().is_some_and(|process| !process.has_ended())
+    libprocess::os::process::look_up(pid).unwrap().is_some_and(|process| !process.has_ended())
 }

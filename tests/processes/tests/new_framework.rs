@@ -63,6 +63,53 @@ fn cargo_reads_the_manifest_with_any_source_path() {
 }
 
 #[test]
+fn moved_crates_have_their_libraries_and_actors_are_light() {
+    let room = Room::default();
+    for (words, is_light) in
+        [(&["actors", "ping"][..], true), (&["actors", "bank", "--keyed"], true), (&["framework", "jobs"], false)]
+    {
+        assert_eq!(room.run(&[&["new"], words].concat(), TIMEOUT).status, 0);
+        let moved = room.path(&format!("moved-{}", words[1]));
+        fs::rename(room.path(words[1]), &moved).unwrap();
+        let output =
+            Command::new(env!("CARGO")).args(["tree", "--offline", "--prefix=none"]).current_dir(&moved).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let tree = String::from_utf8(output.stdout).unwrap();
+        assert!(tree.lines().filter(|line| line.contains("(/")).all(|line| line.contains("/moved-")), "{tree}");
+        for heavy in ["clap", "mesos-driver", "zookeeper-client"] {
+            assert_eq!(tree.contains(heavy), !is_light, "{heavy} in {words:?}");
+        }
+    }
+}
+
+#[test]
+fn libraries_are_upgraded_unless_edited() {
+    let room = Room::default();
+    let upgrade = |status: i32, text: &str| {
+        let ended = room.run(&["new", "libraries"], TIMEOUT);
+        assert!(ended.status == status && ended.stderr.contains(text), "{ended:?}");
+    };
+    upgrade(1, "top directory of your project");
+    fs::write(room.path("Cargo.toml"), r#"libprocess = { path = "third_party/mesos/libprocess" }"#).unwrap();
+    let copy = room.path("third_party/mesos");
+    fs::create_dir_all(&copy).unwrap();
+    // It lists one empty file.
+    let record = read("tests/fixtures/libraries-1.json");
+    fs::write(copy.join("checksums.json"), record.replace("0.5.0", "10.0.0")).unwrap();
+    upgrade(1, "newer than this program");
+    fs::write(copy.join("checksums.json"), record).unwrap();
+    fs::write(copy.join("old.rs"), "edited").unwrap();
+    upgrade(1, "old.rs");
+    fs::write(copy.join("old.rs"), "").unwrap();
+    upgrade(0, "");
+    assert!(!copy.join("old.rs").exists() && !copy.join("master").exists());
+    assert_eq!(fs::read_to_string(copy.join("libprocess/wire/src/lib.rs")).unwrap(), read("libprocess/wire/src/lib.rs"));
+    upgrade(0, "");
+    fs::write(copy.join("libprocess/added.rs"), "").unwrap();
+    upgrade(1, "added.rs");
+}
+
+#[test]
 fn bad_input_is_refused_and_creates_nothing() {
     let room = Room::default();
     fs::create_dir_all(room.path("crates/taken")).unwrap();
@@ -79,6 +126,8 @@ fn bad_input_is_refused_and_creates_nothing() {
     refused(&["taken"], "taken exists already");
     refused(&["render", "--source", "missing"], "set --source");
     refused(&["render", "--source", "taken"], "set --source");
+    refused(&["render", "--git", "host:mesos"], "start it with https://");
+    refused(&["render", "--git", "file:///missing"], "cannot clone");
     assert_eq!(fs::read_dir(room.path("crates")).unwrap().count(), 1);
     assert_eq!(fs::read_dir(room.path("crates/taken")).unwrap().count(), 0);
 }

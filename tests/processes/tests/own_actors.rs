@@ -32,6 +32,11 @@ fn generated_stack_runs_on_every_agent() {
     cluster.expect("new actors ping", 0, &["cd ping"]);
     // The crate has the example's sources. `tests/new-framework` compiles it.
     fs::create_dir_all(room.path("ping/target/release")).unwrap();
+    let mut foreign = fs::read("/bin/true").unwrap();
+    // The machine in its ELF header.
+    foreign[18] = 22;
+    fs::write(room.path("ping/target/release/ping"), foreign).unwrap();
+    cluster.expect("service up ping/ping.yaml", 1, &["2 of 2 agents cannot run ping: it is built for s390x"]);
     fs::copy(example(room, "ping"), room.path("ping/target/release/ping")).unwrap();
     cluster.expect("service up ping/ping.yaml --wait", 0, &["2/2 ready"]);
     cluster.expect("mailbox ping.node-0/counter", 0, &["counter@"]);
@@ -48,6 +53,26 @@ fn generated_stack_runs_on_every_agent() {
     cluster.expect(&format!("{run} ping.node/counter --group=ping"), 0, &["has counted"]);
     cluster.expect(&format!("{run} ping.node/counter --group=other"), 1, &["no actor node"]);
     cluster.expect(&run, 1, &["this task has no identity"]);
+}
+
+#[test]
+fn one_command_builds_and_rolls_out_an_edit() {
+    let cluster = Cluster::with("services", 1);
+    let room = &cluster.room;
+    cluster.write(
+        "Cargo.toml",
+        "[package]\nname = 'say'\nedition = '2024'\n[[bin]]\nname = 'say'\npath = 'main.rs'\n[workspace]",
+    );
+    cluster.write("say.yaml", "{name: say, services: {main: {upload: [target/release/say], command: ./say}}}");
+    for (word, status) in [(r#""first""#, 0), ("unquoted", 1), (r#""second""#, 0)] {
+        cluster.write("main.rs", &format!("fn main() {{ println!({word}); loop {{ std::thread::park() }} }}"));
+        let mut up = cluster.command("service up say.yaml --build --wait");
+        up.env("PATH", format!("{}:/usr/bin:/bin", Path::new(env!("CARGO")).parent().unwrap().display()));
+        let ended = room.launch(up).wait(TIMEOUT);
+        assert_eq!(ended.status, status, "{ended:?}");
+    }
+    assert!(room.eventually(TIMEOUT, || cluster.expect("logs say", 0, &[]).contains("second")));
+    assert!(!room.path("target/release").exists());
 }
 
 #[test]

@@ -229,7 +229,7 @@ fn failed_sync_ends_the_agent_but_not_its_tasks() {
         let mut scene = Scene::running(&sim, checkpointing(), &["sleep 5", "sleep 20"]).await;
         let node = scene.cluster.agent(0).node.clone();
         sim.disk(&node).fail_next_sync();
-        assert!(node.until_ended().await.is_err());
+        assert!(node.wait_for_shutdown().await.is_err());
         scene.cluster.kill_agent(0);
         scene.cluster.restart_agent(0).await;
         assert_eq!(scene.outcomes(2).await, [Finished, Finished]);

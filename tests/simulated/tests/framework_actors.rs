@@ -59,6 +59,6 @@ fn failed_actor_is_started_again() {
         first.tell(()).unwrap();
         sim.clock().advance(secs(3)).await;
         let second = node.find::<()>("helper").expect("a new leader has started it").pin();
-        assert_ne!(first.life(), second.life());
+        assert_ne!(first.incarnation(), second.incarnation());
     });
 }

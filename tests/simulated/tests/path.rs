@@ -45,7 +45,7 @@ fn the_smallest_framework_runs_in_a_simulated_cluster() {
         simulate(seeds(20).quick(4), async |sim| {
             let mut cluster = Cluster::new(&sim).agents(2).capacity(capacity).start().await;
             let hello = cluster.run::<hello::Hello>(5).await;
-            hello.node.ended(&hello.pid).await;
+            hello.node.wait_for_exit(&hello.pid).await;
             assert_eq!(cluster.ledger().starts().len(), 5);
         });
     }

@@ -172,7 +172,7 @@ impl Prober<'_> {
         });
         let connection = match (quic, tcp) {
             (Ok(_), Ok(_)) => Finding::ok("network", format!("{name} answers on UDP and TCP")),
-            (Err(AskError::Refused), _) if self.node.refused_for_dates(address) => {
+            (Err(AskError::Refused), _) if self.node.has_certificate_date_error(address) => {
                 Finding::failed("network", format!("{name} refuses this host's certificate"), "correct the clocks")
             }
             (Err(AskError::Refused), _) => Finding::failed("key", format!("{name} refuses this host"), self.key.advice()),

@@ -34,7 +34,7 @@ pub(super) struct Terminal(());
 impl Terminal {
     /// Must be called before any thread starts.
     pub(super) fn prepare() -> Result<Terminal, Failure> {
-        signals::hold_back(&[Signal::SIGWINCH]).map_err(failed)?;
+        signals::block(&[Signal::SIGWINCH]).map_err(failed)?;
         crate::signals::hold_back()?;
         crate::signals::watch(|signal| {
             drop(Terminal(()));

@@ -13,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use libprocess::os::process::{descendants, look};
+use libprocess::os::process::{descendants, look_up};
 use mesos_protocol::units::display_bytes;
 use nix::{sys::time::TimeSpec, time::ClockId, unistd::Pid};
 use parking_lot::Mutex;
@@ -127,7 +127,7 @@ impl Meter<'_> {
 
 /// The bytes that a running process and its descendants have written to files.
 pub(super) fn written_by(leader: Pid) -> u64 {
-    let Ok(Some(leader)) = look(leader.as_raw()) else { return 0 };
+    let Ok(Some(leader)) = look_up(leader.as_raw()) else { return 0 };
     let below = descendants(leader.id).unwrap_or_default();
     let written = |pid: i32| number_after(&File::open(format!("/proc/{pid}/io")).ok()?, "write_bytes: ");
     // Parents come first, because reaping a child adds its count to theirs.

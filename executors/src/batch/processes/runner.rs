@@ -12,7 +12,7 @@ use std::{
 
 use libprocess::{
     Reply,
-    os::process::{Signal, descendants, look, signal},
+    os::process::{Signal, descendants, look_up, signal},
 };
 use mesos_fetcher::paths;
 use nix::{
@@ -130,7 +130,7 @@ impl Drop for Runner {
 /// Also reaches the leader's descendants in other process groups, such as those below `timeout`. Errors mean that a process
 /// is gone already, or belongs to another user.
 fn signal_item(group: Pid, with: Signal) {
-    let leader = look(group.as_raw()).ok().flatten();
+    let leader = look_up(group.as_raw()).ok().flatten();
     let below = leader.and_then(|leader| descendants(leader.id).ok()).unwrap_or_default();
     let _ = killpg(group, with);
     for process in below {

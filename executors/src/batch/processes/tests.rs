@@ -7,7 +7,7 @@ use std::{os::unix::fs::PermissionsExt, time::Duration};
 
 use libprocess::os::{
     blocking,
-    process::{become_subreaper, look},
+    process::{become_subreaper, look_up},
 };
 use tempfile::TempDir;
 
@@ -93,7 +93,7 @@ fn finish(outcome: Boxed<Outcome>) -> (u8, String) {
 }
 
 fn exists(pid: &str) -> bool {
-    look(pid.trim().parse().unwrap()).unwrap().is_some()
+    look_up(pid.trim().parse().unwrap()).unwrap().is_some()
 }
 
 const EVAL: &str = r#"eval "$STEP""#;

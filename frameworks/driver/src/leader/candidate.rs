@@ -198,7 +198,9 @@ impl Actor for Candidate {
 
     async fn exited(&mut self, notice: ExitNotice, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match &self.state {
-            State::Leading { actor, .. } if actor.life().is_none() || actor.life() == notice.pid.life() => {
+            State::Leading { actor, .. }
+                if actor.incarnation().is_none() || actor.incarnation() == notice.pid.incarnation() =>
+            {
                 self.step_down(notice.reason, ctx)
             }
             _ => Ok(()),

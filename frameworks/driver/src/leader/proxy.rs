@@ -55,7 +55,7 @@ pub(super) async fn authorize(node: &Node, request: &mut Request, by_role: bool)
     check_policy(node, request, by_role)?;
     request.restricted_user().map_or(Ok(()), |user| Err(user.refuse(&format!("{} {}", request.method, request.path))))?;
     let (principal, uid) = (request.peer_principal(), request.socket_owner());
-    tracing::info!(target: "audit", caller = request.asked_by(), principal, uid, method = request.method, path = request.path, "API call");
+    tracing::info!(target: "audit", caller = request.describe_caller(), principal, uid, method = request.method, path = request.path, "API call");
     Ok(())
 }
 
@@ -90,7 +90,7 @@ pub(super) fn deliver(node: &Node, to_leader: &Deliver, call: HttpCall) {
     if !to_leader(HttpCall { request, reply }) {
         return caller.send(error(503, "the leader is overloaded or restarting; retry shortly"));
     }
-    node.run_beside(async move {
+    node.spawn_future(async move {
         if let Some(response) = caller.while_wanted(response).await {
             caller.send(response.unwrap_or_else(|_| error(503, "the leader did not finish the request; check its effect")));
         }
@@ -116,7 +116,7 @@ pub(super) fn wrap(mut request: Request, header: &str) -> Request {
 pub(super) fn forward(node: &Node, leader: SocketAddr, HttpCall { request, reply }: HttpCall) {
     let request = wrap(request, ORIGIN);
     let sender = node.clone();
-    node.run_beside(async move {
+    node.spawn_future(async move {
         let failed = |cause| error(503, &format!("the leader at {leader} did not respond: {cause}; retry shortly"));
         if let Some(response) = reply.while_wanted(sender.fetch_stream(leader, request, secs(25))).await {
             reply.send(response.unwrap_or_else(failed));

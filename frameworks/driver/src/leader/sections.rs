@@ -26,7 +26,7 @@ pub(super) fn serve(node: &Node, HttpCall { request, reply }: HttpCall) {
         return reply.send(proxy::error(405, "this endpoint requires GET"));
     }
     let asker = node.clone();
-    node.run_beside(async move {
+    node.spawn_future(async move {
         let Some(result) = reply.while_wanted(fetch(&asker)).await else { return };
         // With an error status, the page would report all of its data as stale.
         let response = match result {

@@ -125,7 +125,7 @@ impl Client {
         }
         let (node, detector) = (self.node.clone(), self.detector.clone());
         let (reply, found) = Reply::pair();
-        self.node.run_beside(async move { reply.send(detector.find_polling(&node, 2 * MIN_DELAY).await) });
+        self.node.spawn_future(async move { reply.send(detector.find_polling(&node, 2 * MIN_DELAY).await) });
         search.insert(found.map(Result::ok).boxed().shared()).clone()
     }
 }

@@ -138,7 +138,7 @@ impl Contender {
         let store = Store { token: Some(grant.token), ..self.store.clone() };
         let ended = ended.map(drop).boxed().shared();
         let lease = Lease { store, token: grant.token, expires: expires.clone(), stop: Mutex::new(stop), ended };
-        lease.store.client.node.run_beside(async move {
+        lease.store.client.node.spawn_future(async move {
             if let Some(error) = until(stopped, self.renew(&mut grant, &expires)).await {
                 tracing::warn!(namespace = %self.store.namespace, %error, "lost the lease");
             }

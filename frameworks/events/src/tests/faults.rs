@@ -141,7 +141,7 @@ async fn inject_faults(rig: &Rig, is_done: &Cell<bool>) {
             0 => {
                 sim.pause(&nodes[index]);
                 pause(20_000).await;
-                sim.go_on(&nodes[index]);
+                sim.resume(&nodes[index]);
                 continue;
             }
             1 => {

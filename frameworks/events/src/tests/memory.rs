@@ -74,7 +74,7 @@ impl Log for Memory {
         let append = move || store.lock().records.entry(partition).or_default().extend(records);
         if self.fails() {
             let (broker, delay) = (self.broker.clone(), millis(self.node.random().below(3000)));
-            self.broker.run_beside(async move {
+            self.broker.spawn_future(async move {
                 broker.sleep(delay).await;
                 append();
             });

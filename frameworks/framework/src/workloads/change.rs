@@ -68,6 +68,6 @@ pub(crate) fn respond<F: Framework>(framework: &mut F, call: &Call<'_>, step: &m
         return Err(ApiError::not_found(format!("there is no workload {id:.100}")));
     }
     let undo = framework.change_workload(&id, change, call, step)?;
-    tracing::info!(target: "audit", caller = call.request.asked_by(), workload = id, ?change, "changing a workload");
+    tracing::info!(target: "audit", caller = call.request.describe_caller(), workload = id, ?change, "changing a workload");
     Ok(Response::json(&json!({ "undo": undo })))
 }

@@ -31,7 +31,7 @@ impl Call {
                     ));
                 }
                 let (node, leader) = (shared.node.clone(), shared.scheduler.pin());
-                shared.node.run_beside(async move {
+                shared.node.spawn_future(async move {
                     node.sleep(millis(500)).await;
                     let _ = leader.send(scheduler::Message::Abdicate).await;
                 });

@@ -31,9 +31,9 @@ impl Scheduler {
         let inventory = &mut self.shared.volumes.lock().inventory;
         if inventory.start(now) {
             let read = read_ownerless(self.shared.clone(), self.apps.clone(), framework);
-            ctx.on_own_time(|ctx| ctx.pipe(read, Message::Listed));
+            ctx.without_deadline(|ctx| ctx.pipe(read, Message::Listed));
         } else if let Some(time) = inventory.next_start() {
-            ctx.on_own_time(|ctx| ctx.after(time.saturating_sub(now), Key("inventory"), Message::ListVolumes(None)));
+            ctx.without_deadline(|ctx| ctx.after(time.saturating_sub(now), Key("inventory"), Message::ListVolumes(None)));
         }
     }
 

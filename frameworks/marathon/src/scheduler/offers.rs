@@ -179,7 +179,7 @@ impl Scheduler {
             change.send(&self.shared.driver, &self.info);
         }
         if !self.group_roles.is_subset(self.subscription.roles()) {
-            ctx.on_own_time(|ctx| ctx.after(secs(1), Key("roles"), Queue(Message::RetryRoles)));
+            ctx.without_deadline(|ctx| ctx.after(secs(1), Key("roles"), Queue(Message::RetryRoles)));
         }
     }
 
@@ -188,7 +188,7 @@ impl Scheduler {
             self.queue.waiting.range(from..).take(APPS_PER_BATCH).map(|(at, id)| (*at, id.clone())).collect();
         self.queue.cursor = Some(waiting.last().map_or(from, |(position, _)| position + 1));
         let batch = run_batch(self.shared.clone(), self.apps.clone(), waiting, slots);
-        ctx.on_own_time(|ctx| ctx.pipe(batch, |batch| Queue(Message::BatchDone(batch))));
+        ctx.without_deadline(|ctx| ctx.pipe(batch, |batch| Queue(Message::BatchDone(batch))));
     }
 
     fn on_batch_done(&mut self, Batch { unused, satisfied, unknown, incomplete }: Batch, ctx: &mut Context<Self>) {

@@ -63,7 +63,7 @@ pub(crate) async fn start_instance(
     let site = Site::open(node, config).await?;
     start(node).await?;
     // Before its types have started, a site would look ready and empty.
-    node.run_beside(backups::serve(node.clone(), site.clone(), sandbox.clone()));
-    node.run_beside(Control::new(node.clone(), site, sandbox, settings).run());
+    node.spawn_future(backups::serve(node.clone(), site.clone(), sandbox.clone()));
+    node.spawn_future(Control::new(node.clone(), site, sandbox, settings).run());
     Ok(())
 }

@@ -165,7 +165,7 @@ impl Bank {
                 let pause = async {
                     sim.pause(&node);
                     join(outage, program.wait(secs(3))).await;
-                    sim.go_on(&node);
+                    sim.resume(&node);
                     program.wait(secs(1)).await;
                 };
                 self.under_load("a pause", MAX_STALL, pause).await;

@@ -66,7 +66,7 @@ impl Program {
     pub(super) async fn start(&self, instance: u32) -> Result<(), Exit> {
         let node = self.sim.node(&address(instance).to_string()).start().await;
         self.nodes.borrow_mut().insert(instance, node.clone());
-        node.join_cluster(addresses())?;
+        node.join(addresses())?;
         let config = SiteConfig::new(instance, self.count.get(), "/data").max_state_bytes(self.max_state_bytes);
         let site = Site::open(&node, config).await?;
         self.sites.borrow_mut().insert(instance, site);

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, convert::Infallible, future::pending, net::SocketAddr, sync::Arc};
 
 use futures_util::future::join_all;
-use libprocess::{Life, collections::Collect, wire::layout::Layouts};
+use libprocess::{Incarnation, collections::Collect, wire::layout::Layouts};
 
 use super::Group;
 use crate::{
@@ -17,7 +17,7 @@ use crate::{
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Caller {
     pub(crate) address: SocketAddr,
-    pub(crate) life: Option<Life>,
+    pub(crate) life: Option<Incarnation>,
 }
 
 /// The layouts of the leader's commands, which are fetched once in its term.

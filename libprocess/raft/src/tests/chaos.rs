@@ -81,13 +81,13 @@ async fn fault(cluster: &Cluster, config: &Config) {
         4 => {
             sim.pause(&node);
             outage.await;
-            sim.go_on(&node);
+            sim.resume(&node);
         }
         5 => node.kill(&cluster.replica(n).pid()),
         6 => {
             sim.network().lose(0.1);
-            sim.network().double(0.1);
-            sim.network().late(0.2, millis(1)..=secs(2));
+            sim.network().duplicate(0.1);
+            sim.network().reorder(0.2, millis(1)..=secs(2));
             outage.await;
             sim.network().no_filters();
         }

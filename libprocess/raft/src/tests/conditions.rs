@@ -10,7 +10,7 @@ async fn monitored(sim: &Sim) -> (Cluster, usize) {
         cluster.wait(sim.random().duration(2 * TICK)).await;
         let node = cluster.node(n);
         let mut monitor = Monitor::new(node.clone(), Some("/raft".into()), &[]);
-        cluster.node(n).run_beside(async move {
+        cluster.node(n).spawn_future(async move {
             loop {
                 node.sleep(TICK).await;
                 monitor.tick();

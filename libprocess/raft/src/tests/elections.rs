@@ -41,7 +41,7 @@ fn paused_leader_loses_its_lease() {
         cluster.wait(secs(3)).await;
         assert!(!cluster.status(old).leading);
         let leader = cluster.push(2).await;
-        sim.go_on(&cluster.node(old));
+        sim.resume(&cluster.node(old));
         cluster.converge(&[1, 2]).await;
         assert_eq!(cluster.leaders(), [leader]);
     });
@@ -63,7 +63,7 @@ fn rejoining_and_stalls_cause_no_election() {
         for n in 0..3 {
             sim.pause(&cluster.node(n));
             cluster.wait(secs(2)).await;
-            sim.go_on(&cluster.node(n));
+            sim.resume(&cluster.node(n));
             cluster.wait(secs(1)).await;
         }
         assert_eq!((cluster.push(2).await, cluster.status(leader).term), (leader, term));

@@ -9,7 +9,7 @@ use crate::MAX_COMMAND_BYTES;
 fn leads_at_once_and_idles() {
     let steps = |idle| {
         let report = simulate(Seeds::of([1]), async |sim| {
-            let node = sim.node(&address(0)).every_capacity(1).start().await;
+            let node = sim.node(&address(0)).override_capacity(1).start().await;
             let replica = start(&node, Config::new()).await;
             assert!(replica.status().leading && sim.clock().now() < millis(1));
             assert!(join_all((0..20).map(|n| replica.propose(Edit::Push(n)))).await.iter().all(Result::is_ok));

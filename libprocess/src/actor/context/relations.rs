@@ -2,7 +2,7 @@
 
 use std::{fmt::Debug, sync::Arc};
 
-use libprocess_wire::{Life, Name, Pid};
+use libprocess_wire::{Incarnation, Name, Pid};
 
 use super::{AnyContext, Context, local};
 use crate::{
@@ -12,9 +12,19 @@ use crate::{
         spawn::Spawn,
     },
     mailbox::{AnySlot, Parent},
-    supervisor::Supervising,
+    supervisor::SupervisorBuilder,
 };
 
+/// # Children, monitors and links
+/// ```
+/// # use libprocess::prelude::*;
+/// # #[derive(Debug, Clone, Serialize, Deserialize)] struct Order;
+/// # impl Wire for Order { const NAME: &'static str = "order"; const VERSION: u16 = 1; }
+/// # async fn example<Shop: Actor<Args = (), Message = Order>>(ctx: &mut Context<Shop>) -> Result<(), Exit> {
+/// let branch = ctx.spawn::<Shop>("branch", ()).await?;
+/// ctx.stop_child(&branch);
+/// # Ok(()) }
+/// ```
 impl<A: Actor> Context<A> {
     /// Starts a child that stops with this actor. Its exit is reported to [`Actor::exited`].
     pub fn spawn<C: Actor>(&mut self, name: impl Into<Name>, args: C::Args) -> Spawn<C> {
@@ -27,8 +37,8 @@ impl<A: Actor> Context<A> {
     }
 
     /// Starts a supervisor as a child of this actor.
-    pub fn supervisor(&mut self, name: impl Into<Name>) -> Supervising {
-        Supervising::new(self.core().clone(), name.into(), Some(self.as_parent()))
+    pub fn supervisor(&mut self, name: impl Into<Name>) -> SupervisorBuilder {
+        SupervisorBuilder::new(self.core().clone(), name.into(), Some(self.as_parent()))
     }
 
     /// This incarnation as the parent of its children.
@@ -83,7 +93,7 @@ impl AnyContext<'_> {
     pub(crate) fn expects(&mut self, notice: &ExitNotice) -> bool {
         match notice.relation {
             Relation::Child => {
-                if let Some(life) = notice.pid.life()
+                if let Some(life) = notice.pid.incarnation()
                     && let Some(relations) = self.slot.head().family.lock().relations.as_mut()
                 {
                     relations.children.remove(&life.counter);
@@ -136,10 +146,10 @@ impl AnyContext<'_> {
 
     fn link_here(&mut self, other: Pid, slot: &Arc<dyn AnySlot>, counter: u64) {
         // A name resolves to its current incarnation, if any.
-        let holder = Life { node: slot.head().node.life, counter };
-        let other = if counter == 0 { other } else { other.with_life(Some(holder)) };
+        let holder = Incarnation { node: slot.head().node.life, counter };
+        let other = if counter == 0 { other } else { other.with_incarnation(Some(holder)) };
         self.enter_link(&other, Some(slot));
-        let me = linked_as(&self.this_life());
+        let me = linked_as(&self.this_incarnation());
         if with_links(slot, counter, |links| links.enter(me, Some(&self.slot.arc()))).is_none() {
             self.link_nobody(other);
         }
@@ -158,7 +168,7 @@ impl AnyContext<'_> {
 
     fn unlink(&mut self, pid: Pid) {
         let (me, other) = (self.slot.arc(), self.at_hand(pid.clone()));
-        untie(&me, &linked_as(&self.this_life()), &linked_as(&other));
+        untie(&me, &linked_as(&self.this_incarnation()), &linked_as(&other));
         // The link is recorded under this address if the name was unregistered at the time.
         with_links(&me, self.counter, |links| links.cut(&pid.address()));
         if local(&other).is_none() {
@@ -166,8 +176,8 @@ impl AnyContext<'_> {
         }
     }
 
-    fn this_life(&self) -> Pid {
-        self.slot.pid().with_life(Some(Life { node: self.core().life, counter: self.counter }))
+    fn this_incarnation(&self) -> Pid {
+        self.slot.pid().with_incarnation(Some(Incarnation { node: self.core().life, counter: self.counter }))
     }
 
     /// Resolves a PID again: a local PID that was received while its name was unregistered has no route.

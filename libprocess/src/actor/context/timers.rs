@@ -94,6 +94,16 @@ struct Periodic {
 /// Builds the message of a periodic timer. The mutex is never locked: it only makes the context `Sync`.
 type Make<M> = Mutex<Box<dyn Fn() -> M + Send>>;
 
+/// # Timers
+/// ```
+/// # use libprocess::prelude::*;
+/// # #[derive(Debug, Clone, Serialize, Deserialize)] struct Order;
+/// # impl Wire for Order { const NAME: &'static str = "order"; const VERSION: u16 = 1; }
+/// # async fn example<Shop: Actor<Args = (), Message = Order>>(ctx: &mut Context<Shop>) -> Result<(), Exit> {
+/// ctx.after(secs(5), Key("retry"), Order);
+/// ctx.cancel(Key("retry"));
+/// # Ok(()) }
+/// ```
 impl<A: Actor> Context<A> {
     /// Sends `message` to this actor after `delay`. Replaces any timer with the same key, and is cancelled on exit.
     pub fn after(&mut self, delay: Duration, key: impl Into<TimerName>, message: A::Message) {

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess_wire::{LetGo, Life};
+use libprocess_wire::{Incarnation, LetGo};
 
 use crate::{
     actor::message_context,
@@ -30,7 +30,7 @@ const LETS_GO: u8 = 8;
 ///
 /// A message can call this from its `Drop`, for example to acknowledge itself. `then` is dropped without running if the
 /// handler fails, or if the caller is not that incarnation.
-pub fn after_success(of: Life, then: impl FnOnce() + Send + 'static) {
+pub fn after_success(of: Incarnation, then: impl FnOnce() + Send + 'static) {
     let Some((counter, slot)) = current_slot() else { return };
     let head = slot.head();
     if counter == of.counter && head.node.life == of.node {

@@ -70,7 +70,7 @@ fn meant<'a>(held: &'a BTreeMap<Address, End>, with: &'a Address) -> impl Iterat
 /// An actor's key in link tables: the address in its exit notice.
 pub(crate) fn linked_as(pid: &Pid) -> Address {
     match local(pid) {
-        Some((slot, _)) => Address { name: slot.head().name.clone(), node: HERE, life: pid.life() },
+        Some((slot, _)) => Address { name: slot.head().name.clone(), node: HERE, life: pid.incarnation() },
         None => pid.address(),
     }
 }
@@ -85,12 +85,12 @@ impl Links {
 
     /// Records a link that a remote actor initiated. Returns false if it exists or the limit is reached.
     pub(crate) fn came(&mut self, with: Address, role: Role) -> bool {
-        let has_room = self.came < CAME_MAX && !self.ends.contains_key(&with);
-        if has_room {
+        let has_capacity = self.came < CAME_MAX && !self.ends.contains_key(&with);
+        if has_capacity {
             self.came += 1;
             self.ends.insert(with, End::Came(role));
         }
-        has_room
+        has_capacity
     }
 
     /// Removes a link, if it exists.

@@ -27,6 +27,16 @@ pub enum StopCause {
     NodeShutdown,
 }
 
+/// # Stopping
+/// ```
+/// # use libprocess::prelude::*;
+/// # #[derive(Debug, Clone, Serialize, Deserialize)] struct Order;
+/// # impl Wire for Order { const NAME: &'static str = "order"; const VERSION: u16 = 1; }
+/// # async fn example<Shop: Actor<Args = (), Message = Order>>(ctx: &mut Context<Shop>) -> Result<(), Exit> {
+/// // In `Actor::stop`:
+/// println!("stopping: {:?}", ctx.stop_cause());
+/// # Ok(()) }
+/// ```
 impl<A: Actor> Context<A> {
     /// In [`Actor::stop`], why this actor's parent, an operator or the node is stopping it. An actor that is stopped passes its
     /// cause on to its children.

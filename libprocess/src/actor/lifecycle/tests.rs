@@ -1,4 +1,4 @@
-use libprocess_wire::Life;
+use libprocess_wire::Incarnation;
 
 use super::*;
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
 /// Sends an acknowledgement once the handler that dropped it has succeeded.
 struct Receipt {
     number: u32,
-    holder: Life,
+    holder: Incarnation,
     to: Pid<u32>,
 }
 
@@ -33,7 +33,7 @@ enum Message {
     Keep(Receipt),
     Fail(Receipt),
     Panic(Receipt),
-    Life { reply: Reply<Life> },
+    Incarnation { reply: Reply<Incarnation> },
 }
 
 #[derive(Default)]
@@ -64,7 +64,7 @@ impl Actor for Holder {
                 drop(receipt);
                 panic!("planted");
             }
-            Message::Life { reply } => reply.send(ctx.life()),
+            Message::Incarnation { reply } => reply.send(ctx.incarnation()),
         }
         Ok(())
     }
@@ -74,7 +74,7 @@ async fn holder(sim: &Sim) -> (Pid<Message>, Probe<u32>, impl Fn(u32) -> Receipt
     let node = sim.node("10.0.0.1:1").start().await;
     let probe = Probe::<u32>::new(&node, "probe").await;
     let holder = node.spawn::<Holder>("holder", ()).await.unwrap();
-    let life = holder.ask(|reply| Message::Life { reply }, secs(1)).await.unwrap();
+    let life = holder.ask(|reply| Message::Incarnation { reply }, secs(1)).await.unwrap();
     let to = probe.pid();
     (holder, probe, move |number| Receipt { number, holder: life, to: to.clone() })
 }
@@ -136,7 +136,7 @@ impl Actor for Sum {
     }
 }
 
-fn size_of_life<A: Actor, F>(_life: impl FnOnce(Context<A>, A::Args, Reply<Result<(), Exit>>) -> F) -> usize {
+fn size_of_incarnation<A: Actor, F>(_life: impl FnOnce(Context<A>, A::Args, Reply<Result<(), Exit>>) -> F) -> usize {
     size_of::<F>()
 }
 
@@ -145,7 +145,7 @@ fn an_idle_actor_takes_few_bytes() {
     assert_eq!(size_of::<Payload>(), 32);
     // Includes the `Arc`'s two counts. 256 bytes is an allocator size class.
     let slot = size_of::<Slot<Payload>>() + 2 * size_of::<usize>();
-    let life = size_of_life::<Sum, _>(life::<Sum>);
+    let life = size_of_incarnation::<Sum, _>(life::<Sum>);
     assert!(slot <= 256, "the slot takes {slot} bytes");
     assert!(life <= 192, "the life takes {life} bytes");
 }
@@ -201,7 +201,7 @@ fn an_actor_keeps_none_of_the_many_that_watched_it_and_ended() {
         let node = probe.node();
         for n in 0..1000 {
             node.spawn::<Brief>(format!("brief-{n}"), (holder.erase(), n % 2 == 0)).await.unwrap();
-            let gave_up = futures_util::FutureExt::now_or_never(node.ended(&holder));
+            let gave_up = futures_util::FutureExt::now_or_never(node.wait_for_exit(&holder));
             assert_eq!(gave_up, None);
             sim.settle().await;
         }
@@ -253,11 +253,11 @@ impl Wire for Word {
 fn an_actor_of_another_node_keeps_few_of_the_many_that_watched_it_and_ended() {
     simulate(seeds(2), async |sim| {
         let (here, there) = (sim.node("10.0.0.1:1").start().await, sim.node("10.0.0.2:1").start().await);
-        let probe = Probe::<Word>::at_door(&there, "far").await;
+        let probe = Probe::<Word>::with_port(&there, "far").await;
         let far = here.connect::<Word>("far@10.0.0.2:1").await.unwrap();
         for n in 0..3000 {
             here.spawn::<Brief>(format!("brief-{n}"), (far.erase(), n % 2 == 0)).await.unwrap();
-            let gave_up = futures_util::FutureExt::now_or_never(here.ended(&far));
+            let gave_up = futures_util::FutureExt::now_or_never(here.wait_for_exit(&far));
             assert_eq!(gave_up, None);
             if n % 100 == 0 {
                 sim.clock().advance(millis(100)).await;
@@ -267,7 +267,7 @@ fn an_actor_of_another_node_keeps_few_of_the_many_that_watched_it_and_ended() {
         let kept = family(&probe.pid());
         assert!(kept <= 1500, "{kept} of 6000 are kept");
         // A new watcher gets only this actor's own exit.
-        let (ended, ()) = tokio::join!(here.ended(&far), async {
+        let (ended, ()) = tokio::join!(here.wait_for_exit(&far), async {
             sim.clock().advance(secs(1)).await;
             there.kill(&probe.pid());
         });

@@ -8,10 +8,10 @@ use std::{
 };
 
 use futures_util::task::waker_ref;
-use libprocess_wire::{Dropped, Life, dropping_because};
+use libprocess_wire::{Dropped, Incarnation, dropping_because};
 
 use super::{
-    LifeFuture, children,
+    IncarnationFuture, children,
     current_message::{put_aside, settle, take_dropped_requests, take_up},
     panic_text, set_stop_cause,
 };
@@ -30,7 +30,7 @@ pub(crate) fn turn<M: Debug + Send + 'static>(slot: &Arc<Slot<M>>) {
     poll_once(&**slot, &slot.head, &slot.future, &waker_ref(slot));
 }
 
-fn poll_once(slot: &dyn AnySlot, head: &Head, future: &Lock<Option<LifeFuture>>, waker: &Waker) {
+fn poll_once(slot: &dyn AnySlot, head: &Head, future: &Lock<Option<IncarnationFuture>>, waker: &Waker) {
     let mut held = future.lock();
     let Some(future) = held.as_mut() else { return };
     let counter = slot.counter();
@@ -144,8 +144,8 @@ fn tell(slot: &dyn AnySlot, counter: u64, exit: Exit) {
     // Expected references: the worker or the job that stopped the children, this function, and any waiting supervisor.
     let own = if relations.awaited { 3 } else { 2 };
     node.registry.ended(&slot.arc(), own);
-    let life = Some(Life { node: node.life, counter });
-    let pid = slot.pid().with_life(life);
+    let life = Some(Incarnation { node: node.life, counter });
+    let pid = slot.pid().with_incarnation(life);
     let notice = |relation| ExitNotice { pid: pid.clone(), reason: exit.clone(), relation };
     for watcher in relations.watchers {
         tell_watcher(watcher, notice);

@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use libprocess_wire::{AskError, Life, Reply};
+use libprocess_wire::{AskError, Incarnation, Reply};
 
 use crate::{
     actor::{Exit, ExitNotice, Relation},
@@ -67,9 +67,9 @@ pub(crate) fn watch(slot: &Arc<dyn AnySlot>, counter: u64, watcher: Watcher) -> 
 /// Registers an exit callback, which stays active while the result is held. Returns `None` if the incarnation has exited.
 pub(crate) fn when_ended(
     slot: &Arc<dyn AnySlot>,
-    life: Life,
+    life: Incarnation,
     call: impl FnOnce(&ExitNotice) + Send + 'static,
-) -> Option<Arc<Life>> {
+) -> Option<Arc<Incarnation>> {
     let held = Arc::new(life);
     let by = Arc::downgrade(&held);
     watch(slot, life.counter, Watcher::Call { by, call: Box::new(call) }).ok().map(|()| held)

@@ -19,6 +19,20 @@ use crate::{
 /// With this many actors, a full scan moves off the shared threads.
 const MANY: usize = 1000;
 
+/// # HTTP routes
+/// ```
+/// # use libprocess::prelude::*;
+/// # #[derive(Debug, Clone, Serialize, Deserialize)] struct Order;
+/// # impl Wire for Order { const NAME: &'static str = "order"; const VERSION: u16 = 1; }
+/// # async fn example<Shop: Actor<Args = (), Message = Order>>(ctx: &mut Context<Shop>) -> Result<(), Exit> {
+/// use libprocess::http::{Access, Response};
+///
+/// ctx.route("/order", Access::Operate, "places an order", |_request, reply| {
+///     reply.send(Response::text("accepted"));
+///     Order
+/// });
+/// # Ok(()) }
+/// ```
 impl<A: Actor> Context<A> {
     /// Serves a path until this incarnation exits. `make` wraps each request in a message.
     ///
@@ -92,7 +106,7 @@ impl<A: Actor> Context<A> {
 
     fn put_route(&mut self, path: &str, access: Access, help: &'static str, takes: Takes, deliver: Deliver) {
         let any: Weak<dyn AnySlot> = self.slot.me.clone();
-        let life = Some((self.life().counter, any));
+        let life = Some((self.incarnation().counter, any));
         self.slot.head.family.lock().relations.get_or_insert_default().serves = true;
         let target = Target { access, help, takes, below: true, life, deliver };
         self.slot.head.node.http().routes.add(trimmed(path).to_owned(), target);

@@ -179,7 +179,7 @@ impl Wire for Hello {
 #[tokio::test]
 async fn messages_as_libprocess_of_mesos_posts_them_are_refused_since_anybody_could_sign_them() {
     let node = Node::builder().bind("127.0.0.1:0").threads(1).start().await.unwrap();
-    let mut probe = Probe::<Hello>::at_door(&node, "probe").await;
+    let mut probe = Probe::<Hello>::with_port(&node, "probe").await;
     let (_, calls) = site(&node, "site").await;
     // The node's own port, and one that treats callers as remote.
     let (own, open) = (node.address(), listen(&node, AnonymousAccess::Nothing));

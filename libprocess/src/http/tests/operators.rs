@@ -26,9 +26,9 @@ fn an_operator_suspends_resumes_and_stops_an_actor_and_each_act_is_noted() {
         let (answer, ()) = futures_util::future::join(waiting, held).await;
         assert_eq!((answer.unwrap().status, calls.load(Ordering::Relaxed)), (200, 1));
         assert_eq!(far("/operate/stop/site").await, 200);
-        assert_eq!(node.ended(&pid).await, Exit::NoSuchActor);
+        assert_eq!(node.wait_for_exit(&pid).await, Exit::NoSuchActor);
         assert_eq!(far("/operate/stop/site").await, 404);
-        let acts = node.acts();
+        let acts = node.audit_log();
         let noted: Vec<_> = acts.iter().map(|act| (act.who.as_str(), act.act.as_str(), act.to.as_str())).collect();
         let who = "operator at 10.255.255.254:1";
         assert_eq!(noted, [(who, "suspend", "site"), (who, "resume", "site"), (who, "stop", "site")]);
@@ -53,7 +53,7 @@ fn actors_that_their_node_needs_are_neither_suspended_nor_stopped() {
             }
             assert_eq!(far("resume", name).await.status, 200);
         }
-        assert_eq!(node.acts().len(), 2, "what was refused is no act");
+        assert_eq!(node.audit_log().len(), 2, "what was refused is no act");
     });
 }
 
@@ -85,7 +85,7 @@ fn nobody_but_an_operator_acts_on_actors() {
             known.headers.insert("authorization".into(), "Basic YW5uOnNlY3JldA==".into());
             assert_eq!(node.serve(known).await.status, 403, "{act}");
         }
-        assert_eq!(node.acts(), []);
+        assert_eq!(node.audit_log(), []);
         let by_get = sim.test_node().fetch(node.address(), Request::get("/operate/stop/site"), secs(5)).await;
         assert_eq!(by_get.unwrap().status, 405);
         assert!(node.top().iter().any(|actor| actor.id == "site" && !actor.suspended));
@@ -124,6 +124,6 @@ fn the_log_level_is_raised_for_a_time_that_begins_anew_with_each_raise() {
         assert_eq!(levels(), raised, "the end of the first time is none of the second");
         sim.clock().advance(mins(2)).await;
         assert_eq!(levels(), (None, None));
-        assert_eq!(node.acts().len(), 4);
+        assert_eq!(node.audit_log().len(), 4);
     });
 }

@@ -34,7 +34,7 @@ impl Actor for Tap {
                 let (writer, reader) = pipe();
                 reply.send(Response::stream("text/plain", reader));
                 let node = ctx.node();
-                node.clone().run_beside(async move {
+                node.clone().spawn_future(async move {
                     let mut n = 0u64;
                     while writer.write(format!("{n}\n")).await.is_ok() {
                         n += 1;
@@ -45,7 +45,7 @@ impl Actor for Tap {
                 });
             }
             ToTap::Count(request, reply) => {
-                ctx.node().run_beside(async move {
+                ctx.node().spawn_future(async move {
                     let Some(stream) = request.stream else { return reply.send(Response::error(400, "no stream")) };
                     let (mut bytes, mut pieces) = (0, 0);
                     loop {

@@ -205,7 +205,7 @@ fn processes_are_listed_at_once_and_without_one_that_is_ending() {
         };
         assert!(is_listed().await);
         let ending = node.clone();
-        sim.test_node().run_beside(async move { ending.stop(&slow, mins(1)).await });
+        sim.test_node().spawn_future(async move { ending.stop(&slow, mins(1)).await });
         sim.clock().advance(secs(9)).await;
         assert!(node.top().iter().any(|actor| actor.id == "slow"), "it has not ended yet");
         assert!(!is_listed().await);

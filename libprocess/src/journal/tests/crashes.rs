@@ -33,9 +33,9 @@ async fn live(node: &Node, [idle, busy]: &mut [u64; 2], most: u64) {
 
 /// Like `live`, with a power cut at the given disk step. Returns false if that step is not reached.
 async fn is_cut_off(sim: &Sim, node: &Node, confirmed: &mut [u64; 2], most: u64, step: u64) -> bool {
-    let life = pin!(live(node, confirmed, most));
+    let incarnation = pin!(live(node, confirmed, most));
     let cut = pin!(sim.crash_at_step(node, step));
-    matches!(select(life, cut).await, Either::Right(_))
+    matches!(select(incarnation, cut).await, Either::Right(_))
 }
 
 /// Cuts the power at `step`, again during or soon after recovery, and once more after all is acknowledged. Returns false if

@@ -19,7 +19,7 @@ fn a_sync_that_fails_ends_the_node_and_confirms_nothing() {
             why.iter().any(|exit| exit.actor.starts_with("journal#") && exit.reason.contains("failed to sync")),
             "{why:?}"
         );
-        let told = running.until_ended().await.unwrap_err().to_string();
+        let told = running.wait_for_shutdown().await.unwrap_err().to_string();
         assert!(told.contains("failed to sync"), "{told}");
     });
 }
@@ -58,10 +58,10 @@ fn a_journal_that_ends_since_somebody_hurries_its_node_is_no_failure() {
         let running = node(&sim).await;
         running.spawn::<Undone>("undone", ()).await.unwrap();
         let ending = running.clone();
-        sim.test_node().run_beside(async move { ending.shut_down(mins(1)).await });
+        sim.test_node().spawn_future(async move { ending.shut_down(mins(1)).await });
         sim.clock().advance(secs(1)).await;
         running.shut_down(Duration::ZERO).await;
-        assert_eq!(running.until_ended().await, Ok(()));
+        assert_eq!(running.wait_for_shutdown().await, Ok(()));
     });
 }
 

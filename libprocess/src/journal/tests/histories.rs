@@ -97,7 +97,7 @@ fn a_forgotten_history_is_gone_and_its_name_begins_anew() {
         let account = running.spawn::<Account>("account", ()).await.unwrap();
         deposit(&account, 7).await;
         account.ask(Ask::Forget, secs(5)).await.unwrap();
-        running.ended(&account).await;
+        running.wait_for_exit(&account).await;
         let account = running.spawn::<Account>("account", ()).await.unwrap();
         assert_eq!(look(&account).await.0, 0);
         deposit(&account, 2).await;

@@ -49,7 +49,7 @@ impl Membership {
             });
         };
         let (own, former) = (self.view.own(), view.own());
-        (self.view, self.seeds, self.locals, self.watches) = (view, seeds.of_former_life(), locals, watches);
+        (self.view, self.seeds, self.locals, self.watches) = (view, seeds.of_former_incarnation(), locals, watches);
         let incarnation = own.incarnation.max(former.incarnation + 1);
         self.view.set_own(Record { incarnation, ..former });
         for local in self.locals.values_mut() {

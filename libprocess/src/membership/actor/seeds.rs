@@ -36,7 +36,7 @@ impl Seeds {
     }
 
     /// Takes over a failed incarnation's seeds. Its pending lookups will never report a result.
-    pub(super) fn of_former_life(mut self) -> Seeds {
+    pub(super) fn of_former_incarnation(mut self) -> Seeds {
         self.0.values_mut().for_each(|looked| looked.looking = false);
         self
     }

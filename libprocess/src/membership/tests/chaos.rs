@@ -32,7 +32,7 @@ impl Town {
         let mut town = Town { sim: sim.clone(), nodes: Vec::new(), former: Vec::new(), actors: Vec::new(), born: 0 };
         for n in 0..nodes {
             let spec = sim.node(&format!("10.0.0.{}:5050", n + 1));
-            let node = if let Some(capacity) = capacity { spec.every_capacity(capacity) } else { spec }.start().await;
+            let node = if let Some(capacity) = capacity { spec.override_capacity(capacity) } else { spec }.start().await;
             town.former.push(node.clone());
             town.nodes.push(Some(node));
         }
@@ -45,7 +45,7 @@ impl Town {
     fn join(&self, n: usize) {
         let seeds = self.former.iter().take(2).map(Node::address);
         if let Some(node) = &self.nodes[n] {
-            node.join_cluster(seeds).unwrap();
+            node.join(seeds).unwrap();
         }
     }
 
@@ -69,19 +69,19 @@ impl Town {
     async fn something(&mut self) {
         let n = self.drawn();
         match (self.sim.random().below(8), self.nodes[n].clone()) {
-            (0, Some(node)) if self.living().len() > 2 && self.sim.strikes("crashes") => {
+            (0, Some(node)) if self.living().len() > 2 && self.sim.should_inject("crashes") => {
                 self.sim.crash(&node);
                 self.nodes[n] = None;
                 self.actors.retain(|(at, _)| *at != n);
             }
             (0 | 1, None) => self.come_back(n).await,
-            (1, Some(_)) if self.sim.strikes("cuts") => {
+            (1, Some(_)) if self.sim.should_inject("cuts") => {
                 let living = self.living();
                 let half: Vec<&Node> = living.iter().filter(|_| self.sim.random().below(2) == 0).collect();
                 self.sim.network().partition(&half);
             }
             (2, _) => self.sim.network().heal(),
-            (3, Some(node)) if self.sim.strikes("broken links") => drop(self.sim.network().break_links(&node)),
+            (3, Some(node)) if self.sim.should_inject("broken links") => drop(self.sim.network().break_links(&node)),
             (4 | 5, Some(node)) => self.settle(n, &node).await,
             (6, _) if !self.actors.is_empty() => {
                 let at = self.sim.random().below(self.actors.len() as u64) as usize;
@@ -108,7 +108,7 @@ impl Town {
     /// Shifts a random node's wall clock by up to a day.
     fn set_some_date(&self) {
         if let Some(node) = &self.nodes[self.drawn()]
-            && self.sim.strikes("clocks set")
+            && self.sim.should_inject("clocks set")
         {
             let date = node.clock().since_epoch() + self.sim.random().duration(hours(48));
             self.sim.set_date(node, date.saturating_sub(hours(24)));
@@ -119,7 +119,7 @@ impl Town {
     async fn pause_some_node(&mut self) {
         let n = self.drawn();
         if let Some(node) = self.nodes[n].clone()
-            && self.sim.strikes("stopped nodes")
+            && self.sim.should_inject("stopped nodes")
         {
             self.sim.pause(&node);
             self.sim.clock().advance(self.sim.random().duration(secs(40))).await;
@@ -128,7 +128,7 @@ impl Town {
                 self.settle(other, &node).await;
             }
             self.sim.clock().advance(self.sim.random().duration(secs(5))).await;
-            self.sim.go_on(&node);
+            self.sim.resume(&node);
         }
     }
 
@@ -165,8 +165,8 @@ async fn trouble(sim: Sim) {
 async fn trouble_and(sim: Sim, more: impl AsyncFn(&mut Town)) {
     let mut town = Town::new(&sim, 5).await;
     sim.network().lose(0.1);
-    sim.network().double(0.1);
-    sim.network().late(0.1, millis(1)..=millis(500));
+    sim.network().duplicate(0.1);
+    sim.network().reorder(0.1, millis(1)..=millis(500));
     for _ in 0..12 {
         town.something().await;
         more(&mut town).await;
@@ -293,8 +293,8 @@ fn a_node_with_mailboxes_of_one_message_takes_part() {
     simulate(seeds(20), async |sim| {
         let mut nodes = Vec::new();
         for n in 0..4 {
-            let node = sim.node(&format!("10.0.0.{}:5050", n + 1)).every_capacity(1).start().await;
-            node.join_cluster(nodes.first().map(Node::address)).unwrap();
+            let node = sim.node(&format!("10.0.0.{}:5050", n + 1)).override_capacity(1).start().await;
+            node.join(nodes.first().map(Node::address)).unwrap();
             nodes.push(node);
         }
         sim.clock().advance(secs(3)).await;

@@ -367,7 +367,7 @@ impl SimDisk {
         let (reply, answer) = Reply::pair();
         let state = self.state.clone();
         let life = state.lock().life;
-        self.world.run_beside(async move {
+        self.world.spawn_future(async move {
             let mut call = pin!(call);
             let done = poll_fn(|cx| {
                 if state.lock().life != life {

@@ -153,7 +153,7 @@ fn after_a_crash_a_file_is_the_old_one_or_the_new_one_and_never_older_than_promi
                 }
             }
         };
-        node.run_beside(writer);
+        node.spawn_future(writer);
         sim.clock().advance(sim.random().duration(millis(40))).await;
         sim.crash(&node);
         let before = *promised.lock();

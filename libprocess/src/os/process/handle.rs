@@ -5,7 +5,7 @@ use std::{
     os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd},
 };
 
-use super::{ProcessId, Signal, look, sys};
+use super::{ProcessId, Signal, look_up, sys};
 
 /// Refers to one process, even after its pid is reused. The descriptor becomes readable when the process exits.
 #[derive(Debug)]
@@ -20,7 +20,7 @@ impl ProcessHandle {
     pub fn open(id: ProcessId) -> io::Result<Option<ProcessHandle>> {
         let opened = sys::pidfd_open(id.pid);
         // Checked after opening, so that the descriptor refers to the process that was checked.
-        let alive = look(id.pid)?.is_some_and(|info| info.id == id && !info.has_ended());
+        let alive = look_up(id.pid)?.is_some_and(|info| info.id == id && !info.has_ended());
         alive.then(|| opened.map(ProcessHandle)).transpose()
     }
 

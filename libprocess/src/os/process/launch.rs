@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 
 use super::{
     Account, Signal, sys,
-    tree::{ProcessId, look, signal},
+    tree::{ProcessId, look_up, signal},
     wait,
 };
 
@@ -230,7 +230,7 @@ impl Launch {
         let child = command.spawn().map_err(told)?;
         let pid = child.id() as i32;
         // The pid cannot be reused until the child is reaped.
-        let started = look(pid)?.map_or(0, |info| info.id.started);
+        let started = look_up(pid)?.map_or(0, |info| info.id.started);
         let ended = wait::enter(pid);
         drop(starting);
         Ok(Child { id: ProcessId { pid, started }, ended })

@@ -33,7 +33,7 @@ fn lines(path: &Path, count: usize) -> Vec<String> {
 }
 
 fn is_alive(pid: i32) -> bool {
-    look(pid).unwrap().is_some_and(|info| !info.has_ended())
+    look_up(pid).unwrap().is_some_and(|info| !info.has_ended())
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn two_pages_that_a_child_wrote_before_anybody_read_are_read_whole_and_it_is_rea
     let child = sh("printf %08192d 7").stdout(Output::Descriptor(writer.into())).spawn().unwrap();
     let id = child.id();
     assert!(wait(child).success());
-    assert!(look(id.pid).unwrap().is_none_or(|other| other.id != id), "nothing is left of it");
+    assert!(look_up(id.pid).unwrap().is_none_or(|other| other.id != id), "nothing is left of it");
     let mut written = String::new();
     reader.read_to_string(&mut written).unwrap();
     assert_eq!(written, format!("{:08192}", 7));
@@ -112,7 +112,7 @@ fn an_output_file_that_is_a_link_is_refused() {
 #[test]
 fn a_child_leads_its_own_session_and_group() {
     let child = sh("exec sleep 600").spawn().unwrap();
-    let info = look(child.id().pid).unwrap().unwrap();
+    let info = look_up(child.id().pid).unwrap().unwrap();
     assert_eq!((info.session, info.group), (info.id.pid, info.id.pid));
     assert_eq!(kill_tree(child.id(), HANG_TIMEOUT).unwrap(), 1);
     wait(child);

@@ -63,7 +63,7 @@ impl ProcessInfo {
 ///
 /// # Errors
 /// `/proc` cannot be read.
-pub fn look(pid: i32) -> io::Result<Option<ProcessInfo>> {
+pub fn look_up(pid: i32) -> io::Result<Option<ProcessInfo>> {
     match fs::read(format!("/proc/{pid}/stat")) {
         Ok(stat) => parse(&String::from_utf8_lossy(&stat)).map(Some),
         // ESRCH: it ended between open and read.
@@ -100,7 +100,7 @@ fn parse(stat: &str) -> io::Result<ProcessInfo> {
 /// # Errors
 /// When `/proc` cannot be read.
 pub fn me() -> io::Result<ProcessId> {
-    let own = look(std::process::id() as i32)?;
+    let own = look_up(std::process::id() as i32)?;
     own.map(|info| info.id).ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "this process is not in /proc"))
 }
 
@@ -117,7 +117,7 @@ pub fn all() -> io::Result<Vec<ProcessInfo>> {
     for entry in fs::read_dir("/proc")? {
         let name = entry?.file_name();
         let Some(pid) = name.to_str().and_then(|name| name.parse().ok()) else { continue };
-        found.extend(look(pid)?);
+        found.extend(look_up(pid)?);
     }
     loop {
         let before = std::mem::replace(&mut newest, self::newest()?);
@@ -130,7 +130,7 @@ pub fn all() -> io::Result<Vec<ProcessInfo>> {
         }
         for pid in before + 1..=newest {
             if !is_thread(pid) {
-                found.extend(look(pid)?);
+                found.extend(look_up(pid)?);
             }
         }
     }
@@ -207,7 +207,7 @@ fn members(root: ProcessId, all: Vec<ProcessInfo>, with_root: bool) -> Vec<Proce
 /// # Errors
 /// This process lacks permission to signal the target.
 pub fn signal(id: ProcessId, signal: Signal) -> io::Result<bool> {
-    let same = || Ok::<_, io::Error>(look(id.pid)?.is_some_and(|info| info.id == id && !info.has_ended()));
+    let same = || Ok::<_, io::Error>(look_up(id.pid)?.is_some_and(|info| info.id == id && !info.has_ended()));
     let sent = match sys::pidfd_open(id.pid) {
         // Checked after opening, so that the pidfd refers to the process that was checked.
         Ok(_) if !same()? => return Ok(false),
@@ -278,7 +278,7 @@ fn kill_all(find: impl Fn() -> io::Result<Vec<ProcessInfo>>, timeout: Duration) 
         let left: Vec<_> = find()?.into_iter().filter(|info| !info.has_ended()).collect();
         if left.is_empty() {
             let going =
-                killed.iter().any(|id| matches!(look(id.pid), Ok(Some(info)) if info.id == *id && !info.has_ended()));
+                killed.iter().any(|id| matches!(look_up(id.pid), Ok(Some(info)) if info.id == *id && !info.has_ended()));
             if !going {
                 return Ok(killed.len());
             }

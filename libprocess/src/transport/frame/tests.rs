@@ -6,8 +6,8 @@ use crate::mutations;
 /// One line of hexadecimal digits per frame of [`all`], in that order: the bytes that peers of this version exchange.
 const CORPUS: &str = include_str!("corpus.txt");
 
-fn life(counter: u64) -> Life {
-    Life { node: 0x8f3c_2a00_0000_0001, counter }
+fn life(counter: u64) -> Incarnation {
+    Incarnation { node: 0x8f3c_2a00_0000_0001, counter }
 }
 
 fn controls() -> Vec<Control> {

@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use libprocess_wire::{AskError, Life, Name, layout::LayoutError};
+use libprocess_wire::{AskError, Incarnation, Name, layout::LayoutError};
 use parking_lot::Mutex;
 
 use super::{super::credit::Account, delivery::Item, layouts::PeerLayout};
@@ -33,7 +33,7 @@ pub(super) struct Receiver {
 /// A channel of the peer.
 pub(super) struct Channel {
     pub(super) receiver: Arc<Receiver>,
-    pub(super) life: Option<Life>,
+    pub(super) life: Option<Incarnation>,
     pub(super) protocol: String,
     pub(super) version: u16,
     pub(super) layout: Option<Arc<PeerLayout>>,
@@ -48,7 +48,7 @@ pub(super) struct Channel {
 
 impl Channel {
     /// Runs `f` with the port, looked up again if any port changed meanwhile.
-    pub(super) fn at_door<R>(&self, core: &NodeCore, f: impl FnOnce(Result<&Entry, AskError>) -> R) -> R {
+    pub(super) fn with_port<R>(&self, core: &NodeCore, f: impl FnOnce(Result<&Entry, AskError>) -> R) -> R {
         let mut port = self.port.lock();
         let changes = core.ports.changes();
         if port.0 != changes {

@@ -21,9 +21,9 @@ pub(super) fn give_credit(peer: &Arc<Peer>, core: &NodeCore, channel: &Arc<Chann
     // Read the counts in the order in which messages move, so that none is missed: received, backlog, mailbox.
     let mut account = receiver.account.lock();
     let line = receiver.behind.load(Ordering::Acquire) + receiver.backlog.load(Ordering::Acquire);
-    let at_door = channel.at_door(core, |port| port.ok().map(|port| (port.inlet.waiting(), port.inlet.handled())));
+    let with_port = channel.with_port(core, |port| port.ok().map(|port| (port.inlet.waiting(), port.inlet.handled())));
     // Even if this channel has no port, the mailbox may hold other senders' messages.
-    let (mailbox, handled) = at_door.or_else(|| Some(core.registry.get(&receiver.name)?.progress())).unwrap_or_default();
+    let (mailbox, handled) = with_port.or_else(|| Some(core.registry.get(&receiver.name)?.progress())).unwrap_or_default();
     let credit = account.settle(Waits { line, mailbox, handled });
     let wants_watch = account.wants_watch();
     drop(account);
@@ -63,7 +63,7 @@ async fn watch(peer: Arc<Peer>, channel: Arc<Channel>) {
     let receiver = &channel.receiver;
     loop {
         let Some(core) = peer.core() else { return };
-        let inlet = channel.at_door(&core, |port| port.ok().map(|port| port.inlet.clone()));
+        let inlet = channel.with_port(&core, |port| port.ok().map(|port| port.inlet.clone()));
         match inlet.filter(|inlet| inlet.waiting() > 0) {
             Some(inlet) => {
                 drop(core);

@@ -68,7 +68,7 @@ pub(super) fn deliver(
     if channel.receiver.backlog.load(Ordering::Acquire) > 0 {
         return wait(peer, channel, (ask, msg_context), body);
     }
-    let delivered = channel.at_door(core, |port| {
+    let delivered = channel.with_port(core, |port| {
         let inlet = &port?.inlet;
         inlet.try_reserve(channel.life)?;
         channel.reads(|| inlet.deliver(channel.life, channel.encoded(body), channel.from(), msg_context))
@@ -104,7 +104,7 @@ pub(super) fn enqueue(peer: &Arc<Peer>, receiver: &Arc<Receiver>, item: Item) {
 pub(super) async fn reserve(core: &Arc<NodeCore>, channel: &Channel) -> Result<Arc<dyn Inlet>, AskError> {
     poll_fn(|cx| {
         // The inlet outlives its lock, since waiting for capacity may take long.
-        let inlet = channel.at_door(core, |port| port.map(|port| port.inlet.clone()));
+        let inlet = channel.with_port(core, |port| port.map(|port| port.inlet.clone()));
         match inlet {
             Ok(inlet) => inlet.poll_reserve(channel.life, cx).map(|reserved| reserved.map(|()| inlet)),
             Err(cause) => Poll::Ready(Err(cause)),

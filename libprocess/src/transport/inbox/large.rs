@@ -40,7 +40,7 @@ fn refusal(core: &NodeCore, channel: &Channel, bytes: u64) -> Option<AskError> {
     if bytes > core.message_max() as u64 {
         return Some(AskError::TooLarge);
     }
-    channel.at_door(core, |port| port.err())
+    channel.with_port(core, |port| port.err())
 }
 
 /// Handles a reassembled reply.
@@ -170,7 +170,7 @@ impl Reading {
         }
         // Later messages on this channel wait for the decoding. Other channels do not.
         self.decoding.push(Decoding { channel: channel.clone(), behind: VecDeque::new() });
-        let inlet = channel.at_door(core, |port| port.map(|port| port.inlet.clone()));
+        let inlet = channel.with_port(core, |port| port.map(|port| port.inlet.clone()));
         let (peer, core_too, scope) = (peer.clone(), core.clone(), core.scope());
         core.engine.offload(Box::new(move || {
             let decode = |inlet: Arc<dyn Inlet>| {

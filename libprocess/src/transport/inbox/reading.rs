@@ -10,7 +10,7 @@ use std::{
     },
 };
 
-use libprocess_wire::{Address, AskError, Life, Name, NodeLife, Pid};
+use libprocess_wire::{Address, AskError, Incarnation, Name, NodeIncarnation, Pid};
 use parking_lot::Mutex;
 
 use super::{
@@ -83,7 +83,7 @@ pub(crate) struct Reading {
     pub(super) role: Option<Role>,
     pub(super) executor: Option<Arc<str>>,
     pub(super) certificate: Option<Arc<crate::transport::tls::certificate::Certificate>>,
-    pub(super) life: NodeLife,
+    pub(super) life: NodeIncarnation,
     pub(super) channels: VecDeque<Open>,
     /// Number of the first channel in `channels`.
     pub(super) channels_from: u32,
@@ -167,7 +167,7 @@ impl Reading {
         core: &Arc<NodeCore>,
         (number, granted): (u32, i64),
         (from, from_counter): (String, u64),
-        (to, life): (String, Option<Life>),
+        (to, life): (String, Option<Incarnation>),
         (protocol, version): (String, u16),
     ) -> Result<(), Unexpected> {
         let Some(at) = number.checked_sub(self.channels_from).map(|at| at as usize).filter(|at| *at >= self.channels.len())
@@ -181,8 +181,8 @@ impl Reading {
         let name: Name = to.into();
         let receiver = self.receiver(&name, &peer.inbox.budget);
         let pid = (from_counter != 0).then(|| {
-            let life = Life { node: self.life, counter: from_counter };
-            Pid::foreign(Address::new(from, peer.address).with_life(Some(life)), peer.path(core))
+            let life = Incarnation { node: self.life, counter: from_counter };
+            Pid::foreign(Address::new(from, peer.address).with_incarnation(Some(life)), peer.path(core))
         });
         let role = self.role.ok_or(Unexpected("a channel was opened before the hello"))?;
         let origin = core.remote_senders.enter(core, pid.as_ref(), peer.address);

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess_wire::{Address, Life, Name, Protocol, WireType};
+use libprocess_wire::{Address, Incarnation, Name, Protocol, WireType};
 
 use super::super::{
     credit::{Credit, Known, Waiting, cost},
@@ -42,7 +42,7 @@ pub(super) const CHANNELS_FULL: usize = 3 * CHANNELS_MAX;
 pub(super) struct Key {
     pub(super) from: u64,
     pub(super) to: Name,
-    pub(super) life: Option<Life>,
+    pub(super) life: Option<Incarnation>,
     pub(super) protocol: &'static str,
     pub(super) version: u16,
 }
@@ -253,7 +253,7 @@ impl Out {
     /// Writes one quantum of large-message data between small messages.
     pub(super) fn cut(&mut self) {
         let mut written = 0;
-        while written < PART_MAX && self.streams.is_ready() && self.ahead.has_room() {
+        while written < PART_MAX && self.streams.is_ready() && self.ahead.has_capacity() {
             written += self.cut_one();
         }
     }
@@ -286,7 +286,7 @@ impl Out {
     /// Spends new credit on waiting messages. Returns true if there were any.
     pub(super) fn pay(&mut self, credit: &Credit) -> bool {
         let mut paid = false;
-        while credit.has_room()
+        while credit.has_capacity()
             && let Some((bytes, announcement)) = self.streams.pay(&credit.to)
         {
             credit.spend(cost(bytes));
@@ -342,7 +342,7 @@ impl Out {
         self.retired.clear();
         for known in self.credits.values_mut() {
             let granted = known.named.take().filter(|_| !was_linked).map(|(_, granted)| granted);
-            known.credit.begin_anew(granted.unwrap_or(known.credit.left()));
+            known.credit.reset_stream(granted.unwrap_or(known.credit.left()));
         }
         self.forget_credits();
     }

@@ -38,7 +38,7 @@ impl Writing {
     }
 
     pub(super) fn wants_bulk(&self, out: &Out) -> bool {
-        let some = !out.bulk.is_empty() || out.streams.is_ready() && out.ahead.has_room();
+        let some = !out.bulk.is_empty() || out.streams.is_ready() && out.ahead.has_capacity();
         self.bulk.is_written() && some && self.bulk.bytes() < KEPT_MAX
     }
 }

@@ -43,7 +43,7 @@ impl Peer {
             (state.theirs, state.life)
         };
         if theirs != 0 && theirs != hello.association {
-            self.lost(core, if life == Some(hello.life) { Loss::Renewed } else { Loss::NewLife });
+            self.lost(core, if life == Some(hello.life) { Loss::Renewed } else { Loss::NewIncarnation });
         }
     }
 

@@ -26,7 +26,7 @@ impl Loss {
             Loss::Silent => "was silent for too long",
             Loss::Refused => "is gone",
             Loss::Ended => "has ended",
-            Loss::NewLife => "was started again",
+            Loss::NewIncarnation => "was started again",
             Loss::Denied => "does not admit this one or is not admitted",
             Loss::Renewed => "has begun anew with this one",
             Loss::Closing => "did not answer before this one ended",

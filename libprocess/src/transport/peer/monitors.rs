@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use libprocess_wire::{Address, AskError, Life, Reply};
+use libprocess_wire::{Address, AskError, Incarnation, Reply};
 use parking_lot::MutexGuard;
 
 use super::{
@@ -49,7 +49,13 @@ impl Peer {
 
     /// Starts reporting a linking actor's exit to the peer, and returns its incarnation. Returns `None` if it is already
     /// linked or has exited.
-    fn linker(self: &Arc<Self>, relations: &Relations, key: u64, target: &Address, watcher: &Watcher) -> Option<Arc<Life>> {
+    fn linker(
+        self: &Arc<Self>,
+        relations: &Relations,
+        key: u64,
+        target: &Address,
+        watcher: &Watcher,
+    ) -> Option<Arc<Incarnation>> {
         let Watcher::Local { slot, counter, relation: Relation::Link } = watcher else { return None };
         let (slot, core) = (slot.upgrade()?, self.core()?);
         let is_linked = match target.life {
@@ -60,14 +66,21 @@ impl Peer {
             return None;
         }
         let peer = Arc::downgrade(self);
-        when_ended(&slot, Life { node: core.life, counter: *counter }, move |notice: &ExitNotice| {
+        when_ended(&slot, Incarnation { node: core.life, counter: *counter }, move |notice: &ExitNotice| {
             if let Some(peer) = peer.upgrade() {
                 peer.linker_ended(key, &notice.reason);
             }
         })
     }
 
-    fn enter(&self, relations: &mut Relations, key: u64, target: Address, watcher: Watcher, linker: Option<Arc<Life>>) {
+    fn enter(
+        &self,
+        relations: &mut Relations,
+        key: u64,
+        target: Address,
+        watcher: Watcher,
+        linker: Option<Arc<Incarnation>>,
+    ) {
         for key in relations.forgotten() {
             self.tell(&Control::Unwatch { key });
         }
@@ -93,7 +106,7 @@ impl Peer {
             // An unread exit notice would have this address.
             with_links(slot, counter, |links| links.cut(&self.called(target)));
             let (to, from) = (target.name.as_ref().to_owned(), slot.head().name.as_ref().to_owned());
-            let from_life = Life { node: core.life, counter };
+            let from_life = Incarnation { node: core.life, counter };
             self.tell(&Control::Unlink { to, to_life: target.life, from, from_life });
         }
         !keys.is_empty()
@@ -138,10 +151,10 @@ impl Peer {
         self.relations.lock().linking = Some(from);
     }
 
-    pub(crate) fn on_watch(self: &Arc<Self>, core: &Arc<NodeCore>, key: u64, name: &str, life: Option<Life>) {
+    pub(crate) fn on_watch(self: &Arc<Self>, core: &Arc<NodeCore>, key: u64, name: &str, life: Option<Incarnation>) {
         let (known, room, linking) = {
             let mut relations = self.relations.lock();
-            (relations.watched.get(&key).map(|life| **life), relations.has_room(), relations.linking.take())
+            (relations.watched.get(&key).map(|life| **life), relations.has_capacity(), relations.linking.take())
         };
         if let Some(life) = known {
             return self.tell(&Control::Watching { key, life });
@@ -163,7 +176,7 @@ impl Peer {
         }
         let slot = core.registry.get(name);
         // An incarnation that waits for its children has not exited yet. Its reason is reported when it does.
-        let held = slot.as_ref().map(|slot| Life { node: core.life, counter: present(&**slot) });
+        let held = slot.as_ref().map(|slot| Incarnation { node: core.life, counter: present(&**slot) });
         let (Some(slot), Some(held)) = (slot, held) else { return refuse(Exit::NoSuchActor) };
         if held.counter == 0 || life.is_some_and(|life| life != held) {
             return refuse(Exit::NoSuchActor);
@@ -186,7 +199,7 @@ impl Peer {
 
     /// Links an actor of the peer to a local incarnation, unless that has started without opening a port that admits the
     /// peer.
-    fn linked(&self, core: &NodeCore, slot: &Arc<dyn AnySlot>, life: Life, from: Address) {
+    fn linked(&self, core: &NodeCore, slot: &Arc<dyn AnySlot>, life: Incarnation, from: Address) {
         let Some(network) = self.network() else { return };
         let (head, role) = (slot.head(), self.role());
         // Check in this order: an actor that has finished starting has opened its ports.
@@ -201,7 +214,7 @@ impl Peer {
         }
     }
 
-    fn watched_ended(&self, key: u64, life: Life, reason: &Exit) {
+    fn watched_ended(&self, key: u64, life: Incarnation, reason: &Exit) {
         if self.relations.lock().watched.remove(&key).is_none() {
             return;
         }
@@ -210,7 +223,7 @@ impl Peer {
         self.tell_exit(life.counter, ended);
     }
 
-    pub(crate) fn on_watching(&self, key: u64, life: Life) {
+    pub(crate) fn on_watching(&self, key: u64, life: Incarnation) {
         let mut relations = self.relations.lock();
         if !relations.holds(key, life) {
             drop(relations.take(key));
@@ -249,7 +262,7 @@ impl Peer {
             _ => return,
         };
         let mut ended: Vec<Watching> = keys.into_iter().filter_map(|key| relations.take(key)).collect();
-        ended.iter().for_each(|watching| relations.life_ended(&watching.target.name, life));
+        ended.iter().for_each(|watching| relations.incarnation_ended(&watching.target.name, life));
         // End the link now, although earlier messages may be backlogged, so that an unlink before delivery suppresses the
         // notice.
         ended.retain(|watching| watching.watcher.learns_of(&watching.target));
@@ -257,7 +270,7 @@ impl Peer {
         ended.into_iter().for_each(|watching| self.notify(&core, watching, reason.clone()));
     }
 
-    pub(crate) fn on_unlink(&self, to: &str, to_life: Option<Life>, from: &str, from_life: Life) {
+    pub(crate) fn on_unlink(&self, to: &str, to_life: Option<Incarnation>, from: &str, from_life: Incarnation) {
         let mut relations = self.relations.lock();
         for key in relations.link_watches(from, from_life, to, to_life) {
             self.tell(&Control::Unwatch { key });
@@ -267,10 +280,17 @@ impl Peer {
         }
     }
 
-    pub(crate) fn on_connect(&self, core: &Arc<NodeCore>, id: u64, name: &str, life: Option<Life>, protocol: (&str, u16)) {
+    pub(crate) fn on_connect(
+        &self,
+        core: &Arc<NodeCore>,
+        id: u64,
+        name: &str,
+        life: Option<Incarnation>,
+        protocol: (&str, u16),
+    ) {
         let result = (|| {
             let counter = core.registry.get(name).map(|slot| slot.counter()).filter(|counter| *counter != 0);
-            let held = Life { node: core.life, counter: counter.ok_or(AskError::NoSuchActor)? };
+            let held = Incarnation { node: core.life, counter: counter.ok_or(AskError::NoSuchActor)? };
             if life.is_some_and(|life| life != held) {
                 return Err(AskError::NoSuchActor);
             }
@@ -280,7 +300,7 @@ impl Peer {
         self.tell(&Control::Connected { id, result });
     }
 
-    pub(crate) fn on_connected(&self, id: u64, result: Result<Life, AskError>) {
+    pub(crate) fn on_connected(&self, id: u64, result: Result<Incarnation, AskError>) {
         let mut relations = self.relations.lock();
         let Some(connecting) = relations.connecting.remove(&id) else { return };
         if let Ok(life) = result {
@@ -290,7 +310,7 @@ impl Peer {
         match result {
             Ok(_) => {
                 let asked = connecting.to.life;
-                connecting.reply.send(Address::new(connecting.to.name, self.address).with_life(asked));
+                connecting.reply.send(Address::new(connecting.to.name, self.address).with_incarnation(asked));
             }
             Err(cause) => connecting.reply.refuse(cause),
         }

@@ -194,7 +194,7 @@ fn whoever_links_itself_to_the_actors_of_another_node_and_fails_takes_along_only
         let master = sim.node("10.0.0.1:5050").role(Role::Master).start().await;
         let framework = sim.node("10.0.0.2:1").role(Role::Framework).start().await;
         master.open_journal("journal").await.unwrap();
-        master.join_cluster([]).unwrap();
+        master.join(crate::membership::Seed::NONE).unwrap();
         master.spawn::<Notebook>("open to all", ()).await.unwrap();
         master.spawn::<Guarded>("open to masters", Role::Master).await.unwrap();
         let _shut = Probe::<u64>::new(&master, "shut").await;
@@ -240,7 +240,7 @@ fn an_actor_without_a_door_for_executors_links_itself_to_one_of_theirs_both_ways
 #[tokio::test]
 async fn certificates_are_renewed_while_nodes_run() {
     let (key, short) = (ClusterKey::generate(), secs(3));
-    let with = |valid| Node::builder().bind("127.0.0.1:0").key(key.clone()).threads(1).certificate_valid(valid).start();
+    let with = |valid| Node::builder().bind("127.0.0.1:0").key(key.clone()).threads(1).certificate_lifetime(valid).start();
     let (a, b) = (with(short).await.unwrap(), with(short).await.unwrap());
     let there = notebook(&b, &a).await;
     there.send(Word::Note(1)).await.unwrap();
@@ -261,7 +261,7 @@ async fn certificates_are_renewed_while_nodes_run() {
 #[tokio::test]
 async fn an_executor_renews_its_certificate_through_its_agent() {
     let (key, short) = (ClusterKey::generate(), secs(3));
-    let with = |role| Node::builder().bind("127.0.0.1:0").key(key.clone()).role(role).threads(1).certificate_valid(short);
+    let with = |role| Node::builder().bind("127.0.0.1:0").key(key.clone()).role(role).threads(1).certificate_lifetime(short);
     let agent = with(Role::Agent).start().await.unwrap();
     agent.spawn::<Guarded>("agent", Role::Executor).await.unwrap();
     let credential = keys::executor_credential(&agent, "e1/run-1").unwrap();
@@ -366,7 +366,7 @@ fn an_executor_asks_in_no_other_name_and_may_pass_on_what_it_was_asked() {
         let forges = async {
             let guarded = executor.connect::<Forged>(at("guarded", &agent)).await.unwrap();
             for id in 0..20 {
-                let reply = Token { node: agent.address(), life: agent.life(), id };
+                let reply = Token { node: agent.address(), life: agent.incarnation(), id };
                 guarded.send(Forged::Echo { text: "forged".into(), reply }).await.unwrap();
             }
         };

@@ -27,7 +27,7 @@ impl Actor for Worker {
             Word::Echo { text, reply } => reply.send(text),
             Word::Wait { reply } => {
                 let (node, stopped) = (ctx.node(), self.0.clone());
-                ctx.node().run_beside(async move {
+                ctx.node().spawn_future(async move {
                     let working = node.clone();
                     match reply.while_wanted(async move { working.sleep(mins(10)).await }).await {
                         Some(()) => reply.send(()),

@@ -16,7 +16,7 @@ fn pid<M: Wire + Debug>(from: &Node, name: &str, to: &Node) -> Pid<M> {
 /// Sends a count of 100. Returns the count that arrives, or the cause of the dead letter.
 async fn deliver<Sent: Release, Read: Release>(sim: &Sim) -> Result<u64, String> {
     let (a, b) = two(sim).await;
-    let mut probe = Probe::<Read>::at_door(&b, "probe").await;
+    let mut probe = Probe::<Read>::with_port(&b, "probe").await;
     pid(&a, "probe", &b).tell(Sent::new(100)).unwrap();
     sim.clock().advance(secs(1)).await;
     probe.drain().first().map(Read::count).ok_or_else(|| b.dead_letters().samples()[0].why.clone())
@@ -152,7 +152,7 @@ fn forwarded_replies_are_converted() {
 fn adapted_reply_notices_a_timeout() {
     simulate(seeds(3), async |sim| {
         let (old, new) = two(&sim).await;
-        let mut probe = Probe::<Double<Converted>>::at_door(&new, "probe").await;
+        let mut probe = Probe::<Double<Converted>>::with_port(&new, "probe").await;
         let _request = pid::<Double<Counted>>(&old, "probe", &new).ask(|reply| Double(1, reply), SOON);
         let Double(_, reply) = probe.next(SOON).await;
         assert!(reply.is_wanted());
@@ -165,7 +165,7 @@ fn adapted_reply_notices_a_timeout() {
 fn held_messages_are_bounded_and_stay_in_order() {
     simulate(seeds(3), async |sim| {
         let (new, old) = two(&sim).await;
-        let mut probe = Probe::<Counted>::at_door(&old, "probe").await;
+        let mut probe = Probe::<Counted>::with_port(&old, "probe").await;
         let far = pid(&new, "probe", &old);
         let refused = (1..100_000).find(|count| far.tell(Converted::new(*count)).is_err()).unwrap();
         let receive = async {
@@ -181,7 +181,7 @@ fn held_messages_are_bounded_and_stay_in_order() {
 fn shutdown_delivers_held_messages() {
     simulate(seeds(20), async |sim| {
         let (new, old) = two(&sim).await;
-        let mut probe = Probe::<Counted>::at_door(&old, "probe").await;
+        let mut probe = Probe::<Counted>::with_port(&old, "probe").await;
         pid(&new, "probe", &old).tell(Converted::new(1)).unwrap();
         // This type needs no negotiation, and must not overtake.
         pid(&new, "probe", &old).tell(Counted::new(2)).unwrap();

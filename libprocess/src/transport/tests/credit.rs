@@ -135,7 +135,7 @@ fn a_stopped_receiver_stops_nobody_else_on_its_connection() {
         assert!(b.suspend(&here, true));
         let waiting = fill(&stopped, 8000) as u64;
         let sender = stopped.clone();
-        a.run_beside(async move {
+        a.spawn_future(async move {
             for n in 0..200 {
                 sender.send(Word::Note(n)).await.unwrap();
             }
@@ -443,7 +443,7 @@ fn new_pairs_wait_while_a_large_message_that_waits_keeps_very_many_channels_open
         assert!(opened > 40_000, "{opened}");
         there.tell(Word::Note(1)).expect("whoever has a channel goes on");
         let late = a.pid::<Word>(&other.address());
-        a.run_beside(async move { late.send(Word::Note(2)).await.unwrap() });
+        a.spawn_future(async move { late.send(Word::Note(2)).await.unwrap() });
         sim.clock().advance(secs(1)).await;
         assert_eq!(notes(&other).await, [0; 0]);
         assert!(b.suspend(&here, false));

@@ -15,7 +15,7 @@ async fn a_name_bound_pid_follows_a_restart_and_a_pinned_one_dies_with_its_life(
     top.child::<Notebook>("notebook", ()).start().await.unwrap();
     let there = a.connect::<Word>(at("notebook", &b)).await.unwrap();
     let pinned = there.pin();
-    assert!(pinned.life().is_some());
+    assert!(pinned.incarnation().is_some());
     there.tell(Word::Note(1)).unwrap();
     assert_eq!(notes(&pinned).await, [1]);
     there.tell(Word::Panic).unwrap();
@@ -106,14 +106,14 @@ fn a_pid_of_an_earlier_life_of_a_node_never_means_the_actor_that_has_its_number_
         sim.kill(&node);
         let node = sim.restart(&node).await;
         let now = node.spawn::<Notebook>("notebook", ()).await.unwrap();
-        let number = |pid: &Pid<Word>| pid.pin().life().map(|life| life.counter);
+        let number = |pid: &Pid<Word>| pid.pin().incarnation().map(|incarnation| incarnation.counter);
         assert_eq!(number(&former), number(&now));
         let former = node.untyped(&former.address());
         node.kill(&former);
         node.finish(&former);
         node.stop(&former, secs(1)).await;
         assert!(!node.suspend(&former, true));
-        assert_eq!(node.ended(&former).await, Exit::NoSuchActor);
+        assert_eq!(node.wait_for_exit(&former).await, Exit::NoSuchActor);
         now.tell(Word::Note(1)).unwrap();
         assert_eq!(notes(&now).await, [1]);
     });
@@ -127,7 +127,7 @@ fn a_pid_without_type_that_comes_home_is_the_actor_there() {
         let bytes = codec::encode(&notebook.pin().erase()).unwrap();
         let back: Pid = with_scope(&node.core.scope(), || codec::decode(&bytes)).unwrap();
         assert!(node.suspend(&back, true) && node.suspend(&back, false));
-        let (why, ()) = futures_util::future::join(node.ended(&notebook), async { node.kill(&back) }).await;
+        let (why, ()) = futures_util::future::join(node.wait_for_exit(&notebook), async { node.kill(&back) }).await;
         assert_eq!(why, Exit::Killed);
     });
 }
@@ -139,12 +139,12 @@ fn a_place_put_aside_in_one_life_is_no_way_into_the_next() {
         let first = node.spawn::<Notebook>("notebook", ()).await.unwrap().pin();
         let (slot, _) = crate::actor::context::local(&first.erase()).unwrap();
         let Ok(slot) = slot.as_any().downcast::<Slot<Word>>() else { panic!("it takes words") };
-        for life in [first.life(), None] {
-            slot.reserve(life, WhenFull::Waits).unwrap();
+        for incarnation in [first.incarnation(), None] {
+            slot.reserve(incarnation, WhenFull::Waits).unwrap();
         }
         node.stop(&first, secs(1)).await;
         let next = node.spawn::<Notebook>("notebook", ()).await.unwrap();
-        slot.deliver_into_reserve(first.life(), Word::Note(1), 0, None);
+        slot.deliver_into_reserve(first.incarnation(), Word::Note(1), 0, None);
         slot.deliver_into_reserve(None, Word::Note(2), 0, None);
         assert_eq!(notes(&next).await, [2]);
         assert_eq!(node.dead_letters().total(), 1);

@@ -22,7 +22,7 @@ async fn cluster(sim: &Sim, agents: usize) -> (Node, Vec<Node>) {
 /// Monitors the notebook of `node` until it ends.
 async fn monitor(from: &Node, node: &Node) {
     let (watching, pid) = (from.clone(), from.connect::<Word>(at("notebook", node)).await.unwrap());
-    from.run_beside(async move { drop(watching.ended(&pid).await) });
+    from.spawn_future(async move { drop(watching.wait_for_exit(&pid).await) });
 }
 
 /// The same without monitors.

@@ -51,7 +51,7 @@ async fn what_a_node_has_said_when_it_ends_arrives_though_that_takes_a_while() {
 #[tokio::test]
 async fn what_is_too_large_is_refused_at_its_sender_or_where_it_arrives() {
     let key = ClusterKey::generate();
-    let most = |bytes| Node::builder().bind("127.0.0.1:0").key(key.clone()).threads(1).message_max(bytes).start();
+    let most = |bytes| Node::builder().bind("127.0.0.1:0").key(key.clone()).threads(1).max_message_size(bytes).start();
     let (a, b) = (most(3 * MB).await.unwrap(), most(2 * MB).await.unwrap());
     let there = notebook(&b, &a).await;
     assert!(matches!(there.tell(Word::Bytes(vec![0; 3 * MB])), Err(TellError::TooLarge(Word::Bytes(_)))));
@@ -147,7 +147,7 @@ fn small_answers_do_not_wait_for_many_that_are_rather_large() {
         for _ in 0..60 {
             let asked = author.ask(|reply| Word::Echo { text: "100000".into(), reply }, secs(60));
             let answered = answered.clone();
-            a.run_beside(async move {
+            a.spawn_future(async move {
                 assert_eq!(asked.await.map(|text| text.len()), Ok(100_000));
                 answered.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
             });

@@ -41,7 +41,7 @@ async fn a_watch_outlasts_a_broken_link() {
     let here = b.connect::<Word>(at("notebook", &b)).await.unwrap();
     let (reply, answer) = Reply::<Exit>::pair();
     let (watching, watched) = (a.clone(), there.clone());
-    a.run_beside(async move { reply.send(watching.ended(&watched).await) });
+    a.spawn_future(async move { reply.send(watching.wait_for_exit(&watched).await) });
     there.ask(|reply| Word::Notes { reply }, HANG_TIMEOUT).await.unwrap();
     a.core.transport().unwrap().break_links();
     b.kill(&here);
@@ -60,7 +60,7 @@ async fn the_end_of_a_node_ends_watches_and_questions_at_once() {
     let asked = there.ask(|reply| Word::Wait { reply }, HANG_TIMEOUT);
     let (reply, answer) = Reply::<Exit>::pair();
     let (watching, watched) = (a.clone(), there.clone());
-    a.run_beside(async move { reply.send(watching.ended(&watched).await) });
+    a.spawn_future(async move { reply.send(watching.wait_for_exit(&watched).await) });
     there.ask(|reply| Word::Notes { reply }, HANG_TIMEOUT).await.unwrap();
     // Simulate a killed process: no `Bye`, and its sockets are closed.
     b.core.http().server.get().unwrap().stop().await;
@@ -78,7 +78,7 @@ async fn a_node_that_ends_in_order_says_so_after_its_last_words() {
     let key = ClusterKey::generate();
     let patient = || Node::builder().bind("127.0.0.1:0").key(key.clone()).threads(1).start();
     let (a, b) = (patient().await.unwrap(), patient().await.unwrap());
-    let mut probe = Probe::<Word>::at_door(&a, "probe").await;
+    let mut probe = Probe::<Word>::with_port(&a, "probe").await;
     let there = notebook(&b, &a).await;
     let to_probe = b.connect::<Word>(at("probe", &a)).await.unwrap();
     for n in 0..1000 {

@@ -42,13 +42,13 @@ async fn a_reply_forwarded_to_a_third_node_comes_from_there() {
 async fn a_pid_inside_a_message_leads_back() {
     let (a, b) = pair().await;
     let there = notebook(&b, &a).await;
-    let mut probe = Probe::<Word>::at_door(&a, "probe").await;
+    let mut probe = Probe::<Word>::with_port(&a, "probe").await;
     let whom = a.connect::<Word>(at("probe", &a)).await.unwrap();
     there.tell(Word::Tell { whom, note: 7 }).unwrap();
-    let heard = probe.next_heard(SOON).await;
+    let heard = probe.next_with_sender(SOON).await;
     assert!(matches!(heard.message, Word::Note(7)));
     let from = heard.from.unwrap();
-    assert_eq!(from.pid.unwrap().to_string(), format!("{}#{}", at("notebook", &b), there.pin().life().unwrap()));
+    assert_eq!(from.pid.unwrap().to_string(), format!("{}#{}", at("notebook", &b), there.pin().incarnation().unwrap()));
     end(&[&a, &b]).await;
 }
 
@@ -64,8 +64,8 @@ async fn nobody_there_another_protocol_and_another_life_are_told_apart() {
     let there = notebook(&b, &a).await;
     assert_eq!(cause(a.connect::<Word>(at("nobody", &b)).await), AskError::NoSuchActor);
     assert_eq!(cause(a.connect::<Other>(at("notebook", &b)).await), AskError::NotUnderstood);
-    let other_life = format!("{}#{:016x}-99", at("notebook", &b), b.life());
-    assert_eq!(cause(a.connect::<Word>(other_life).await), AskError::NoSuchActor);
+    let other_incarnation = format!("{}#{:016x}-99", at("notebook", &b), b.incarnation());
+    assert_eq!(cause(a.connect::<Word>(other_incarnation).await), AskError::NoSuchActor);
     let nobody = a.pid::<Word>(&at("nobody", &b).parse().unwrap());
     assert_eq!(nobody.ask(|reply| Word::Notes { reply }, HANG_TIMEOUT).await, Err(AskError::NoSuchActor));
     assert_eq!(b.dead_letters().total(), 1);
@@ -99,7 +99,7 @@ async fn a_full_mailbox_slows_its_sender_and_loses_nothing() {
     assert!(b.suspend(&here, true));
     let mut probe = Probe::<u64>::new(&a, "sender").await;
     let (sender, done) = (there.clone(), probe.pid());
-    a.run_beside(async move {
+    a.spawn_future(async move {
         for n in 0..COUNT {
             if sender.send(Word::Note(n)).await.is_err() {
                 return;

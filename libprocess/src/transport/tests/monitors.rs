@@ -1,6 +1,6 @@
 //! Links between actors of two nodes: their bookkeeping and addresses.
 
-use libprocess_wire::Life;
+use libprocess_wire::Incarnation;
 
 use super::*;
 use crate::{
@@ -98,7 +98,8 @@ fn ends_of_actors_that_linked_themselves_from_another_node_fill_no_mailbox_witho
         let (slot, _) = crate::actor::context::local(&here.erase()).unwrap();
         let transport = a.core.transport().unwrap();
         let links_itself_and_ends = |counter| {
-            let (to, from, from_life) = ("notebook".to_owned(), "linked".to_owned(), Life { node: a.core.life, counter });
+            let (to, from, from_life) =
+                ("notebook".to_owned(), "linked".to_owned(), Incarnation { node: a.core.life, counter });
             let link = Control::Link { to: to.clone(), to_life: None, from: from.clone(), from_life };
             let watch = Control::Watch { key: counter, name: to.clone(), life: None };
             let ended = Control::LinkEnded { to, to_life: None, from, from_life, reason: Exit::Normal, after: 0 };
@@ -125,13 +126,14 @@ fn whoever_links_itself_by_name_to_an_actor_that_is_started_again_just_then_is_l
         let (a, b) = (sim.node("10.0.0.1:1").start().await, sim.node("10.0.0.2:1").start().await);
         notebook(&b, &a).await;
         let transport = a.core.transport().unwrap();
-        let (to, from, from_life) = ("notebook".to_owned(), "linked".to_owned(), Life { node: a.core.life, counter: 1000 });
+        let (to, from, from_life) =
+            ("notebook".to_owned(), "linked".to_owned(), Incarnation { node: a.core.life, counter: 1000 });
         transport.say(b.address(), Control::Link { to: to.clone(), to_life: None, from: from.clone(), from_life });
         sim.clock().advance(secs(1)).await;
         b.stop(&b.find::<Word>("notebook").unwrap(), secs(1)).await;
         let next = b.spawn::<Notebook>("notebook", ()).await.unwrap();
         transport.say(b.address(), Control::Watch { key: 1000, name: to.clone(), life: None });
-        let to_life = next.pin().life();
+        let to_life = next.pin().incarnation();
         transport.say(b.address(), Control::LinkEnded { to, to_life, from, from_life, reason: Exit::Killed, after: 0 });
         sim.clock().advance(secs(1)).await;
         assert!(b.find::<Word>("notebook").is_none(), "it outlived whoever linked itself to it");
@@ -177,7 +179,7 @@ fn a_monitor_that_comes_too_late_learns_so_after_the_last_words() {
         let talker = a.spawn::<Talker>("talker", part).await.unwrap().pin();
         let whom = a.connect::<Word>(at("listener", &b)).await.unwrap();
         talker.tell(Word::Tell { whom, note: 2 << 20 }).unwrap();
-        a.ended(&talker).await;
+        a.wait_for_exit(&talker).await;
         let watched = b.pid::<Word>(&talker.address());
         let heard = listener.ask(|reply| Heard::Watch(watched, reply), secs(5)).await;
         assert_eq!(heard, Ok((vec![2 << 20], Exit::NoSuchActor)));

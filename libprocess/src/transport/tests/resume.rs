@@ -94,8 +94,8 @@ fn a_node_that_does_not_drop_what_comes_again_over_the_next_link_is_found() {
 pub(super) fn count_end(watcher: &Node, watched: &Pid<Word>) -> Arc<AtomicU64> {
     let told = Arc::new(AtomicU64::new(0));
     let (node, pid, count) = (watcher.clone(), watched.clone(), told.clone());
-    watcher.run_beside(async move {
-        assert_eq!(node.ended(&pid).await, Exit::NodeLost);
+    watcher.spawn_future(async move {
+        assert_eq!(node.wait_for_exit(&pid).await, Exit::NodeLost);
         count.fetch_add(1, Ordering::Relaxed);
     });
     told

@@ -19,10 +19,10 @@ use crate::testing::{seeds, simulate};
 fn a_message_from_outside_of_actors_comes_without_a_sender() {
     simulate(seeds(10), async |sim| {
         let (a, b) = (sim.node("10.0.0.1:1").start().await, sim.node("10.0.0.2:1").start().await);
-        let mut probe = Probe::<Word>::at_door(&b, "probe").await;
+        let mut probe = Probe::<Word>::with_port(&b, "probe").await;
         for to in [probe.pid(), a.connect::<Word>(at("probe", &b)).await.unwrap()] {
             to.tell(Word::Note(1)).unwrap();
-            let heard = probe.next_heard(SOON).await;
+            let heard = probe.next_with_sender(SOON).await;
             assert!(matches!(heard.message, Word::Note(1)));
             assert!(heard.from.unwrap().pid.is_none());
         }
@@ -33,7 +33,7 @@ fn a_message_from_outside_of_actors_comes_without_a_sender() {
 fn an_actor_whose_id_needs_escaping_is_reached_by_its_printed_address() {
     simulate(seeds(5), async |sim| {
         let (a, b) = (sim.node("10.0.0.1:1").start().await, sim.node("10.0.0.2:1").start().await);
-        let mut probe = Probe::<Word>::at_door(&b, "a b/ü@(1)").await;
+        let mut probe = Probe::<Word>::with_port(&b, "a b/ü@(1)").await;
         let printed = probe.pid().address().to_string();
         assert_eq!(printed, "a%20b%2F%C3%BC%40(1)@10.0.0.2:1");
         for node in [&a, &b] {
@@ -80,7 +80,7 @@ fn behind_pids_of_one_type_each_actor_answers_in_its_own_way() {
 async fn work_of_no_actor_runs_on_a_thread_of_the_node() {
     let node = Node::builder().threads(1).start().await.unwrap();
     let (reply, answer) = Reply::<String>::pair();
-    node.run_beside(async move { reply.send(format!("{:?}", thread::current().id())) });
+    node.spawn_future(async move { reply.send(format!("{:?}", thread::current().id())) });
     assert_ne!(answer.await.unwrap(), format!("{:?}", thread::current().id()));
     end(&[&node]).await;
 }
@@ -225,7 +225,7 @@ async fn without_a_free_descriptor() {
     let there = a.pid::<Word>(&at("notebook", &b).parse().unwrap());
     let (reply, told) = Reply::<Exit>::pair();
     let watching = a.clone();
-    a.run_beside(async move { reply.send(watching.ended(&there).await) });
+    a.spawn_future(async move { reply.send(watching.wait_for_exit(&there).await) });
     let (slot, _) = crate::actor::context::local(&here.erase()).unwrap();
     let is_watched = || slot.head().family.lock().relations.as_ref().is_some_and(|relations| !relations.watchers.is_empty());
     assert!(until(&a, Duration::from_secs(20), is_watched).await, "no link came about");

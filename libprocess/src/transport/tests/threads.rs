@@ -35,7 +35,7 @@ impl Cluster {
     }
 
     fn builder(&self, role: Role) -> crate::Builder {
-        Node::builder().bind("127.0.0.1:0").key(self.key.clone()).role(role).node_lost_after(mins(1))
+        Node::builder().bind("127.0.0.1:0").key(self.key.clone()).role(role).peer_timeout(mins(1))
     }
 
     async fn join(&mut self, role: Role) -> Pid<Word> {

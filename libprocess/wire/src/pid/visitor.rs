@@ -10,7 +10,7 @@ use std::{
 use serde::{Deserialize, Deserializer, de};
 
 use super::{AnyRoute, Pid, Route, Runtime};
-use crate::{Address, AskError, Life, Scope, layout::tracer, scope};
+use crate::{Address, AskError, Incarnation, Scope, layout::tracer, scope};
 
 /// Finds the route to an address.
 type Resolve<M> = fn(&dyn Scope, Address) -> Pid<M>;
@@ -47,7 +47,7 @@ impl AnyRoute for Placeholder {
         Address::new("placeholder", ([0, 0, 0, 0], 0).into())
     }
 
-    fn life(&self) -> Option<Life> {
+    fn life(&self) -> Option<Incarnation> {
         None
     }
 
@@ -61,11 +61,11 @@ impl AnyRoute for Placeholder {
 }
 
 impl<M> Route<M> for Placeholder {
-    fn offer(&self, _life: Option<Life>, _message: &mut Option<M>) -> Result<(), AskError> {
+    fn offer(&self, _life: Option<Incarnation>, _message: &mut Option<M>) -> Result<(), AskError> {
         Err(AskError::NoSuchActor)
     }
 
-    fn poll_room(&self, _life: Option<Life>, _message: Option<&M>, _cx: &mut Context<'_>) -> Poll<()> {
+    fn poll_room(&self, _life: Option<Incarnation>, _message: Option<&M>, _cx: &mut Context<'_>) -> Poll<()> {
         Poll::Ready(())
     }
 }

@@ -127,7 +127,7 @@ impl Vault {
             return;
         }
         let vault = self.clone();
-        self.node.run_beside(async move {
+        self.node.spawn_future(async move {
             let Some(mut last_failure) = vault.writing.try_lock() else { return };
             let failure = vault.rewrap().await.err();
             if let Some(why) = failure.as_ref().filter(|_| failure != *last_failure) {

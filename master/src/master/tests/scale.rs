@@ -100,11 +100,11 @@ fn large_allocation_is_offered_in_turns() {
         Effect::Fact(fact) => Some(fact),
         _ => None,
     });
-    let mut allocator = Known::new(Options::default(), world.master.allocator_life().0);
+    let mut allocator = Known::new(Options::default(), world.master.allocator_incarnation().0);
     allocator.hear(world.master.facts(), 0, facts.collect(), Duration::ZERO).unwrap();
     world.master.on_allocated(allocator.decide(Duration::ZERO, true, &mut || 7).unwrap());
     for (offers, taken) in [(1000, 0), (2000, 0), (2500, 1)] {
-        assert_eq!((world.master.state.offers.len(), world.master.allocator_life().1), (offers, taken));
+        assert_eq!((world.master.state.offers.len(), world.master.allocator_incarnation().1), (offers, taken));
         let continues =
             world.master.take_effects().iter().any(|effect| matches!(effect, Effect::After(Timer::Allocation, _)));
         assert_eq!(continues, taken == 0);

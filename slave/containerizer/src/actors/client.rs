@@ -75,7 +75,7 @@ impl Client {
     pub fn release(&self, id: &ContainerId) {
         let (Ok(entry), Some((node, _))) = (self.table.get(id), self.table.actors()) else { return };
         let client = self.clone();
-        node.run_beside(async move {
+        node.spawn_future(async move {
             client.destroy_all(std::slice::from_ref(&entry)).await;
             client.forget(&entry).await;
         });
@@ -93,7 +93,7 @@ impl Client {
     pub(crate) fn post(&self, command: Command) {
         let Some((node, containerizer)) = self.table.actors() else { return };
         if let Err(TellError::Full(command)) = containerizer.tell(command) {
-            node.run_beside(async move { drop(containerizer.send(command).await) });
+            node.spawn_future(async move { drop(containerizer.send(command).await) });
         }
     }
 

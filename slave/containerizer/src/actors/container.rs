@@ -75,7 +75,7 @@ impl Call {
             Call::Attach(reply) => match entry {
                 Some(entry) => {
                     let attached = entry.instance.clone().attach();
-                    node.run_beside(async move { reply.send(attached.await) });
+                    node.spawn_future(async move { reply.send(attached.await) });
                 }
                 None => reply.send(Err(not_found())),
             },
@@ -222,7 +222,7 @@ impl Container {
             Call::Usage(reply) if phase == Phase::Running => {
                 let watched = self.watched.as_deref().cloned().unwrap_or_default();
                 let usage = self.entry.instance.clone().usage(self.entry.state.allocation.clone(), watched);
-                ctx.node().run_beside(async move { reply.send(usage.await) });
+                ctx.node().spawn_future(async move { reply.send(usage.await) });
             }
             call => call.answer(&self.entry.id, Some(&self.entry), &ctx.node()),
         }

@@ -2,7 +2,7 @@
 
 use std::{fs, io, path::PathBuf, sync::Arc, time::Duration};
 
-use libprocess::os::process::{Launch, look};
+use libprocess::os::process::{Launch, look_up};
 use mesos_fetcher::docker::Missing;
 use mesos_protocol::{task::CommandInfo, units::display_duration};
 use serde::{Deserialize, Serialize};
@@ -120,7 +120,7 @@ pub(crate) async fn usage(monitor: &Arc<Monitor>, allocation: Arc<Allocation>, m
         if let Some((id, pid)) = found.trim().split_once(' ')
             && let Ok(cgroups) = fs::read_to_string(format!("/proc/{pid}/cgroup"))
             && let Some(path) = cgroups.lines().filter_map(|line| line.splitn(3, ':').nth(2)).find(|path| path.contains(id))
-            && let Some(process) = look(pid.parse().unwrap_or_default())?
+            && let Some(process) = look_up(pid.parse().unwrap_or_default())?
         {
             monitor.docker_process.get_or_init(|| Box::new((process.id, Cgroup::foreign(&flags.cgroups_hierarchy, path))));
         }

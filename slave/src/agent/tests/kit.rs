@@ -239,7 +239,7 @@ pub(super) fn status(task: &str, state: TaskState, n: u8) -> TaskStatus {
 impl Bench {
     /// An agent that is trying to register, and a master that has not replied.
     pub(super) async fn start(sim: &Sim, capacity: usize) -> Bench {
-        let node = sim.node(AGENT).every_capacity(capacity).start().await;
+        let node = sim.node(AGENT).override_capacity(capacity).start().await;
         let master = Stand::start(node.clone(), "master").await;
         let machines = Arc::new(Machines::default());
         let flags = Flags { master: Some(AGENT.into()), work_dir: Some("/var/lib/mesos".into()), ..Flags::default() };

@@ -6,7 +6,7 @@ use super::*;
 fn ending(bench: &Bench) -> libprocess::wire::Answer<Duration> {
     let (node, clock) = (bench.node.clone(), bench.sim.clock());
     let (done, ended) = Reply::pair();
-    bench.sim.test_node().run_beside(async move {
+    bench.sim.test_node().spawn_future(async move {
         let begun = clock.now();
         node.shut_down(secs(5)).await;
         done.send(clock.now() - begun);
@@ -62,7 +62,7 @@ fn an_agent_that_winds_down_gives_executors_their_grace_and_is_done_when_none_is
         let starting = bench.container();
         let (done, mut wound_down) = Reply::pair();
         let node = bench.node.clone();
-        sim.test_node().run_beside(async move {
+        sim.test_node().spawn_future(async move {
             crate::wind_down(&node).await;
             done.send(());
         });

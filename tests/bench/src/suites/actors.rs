@@ -59,9 +59,9 @@ pub(super) fn round(words: &[String]) -> Option<Result<Vec<f64>, String>> {
             mesos_task::serve(&node).await
         }),
         ["ping_with_gossip", address, seed] => wait(async {
-            let node = Node::builder().bind(address).join([seed.parse()?]).start().await?;
+            let node = Node::builder().bind(address).seeds([seed.parse()?]).start().await?;
             ping::start(&node).await?;
-            node.until_ended().await
+            node.wait_for_shutdown().await
         }),
         _ => return None,
     };

@@ -184,8 +184,8 @@ fn fail(error: impl std::fmt::Display) -> String {
 
 /// A node with the given silence timeout.
 async fn node(key: &str, silence: Duration) -> Result<Node, String> {
-    let node = Node::builder().bind("127.0.0.1:0").cluster_key(key).threads(1).when_idle(mesos_memory::give_back);
-    node.heartbeat(silence / 10).node_lost_after(silence).start().await.map_err(fail)
+    let node = Node::builder().bind("127.0.0.1:0").cluster_key(key).threads(1).on_idle(mesos_memory::give_back);
+    node.heartbeat(silence / 10).peer_timeout(silence).start().await.map_err(fail)
 }
 
 /// The other process: prints its address and serves until its input ends.
@@ -299,7 +299,7 @@ async fn beside_bulk(node: Node, to: Pid<Message>, scale: u64) -> Result<f64, St
 /// Milliseconds from a signal to the other process until an actor of it is known to have ended.
 async fn notice(node: &Node, of: &Pid<Message>, server: &Server, signal: Signal) -> Result<f64, String> {
     of.ask(|reply| Message::Total { reply }, LONG).await.map_err(fail)?;
-    let watched = node.ended(of);
+    let watched = node.wait_for_exit(of);
     let signalled = async {
         // The watch has reached the other side by then.
         node.sleep(Duration::from_millis(300)).await;

@@ -139,7 +139,7 @@ impl Actor for Driver {
 async fn scene(across: bool) -> Result<(TempDir, Node, Pid<Message>), String> {
     let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
     assert_eq!(size_of::<Message>(), 32, "all contestants send messages of 32 bytes");
-    let node = Node::builder().threads(2).when_idle(mesos_memory::give_back);
+    let node = Node::builder().threads(2).on_idle(mesos_memory::give_back);
     let node = node.bind("127.0.0.1:0").key(ClusterKey::generate()).start().await.map_err(|error| error.to_string())?;
     // Before the journal, which takes the next of the two threads as well.
     let receiver = node.spawn::<Receiver>("receiver", ());

@@ -91,7 +91,7 @@ impl Actor for Speaker {
 /// Virtual seconds per second; the trace and its hash are kept as in every simulated test.
 fn world(virtual_seconds: u64) -> f64 {
     let begun = Instant::now();
-    let report = simulate(Seeds::of([7]).steps_max(STEPS_MAX * virtual_seconds), async |sim| {
+    let report = simulate(Seeds::of([7]).max_steps(STEPS_MAX * virtual_seconds), async |sim| {
         let mut nodes = Vec::new();
         for at in 1..=NODES {
             let node = sim.node(&format!("10.0.0.{at}:5050")).start().await;

@@ -145,7 +145,7 @@ async fn soak(seconds: u64) -> Result<Vec<f64>, String> {
     libprocess::keys::ClusterKey::generate().write(&key).map_err(|error| error.to_string())?;
     let key = key.display().to_string();
     let node = async || {
-        let node = Node::builder().bind("127.0.0.1:0").cluster_key(&key).threads(1).when_idle(mesos_memory::give_back);
+        let node = Node::builder().bind("127.0.0.1:0").cluster_key(&key).threads(1).on_idle(mesos_memory::give_back);
         node.start().await.map_err(|error| error.to_string())
     };
     let (here, there) = (node().await?, node().await?);

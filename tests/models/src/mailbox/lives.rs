@@ -32,7 +32,8 @@ fn a_message_for_one_life_never_reaches_the_next() {
             let actor = Actor::parked(1, overflow);
             tell(&actor.slot, 1);
             actor.slot.kill(FIRST.counter);
-            let sender = actor.meanwhile(|slot| drop(block_on(pid(slot).with_life(Some(FIRST)).send(Message::new(2)))));
+            let sender =
+                actor.meanwhile(|slot| drop(block_on(pid(slot).with_incarnation(Some(FIRST)).send(Message::new(2)))));
             actor.run_to_its_end();
             actor.begin(2, 1, overflow);
             sender.join().unwrap();

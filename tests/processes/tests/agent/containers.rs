@@ -146,7 +146,7 @@ fn containers_survive_a_restart_and_leave_nothing() {
     let cgroups = host.cgroups.containers().len();
     host.go("hungry");
     host.until("the supervisor removes its cgroups", || host.cgroups.containers().len() == cgroups / 3 * 2);
-    let supervisor = libprocess::os::process::look(pid as i32).unwrap().unwrap().parent;
+    let supervisor = libprocess::os::process::look_up(pid as i32).unwrap().unwrap().parent;
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(supervisor), Signal::SIGKILL).unwrap();
 
     // Cleaning up must not depend on the isolators of the new agent.

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use libprocess::os::process::{self, look};
+use libprocess::os::process::{self, look_up};
 use mesos_conformance::processes;
 use mesos_containerizer::{
     Boxed, Chunk, ContainerConfig, ContainerLaunch, Entry, FileError, LaunchError, Launcher, Machine, ProcessLauncher,
@@ -84,7 +84,7 @@ fn killed_executor_fails_only_its_task() {
     let [victim, _] = ["victim", "other"].map(|id| site.start(id, WAITS));
     stop(agent, Signal::SIGKILL);
     let _agent = site.agent("");
-    let executor = look(look(victim).unwrap().unwrap().parent).unwrap().unwrap();
+    let executor = look_up(look_up(victim).unwrap().unwrap().parent).unwrap().unwrap();
     assert_eq!(executor.name, "mesos-executor");
     process::signal(executor.id, Signal::SIGKILL).unwrap();
     let end = site.end("victim");
@@ -222,7 +222,7 @@ fn tasks_survive_actor_panics() {
         site.until("the container is attached", || site.get("/containers")[0]["status"]["executor_pid"].is_number());
         let agent = node.untyped(&libprocess::Address::new("agent", node.address())).pin();
         node.kill(&node.untyped(&libprocess::Address::new(actor, node.address())));
-        blocking::wait(node.ended(&agent));
+        blocking::wait(node.wait_for_exit(&agent));
     }
     assert!(runs(pid));
     site.finish("task");

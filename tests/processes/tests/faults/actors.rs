@@ -105,8 +105,8 @@ impl Stage {
         for crash in 1..=3 {
             let enough = crash * INSTANCES / 5;
             run.wait_until("tasks go on", TIMEOUT, |_| stage.names().len() >= enough);
-            let life = stage.node.untyped(&Address::new(victim, stage.node.address()));
-            stage.node.kill(&life);
+            let incarnation = stage.node.untyped(&Address::new(victim, stage.node.address()));
+            stage.node.kill(&incarnation);
         }
         if !stage.room.eventually(TIMEOUT, || !run.runs()) {
             stage.shows(&agent);

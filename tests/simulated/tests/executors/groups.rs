@@ -163,8 +163,8 @@ fn groups_end_cleanly_on_a_faulty_network() {
         let scene = Scene::start(&sim).await;
         let set_faults = |rate| {
             sim.network().lose(rate);
-            sim.network().double(rate);
-            sim.network().late(rate, millis(1)..=secs(30));
+            sim.network().duplicate(rate);
+            sim.network().reorder(rate, millis(1)..=secs(30));
         };
         set_faults(0.04);
         for number in 0..5 {

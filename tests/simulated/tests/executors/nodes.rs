@@ -199,7 +199,7 @@ fn names_resolve_to_ready_nodes_of_reachable_groups() {
         assert_eq!(count(&front, "eng:two/echo").await, None);
         assert_eq!(count(&one, "site/echo").await, None);
 
-        front.join_cluster([one.address()]).unwrap();
+        front.join([one.address()]).unwrap();
         scene.sleep(10).await;
         assert_eq!((front.members().len(), one.members().len()), (1, 3));
     });

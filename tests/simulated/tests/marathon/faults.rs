@@ -81,7 +81,7 @@ fn nothing_is_killed_without_the_whole_state() {
                 None => store.delete(&entry.key).await.unwrap(),
             }
             let top = m.restart().await;
-            let exit = m.node.ended(&top).await.to_string();
+            let exit = m.node.wait_for_exit(&top).await.to_string();
             assert!(exit.contains(error), "{exit}");
             m.wait(1).await;
             store.put(entry.key, &*entry.value).await.unwrap();

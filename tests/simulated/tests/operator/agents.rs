@@ -14,7 +14,7 @@ async fn metric(cluster: &Cluster, name: &str) -> Value {
 }
 
 fn has_exited(cluster: &Cluster) -> bool {
-    cluster.agent(0).node.until_ended().now_or_never().is_some()
+    cluster.agent(0).node.wait_for_shutdown().now_or_never().is_some()
 }
 
 /// A cluster whose only agent is unreachable with the task `t`.

@@ -302,8 +302,8 @@ fn master_and_agent_converge_on_a_lossy_network() {
         let (mut cluster, db) = one_agent(&sim, "").await;
         let set_faults = |share| {
             sim.network().lose(share);
-            sim.network().double(share);
-            sim.network().late(share, millis(1)..=secs(10));
+            sim.network().duplicate(share);
+            sim.network().reorder(share, millis(1)..=secs(10));
         };
         set_faults(0.08);
         for round in 0..20 {

@@ -41,7 +41,7 @@ pub(super) fn run(
     let work = Client::run(scheduler, async |client| {
         let id = start(client).await?;
         awaited.set(Some(id));
-        until_ended(client, id, destination, as_json).await
+        wait_for_shutdown(client, id, destination, as_json).await
     });
     match blocking::wait(signals.unless_signalled(work)) {
         Some(report) => print(report?, as_json),
@@ -60,7 +60,7 @@ pub(super) fn run(
     }
 }
 
-async fn until_ended(
+async fn wait_for_shutdown(
     client: &Client,
     id: JobId,
     destination: Option<&Destination>,

@@ -183,7 +183,7 @@ fn input() -> io::Result<OwnedFd> {
     let (reader, mut writer) = io::pipe()?;
     std::thread::Builder::new().name("stdin".into()).spawn(move || {
         // In a background job, the read then fails instead of stopping the process.
-        let _ = signals::hold_back(&[Signal::SIGTTIN]);
+        let _ = signals::block(&[Signal::SIGTTIN]);
         let _ = io::copy(&mut io::stdin(), &mut writer);
     })?;
     Ok(reader.into())

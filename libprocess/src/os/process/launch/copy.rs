@@ -17,7 +17,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use super::{Launch, Place, null, open};
 use crate::os::process::{
     sys::{self, Forked},
-    tree::{ProcessId, look},
+    tree::{ProcessId, look_up},
     wait,
 };
 
@@ -95,7 +95,7 @@ pub(super) fn start(launch: Launch, life: impl FnOnce() -> u8) -> io::Result<Cop
                 return Err(io::Error::from_raw_os_error(i32::from_ne_bytes(number)));
             }
             // The pid cannot be reused until the child is reaped.
-            let started = look(pid)?.map_or(0, |info| info.id.started);
+            let started = look_up(pid)?.map_or(0, |info| info.id.started);
             Ok(Copied { id: ProcessId { pid, started }, pidfd: sys::pidfd_open(pid).ok() })
         }
         Forked::Child => {

@@ -29,7 +29,7 @@ pub(super) async fn serve(arguments: &[String]) -> Outcome<Vec<f64>> {
     let address = settings.addresses[usize::from(settings.instance)];
     let builder = Node::builder().bind(address.to_string()).cluster_key(settings.key_file);
     let node = builder.threads(1).start().await?;
-    node.join_cluster(settings.addresses.into_iter().filter(|seed| *seed != address))?;
+    node.join(settings.addresses.into_iter().filter(|seed| *seed != address))?;
 
     let site = SiteConfig::new(settings.instance.into(), NODES.into(), settings.directory);
     let _site = Site::open(&node, site).await.map_err(|exit| exit.to_string())?;

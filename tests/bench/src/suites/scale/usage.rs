@@ -56,7 +56,7 @@ pub(super) fn report(node: &Node, leader: SocketAddr, agent_id: AgentId, interva
     let rows = (0..TASKS_PER_AGENT).map(|_| row(node.random().bits() % WORKLOADS)).collect();
     let report = Report { agent_id, id: node.random().bits(), rows };
     let master = node.pid::<Submit>(&Address::new(ACTOR, leader));
-    node.run_beside(async move {
+    node.spawn_future(async move {
         // The figure checks how much was stored.
         let _ = master.ask(|reply| Submit { report, reply: Some(reply) }, secs(30)).await;
     });

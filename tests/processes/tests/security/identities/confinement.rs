@@ -142,8 +142,8 @@ fn agent_cannot_reply_in_place_of_another_node() {
     // The request goes to `first`, which forwards it to `second`, which replies.
     let is_answered = |name: &str, first: &Node, second: &Node, timeout| {
         wait(async {
-            let mut at_first = Probe::<Vote>::at_door(first, name.to_owned()).await;
-            let mut at_second = Probe::<Vote>::at_door(second, name.to_owned()).await;
+            let mut at_first = Probe::<Vote>::with_port(first, name.to_owned()).await;
+            let mut at_second = Probe::<Vote>::with_port(second, name.to_owned()).await;
             let relay = async {
                 let vote = at_first.next(TIMEOUT).await;
                 first.pid(&Address::new(name.to_owned(), second.address())).tell(vote).unwrap();

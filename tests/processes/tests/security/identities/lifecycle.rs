@@ -8,7 +8,7 @@ use super::*;
 fn certificate_is_renewed_after_the_token_has_expired() {
     let key = ClusterKey::generate();
     let holder = |role| Node::builder().bind("127.0.0.1:0").threads(1).role(role).key(key.clone());
-    let master = Running::start(holder(Role::Master).certificate_valid(secs(9))).unwrap();
+    let master = Running::start(holder(Role::Master).certificate_lifetime(secs(9))).unwrap();
     let (token, at) = (JoinToken::issue(&key, Role::Operator, "ada", secs(5), None).unwrap(), master.0.address());
     let node = Running::start(Node::builder().bind("127.0.0.1:0").join_token(token).enrol_at(move || Ok(vec![at]))).unwrap();
     wait(node.0.sleep(secs(11)));
@@ -21,7 +21,7 @@ fn certificate_is_renewed_after_the_token_has_expired() {
 fn status_names_an_agent_whose_certificate_has_expired() {
     let (site, port) = (Site::new(1), ports::free());
     let key = ClusterKey::load(site.room.path("key")).unwrap();
-    let issuer = Node::builder().bind("127.0.0.1:0").threads(1).role(Role::Master).key(key).certificate_valid(secs(6));
+    let issuer = Node::builder().bind("127.0.0.1:0").threads(1).role(Role::Master).key(key).certificate_lifetime(secs(6));
     let issuer = Running::start(issuer).unwrap();
     let (token, at) = (site.token("agent", "rack"), issuer.0.address());
     let address = format!("127.0.0.1:{port}");

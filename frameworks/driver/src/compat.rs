@@ -1,0 +1,17 @@
+//! Released names that have better ones now.
+
+use std::time::Duration;
+
+use libprocess::{Actor, Exit, Node};
+
+use crate::{Event, Flags};
+
+#[doc(hidden)]
+#[deprecated(since = "0.5.0", note = "use `run_with_teardown_timeout`")]
+pub async fn run_with_farewell<F>(node: &Node, flags: Flags, args: F::Args, farewell: Duration) -> Exit
+where
+    F: Actor,
+    F::Message: From<Event>,
+{
+    crate::run_with_teardown_timeout::<F>(node, flags, args, farewell).await
+}

@@ -1,0 +1,361 @@
+//! Released names that have better ones now.
+
+use std::{fmt::Debug, io, net::SocketAddr, ops::RangeInclusive, time::Duration};
+
+use crate::{
+    Act, Actor, Builder, CapacityNotice, Context, Exit, Incarnation, Name, Node, NodeIncarnation, Outbox, Pid, Wire,
+    http::Request,
+    logging::Change,
+    membership::{ClusterError, Seed},
+    os::process::{ProcessInfo, Signal},
+    pool::Pool,
+    reliable::{Incoming, Numbered, Outgoing, Taken},
+    testing::{Heard, Network, NodeSpec, Probe, Seeds, Sim},
+};
+
+#[doc(hidden)]
+#[deprecated(since = "0.5.0", note = "use `CapacityNotice`")]
+pub type Room = CapacityNotice;
+
+#[doc(hidden)]
+#[deprecated(since = "0.5.0", note = "use `ReceiverCredit`")]
+pub type ReceiverRoom = crate::ReceiverCredit;
+
+#[doc(hidden)]
+#[deprecated(since = "0.5.0", note = "use `SupervisorBuilder`")]
+pub type Supervising = crate::SupervisorBuilder;
+
+#[doc(hidden)]
+#[deprecated(since = "0.5.0", note = "use `PoolBuilder`")]
+pub type Pooling<A> = crate::pool::PoolBuilder<A>;
+
+impl Node {
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `incarnation`")]
+    pub fn life(&self) -> NodeIncarnation {
+        self.incarnation()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `spawn_future`")]
+    pub fn run_beside(&self, future: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_future(future)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `has_certificate_date_error`")]
+    pub fn refused_for_dates(&self, peer: std::net::SocketAddr) -> bool {
+        self.has_certificate_date_error(peer)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `wait_for_shutdown`")]
+    pub async fn until_ended(&self) -> Result<(), Exit> {
+        self.wait_for_shutdown().await
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `run_until_signal`")]
+    pub async fn run_until_told<E: From<Exit>>(
+        &self,
+        timeout: Duration,
+        work: impl Future<Output = Result<(), E>>,
+    ) -> Result<(), E> {
+        self.run_until_signal(timeout, work).await
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `audit_log`")]
+    pub fn acts(&self) -> Vec<Act> {
+        self.audit_log()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `wait_for_exit`")]
+    pub async fn ended<M: 'static>(&self, pid: &Pid<M>) -> Exit {
+        self.wait_for_exit(pid).await
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `join`")]
+    pub fn join_cluster(&self, seeds: impl IntoIterator<Item = SocketAddr>) -> Result<(), ClusterError> {
+        self.join(seeds)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `join`")]
+    pub fn join_cluster_through(&self, seeds: impl IntoIterator<Item = Seed>) -> Result<(), ClusterError> {
+        self.join(seeds)
+    }
+}
+
+impl Builder {
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `shut_down_on_failure`")]
+    pub fn ends_with_its_top(self, timeout: Duration) -> Self {
+        self.shut_down_on_failure(timeout)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `override_capacity`")]
+    pub fn every_capacity(self, messages: usize) -> Self {
+        self.override_capacity(messages)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `time_slice`")]
+    pub fn turn(self, messages: u32, time: Duration) -> Self {
+        self.time_slice(messages, time)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `certificate_lifetime`")]
+    pub fn certificate_valid(self, time: Duration) -> Self {
+        self.certificate_lifetime(time)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `max_message_size`")]
+    pub fn message_max(self, bytes: usize) -> Self {
+        self.max_message_size(bytes)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `peer_timeout`")]
+    pub fn node_lost_after(self, silence: Duration) -> Self {
+        self.peer_timeout(silence)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `on_idle`")]
+    pub fn when_idle(self, do_this: fn()) -> Self {
+        self.on_idle(do_this)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `seeds`")]
+    pub fn join(self, seeds: impl IntoIterator<Item = SocketAddr>) -> Self {
+        self.seeds(seeds)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `seeds`")]
+    pub fn join_through(self, seeds: impl IntoIterator<Item = Seed>) -> Self {
+        self.seeds(seeds)
+    }
+}
+
+impl<A: Actor> Context<A> {
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `incarnation`")]
+    pub fn life(&self) -> Incarnation {
+        self.incarnation()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `mailbox_len`")]
+    pub fn waiting(&self) -> usize {
+        self.mailbox_len()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `without_deadline`")]
+    pub fn on_own_time<R>(&mut self, f: impl FnOnce(&mut Self) -> R) -> R {
+        self.without_deadline(f)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `join_group`")]
+    pub async fn join(&mut self, group: impl Into<Name>) -> Result<(), ClusterError> {
+        self.join_group(group).await
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `leave_group`")]
+    pub async fn leave(&mut self, group: impl Into<Name>) -> Result<(), ClusterError> {
+        self.leave_group(group).await
+    }
+}
+
+impl<A: Actor, M: Debug + Send + 'static> Outbox<A, M> {
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `set_receiver`")]
+    pub fn point_at(&mut self, receiver: Option<Pid<M>>) {
+        self.set_receiver(receiver)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `resume`")]
+    pub fn go_on(&mut self, room: CapacityNotice, ctx: &mut Context<A>) {
+        self.resume(room, ctx)
+    }
+}
+
+impl Request {
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `describe_caller`")]
+    pub fn asked_by(&self) -> String {
+        self.describe_caller()
+    }
+}
+
+impl<A: Actor> Pool<A> {
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `shut_down`")]
+    pub async fn end(self, timeout: Duration) {
+        self.shut_down(timeout).await
+    }
+}
+
+impl<M: Clone> Outgoing<M> {
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `reset_stream`")]
+    pub fn begin_anew(&mut self, stream: u64) {
+        self.reset_stream(stream)
+    }
+}
+
+impl Incoming {
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `classify`")]
+    pub fn look<M>(&self, message: &Numbered<M>) -> Taken {
+        self.classify(message)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `mark_handled`")]
+    pub fn took(&mut self, stream: u64, number: u64) {
+        self.mark_handled(stream, number)
+    }
+}
+
+impl<M: Debug + Send + 'static> Probe<M> {
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `next_with_sender`")]
+    pub async fn next_heard(&mut self, timeout: Duration) -> Heard<M> {
+        self.next_with_sender(timeout).await
+    }
+}
+
+impl<M: Wire + Debug> Probe<M> {
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `with_port`")]
+    pub async fn at_door(node: &Node, name: impl Into<Name>) -> Probe<M> {
+        Self::with_port(node, name).await
+    }
+}
+
+impl Seeds {
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `max_time`")]
+    pub fn time_max(self, time: Duration) -> Seeds {
+        self.max_time(time)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `max_steps`")]
+    pub fn steps_max(self, steps: u64) -> Seeds {
+        self.max_steps(steps)
+    }
+}
+
+impl Network {
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `duplicate`")]
+    pub fn double(&self, share: f64) {
+        self.duplicate(share)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `reorder`")]
+    pub fn late(&self, share: f64, by: RangeInclusive<Duration>) {
+        self.reorder(share, by)
+    }
+}
+
+impl Sim {
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `resume`")]
+    pub fn go_on(&self, node: &Node) {
+        self.resume(node)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `should_inject`")]
+    pub fn strikes(&self, kind: &'static str) -> bool {
+        self.should_inject(kind)
+    }
+}
+
+impl NodeSpec {
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `shut_down_on_failure`")]
+    pub fn ends_with_its_top(self, timeout: Duration) -> Self {
+        self.shut_down_on_failure(timeout)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `override_capacity`")]
+    pub fn every_capacity(self, messages: usize) -> Self {
+        self.override_capacity(messages)
+    }
+}
+
+#[doc(hidden)]
+#[deprecated(since = "0.5.0", note = "use `run_all_until_signal`")]
+pub async fn run_all_until_told<E: From<Exit>>(
+    nodes: &[Node],
+    timeout: Duration,
+    work: impl Future<Output = Result<(), E>>,
+) -> Result<(), E> {
+    crate::run_all_until_signal(nodes, timeout, work).await
+}
+
+#[doc(hidden)]
+#[deprecated(since = "0.5.0", note = "use `revert`")]
+pub fn take_back(old: Change) {
+    crate::logging::revert(old)
+}
+
+#[doc(hidden)]
+#[deprecated(since = "0.5.0", note = "use `block`")]
+pub fn hold_back(signals: &[Signal]) -> io::Result<()> {
+    crate::os::signals::block(signals)
+}
+
+#[doc(hidden)]
+#[deprecated(since = "0.5.0", note = "use `look_up`")]
+pub fn look(pid: i32) -> io::Result<Option<ProcessInfo>> {
+    crate::os::process::look_up(pid)
+}
+
+#[cfg(test)]
+#[allow(deprecated)]
+mod tests {
+    use crate::{
+        Life, NodeLife, Supervising,
+        prelude::*,
+        testing::{Probe, seeds, simulate},
+    };
+
+    #[test]
+    fn released_names_work() {
+        simulate(seeds(1).time_max(mins(5)).steps_max(1_000_000), async |sim| {
+            let one = sim.node("10.0.0.1:1").ends_with_its_top(secs(1)).every_capacity(64).start().await;
+            let two = sim.node("10.0.0.2:1").start().await;
+            one.join_cluster([]).unwrap();
+            two.join_cluster_through(["10.0.0.1:1".parse().unwrap()]).unwrap();
+            sim.clock().advance(secs(30)).await;
+            assert_eq!(one.members().len(), 2);
+
+            let top: Supervising = one.supervisor("top");
+            top.start().await.unwrap();
+            let probe = Probe::<u8>::new(&one, "probe").await;
+            let node: NodeLife = one.life();
+            let life = Some(Life { node, counter: 1 });
+            assert_eq!(probe.pid().with_life(life).life(), life);
+            one.shut_down(secs(1)).await;
+            one.until_ended().await.unwrap();
+        });
+    }
+}
