@@ -16,6 +16,7 @@ use std::{collections::BTreeMap, process::ExitCode};
 
 use libprocess::{
     Durable,
+    membership::Seed,
     names::NameLost,
     prelude::*,
     router::{Router, Routing},
@@ -127,7 +128,7 @@ impl Actor for Listener {
 }
 
 async fn serve(folder: &str, address: &str) -> Result<(), Exit> {
-    let node = Node::builder().bind(address).seeds(libprocess::membership::Seed::NONE).start().await?;
+    let node = Node::builder().bind(address).seeds(Seed::NONE).start().await?;
     // Told to end, it first does what it has accepted.
     let open = async {
         node.open_journal(folder).await?;
@@ -141,7 +142,7 @@ async fn serve(folder: &str, address: &str) -> Result<(), Exit> {
 
 /// Takes part in the store's cluster and finds it there by its name.
 async fn find(address: &str) -> Result<(Node, Pid<Request>), Exit> {
-    let node = Node::builder().bind("127.0.0.1:0").seeds([address.parse()?]).start().await?;
+    let node = Node::builder().bind("127.0.0.1:0").seeds([address.parse::<Seed>()?]).start().await?;
     let until = node.clock().now() + secs(10);
     loop {
         if let Some(store) = node.whereis(STORE) {

@@ -144,7 +144,7 @@ impl Node {
         &self.core.metrics
     }
 
-    /// Calls an actor's [`Actor::inspect`].
+    /// Calls an actor's [`Actor::inspect`](crate::Actor::inspect).
     ///
     /// # Errors
     /// The actor has exited or does not reply in time.

@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{Phase, collections::Collect, prelude::*};
+use libprocess::{Phase, collections::Collect, membership::Seed, prelude::*};
 use serde_json::json;
 use tokio::sync::Semaphore;
 
@@ -46,7 +46,7 @@ pub struct Config {
     pub(crate) name: String,
     /// Some of Kafka's brokers, separated by commas.
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', required = true)]
-    pub(crate) kafka: Vec<libprocess::membership::Seed>,
+    pub(crate) kafka: Vec<Seed>,
     /// Number of partitions of a new topic.
     #[arg(long, value_name = "NUMBER", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) partitions: u32,

@@ -5,6 +5,7 @@ use std::{env, path::PathBuf, process::ExitCode, time::Duration};
 use libprocess::{
     keys::ClusterKey,
     logging::subscriber as logging,
+    membership::Seed,
     os::{blocking, signals},
     prelude::*,
 };
@@ -78,7 +79,7 @@ pub async fn node() -> Result<Node, Exit> {
             if ClusterKey::resolve(None, true).is_err() {
                 builder = builder.key(ClusterKey::generate());
             }
-            let node = builder.seeds(libprocess::membership::Seed::NONE).start().await?;
+            let node = builder.seeds(Seed::NONE).start().await?;
             tracing::info!("running alone; inspect it with `mesos tree --context none --node {}`", node.address());
             node
         }

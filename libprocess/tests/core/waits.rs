@@ -5,6 +5,7 @@ use std::{sync::mpsc, time::Duration};
 use libprocess::{
     Durable,
     keys::ClusterKey,
+    membership::Seed,
     prelude::*,
     testing::{Sim, record, seeds, simulate},
     waits::{self, Cause, Explanation, Graph},
@@ -244,7 +245,7 @@ impl Actor for Blocker {
 fn blocked_node_stays_a_member_and_names_the_blocker() {
     let key = ClusterKey::generate();
     let builder = || Node::builder().bind("127.0.0.1:0").role(Role::Operator).key(key.clone()).threads(2);
-    let blocked = block_on(builder().seeds(libprocess::membership::Seed::NONE).start()).unwrap();
+    let blocked = block_on(builder().seeds(Seed::NONE).start()).unwrap();
     let victim = block_on(blocked.spawn::<Relay>("victim", ()).into_future()).unwrap();
     let (_release, held) = mpsc::channel();
     block_on(blocked.spawn::<Blocker>("blocker", ()).into_future()).unwrap().tell(held).unwrap();

@@ -45,7 +45,7 @@ impl Actor for Counter {
 
     async fn start((): (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.port(|_sender, request| Message::Request(request));
-        ctx.join_group_group("counters").await?;
+        ctx.join_group("counters").await?;
         ctx.watch_group("counters", |_change| Message::PingAll).await?;
         ctx.every(secs(1), Key("ping"), || Message::PingAll);
         Ok(Counter::default())

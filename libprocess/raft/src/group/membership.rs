@@ -6,6 +6,7 @@ use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use libprocess::{
     backoff,
     conditions::Kind,
+    membership::Seed,
     time::{millis, mins},
 };
 use openraft::{BasicNode, ChangeMembers, errors::ClientWriteError};
@@ -169,7 +170,7 @@ impl Group {
     }
 
     pub(super) async fn add(&self, address: &str) -> Result<(), Error> {
-        address.parse::<libprocess::membership::Seed>().map_err(|error| Error::Refused(error.to_string()))?;
+        address.parse::<Seed>().map_err(|error| Error::Refused(error.to_string()))?;
         let address = self.listed_as(address).await.unwrap_or_else(|_| address.to_owned());
         let id = self.admissible(&address).await?.id;
         if let Some(me) = self.members().iter().find(|member| member.id == self.id)
@@ -230,7 +231,7 @@ impl Group {
 
     /// The member keeps its id and its vote. Requests name the id of their receiver, so no other node can act in its place.
     pub(super) async fn move_member(&self, from: &str, to: &str) -> Result<(), Error> {
-        to.parse::<libprocess::membership::Seed>().map_err(|error| Error::Refused(error.to_string()))?;
+        to.parse::<Seed>().map_err(|error| Error::Refused(error.to_string()))?;
         let _changing = self.begin_change().await?;
         let from = self.listed_as(from).await?;
         if let Ok(other) = self.listed_as(to).await

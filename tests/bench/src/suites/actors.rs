@@ -59,7 +59,7 @@ pub(super) fn round(words: &[String]) -> Option<Result<Vec<f64>, String>> {
             mesos_task::serve(&node).await
         }),
         ["ping_with_gossip", address, seed] => wait(async {
-            let node = Node::builder().bind(address).seeds([seed.parse()?]).start().await?;
+            let node = Node::builder().bind(address).seeds([seed.parse::<std::net::SocketAddr>()?]).start().await?;
             ping::start(&node).await?;
             node.wait_for_shutdown().await
         }),
