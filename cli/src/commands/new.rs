@@ -59,7 +59,7 @@ pub(crate) struct NewArgs {
     #[arg(long, value_name = "DIR")]
     source: Option<PathBuf>,
     /// Depend on the libraries at the newest commit of this repository.
-    #[arg(long, value_name = "URL", conflicts_with = "source")]
+    #[arg(long, value_name = "URI", conflicts_with = "source")]
     git: Option<String>,
 }
 
