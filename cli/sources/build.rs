@@ -14,7 +14,8 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 /// All other libraries are dependencies of these.
 const ROOTS: [&str; 2] = ["frameworks/task/keyed", "tests/kit"];
-const PARTS_OF_A_LIBRARY: [&str; 4] = ["README.md", "docs", "src", "ui"];
+/// Doc comments include some of the examples.
+const PARTS_OF_A_LIBRARY: [&str; 5] = ["README.md", "docs", "examples", "src", "ui"];
 const OTHER_FILES: [&str; 11] = [
     ".rustfmt.toml",
     "Cargo.lock",

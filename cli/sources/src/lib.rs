@@ -8,7 +8,7 @@
 /// A path in the repository, and the file's text.
 pub type File = (&'static str, &'static str);
 
-/// A crate, without its tests and examples.
+/// A crate, without its tests.
 pub struct Library {
     pub directory: &'static str,
     /// The directories of the libraries that it uses directly.
