@@ -96,7 +96,7 @@ pub enum Message {
     /// Background work has finished, such as a check's probe.
     Done,
     /// The outbox to the agent can send again.
-    CapacityNotice(CapacityNotice),
+    Room(CapacityNotice),
 }
 
 /// Runs one task.
@@ -128,13 +128,7 @@ impl Actor for Executor {
         let span = tracing::info_span!("executor", task_id = %args.executor_id, framework_id = %args.framework_id, agent_id);
         let ids = (args.framework_id, args.executor_id, args.container_id);
         let mut executor = Executor {
-            session: Session::<Self>::new(
-                ids,
-                &args.environment,
-                args.agent,
-                || Message::Register,
-                Message::CapacityNotice,
-            )?,
+            session: Session::<Self>::new(ids, &args.environment, args.agent, || Message::Register, Message::Room)?,
             abandoned: false,
             span,
             runner: args.runner,
@@ -166,7 +160,7 @@ impl Actor for Executor {
                 self.on_probes_finished(ctx);
                 self.send_replies(ctx);
             }
-            Message::CapacityNotice(notice) => self.session.agent.resume(notice, ctx),
+            Message::Room(notice) => self.session.agent.resume(notice, ctx),
         }
         Ok(())
     }
