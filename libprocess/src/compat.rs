@@ -330,7 +330,7 @@ pub fn look(pid: i32) -> io::Result<Option<ProcessInfo>> {
 }
 
 #[cfg(test)]
-#[allow(deprecated)]
+#[allow(deprecated, reason = "released names must keep working")]
 mod tests {
     use crate::{
         Life, NodeLife, Supervising,

@@ -79,7 +79,7 @@ pub use actor::outbox::{CapacityNotice, Outbox};
 pub use actor::port::Sender;
 pub use actor::spawn::{Spawn, SpawnError, Spawning};
 pub use actor::{Actor, Exit, ExitNotice, Inspection, Relation};
-#[allow(deprecated)]
+#[allow(deprecated, reason = "released names must keep working")]
 pub use compat::{ReceiverRoom, Room, Supervising, run_all_until_told};
 pub use durable::Durable;
 #[doc(hidden)]
@@ -98,7 +98,7 @@ pub use libprocess_wire::{
     self as wire, Address, AskError, Conversions, Incarnation, Name, NodeIncarnation, Pid, Reply, TellError, Untyped,
     Unwanted, Wire, WireType, codec,
 };
-#[allow(deprecated)]
+#[allow(deprecated, reason = "released names must keep working")]
 pub use libprocess_wire::{Life, NodeLife};
 pub use mailbox::{CAPACITY, Overflow};
 pub use node::builder::Builder;

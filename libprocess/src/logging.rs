@@ -23,7 +23,7 @@ use tracing::{Level, level_filters::LevelFilter};
 pub(crate) use self::recent::recent_lines;
 #[doc(inline)]
 pub use self::subscriber::init;
-#[allow(deprecated)]
+#[allow(deprecated, reason = "released names must keep working")]
 pub use crate::compat::take_back;
 
 /// The most verbose override as a number, or 0 for none.

@@ -43,7 +43,7 @@ pub use backoff::Backoff;
 #[doc(hidden)]
 pub use cluster::{call_master, read_master, read_master_if_served};
 pub use cluster::{current_user, join};
-#[allow(deprecated)]
+#[allow(deprecated, reason = "released names must keep working")]
 pub use compat::run_with_farewell;
 pub use driver::Driver;
 pub use event::{DeferredUpdate, Event, Update};

@@ -21,7 +21,7 @@ mod wait;
 
 use std::io;
 
-#[allow(deprecated)]
+#[allow(deprecated, reason = "released names must keep working")]
 pub use crate::compat::look;
 pub use account::Account;
 pub use children::{Children, EndedChild};

@@ -12,7 +12,7 @@ use tokio::{
 };
 
 use super::process::ignores;
-#[allow(deprecated)]
+#[allow(deprecated, reason = "released names must keep working")]
 pub use crate::compat::hold_back;
 
 /// Signals that ask a program to end.

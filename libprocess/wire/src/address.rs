@@ -4,7 +4,7 @@
 
 use std::{fmt, net::SocketAddr, str::FromStr, sync::Arc};
 
-#[allow(deprecated)]
+#[allow(deprecated, reason = "released names must keep working")]
 pub use crate::compat::{Life, NodeLife};
 use serde::{Deserialize, Serialize};
 

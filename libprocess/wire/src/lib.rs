@@ -45,7 +45,7 @@ pub use reply::{LetGo, Reply, Token, Unwanted};
 pub use scope::{Asked, Exported, Scope, enter_scope, with_scope};
 pub use wire_type::WireType;
 
-#[allow(deprecated)]
+#[allow(deprecated, reason = "released names must keep working")]
 pub use crate::compat::{Life, NodeLife};
 use serde::{Serialize, de::DeserializeOwned};
 
