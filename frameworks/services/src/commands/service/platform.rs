@@ -98,7 +98,7 @@ pub(super) async fn check(cluster: &Remote, service: &Service, file: &Path) -> R
         return Err(Failure::new(message));
     }
     if service.placement.constraints.is_empty() {
-        return Err(Failure::new(format!("{message}; or avoid those agents with `placement.constraints`")));
+        eprintln!("warning: {message}; or avoid those agents with `placement.constraints`");
     }
     Ok(())
 }
