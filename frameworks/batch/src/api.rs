@@ -30,9 +30,9 @@ pub(crate) fn respond(batch: &mut Batch, call: &Call<'_>, step: &mut Step) -> Re
         ("POST", []) => return submit(batch, call, step),
         ("POST", ["plan"]) => return preview(batch, call, step),
         ("GET", [id]) => find(batch, call, id)?.id,
-        ("GET", [id, "tasks"]) => return Ok(Response::json(&views::page(find(batch, call, id)?, call)?)),
-        ("GET", [id, "tasks", index]) => return Ok(Response::json(&views::task(find(batch, call, id)?, index)?)),
-        ("GET", [id, "outputs"]) => return Ok(Response::json(&views::outputs(find(batch, call, id)?, call)?)),
+        ("GET", [id, "tasks" | "outputs" | "previous", ..]) => {
+            return views::of_tasks(find(batch, call, id)?, &path[1..], call);
+        }
         ("PUT", [id, "input", part]) => upload(batch, call, id, part, step)?,
         ("POST", [id, "cancel"]) => {
             let id = find_to_change(batch, call, id)?.id;

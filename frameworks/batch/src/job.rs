@@ -5,6 +5,7 @@ pub(crate) mod dependencies;
 mod gang;
 mod hosts;
 mod launch;
+pub(crate) mod previous;
 mod reports;
 mod slots;
 mod timing;
@@ -19,7 +20,7 @@ use mesos_driver::Backoff;
 use mesos_framework::prelude::*;
 use serde::{Deserialize, Serialize};
 
-use self::{gang::GangRun, hosts::Hosts, slots::Executors};
+use self::{gang::GangRun, hosts::Hosts, previous::PreviousRuns, slots::Executors};
 use crate::{
     input::Uploaded,
     model::{JobId, JobSpec, JobState, Sandbox},
@@ -100,6 +101,7 @@ pub(crate) struct Job {
     stored_state: State,
     pub(crate) input: Uploaded,
     pub(crate) progress: Progress,
+    pub(crate) previous: PreviousRuns,
     pub(crate) executors: Executors,
     /// By the executor's number.
     pub(crate) sandboxes: BTreeMap<u32, Sandbox>,
@@ -124,6 +126,7 @@ impl Job {
             id,
             owner: id.to_string(),
             progress: Progress::new(definition.spec.total()),
+            previous: PreviousRuns::new(definition.spec.total()),
             definition,
             stored_state: state.clone(),
             active_follows: state.follows.clone(),
@@ -288,6 +291,9 @@ impl Job {
 
     /// Writes the task states that have changed.
     pub(crate) fn flush(&mut self, step: &mut Step) {
+        for (page, bytes) in self.previous.progress.flush() {
+            step.put_bytes(item_key(storage::PREVIOUS, self.id, page), &bytes);
+        }
         for (page, bytes) in self.progress.flush() {
             step.put_bytes(item_key(storage::TASKS, self.id, page), &bytes);
         }
@@ -312,6 +318,9 @@ impl Job {
         self.drop_tails(step);
         for page in self.progress.stored_pages() {
             step.delete(item_key(storage::TASKS, self.id, page));
+        }
+        for page in self.previous.progress.stored_pages() {
+            step.delete(item_key(storage::PREVIOUS, self.id, page));
         }
         for number in self.sandboxes.keys() {
             step.delete(item_key(storage::SANDBOX, self.id, *number));

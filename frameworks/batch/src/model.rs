@@ -14,6 +14,7 @@
 //! | `POST /ID/resize` | `cpus`, `mem`, `disk` or `time_limit` | [`JobView`]; the job must have ended |
 //! | `POST /ID/limit` | [`Limit`] | [`JobView`] |
 //! | `GET /ID/outputs?from=POSITION&failed=true` | | [`OutputPage`] |
+//! | `GET /ID/previous/tasks`, `GET /ID/previous/outputs` | | The same for the last success of retried tasks |
 //! | `DELETE /ID` | | 204; the job must have ended |
 
 mod indexes;

@@ -11,7 +11,12 @@ use mesos_executors::batch::{
 use mesos_framework::{Handle, prelude::*, sandbox};
 use mesos_protocol::{ids::ExecutorId, values::Blob};
 
-use crate::{Batch, job::Job, model::JobId, progress::Status};
+use crate::{
+    Batch,
+    job::Job,
+    model::JobId,
+    progress::{Progress, Status},
+};
 
 /// The number of tasks that one listing covers.
 pub(crate) const LISTING_TASKS: usize = 8192;
@@ -19,9 +24,9 @@ pub(crate) const LISTING_TASKS: usize = 8192;
 const MAX_READS: usize = 256;
 
 /// Looks at `count` tasks from a position on, and lists those with a status that `is_wanted`.
-pub(crate) fn list(job: &Job, from: u32, count: usize, is_wanted: impl Fn(Status) -> bool) -> Listing {
+pub(crate) fn list(job: &Job, progress: &Progress, from: u32, count: usize, is_wanted: impl Fn(Status) -> bool) -> Listing {
     let mut listing = Listing::default();
-    let mut cells = job.progress.cells(from);
+    let mut cells = progress.cells(from);
     for (position, cell) in cells.by_ref().take(count).filter(|(_, cell)| cell.executor != 0 && is_wanted(cell.status)) {
         listing.push(cell.executor, position, job.spec().index_at(position));
     }
@@ -83,12 +88,12 @@ fn locate(reader: &Job, source: &Job, selection: Selection) -> Result<Located, R
     let is_rerun = || ReadError::Unavailable("it is being run again; retry this job afterwards".to_owned());
     let listing = match selection {
         Selection::From(_) if !source.stage().has_ended() => return Err(is_rerun()),
-        Selection::From(position) => list(source, position, LISTING_TASKS, has_succeeded),
+        Selection::From(position) => list(source, &source.progress, position, LISTING_TASKS, has_succeeded),
         Selection::ForItem(position) if position >= reader.spec().total() => Listing::default(),
         Selection::ForItem(position) => {
             let position = source.spec().position_of(reader.spec().index_at(position));
             let position = position.filter(|position| has_succeeded(source.progress.status(*position)));
-            Listing { next: None, ..list(source, position.ok_or_else(is_rerun)?, 1, has_succeeded) }
+            Listing { next: None, ..list(source, &source.progress, position.ok_or_else(is_rerun)?, 1, has_succeeded) }
         }
     };
     Ok(Located { patterns: source.spec().collect.clone(), listing })

@@ -8,6 +8,7 @@
 //! | `state/<id>` | The [`State`] |
 //! | `input/<id>/<part>` | Bytes of the upload, until the job has succeeded |
 //! | `tasks/<id>/<page>` | A binary [page](crate::progress) of task states |
+//! | `previous/<id>/<page>` | The same for the last success of tasks that were retried afterwards |
 //! | `sandbox/<id>/<number>` | Where an executor runs or ran |
 //! | `timing/<id>/<number>` | When a live executor's tasks started, if they have a time limit |
 //! | `tail/<id>/<position>` | The end of a failed task's output |
@@ -24,7 +25,7 @@ use mesos_protocol::values::Blob;
 use serde::de::DeserializeOwned;
 
 use crate::{
-    job::{Definition, Job, State},
+    job::{Definition, Job, State, previous::PreviousRuns},
     model::JobId,
     progress::Progress,
     usage::Usages,
@@ -35,6 +36,7 @@ pub(crate) const DEFINITION: &str = "job";
 pub(crate) const STATE: &str = "state";
 pub(crate) const INPUT: &str = "input";
 pub(crate) const TASKS: &str = "tasks";
+pub(crate) const PREVIOUS: &str = "previous";
 pub(crate) const SANDBOX: &str = "sandbox";
 pub(crate) const TIMING: &str = "timing";
 pub(crate) const TAIL: &str = "tail";
@@ -56,7 +58,10 @@ pub(crate) fn item_key(kind: &str, job: JobId, number: u32) -> String {
 
 /// The bytes that are stored for a job.
 pub(crate) fn size(job: JobId, step: &Step) -> usize {
-    [DEFINITION, STATE, INPUT, TASKS, SANDBOX, TIMING, TAIL].iter().map(|kind| step.stored_size(&key(kind, job))).sum()
+    [DEFINITION, STATE, INPUT, TASKS, PREVIOUS, SANDBOX, TIMING, TAIL]
+        .iter()
+        .map(|kind| step.stored_size(&key(kind, job)))
+        .sum()
 }
 
 /// A request for `bytes` more of the stored state.
@@ -70,7 +75,7 @@ pub(crate) fn load(stored: &Snapshot, step: &mut Step) -> Result<BTreeMap<JobId,
         let id = id.parse().map_err(|error| LoadError::new(format!("{DEFINITION}/{id}"), error))?;
         jobs.insert(id, load_job(id, definition, stored, step)?);
     }
-    for kind in [STATE, INPUT, TASKS, SANDBOX, TIMING, TAIL, USAGE, MAX_USAGE] {
+    for kind in [STATE, INPUT, TASKS, PREVIOUS, SANDBOX, TIMING, TAIL, USAGE, MAX_USAGE] {
         for (rest, _) in stored.bytes(&format!("{kind}/")) {
             let id = rest.split('/').next().and_then(|id| id.parse().ok());
             let has_owner = id.and_then(|id| jobs.get(&id)).is_some_and(|job| kind != INPUT || !job.has_succeeded());
@@ -88,6 +93,8 @@ fn load_job(id: JobId, definition: Definition, stored: &Snapshot, step: &mut Ste
     let pages = Progress::load(job.spec().total(), items(stored, TASKS, id)?);
     let (progress, assigned) = pages.map_err(|why| LoadError::new(key(TASKS, id), why))?;
     job.progress = progress;
+    let previous = PreviousRuns::load(job.spec().total(), items(stored, PREVIOUS, id)?);
+    job.previous = previous.map_err(|why| LoadError::new(key(PREVIOUS, id), why))?;
     job.sandboxes = json_items(stored, SANDBOX, id)?;
     job.tails = json_items(stored, TAIL, id)?;
     job.usages = Usages::load(items(stored, USAGE, id)?, stored.model(&key(MAX_USAGE, id))?);

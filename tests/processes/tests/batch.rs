@@ -267,6 +267,23 @@ fn stdin_and_the_warning_signal_reach_a_script() {
 }
 
 #[test]
+fn failed_retry_keeps_the_earlier_results() {
+    let cluster = Cluster::start(1);
+    // Task 2 keeps the first executor alive.
+    let script = "[ $MESOS_ARRAY_INDEX = 1 ] || sleep 1000
+        if mkdir $DIR/once; then echo good | tee result; else echo bad | tee result; false; fi";
+    expect(&cluster.submit("--array 1-2 --cpus 0.1 --collect result", script), 0, &[]);
+    assert_eq!(cluster.stdout("logs 1 1 --follow"), "good\n");
+    expect(&cluster.run("get 1 --previous"), 1, &["omit --previous"]);
+    assert!(cluster.room.eventually(TIMEOUT, || cluster.run("retry 1 1").stderr.is_empty()));
+    assert!(cluster.room.eventually(TIMEOUT, || cluster.run("logs 1 1").stdout == "bad\n"));
+
+    assert_eq!(cluster.stdout("logs 1 --previous"), "good\n");
+    expect(&cluster.run("get 1 --previous"), 0, &["copied 1 file"]);
+    assert_eq!(cluster.read("result"), "good\n");
+}
+
+#[test]
 fn uploads_are_copies_and_slips_lose_nothing() {
     let cluster = Cluster::start(1);
     let prepare = "mkdir -p project/out; echo old >project/out/r; ln -s ../key project/link; umask 77; touch key

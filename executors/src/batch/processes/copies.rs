@@ -14,6 +14,8 @@ use std::{
 
 use libprocess::collections::LookupMap;
 use mesos_fetcher::{context, paths};
+use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify, WatchDescriptor};
+use parking_lot::Mutex;
 
 use super::disk::spare_bytes;
 use crate::batch::collected::is_executors_own;
@@ -33,6 +35,30 @@ pub(super) struct Originals {
     max_copies: u64,
     /// A file that an item has changed through such a link.
     pub(super) overwritten: OnceLock<PathBuf>,
+    writes: Mutex<Writes>,
+}
+
+/// Notices writes to the shared files, also where the writer restores their times.
+#[derive(Default)]
+struct Writes {
+    /// Opened on demand, because a user has only a few.
+    events: Option<Inotify>,
+    paths: BTreeMap<WatchDescriptor, PathBuf>,
+}
+
+impl Writes {
+    fn watch(&mut self, sandbox: &Path, path: &Path) -> io::Result<()> {
+        let events = match &mut self.events {
+            Some(events) => events,
+            none => none.insert(Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?),
+        };
+        self.paths.insert(events.add_watch(&sandbox.join(path), AddWatchFlags::IN_MODIFY)?, path.to_owned());
+        Ok(())
+    }
+
+    fn take(&self) -> Option<&PathBuf> {
+        self.events.as_ref()?.read_events().ok()?.iter().find_map(|event| self.paths.get(&event.wd))
+    }
 }
 
 impl Originals {
@@ -56,7 +82,14 @@ impl Originals {
         }
         let bytes: u64 = entries.values().map(Metadata::len).sum();
         let max_copies = spare_bytes(sandbox)? / bytes.max(1);
-        Ok(Originals { sandbox: sandbox.to_owned(), device, entries, max_copies, overwritten: OnceLock::new() })
+        Ok(Originals {
+            sandbox: sandbox.to_owned(),
+            device,
+            entries,
+            max_copies,
+            overwritten: OnceLock::new(),
+            writes: Mutex::default(),
+        })
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -136,7 +169,10 @@ impl WorkingCopy {
         let mut contents = File::open(&source)?;
         let mut copy = File::create_new(target)?;
         if rustix::fs::ioctl_ficlone(&copy, &contents).is_err() {
-            if u64::from(self.runner) >= originals.max_copies && original.len() >= MIN_SHARED_BYTES {
+            if u64::from(self.runner) >= originals.max_copies
+                && original.len() >= MIN_SHARED_BYTES
+                && originals.writes.lock().watch(&originals.sandbox, path).is_ok()
+            {
                 fs::remove_file(target)?;
                 return fs::hard_link(source, target);
             }
@@ -148,6 +184,9 @@ impl WorkingCopy {
 
     /// Takes it out of the directory of an item that has ended. Only what the item has created or changed stays there.
     pub(super) fn take_from(&mut self, originals: &Originals, root: &Path) -> io::Result<()> {
+        if let Some(path) = originals.writes.lock().take() {
+            originals.overwritten.get_or_init(|| path.clone());
+        }
         let mut earlier = std::mem::take(&mut self.stamps);
         let mut pending = vec![(PathBuf::new(), root.to_owned())];
         while let Some((directory, location)) = pending.pop() {
@@ -161,6 +200,7 @@ impl WorkingCopy {
                 let found = entry.metadata()?;
                 let stored = self.store.join(&path);
                 if let Some((stamp, original)) = earlier.remove(&path).zip(originals.entries.get(&path)) {
+                    // A write to a memory mapping causes no event.
                     if found.ino() == original.ino() && found.modified()? != original.modified()? {
                         originals.overwritten.get_or_init(|| path.clone());
                     }
@@ -214,7 +254,7 @@ mod tests {
         assert!(originals.overwritten.get().is_none() && !root.path().join("large").exists());
 
         copy.move_into(&originals, root.path()).unwrap();
-        fs::write(root.path().join("large"), "").unwrap();
+        File::create(root.path().join("large")).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
         copy.take_from(&originals, root.path()).unwrap();
         // With reflinks, nothing is shared.
         assert_eq!(originals.overwritten.get().is_some(), original.metadata().unwrap().len() == 0);

@@ -57,6 +57,7 @@ pub(super) fn retry_tasks(
         let index = job.spec().index_at(*position);
         return Err(conflict(format!("task {index} has not ended; wait for it, or run `mesos batch cancel {id} {index}`")));
     }
+    step.check_capacity(job.previous.progress.possible_growth())?;
     batch.change(id, step, |job, step| job.retry_tasks(&positions, step));
     batch.follow_dependencies(id, step);
     Ok(id)

@@ -14,7 +14,7 @@ use crate::{
     job::{Job, dependencies},
     model::{Counts, JobState, JobView, MAX_PAGE, OutputPage, TaskPage, TaskState, TaskView},
     outputs,
-    progress::{Cell, Status},
+    progress::{Cell, Progress, Status},
 };
 
 const DEFAULT_PAGE: usize = 100;
@@ -83,20 +83,40 @@ fn number(call: &Call<'_>, name: &str) -> Result<Option<u32>, ApiError> {
     parsed.map_err(|_| ApiError::bad_request(format!("{name}: expected a whole number")))
 }
 
-pub(super) fn outputs(job: &Job, call: &Call<'_>) -> Result<OutputPage, ApiError> {
+/// The routes that read tasks. Below `previous`, they read the last success of those that were retried afterwards.
+pub(super) fn of_tasks(job: &Job, path: &[&str], call: &Call<'_>) -> Result<Response, ApiError> {
+    let (progress, path) = match path {
+        ["previous", ..] if job.previous.progress.count(Status::Succeeded) == 0 => {
+            return Err(ApiError::not_found(format!(
+                "no task of job {} was retried after a success; omit --previous",
+                job.id
+            )));
+        }
+        ["previous", rest @ ..] => (&job.previous.progress, rest),
+        _ => (&job.progress, path),
+    };
+    match path {
+        ["tasks"] => Ok(Response::json(&page(job, progress, call)?)),
+        ["tasks", index] => Ok(Response::json(&task(job, progress, index)?)),
+        ["outputs"] => Ok(Response::json(&outputs(job, progress, call)?)),
+        _ => Err(call.no_route()),
+    }
+}
+
+fn outputs(job: &Job, progress: &Progress, call: &Call<'_>) -> Result<OutputPage, ApiError> {
     let with_failed = call.query("failed").map_or(Ok(false), str::parse);
     let with_failed = with_failed.map_err(|_| ApiError::bad_request("failed: expected true or false"))?;
     // Until the job has ended, a cancelled task may still be writing.
     let has_ended = job.stage().has_ended();
     let is_wanted = |status: Status| status == Status::Succeeded || (with_failed && (status.is_failure() || has_ended));
-    let listing = outputs::list(job, number(call, "from")?.unwrap_or(0), outputs::LISTING_TASKS, is_wanted);
+    let listing = outputs::list(job, progress, number(call, "from")?.unwrap_or(0), outputs::LISTING_TASKS, is_wanted);
     let executors = listing.runs.iter().map(|run| run.executor).collect_set();
     let sandboxes =
         executors.into_iter().filter_map(|number| Some((number, job.sandboxes.get(&number)?.clone()))).collect_map();
     Ok(OutputPage { listing, sandboxes })
 }
 
-pub(super) fn page(job: &Job, call: &Call<'_>) -> Result<TaskPage, ApiError> {
+fn page(job: &Job, progress: &Progress, call: &Call<'_>) -> Result<TaskPage, ApiError> {
     let from = number(call, "from")?.unwrap_or(0);
     let limit = number(call, "limit")?.map_or(DEFAULT_PAGE, |limit| limit as usize);
     if !(1..=MAX_PAGE).contains(&limit) {
@@ -106,15 +126,15 @@ pub(super) fn page(job: &Job, call: &Call<'_>) -> Result<TaskPage, ApiError> {
     let wanted = wanted.map_err(|error| ApiError::bad_request(format!("state: {error}")))?;
 
     let running = job.executors.running_positions();
-    let cells = job.progress.cells(from).map(|(position, cell)| (position, cell, state_of(job, position, cell, &running)));
+    let cells = progress.cells(from).map(|(position, cell)| (position, cell, state_of(job, position, cell, &running)));
     let mut cells = cells.filter(|(_, _, state)| wanted.is_none_or(|wanted| wanted == *state));
     let tasks = cells.by_ref().take(limit).map(|(position, cell, state)| view(job, position, cell, state)).collect();
     Ok(TaskPage { tasks, next: cells.next().map(|(position, ..)| position) })
 }
 
-pub(super) fn task(job: &Job, index: &str) -> Result<TaskView, ApiError> {
+fn task(job: &Job, progress: &Progress, index: &str) -> Result<TaskView, ApiError> {
     let position = index.parse().ok().and_then(|index| job.spec().position_of(index));
-    let (position, cell) = position.and_then(|position| job.progress.cells(position).next()).ok_or_else(|| {
+    let (position, cell) = position.and_then(|position| progress.cells(position).next()).ok_or_else(|| {
         let (first, last) = (job.spec().index_at(0), job.spec().index_at(job.spec().total() - 1));
         ApiError::not_found(format!("job {} has no task {index:.40}; its first is {first}, and its last {last}", job.id))
     })?;

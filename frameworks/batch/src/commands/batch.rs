@@ -70,7 +70,8 @@ pub(crate) enum BatchCommand {
     Retry {
         #[command(flatten)]
         job: JobArgs,
-        /// These tasks, as in 3 or 1-10,15, whatever their result. The job need not have ended.
+        /// These tasks, as in 3 or 1-10,15, whatever their result. The job need not have ended. The results of an
+        /// earlier success stay available to `get --previous` and `logs --previous`.
         #[arg(value_parser = parse_indexes)]
         indexes: Option<Indexes>,
         #[command(flatten)]
@@ -79,7 +80,7 @@ pub(crate) enum BatchCommand {
         #[arg(long)]
         wait: bool,
     },
-    /// Delete the record of an ended job.
+    /// Delete the record of an ended job. On a terminal, it asks first if the job has results.
     Remove(JobArgs),
 }
 
@@ -178,13 +179,23 @@ pub(super) fn run(mut command: BatchCommand, as_json: bool) -> Result<(), Failur
             }
         }
         BatchCommand::Remove(job) => {
-            Client::with(&job.scheduler, async |client| client.remove(job.id).await)?;
+            Client::with(&job.scheduler, async |client| remove(client, job.id).await)?;
             match as_json {
                 true => output::json(&json!({ "id": job.id, "result": "removed" })),
                 false => output::line(format!("removed job {}", job.id)),
             }
         }
     }
+}
+
+async fn remove(client: &Client, id: JobId) -> Result<(), Failure> {
+    let job = client.job(id).await?;
+    let count = job.counts.succeeded;
+    let question = format!("The output and the files of {count} tasks can no longer be read afterwards. Remove job {id}?");
+    if job.state.has_ended() && count > 0 && !output::confirm(&question, false) {
+        return Err(Failure::new(format!("job {id} was not removed")));
+    }
+    client.remove(id).await
 }
 
 fn print_state(job: &JobView, as_json: bool) -> Result<(), Failure> {

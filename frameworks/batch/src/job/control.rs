@@ -52,7 +52,11 @@ impl Job {
             }
         }
         for &position in positions {
-            if !self.progress.get(position).status.is_unfinished() {
+            let cell = self.progress.get(position);
+            if cell.status == Status::Succeeded {
+                self.previous.keep(position, cell);
+            }
+            if !cell.status.is_unfinished() {
                 self.progress.set(position, Cell { status: self.first_status(), ..Cell::default() });
                 if self.tails.remove(&position).is_some() {
                     step.delete(item_key(storage::TAIL, self.id, position));

@@ -57,7 +57,7 @@ impl Job {
                 self.on_result(&mut executor, result, details.get(number), step);
             }
         }
-        if executor.has_failed {
+        if executor.has_failed || self.previous.are_on(executor.number) {
             self.executors.close_to_new_slots(&executor.kind(), id);
         } else {
             self.executors.open.entry(executor.kind()).or_insert_with(|| id.clone());
@@ -112,6 +112,7 @@ impl Job {
         let is_over_limit = self.spec().max_running.is_some_and(|limit| self.executors.slots() > limit);
         is_over_limit
             || executor.is_broken
+            || self.previous.are_on(executor.number)
             || executor.timing.is_too_late(step.now())
             || self.hosts.avoids(&executor.agent)
             || step.is_agent_deactivated(&executor.agent)

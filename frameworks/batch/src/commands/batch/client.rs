@@ -36,6 +36,8 @@ const SILENCE: Duration = secs(3);
 pub(crate) struct Client {
     api: Rest,
     timeout: Cell<Duration>,
+    /// The part of a path that selects which run of the tasks is read.
+    run: Cell<&'static str>,
     /// What the log archive has of the executors whose sandboxes are out of reach. It is locked during each request to the
     /// archive, because an agent serves only a few at once.
     pub(super) archives: Mutex<BTreeMap<String, Option<Archived>>>,
@@ -56,7 +58,7 @@ impl Client {
         act: impl AsyncFnOnce(&Client) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         let api = Rest::open("batch", "batch", flags.batch.as_deref(), crate::PORT, &flags.remote).await?;
-        let client = Client { api, timeout: Cell::new(TIMEOUT), archives: Mutex::default() };
+        let client = Client { api, timeout: Cell::new(TIMEOUT), run: Cell::new(""), archives: Mutex::default() };
         client.api.run(act(&client)).await
     }
 
@@ -72,6 +74,11 @@ impl Client {
     /// From now on, requests wait minutes for a scheduler to return.
     pub(crate) fn extend_timeout(&self) {
         self.timeout.set(LONG_TIMEOUT);
+    }
+
+    /// From now on, reads the last success of the tasks that were retried afterwards.
+    pub(super) fn select_previous_run(&self) {
+        self.run.set("/previous");
     }
 
     /// Creates a job, and uploads its input. The role and the user have the same defaults as in `mesos run`.
@@ -144,7 +151,7 @@ impl Client {
     }
 
     pub(crate) async fn task(&self, id: JobId, index: u64) -> Result<TaskView, Failure> {
-        self.get(&format!("/{id}/tasks/{index}")).await
+        self.get(&format!("/{id}{}/tasks/{index}", self.run.get())).await
     }
 
     /// At most `limit` tasks in a state, or in any, from the position `from` on.
@@ -156,12 +163,12 @@ impl Client {
         limit: usize,
     ) -> Result<TaskPage, Failure> {
         let filter = state.map(|state| format!("&state={}", state_name(state))).unwrap_or_default();
-        self.get(&format!("/{id}/tasks?from={from}&limit={limit}{filter}")).await
+        self.get(&format!("/{id}{}/tasks?from={from}&limit={limit}{filter}", self.run.get())).await
     }
 
     /// Where the collected files are, for some tasks from the position `from` on.
     pub(super) async fn outputs(&self, id: JobId, from: u32, with_failed: bool) -> Result<OutputPage, Failure> {
-        self.get(&format!("/{id}/outputs?from={from}&failed={with_failed}")).await
+        self.get(&format!("/{id}{}/outputs?from={from}&failed={with_failed}", self.run.get())).await
     }
 
     /// The address and the id of the agent that has a sandbox. An agent keeps its sandboxes when it gets a new id.

@@ -60,17 +60,21 @@ pub(super) struct Destination {
     /// Copy the files that the tasks wrote and no pattern of --collect matches, also if the job has none.
     #[arg(long)]
     unmatched: bool,
+    /// Of the tasks that were retried after a success, copy the files of that success.
+    #[arg(long, conflicts_with_all = ["failed", "wait"])]
+    previous: bool,
 }
 
 impl Destination {
     fn flags(&self) -> String {
         let failed = if self.failed { " --failed" } else { "" };
         let unmatched = if self.unmatched { " --unmatched" } else { "" };
-        format!("--to {}{failed}{unmatched}", shell_words(&[self.to.to_string_lossy()]))
+        let previous = if self.previous { " --previous" } else { "" };
+        format!("--to {}{failed}{unmatched}{previous}", shell_words(&[self.to.to_string_lossy()]))
     }
 
     pub(super) fn here() -> Destination {
-        Destination { indexes: None, to: ".".into(), failed: false, unmatched: false }
+        Destination { indexes: None, to: ".".into(), failed: false, unmatched: false, previous: false }
     }
 }
 
@@ -81,11 +85,17 @@ pub(super) fn run(args: &GetArgs, as_json: bool) -> Result<(), Failure> {
     }
     let (job, copied) = Client::with(scheduler, async |client| {
         let job = client.job(*id).await?;
+        if args.destination.previous {
+            client.select_previous_run();
+        }
         let copied = Collector::new(client, &job, &args.destination)?.finish().await?;
         Ok((job, copied))
     })?;
     if as_json {
         output::json(&json!(copied))?;
+    }
+    if args.destination.previous {
+        return copied.report(&job, as_json);
     }
     let unfinished = job.counts.waiting + job.counts.running;
     if unfinished > 0 && args.destination.indexes.is_none() {
@@ -312,17 +322,15 @@ impl<'a> Collector<'a> {
                     files.copy_directory(None, index, &mut self.target).await
                 }
             };
-            match copied {
-                Ok(()) => {
+            let omissions = match (copied, &mut omitted) {
+                (Ok(()), Some(download)) => download.omissions(position).await,
+                (copied, _) => copied.map(|()| Omissions::default()),
+            };
+            match omissions {
+                Ok(omissions) => {
                     *is_wanted = false;
                     self.copied_tasks += 1;
-                    if let Some(download) = &mut omitted {
-                        match download.omissions(position).await {
-                            Ok(omissions) => self.note_omissions(index, omissions),
-                            // An executor of release 0.4.0 records none.
-                            Err(_) => omitted = None,
-                        }
-                    }
+                    self.note_omissions(index, omissions);
                 }
                 Err(error @ DownloadError::Target(..)) => {
                     self.result.unwritten.push(index);

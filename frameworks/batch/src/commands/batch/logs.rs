@@ -33,6 +33,9 @@ pub(crate) struct LogsArgs {
     pub(super) job: JobArgs,
     /// The task's index [default: all tasks, in order].
     index: Option<u64>,
+    /// Of the tasks that were retried after a success, print the output of that success.
+    #[arg(long, conflicts_with = "follow")]
+    previous: bool,
     #[command(flatten)]
     output: OutputFlags,
 }
@@ -48,7 +51,7 @@ pub(crate) fn print_logs(
     let scheduler = SchedulerFlags { batch: Some(scheduler.to_string()), remote: remote.clone() };
     let mut job = JobArgs { job: job.to_owned(), id: 0, scheduler };
     job.resolve()?;
-    run(&LogsArgs { job, index: None, output }, as_json)
+    run(&LogsArgs { job, index: None, previous: false, output }, as_json)
 }
 
 pub(super) fn run(args: &LogsArgs, as_json: bool) -> Result<(), Failure> {
@@ -66,6 +69,9 @@ pub(super) fn run(args: &LogsArgs, as_json: bool) -> Result<(), Failure> {
                  `mesos mpi PROGRAM >FILE`. These logs have only the messages of MPI's daemons",
                 args.job.id
             );
+        }
+        if args.previous {
+            client.select_previous_run();
         }
         let is_complete = Cell::new(true);
         let print = async |stream| {
@@ -105,6 +111,9 @@ type Opened<'a> = (Reader<'a>, Result<Option<Vec<u8>>, Failure>);
 impl<'a> Logs<'a> {
     async fn print_one(&mut self, index: u64) -> Result<(), Failure> {
         let task = self.client.task(self.args.job.id, index).await?;
+        if task.sandbox.is_none() && self.args.previous {
+            return Err(Failure::new(format!("task {index} was not retried after a success; omit --previous")));
+        }
         if task.sandbox.is_none() && !self.follows(&task) {
             let state = state_name(task.state);
             return Err(Failure::new(format!("task {index} is {state} and has no output; see `mesos batch show`")));

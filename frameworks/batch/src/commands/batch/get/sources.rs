@@ -4,7 +4,7 @@ use std::{cell::Cell, net::SocketAddr, time::Duration};
 
 use libprocess::{http::Request, time::millis};
 use mesos_executors::batch::{
-    collected::{Download, DownloadError, Entry, ITEM_DIRECTORIES, Part, Source, Target, is_executors_own},
+    collected::{Download, DownloadError, Entry, ITEM_DIRECTORIES, OMISSIONS_INDEX, Part, Source, Target, is_executors_own},
     inputs::ReadError,
 };
 use mesos_framework::{http::ApiError, sandbox};
@@ -87,7 +87,12 @@ impl<'a> AgentFiles<'a> {
     }
 
     async fn read(&self, path: &str, offset: u64, length: u64) -> Result<Vec<u8>, String> {
-        self.request(path, async |agent, path| sandbox::read(self.client.node(), agent, path, offset, length).await).await
+        let read = async |agent, file: &str| match sandbox::read(self.client.node(), agent, file, offset, length).await {
+            // An executor of release 0.4.0 records no omissions.
+            Err(error) if error.status() == 404 && path == OMISSIONS_INDEX => Ok(vec![0; length as usize]),
+            bytes => bytes,
+        };
+        self.request(path, read).await
     }
 
     /// `send` gets the agent's address, and the agent's name for `path`.
