@@ -14,12 +14,12 @@ use libprocess::prelude::*;
 
 /// What guests tell a room.
 #[derive(Debug, Serialize, Deserialize)]
-enum ToCapacity {
+enum ToRoom {
     Join { name: String, ear: Pid<ToGuest> },
     Say(String),
 }
 
-impl Wire for ToCapacity {
+impl Wire for ToRoom {
     const NAME: &'static str = "example.chat.room";
     const VERSION: u16 = 1;
 }
@@ -44,7 +44,7 @@ struct Room {
 }
 
 #[derive(Debug)]
-struct Heard(Sender, ToCapacity);
+struct Heard(Sender, ToRoom);
 
 impl Room {
     fn tell_all(&self, but: &str, what: &ToGuest) {
@@ -70,14 +70,14 @@ impl Actor for Room {
     async fn handle(&mut self, Heard(sender, message): Heard, ctx: &mut Context<Self>) -> Result<(), Exit> {
         let Some(guest) = sender.pid.as_ref().map(ToString::to_string) else { return Ok(()) };
         match message {
-            ToCapacity::Join { name, ear } => {
+            ToRoom::Join { name, ear } => {
                 if let Some(pid) = &sender.pid {
                     ctx.monitor(pid);
                 }
                 self.tell_all(&guest, &ToGuest::Came(name.clone()));
                 self.guests.insert(guest, (name, ear));
             }
-            ToCapacity::Say(text) => {
+            ToRoom::Say(text) => {
                 if let Some((name, _)) = self.guests.get(&guest) {
                     self.tell_all(&guest, &ToGuest::Said { name: name.clone(), text });
                 }
@@ -95,7 +95,7 @@ impl Actor for Room {
 }
 
 struct Guest {
-    room: Pid<ToCapacity>,
+    room: Pid<ToRoom>,
 }
 
 #[derive(Debug)]
@@ -105,12 +105,12 @@ enum Message {
 }
 
 impl Actor for Guest {
-    type Args = (Pid<ToCapacity>, String);
+    type Args = (Pid<ToRoom>, String);
     type Message = Message;
 
     async fn start((room, name): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         let ear = ctx.port(|_, message| Message::Room(message));
-        room.tell(ToCapacity::Join { name, ear })?;
+        room.tell(ToRoom::Join { name, ear })?;
         ctx.link(&room);
         ctx.drain_at_shutdown();
         Ok(Guest { room })
@@ -118,7 +118,7 @@ impl Actor for Guest {
 
     async fn handle(&mut self, message: Message, _: &mut Context<Self>) -> Result<(), Exit> {
         match message {
-            Message::Typed(text) => self.room.send(ToCapacity::Say(text)).await?,
+            Message::Typed(text) => self.room.send(ToRoom::Say(text)).await?,
             Message::Room(ToGuest::Said { name, text }) => println!("{name}: {text}"),
             Message::Room(ToGuest::Came(name)) => println!("{name} is here"),
             Message::Room(ToGuest::Left(name)) => println!("{name} is gone"),

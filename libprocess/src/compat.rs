@@ -186,8 +186,8 @@ impl<A: Actor, M: Debug + Send + 'static> Outbox<A, M> {
 
     #[doc(hidden)]
     #[deprecated(since = "0.5.0", note = "use `resume`")]
-    pub fn go_on(&mut self, room: CapacityNotice, ctx: &mut Context<A>) {
-        self.resume(room, ctx)
+    pub fn go_on(&mut self, notice: CapacityNotice, ctx: &mut Context<A>) {
+        self.resume(notice, ctx)
     }
 }
 

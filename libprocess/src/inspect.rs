@@ -136,7 +136,7 @@ fn info(slot: &Arc<dyn AnySlot>, core: &NodeCore, errors: &BTreeMap<String, Stri
     let head = slot.head();
     let (queue, capacity, oldest) = slot.depth();
     let counter = crate::actor::lifecycle::present(&**slot);
-    let life = (counter != 0).then_some(Incarnation { node: core.life, counter });
+    let incarnation = (counter != 0).then_some(Incarnation { node: core.incarnation, counter });
     // Read this first, so that a turn that ends meanwhile is counted next time instead of twice.
     let busy = Duration::from_nanos(head.busy_nanos.load(Ordering::Acquire));
     let turn = head.worker.turn_of(counter);
@@ -144,7 +144,7 @@ fn info(slot: &Arc<dyn AnySlot>, core: &NodeCore, errors: &BTreeMap<String, Stri
     let strategy = head.family.lock().relations.as_ref().and_then(|relations| relations.strategy);
     ActorInfo {
         id: head.name.to_string(),
-        pid: slot.pid().with_incarnation(life).to_string(),
+        pid: slot.pid().with_incarnation(incarnation).to_string(),
         kind: (head.kind)().to_owned(),
         parent: parent(slot).map(|parent| parent.head().name.to_string()),
         strategy,
@@ -249,7 +249,7 @@ impl Node {
 fn node_info(core: &NodeCore) -> serde_json::Value {
     json!({
         "address": core.address().to_string(),
-        "life": format!("{:016x}", core.life),
+        "life": format!("{:016x}", core.incarnation),
         "role": core.role.to_string(),
         "actors": core.registry.len(),
         "uptime_secs": core.clock.now().as_secs_f64(),

@@ -89,7 +89,7 @@ pub(crate) enum Control {
 struct Senders<M> {
     queue: Vec<Envelope<M>>,
     /// Pushes allowed before the bound must be computed again.
-    room: u32,
+    free_slots: u32,
     capacity: u32,
     /// When the current incarnation began, in seconds of the node's clock.
     started_secs: u32,
@@ -104,7 +104,7 @@ struct Senders<M> {
 #[derive(Default)]
 struct Rare {
     /// Tasks that wait for capacity.
-    for_room: Vec<Waker>,
+    for_capacity: Vec<Waker>,
     /// The remaining quota of non-waiting senders before the waiters are woken.
     share: u32,
     /// Tasks that wait for messages to be handled, and the remaining batch length at which the first is due.
@@ -124,7 +124,7 @@ impl Rare {
 
     /// Takes the wakers that are due when `left` messages remain in the batch.
     fn woken(&mut self, has_capacity: bool, left: u32) -> Vec<Waker> {
-        let mut woken = if has_capacity { std::mem::take(&mut self.for_room) } else { Vec::new() };
+        let mut woken = if has_capacity { std::mem::take(&mut self.for_capacity) } else { Vec::new() };
         if left <= self.progress_at {
             woken.append(&mut self.for_progress);
             self.progress_at = 0;
@@ -139,7 +139,7 @@ impl Rare {
 #[repr(C)]
 pub(crate) struct Head {
     /// Counter of the incarnation that reads; 0 between incarnations. Written under the senders' lock.
-    life: AtomicU64,
+    incarnation: AtomicU64,
     pub(crate) name: Name,
     pub(crate) family: Lock<Family>,
     /// The actor's type name, for display.
@@ -285,7 +285,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
             me: me.clone(),
             senders: Lock::new(Senders {
                 queue: Vec::new(),
-                room: 0,
+                free_slots: 0,
                 capacity: 0,
                 started_secs: 0,
                 parked: false,
@@ -294,7 +294,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
                 rare: None,
             }),
             head: Head {
-                life: AtomicU64::new(0),
+                incarnation: AtomicU64::new(0),
                 name,
                 node,
                 worker,
@@ -333,8 +333,8 @@ impl<M: Debug + Send + 'static> Slot<M> {
     pub(crate) fn end(&self) -> (VecDeque<Envelope<M>>, Vec<Control>) {
         let mut batch = self.batch.lock();
         let mut senders = self.senders.lock();
-        self.head.life.store(0, Ordering::Release);
-        senders.room = 0;
+        self.head.incarnation.store(0, Ordering::Release);
+        senders.free_slots = 0;
         let mut left = std::mem::take(&mut *batch);
         self.head.streams.store(false, Ordering::Relaxed);
         left.extend(std::mem::take(&mut senders.queue));

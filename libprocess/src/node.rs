@@ -131,7 +131,7 @@ impl Node {
 
     /// The node's incarnation.
     pub fn incarnation(&self) -> NodeIncarnation {
-        self.core.life
+        self.core.incarnation
     }
 
     /// Number of running actors.

@@ -162,14 +162,14 @@ impl<A: Actor> Pool<A> {
         let names = self.names.split_off(workers);
         let node = Node::from_core(self.router.core().clone());
         // Ask all of them to stop before waiting for any.
-        let lives: Vec<Pid<A::Message>> = retiring.iter().map(Pid::pin).collect();
-        for incarnation in &lives {
+        let incarnations: Vec<Pid<A::Message>> = retiring.iter().map(Pid::pin).collect();
+        for incarnation in &incarnations {
             if let Some((slot, counter)) = crate::actor::context::local(&incarnation.erase()) {
                 // An error means that the worker has already exited.
                 let _over = slot.mark(counter, Mark::Stop(Exit::Normal));
             }
         }
-        for (incarnation, name) in lives.iter().zip(names) {
+        for (incarnation, name) in incarnations.iter().zip(names) {
             if incarnation.incarnation().is_some() {
                 node.wait_for_exit(incarnation).await;
             }

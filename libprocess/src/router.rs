@@ -123,7 +123,7 @@ impl<M: 'static> Target<M> {
     /// False if the member is known to have exited. Always true for a remote member.
     fn is_there(&self) -> bool {
         self.slot.as_ref().is_none_or(|slot| match self.pid.incarnation() {
-            Some(life) => slot.counter() == life.counter && slot.head().node.life == life.node,
+            Some(incarnation) => slot.counter() == incarnation.counter && slot.head().node.incarnation == incarnation.node,
             None => slot.counter() != 0,
         })
     }
@@ -380,19 +380,19 @@ impl<M: Debug + Send + 'static> AnyRoute for Shared<M> {
 }
 
 impl<M: Debug + Send + 'static> Route<M> for Shared<M> {
-    fn offer(&self, _life: Option<Incarnation>, message: &mut Option<M>) -> Result<(), AskError> {
-        self.give(message, |route, life, message| route.offer(life, message))
+    fn offer(&self, _incarnation: Option<Incarnation>, message: &mut Option<M>) -> Result<(), AskError> {
+        self.give(message, |route, incarnation, message| route.offer(incarnation, message))
     }
 
-    fn offer_or_wait(&self, _life: Option<Incarnation>, message: &mut Option<M>) -> Result<(), AskError> {
-        self.give(message, |route, life, message| route.offer_or_wait(life, message))
+    fn offer_or_wait(&self, _incarnation: Option<Incarnation>, message: &mut Option<M>) -> Result<(), AskError> {
+        self.give(message, |route, incarnation, message| route.offer_or_wait(incarnation, message))
     }
 
-    fn ask(&self, _life: Option<Incarnation>, message: &mut Option<M>, term: Term) -> Result<(), AskError> {
-        self.give(message, |route, life, message| route.ask(life, message, term))
+    fn ask(&self, _incarnation: Option<Incarnation>, message: &mut Option<M>, term: Term) -> Result<(), AskError> {
+        self.give(message, |route, incarnation, message| route.ask(incarnation, message, term))
     }
 
-    fn poll_room(&self, _life: Option<Incarnation>, message: Option<&M>, cx: &mut TaskContext<'_>) -> Poll<()> {
+    fn poll_room(&self, _incarnation: Option<Incarnation>, message: Option<&M>, cx: &mut TaskContext<'_>) -> Poll<()> {
         let targets = lock::read(&self.targets);
         let has_capacity =
             |target: &Target<M>| target.pid.route().poll_room(target.pid.incarnation(), message, cx).is_ready();
@@ -490,7 +490,9 @@ impl<M: Debug + Send + 'static> Router<M> {
             // Held while the request is delivered, as for messages.
             let targets = lock::read(&self.0.targets);
             let first = self.0.least_busy(&targets);
-            let target = self.0.give_one(&targets, first, message, |route, life, message| route.ask(life, message, term))?;
+            let target = self
+                .0
+                .give_one(&targets, first, message, |route, incarnation, message| route.ask(incarnation, message, term))?;
             taker = Some((target.record.clone(), self.0.core.clone()));
             Ok(target.pid.route().clone())
         });

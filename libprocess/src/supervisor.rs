@@ -153,7 +153,7 @@ impl SupervisorBuilder {
             let (slot, counter) = spawn.shutdown(Shutdown::Unlimited).begin().await?;
             let pid = Pid::from_route(typed::<Request>(slot));
             if top {
-                core.watch_top(&pid.erase().with_incarnation(Some(Incarnation { node: core.life, counter })));
+                core.watch_top(&pid.erase().with_incarnation(Some(Incarnation { node: core.incarnation, counter })));
             }
             Ok(Supervisor { pid, core })
         })

@@ -12,7 +12,7 @@ use libprocess::os::process::{Children, Copied, EndedChild, Launch, Output, Sign
 /// The tests, by name.
 const TESTS: [(&str, fn()); 5] = [
     ("a_copy_has_the_name_place_and_descriptors_it_was_given", a_copy_has_the_name_place_and_descriptors_it_was_given),
-    ("a_copy_ends_with_its_lifes_status_or_that_of_a_panic", a_copy_ends_with_its_lifes_status_or_that_of_a_panic),
+    ("a_copy_ends_with_its_lifes_status_or_that_of_a_panic", a_copy_ends_with_its_incarnations_status_or_that_of_a_panic),
     ("a_copy_that_cannot_be_what_was_asked_for_is_an_error", a_copy_that_cannot_be_what_was_asked_for_is_an_error),
     ("whoever_waits_for_a_copy_hears_another_one_too", whoever_waits_for_a_copy_hears_another_one_too),
     (
@@ -78,7 +78,7 @@ fn a_copy_has_the_name_place_and_descriptors_it_was_given() {
     assert!(!text("/proc/self/cmdline").starts_with("copied"), "the parent keeps its name");
 }
 
-fn a_copy_ends_with_its_lifes_status_or_that_of_a_panic() {
+fn a_copy_ends_with_its_incarnations_status_or_that_of_a_panic() {
     assert_eq!(ended(Launch::new("seven").copy(|| 7).unwrap()), (Some(7), None));
     assert_eq!(ended(Launch::new("panics").copy(|| panic!("planted")).unwrap()), (Some(101), None));
     let killed = Launch::new("sleeps").copy(|| {

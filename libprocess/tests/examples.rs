@@ -77,7 +77,7 @@ fn a_pool_loses_the_cursed_job_and_nothing_else() {
 
 #[test]
 fn chat_is_heard_by_the_others_and_tells_who_left() {
-    let (_room, address) = serve("chat", &["room", "127.0.0.1:0"]);
+    let (_capacity, address) = serve("chat", &["room", "127.0.0.1:0"]);
     let join = |name: &str| {
         let mut guest = Command::new(example("chat"))
             .args(["join", &address, name])

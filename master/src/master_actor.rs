@@ -300,9 +300,9 @@ impl Actor for Leader {
             Message::Allocated(allocation) => self.master.on_allocated(allocation),
             Message::FactsTaken { generation, understood } => self.on_facts_taken(generation, understood),
             Message::Applied { changes, outcomes } => self.on_applied(changes, outcomes, ctx)?,
-            Message::AgentCapacity(id, room) => self.links.agent_has_capacity(&id, room, ctx),
-            Message::FrameworkCapacity(id, room) => {
-                self.links.framework_has_capacity(&id, room, ctx);
+            Message::AgentCapacity(id, notice) => self.links.agent_has_capacity(&id, notice, ctx),
+            Message::FrameworkCapacity(id, notice) => {
+                self.links.framework_has_capacity(&id, notice, ctx);
                 if self.master.has_questions(&id) {
                     self.asking.insert(id);
                 }

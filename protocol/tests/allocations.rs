@@ -54,7 +54,7 @@ fn adding_and_subtracting_where_only_quantities_change_allocates_nothing() {
 }
 
 #[test]
-fn taking_everything_and_giving_it_back_keeps_the_room() {
+fn taking_everything_and_giving_it_back_keeps_the_capacity() {
     let mut agent: Resources = "cpus:8;mem:16384;disk:100000".parse().unwrap();
     let all = agent.clone();
     agent.subtract(&all).unwrap();

@@ -271,7 +271,7 @@ impl Actor for Agent {
         ctx.join_shutdown(Phases::Drain, Message::Drain);
         ctx.every(RESEND_EVERY, RESEND, || Message::Resend);
         let operations = operations::Operations::load(&args, ctx.node()).await?;
-        let outbox = |to: To| move |room| Message::CapacityNotice(to.clone(), room);
+        let outbox = |to: To| move |notice| Message::CapacityNotice(to.clone(), notice);
         let history = History::new(args.config.api.max_completed_executors_per_framework);
         let mut agent = Agent {
             phase: Phase::Recovering,
@@ -347,7 +347,7 @@ impl Actor for Agent {
             Message::Download(download) => self.relay_download(download, ctx),
             Message::Lending(request) => self.on_lending(request, ctx),
             Message::Query(query) => self.on_query(query, ctx),
-            Message::CapacityNotice(to, room) => self.on_capacity(&to, room, ctx),
+            Message::CapacityNotice(to, notice) => self.on_capacity(&to, notice, ctx),
         }
         self.commit(ctx);
         self.launch_waiting(ctx);
@@ -392,17 +392,17 @@ impl Actor for Agent {
 }
 
 impl Agent {
-    fn on_capacity(&mut self, to: &To, room: CapacityNotice, ctx: &mut Context<Self>) {
+    fn on_capacity(&mut self, to: &To, notice: CapacityNotice, ctx: &mut Context<Self>) {
         match to {
-            To::Master => self.master.resume(room, ctx),
-            To::Runs => self.runs.resume(room, ctx),
-            To::Containerizer => self.containerizer.resume(room, ctx),
-            To::StatusUpdates => self.status_updates.resume(room, ctx),
-            To::Usage => self.usage.resume(room, ctx),
-            To::Reports => self.reports.resume(room, ctx),
+            To::Master => self.master.resume(notice, ctx),
+            To::Runs => self.runs.resume(notice, ctx),
+            To::Containerizer => self.containerizer.resume(notice, ctx),
+            To::StatusUpdates => self.status_updates.resume(notice, ctx),
+            To::Usage => self.usage.resume(notice, ctx),
+            To::Reports => self.reports.resume(notice, ctx),
             To::Executor(container_id) => {
                 if let Some(executor) = self.state.executor_mut(container_id) {
-                    executor.outbox.resume(room, ctx);
+                    executor.outbox.resume(notice, ctx);
                 }
             }
         }

@@ -117,9 +117,9 @@ extern "C" fn grow(_force: bool, _beat: u64, _: *mut c_void) {
 
 /// The resident set size in 4 KB pages, if the kernel reports it. Does not allocate.
 pub fn resident() -> Option<u64> {
-    let mut room = [0; 128];
-    let length = File::open("/proc/self/statm").ok()?.read(&mut room).ok()?;
-    std::str::from_utf8(&room[..length]).ok()?.split(' ').nth(1)?.parse().ok()
+    let mut buffer = [0; 128];
+    let length = File::open("/proc/self/statm").ok()?.read(&mut buffer).ok()?;
+    std::str::from_utf8(&buffer[..length]).ok()?.split(' ').nth(1)?.parse().ok()
 }
 
 unsafe extern "C" {

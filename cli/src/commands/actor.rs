@@ -52,8 +52,8 @@ impl ActorCommand {
 pub(super) async fn run(cluster: &Remote, command: &ActorCommand, as_json: bool) -> Result<(), Failure> {
     let (node, name) = cluster.locate_actor(&command.target().actor).await?;
     let mut request = Request { method: "POST".into(), ..Request::get(&path(command, &name)) };
-    if let Some((_, life)) = split_address(&command.target().actor).and_then(|(_, node)| node.split_once('#')) {
-        request.query.insert("life".into(), life.into());
+    if let Some((_, incarnation)) = split_address(&command.target().actor).and_then(|(_, node)| node.split_once('#')) {
+        request.query.insert("life".into(), incarnation.into());
     }
     let done = cluster.ask(node, request).await?;
     if as_json { output::json(&done) } else { output::line(printable(&describe(command, &done))) }

@@ -59,7 +59,7 @@ fn rows(node: &str, answer: &Value) -> Vec<[String; 11]> {
         let (sent, received) = (bytes(connection, "bytes_out"), bytes(connection, "bytes_in"));
         let queued = bytes(connection, "bytes_queued");
         // The lowest credit among the receivers.
-        let left = list(connection, "credit").filter_map(|room| room["left"].as_i64()).min();
+        let left = list(connection, "credit").filter_map(|credit| credit["left"].as_i64()).min();
         let credit = left.map_or_else(dash, |left| size(left.max(0).unsigned_abs()));
         [
             node.to_owned(),

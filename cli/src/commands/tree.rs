@@ -127,8 +127,8 @@ fn draw(node: SocketAddr, answer: &Value) -> String {
     // Align the names in one column, with the states beside them.
     let width = lines.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0);
     let drawn = lines.iter().map(|(name, state)| {
-        let room = " ".repeat(width - name.chars().count());
-        printable(format!("{name}{room}  {state}").trim_end())
+        let padding = " ".repeat(width - name.chars().count());
+        printable(format!("{name}{padding}  {state}").trim_end())
     });
     let others = answer["left_out"].as_u64().filter(|others| *others > 0);
     let others = others.map(|others| format!("{others} less busy actors are not shown"));

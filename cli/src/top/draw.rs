@@ -47,9 +47,9 @@ pub(crate) fn draw(frame: &mut Frame<'_>, screen: &Screen) {
 fn bar(percent: f64, width: usize) -> String {
     let label = format!("{percent:.0}%");
     let filled = ((percent / 100.0).clamp(0.0, 1.0) * width as f64).round() as usize;
-    let room = width.saturating_sub(label.len());
-    let bars = "|".repeat(filled.min(room));
-    format!("[{bars}{}{label}]", " ".repeat(room - bars.len()))
+    let space = width.saturating_sub(label.len());
+    let bars = "|".repeat(filled.min(space));
+    format!("[{bars}{}{label}]", " ".repeat(space - bars.len()))
 }
 
 fn draw_nodes(frame: &mut Frame<'_>, area: Rect, screen: &Screen) {
@@ -149,11 +149,11 @@ fn draw_inside(frame: &mut Frame<'_>, area: Rect, inside: &Inside) {
         [Span::raw(" "), Span::styled(pane.title(), style)]
     });
     let block = Block::bordered().title(Line::from(titles.chain([Span::raw(" ")]).collect::<Vec<_>>()));
-    let room = block.inner(body).height as usize;
+    let space = block.inner(body).height as usize;
     let lines = match inside.pane {
         Pane::Mailbox => mailbox(&inside.detail),
         Pane::Trace if inside.trace.is_empty() => vec!["(no messages handled yet)".to_owned()],
-        Pane::Trace => inside.trace.iter().skip(inside.trace.len().saturating_sub(room)).cloned().collect(),
+        Pane::Trace => inside.trace.iter().skip(inside.trace.len().saturating_sub(space)).cloned().collect(),
         Pane::Times => times(&inside.detail),
         Pane::State => match &inside.state {
             None => Vec::new(),

@@ -22,7 +22,7 @@ struct Bench {
     node: Node,
     agent: Probe<ToAgent>,
     executor: Pid<Message>,
-    door: Pid<ToExecutor>,
+    port: Pid<ToExecutor>,
     written: Arc<Mutex<Vec<(String, String)>>>,
 }
 
@@ -49,8 +49,8 @@ impl Bench {
             sandbox: "/sandbox".into(),
         };
         let executor = node.spawn::<Executor>("executor", args).await.unwrap();
-        let door = node.pid::<ToExecutor>(&executor.address());
-        Bench { node, agent, executor, door, written }
+        let port = node.pid::<ToExecutor>(&executor.address());
+        Bench { node, agent, executor, port, written }
     }
 
     /// With an executor that the agent has answered.
@@ -61,7 +61,7 @@ impl Bench {
     }
 
     async fn tell(&self, message: ToExecutor) {
-        self.door.send(message).await.unwrap();
+        self.port.send(message).await.unwrap();
     }
 
     async fn register(&mut self) {

@@ -100,8 +100,8 @@ impl<M: From<Event> + Debug + Send + 'static> Actor for DriverActor<M> {
             Message::Resend => self.session.resend(ctx),
             Message::Forget(task_id) => drop(self.tasks.remove(&task_id)),
             Message::GiveUp(cause) => return Err(cause),
-            Message::AgentCapacity(room) => self.session.agent.resume(room, ctx),
-            Message::ExecutorCapacity(room) => self.executor.resume(room, ctx),
+            Message::AgentCapacity(notice) => self.session.agent.resume(notice, ctx),
+            Message::ExecutorCapacity(notice) => self.executor.resume(notice, ctx),
         }
         if self.session.updates.len().max(self.executor.waiting().len()) >= QUEUE_MAX {
             return Err(Exit::failed(format!("the executor has {QUEUE_MAX} unacknowledged updates or unhandled events")));

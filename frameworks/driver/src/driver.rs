@@ -85,7 +85,7 @@ impl Driver {
         let args = Args {
             framework: ctx.me().pin(),
             name: ctx.name().clone(),
-            life: ctx.incarnation(),
+            incarnation: ctx.incarnation(),
             subscription,
             known,
             detector: membership.detector.clone(),

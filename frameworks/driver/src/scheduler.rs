@@ -94,7 +94,7 @@ pub(crate) struct Args<M: 'static> {
     /// The framework incarnation that the driver serves.
     pub(crate) framework: Pid<M>,
     pub(crate) name: Name,
-    pub(crate) life: Incarnation,
+    pub(crate) incarnation: Incarnation,
     pub(crate) subscription: Subscription,
     /// The identity of the framework's previous incarnation.
     pub(crate) known: Option<Identity>,
@@ -109,7 +109,7 @@ impl<M> Clone for Args<M> {
         Args {
             framework: self.framework.clone(),
             name: self.name.clone(),
-            life: self.life,
+            incarnation: self.incarnation,
             subscription: self.subscription.clone(),
             known: self.known.clone(),
             detector: self.detector.clone(),
@@ -124,7 +124,7 @@ impl<M> Clone for Args<M> {
 pub(crate) struct Scheduler<M: From<Event> + std::fmt::Debug + Send + 'static> {
     framework: Pid<M>,
     name: Name,
-    life: Incarnation,
+    incarnation: Incarnation,
     cluster: Pid<cluster::Message>,
     desk: Arc<Desk>,
     session: Session,
@@ -152,7 +152,7 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Actor for Scheduler<M> {
     type Message = Message;
 
     async fn start(args: Args<M>, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        let Args { framework, name, life, subscription, known, detector, cluster, desk, planted } = args;
+        let Args { framework, name, incarnation, subscription, known, detector, cluster, desk, planted } = args;
         let Subscription { info, suppressed, constraints, resubscribes } = subscription;
         ctx.trap_exits();
         ctx.port(|from, message| Message::Master { from, message });
@@ -164,7 +164,7 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Actor for Scheduler<M> {
             session: Session::new(info, known),
             framework,
             name,
-            life,
+            incarnation,
             cluster,
             desk,
             detector,
@@ -195,8 +195,8 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Actor for Scheduler<M> {
             Message::Beat => self.on_beat(ctx),
             Message::ReconcileDue => self.session.repeat(),
             Message::FarewellDue => self.on_farewell_due(ctx),
-            Message::CapacityAtFramework(room) => self.events.resume(room, ctx),
-            Message::CapacityAtMaster(room) => self.calls.resume(room, ctx),
+            Message::CapacityAtFramework(notice) => self.events.resume(notice, ctx),
+            Message::CapacityAtMaster(notice) => self.calls.resume(notice, ctx),
         }
         self.clear_desk();
         self.apply_effects(ctx)
@@ -208,7 +208,9 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Actor for Scheduler<M> {
                 self.on_lost(&notice.reason.to_string(), ctx);
                 self.apply_effects(ctx)
             }
-            Relation::Link if notice.pid.incarnation() == Some(self.life) => self.on_framework_ended(&notice.reason, ctx),
+            Relation::Link if notice.pid.incarnation() == Some(self.incarnation) => {
+                self.on_framework_ended(&notice.reason, ctx)
+            }
             _ => Ok(()),
         }
     }
@@ -392,7 +394,7 @@ impl<M: From<Event> + std::fmt::Debug + Send + 'static> Scheduler<M> {
     fn deliver(&mut self, status: Box<TaskStatus>, ctx: &mut Context<Self>) {
         let end = || status.state.is_terminal().then(|| Handled::End(status.task_id.clone()));
         let handled = status.uuid.map(Handled::Update).or_else(end);
-        let receipt = handled.clone().map(|status| Receipt { status, framework: self.life, desk: self.desk.clone() });
+        let receipt = handled.clone().map(|status| Receipt { status, framework: self.incarnation, desk: self.desk.clone() });
         let delivered = self.events.post(Event::Update(Update::new(status, receipt)).into(), ctx);
         match handled {
             Some(Handled::Update(uuid)) if !delivered => self.session.on_not_shown(uuid),

@@ -108,7 +108,7 @@ fn an_update_is_acknowledged_after_the_handler_succeeded_and_shown_once() {
 }
 
 #[test]
-fn an_update_whose_handler_failed_is_not_acknowledged_and_comes_to_the_next_life_under_the_same_id() {
+fn an_update_whose_handler_failed_is_not_acknowledged_and_comes_to_the_next_incarnation_under_the_same_id() {
     simulate(seeds(50), async |sim| {
         let (node, mut master) = Master::on_a_node(&sim).await;
         let (shop, task) = open(&node, &mut master).await;

@@ -238,7 +238,7 @@ impl ReplicaActor {
             self.formation.invite(from, group);
             return reply.send(Err(Rejection::Joining));
         };
-        let caller = Caller { address: from, life: sender.pid.as_ref().and_then(Pid::incarnation) };
+        let caller = Caller { address: from, incarnation: sender.pid.as_ref().and_then(Pid::incarnation) };
         if let Request::Append { vote, .. } = &request
             && group.heard_leader(*vote, from)
             && let Some(leader) = sender.pid

@@ -129,7 +129,7 @@ impl<A: Actor> Context<A> {
 
     /// The current incarnation.
     pub fn incarnation(&self) -> Incarnation {
-        Incarnation { node: self.core().life, counter: self.counter }
+        Incarnation { node: self.core().incarnation, counter: self.counter }
     }
 
     /// Traps exits: the default [`Actor::exited`] no longer ends this actor when a linked actor fails.
@@ -369,7 +369,7 @@ pub(crate) fn local(pid: &Pid) -> Option<(Arc<dyn AnySlot>, u64)> {
     let slot = actor.0.clone();
     let counter = match pid.incarnation() {
         None => crate::actor::lifecycle::present(&*slot),
-        Some(life) if life.node == slot.head().node.life => life.counter,
+        Some(incarnation) if incarnation.node == slot.head().node.incarnation => incarnation.counter,
         Some(_) => 0,
     };
     Some((slot, counter))

@@ -280,7 +280,7 @@ impl<A: Actor> Context<A> {
 
 /// The future of one incarnation.
 #[allow(clippy::manual_async_fn)] // an `async fn` would hold its arguments twice, in each of a million actors
-pub(crate) fn life<A: Actor>(
+pub(crate) fn incarnation<A: Actor>(
     mut ctx: Context<A>,
     args: A::Args,
     started: Reply<Result<(), Exit>>,
@@ -295,9 +295,9 @@ pub(crate) fn life<A: Actor>(
         };
         ctx.slot.head.turn_to(0);
         started.send(Ok(()));
-        let why = 'life: loop {
+        let why = 'incarnation: loop {
             if let Some(exit) = ctx.wanted_exit() {
-                break 'life exit;
+                break 'incarnation exit;
             }
             let outcome = 'handled: {
                 let message = 'message: {
@@ -318,7 +318,7 @@ pub(crate) fn life<A: Actor>(
                         Step::Exit(notice) => {
                             if !ctx.any().expects(&notice) {
                                 ctx.goes_unnoticed();
-                                continue 'life;
+                                continue 'incarnation;
                             }
                             ctx.slot.head.turn_to(EXIT_NOTICE);
                             ctx.recent.record(Handled { variant: EXIT_NOTICE, from: 0 });
@@ -331,7 +331,7 @@ pub(crate) fn life<A: Actor>(
                             ctx.goes_unnoticed();
                             Ok(())
                         }
-                        Step::Stop(exit) => break 'life exit,
+                        Step::Stop(exit) => break 'incarnation exit,
                     };
                 };
                 actor.get().handle(message, &mut ctx).await
@@ -339,7 +339,7 @@ pub(crate) fn life<A: Actor>(
             if let Err(exit) = outcome {
                 // The callers learn that the actor failed.
                 drop(take_dropped_requests(&ctx.slot.head));
-                break 'life exit;
+                break 'incarnation exit;
             }
             if ctx.slot.head.after.load(Ordering::Relaxed) != 0 {
                 succeed(&ctx.slot.head);

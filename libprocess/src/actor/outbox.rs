@@ -24,7 +24,7 @@ pub struct Outbox<A: Actor, M: 'static> {
     waiting: VecDeque<M>,
     waits_for_capacity: bool,
     bound: usize,
-    room: Arc<dyn Fn(CapacityNotice) -> A::Message + Send + Sync>,
+    on_capacity: Arc<dyn Fn(CapacityNotice) -> A::Message + Send + Sync>,
     lost: u64,
 }
 
@@ -38,11 +38,11 @@ impl<A: Actor, M: 'static> Debug for Outbox<A, M> {
 }
 
 impl<A: Actor, M: Debug + Send + 'static> Outbox<A, M> {
-    /// Creates an outbox without a receiver that buffers up to `bound` messages. `notice` builds the message for
+    /// Creates an outbox without a receiver that buffers up to `bound` messages. `on_capacity` builds the message for
     /// the owner, who must pass it to [`Outbox::resume`]. With several outboxes, that message should say which one is meant.
-    pub fn new(bound: usize, room: impl Fn(CapacityNotice) -> A::Message + Send + Sync + 'static) -> Self {
-        let room = Arc::new(room);
-        Outbox { to: None, line: 0, waiting: VecDeque::new(), waits_for_capacity: false, bound, room, lost: 0 }
+    pub fn new(bound: usize, on_capacity: impl Fn(CapacityNotice) -> A::Message + Send + Sync + 'static) -> Self {
+        let on_capacity = Arc::new(on_capacity);
+        Outbox { to: None, line: 0, waiting: VecDeque::new(), waits_for_capacity: false, bound, on_capacity, lost: 0 }
     }
 
     /// Sets the receiver.
@@ -94,8 +94,8 @@ impl<A: Actor, M: Debug + Send + 'static> Outbox<A, M> {
     }
 
     /// Resumes sending buffered messages.
-    pub fn resume(&mut self, room: CapacityNotice, ctx: &mut Context<A>) {
-        if room.line != self.line {
+    pub fn resume(&mut self, notice: CapacityNotice, ctx: &mut Context<A>) {
+        if notice.line != self.line {
             return;
         }
         self.waits_for_capacity = false;
@@ -115,9 +115,9 @@ impl<A: Actor, M: Debug + Send + 'static> Outbox<A, M> {
             Ok(()) => true,
             Err(TellError::Full(message)) => {
                 self.waits_for_capacity = true;
-                let (receiver, room, line) = (receiver.clone(), self.room.clone(), self.line);
+                let (receiver, on_capacity, line) = (receiver.clone(), self.on_capacity.clone(), self.line);
                 // If the receiver exits meanwhile, the message is lost, as if it had been sent just before the exit.
-                ctx.pipe(async move { drop(receiver.send(message).await) }, move |()| room(CapacityNotice { line }));
+                ctx.pipe(async move { drop(receiver.send(message).await) }, move |()| on_capacity(CapacityNotice { line }));
                 true
             }
             Err(_gone) => {
@@ -161,7 +161,7 @@ mod tests {
                         self.0.post(n, ctx);
                     }
                 }
-                Message::CapacityNotice(room) => self.0.resume(room, ctx),
+                Message::CapacityNotice(notice) => self.0.resume(notice, ctx),
             }
             Ok(())
         }

@@ -79,13 +79,13 @@ pub(crate) struct Encoded<'a> {
 /// The transport's interface to a port.
 pub(crate) trait Inlet: Send + Sync {
     /// Reserves a mailbox slot, or wakes the task when one is free.
-    fn poll_reserve(&self, life: Option<Incarnation>, cx: &mut TaskContext<'_>) -> Poll<Result<(), AskError>>;
+    fn poll_reserve(&self, incarnation: Option<Incarnation>, cx: &mut TaskContext<'_>) -> Poll<Result<(), AskError>>;
     /// Reserves a mailbox slot without waiting.
-    fn try_reserve(&self, life: Option<Incarnation>) -> Result<(), AskError>;
+    fn try_reserve(&self, incarnation: Option<Incarnation>) -> Result<(), AskError>;
     /// Decodes a message and delivers it, with its context, into the slot reserved for that incarnation.
     fn deliver(
         &self,
-        life: Option<Incarnation>,
+        incarnation: Option<Incarnation>,
         encoded: Encoded<'_>,
         from: (u64, &Sender),
         msg_context: Option<MessageContext>,
@@ -95,7 +95,7 @@ pub(crate) trait Inlet: Send + Sync {
     /// Delivers a decoded message and its context into the slot reserved for that incarnation.
     fn put(
         &self,
-        life: Option<Incarnation>,
+        incarnation: Option<Incarnation>,
         decoded: Box<dyn Any + Send>,
         from: (u64, &Sender),
         msg_context: Option<MessageContext>,
@@ -234,7 +234,7 @@ impl<W: Adapter> Drop for Reservation<'_, W> {
 #[inline]
 fn enter<W: Adapter>(
     way: &W,
-    life: Option<Incarnation>,
+    incarnation: Option<Incarnation>,
     read: impl FnOnce() -> Result<W::Wired, AskError>,
     (from, sender): (u64, &Sender),
     msg_context: Option<MessageContext>,
@@ -243,29 +243,29 @@ fn enter<W: Adapter>(
         let place = Reservation(way);
         let message = way.map(sender, read()?);
         mem::forget(place);
-        way.slot().deliver_into_reserve(life, message, from, msg_context);
+        way.slot().deliver_into_reserve(incarnation, message, from, msg_context);
         Ok(())
     }));
     entered.unwrap_or(Err(AskError::HandlerFailed))
 }
 
 impl<W: Adapter> Inlet for W {
-    fn try_reserve(&self, life: Option<Incarnation>) -> Result<(), AskError> {
-        self.slot().reserve(life, WhenFull::Waits)
+    fn try_reserve(&self, incarnation: Option<Incarnation>) -> Result<(), AskError> {
+        self.slot().reserve(incarnation, WhenFull::Waits)
     }
 
-    fn poll_reserve(&self, life: Option<Incarnation>, cx: &mut TaskContext<'_>) -> Poll<Result<(), AskError>> {
-        self.slot().poll_reserve(life, cx)
+    fn poll_reserve(&self, incarnation: Option<Incarnation>, cx: &mut TaskContext<'_>) -> Poll<Result<(), AskError>> {
+        self.slot().poll_reserve(incarnation, cx)
     }
 
     fn deliver(
         &self,
-        life: Option<Incarnation>,
+        incarnation: Option<Incarnation>,
         encoded: Encoded<'_>,
         from: (u64, &Sender),
         msg_context: Option<MessageContext>,
     ) -> Result<(), AskError> {
-        enter(self, life, || decode(encoded, msg_context), from, msg_context)
+        enter(self, incarnation, || decode(encoded, msg_context), from, msg_context)
     }
 
     fn give_back(&self) {
@@ -278,13 +278,13 @@ impl<W: Adapter> Inlet for W {
 
     fn put(
         &self,
-        life: Option<Incarnation>,
+        incarnation: Option<Incarnation>,
         decoded: Box<dyn Any + Send>,
         from: (u64, &Sender),
         msg_context: Option<MessageContext>,
     ) -> Result<(), AskError> {
         let message = || decoded.downcast::<W::Wired>().map(|message| *message).map_err(|_| AskError::NotUnderstood);
-        enter(self, life, message, from, msg_context)
+        enter(self, incarnation, message, from, msg_context)
     }
 
     fn handled(&self) -> u64 {
@@ -329,18 +329,18 @@ impl<M: Debug + Send + 'static, D: Wire + Debug> AnyRoute for Port<M, D> {
 impl<M: Debug + Send + 'static, D: Wire + Debug> Port<M, D> {
     fn take(
         &self,
-        life: Option<Incarnation>,
+        incarnation: Option<Incarnation>,
         message: &mut Option<D>,
         sender: WhenFull,
         msg_context: Option<MessageContext>,
     ) -> Result<(), AskError> {
         // Reserve first, because a converted message cannot be returned to the sender.
-        self.slot.reserve(life, sender)?;
+        self.slot.reserve(incarnation, sender)?;
         match message.take() {
             Some(message) => {
                 let node = &self.slot.head.node;
                 let (from, sender) = crate::node::local_sender(node);
-                if let Err(cause) = enter(self, life, || Ok(message), (from, &sender), msg_context) {
+                if let Err(cause) = enter(self, incarnation, || Ok(message), (from, &sender), msg_context) {
                     // The message is consumed and the sender is not at fault, so record a dead letter.
                     let (name, message) = (&self.slot.head.name, format_args!("{}", D::NAME));
                     node.dead_letters.note(name, from, Exit::failed(cause), &message);
@@ -353,19 +353,19 @@ impl<M: Debug + Send + 'static, D: Wire + Debug> Port<M, D> {
 }
 
 impl<M: Debug + Send + 'static, D: Wire + Debug> Route<D> for Port<M, D> {
-    fn offer(&self, life: Option<Incarnation>, message: &mut Option<D>) -> Result<(), AskError> {
-        self.take(life, message, WhenFull::None, MessageContext::going(None))
+    fn offer(&self, incarnation: Option<Incarnation>, message: &mut Option<D>) -> Result<(), AskError> {
+        self.take(incarnation, message, WhenFull::None, MessageContext::going(None))
     }
 
-    fn offer_or_wait(&self, life: Option<Incarnation>, message: &mut Option<D>) -> Result<(), AskError> {
-        self.take(life, message, WhenFull::Waits, MessageContext::going(None))
+    fn offer_or_wait(&self, incarnation: Option<Incarnation>, message: &mut Option<D>) -> Result<(), AskError> {
+        self.take(incarnation, message, WhenFull::Waits, MessageContext::going(None))
     }
 
-    fn ask(&self, life: Option<Incarnation>, message: &mut Option<D>, term: Term) -> Result<(), AskError> {
-        self.take(life, message, WhenFull::None, MessageContext::going(Some(term.ends)))
+    fn ask(&self, incarnation: Option<Incarnation>, message: &mut Option<D>, term: Term) -> Result<(), AskError> {
+        self.take(incarnation, message, WhenFull::None, MessageContext::going(Some(term.ends)))
     }
 
-    fn poll_room(&self, _life: Option<Incarnation>, _message: Option<&D>, cx: &mut TaskContext<'_>) -> Poll<()> {
+    fn poll_room(&self, _incarnation: Option<Incarnation>, _message: Option<&D>, cx: &mut TaskContext<'_>) -> Poll<()> {
         self.slot.poll_room(cx)
     }
 }

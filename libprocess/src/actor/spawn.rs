@@ -153,19 +153,19 @@ impl<A: Actor> Spawn<A> {
         let new_slot: NewSlot =
             |name, core, worker, tenant| Slot::<A::Message>::new(name, core, worker, std::any::type_name::<A>, tenant);
         let start_timeout = self.options.start_timeout;
-        let (any, life) = self.options.begin_incarnation(TypeId::of::<Slot<A::Message>>(), new_slot)?;
+        let (any, incarnation) = self.options.begin_incarnation(TypeId::of::<Slot<A::Message>>(), new_slot)?;
         if history.is_some() {
             any.head().family.lock().relations.get_or_insert_default().history = history;
         }
         let slot = typed::<A::Message>(any.clone());
         let (reply, answer) = Reply::pair();
-        let ctx = Context::new(slot.clone(), life);
-        *slot.future.lock() = Some(Box::pin(lifecycle::life::<A>(ctx, self.args, reply)));
+        let ctx = Context::new(slot.clone(), incarnation);
+        *slot.future.lock() = Some(Box::pin(lifecycle::incarnation::<A>(ctx, self.args, reply)));
         slot.schedule();
         if let Some(timeout) = start_timeout {
-            lifecycle::limit_start(&any, life, timeout);
+            lifecycle::limit_start(&any, incarnation, timeout);
         }
-        Ok((any, life, answer))
+        Ok((any, incarnation, answer))
     }
 }
 
@@ -264,7 +264,7 @@ pub(crate) struct Starting {
 struct Failed {
     ended: Pin<Box<dyn Future<Output = SpawnError> + Send>>,
     slot: Weak<dyn AnySlot>,
-    life: u64,
+    incarnation: u64,
 }
 
 impl Starting {
@@ -297,9 +297,9 @@ impl Future for Starting {
             None => return Poll::Pending,
         };
         self.wait = None;
-        let Some(Ok((slot, life, _))) = self.state.take() else { return Poll::Pending };
+        let Some(Ok((slot, incarnation, _))) = self.state.take() else { return Poll::Pending };
         let why = match started {
-            Ok(Ok(())) => return Poll::Ready(Ok((slot, life))),
+            Ok(Ok(())) => return Poll::Ready(Ok((slot, incarnation))),
             Ok(Err(exit)) => Some(SpawnError::Failed(exit)),
             Err(AskError::NoSuchActor) => Some(SpawnError::ShuttingDown),
             // After a panic or a kill, only the exit has the reason.
@@ -311,11 +311,11 @@ impl Future for Starting {
             })
         };
         let (watcher, ended) = Watcher::outside();
-        if watch(&slot, life, watcher).is_err() {
-            return Poll::Ready(Err(error(slot.head().node.exits.reason(life))));
+        if watch(&slot, incarnation, watcher).is_err() {
+            return Poll::Ready(Err(error(slot.head().node.exits.reason(incarnation))));
         }
         let ended = Box::pin(async move { error(ended.await.ok()) });
-        self.failed = Some(Failed { ended, slot: Arc::downgrade(&slot), life });
+        self.failed = Some(Failed { ended, slot: Arc::downgrade(&slot), incarnation });
         self.poll(cx)
     }
 }
@@ -324,12 +324,12 @@ impl Drop for Starting {
     fn drop(&mut self) {
         let Some(shutdown) = self.supervised else { return };
         let child = match (self.state.take(), self.failed.take()) {
-            (Some(Ok((slot, life, _))), _) => Some((slot, life)),
-            (_, Some(failed)) => failed.slot.upgrade().map(|slot| (slot, failed.life)),
+            (Some(Ok((slot, incarnation, _))), _) => Some((slot, incarnation)),
+            (_, Some(failed)) => failed.slot.upgrade().map(|slot| (slot, failed.incarnation)),
             _ => None,
         };
-        if let Some((slot, life)) = child {
-            lifecycle::adopt(&slot, life, shutdown);
+        if let Some((slot, incarnation)) = child {
+            lifecycle::adopt(&slot, incarnation, shutdown);
         }
     }
 }

@@ -344,8 +344,8 @@ impl Node {
             // The actor may have exited already.
             let _ = waiting.tell(Taken::ReaderGone);
         });
-        let door = Address::new(taker.address().name, self.address());
-        let pieces = self.pid::<Piece>(&door);
+        let port = Address::new(taker.address().name, self.address());
+        let pieces = self.pid::<Piece>(&port);
         let (pid, request) = (self.pid::<FetchStream>(&http), self.with_proof(request));
         let mut response = self.ask_with_backpressure(&pid, |reply| FetchStream { request, pieces, reply }, timeout).await?;
         // Without this header the body is inline, and dropping the reader stops the `Taker`.

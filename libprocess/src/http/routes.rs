@@ -47,7 +47,7 @@ struct Target {
     /// The route also serves subpaths.
     below: bool,
     /// The serving incarnation, or `None` for a built-in route.
-    life: Option<(u64, Weak<dyn AnySlot>)>,
+    incarnation: Option<(u64, Weak<dyn AnySlot>)>,
     deliver: Deliver,
 }
 
@@ -103,7 +103,7 @@ impl Routes {
         let mut routes = self.0.write();
         let mut closed = Vec::new();
         routes.retain(|path, target| {
-            let stays = target.life.as_ref().is_none_or(|(life, _)| *life != counter);
+            let stays = target.incarnation.as_ref().is_none_or(|(incarnation, _)| *incarnation != counter);
             if !stays {
                 closed.push(path.clone());
             }
@@ -294,7 +294,7 @@ mod tests {
             let deliver: Deliver = Arc::new(|_, _| Ok(()));
             routes.add(
                 path.to_owned(),
-                Target { access: Access::Open, help: "", takes: Takes::Nothing, below: true, life: None, deliver },
+                Target { access: Access::Open, help: "", takes: Takes::Nothing, below: true, incarnation: None, deliver },
             );
         }
         crate::mutations::mutate_text(&["/master", "/master/tasks/7/logs", "/master/other"], |path| {

@@ -243,7 +243,7 @@ async fn respond(core: &Arc<NodeCore>, mut admitted: Admitted, mut body: web::Pa
             core.respond(admitted).await
         }
         Takes::Whole | Takes::PiecesOf(_) => match bodies.take_in(core, &mut body).await {
-            Ok((whole, _room)) => {
+            Ok((whole, _capacity)) => {
                 admitted.request.body = whole;
                 core.respond(admitted).await
             }

@@ -117,12 +117,13 @@ fn target(core: &NodeCore, request: &Request) -> Result<(String, Arc<dyn AnySlot
     }
     let name = crate::inspect::name_in(request)?;
     let slot = core.registry.get(&name).ok_or_else(|| crate::inspect::nobody(core, &name))?;
-    let life = libprocess_wire::Incarnation { node: core.life, counter: present(&*slot) };
-    if let Some(meant) = request.query.get("life").filter(|meant| **meant != life.to_string()) {
-        let why = format!("{name} is incarnation {life}, not {meant}; omit the incarnation to address the current one");
+    let incarnation = libprocess_wire::Incarnation { node: core.incarnation, counter: present(&*slot) };
+    if let Some(meant) = request.query.get("life").filter(|meant| **meant != incarnation.to_string()) {
+        let why =
+            format!("{name} is incarnation {incarnation}, not {meant}; omit the incarnation to address the current one");
         return Err(Response::error(404, &why));
     }
-    Ok((name, slot, life.counter))
+    Ok((name, slot, incarnation.counter))
 }
 
 /// Why this actor must not be suspended or stopped, if the node depends on it.

@@ -159,8 +159,8 @@ fn with_parents(all: &Sorted, limit: usize) -> BTreeMap<Name, Arc<dyn AnySlot>> 
             break;
         }
         let line = successors(Some(slot.clone()), parent).take_while(|slot| !chosen.contains_key(&slot.head().name));
-        let (line, room) = (line.collect::<Vec<_>>(), limit - chosen.len());
-        chosen.extend(line.into_iter().rev().take(room).map(|slot| (slot.head().name.clone(), slot)));
+        let (line, remaining) = (line.collect::<Vec<_>>(), limit - chosen.len());
+        chosen.extend(line.into_iter().rev().take(remaining).map(|slot| (slot.head().name.clone(), slot)));
     }
     chosen
 }

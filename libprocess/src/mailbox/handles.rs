@@ -47,14 +47,14 @@ impl<M: Debug + Send + 'static> AnySlot for Slot<M> {
 
     #[inline]
     fn counter(&self) -> u64 {
-        self.head.life.load(Ordering::Acquire)
+        self.head.incarnation.load(Ordering::Acquire)
     }
 
     fn begin(&self, counter: u64, capacity: usize, overflow: Overflow) {
         let mut senders = self.senders.lock();
         senders.capacity = u32::try_from(capacity.max(1)).unwrap_or(u32::MAX);
         senders.overflow = overflow;
-        senders.room = senders.capacity.saturating_sub(self.head.remaining.load(Ordering::Relaxed));
+        senders.free_slots = senders.capacity.saturating_sub(self.head.remaining.load(Ordering::Relaxed));
         (senders.parked, senders.shared) = (false, 0);
         self.head.killed.store(false, Ordering::Relaxed);
         self.head.held_up.store(0, Ordering::Relaxed);
@@ -62,7 +62,7 @@ impl<M: Debug + Send + 'static> AnySlot for Slot<M> {
         senders.started_secs = now.as_secs() as u32;
         // In this order, so that a thread that sees this incarnation also sees that it is starting.
         self.head.begin(now);
-        self.head.life.store(counter, Ordering::Release);
+        self.head.incarnation.store(counter, Ordering::Release);
     }
 
     fn discard(&self, why: &Exit) {
@@ -168,8 +168,9 @@ impl<M: Debug + Send + 'static> AnySlot for Slot<M> {
 
     fn memory(&self) -> (usize, Option<usize>) {
         let places = self.batch.lock().capacity() + self.senders.lock().queue.capacity();
-        let life = self.future.try_lock().and_then(|future| future.as_ref().map(|life| size_of_val(&**life)));
-        (size_of::<Self>() + places * size_of::<Envelope<M>>(), life)
+        let incarnation =
+            self.future.try_lock().and_then(|future| future.as_ref().map(|incarnation| size_of_val(&**incarnation)));
+        (size_of::<Self>() + places * size_of::<Envelope<M>>(), incarnation)
     }
 
     fn peek(&self, most: usize) -> Vec<Waiting> {
@@ -219,12 +220,12 @@ impl<M: Debug + Send + 'static> AnySlot for Slot<M> {
 
 impl<M: Debug + Send + 'static> AnyRoute for Slot<M> {
     fn address(&self) -> Address {
-        Address { name: self.head.name.clone(), node: self.head.node.address(), life: None }
+        Address { name: self.head.name.clone(), node: self.head.node.address(), incarnation: None }
     }
 
     fn life(&self) -> Option<Incarnation> {
         let counter = self.counter();
-        (counter != 0).then_some(Incarnation { node: self.head.node.life, counter })
+        (counter != 0).then_some(Incarnation { node: self.head.node.incarnation, counter })
     }
 
     fn runtime(&self) -> &dyn Runtime {
@@ -252,23 +253,28 @@ impl<M: Debug + Send + 'static> AnyRoute for Slot<M> {
 
 impl<M: Debug + Send + 'static> Route<M> for Slot<M> {
     #[inline]
-    fn offer(&self, life: Option<Incarnation>, message: &mut Option<M>) -> Result<(), AskError> {
-        self.tell(life, message, WhenFull::None)
+    fn offer(&self, incarnation: Option<Incarnation>, message: &mut Option<M>) -> Result<(), AskError> {
+        self.tell(incarnation, message, WhenFull::None)
     }
 
     #[inline]
-    fn offer_or_wait(&self, life: Option<Incarnation>, message: &mut Option<M>) -> Result<(), AskError> {
-        self.tell(life, message, WhenFull::Waits)
+    fn offer_or_wait(&self, incarnation: Option<Incarnation>, message: &mut Option<M>) -> Result<(), AskError> {
+        self.tell(incarnation, message, WhenFull::Waits)
     }
 
-    fn ask(&self, life: Option<Incarnation>, message: &mut Option<M>, term: Term) -> Result<(), AskError> {
+    fn ask(&self, incarnation: Option<Incarnation>, message: &mut Option<M>, term: Term) -> Result<(), AskError> {
         let from = crate::node::current_sender();
         let msg_context = MessageContext::going(Some(term.ends)).unwrap_or_default();
-        let told = self.deliver_with_context(life, message, (from, WhenFull::None), msg_context, Some(term.asked));
+        let told = self.deliver_with_context(incarnation, message, (from, WhenFull::None), msg_context, Some(term.asked));
         self.noted(told, message, from)
     }
 
-    fn poll_room(&self, _life: Option<Incarnation>, _message: Option<&M>, cx: &mut std::task::Context<'_>) -> Poll<()> {
+    fn poll_room(
+        &self,
+        _incarnation: Option<Incarnation>,
+        _message: Option<&M>,
+        cx: &mut std::task::Context<'_>,
+    ) -> Poll<()> {
         Slot::poll_room(self, cx)
     }
 }
@@ -286,11 +292,11 @@ impl<M: Debug + Send + 'static> Slot<M> {
     }
 
     #[inline(always)]
-    fn tell(&self, life: Option<Incarnation>, message: &mut Option<M>, sender: WhenFull) -> Result<(), AskError> {
+    fn tell(&self, incarnation: Option<Incarnation>, message: &mut Option<M>, sender: WhenFull) -> Result<(), AskError> {
         let (from, msg_context) = message_context::sender();
         let told = match msg_context {
-            None => self.deliver(life, message, from, sender),
-            Some(msg_context) => self.deliver_with_context(life, message, (from, sender), msg_context, None),
+            None => self.deliver(incarnation, message, from, sender),
+            Some(msg_context) => self.deliver_with_context(incarnation, message, (from, sender), msg_context, None),
         };
         self.noted(told, message, from)
     }

@@ -23,18 +23,18 @@ pub enum Overflow {
 impl<M: Debug + Send + 'static> Slot<M> {
     /// Applies a dropping overflow policy. The dropped message becomes a dead letter, and a request in it fails with `Full`.
     #[cold]
-    pub(super) fn displace(&self, life: Option<Incarnation>, body: Body<M>, from: u64) -> Result<(), AskError> {
+    pub(super) fn displace(&self, incarnation: Option<Incarnation>, body: Body<M>, from: u64) -> Result<(), AskError> {
         // Take both locks: the oldest message may be in the reader's batch, and no other sender may take the freed slot.
         let (mut batch, mut senders) = (self.batch.lock(), self.senders.lock());
-        if !self.admits(life) {
+        if !self.admits(incarnation) {
             drop((batch, senders));
             if let Some(message) = body.into_message() {
                 self.dead_letter(message, from, Exit::NoSuchActor);
             }
             return Ok(());
         }
-        let (displaced, wake) = if self.find_room(&mut senders) {
-            senders.room -= 1;
+        let (displaced, wake) = if self.find_capacity(&mut senders) {
+            senders.free_slots -= 1;
             (None, self.push(&mut senders, body, from))
         } else if senders.overflow == Overflow::DropOldest {
             (self.take_oldest(&mut batch, &mut senders), self.push(&mut senders, body, from))

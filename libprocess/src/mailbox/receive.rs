@@ -156,7 +156,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
         let waiting = senders.queue.len() as u32 + left;
         let has_capacity = waiting - left.min(senders.taken_next()) <= senders.capacity / 2;
         if has_capacity {
-            senders.room = senders.capacity.saturating_sub(waiting);
+            senders.free_slots = senders.capacity.saturating_sub(waiting);
         }
         let woken = senders.rare.as_mut().map(|rare| rare.woken(has_capacity, left)).unwrap_or_default();
         self.plan_waking(&senders);
@@ -169,9 +169,9 @@ impl<M: Debug + Send + 'static> Slot<M> {
         let below = senders.rare.as_ref().map_or(0, |rare| {
             let half_free = (senders.capacity / 2).checked_sub(senders.queue.len() as u32);
             let enough = half_free.map_or(0, |left| left + senders.taken_next());
-            let for_room = if rare.for_room.is_empty() { 0 } else { enough + 1 };
+            let for_capacity = if rare.for_capacity.is_empty() { 0 } else { enough + 1 };
             let for_progress = if rare.for_progress.is_empty() { 0 } else { rare.progress_at + 1 };
-            for_room.max(for_progress)
+            for_capacity.max(for_progress)
         });
         // Saturating delays the wakeup somewhat in very large mailboxes.
         let below = u16::try_from(below).unwrap_or(u16::MAX);

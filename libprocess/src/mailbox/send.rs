@@ -55,7 +55,7 @@ impl<M> Senders<M> {
     }
 
     pub(super) fn somebody_waits(&self) -> bool {
-        self.rare.as_ref().is_some_and(|rare| !rare.for_room.is_empty())
+        self.rare.as_ref().is_some_and(|rare| !rare.for_capacity.is_empty())
     }
 }
 
@@ -64,16 +64,16 @@ impl Rare {
     /// Tasks that still wait then register again.
     fn wait_for_capacity(&mut self, waker: &Waker, now_ms: u32) -> Vec<Waker> {
         let mut asked = Vec::new();
-        if self.for_room.last().is_some_and(|last| last.will_wake(waker)) {
+        if self.for_capacity.last().is_some_and(|last| last.will_wake(waker)) {
             return asked;
         }
-        if self.for_room.len() >= MANY_WAITERS && now_ms.wrapping_sub(self.asked_ms) >= 1000 {
+        if self.for_capacity.len() >= MANY_WAITERS && now_ms.wrapping_sub(self.asked_ms) >= 1000 {
             self.asked_ms = now_ms;
-            asked = std::mem::take(&mut self.for_room);
+            asked = std::mem::take(&mut self.for_capacity);
         }
         // Deduplicate, since a task registers again on each retry.
         let mut tasks = BTreeSet::new();
-        waiter_list::push(&mut self.for_room, waker.clone(), |waker| {
+        waiter_list::push(&mut self.for_capacity, waker.clone(), |waker| {
             tasks.insert((waker.data().addr(), std::ptr::from_ref(waker.vtable()).addr()))
         });
         asked
@@ -100,10 +100,10 @@ impl<M: Debug + Send + 'static> Slot<M> {
 
     /// Recomputes the free capacity from the reader's progress. Returns true if there is any.
     #[cold]
-    pub(super) fn find_room(&self, senders: &mut Senders<M>) -> bool {
+    pub(super) fn find_capacity(&self, senders: &mut Senders<M>) -> bool {
         let waiting = senders.queue.len() as u32 + self.head.remaining.load(Ordering::Acquire);
-        senders.room = senders.capacity.saturating_sub(waiting);
-        senders.room > 0
+        senders.free_slots = senders.capacity.saturating_sub(waiting);
+        senders.free_slots > 0
     }
 
     #[inline(always)]
@@ -117,14 +117,14 @@ impl<M: Debug + Send + 'static> Slot<M> {
     #[inline]
     pub(crate) fn deliver(
         &self,
-        life: Option<Incarnation>,
+        incarnation: Option<Incarnation>,
         message: &mut Option<M>,
         from: u64,
         sender: WhenFull,
     ) -> Result<(), AskError> {
         let mut senders = self.senders.lock();
-        if let Err(cause) = self.take_capacity(&mut senders, life, sender) {
-            return self.no_room(senders, cause, life, message, from);
+        if let Err(cause) = self.take_capacity(&mut senders, incarnation, sender) {
+            return self.no_capacity(senders, cause, incarnation, message, from);
         }
         let sent_ms = self.sent_ms(&senders, || self.head.worker.clock.lately());
         moves::push(&mut senders.queue, message, from, sent_ms);
@@ -139,7 +139,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
     /// Like [`Slot::deliver`], with a message context and, for a request, its send time.
     pub(super) fn deliver_with_context(
         &self,
-        life: Option<Incarnation>,
+        incarnation: Option<Incarnation>,
         message: &mut Option<M>,
         (from, sender): (u64, WhenFull),
         msg_context: MessageContext,
@@ -149,11 +149,11 @@ impl<M: Debug + Send + 'static> Slot<M> {
         // Box outside the lock. The message is returned if there is no capacity.
         let contextual = Box::new(WithContext { msg_context, message: held });
         let mut senders = self.senders.lock();
-        if let Err(cause) = self.take_capacity(&mut senders, life, sender) {
+        if let Err(cause) = self.take_capacity(&mut senders, incarnation, sender) {
             let displaces = cause == AskError::Full && senders.overflow != Overflow::Wait;
             drop(senders);
             if displaces {
-                return self.displace(life, Body::WithContext(contextual), from);
+                return self.displace(incarnation, Body::WithContext(contextual), from);
             }
             *message = Some(contextual.message);
             return Err(cause);
@@ -170,18 +170,18 @@ impl<M: Debug + Send + 'static> Slot<M> {
 
     /// Handles a refused message: it stays with the sender, unless the overflow policy drops messages.
     #[cold]
-    pub(super) fn no_room(
+    pub(super) fn no_capacity(
         &self,
         senders: Guard<'_, Senders<M>>,
         cause: AskError,
-        life: Option<Incarnation>,
+        incarnation: Option<Incarnation>,
         message: &mut Option<M>,
         from: u64,
     ) -> Result<(), AskError> {
         let displaces = cause == AskError::Full && senders.overflow != Overflow::Wait;
         drop(senders);
         match message.take_if(|_| displaces) {
-            Some(message) => self.displace(life, Body::Message(message), from),
+            Some(message) => self.displace(incarnation, Body::Message(message), from),
             None => Err(cause),
         }
     }
@@ -191,16 +191,17 @@ impl<M: Debug + Send + 'static> Slot<M> {
     pub(super) fn take_capacity(
         &self,
         senders: &mut Senders<M>,
-        life: Option<Incarnation>,
+        incarnation: Option<Incarnation>,
         sender: WhenFull,
     ) -> Result<(), AskError> {
-        if !self.admits(life) {
+        if !self.admits(incarnation) {
             return Err(AskError::NoSuchActor);
         }
-        if senders.room == 0 && !self.find_room(senders) || senders.shared != 0 && !self.has_share(senders, sender) {
+        if senders.free_slots == 0 && !self.find_capacity(senders) || senders.shared != 0 && !self.has_share(senders, sender)
+        {
             return Err(AskError::Full);
         }
-        senders.room -= 1;
+        senders.free_slots -= 1;
         Ok(())
     }
 
@@ -223,10 +224,14 @@ impl<M: Debug + Send + 'static> Slot<M> {
     }
 
     #[inline]
-    pub(super) fn admits(&self, life: Option<Incarnation>) -> bool {
-        match life {
+    pub(super) fn admits(&self, incarnation: Option<Incarnation>) -> bool {
+        match incarnation {
             None => self.counter() != 0,
-            Some(life) => life.counter == self.counter() && life.node == self.head.node.life && life.counter != 0,
+            Some(incarnation) => {
+                incarnation.counter == self.counter()
+                    && incarnation.node == self.head.node.incarnation
+                    && incarnation.counter != 0
+            }
         }
     }
 
@@ -245,9 +250,9 @@ impl<M: Debug + Send + 'static> Slot<M> {
     }
 
     /// Reserves a slot for one message.
-    pub(crate) fn reserve(&self, life: Option<Incarnation>, sender: WhenFull) -> Result<(), AskError> {
+    pub(crate) fn reserve(&self, incarnation: Option<Incarnation>, sender: WhenFull) -> Result<(), AskError> {
         let mut senders = self.senders.lock();
-        match self.take_capacity(&mut senders, life, sender) {
+        match self.take_capacity(&mut senders, incarnation, sender) {
             // The overflow policy applies on delivery.
             Err(AskError::Full) if senders.overflow != Overflow::Wait => Ok(()),
             taken => taken,
@@ -257,11 +262,11 @@ impl<M: Debug + Send + 'static> Slot<M> {
     /// Reserves a slot, or wakes the task when one is free.
     pub(crate) fn poll_reserve(
         &self,
-        life: Option<Incarnation>,
+        incarnation: Option<Incarnation>,
         cx: &mut std::task::Context<'_>,
     ) -> Poll<Result<(), AskError>> {
         loop {
-            match self.reserve(life, WhenFull::Waits) {
+            match self.reserve(incarnation, WhenFull::Waits) {
                 Err(AskError::Full) if self.poll_room(cx).is_pending() => return Poll::Pending,
                 Err(AskError::Full) => {}
                 result => return Poll::Ready(result),
@@ -273,7 +278,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
     pub(crate) fn poll_room(&self, cx: &mut std::task::Context<'_>) -> Poll<()> {
         let mut senders = self.senders.lock();
         // The reader may have freed capacity or exited since the caller's check.
-        if self.counter() == 0 || self.find_room(&mut senders) {
+        if self.counter() == 0 || self.find_capacity(&mut senders) {
             return Poll::Ready(());
         }
         if senders.shared == 0 {
@@ -315,20 +320,20 @@ impl<M: Debug + Send + 'static> Slot<M> {
         let mut senders = self.senders.lock();
         // With a dropping policy, the reservation may not have taken a slot.
         if self.counter() != 0 && senders.overflow == Overflow::Wait {
-            senders.room += 1;
+            senders.free_slots += 1;
         }
     }
 
     /// Delivers into a slot reserved for that incarnation.
     pub(crate) fn deliver_into_reserve(
         &self,
-        life: Option<Incarnation>,
+        incarnation: Option<Incarnation>,
         message: M,
         from: u64,
         msg_context: Option<MessageContext>,
     ) {
         let mut senders = self.senders.lock();
-        if !self.admits(life) {
+        if !self.admits(incarnation) {
             drop(senders);
             self.dead_letter(message, from, Exit::NoSuchActor);
             return;
@@ -337,7 +342,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
         if senders.overflow != Overflow::Wait && waiting >= senders.capacity {
             drop(senders);
             // Ignore the error: this message can no longer be returned to its sender.
-            let _taken = self.displace(life, Body::new(message, msg_context), from);
+            let _taken = self.displace(incarnation, Body::new(message, msg_context), from);
             return;
         }
         let wake = self.push(&mut senders, Body::new(message, msg_context), from);

@@ -25,7 +25,7 @@ pub(crate) struct Record {
 impl Record {
     /// Whether this record overrides `other`.
     pub(crate) fn beats(&self, other: &Record) -> bool {
-        (self.incarnation, self.state, self.life) > (other.incarnation, other.state, other.life)
+        (self.incarnation, self.state, self.node_incarnation) > (other.incarnation, other.state, other.node_incarnation)
     }
 }
 

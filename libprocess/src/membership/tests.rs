@@ -379,7 +379,7 @@ fn groups_are_the_same_everywhere_and_lose_who_ends() {
 }
 
 #[test]
-fn a_watcher_without_room_is_told_later_what_is_so_then() {
+fn a_watcher_without_capacity_is_told_later_what_is_so_then() {
     simulate(seeds(20).quick(5), async |sim| {
         let node = sim.node("10.0.0.1:1").start().await;
         let watcher = node.spawn::<Probed>("watcher", ()).capacity(1).await.unwrap();
@@ -439,7 +439,7 @@ impl Actor for Probed {
 }
 
 #[test]
-fn when_the_actor_that_speaks_for_a_node_fails_its_next_life_knows_what_is_owned_and_who_watches() {
+fn when_the_actor_that_speaks_for_a_node_fails_its_next_node_incarnation_knows_what_is_owned_and_who_watches() {
     simulate(seeds(20).quick(5), async |sim| {
         sim.expect_panics("planted");
         let mut nodes = cluster(&sim, 5).await;

@@ -79,10 +79,10 @@ impl Cancellations {
     }
 
     /// Records a cancellation from the caller's node.
-    pub(crate) fn give_up(&self, node: SocketAddr, life: NodeIncarnation, question: u64) {
+    pub(crate) fn give_up(&self, node: SocketAddr, incarnation: NodeIncarnation, question: u64) {
         let mut table = self.table.lock();
         let of_node = table.given_up.entry(node).or_default();
-        let added = of_node.insert(question, life).is_none();
+        let added = of_node.insert(question, incarnation).is_none();
         let forgotten = of_node.len() > GIVEN_UP_MAX && of_node.pop_first().is_some();
         if added && !forgotten {
             self.given_up.fetch_add(1, Ordering::Relaxed);
@@ -114,10 +114,10 @@ impl Cancellations {
         if !lost && self.given_up.load(Ordering::Relaxed) == 0 {
             return true;
         }
-        let Token { node, life, id } = asked.token;
+        let Token { node, life: incarnation, id } = asked.token;
         let table = self.table.lock();
         let lost = table.lost.get(&node).is_some_and(|number| *number > asked.losses);
-        !lost && table.given_up.get(&node).and_then(|questions| questions.get(&id)) != Some(&life)
+        !lost && table.given_up.get(&node).and_then(|questions| questions.get(&id)) != Some(&incarnation)
     }
 
     /// Registers a task to be woken when the caller cancels or is lost, until it deregisters.
@@ -139,10 +139,10 @@ impl Cancellations {
         if self.given_up.load(Ordering::Relaxed) == 0 {
             return;
         }
-        let Token { node, life, id } = asked.token;
+        let Token { node, life: incarnation, id } = asked.token;
         let mut table = self.table.lock();
         let Some(questions) = table.given_up.get_mut(&node) else { return };
-        if questions.get(&id) == Some(&life) {
+        if questions.get(&id) == Some(&incarnation) {
             questions.remove(&id);
             self.given_up.fetch_sub(1, Ordering::Relaxed);
         }
@@ -174,7 +174,7 @@ mod tests {
     }
 
     fn question(cancellations: &Cancellations, n: u8, id: u64) -> Asked {
-        cancellations.asked(Token { node: node(n), life: 7, id })
+        cancellations.asked(Token { node: node(n), incarnation: 7, id })
     }
 
     #[test]

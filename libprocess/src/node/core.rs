@@ -43,7 +43,7 @@ pub(crate) trait Extension: Any + Send + Sync {
 /// A node's shared state.
 pub(crate) struct NodeCore {
     pub(crate) me: Weak<NodeCore>,
-    pub(crate) life: NodeIncarnation,
+    pub(crate) incarnation: NodeIncarnation,
     pub(crate) role: Role,
     pub(crate) clock: Arc<ClockSource>,
     pub(crate) engine: Arc<dyn Engine>,
@@ -121,17 +121,17 @@ impl NodeCore {
         crate::panics::install_hook();
         libprocess_wire::waits::set_recorder(crate::actor::awaited::record_for_route);
         libprocess_wire::WireType::set_logger(|warning| tracing::warn!("{warning}"));
-        let life = engine.random();
+        let incarnation = engine.random();
         let simulated = engine.main_worker().trace.is_some();
         let core = Arc::new_cyclic(|me| NodeCore {
             me: me.clone(),
-            life,
+            incarnation,
             role,
             registry: Registry::new(),
             ports: Ports::default(),
             extension: OnceLock::new(),
             dead_letters: DeadLetters::new(me.clone(), clock.clone()),
-            exits: Exits::new(clock.clone(), life),
+            exits: Exits::new(clock.clone(), incarnation),
             restarts: Default::default(),
             type_totals: Default::default(),
             variants: VariantNames::default(),
@@ -313,7 +313,7 @@ impl NodeCore {
     /// Whether a restricted node may use this reply token. It may use its own, and pass back those that this node sent to
     /// it.
     fn may_name(&self, node: SocketAddr, token: Token) -> bool {
-        if token.life == self.life { self.pending.went_to(token.id, node) } else { token.node == node }
+        if token.life == self.incarnation { self.pending.went_to(token.id, node) } else { token.node == node }
     }
 
     /// Whether this node can look up the worker's timers: true for its own workers, and for all in a simulation. A thread
@@ -366,7 +366,7 @@ impl Scope for NodeCore {
 
     fn export(&self, question: Box<dyn Exported>) -> Result<Token, AskError> {
         let id = self.pending.insert(question, self.clock.now())?;
-        Ok(Token { node: self.address(), life: self.life, id })
+        Ok(Token { node: self.address(), life: self.incarnation, id })
     }
 
     fn give_up(&self, question: u64) {
@@ -404,7 +404,7 @@ impl Scope for NodeCore {
     }
 
     fn answer(&self, token: Token, result: Result<Vec<u8>, AskError>) {
-        if token.life == self.life {
+        if token.life == self.incarnation {
             let me = self.scope();
             with_scope(&me, || self.pending.complete(token.id, result.as_deref().map_err(|error| *error)));
         } else if let Some(transport) = self.transport() {

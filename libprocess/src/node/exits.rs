@@ -120,11 +120,11 @@ impl Exits {
     }
 
     fn record(&self, ended: &Ended) -> ExitRecord {
-        let life = Incarnation { node: self.node, counter: ended.counter };
+        let incarnation = Incarnation { node: self.node, counter: ended.counter };
         ExitRecord {
             at: ended.at.as_secs_f64(),
             id: ended.name.to_string(),
-            actor: format!("{}#{life}", libprocess_wire::address::escape(&ended.name)),
+            actor: format!("{}#{incarnation}", libprocess_wire::address::escape(&ended.name)),
             kind: ended.kind.to_owned(),
             reason: ended.why.to_string(),
             orderly: ended.why.is_orderly(),

@@ -29,7 +29,7 @@ pub(crate) struct Registry {
     ended: DashMap<(Name, TypeId), Weak<dyn AnySlot>, DefaultHashBuilder>,
     /// Total insertions into `ended`. While it is 0, spawning skips that lookup.
     kept: AtomicUsize,
-    lives_ended: AtomicUsize,
+    incarnations_ended: AtomicUsize,
     ended_since_sweep: AtomicUsize,
 }
 
@@ -46,7 +46,7 @@ impl Registry {
             hasher: DefaultHashBuilder::default(),
             ended: DashMap::with_hasher_and_shard_amount(DefaultHashBuilder::default(), 4),
             kept: AtomicUsize::new(0),
-            lives_ended: AtomicUsize::new(0),
+            incarnations_ended: AtomicUsize::new(0),
             ended_since_sweep: AtomicUsize::new(0),
         }
     }
@@ -126,7 +126,7 @@ impl Registry {
         if removed.is_some() {
             self.len.fetch_sub(1, Ordering::Relaxed);
         }
-        self.lives_ended.fetch_add(1, Ordering::Relaxed);
+        self.incarnations_ended.fetch_add(1, Ordering::Relaxed);
         if !is_known {
             return;
         }
@@ -145,7 +145,7 @@ impl Registry {
 
     /// Total number of incarnations that have exited.
     pub(crate) fn ends(&self) -> usize {
-        self.lives_ended.load(Ordering::Relaxed)
+        self.incarnations_ended.load(Ordering::Relaxed)
     }
 
     /// Removes the entries of unreferenced mailboxes.
@@ -161,8 +161,8 @@ impl Registry {
         for shard in &self.live {
             let mut table = shard.lock();
             if table.len() < table.capacity() / 8 {
-                let room = 2 * table.len();
-                table.shrink_to(room, |slot| self.hash(&slot.head().name).0);
+                let capacity = 2 * table.len();
+                table.shrink_to(capacity, |slot| self.hash(&slot.head().name).0);
             }
         }
     }

@@ -197,11 +197,11 @@ pub(crate) fn local_sender(node: &Arc<NodeCore>) -> (u64, Sender) {
     let (role, address, node) = (node.role, Some(node.address()), Some(node.clone()));
     match current_slot() {
         Some((counter, slot)) => {
-            let life = Incarnation { node: slot.head().node.life, counter };
+            let incarnation = Incarnation { node: slot.head().node.incarnation, counter };
             (
                 counter,
                 Sender {
-                    pid: Some(slot.pid().with_incarnation(Some(life))),
+                    pid: Some(slot.pid().with_incarnation(Some(incarnation))),
                     role,
                     executor: None,
                     address,

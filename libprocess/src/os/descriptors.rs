@@ -15,7 +15,7 @@ use std::{
 /// An aligned buffer for one control message header and one descriptor.
 #[repr(C)]
 union Control {
-    room: [u8; 64],
+    buffer: [u8; 64],
     _align: libc::cmsghdr,
 }
 
@@ -25,7 +25,7 @@ union Control {
 /// The peer has closed the socket, or the system call fails.
 pub fn send(to: &UnixStream, descriptor: impl AsFd) -> io::Result<()> {
     let mut byte = [0u8];
-    let mut control = Control { room: [0; 64] };
+    let mut control = Control { buffer: [0; 64] };
     let mut part = libc::iovec { iov_base: byte.as_mut_ptr().cast(), iov_len: byte.len() };
     let length = size_of::<RawFd>() as libc::c_uint;
     loop {
@@ -57,7 +57,7 @@ pub fn send(to: &UnixStream, descriptor: impl AsFd) -> io::Result<()> {
 /// The message holds no descriptor, or the system call fails.
 pub fn receive(from: &UnixStream) -> io::Result<Option<OwnedFd>> {
     let mut byte = [0u8];
-    let mut control = Control { room: [0; 64] };
+    let mut control = Control { buffer: [0; 64] };
     let mut part = libc::iovec { iov_base: byte.as_mut_ptr().cast(), iov_len: byte.len() };
     let length = size_of::<RawFd>() as libc::c_uint;
     loop {

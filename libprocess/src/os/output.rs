@@ -15,7 +15,7 @@ use nix::{
 use parking_lot::Mutex;
 
 /// Bytes that any writable output accepts without blocking: one page of a pipe.
-const ROOM: usize = 4096;
+const SPACE: usize = 4096;
 
 /// Interval at which a stalled writer checks for cancellation, in milliseconds.
 const LOOK_EVERY_MS: u8 = 100;
@@ -56,7 +56,7 @@ impl Output {
         if !self.has_capacity(0)? {
             return Ok(0);
         }
-        match write(&self.0, &bytes[..bytes.len().min(ROOM)]) {
+        match write(&self.0, &bytes[..bytes.len().min(SPACE)]) {
             Err(Errno::EINTR | Errno::EAGAIN) => Ok(0),
             written => Ok(written?),
         }

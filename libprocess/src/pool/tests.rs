@@ -107,7 +107,7 @@ fn work_goes_to_all_workers_and_a_failed_one_is_replaced() {
 }
 
 #[test]
-fn a_question_that_nobody_has_room_for_is_refused_as_full() {
+fn a_question_that_nobody_has_capacity_for_is_refused_as_full() {
     simulate(seeds(5), async |sim| {
         let node = sim.node("10.0.0.1:5050").start().await;
         let done = Probe::<u64>::new(&node, "done").await;

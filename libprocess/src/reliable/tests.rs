@@ -133,10 +133,10 @@ proptest! {
     /// With more senders than receiver slots, half the acknowledgements lost and both sides restarting, all messages are
     /// handled once and in order, because each finished sender frees a slot.
     #[test]
-    fn more_senders_than_there_is_room_for_are_all_heard_once_and_in_order(seed: u64) {
-        const ROOM: usize = 4;
+    fn more_senders_than_there_is_capacity_for_are_all_heard_once_and_in_order(seed: u64) {
+        const CAPACITY: usize = 4;
         let mut rng = crate::engine::Rng::new(seed, "senders");
-        let mut incoming = Incoming::new(ROOM);
+        let mut incoming = Incoming::new(CAPACITY);
         let mut took: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
         let mut senders: Vec<Outgoing<u64>> = (1..=30).map(|stream| Outgoing::new(stream, 5)).collect();
         for out in &mut senders {
@@ -169,7 +169,7 @@ proptest! {
                 out.waiting() > 0 || rng.below(2) == 0
             });
             incoming = restarted(&incoming);
-            prop_assert!(incoming.taken.len() <= ROOM);
+            prop_assert!(incoming.taken.len() <= CAPACITY);
         }
         prop_assert!(refused, "there was room for all");
         prop_assert_eq!(took.len(), 30);

@@ -391,7 +391,7 @@ async fn stuck(node: &Node) -> (Router<Job>, Probe<Job>) {
 }
 
 #[test]
-fn whoever_waits_for_room_finds_a_member_that_joins() {
+fn whoever_waits_for_capacity_finds_a_member_that_joins() {
     simulate(seeds(10), async |sim| {
         let node = sim.node("10.0.0.1:5050").start().await;
         let (router, _stuck) = stuck(&node).await;
@@ -404,7 +404,7 @@ fn whoever_waits_for_room_finds_a_member_that_joins() {
 }
 
 #[test]
-fn the_room_of_a_member_that_refuses_the_message_ends_no_wait() {
+fn the_capacity_of_a_member_that_refuses_the_message_ends_no_wait() {
     simulate(seeds(10), async |sim| {
         let node = sim.node("10.0.0.1:5050").start().await;
         let (_, mut stuck) = stuck(&node).await;

@@ -48,9 +48,9 @@ pub(super) struct Children {
 
 impl Children {
     /// Adds a child that has just started its first incarnation.
-    pub(super) fn push(&mut self, mut child: Child, (slot, life): (Arc<dyn AnySlot>, u64)) {
+    pub(super) fn push(&mut self, mut child: Child, (slot, incarnation): (Arc<dyn AnySlot>, u64)) {
         child.running = Some(slot);
-        self.places.push(Place { first_incarnation: life, child: Some(child) });
+        self.places.push(Place { first_incarnation: incarnation, child: Some(child) });
     }
 
     pub(super) fn reserve(&mut self, more: usize) {
@@ -72,17 +72,17 @@ impl Children {
     }
 
     /// The current incarnation of the child at an index; `None` while it waits for its restart.
-    pub(super) fn life(&self, at: usize) -> Option<u64> {
+    pub(super) fn incarnation(&self, at: usize) -> Option<u64> {
         let place = self.places.get(at)?;
         place.child.as_ref()?.running.as_ref()?;
         Some(self.present.get(&place.first_incarnation).copied().unwrap_or(place.first_incarnation))
     }
 
     /// The index of the child with this current incarnation.
-    pub(super) fn of_incarnation(&self, life: u64) -> Option<usize> {
-        let first_incarnation = self.first.get(&life).copied().unwrap_or(life);
+    pub(super) fn of_incarnation(&self, incarnation: u64) -> Option<usize> {
+        let first_incarnation = self.first.get(&incarnation).copied().unwrap_or(incarnation);
         let at = self.at_place(first_incarnation)?;
-        (self.life(at) == Some(life)).then_some(at)
+        (self.incarnation(at) == Some(incarnation)).then_some(at)
     }
 
     /// A child's stable key, which survives index changes.
@@ -96,23 +96,23 @@ impl Children {
     }
 
     /// Records a child's restart.
-    pub(super) fn runs_again(&mut self, at: usize, (slot, life): (Arc<dyn AnySlot>, u64)) {
+    pub(super) fn runs_again(&mut self, at: usize, (slot, incarnation): (Arc<dyn AnySlot>, u64)) {
         let Some(place) = self.places.get_mut(at) else { return };
         if let Some(child) = &mut place.child {
             child.running = Some(slot);
-            self.present.insert(place.first_incarnation, life);
-            self.first.insert(life, place.first_incarnation);
+            self.present.insert(place.first_incarnation, incarnation);
+            self.first.insert(incarnation, place.first_incarnation);
         }
     }
 
     /// Takes a child's exited or exiting incarnation. The child keeps its position.
     pub(super) fn take_incarnation(&mut self, at: usize) -> Option<(Arc<dyn AnySlot>, u64)> {
-        let life = self.life(at)?;
+        let incarnation = self.incarnation(at)?;
         let place = self.places.get_mut(at)?;
         if self.present.remove(&place.first_incarnation).is_some() {
-            self.first.remove(&life);
+            self.first.remove(&incarnation);
         }
-        Some((place.child.as_mut()?.running.take()?, life))
+        Some((place.child.as_mut()?.running.take()?, incarnation))
     }
 
     /// Removes a child. Invalidates indices.

@@ -143,9 +143,11 @@ impl Actor for Supervision {
     }
 
     async fn exited(&mut self, notice: ExitNotice, ctx: &mut Context<Self>) -> Result<(), Exit> {
-        let Some(life) = notice.pid.incarnation().filter(|_| notice.relation == Relation::Child) else { return Ok(()) };
+        let Some(incarnation) = notice.pid.incarnation().filter(|_| notice.relation == Relation::Child) else {
+            return Ok(());
+        };
         // Ignore incarnations that this supervisor stopped itself, which are no longer listed.
-        let Some(at) = self.children.of_incarnation(life.counter) else { return Ok(()) };
+        let Some(at) = self.children.of_incarnation(incarnation.counter) else { return Ok(()) };
         let Some((slot, _)) = self.children.take_incarnation(at) else { return Ok(()) };
         let Some(child) = self.children.get(at) else { return Ok(()) };
         let again = match child.recipe.policy().restart {
@@ -186,8 +188,8 @@ impl Drop for Supervision {
         for at in 0..self.children.end() {
             let running = self.children.take_incarnation(at);
             let shutdown = self.children.get(at).map(|child| child.recipe.policy().shutdown);
-            if let (Some((slot, life)), Some(shutdown)) = (running, shutdown) {
-                crate::actor::lifecycle::adopt(&slot, life, shutdown);
+            if let (Some((slot, incarnation)), Some(shutdown)) = (running, shutdown) {
+                crate::actor::lifecycle::adopt(&slot, incarnation, shutdown);
             }
         }
     }
@@ -258,7 +260,7 @@ impl Supervision {
         let node = ctx.incarnation().node;
         let info = |(at, child): (usize, &Child)| ChildInfo {
             name: child.name.clone(),
-            life: self.children.life(at).map(|counter| Incarnation { node, counter }),
+            life: self.children.incarnation(at).map(|counter| Incarnation { node, counter }),
             restart: child.recipe.policy().restart,
         };
         reply.send(self.children.iter().map(info).collect());
@@ -408,8 +410,8 @@ struct TerminatingChild<'a>(Option<(&'a Arc<dyn AnySlot>, u64, Shutdown)>);
 
 impl Drop for TerminatingChild<'_> {
     fn drop(&mut self) {
-        if let Some((slot, life, shutdown)) = self.0 {
-            crate::actor::lifecycle::adopt(slot, life, shutdown);
+        if let Some((slot, incarnation, shutdown)) = self.0 {
+            crate::actor::lifecycle::adopt(slot, incarnation, shutdown);
         }
     }
 }

@@ -181,7 +181,7 @@ fn a_panic_of_an_actor_fails_the_run_unless_expected() {
 }
 
 #[test]
-fn a_crashed_node_is_silent_and_returns_with_a_new_life() {
+fn a_crashed_node_is_silent_and_returns_with_a_new_incarnation() {
     let report = simulate(seeds(20), async |sim| {
         let node = sim.node("10.0.0.1:5050").override_capacity(3).start().await;
         let a = node.spawn::<Pinger>("a", 1).await.unwrap();

@@ -28,7 +28,7 @@ pub(crate) enum What {
     },
     Answer {
         question: u64,
-        life: NodeIncarnation,
+        incarnation: NodeIncarnation,
     },
 }
 
@@ -104,7 +104,7 @@ impl Assemblies {
 mod tests {
     use super::*;
 
-    const WHAT: What = What::Answer { question: 1, life: 2 };
+    const WHAT: What = What::Answer { question: 1, incarnation: 2 };
 
     #[test]
     fn parts_become_whole_and_dropped_ones_cost_nothing() {

@@ -87,7 +87,7 @@ pub(crate) enum Frame<'a> {
     /// A message preceded by its context.
     WithContext { channel: u32, number: u64, ask: u64, rest: &'a [u8] },
     /// The result of a request made by the receiving node.
-    Answer { question: u64, life: NodeIncarnation, result: Result<&'a [u8], AskError> },
+    Answer { question: u64, incarnation: NodeIncarnation, result: Result<&'a [u8], AskError> },
     /// A fragment of a message or reply.
     Part { part: u32, body: &'a [u8] },
     /// Anything else.
@@ -459,12 +459,12 @@ pub(crate) fn put_part(out: &mut Vec<u8>, part: u32, body: &[u8]) {
 }
 
 /// Appends a reply; its body must not be longer than [`WHOLE_MAX`].
-pub(crate) fn put_answer(out: &mut Vec<u8>, question: u64, life: NodeIncarnation, result: Result<&[u8], AskError>) {
+pub(crate) fn put_answer(out: &mut Vec<u8>, question: u64, incarnation: NodeIncarnation, result: Result<&[u8], AskError>) {
     let body = result.unwrap_or_default();
     out.extend_from_slice(&((ANSWER_HEADER + body.len()) as u32).to_le_bytes());
     out.push(ANSWER);
     out.extend_from_slice(&question.to_le_bytes());
-    out.extend_from_slice(&life.to_le_bytes());
+    out.extend_from_slice(&incarnation.to_le_bytes());
     out.push(result.err().map_or(0, code));
     out.extend_from_slice(body);
 }
@@ -584,13 +584,17 @@ fn read(kind: u8, rest: &[u8]) -> Result<Frame<'_>, FrameError> {
         }
         ANSWER => {
             let (question, rest) = rest.split_first_chunk().ok_or(short)?;
-            let (life, rest) = rest.split_first_chunk().ok_or(short)?;
+            let (incarnation, rest) = rest.split_first_chunk().ok_or(short)?;
             let (status, body) = rest.split_first().ok_or(short)?;
             let result = match status {
                 0 => Ok(body),
                 status => Err(outcome(*status).ok_or(FrameError::Malformed)?),
             };
-            Ok(Frame::Answer { question: u64::from_le_bytes(*question), life: u64::from_le_bytes(*life), result })
+            Ok(Frame::Answer {
+                question: u64::from_le_bytes(*question),
+                incarnation: u64::from_le_bytes(*incarnation),
+                result,
+            })
         }
         PART => {
             let (part, body) = rest.split_first_chunk().ok_or(short)?;

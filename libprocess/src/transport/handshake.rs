@@ -80,8 +80,8 @@ fn hello(
     (last, association, known): (u64, u64, u64),
     purpose: Purpose,
 ) -> Hello {
-    let (node, life) = (core.address(), core.life);
-    Hello { versions, node, life, to, link, last, association, known, purpose }
+    let (node, incarnation) = (core.address(), core.incarnation);
+    Hello { versions, node, life: incarnation, to, link, last, association, known, purpose }
 }
 
 fn speaks(ours: (u16, u16), theirs: (u16, u16)) -> bool {

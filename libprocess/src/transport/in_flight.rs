@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_read_makes_room_and_a_pause_leads_back_to_the_least() {
+    fn what_was_read_makes_capacity_and_a_pause_leads_back_to_the_least() {
         let mut ahead = InFlight::default();
         for number in 1..=4 {
             assert!(ahead.has_capacity());

@@ -95,14 +95,14 @@ impl Inbox {
     }
 
     /// Switches to a new link, with the peer's authenticated identity and incarnation.
-    pub(crate) fn link_up(&self, link: u64, proof: &PeerIdentity, life: NodeIncarnation) {
+    pub(crate) fn link_up(&self, link: u64, proof: &PeerIdentity, incarnation: NodeIncarnation) {
         let mut reading = self.reading.lock();
         reading.link = link;
         reading.counting.begun = false;
         reading.role = Some(proof.role);
         reading.executor = proof.executor.clone();
         reading.certificate = proof.certificate.clone();
-        reading.life = life;
+        reading.incarnation = incarnation;
         drop(reading);
         let mut controls = self.controls.lock();
         controls.link = link;

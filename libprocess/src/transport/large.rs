@@ -30,7 +30,7 @@ const BEGUN_MAX: usize = 128 << 20;
 #[derive(Clone, Copy)]
 enum What {
     Message { channel: u32 },
-    Answer { question: u64, life: NodeIncarnation },
+    Answer { question: u64, incarnation: NodeIncarnation },
 }
 
 impl What {
@@ -217,9 +217,9 @@ impl Streams {
     }
 
     /// Puts a large reply into a stream of its own.
-    pub(crate) fn answer(&mut self, question: u64, life: NodeIncarnation, body: Vec<u8>) {
+    pub(crate) fn answer(&mut self, question: u64, incarnation: NodeIncarnation, body: Vec<u8>) {
         let entry = self.entry((0, 0), Vec::new(), body);
-        let key = self.open(0, Name::from(""), What::Answer { question, life }, entry);
+        let key = self.open(0, Name::from(""), What::Answer { question, incarnation }, entry);
         self.order.push_back(key);
     }
 
@@ -286,7 +286,9 @@ impl Streams {
                     let msg_context = std::mem::take(&mut entry.msg_context);
                     let begins = match what {
                         What::Message { channel } => Control::Large { part, channel, number, ask, bytes, msg_context },
-                        What::Answer { question, life } => Control::LargeAnswer { part, question, life, bytes },
+                        What::Answer { question, incarnation } => {
+                            Control::LargeAnswer { part, question, life: incarnation, bytes }
+                        }
                     };
                     // Cannot be too long: the frame holds only a few numbers.
                     let _ = frame::put_control(out, &begins);
@@ -440,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_is_begun_at_once_than_the_peer_has_room_for() {
+    fn no_more_is_begun_at_once_than_the_peer_has_capacity_for() {
         let mut streams = Streams::default();
         let count = 2 * BEGUN_MAX / OVERSIZED;
         // The bodies are zeros, which use no physical memory.

@@ -226,19 +226,19 @@ impl Outbox {
     pub(crate) fn answer(
         &self,
         question: u64,
-        life: NodeIncarnation,
+        incarnation: NodeIncarnation,
         result: Result<&[u8], AskError>,
     ) -> Result<Put, AskError> {
         self.put(|out| {
             let waiting = out.control.len() + self.control_kept.load(Ordering::Relaxed);
             let result = match result {
                 Ok(body) if body.len() > PASSED_MAX && out.streams.bytes() <= LARGE_MAX => {
-                    return out.streams.answer(question, life, body.to_vec());
+                    return out.streams.answer(question, incarnation, body.to_vec());
                 }
                 Ok(body) if body.len() > PASSED_MAX || waiting > ANSWERS_MAX => Err(AskError::Full),
                 result => result,
             };
-            frame::put_answer(&mut out.control, question, life, result);
+            frame::put_answer(&mut out.control, question, incarnation, result);
             out.control_number += 1;
         })
     }

@@ -297,7 +297,7 @@ impl Path for LocalPath {
 
     fn life(&self, to: &Address) -> Option<Incarnation> {
         let counter = self.core.registry.get(&to.name)?.counter();
-        (counter != 0).then_some(Incarnation { node: self.core.life, counter })
+        (counter != 0).then_some(Incarnation { node: self.core.incarnation, counter })
     }
 
     fn runtime(&self) -> &dyn Runtime {

@@ -59,7 +59,7 @@ const RENEWS: Duration = Duration::from_secs(1);
 #[derive(Default)]
 struct State {
     session: Option<Session>,
-    life: Option<NodeIncarnation>,
+    incarnation: Option<NodeIncarnation>,
     role: Option<Role>,
     /// The id of the most recent link.
     last_link: u64,
@@ -177,8 +177,8 @@ impl Peer {
     }
 
     /// The peer's last known incarnation.
-    pub(crate) fn life(&self) -> Option<NodeIncarnation> {
-        self.state.lock().life
+    pub(crate) fn incarnation(&self) -> Option<NodeIncarnation> {
+        self.state.lock().incarnation
     }
 
     /// The peer's authenticated role.
@@ -250,7 +250,7 @@ impl Peer {
     }
 
     pub(crate) fn incarnation_of(&self, name: &str) -> Option<Incarnation> {
-        self.relations.lock().life(name)
+        self.relations.lock().incarnation(name)
     }
 
     /// The peer's actors that the named local actor monitors.
@@ -260,7 +260,7 @@ impl Peer {
 
     /// Whether the peer waits for the exit of this local incarnation.
     pub(crate) fn watches(&self, counter: u64) -> bool {
-        self.relations.lock().watched.values().any(|life| life.counter == counter)
+        self.relations.lock().watched.values().any(|incarnation| incarnation.counter == counter)
     }
 
     /// Whether the peer has no link, watches or pending frames.
@@ -391,8 +391,8 @@ impl Peer {
 
     /// Handles the peer's cancellation of a request.
     pub(crate) fn on_given_up(&self, core: &NodeCore, question: u64) {
-        if let Some(life) = self.life() {
-            core.cancellations.give_up(self.address, life, question);
+        if let Some(incarnation) = self.incarnation() {
+            core.cancellations.give_up(self.address, incarnation, question);
         }
     }
 
@@ -400,23 +400,23 @@ impl Peer {
     ///
     /// The caller may send again as soon as it has the reply, so credit for the handled request is sent first. That order
     /// does not hold for a large reply, which uses the other lane.
-    pub(crate) fn answer(self: &Arc<Self>, question: u64, life: NodeIncarnation, result: Result<&[u8], AskError>) {
+    pub(crate) fn answer(self: &Arc<Self>, question: u64, incarnation: NodeIncarnation, result: Result<&[u8], AskError>) {
         // Outside the handler, the request was handled earlier and its credit has been granted.
-        let Some(slow) = self.inbox.slow_one_here() else { return self.answer_now(question, life, result) };
+        let Some(slow) = self.inbox.slow_one_here() else { return self.answer_now(question, incarnation, result) };
         // Use a job: dropping a reply also gets here, so the caller may hold a mailbox lock.
         let (Some(core), Some(worker)) = (self.core(), self.worker()) else { return };
         let (peer, result) = (self.clone(), result.map(<[u8]>::to_vec));
         Job::start(&worker, async move {
             peer.inbox.give_for(&slow, &peer, &core);
-            peer.answer_now(question, life, result.as_deref().map_err(|error| *error));
+            peer.answer_now(question, incarnation, result.as_deref().map_err(|error| *error));
         });
     }
 
-    fn answer_now(&self, question: u64, life: NodeIncarnation, result: Result<&[u8], AskError>) {
+    fn answer_now(&self, question: u64, incarnation: NodeIncarnation, result: Result<&[u8], AskError>) {
         let most = self.core().map_or(0, |core| core.message_max());
         let result = result.and_then(|body| if body.len() > most { Err(AskError::TooLarge) } else { Ok(body) });
-        if self.life().is_none_or(|known| known == life) {
-            self.after_put(self.outbox.answer(question, life, result));
+        if self.incarnation().is_none_or(|known| known == incarnation) {
+            self.after_put(self.outbox.answer(question, incarnation, result));
         }
     }
 }

@@ -75,7 +75,7 @@ pub(super) async fn watch_over(network: Arc<Network>, peer: Arc<Peer>, number: u
                     if theirs.node != peer.address && peer.lose_reach() {
                         continue;
                     }
-                    if theirs.node == peer.address && peer.life() != Some(theirs.life) {
+                    if theirs.node == peer.address && peer.incarnation() != Some(theirs.life) {
                         return peer.lost(&core, Loss::NewIncarnation);
                     }
                 }

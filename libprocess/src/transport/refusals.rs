@@ -109,11 +109,11 @@ impl Refusals {
         if logged.len() >= CAUSES_MAX {
             logged.retain(|_, last| now.saturating_sub(*last) < PAUSE);
         }
-        let room = logged.len() < CAUSES_MAX;
-        if room {
+        let capacity = logged.len() < CAUSES_MAX;
+        if capacity {
             logged.insert(cause.to_owned(), now);
         }
-        room
+        capacity
     }
 }
 

@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Maximum number of cached incarnations of a peer's actors.
-const LIVES_MAX: usize = 4096;
+const INCARNATIONS_MAX: usize = 4096;
 
 /// Maximum number of local actors that one peer may watch.
 pub(crate) const WATCHED_MAX: usize = 1 << 18;
@@ -57,8 +57,13 @@ impl Watching {
 
     /// The `Link` frame, if a local actor initiated the link.
     pub(crate) fn link(&self) -> Option<Control> {
-        let (from, from_life) = (self.by.as_ref()?.as_ref().to_owned(), **self.linker.as_ref()?);
-        Some(Control::Link { to: self.target.name.as_ref().to_owned(), to_life: self.target.life, from, from_life })
+        let (from, from_incarnation) = (self.by.as_ref()?.as_ref().to_owned(), **self.linker.as_ref()?);
+        Some(Control::Link {
+            to: self.target.name.as_ref().to_owned(),
+            to_life: self.target.life,
+            from,
+            from_life: from_incarnation,
+        })
     }
 
     /// The names of the target and the watcher, if the watcher is an actor.
@@ -75,23 +80,23 @@ impl Watching {
         }
     }
 
-    /// Whether unlinking `life` (any incarnation for `None`) removes this watch. If its incarnation is still unknown, the
+    /// Whether unlinking `incarnation` (any incarnation for `None`) removes this watch. If its incarnation is still unknown, the
     /// unlink is recorded.
-    fn is_taken_back(&mut self, life: Option<Incarnation>) -> bool {
-        if let (Some(life), None) = (life, self.target.life) {
-            self.unlinked.insert(life);
+    fn is_taken_back(&mut self, incarnation: Option<Incarnation>) -> bool {
+        if let (Some(incarnation), None) = (incarnation, self.target.life) {
+            self.unlinked.insert(incarnation);
         }
-        life.is_none() || life == self.target.life
+        incarnation.is_none() || incarnation == self.target.life
     }
 
     /// Binds the watch to the reported incarnation. Returns false if the watcher has already linked or unlinked that one.
-    fn holds(&mut self, life: Incarnation) -> bool {
+    fn holds(&mut self, incarnation: Incarnation) -> bool {
         if self.target.life.is_some() {
             return true;
         }
-        self.target.life = Some(life);
+        self.target.life = Some(incarnation);
         let enter = || self.watcher.with_links(|links| links.enter(self.target.clone(), None));
-        !self.watcher.is_link() || !self.unlinked.contains(&life) && enter() == Some(true)
+        !self.watcher.is_link() || !self.unlinked.contains(&incarnation) && enter() == Some(true)
     }
 }
 
@@ -123,7 +128,7 @@ pub(crate) struct Relations {
     /// The remote actor that links to the target of the peer's next watch.
     pub(crate) linking: Option<Address>,
     pub(crate) connecting: BTreeMap<u64, Connecting>,
-    lives: BTreeMap<Name, Incarnation>,
+    incarnations: BTreeMap<Name, Incarnation>,
 }
 
 impl Relations {
@@ -243,15 +248,17 @@ impl Relations {
     pub(crate) fn link_watches(
         &self,
         from: &str,
-        from_life: Incarnation,
+        from_incarnation: Incarnation,
         to: &str,
-        to_life: Option<Incarnation>,
+        to_incarnation: Option<Incarnation>,
     ) -> Vec<u64> {
         let is_of = |watcher: &Watcher| match watcher {
-            Watcher::Local { counter, relation: Relation::Link, .. } => to_life.is_none_or(|life| life.counter == *counter),
+            Watcher::Local { counter, relation: Relation::Link, .. } => {
+                to_incarnation.is_none_or(|incarnation| incarnation.counter == *counter)
+            }
             _ => false,
         };
-        let is_link = |watching: &Watching| watching.target.life == Some(from_life) && is_of(&watching.watcher);
+        let is_link = |watching: &Watching| watching.target.life == Some(from_incarnation) && is_of(&watching.watcher);
         let mut keys = self.between(&from.into(), &to.into());
         keys.retain(|key| self.watching.get(key).is_some_and(|watching| is_link(watching)));
         keys
@@ -263,29 +270,29 @@ impl Relations {
     }
 
     /// Binds a watch to the reported incarnation. Returns false if the watch is no longer wanted.
-    pub(crate) fn holds(&mut self, key: u64, life: Incarnation) -> bool {
+    pub(crate) fn holds(&mut self, key: u64, incarnation: Incarnation) -> bool {
         let Some(watching) = self.watching.get_mut(&key) else { return true };
-        let (holds, name) = (watching.holds(life), watching.target.name.clone());
-        self.lives_of(name, life);
+        let (holds, name) = (watching.holds(incarnation), watching.target.name.clone());
+        self.incarnations_of(name, incarnation);
         holds
     }
 
     /// Remembers the incarnation of an actor of the peer.
-    pub(crate) fn lives_of(&mut self, name: Name, life: Incarnation) {
-        if self.lives.len() < LIVES_MAX || self.lives.contains_key(&name) {
-            self.lives.insert(name, life);
+    pub(crate) fn incarnations_of(&mut self, name: Name, incarnation: Incarnation) {
+        if self.incarnations.len() < INCARNATIONS_MAX || self.incarnations.contains_key(&name) {
+            self.incarnations.insert(name, incarnation);
         }
     }
 
     /// A remote actor's last known incarnation.
-    pub(crate) fn life(&self, name: &str) -> Option<Incarnation> {
-        self.lives.get(name).copied()
+    pub(crate) fn incarnation(&self, name: &str) -> Option<Incarnation> {
+        self.incarnations.get(name).copied()
     }
 
     /// Forgets a remote incarnation that has exited.
-    pub(crate) fn incarnation_ended(&mut self, name: &str, life: Option<Incarnation>) {
-        if life.is_some() && self.life(name) == life {
-            self.lives.remove(name);
+    pub(crate) fn incarnation_ended(&mut self, name: &str, incarnation: Option<Incarnation>) {
+        if incarnation.is_some() && self.incarnation(name) == incarnation {
+            self.incarnations.remove(name);
         }
     }
 
@@ -304,10 +311,10 @@ impl Relations {
         &mut self,
         key: u64,
         slot: &Arc<dyn AnySlot>,
-        life: Incarnation,
+        incarnation: Incarnation,
         call: impl FnOnce(&ExitNotice) + Send + 'static,
     ) -> bool {
-        let Some(watched) = when_ended(slot, life, call) else { return false };
+        let Some(watched) = when_ended(slot, incarnation, call) else { return false };
         self.watched.insert(key, watched);
         true
     }
@@ -326,8 +333,9 @@ mod tests {
             let probe = Probe::<u64>::new(&node, "here").await;
             let (slot, counter) = crate::actor::context::local(&probe.pid().erase()).unwrap();
             let here = Arc::new(probe.pid().pin().incarnation().unwrap());
-            let life = Incarnation { node: 7, counter: 1 };
-            let far = |n: u64| Address::new(format!("far-{n}"), ([10, 0, 0, 2], 1).into()).with_incarnation(Some(life));
+            let incarnation = Incarnation { node: 7, counter: 1 };
+            let far =
+                |n: u64| Address::new(format!("far-{n}"), ([10, 0, 0, 2], 1).into()).with_incarnation(Some(incarnation));
             let mut relations = Relations::default();
             for n in 0..MANY {
                 let watcher = Watcher::Local { slot: Arc::downgrade(&slot), counter, relation: Relation::Link };
@@ -337,7 +345,7 @@ mod tests {
             // With a linear scan per operation, this would take minutes.
             for n in 0..MANY {
                 let far = far(n);
-                assert_eq!(relations.link_watches(&far.name, life, "here", Some(*here)), [n]);
+                assert_eq!(relations.link_watches(&far.name, incarnation, "here", Some(*here)), [n]);
                 assert_eq!(relations.unwatch(&far, &slot, counter, Relation::Link), [n]);
             }
             assert!(!relations.want_link() && relations.pairs.is_empty());

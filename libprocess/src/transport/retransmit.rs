@@ -111,8 +111,8 @@ impl RetransmitBuffer {
             return;
         }
         // Keep the capacity to avoid regrowth, but not the full size reached in a burst.
-        let room = filling.capacity().min(2 * SPARE_BYTES_MAX);
-        let empty = self.spare.pop().unwrap_or_else(|| Vec::with_capacity(room));
+        let capacity = filling.capacity().min(2 * SPARE_BYTES_MAX);
+        let empty = self.spare.pop().unwrap_or_else(|| Vec::with_capacity(capacity));
         self.segments.push_back(Segment { bytes: std::mem::replace(filling, empty), end });
     }
 

@@ -234,8 +234,8 @@ async fn read_control(at: At, mut decoder: Decoder) {
 fn on_control(at: &At, core: &Arc<NodeCore>, frame: Frame<'_>) -> Result<(), String> {
     let peer = &at.peer;
     let control = match frame {
-        Frame::Answer { question, life, result } => {
-            if life == core.life {
+        Frame::Answer { question, incarnation, result } => {
+            if incarnation == core.incarnation {
                 answered(peer, core, question, result);
             }
             return Ok(());
@@ -258,8 +258,8 @@ fn on_control(at: &At, core: &Arc<NodeCore>, frame: Frame<'_>) -> Result<(), Str
             }
         }
         Control::GivenUp { question } => peer.on_given_up(core, question),
-        Control::Watch { key, name, life } => peer.on_watch(core, key, &name, life),
-        Control::Watching { key, life } => peer.on_watching(key, life),
+        Control::Watch { key, name, life: incarnation } => peer.on_watch(core, key, &name, incarnation),
+        Control::Watching { key, life: incarnation } => peer.on_watching(key, incarnation),
         Control::Unwatch { key } => peer.on_unwatch(key),
         // The control lane can overtake the bulk lane, so hold exits until the earlier messages arrive.
         Control::Exited { after, .. } | Control::LinkEnded { after, .. } | Control::Bye { after } => {
@@ -267,10 +267,12 @@ fn on_control(at: &At, core: &Arc<NodeCore>, frame: Frame<'_>) -> Result<(), Str
                 peer.inbox.end_after(peer, after, control)?;
             }
         }
-        Control::Link { from, from_life, .. } => {
-            peer.on_link(Address::new(from, peer.address).with_incarnation(Some(from_life)));
+        Control::Link { from, from_life: from_incarnation, .. } => {
+            peer.on_link(Address::new(from, peer.address).with_incarnation(Some(from_incarnation)));
         }
-        Control::Unlink { to, to_life, from, from_life } => peer.on_unlink(&to, to_life, &from, from_life),
+        Control::Unlink { to, to_life: to_incarnation, from, from_life: from_incarnation } => {
+            peer.on_unlink(&to, to_incarnation, &from, from_incarnation)
+        }
         Control::Heartbeat { bulk, control, .. } | Control::Ack { bulk, control } => {
             peer.outbox.acknowledged((bulk, control), core.clock.now(), || at.link.stats().rtt);
             if peer.is_stretched() {
@@ -290,8 +292,8 @@ fn on_control(at: &At, core: &Arc<NodeCore>, frame: Frame<'_>) -> Result<(), Str
             peer.inbox.announcement(peer, core, channel, bytes).map_err(|error| error.0.to_owned())?;
         }
         Control::Admit { channel } => peer.outbox.admitted(channel),
-        Control::Connect { id, name, life, protocol, version } => {
-            peer.on_connect(core, id, &name, life, (&protocol, version));
+        Control::Connect { id, name, life: incarnation, protocol, version } => {
+            peer.on_connect(core, id, &name, incarnation, (&protocol, version));
         }
         Control::Connected { id, result } => peer.on_connected(id, result),
         Control::Hello(_)

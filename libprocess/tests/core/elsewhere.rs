@@ -109,7 +109,7 @@ fn an_actor_that_is_linked_more_than_once_with_one_elsewhere_learns_of_one_end()
 }
 
 /// Expects that `a` was already notified that the first incarnation of `b` was killed.
-async fn is_linked_with_the_second_life(
+async fn is_linked_with_the_second_incarnation(
     (here, a): (&Node, &Pid<Do>),
     (there, b): (&Node, &Pid<Do>),
     a_ends: bool,
@@ -140,13 +140,13 @@ fn an_actor_elsewhere_that_was_started_again_is_linked_again_both_ways() {
             let b = puppet(&there, "b", &journal).await;
             a.tell(Do::Link(far_b)).unwrap();
             sim.clock().advance(secs(1)).await;
-            is_linked_with_the_second_life((&here, &a), (&there, &b), a_ends, &sim, &journal).await;
+            is_linked_with_the_second_incarnation((&here, &a), (&there, &b), a_ends, &sim, &journal).await;
         });
     }
 }
 
 #[test]
-fn whoever_unlinks_a_former_life_of_an_actor_elsewhere_stays_linked_with_its_successor() {
+fn whoever_unlinks_a_former_incarnation_of_an_actor_elsewhere_stays_linked_with_its_successor() {
     for (a_ends, at_once) in [(true, true), (true, false), (false, true), (false, false)] {
         simulate(seeds(20), async |sim| {
             let Pair { here, there, journal, a, b, far_b, .. } = pair(&sim).await;
@@ -163,13 +163,13 @@ fn whoever_unlinks_a_former_life_of_an_actor_elsewhere_stays_linked_with_its_suc
             }
             a.tell(Do::Unlink(former)).unwrap();
             sim.clock().advance(secs(1)).await;
-            is_linked_with_the_second_life((&here, &a), (&there, &b), a_ends, &sim, &journal).await;
+            is_linked_with_the_second_incarnation((&here, &a), (&there, &b), a_ends, &sim, &journal).await;
         });
     }
 }
 
 #[test]
-fn an_actor_elsewhere_that_was_linked_by_its_name_is_unlinked_by_its_life_before_its_node_has_answered() {
+fn an_actor_elsewhere_that_was_linked_by_its_name_is_unlinked_by_its_incarnation_before_its_node_has_answered() {
     for a_ends in [true, false] {
         simulate(seeds(20), async |sim| {
             let Pair { here, there, journal, a, b, far_b, .. } = pair(&sim).await;
@@ -374,7 +374,7 @@ fn a_link_with_nobody_elsewhere_is_taken_back_while_its_notice_waits_behind_mess
         let (here, there) = (sim.node(NODE).start().await, sim.node("10.0.0.2:5050").start().await);
         let journal = Journal::default();
         let a = here.spawn::<Puppet>("a", Script::new(&journal)).capacity(3).await.unwrap();
-        let door = there.connect::<Knock>(format!("a@{}", here.address())).await.unwrap();
+        let port = there.connect::<Knock>(format!("a@{}", here.address())).await.unwrap();
         let nobody = here.untyped(&Address::new("nobody", there.address()));
         let busy = a.ask(|reply| Do::Hold(secs(1), reply), mins(1));
         sim.settle().await;
@@ -382,7 +382,7 @@ fn a_link_with_nobody_elsewhere_is_taken_back_while_its_notice_waits_behind_mess
         a.tell(Do::Link(nobody.clone())).unwrap();
         let still_busy = a.ask(|reply| Do::Hold(secs(1), reply), mins(1));
         a.tell(Do::Unlink(nobody)).unwrap();
-        (0..10).for_each(|_| door.tell(Knock).unwrap());
+        (0..10).for_each(|_| port.tell(Knock).unwrap());
         busy.await.unwrap();
         still_busy.await.unwrap();
         sim.clock().advance(secs(1)).await;

@@ -16,14 +16,14 @@ fn after_a_panic_stop_is_not_called_and_no_asker_waits_for_a_time_out() {
         let journal = Journal::default();
         let node = sim.node(NODE).start().await;
         let (a, b) = (puppet(&node, "a", &journal).await, puppet(&node, "b", &journal).await);
-        let life = b.ask(Do::Answer, secs(1)).await;
+        let incarnation = b.ask(Do::Answer, secs(1)).await;
         a.tell(Do::Panic).unwrap();
         let meanwhile = b.ask(Do::Answer, secs(1));
         let (one, two) = (a.ask(Do::Answer, mins(1)), a.ask(Do::Answer, mins(1)));
         assert_eq!(one.await, Err(AskError::NoSuchActor));
         assert_eq!(two.await, Err(AskError::NoSuchActor));
-        assert!(life.is_ok() && meanwhile.await == life, "the other one lives on");
-        assert_eq!(b.ask(Do::Answer, secs(1)).await, life, "also afterwards");
+        assert!(incarnation.is_ok() && meanwhile.await == incarnation, "the other one lives on");
+        assert_eq!(b.ask(Do::Answer, secs(1)).await, incarnation, "also afterwards");
         assert_eq!(sim.clock().now(), Duration::ZERO);
         assert_eq!(journal.of("a"), ["start"]);
         assert_eq!(node.dead_letters().total(), 2);

@@ -16,7 +16,7 @@ use libprocess::{
 use crate::kit::*;
 
 #[test]
-fn order_holds_per_pair_and_nothing_is_lost_when_senders_wait_for_room() {
+fn order_holds_per_pair_and_nothing_is_lost_when_senders_wait_for_capacity() {
     simulate(seeds(100), async |sim| {
         let journal = Journal::default();
         let node = sim.node(NODE).start().await;
@@ -39,7 +39,7 @@ fn order_holds_per_pair_and_nothing_is_lost_when_senders_wait_for_room() {
 }
 
 #[test]
-fn a_full_mailbox_gives_the_message_back_and_send_waits_for_room() {
+fn a_full_mailbox_gives_the_message_back_and_send_waits_for_capacity() {
     simulate(seeds(50), async |sim| {
         let journal = Journal::default();
         let node = sim.node(NODE).start().await;
@@ -164,7 +164,7 @@ fn a_probe_is_told_by_actors() {
 }
 
 #[test]
-fn the_next_life_of_a_name_has_the_room_that_it_asks_for() {
+fn the_next_incarnation_of_a_name_has_the_capacity_that_it_asks_for() {
     simulate(seeds(3), async |sim| {
         let node = sim.node(NODE).start().await;
         let script = Script::new(&Journal::default());
@@ -177,7 +177,7 @@ fn the_next_life_of_a_name_has_the_room_that_it_asks_for() {
 }
 
 #[test]
-fn whoever_waits_for_room_gets_it_beside_others_who_tell_whenever_there_is_some() {
+fn whoever_waits_for_capacity_gets_it_beside_others_who_tell_whenever_there_is_some() {
     simulate(seeds(20), async |sim| {
         let journal = Journal::default();
         let node = sim.node(NODE).start().await;
@@ -195,7 +195,7 @@ fn whoever_waits_for_room_gets_it_beside_others_who_tell_whenever_there_is_some(
 }
 
 #[test]
-fn whoever_only_tells_gets_room_beside_others_who_wait_for_it_all_the_time() {
+fn whoever_only_tells_gets_capacity_beside_others_who_wait_for_it_all_the_time() {
     simulate(seeds(20), async |sim| {
         let journal = Journal::default();
         let node = sim.node(NODE).start().await;
@@ -234,7 +234,7 @@ fn gives_up(a: &Pid<Do>, task: Arc<impl Wake + Send + Sync + 'static>) {
 }
 
 #[test]
-fn tasks_that_gave_up_are_forgotten_by_a_mailbox_without_room() {
+fn tasks_that_gave_up_are_forgotten_by_a_mailbox_without_capacity() {
     struct Task(#[expect(dead_code, reason = "counts who holds it")] Arc<()>);
     impl Wake for Task {
         fn wake(self: Arc<Self>) {}
@@ -254,7 +254,7 @@ fn tasks_that_gave_up_are_forgotten_by_a_mailbox_without_room() {
 }
 
 #[test]
-fn tasks_that_give_up_and_try_again_are_kept_once_by_a_mailbox_without_room() {
+fn tasks_that_give_up_and_try_again_are_kept_once_by_a_mailbox_without_capacity() {
     struct Task;
     impl Wake for Task {
         fn wake(self: Arc<Self>) {}

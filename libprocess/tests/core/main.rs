@@ -2,7 +2,6 @@
 
 mod clusters;
 mod deadlines;
-mod doors;
 mod elsewhere;
 mod endings;
 mod failures;
@@ -12,6 +11,7 @@ mod kit;
 mod mailboxes;
 mod names;
 mod overflow;
+mod ports;
 mod real;
 mod relations;
 mod remote;

@@ -103,7 +103,7 @@ fn a_name_must_have_1_to_255_bytes() {
 }
 
 #[test]
-fn what_a_name_is_told_between_two_lives_is_a_dead_letter() {
+fn what_a_name_is_told_between_two_incarnations_is_a_dead_letter() {
     simulate(seeds(30), async |sim| {
         let journal = Journal::default();
         let node = sim.node(NODE).start().await;

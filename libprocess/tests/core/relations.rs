@@ -291,7 +291,7 @@ fn a_notice_that_waits_still_comes_after_a_demonitor_unless_it_is_flushed() {
 }
 
 #[test]
-fn timers_of_a_panic_never_fire_into_the_next_life_and_links_tell_its_text() {
+fn timers_of_a_panic_never_fire_into_the_next_incarnation_and_links_tell_its_text() {
     simulate(seeds(50), async |sim| {
         let journal = Journal::default();
         let node = sim.node(NODE).start().await;

@@ -269,7 +269,7 @@ fn a_killed_node_is_lost_within_a_second_and_a_power_cut_after_the_silence() {
 }
 
 #[test]
-fn a_node_that_returns_with_a_new_life_ends_what_held_on_to_the_old_one() {
+fn a_node_that_returns_with_a_new_incarnation_ends_what_held_on_to_the_old_one() {
     let report = simulate(seeds(50), async |sim| {
         let Pair { a, b, speaker, listener, heard, ends } = pair(&sim, None).await;
         let pinned = listener.pin();

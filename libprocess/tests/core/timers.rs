@@ -56,7 +56,7 @@ fn a_timer_taken_back_is_silent_even_if_its_message_already_waits() {
 }
 
 #[test]
-fn timers_die_with_their_life() {
+fn timers_die_with_their_incarnation() {
     simulate(seeds(50), async |sim| {
         let journal = Journal::default();
         let node = sim.node(NODE).start().await;

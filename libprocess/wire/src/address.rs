@@ -48,8 +48,8 @@ impl Address {
     }
 
     /// Pins it to the given incarnation.
-    pub fn with_incarnation(mut self, life: Option<Incarnation>) -> Self {
-        self.life = life;
+    pub fn with_incarnation(mut self, incarnation: Option<Incarnation>) -> Self {
+        self.life = incarnation;
         self
     }
 }
@@ -99,7 +99,7 @@ impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}@{}", escape(&self.name), self.node)?;
         match self.life {
-            Some(life) => write!(f, "#{life}"),
+            Some(incarnation) => write!(f, "#{incarnation}"),
             None => Ok(()),
         }
     }
@@ -134,18 +134,18 @@ impl FromStr for Address {
         if name.is_empty() {
             return Err(AddressError::new(text, "the name before @ is empty"));
         }
-        let (node, life) = match rest.split_once('#') {
-            Some((node, life)) => (node, Some(parse_incarnation(text, life)?)),
+        let (node, incarnation) = match rest.split_once('#') {
+            Some((node, incarnation)) => (node, Some(parse_incarnation(text, incarnation)?)),
             None => (rest, None),
         };
         let node = node.parse().map_err(|_| AddressError::new(text, "what follows @ is not ip:port"))?;
-        Ok(Address { name: unescape(name)?.into(), node, life })
+        Ok(Address { name: unescape(name)?.into(), node, life: incarnation })
     }
 }
 
-fn parse_incarnation(text: &str, life: &str) -> Result<Incarnation, AddressError> {
+fn parse_incarnation(text: &str, incarnation: &str) -> Result<Incarnation, AddressError> {
     let bad = || AddressError::new(text, "what follows # is not 16 hexadecimal digits, a dash and a number");
-    let (node, counter) = life.split_once('-').ok_or_else(bad)?;
+    let (node, counter) = incarnation.split_once('-').ok_or_else(bad)?;
     let hex = node.len() == 16 && node.bytes().all(|b| b.is_ascii_hexdigit());
     let digits = !counter.is_empty() && counter.bytes().all(|b| b.is_ascii_digit());
     if !hex || !digits {
@@ -164,11 +164,11 @@ mod tests {
     proptest! {
         #[test]
         fn every_printed_address_parses_back(
-            name in "\\PC{1,40}", ip: u32, port: u16, life: Option<(u64, u64)>,
+            name in "\\PC{1,40}", ip: u32, port: u16, incarnation: Option<(u64, u64)>,
         ) {
             let node = SocketAddr::from((std::net::Ipv4Addr::from(ip), port));
-            let life = life.map(|(node, counter)| Incarnation { node, counter });
-            let address = Address::new(name, node).with_incarnation(life);
+            let incarnation = incarnation.map(|(node, counter)| Incarnation { node, counter });
+            let address = Address::new(name, node).with_incarnation(incarnation);
             prop_assert_eq!(address.to_string().parse::<Address>().unwrap(), address);
         }
 

@@ -82,30 +82,30 @@ pub trait AnyRoute: std::marker::Send + Sync + 'static {
 
 /// A route to an actor that accepts `M`.
 pub trait Route<M>: AnyRoute {
-    /// Delivers without waiting. `life` restricts delivery to one incarnation. The message is taken only on success, which
+    /// Delivers without waiting. `incarnation` restricts delivery to one incarnation. The message is taken only on success, which
     /// avoids copying it through results.
     ///
     /// # Errors
     /// Why delivery failed.
-    fn offer(&self, life: Option<Incarnation>, message: &mut Option<M>) -> Result<(), AskError>;
+    fn offer(&self, incarnation: Option<Incarnation>, message: &mut Option<M>) -> Result<(), AskError>;
     /// Like [`Route::offer`], for a sender that will wait. Such senders get most of the freed capacity, so they do not
     /// starve.
     ///
     /// # Errors
     /// See [`Route::offer`].
     #[inline]
-    fn offer_or_wait(&self, life: Option<Incarnation>, message: &mut Option<M>) -> Result<(), AskError> {
-        self.offer(life, message)
+    fn offer_or_wait(&self, incarnation: Option<Incarnation>, message: &mut Option<M>) -> Result<(), AskError> {
+        self.offer(incarnation, message)
     }
     /// Like [`Route::offer`], for a message with a deadline.
     ///
     /// # Errors
     /// See [`Route::offer`].
-    fn ask(&self, life: Option<Incarnation>, message: &mut Option<M>, _term: Term) -> Result<(), AskError> {
-        self.offer(life, message)
+    fn ask(&self, incarnation: Option<Incarnation>, message: &mut Option<M>, _term: Term) -> Result<(), AskError> {
+        self.offer(incarnation, message)
     }
     /// After a `Full` error, becomes ready when a retry may succeed or the receiver is gone.
-    fn poll_room(&self, life: Option<Incarnation>, message: Option<&M>, cx: &mut Context<'_>) -> Poll<()>;
+    fn poll_room(&self, incarnation: Option<Incarnation>, message: Option<&M>, cx: &mut Context<'_>) -> Poll<()>;
 }
 
 /// A handle for sending messages to a local or remote actor. Cheap to clone.
@@ -114,13 +114,13 @@ pub trait Route<M>: AnyRoute {
 /// untyped `Pid` can be printed, compared, linked, monitored and inspected.
 pub struct Pid<M = Untyped> {
     route: Arc<dyn Route<M>>,
-    life: Option<Incarnation>,
+    incarnation: Option<Incarnation>,
 }
 
 impl<M: 'static> Pid<M> {
     /// A name-bound PID over a route; for runtimes.
     pub fn from_route(route: Arc<dyn Route<M>>) -> Self {
-        Pid { route, life: None }
+        Pid { route, incarnation: None }
     }
 
     /// The underlying route; for runtimes.
@@ -130,22 +130,22 @@ impl<M: 'static> Pid<M> {
 
     /// Name, node, and incarnation if bound to one.
     pub fn address(&self) -> Address {
-        self.route.address().with_incarnation(self.life)
+        self.route.address().with_incarnation(self.incarnation)
     }
 
     /// The incarnation it is bound to; `None` when bound to the name.
     pub fn incarnation(&self) -> Option<Incarnation> {
-        self.life
+        self.incarnation
     }
 
     /// Pins the PID to the current incarnation. Has no effect if that is unknown, as for a remote actor not yet heard from.
     pub fn pin(&self) -> Self {
-        Pid { route: self.route.clone(), life: self.life.or_else(|| self.route.life()) }
+        Pid { route: self.route.clone(), incarnation: self.incarnation.or_else(|| self.route.life()) }
     }
 
     /// Pins it to the given incarnation.
-    pub fn with_incarnation(&self, life: Option<Incarnation>) -> Self {
-        Pid { route: self.route.clone(), life }
+    pub fn with_incarnation(&self, incarnation: Option<Incarnation>) -> Self {
+        Pid { route: self.route.clone(), incarnation }
     }
 
     /// Returns a name-bound PID.
@@ -158,7 +158,7 @@ impl<M: 'static> Pid<M> {
     where
         M: 'static,
     {
-        Pid { route: Arc::new(Erased(self.route.clone())), life: self.life }
+        Pid { route: Arc::new(Erased(self.route.clone())), incarnation: self.incarnation }
     }
 
     /// Sends a message without waiting.
@@ -169,7 +169,7 @@ impl<M: 'static> Pid<M> {
     #[inline]
     pub fn tell(&self, message: M) -> Result<(), TellError<M>> {
         let mut message = Some(message);
-        match self.route.offer(self.life, &mut message) {
+        match self.route.offer(self.incarnation, &mut message) {
             Ok(()) => Ok(()),
             Err(cause) => refused(cause, message),
         }
@@ -188,7 +188,8 @@ impl<M: 'static> Pid<M> {
     /// The deadline travels with the request. An expired request is not handled, and nested requests inherit the deadline.
     #[inline]
     pub fn ask<T: std::marker::Send + 'static>(&self, question: impl FnOnce(Reply<T>) -> M, timeout: Duration) -> Ask<M, T> {
-        let put = |message: &mut Option<M>, term| self.route.ask(self.life, message, term).map(|()| self.route.clone());
+        let put =
+            |message: &mut Option<M>, term| self.route.ask(self.incarnation, message, term).map(|()| self.route.clone());
         self.ask_by(question, timeout, put)
     }
 
@@ -223,13 +224,14 @@ fn refused<M>(cause: AskError, message: Option<M>) -> Result<(), TellError<M>> {
 
 impl<M> Clone for Pid<M> {
     fn clone(&self) -> Self {
-        Pid { route: self.route.clone(), life: self.life }
+        Pid { route: self.route.clone(), incarnation: self.incarnation }
     }
 }
 
 impl<M: 'static> PartialEq for Pid<M> {
     fn eq(&self, other: &Self) -> bool {
-        self.life == other.life && (Arc::ptr_eq(&self.route, &other.route) || self.route.address() == other.route.address())
+        self.incarnation == other.incarnation
+            && (Arc::ptr_eq(&self.route, &other.route) || self.route.address() == other.route.address())
     }
 }
 
@@ -284,13 +286,13 @@ impl<M: 'static> AnyRoute for Erased<M> {
 }
 
 impl<M: 'static> Route<Untyped> for Erased<M> {
-    fn offer(&self, _life: Option<Incarnation>, message: &mut Option<Untyped>) -> Result<(), AskError> {
+    fn offer(&self, _incarnation: Option<Incarnation>, message: &mut Option<Untyped>) -> Result<(), AskError> {
         match *message {
             Some(message) => match message {},
             None => Ok(()),
         }
     }
-    fn poll_room(&self, _life: Option<Incarnation>, _message: Option<&Untyped>, _cx: &mut Context<'_>) -> Poll<()> {
+    fn poll_room(&self, _incarnation: Option<Incarnation>, _message: Option<&Untyped>, _cx: &mut Context<'_>) -> Poll<()> {
         Poll::Ready(())
     }
 }
@@ -347,12 +349,14 @@ impl<M: 'static> Future for Send<'_, M> {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = &mut *self;
         loop {
-            match this.pid.route.offer_or_wait(this.pid.life, &mut this.unsent.message) {
+            match this.pid.route.offer_or_wait(this.pid.incarnation, &mut this.unsent.message) {
                 Ok(()) => return Poll::Ready(Ok(())),
-                Err(AskError::Full) => match this.pid.route.poll_room(this.pid.life, this.unsent.message.as_ref(), cx) {
-                    Poll::Ready(()) => {}
-                    Poll::Pending => return this.wait_for_capacity(),
-                },
+                Err(AskError::Full) => {
+                    match this.pid.route.poll_room(this.pid.incarnation, this.unsent.message.as_ref(), cx) {
+                        Poll::Ready(()) => {}
+                        Poll::Pending => return this.wait_for_capacity(),
+                    }
+                }
                 Err(cause) => return Poll::Ready(refused(cause, this.unsent.message.take())),
             }
         }
@@ -474,9 +478,14 @@ impl<M: Wire> Far<M> {
 }
 
 impl<M: Wire> Far<M> {
-    fn put(&self, life: Option<Incarnation>, message: &mut Option<M>, ends: Option<Duration>) -> Result<(), AskError> {
+    fn put(
+        &self,
+        incarnation: Option<Incarnation>,
+        message: &mut Option<M>,
+        ends: Option<Duration>,
+    ) -> Result<(), AskError> {
         let Some(held) = message.as_ref() else { return Ok(()) };
-        let to = self.address.clone().with_incarnation(life);
+        let to = self.address.clone().with_incarnation(incarnation);
         let wire = self.wire.get_or_init(|| {
             let wire = WireType::of::<M>();
             // Tracing runs user code, so do it before the transport needs the layout under its locks.
@@ -511,16 +520,16 @@ impl<M: 'static> AnyRoute for Far<M> {
 }
 
 impl<M: Wire> Route<M> for Far<M> {
-    fn offer(&self, life: Option<Incarnation>, message: &mut Option<M>) -> Result<(), AskError> {
-        self.put(life, message, None)
+    fn offer(&self, incarnation: Option<Incarnation>, message: &mut Option<M>) -> Result<(), AskError> {
+        self.put(incarnation, message, None)
     }
 
-    fn ask(&self, life: Option<Incarnation>, message: &mut Option<M>, term: Term) -> Result<(), AskError> {
-        self.put(life, message, Some(term.ends))
+    fn ask(&self, incarnation: Option<Incarnation>, message: &mut Option<M>, term: Term) -> Result<(), AskError> {
+        self.put(incarnation, message, Some(term.ends))
     }
 
-    fn poll_room(&self, life: Option<Incarnation>, _message: Option<&M>, cx: &mut Context<'_>) -> Poll<()> {
-        self.path.poll_room(&self.address.clone().with_incarnation(life), (M::NAME, M::VERSION), cx)
+    fn poll_room(&self, incarnation: Option<Incarnation>, _message: Option<&M>, cx: &mut Context<'_>) -> Poll<()> {
+        self.path.poll_room(&self.address.clone().with_incarnation(incarnation), (M::NAME, M::VERSION), cx)
     }
 }
 
@@ -533,13 +542,13 @@ impl<M: 'static> Serialize for Pid<M> {
 impl<'de, M: Wire> Deserialize<'de> for Pid<M> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         visitor::deserialize(deserializer, |scope, address| {
-            let life = address.life;
+            let incarnation = address.life;
             let local = scope.local(&address, TypeId::of::<M>()).and_then(|any| any.downcast::<Arc<dyn Route<M>>>().ok());
             let route = match local {
                 Some(route) => *route,
                 None => Arc::new(Far::<M>::new(address.clone(), scope.path(&address))) as Arc<dyn Route<M>>,
             };
-            Pid { route, life }
+            Pid { route, incarnation }
         })
     }
 }
@@ -563,13 +572,13 @@ impl AnyRoute for Foreign {
 }
 
 impl Route<Untyped> for Foreign {
-    fn offer(&self, _life: Option<Incarnation>, message: &mut Option<Untyped>) -> Result<(), AskError> {
+    fn offer(&self, _incarnation: Option<Incarnation>, message: &mut Option<Untyped>) -> Result<(), AskError> {
         match *message {
             Some(message) => match message {},
             None => Ok(()),
         }
     }
-    fn poll_room(&self, _life: Option<Incarnation>, _message: Option<&Untyped>, _cx: &mut Context<'_>) -> Poll<()> {
+    fn poll_room(&self, _incarnation: Option<Incarnation>, _message: Option<&Untyped>, _cx: &mut Context<'_>) -> Poll<()> {
         Poll::Ready(())
     }
 }
@@ -577,8 +586,8 @@ impl Route<Untyped> for Foreign {
 impl Pid {
     /// The PID of an address over a path; for runtimes.
     pub fn foreign(address: Address, path: Arc<dyn Path>) -> Pid {
-        let life = address.life;
-        Pid { route: Arc::new(Foreign(address.with_incarnation(None), path)), life }
+        let incarnation = address.life;
+        Pid { route: Arc::new(Foreign(address.with_incarnation(None), path)), incarnation }
     }
 }
 

@@ -37,7 +37,7 @@ pub(crate) struct Returning {
 /// What becomes of a reported task.
 enum Fate {
     /// The task is active from the framework's point of view.
-    Lives,
+    Incarnations,
     /// The task is terminal for its framework, so it is killed. It keeps its resources until then.
     Ends,
     /// The task is terminal for both framework and agent.
@@ -294,7 +294,7 @@ impl Master {
         }
         if self.state.task(&key.0, &key.1).is_some_and(|active| active.task.agent_id == *id) {
             self.advance(&key, &task);
-            return Fate::Lives;
+            return Fate::Incarnations;
         }
         if task.resources.iter().any(|resource| resource.allocated_to().is_none()) {
             // The allocator requires an allocation role on all held resources.
@@ -302,7 +302,7 @@ impl Master {
         }
         let fate = self.fate(&task, was_unreachable);
         match fate {
-            Fate::Lives => self.revive_task(id, key, task, was_unreachable),
+            Fate::Incarnations => self.revive_task(id, key, task, was_unreachable),
             Fate::Ends => self.haunt(id, key, task),
             Fate::Past => {}
         }
@@ -325,7 +325,7 @@ impl Master {
         if was_unreachable && unknown && !framework.info.is_partition_aware() {
             return over;
         }
-        Fate::Lives
+        Fate::Incarnations
     }
 
     /// Restores a task that its framework still tracks or accepts back.

@@ -79,15 +79,15 @@ struct World {
     to_acknowledge: Vec<(FrameworkId, AgentId, TaskId, UpdateUuid)>,
     /// The final state that a framework was told of a task.
     ended: BTreeMap<(FrameworkId, TaskId), TaskState>,
-    lives: u64,
+    incarnations: u64,
     tasks: u64,
     updates: u8,
     lose_launches: bool,
 }
 
-fn address(name: &str, life: u64) -> Address {
+fn address(name: &str, incarnation: u64) -> Address {
     let address: Address = format!("{name}@10.0.0.1:5051").parse().unwrap();
-    address.with_incarnation(Some(libprocess::Incarnation { node: 1, counter: life }))
+    address.with_incarnation(Some(libprocess::Incarnation { node: 1, counter: incarnation }))
 }
 
 /// The description of agent `n`.
@@ -136,7 +136,7 @@ impl World {
             offers: Vec::new(),
             to_acknowledge: Vec::new(),
             ended: BTreeMap::new(),
-            lives: 0,
+            incarnations: 0,
             tasks: 0,
             updates: 0,
             lose_launches: false,
@@ -291,8 +291,8 @@ impl World {
     }
 
     fn new_address(&mut self, name: &str) -> Address {
-        self.lives += 1;
-        address(name, self.lives)
+        self.incarnations += 1;
+        address(name, self.incarnations)
     }
 
     fn of_agent(&mut self, n: u8, act: impl FnOnce(&mut Master, AgentId, Address)) {
@@ -513,7 +513,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 #[test]
-fn a_decision_about_a_former_life_of_an_agent_makes_no_offer() {
+fn a_decision_about_a_former_incarnation_of_an_agent_makes_no_offer() {
     let mut world = World::new();
     for step in [Step::Join(0), Step::Settle, Step::Subscribe(0), Step::TellAllocator, Step::RunAllocator] {
         world.step(step);
@@ -620,7 +620,7 @@ fn an_agent_that_moved_stays_when_another_one_takes_its_former_address() {
 }
 
 #[test]
-fn a_life_that_subscribes_again_without_its_id_cannot_take_another_principal() {
+fn a_incarnation_that_subscribes_again_without_its_id_cannot_take_another_principal() {
     let mut world = World::new();
     let from = world.new_address("framework-0");
     let mut subscribe = |principal: &str| {

@@ -57,12 +57,12 @@ impl<M: Wire + std::fmt::Debug + Send> Link<M> {
     fn new(
         address: Address,
         bound: usize,
-        room: impl Fn(CapacityNotice) -> Message + Send + Sync + 'static,
+        notice: impl Fn(CapacityNotice) -> Message + Send + Sync + 'static,
         ctx: &mut Context<Leader>,
     ) -> Link<M> {
         let pid: Pid<M> = ctx.node().pid(&address);
         let monitor = ctx.monitor(&pid);
-        Link { address, monitor, outbox: Outbox::new(bound, room).to(pid) }
+        Link { address, monitor, outbox: Outbox::new(bound, notice).to(pid) }
     }
 
     fn end(self, ctx: &mut Context<Leader>) -> u64 {
@@ -104,9 +104,9 @@ impl Links {
             return;
         }
         self.disconnect_framework(&id, ctx);
-        let room = id.clone();
+        let notice = id.clone();
         let link =
-            Link::new(address.clone(), QUEUED_MAX, move |answer| Message::FrameworkCapacity(room.clone(), answer), ctx);
+            Link::new(address.clone(), QUEUED_MAX, move |answer| Message::FrameworkCapacity(notice.clone(), answer), ctx);
         self.monitors.insert(link.monitor, Peer::Framework(id.clone(), address));
         self.frameworks.insert(id, link);
     }
@@ -161,15 +161,15 @@ impl Links {
         self.agents.values().all(AgentLink::is_idle)
     }
 
-    pub(super) fn agent_has_capacity(&mut self, id: &AgentId, room: CapacityNotice, ctx: &mut Context<Leader>) {
+    pub(super) fn agent_has_capacity(&mut self, id: &AgentId, notice: CapacityNotice, ctx: &mut Context<Leader>) {
         if let Some(link) = self.agents.get_mut(id) {
-            link.resume(room, ctx);
+            link.resume(notice, ctx);
         }
     }
 
-    pub(super) fn framework_has_capacity(&mut self, id: &FrameworkId, room: CapacityNotice, ctx: &mut Context<Leader>) {
+    pub(super) fn framework_has_capacity(&mut self, id: &FrameworkId, notice: CapacityNotice, ctx: &mut Context<Leader>) {
         if let Some(link) = self.frameworks.get_mut(id) {
-            link.outbox.resume(room, ctx);
+            link.outbox.resume(notice, ctx);
             if !link.is_crowded() {
                 self.crowded.remove(id);
             } else if let Some(backlog) = self.crowded.get_mut(id) {

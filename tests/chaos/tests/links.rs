@@ -47,6 +47,6 @@ fn tasks_survive_links_that_break() {
 }
 
 #[test]
-fn tasks_survive_links_that_break_with_room_for_one_message_everywhere() {
+fn tasks_survive_links_that_break_with_capacity_for_one_message_everywhere() {
     tell(seeds(200).quick(5), |builder| builder.capacity(1), break_links);
 }

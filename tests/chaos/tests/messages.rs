@@ -35,6 +35,6 @@ fn tasks_survive_messages_that_are_lost_late_or_doubled() {
 }
 
 #[test]
-fn tasks_survive_all_of_it_with_room_for_one_message_everywhere() {
+fn tasks_survive_all_of_it_with_capacity_for_one_message_everywhere() {
     tell(seeds(200).quick(5), |builder| builder.capacity(1), lose_messages_and_break_links);
 }

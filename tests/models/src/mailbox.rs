@@ -1,7 +1,7 @@
 //! Messages on their way from senders to the reader.
 
 mod control;
-mod lives;
+mod incarnations;
 mod ports;
 
 use std::time::Duration;
@@ -43,7 +43,7 @@ fn what_is_more_than_a_message_comes_in_its_turn_whatever_the_reader_does_at_tha
 }
 
 #[test]
-fn whoever_waits_for_room_gets_it() {
+fn whoever_waits_for_capacity_gets_it() {
     for capacity in [1, 2] {
         model(Some(3), move || {
             let actor = Actor::parked(capacity, Overflow::Wait);

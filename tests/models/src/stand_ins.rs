@@ -168,7 +168,7 @@ pub(crate) mod node {
 
     #[derive(Default)]
     pub(crate) struct NodeCore {
-        pub(crate) life: NodeIncarnation,
+        pub(crate) incarnation: NodeIncarnation,
         pub(crate) dead_letters: DeadLetters,
         pub(crate) observers: Observers,
         pub(crate) given_up: AtomicU64,

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::{Ended, Program, Room, TIMEOUT, ports};
+use crate::{Ended, Program, TIMEOUT, Testbed, ports};
 
 /// A Raft group on loopback.
 #[derive(Debug)]
@@ -15,7 +15,7 @@ pub struct Masters {
     pub list: String,
 }
 
-impl Room {
+impl Testbed {
     /// Starts `mesos` with the cluster key in the file `key`.
     pub fn start_with_key(&self, words: &[&str]) -> Program {
         let mut command = self.command(words);
@@ -29,7 +29,7 @@ impl Room {
         self.start_with_key(&[words, &[&format!("--port={port}"), &work_dir]].concat())
     }
 
-    /// Starts a master on each port as a [`daemon`](Room::daemon), and waits until all listen.
+    /// Starts a master on each port as a [`daemon`](Testbed::daemon), and waits until all listen.
     pub fn masters(&self, ports: impl IntoIterator<Item = u16>, flags: &[&str]) -> Masters {
         let ports = Vec::from_iter(ports);
         let addresses = Vec::from_iter(ports.iter().map(|port| format!("127.0.0.1:{port}")));
@@ -59,27 +59,27 @@ pub struct Local {
     /// The master's address.
     pub master: String,
     /// Its directory.
-    pub room: Room,
+    pub testbed: Testbed,
 }
 
 impl Local {
     /// Returns when all agents are registered.
     pub fn start(agents: usize, flags: &[&str]) -> Local {
-        let room = Room::default();
-        let (program, master) = room.local(agents, flags);
-        Local { program, master, room }
+        let testbed = Testbed::default();
+        let (program, master) = testbed.local(agents, flags);
+        Local { program, master, testbed }
     }
 
     /// `mesos` with the words of `line`.
     pub fn command(&self, line: &str) -> Command {
-        let mut command = self.room.command(&Vec::from_iter(line.split(' ')));
+        let mut command = self.testbed.command(&Vec::from_iter(line.split(' ')));
         command.env("MESOS_MASTER", &self.master);
         command
     }
 
     /// Starts that command.
     pub fn start_command(&self, line: &str) -> Program {
-        self.room.launch(self.command(line))
+        self.testbed.launch(self.command(line))
     }
 
     /// Runs that command, and returns its stdout.

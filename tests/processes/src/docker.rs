@@ -2,9 +2,9 @@
 //! and changes no interface or firewall rule of the machine.
 //!
 //! ```no_run
-//! # use mesos_conformance::{Room, binary, docker, image::Image};
+//! # use mesos_conformance::{Testbed, binary, docker, image::Image};
 //! if !docker::isolate() { return }
-//! let room = Room::default();
+//! let room = Testbed::default();
 //! let (Some(engine), Some(image)) = (docker::Engine::with_bridge(&room), Image::busybox()) else { return };
 //! engine.load("busybox", &image);
 //! let flags = engine.agent_flags();
@@ -20,7 +20,7 @@ use std::{
 
 use nix::sys::signal::Signal;
 
-use crate::{Program, Room, TIMEOUT, image::Image, skip};
+use crate::{Program, TIMEOUT, Testbed, image::Image, skip};
 
 /// Set in the copy of a test that [`isolate`] starts.
 const ISOLATED: &str = "CONFORMANCE_ISOLATED";
@@ -57,7 +57,7 @@ fn has_namespaces() -> bool {
     works
 }
 
-/// A running `dockerd`. Drop it before its `Room`. Its host network is the test's only after [`isolate`].
+/// A running `dockerd`. Drop it before its `Testbed`. Its host network is the test's only after [`isolate`].
 pub struct Engine {
     daemon: Program,
     client: PathBuf,
@@ -68,23 +68,23 @@ pub struct Engine {
 
 impl Engine {
     /// Starts an engine with the networks `host` and `none`, or skips the test.
-    pub fn start(room: &Room) -> Option<Engine> {
-        Engine::in_directory(&room.path("docker"), false)
+    pub fn start(testbed: &Testbed) -> Option<Engine> {
+        Engine::in_directory(&testbed.path("docker"), false)
     }
 
     /// Like [`start`](Self::start), with bridge networks and port mappings. Docker's proxy serves them, without iptables.
-    pub fn with_bridge(room: &Room) -> Option<Engine> {
-        Engine::in_directory(&room.path("docker"), true)
+    pub fn with_bridge(testbed: &Testbed) -> Option<Engine> {
+        Engine::in_directory(&testbed.path("docker"), true)
     }
 
     /// Like [`with_bridge`](Self::with_bridge), with the firewall rules that an engine makes by default.
-    pub fn with_firewall(room: &Room) -> Option<Engine> {
-        Engine::with_flags(&room.path("docker"), &["--iptables=true", "--ip-masq=true"])
+    pub fn with_firewall(testbed: &Testbed) -> Option<Engine> {
+        Engine::with_flags(&testbed.path("docker"), &["--iptables=true", "--ip-masq=true"])
     }
 
     /// Like [`start`](Self::start), but containers keep running from [`stop`](Self::stop) to [`resume`](Self::resume).
-    pub fn with_live_restore(room: &Room) -> Option<Engine> {
-        let mut engine = Engine::with_flags(&room.path("docker"), &LIVE_RESTORE)?;
+    pub fn with_live_restore(testbed: &Testbed) -> Option<Engine> {
+        let mut engine = Engine::with_flags(&testbed.path("docker"), &LIVE_RESTORE)?;
         engine.namespace = Some(File::open(format!("/proc/{}/ns/mnt", engine.daemon.pid())).unwrap());
         Some(engine)
     }

@@ -4,7 +4,7 @@
 //! [`room`] gives a test a folder, a home and programs that end with it, [`program`] is one running program,
 //! [`processes`] looks at what else runs, [`skip`] says why a test did not run.
 //!
-//! Invariants: a test kills only the processes of its own `Room`; nothing that it started outlives it, however it ends;
+//! Invariants: a test kills only the processes of its own `Testbed`; nothing that it started outlives it, however it ends;
 //! every wait has a timeout.
 #![allow(clippy::disallowed_methods)] // the real program runs on the real clock, in real processes
 
@@ -20,14 +20,14 @@ pub mod processes;
 pub mod program;
 mod reaper;
 pub mod registry;
-pub mod room;
 pub mod skip;
 pub mod source;
+pub mod testbed;
 pub mod workspace;
 pub mod zookeeper;
 
 pub use program::{Ended, Program};
-pub use room::Room;
+pub use testbed::Testbed;
 
 /// How long a test waits for a condition or a program. Only a hang reaches it, even on a slow and busy machine.
 ///

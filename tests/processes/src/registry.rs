@@ -8,7 +8,7 @@ use std::{
 use serde_json::json;
 
 use crate::{
-    Program, Room, TIMEOUT, http,
+    Program, TIMEOUT, Testbed, http,
     image::{Image, digest},
     ports, skip,
 };
@@ -33,19 +33,19 @@ pub struct Registry {
 
 impl Registry {
     /// Starts an open registry, or skips the test if the program is missing.
-    pub fn start(room: &Room) -> Option<Registry> {
-        Registry::new(room, false)
+    pub fn start(testbed: &Testbed) -> Option<Registry> {
+        Registry::new(testbed, false)
     }
 
     /// Like [`start`](Self::start), with basic authentication.
-    pub fn with_password(room: &Room) -> Option<Registry> {
-        Registry::new(room, true)
+    pub fn with_password(testbed: &Testbed) -> Option<Registry> {
+        Registry::new(testbed, true)
     }
 
-    fn new(room: &Room, has_password: bool) -> Option<Registry> {
+    fn new(testbed: &Testbed, has_password: bool) -> Option<Registry> {
         let program = skip::needs_program("docker-registry")?;
         let address = format!("127.0.0.1:{}", ports::free());
-        let directory = room.path(&format!("registry-{address}"));
+        let directory = testbed.path(&format!("registry-{address}"));
         let storage = json!({ "filesystem": { "rootdirectory": directory } });
         let mut config = json!({ "version": "0.1", "storage": storage, "http": { "addr": address } });
         if has_password {
@@ -54,7 +54,7 @@ impl Registry {
         }
         let path = directory.join("config.yml");
         write(&path, config.to_string());
-        let mut process = room.launch(room.command_at(program, &["serve", path.to_str()?]));
+        let mut process = testbed.launch(testbed.command_at(program, &["serve", path.to_str()?]));
         process.wait_until("the registry listens", TIMEOUT, |_| http::connect(&address, TIMEOUT).is_ok());
         Some(Registry { address, process, storage: directory.join("docker/registry/v2") })
     }

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, process::Command};
 
-use crate::{Room, skip};
+use crate::{Testbed, skip};
 
 /// The server and its class path.
 pub const JAR: &str = "/usr/share/java/zookeeper.jar";
@@ -18,8 +18,8 @@ pub fn is_installed() -> bool {
 
 /// The command that runs server number `id` on `ip:port`, with its data in `zookeeper-ID` in the test directory. `ensemble`
 /// has the IP addresses of all servers, or none for a single one. `prefix` is a command that runs it, such as `env`.
-pub fn server(room: &Room, prefix: &[&str], address: &str, id: usize, ensemble: &[&str]) -> Command {
-    let (data, (ip, port)) = (room.path(&format!("zookeeper-{id}")), address.split_once(':').unwrap());
+pub fn server(testbed: &Testbed, prefix: &[&str], address: &str, id: usize, ensemble: &[&str]) -> Command {
+    let (data, (ip, port)) = (testbed.path(&format!("zookeeper-{id}")), address.split_once(':').unwrap());
     let mut config = format!(
         "tickTime=1000\ninitLimit=20\nsyncLimit=5\ndataDir={}\nclientPortAddress={ip}\nclientPort={port}\n\
          admin.enableServer=false\nforceSync=no\n",
@@ -29,7 +29,7 @@ pub fn server(room: &Room, prefix: &[&str], address: &str, id: usize, ensemble: 
     fs::create_dir_all(&data).unwrap();
     fs::write(data.join("myid"), id.to_string()).unwrap();
     fs::write(data.join("zoo.cfg"), config).unwrap();
-    let mut command = room.command_at(prefix[0], &prefix[1..]);
+    let mut command = testbed.command_at(prefix[0], &prefix[1..]);
     command.args(["java", "-Xmx128m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", JAR]);
     command.arg("org.apache.zookeeper.server.quorum.QuorumPeerMain").arg(data.join("zoo.cfg"));
     command

@@ -18,7 +18,7 @@ mod thermos;
 use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf, sync::Arc, time::Duration};
 
 use libprocess::os::blocking;
-use mesos_conformance::{Program, Room, TIMEOUT, http, ports};
+use mesos_conformance::{Program, TIMEOUT, Testbed, http, ports};
 use mesos_driver::prelude::*;
 use mesos_protocol::{executor::ExecutorInfo, framework::FrameworkCapability, status::TaskStatus, task::TaskDraft};
 use nix::sys::signal::Signal;
@@ -93,22 +93,22 @@ struct Site {
     log: Arc<Mutex<Log>>,
     node: libprocess::Node,
     _master: Program,
-    room: Room,
+    testbed: Testbed,
 }
 
 impl Site {
     fn new(master_flags: &[&str]) -> Site {
-        let room = Room::default();
-        fs::set_permissions(room.path(""), fs::Permissions::from_mode(0o755)).unwrap();
-        let node = crate::faults::actors::node(&room, libprocess::Role::Framework);
+        let testbed = Testbed::default();
+        fs::set_permissions(testbed.path(""), fs::Permissions::from_mode(0o755)).unwrap();
+        let node = crate::faults::actors::node(&testbed, libprocess::Role::Framework);
         let fixed = ["--ip=127.0.0.1", "--registry=in_memory", "--allocation_interval=100ms"];
-        let (process, master) = room.master_with(&[&fixed, master_flags].concat());
+        let (process, master) = testbed.master_with(&[&fixed, master_flags].concat());
         let log = Arc::<Mutex<Log>>::default();
         blocking::wait(async {
             mesos_driver::join(&node, mesos_driver::Flags::of_master(&master)).await.unwrap();
             node.spawn::<Framework>("framework", log.clone()).await.unwrap();
         });
-        Site { master, port: ports::free(), log, node, _master: process, room }
+        Site { master, port: ports::free(), log, node, _master: process, testbed }
     }
 
     /// Starts the agent from a shell. `prefix` ends with the program, and has the path of `mesos` in `$0`.
@@ -118,8 +118,8 @@ impl Site {
              '--resources=cpus:100;mem:100000;disk:100' --registration_backoff_factor=10ms {flags}",
             self.master, self.port
         );
-        let words = ["-c", &script, &self.room.mesos(), &self.room.path("work").display().to_string()];
-        self.room.launch(self.room.command_at("/bin/sh", &words))
+        let words = ["-c", &script, &self.testbed.mesos(), &self.testbed.path("work").display().to_string()];
+        self.testbed.launch(self.testbed.command_at("/bin/sh", &words))
     }
 
     fn agent_by(&self, prefix: &str, flags: &str) -> Program {
@@ -141,7 +141,7 @@ impl Site {
     }
 
     fn until(&self, what: &str, holds: impl FnMut() -> bool) {
-        let held = self.room.eventually(TIMEOUT, holds);
+        let held = self.testbed.eventually(TIMEOUT, holds);
         let log = self.log.lock();
         let updates = log.updates.iter().rev().take(10).map(|status| (&status.task_id, status.state, &status.message));
         assert!(held, "timed out until {what}; the last updates were {:?}", updates.collect::<Vec<_>>());
@@ -181,7 +181,7 @@ impl Site {
     }
 
     fn sandbox(&self, id: &str) -> PathBuf {
-        let framework = fs::read_dir(self.room.path("work/slaves/latest/frameworks")).unwrap().next().unwrap().unwrap();
+        let framework = fs::read_dir(self.testbed.path("work/slaves/latest/frameworks")).unwrap().next().unwrap().unwrap();
         framework.path().join("executors").join(id).join("runs/latest").canonicalize().unwrap()
     }
 
@@ -200,7 +200,7 @@ impl Site {
     }
 
     fn kill(&self, id: &str) {
-        let ended = self.room.run(&["kill", "--master", &self.master, id], TIMEOUT);
+        let ended = self.testbed.run(&["kill", "--master", &self.master, id], TIMEOUT);
         assert_eq!(ended.status, 0, "{}", ended.stderr);
         assert_eq!(self.end(id).state, TaskState::Killed);
     }

@@ -284,7 +284,7 @@ fn allowed(folder: &str) -> Option<&'static [&'static str]> {
     if folder.starts_with("tests/") {
         return Some(EVERYTHING);
     }
-    EDGES.iter().find(|(room, _)| *room == folder).map(|(_, edges)| *edges)
+    EDGES.iter().find(|(testbed, _)| *testbed == folder).map(|(_, edges)| *edges)
 }
 
 fn wrong_edges(packages: &[Package]) -> Vec<String> {

@@ -7,7 +7,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use mesos_conformance::{Ended, Room, TIMEOUT, clusters::Local, docker, processes};
+use mesos_conformance::{Ended, TIMEOUT, Testbed, clusters::Local, docker, processes};
 use nix::pty::openpty;
 use serde_json::{Value, json};
 
@@ -46,16 +46,16 @@ impl Cluster {
     /// `mesos batch` with the words of `line`, and then `rest`. Tasks find the test's directory in `$DIR`.
     fn command(&self, line: &str, rest: &[&str]) -> Command {
         let mut command = self.0.command(&format!("batch {line}"));
-        command.args(rest).env("MESOS_ENV", format!("DIR={}", self.room.path("").display()));
+        command.args(rest).env("MESOS_ENV", format!("DIR={}", self.testbed.path("").display()));
         command
     }
 
     fn run(&self, line: &str) -> Ended {
-        self.room.launch(self.command(line, &[])).wait(TIMEOUT)
+        self.testbed.launch(self.command(line, &[])).wait(TIMEOUT)
     }
 
     fn submit(&self, flags: &str, script: &str) -> Ended {
-        self.room.launch(self.command(&format!("submit {flags}"), &[script])).wait(TIMEOUT)
+        self.testbed.launch(self.command(&format!("submit {flags}"), &[script])).wait(TIMEOUT)
     }
 
     #[track_caller]
@@ -70,20 +70,20 @@ impl Cluster {
     }
 
     fn write(&self, name: &str, contents: impl AsRef<[u8]>) {
-        fs::write(self.room.path(name), contents).unwrap();
+        fs::write(self.testbed.path(name), contents).unwrap();
     }
 
     fn read(&self, name: &str) -> String {
-        chronos::read(&self.room, name)
+        chronos::read(&self.testbed, name)
     }
 }
 
 #[test]
 fn manual_works() {
-    let Some(room) = chronos::room().filter(|_| docker::isolate()) else { return };
-    let mut local = room.start(&["local", "--with=batch", chronos::RESOURCES]);
+    let Some(testbed) = chronos::testbed().filter(|_| docker::isolate()) else { return };
+    let mut local = testbed.start(&["local", "--with=batch", chronos::RESOURCES]);
     local.wait_for("Ctrl-C", TIMEOUT);
-    let output = chronos::follow(&room, "docs/batch.md");
+    let output = chronos::follow(&testbed, "docs/batch.md");
     assert!(output.starts_with("144\n2\n") && output.contains("100/100") && output.contains(r#""id":3"#), "{output}");
 }
 
@@ -104,15 +104,15 @@ fn array_runs_each_index_once() {
 
 #[test]
 fn output_is_read_from_the_log_archive() {
-    let room = Room::default();
-    fs::create_dir(room.path("archive")).unwrap();
+    let testbed = Testbed::default();
+    fs::create_dir(testbed.path("archive")).unwrap();
     let flags = "--with=batch --batch_port=0 --resources=cpus:2;mem:1024 --log_archive=archive --gc_delay=0secs";
-    let (local, master) = room.local(1, &Vec::from_iter(flags.split(' ')));
-    let cluster = Cluster(Local { program: local, master, room });
+    let (local, master) = testbed.local(1, &Vec::from_iter(flags.split(' ')));
+    let cluster = Cluster(Local { program: local, master, testbed });
     let script = "pwd -P >$DIR/sandbox; echo out $MESOS_ARRAY_INDEX; echo error $MESOS_ARRAY_INDEX >&2";
     expect(&cluster.submit("--array 1-40 --cpus 1 --wait", script), 0, &["40 of 40"]);
     let sandbox = cluster.read("sandbox");
-    assert!(cluster.room.eventually(TIMEOUT, || !fs::exists(sandbox.trim()).unwrap()), "the sandbox is still there");
+    assert!(cluster.testbed.eventually(TIMEOUT, || !fs::exists(sandbox.trim()).unwrap()), "the sandbox is still there");
     assert_eq!(cluster.stdout("logs 1"), (1..=40).map(|index| format!("out {index}\n")).collect::<String>());
     assert_eq!(cluster.stdout("logs 1 17 --stderr"), "error 17\n");
 }
@@ -124,8 +124,8 @@ fn lines_files_and_words_reach_the_tasks() {
     cluster.write("lines.txt", format!("\u{feff}{}", lines.join("\r\n \r\n")));
     let mut command =
         cluster.command("submit --each-line - --wait", &[r#"printf '%s:%s\n' $MESOS_ARRAY_INDEX "$MESOS_ARRAY_LINE""#]);
-    command.stdin(fs::File::open(cluster.room.path("lines.txt")).unwrap());
-    expect(&cluster.room.launch(command).wait(TIMEOUT), 0, &["5 of 5"]);
+    command.stdin(fs::File::open(cluster.testbed.path("lines.txt")).unwrap());
+    expect(&cluster.testbed.launch(command).wait(TIMEOUT), 0, &["5 of 5"]);
     assert_eq!(
         cluster.stdout("logs 1"),
         (1..).zip(lines).map(|(index, line)| format!("{index}:{line}\n")).collect::<String>()
@@ -136,10 +136,10 @@ fn lines_files_and_words_reach_the_tasks() {
     cluster.write("data", &data);
     cluster.write("fetched", "from afar\n");
     cluster.write("show.sh", "#!/bin/sh\ncat data fetched; printf '[%s]' \"$@\" >&2\n");
-    fs::set_permissions(cluster.room.path("show.sh"), fs::Permissions::from_mode(0o755)).unwrap();
-    let fetched = cluster.room.path("fetched");
+    fs::set_permissions(cluster.testbed.path("show.sh"), fs::Permissions::from_mode(0o755)).unwrap();
+    let fetched = cluster.testbed.path("fetched");
     let line = format!("submit --wait --upload data --upload show.sh --fetch file://{} -- ./show.sh", fetched.display());
-    expect(&cluster.room.launch(cluster.command(&line, &["a b", "$HOME", "--wait", ""])).wait(TIMEOUT), 0, &[]);
+    expect(&cluster.testbed.launch(cluster.command(&line, &["a b", "$HOME", "--wait", ""])).wait(TIMEOUT), 0, &[]);
     assert!(cluster.stdout("logs 2 1") == data + "from afar\n");
     assert_eq!(cluster.json("logs 2 --stderr"), json!({ "index": 1, "data": "[a b][$HOME][--wait][]" }));
 
@@ -191,15 +191,15 @@ fn failures_are_listed_and_retried() {
 #[test]
 fn job_outlives_its_wait_until_it_is_cancelled() {
     let cluster = Cluster::start(1);
-    let (room, marker) = (&cluster.room, format!("{}-child", cluster.room.tag()));
+    let (testbed, marker) = (&cluster.testbed, format!("{}-child", cluster.testbed.tag()));
     let script =
         format!("echo first; until [ -e $DIR/go ]; do sleep 0.1; done; echo second; sh -c 'sleep 600; true' {marker}");
-    let mut waiting = room.launch(cluster.command("submit --array 1-5 --wait", &[&script]));
+    let mut waiting = testbed.launch(cluster.command("submit --array 1-5 --wait", &[&script]));
     waiting.wait_for("0/5 done, 2 running", TIMEOUT);
     waiting.interrupt();
     expect(&waiting.wait(TIMEOUT), 130, &["job 1 goes on"]);
 
-    let mut following = room.launch(cluster.command("logs 1 1 --follow", &[]));
+    let mut following = testbed.launch(cluster.command("logs 1 1 --follow", &[]));
     following.wait_for("first\n", TIMEOUT);
     cluster.write("go", "");
     following.wait_for("second\n", TIMEOUT);
@@ -208,7 +208,7 @@ fn job_outlives_its_wait_until_it_is_cancelled() {
     let terminal = openpty(None, None).unwrap();
     let mut command = cluster.command("wait 1", &[]);
     command.stderr(Stdio::from(terminal.slave)).env("TERM", "xterm");
-    let waiting = room.launch(command);
+    let waiting = testbed.launch(command);
     let mut terminal = fs::File::from(terminal.master);
     let mut bar = [0; 32];
     terminal.read_exact(&mut bar).unwrap();
@@ -219,11 +219,11 @@ fn job_outlives_its_wait_until_it_is_cancelled() {
     expect(&cluster.run("wait 1"), 1, &["job 1 is stopped (cancelled)", "5 cancelled"]);
     let followed = following.wait(TIMEOUT);
     assert_eq!((followed.status, followed.stdout.as_str()), (0, "first\nsecond\n"), "{followed:?}");
-    assert!(room.eventually(TIMEOUT, || processes::with(&marker).is_empty()));
+    assert!(testbed.eventually(TIMEOUT, || processes::with(&marker).is_empty()));
 
     expect(&cluster.run("remove 1"), 0, &["removed job 1"]);
     expect(&cluster.run("show 1"), 1, &["there is no job 1"]);
-    room.launch(cluster.command("submit --cpus 64 --wait true", &[])).wait_until(
+    testbed.launch(cluster.command("submit --cpus 64 --wait true", &[])).wait_until(
         "it gives the reason",
         TIMEOUT,
         |waiting| waiting.stderr().lines().any(|line| line.contains("waiting: ") && line.contains("cpus")),
@@ -233,7 +233,7 @@ fn job_outlives_its_wait_until_it_is_cancelled() {
 #[test]
 fn slurm_script_runs_and_its_files_pass_through_a_pipeline() {
     let cluster = Cluster::start(2);
-    fs::create_dir(cluster.room.path("data")).unwrap();
+    fs::create_dir(cluster.testbed.path("data")).unwrap();
     cluster.write("data/factor", "10");
     let script = "#!/bin/bash\n#SBATCH --array=1-6%3 --partition=short\ncd $SLURM_SUBMIT_DIR\ni=$SLURM_ARRAY_TASK_ID\n\
         echo $((i * $(<data/factor))) >out/$i.csv\n[[ $i -gt 2 ]] || seq 50000 >out/big.csv\n";
@@ -241,7 +241,7 @@ fn slurm_script_runs_and_its_files_pass_through_a_pipeline() {
     let ended = cluster.submit("--upload data/ --collect out/*.csv --wait", "./job.sh");
     expect(&ended, 0, &["do not apply: --partition", "copied 8 files", "both wrote \"out/big.csv\""]);
     assert_eq!((cluster.read("out/6.csv").as_str(), cluster.read("out/big.csv").lines().count()), ("60\n", 50_000));
-    fs::remove_file(cluster.room.path("out/4.csv")).unwrap();
+    fs::remove_file(cluster.testbed.path("out/4.csv")).unwrap();
     expect(&cluster.run("get 1 3-6"), 0, &["copied 1 file; 3 already there"]);
     expect(&cluster.submit("--collect out/1.csv out/2.csv", "./job.sh"), 1, &["put the pattern in quotes"]);
     expect(&cluster.run("show 1"), 0, &["max running  3", "peak memory"]);
@@ -262,8 +262,8 @@ fn stdin_and_the_warning_signal_reach_a_script() {
     assert_eq!(cluster.read("saved"), "a b 3\n");
 
     let mut command = cluster.command("submit", &["wc -c"]);
-    command.stdin(fs::File::open(cluster.room.path("data")).unwrap());
-    expect(&cluster.room.launch(command).wait(TIMEOUT), 0, &["add `--stdin -`"]);
+    command.stdin(fs::File::open(cluster.testbed.path("data")).unwrap());
+    expect(&cluster.testbed.launch(command).wait(TIMEOUT), 0, &["add `--stdin -`"]);
 }
 
 #[test]
@@ -275,8 +275,8 @@ fn failed_retry_keeps_the_earlier_results() {
     expect(&cluster.submit("--array 1-2 --cpus 0.1 --collect result", script), 0, &[]);
     assert_eq!(cluster.stdout("logs 1 1 --follow"), "good\n");
     expect(&cluster.run("get 1 --previous"), 1, &["omit --previous"]);
-    assert!(cluster.room.eventually(TIMEOUT, || cluster.run("retry 1 1").stderr.is_empty()));
-    assert!(cluster.room.eventually(TIMEOUT, || cluster.run("logs 1 1").stdout == "bad\n"));
+    assert!(cluster.testbed.eventually(TIMEOUT, || cluster.run("retry 1 1").stderr.is_empty()));
+    assert!(cluster.testbed.eventually(TIMEOUT, || cluster.run("logs 1 1").stdout == "bad\n"));
 
     assert_eq!(cluster.stdout("logs 1 --previous"), "good\n");
     expect(&cluster.run("get 1 --previous"), 0, &["copied 1 file"]);
@@ -288,24 +288,24 @@ fn uploads_are_copies_and_slips_lose_nothing() {
     let cluster = Cluster::start(1);
     let prepare = "mkdir -p project/out; echo old >project/out/r; ln -s ../key project/link; umask 77; touch key
         touch -d @1000 project/key";
-    expect(&cluster.room.launch(cluster.room.command_at("sh", &["-ec", prepare])).wait(TIMEOUT), 0, &[]);
+    expect(&cluster.testbed.launch(cluster.testbed.command_at("sh", &["-ec", prepare])).wait(TIMEOUT), 0, &[]);
     let script = "(stat -c '%F %a %Y' project/key; stat -c %a key) >project/out/r; umask 77; echo trained >model";
     let ended = cluster.submit("--wait --upload project --upload key --collect project/out/* --collect modle", script);
     expect(&ended, 0, &["\"project/link\" leads out", "matches modle; `mesos batch get 1 --unmatched"]);
     assert_eq!(cluster.read("project/out/r"), "regular empty file 600 1000\n600\n");
     expect(&cluster.run("get 1 --unmatched --to rest"), 0, &["copied 1 file\n"]);
     assert_eq!(cluster.read("rest/model"), "trained\n");
-    assert_eq!(cluster.room.path("rest/model").metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    assert_eq!(cluster.testbed.path("rest/model").metadata().unwrap().permissions().mode() & 0o777, 0o600);
 
     // As if an earlier command had met task 2 first.
     expect(&cluster.submit("--array 1-2%1 --collect same --wait", "seq $MESOS_ARRAY_INDEX >same"), 0, &[]);
     for (from, to) in [("same", "same.task-1"), ("same.task-2", "same")] {
-        fs::rename(cluster.room.path(from), cluster.room.path(to)).unwrap();
+        fs::rename(cluster.testbed.path(from), cluster.testbed.path(to)).unwrap();
     }
     expect(&cluster.run("get 2"), 0, &["copied 0 files; 2 already there"]);
 
     expect(&cluster.submit("--array 1-9%1 --collect saved", "echo half >saved; touch $DIR/started; sleep 1000"), 0, &[]);
-    assert!(cluster.room.eventually(TIMEOUT, || cluster.room.path("started").exists()));
+    assert!(cluster.testbed.eventually(TIMEOUT, || cluster.testbed.path("started").exists()));
     cluster.stdout("cancel 3");
     expect(&cluster.run("get 3 --failed --wait"), 1, &["copied 1 file"]);
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use mesos_conformance::{Program, Room, TIMEOUT, ports};
+use mesos_conformance::{Program, TIMEOUT, Testbed, ports};
 use nix::sys::signal::Signal;
 
 fn bytes_read(program: &Program) -> u64 {
@@ -12,21 +12,21 @@ fn bytes_read(program: &Program) -> u64 {
 
 #[test]
 fn output_is_read_from_its_end_and_under_a_new_agent_id() {
-    let room = Room::default();
-    let (_master, address) = room.master_with(&["--ip=127.0.0.1", "--work_dir=master"]);
+    let testbed = Testbed::default();
+    let (_master, address) = testbed.master_with(&["--ip=127.0.0.1", "--work_dir=master"]);
     let master = format!("--master={address}");
     let start_agent = |port: u16| {
         let port = format!("--port={port}");
-        room.start(&["agent", &master, "--ip=127.0.0.1", &port, "--work_dir=agent", "--resources=cpus:1;mem:1024"])
+        testbed.start(&["agent", &master, "--ip=127.0.0.1", &port, "--work_dir=agent", "--resources=cpus:1;mem:1024"])
     };
     let port = ports::free();
     let mut agent = start_agent(port);
-    let _scheduler = room.start(&["start", "batch", &master, "--ip=127.0.0.1", "--port=0"]);
-    let batch = |verb: &str, words: &[&str]| room.start(&[&["batch", verb, &master], words].concat()).wait(TIMEOUT);
+    let _scheduler = testbed.start(&["start", "batch", &master, "--ip=127.0.0.1", "--port=0"]);
+    let batch = |verb: &str, words: &[&str]| testbed.start(&[&["batch", verb, &master], words].concat()).wait(TIMEOUT);
     let await_logs = |words: &[&str], expected: &str| {
-        assert!(room.eventually(TIMEOUT, || batch("logs", words).stdout == expected), "{:?}", batch("logs", words));
+        assert!(testbed.eventually(TIMEOUT, || batch("logs", words).stdout == expected), "{:?}", batch("logs", words));
     };
-    assert!(room.eventually(TIMEOUT, || batch("list", &[]).status == 0));
+    assert!(testbed.eventually(TIMEOUT, || batch("list", &[]).status == 0));
 
     // The two tasks run one after the other, and share a file.
     assert_eq!(batch("submit", &["--cpus=1", "--array=1-2", "--wait", "seq 30000"]).status, 0);
@@ -36,9 +36,9 @@ fn output_is_read_from_its_end_and_under_a_new_agent_id() {
     }
 
     let script = r#"seq 2300000; touch "$0"; while [ -e "$0" ]; do sleep 0.1; done"#;
-    let running = room.path("running");
+    let running = testbed.path("running");
     assert_eq!(batch("submit", &["--", "sh", "-c", script, running.to_str().unwrap()]).status, 0);
-    assert!(room.eventually(TIMEOUT, || running.exists()));
+    assert!(testbed.eventually(TIMEOUT, || running.exists()));
     let before = bytes_read(&agent);
     await_logs(&["2", "-n2"], "2299999\n2300000\n");
     fs::remove_file(running).unwrap();
@@ -51,7 +51,7 @@ fn output_is_read_from_its_end_and_under_a_new_agent_id() {
         agent.signal(Signal::SIGUSR1);
         agent.wait(TIMEOUT);
         agent = start_agent(port);
-        assert!(room.eventually(TIMEOUT, || room.start(&["agents", &master]).wait(TIMEOUT).stdout.contains(id)));
+        assert!(testbed.eventually(TIMEOUT, || testbed.start(&["agents", &master]).wait(TIMEOUT).stdout.contains(id)));
         await_logs(&["1", "2", "-n1"], "30000\n");
     }
 }

@@ -7,16 +7,16 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
 use mesos_conformance::processes::{Process, descendants};
-use mesos_conformance::room::length;
-use mesos_conformance::{Room, TIMEOUT, binary, http, ports, skip, workspace};
+use mesos_conformance::testbed::length;
+use mesos_conformance::{TIMEOUT, Testbed, binary, http, ports, skip, workspace};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
 const SMALL: &str = "cpus:2;mem:512;disk:1024";
 
-fn agent_without_recovery(room: &Room, master: &str) -> mesos_conformance::Program {
+fn agent_without_recovery(testbed: &Testbed, master: &str) -> mesos_conformance::Program {
     let port = ports::free().to_string();
-    room.start(&["agent", "--master", master, "--port", &port, "--work_dir=agent", "--recovery_timeout=0secs"])
+    testbed.start(&["agent", "--master", master, "--port", &port, "--work_dir=agent", "--recovery_timeout=0secs"])
 }
 
 /// Deterministic garbage bytes.
@@ -34,29 +34,29 @@ fn noise(count: usize, seed: u64) -> Vec<u8> {
 
 #[test]
 fn task_runs_on_an_agent_of_its_own_process() {
-    let room = Room::default();
-    let (_master, address) = room.master();
-    let agent = room.agent(&address, SMALL, 1);
-    let ended = room.run(&["run", "--master", &address, "echo here; exit 4"], TIMEOUT);
+    let testbed = Testbed::default();
+    let (_master, address) = testbed.master();
+    let agent = testbed.agent(&address, SMALL, 1);
+    let ended = testbed.run(&["run", "--master", &address, "echo here; exit 4"], TIMEOUT);
     assert_eq!((ended.status, ended.stdout.as_str()), (4, "here\n"), "{}", ended.stderr);
     // The starter process lives as long as the agent.
     let is_left = |process: &Process| !process.command.starts_with("mesos-starter");
-    assert!(room.eventually(TIMEOUT, || !descendants(agent.pid()).iter().any(is_left)));
+    assert!(testbed.eventually(TIMEOUT, || !descendants(agent.pid()).iter().any(is_left)));
 }
 
 #[test]
 fn task_goes_on_and_its_output_arrives_when_the_master_is_restarted() {
-    let room = Room::default();
-    let (mut master, address) = room.master();
+    let testbed = Testbed::default();
+    let (mut master, address) = testbed.master();
     let port = address.rsplit(':').next().unwrap().parse().unwrap();
-    let _agent = room.agent(&address, SMALL, 1);
+    let _agent = testbed.agent(&address, SMALL, 1);
     let mut run =
-        room.start(&["run", "--master", &address, "for i in $(seq 1 40); do echo line $i; sleep 0.2; done; exit 5"]);
+        testbed.start(&["run", "--master", &address, "for i in $(seq 1 40); do echo line $i; sleep 0.2; done; exit 5"]);
     run.wait_for("line 3\n", TIMEOUT);
     master.signal(Signal::SIGKILL);
     master.wait_until("the master is gone", TIMEOUT, |it| !it.runs());
     run.wait_until("output goes on or waits", TIMEOUT, |it| it.runs());
-    let (_again, _) = room.master_at(port);
+    let (_again, _) = testbed.master_at(port);
     let ended = run.wait(TIMEOUT);
     let expected: String = (1..=40).map(|i| format!("line {i}\n")).collect();
     assert_eq!((ended.status, ended.stdout), (5, expected), "{}", ended.stderr);
@@ -64,35 +64,35 @@ fn task_goes_on_and_its_output_arrives_when_the_master_is_restarted() {
 
 #[test]
 fn agent_without_recovery_takes_its_tasks_with_it_within_2_s() {
-    let room = Room::default();
-    let (master, address) = room.master();
-    let agent = agent_without_recovery(&room, &address);
-    let mut run = room.start(&["run", "--master", &address, "setsid sleep 1000 & echo ready; sleep 1001"]);
+    let testbed = Testbed::default();
+    let (master, address) = testbed.master();
+    let agent = agent_without_recovery(&testbed, &address);
+    let mut run = testbed.start(&["run", "--master", &address, "setsid sleep 1000 & echo ready; sleep 1001"]);
     run.wait_for("ready", TIMEOUT);
     agent.signal(Signal::SIGKILL);
-    room.is_quiet(TIMEOUT, &[master.pid(), run.pid(), agent.pid()]);
+    testbed.is_quiet(TIMEOUT, &[master.pid(), run.pid(), agent.pid()]);
     assert!(run.runs(), "what became of the task is not known yet: {}", run.stderr());
 }
 
 #[test]
 fn tasks_of_a_killed_run_end_after_its_fail_over_time() {
-    let room = Room::default();
-    let (master, address) = room.master();
-    let agent = room.agent(&address, SMALL, 1);
-    let mut run = room.start(&["run", "--master", &address, "echo ready; sleep 1000"]);
+    let testbed = Testbed::default();
+    let (master, address) = testbed.master();
+    let agent = testbed.agent(&address, SMALL, 1);
+    let mut run = testbed.start(&["run", "--master", &address, "echo ready; sleep 1000"]);
     run.wait_for("ready", TIMEOUT);
     run.signal(Signal::SIGKILL);
     let begun = Instant::now();
-    room.is_quiet(TIMEOUT, &[master.pid(), agent.pid()]);
+    testbed.is_quiet(TIMEOUT, &[master.pid(), agent.pid()]);
     assert!(begun.elapsed() > Duration::from_secs(9), "its fail-over time is 10 s: {:?}", begun.elapsed());
 }
 
 #[test]
 fn ctrl_c_needs_no_master_to_end_a_run() {
-    let room = Room::default();
-    let (mut master, address) = room.master();
-    let _agent = room.agent(&address, SMALL, 1);
-    let mut run = room.start(&["run", "--master", &address, "echo ready; sleep 1000"]);
+    let testbed = Testbed::default();
+    let (mut master, address) = testbed.master();
+    let _agent = testbed.agent(&address, SMALL, 1);
+    let mut run = testbed.start(&["run", "--master", &address, "echo ready; sleep 1000"]);
     run.wait_for("ready", TIMEOUT);
     master.signal(Signal::SIGKILL);
     master.wait_until("the master is gone", TIMEOUT, |it| !it.runs());
@@ -101,7 +101,7 @@ fn ctrl_c_needs_no_master_to_end_a_run() {
     assert_eq!(ended.status, 130, "{}", ended.stderr);
     // While it looks for a master that does not answer, too.
     let (_host, silent) = ports::silent_host();
-    let mut run = room.start(&["run", "--master", &silent, "true"]);
+    let mut run = testbed.start(&["run", "--master", &silent, "true"]);
     run.wait_until("it handles signals", TIMEOUT, |run| mesos_conformance::processes::holds_back(run.pid(), Signal::SIGINT));
     run.interrupt();
     let ended = run.wait(TIMEOUT);
@@ -110,11 +110,11 @@ fn ctrl_c_needs_no_master_to_end_a_run() {
 
 #[test]
 fn ctrl_c_says_what_is_not_known_to_have_ended_when_somebody_stands_still() {
-    let room = Room::default();
-    let (master, address) = room.master();
-    let agent = room.agent(&address, SMALL, 1);
+    let testbed = Testbed::default();
+    let (master, address) = testbed.master();
+    let agent = testbed.agent(&address, SMALL, 1);
     for still in [&agent, &master] {
-        let mut run = room.start(&["run", "--master", &address, "echo ready; sleep 1000"]);
+        let mut run = testbed.start(&["run", "--master", &address, "echo ready; sleep 1000"]);
         run.wait_for("ready", TIMEOUT);
         still.signal(Signal::SIGSTOP);
         run.interrupt();
@@ -122,22 +122,22 @@ fn ctrl_c_says_what_is_not_known_to_have_ended_when_somebody_stands_still() {
         still.signal(Signal::SIGCONT);
         assert_eq!(ended.status, 130, "{}", ended.stderr);
         assert!(ended.stderr.contains("may still be running: run."), "{}", ended.stderr);
-        room.is_quiet(TIMEOUT, &[master.pid(), agent.pid()]);
+        testbed.is_quiet(TIMEOUT, &[master.pid(), agent.pid()]);
     }
 }
 
 #[test]
 fn cluster_of_this_machine_ends_with_all_that_runs_on_it() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     for (signal, status) in [(Signal::SIGINT, 0), (Signal::SIGKILL, 137)] {
-        let (local, address) = room.local(2, &["--resources=cpus:1;mem:64"]);
+        let (local, address) = testbed.local(2, &["--resources=cpus:1;mem:64"]);
         let command = "setsid sleep 1000 & echo ready; sleep 1001";
-        let mut run = room.start(&["run", "--master", &address, "--instances", "2", command]);
+        let mut run = testbed.start(&["run", "--master", &address, "--instances", "2", command]);
         run.wait_until("both run", TIMEOUT, |run| run.stdout() == "ready\nready\n");
         local.signal(signal);
         let ended = local.wait(TIMEOUT);
         assert_eq!(ended.status, status, "{}", ended.stderr);
-        room.is_quiet(TIMEOUT, &[run.pid()]);
+        testbed.is_quiet(TIMEOUT, &[run.pid()]);
         run.interrupt();
         // A graceful cluster shutdown may report the tasks as lost in time.
         let told = signal == Signal::SIGINT;
@@ -148,10 +148,10 @@ fn cluster_of_this_machine_ends_with_all_that_runs_on_it() {
 
 #[test]
 fn random_bytes_to_both_ports_harm_nobody() {
-    let room = Room::default();
-    let (mut master, address) = room.master();
-    let mut agent = room.agent(&address, SMALL, 1);
-    let agents = room.json(&["agents", "--master", &address]).unwrap();
+    let testbed = Testbed::default();
+    let (mut master, address) = testbed.master();
+    let mut agent = testbed.agent(&address, SMALL, 1);
+    let agents = testbed.json(&["agents", "--master", &address]).unwrap();
     let listening: Vec<String> = [address.clone()].into_iter().chain(addresses(&agents)).collect();
     for (seed, target) in (1..).zip(&listening) {
         let socket = UdpSocket::bind(("127.0.0.1", 0)).unwrap();
@@ -168,7 +168,7 @@ fn random_bytes_to_both_ports_harm_nobody() {
         }
     }
     assert!(master.runs() && agent.runs());
-    let ended = room.run(&["run", "--master", &address, "echo unharmed"], TIMEOUT);
+    let ended = testbed.run(&["run", "--master", &address, "echo unharmed"], TIMEOUT);
     assert_eq!((ended.status, ended.stdout.as_str()), (0, "unharmed\n"), "{}", ended.stderr);
     for log in [master.stderr(), agent.stderr()] {
         assert!(!log.contains("panicked"), "{log}");
@@ -189,7 +189,7 @@ fn addresses(value: &Value) -> Vec<String> {
 #[test]
 fn node_of_another_cluster_is_refused() {
     let mesos = binary::mesos();
-    let (ours, theirs) = (Room::new(mesos), Room::new(mesos));
+    let (ours, theirs) = (Testbed::new(mesos), Testbed::new(mesos));
     let (_master, address) = ours.master();
     let _agent = ours.agent(&address, SMALL, 1);
     // Another home, so another key.
@@ -213,9 +213,9 @@ fn node_of_another_cluster_is_refused() {
 
 #[test]
 fn slow_http_readers_hold_nobody_up() {
-    let room = Room::default();
-    let (_master, address) = room.master();
-    let _agent = room.agent(&address, SMALL, 1);
+    let testbed = Testbed::default();
+    let (_master, address) = testbed.master();
+    let _agent = testbed.agent(&address, SMALL, 1);
     let mut idle = Vec::new();
     for number in 0..60 {
         let mut stream = http::connect(&address, TIMEOUT).unwrap();
@@ -229,22 +229,22 @@ fn slow_http_readers_hold_nobody_up() {
         idle.push(stream);
     }
     assert_eq!(http::get(&address, "/health", TIMEOUT).unwrap().status, 200);
-    let ended = room.run(&["run", "--master", &address, "echo not held up"], TIMEOUT);
+    let ended = testbed.run(&["run", "--master", &address, "echo not held up"], TIMEOUT);
     assert_eq!((ended.status, ended.stdout.as_str()), (0, "not held up\n"), "{}", ended.stderr);
 }
 
 #[test]
 fn task_of_the_agents_user_finds_no_cluster_key() {
-    let room = Room::default();
-    let key = room.path("key");
-    let made = room.run(&["cluster", "new-key", &key.display().to_string()], TIMEOUT);
+    let testbed = Testbed::default();
+    let key = testbed.path("key");
+    let made = testbed.run(&["cluster", "new-key", &key.display().to_string()], TIMEOUT);
     assert_eq!(made.status, 0, "{}", made.stderr);
     let search = "env; cat /proc/self/environ /proc/$PPID/environ /proc/$PPID/cmdline 2>/dev/null; ls -l /proc/self/fd; \
                   for fd in /proc/self/fd/* /proc/$PPID/fd/*; do timeout 1 head -c 65536 $fd 2>/dev/null; done; \
                   find . -type f ! -name stdout -exec cat {} +; exit 0";
-    let mut command = room.command(&["run", search]);
+    let mut command = testbed.command(&["run", search]);
     command.env("MESOS_CLUSTER_KEY", &key);
-    let ended = room.launch(command).wait(TIMEOUT);
+    let ended = testbed.launch(command).wait(TIMEOUT);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
     assert!(ended.stdout.contains("PATH="), "the search found something at all: {}", ended.stdout);
     holds_no_key(&fs::read(&key).unwrap(), &ended.stdout);
@@ -263,7 +263,7 @@ fn holds_no_key(key: &[u8], found: &str) {
 
 #[test]
 fn task_of_another_user_finds_no_cluster_key_anywhere() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     if !skip::needs_root() {
         return;
     }
@@ -271,10 +271,10 @@ fn task_of_another_user_finds_no_cluster_key_anywhere() {
         return skip::skip("this machine has no user nobody");
     };
     // Files that are older than this cannot hold a key that is made after it.
-    let mark = tempfile::Builder::new().prefix(room.tag()).suffix(".mark").tempfile().unwrap();
+    let mark = tempfile::Builder::new().prefix(testbed.tag()).suffix(".mark").tempfile().unwrap();
     fs::set_permissions(mark.path(), fs::Permissions::from_mode(0o644)).unwrap();
-    let key = room.path("key");
-    let made = room.run(&["cluster", "new-key", &key.display().to_string()], TIMEOUT);
+    let key = testbed.path("key");
+    let made = testbed.run(&["cluster", "new-key", &key.display().to_string()], TIMEOUT);
     assert_eq!(made.status, 0, "{}", made.stderr);
     // Linters fill the workspace meanwhile, and libraries for PEM files hold sample keys.
     let search = format!(
@@ -284,9 +284,9 @@ fn task_of_another_user_finds_no_cluster_key_anywhere() {
         workspace::root().display(),
         mark.path().display()
     );
-    let mut command = room.command(&["run", "--user", &nobody.name, &search]);
+    let mut command = testbed.command(&["run", "--user", &nobody.name, &search]);
     command.env("MESOS_CLUSTER_KEY", &key);
-    let ended = room.launch(command).wait(TIMEOUT);
+    let ended = testbed.launch(command).wait(TIMEOUT);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
     assert!(ended.stdout.starts_with("nobody\n"), "{}", ended.stdout);
     holds_no_key(&fs::read(&key).unwrap(), &ended.stdout);
@@ -294,27 +294,27 @@ fn task_of_another_user_finds_no_cluster_key_anywhere() {
 
 #[test]
 fn what_does_not_fit_waits_unless_asked_not_to() {
-    let room = Room::default();
-    let (_master, address) = room.master();
+    let testbed = Testbed::default();
+    let (_master, address) = testbed.master();
     let says_it_all = |said: &str| {
         for expected in ["asks for cpus:64; mem:32", "cpus:2; mem:512", "--cpus 2"] {
             assert!(said.contains(expected), "what was asked, what is there, what to change; {expected:?} in: {said}");
         }
     };
-    let none = room.run(&["run", "--master", &address, "--no-wait", "true"], TIMEOUT);
+    let none = testbed.run(&["run", "--master", &address, "--no-wait", "true"], TIMEOUT);
     assert!(none.status == 125 && none.stderr.contains("no agent"), "{}: {}", none.status, none.stderr);
-    let _agent = room.agent(&address, SMALL, 1);
-    let ended = room.run(&["run", "--master", &address, "--no-wait", "--cpus", "64", "true"], TIMEOUT);
+    let _agent = testbed.agent(&address, SMALL, 1);
+    let ended = testbed.run(&["run", "--master", &address, "--no-wait", "--cpus", "64", "true"], TIMEOUT);
     assert_eq!(ended.status, 125, "{}", ended.stderr);
     says_it_all(&ended.stderr);
-    let mut waits = room.start(&["run", "--master", &address, "--cpus", "64", "true"]);
+    let mut waits = testbed.start(&["run", "--master", &address, "--cpus", "64", "true"]);
     waits.wait_for("use --no-wait to exit instead", TIMEOUT);
     assert!(waits.runs(), "{}", waits.stderr());
     says_it_all(&waits.stderr());
     // An agent that joins later is used.
-    let _large = room.agent(&address, "cpus:64;mem:512", 2);
+    let _large = testbed.agent(&address, "cpus:64;mem:512", 2);
     assert_eq!(waits.wait(TIMEOUT).status, 0);
-    let mut waits = room.start(&["run", "--master", &address, "--cpus", "65", "true"]);
+    let mut waits = testbed.start(&["run", "--master", &address, "--cpus", "65", "true"]);
     waits.wait_for("use --no-wait to exit instead", TIMEOUT);
     waits.interrupt();
     assert_eq!(waits.wait(TIMEOUT).status, 130);
@@ -322,15 +322,15 @@ fn what_does_not_fit_waits_unless_asked_not_to() {
 
 #[test]
 fn task_that_is_lost_is_125_with_the_reason() {
-    let room = Room::default();
-    let (_master, address) = room.master();
-    let mut agent = agent_without_recovery(&room, &address);
-    let mut run = room.start(&["run", "--master", &address, "echo ready; sleep 1000"]);
+    let testbed = Testbed::default();
+    let (_master, address) = testbed.master();
+    let mut agent = agent_without_recovery(&testbed, &address);
+    let mut run = testbed.start(&["run", "--master", &address, "echo ready; sleep 1000"]);
     run.wait_for("ready", TIMEOUT);
     agent.signal(Signal::SIGKILL);
     agent.wait_until("the agent is gone", TIMEOUT, |it| !it.runs());
     // Tasks of a killed agent are reported when it returns.
-    let _again = room.start(&agent.words());
+    let _again = testbed.start(&agent.words());
     let ended = run.wait(TIMEOUT);
     assert_eq!((ended.status, ended.stdout.as_str()), (125, "ready\n"), "{}", ended.stderr);
     assert!(ended.stderr.contains("TASK_LOST") && ended.stderr.contains("REASON_"), "{}", ended.stderr);

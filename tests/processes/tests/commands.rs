@@ -5,8 +5,8 @@ use std::io::Read;
 use std::net::TcpListener;
 use std::os::unix::fs::{PermissionsExt, symlink};
 
-use mesos_conformance::room::length;
-use mesos_conformance::{Program, Room, TIMEOUT, binary, ports, workspace};
+use mesos_conformance::testbed::length;
+use mesos_conformance::{Program, TIMEOUT, Testbed, binary, ports, workspace};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
@@ -14,54 +14,54 @@ const VIEWS: [&str; 6] = ["tasks", "agents", "frameworks", "tree", "top", "deadl
 
 #[test]
 fn user_finds_reads_and_kills_a_task() {
-    let room = Room::default();
-    let (_master, address) = room.master();
-    let _agent = room.agent(&address, "cpus:2;mem:512", 1);
+    let testbed = Testbed::default();
+    let (_master, address) = testbed.master();
+    let _agent = testbed.agent(&address, "cpus:2;mem:512", 1);
     let command = "echo first; echo other >&2; while :; do echo more; sleep 0.1; done";
-    let mut run = room.start(&["run", "--master", &address, "--name", "shop", command]);
+    let mut run = testbed.start(&["run", "--master", &address, "--name", "shop", command]);
     run.wait_for("more", TIMEOUT);
 
-    let tasks = room.json(&["tasks", "--master", &address]).unwrap();
+    let tasks = testbed.json(&["tasks", "--master", &address]).unwrap();
     let text = tasks.to_string();
     assert!(length(&tasks) == 1 && text.contains("TASK_RUNNING"), "{tasks}");
     let id = find(&tasks, &["id", "task_id"]).unwrap_or_else(|| panic!("no id in {tasks}"));
-    let table = room.run(&["tasks", "--master", &address], TIMEOUT);
+    let table = testbed.run(&["tasks", "--master", &address], TIMEOUT);
     assert!(table.status == 0 && table.stdout.contains(&id), "{}{}", table.stdout, table.stderr);
     assert!(!table.stdout.contains('\u{1b}'), "colours only on a terminal: {:?}", table.stdout);
-    let frameworks = room.json(&["frameworks", "--master", &address]).unwrap();
+    let frameworks = testbed.json(&["frameworks", "--master", &address]).unwrap();
     assert!(length(&frameworks) == 1 && frameworks.to_string().contains("shop"), "{frameworks}");
 
-    let logs = room.run(&["logs", "--master", &address, &id], TIMEOUT);
+    let logs = testbed.run(&["logs", "--master", &address, &id], TIMEOUT);
     assert!(logs.status == 0 && logs.stdout.starts_with("first\nmore\n"), "{}{}", logs.stdout, logs.stderr);
-    let mut follow = room.start(&["logs", "-f", "--master", &address, &id]);
+    let mut follow = testbed.start(&["logs", "-f", "--master", &address, &id]);
     follow.wait_until("it follows", TIMEOUT, |it| it.stdout().lines().count() > 20);
 
-    let killed = room.run(&["kill", "--master", &address, &id], TIMEOUT);
+    let killed = testbed.run(&["kill", "--master", &address, &id], TIMEOUT);
     assert_eq!(killed.status, 0, "{}", killed.stderr);
     let ended = run.wait(TIMEOUT);
     assert!(ended.status != 0 && ended.stderr.contains("TASK_KILLED"), "{}: {}", ended.status, ended.stderr);
     let followed = follow.wait(TIMEOUT);
     assert_eq!((followed.status, &followed.stdout), (0, &ended.stdout), "all that there was, to its end");
-    let errors = room.run(&["logs", "--stderr", "--master", &address, &id], TIMEOUT);
+    let errors = testbed.run(&["logs", "--stderr", "--master", &address, &id], TIMEOUT);
     assert_eq!((errors.status, errors.stdout.as_str()), (0, "other\n"), "{}", errors.stderr);
-    let all = room.json(&["tasks", "--all", "--master", &address]).unwrap();
+    let all = testbed.json(&["tasks", "--all", "--master", &address]).unwrap();
     assert!(all.to_string().contains("TASK_KILLED"), "{all}");
-    let unknown = room.run(&["kill", "--master", &address, "no-such-task"], TIMEOUT);
+    let unknown = testbed.run(&["kill", "--master", &address, "no-such-task"], TIMEOUT);
     assert!(unknown.status == 1 && unknown.stderr.contains("no-such-task"), "{}: {}", unknown.status, unknown.stderr);
 }
 
 #[test]
 fn logs_that_follow_end_with_141_when_their_reader_leaves() {
-    let room = Room::default();
-    let (_master, address) = room.master();
-    let _agent = room.agent(&address, "cpus:2;mem:512", 1);
+    let testbed = Testbed::default();
+    let (_master, address) = testbed.master();
+    let _agent = testbed.agent(&address, "cpus:2;mem:512", 1);
     // One task that keeps printing, and one that goes silent.
     for command in ["while :; do echo line; sleep 0.05; done", "echo line; sleep 1000"] {
-        let mut run = room.start(&["run", "--master", &address, command]);
+        let mut run = testbed.start(&["run", "--master", &address, command]);
         run.wait_for("line", TIMEOUT);
-        let tasks = room.json(&["tasks", "--master", &address]).unwrap();
+        let tasks = testbed.json(&["tasks", "--master", &address]).unwrap();
         let id = find(&tasks, &["id", "task_id"]).unwrap_or_else(|| panic!("no id in {tasks}"));
-        let mut child = room.command(&["logs", "-f", "--master", &address, &id]).spawn().unwrap();
+        let mut child = testbed.command(&["logs", "-f", "--master", &address, &id]).spawn().unwrap();
         let mut stdout = child.stdout.take().unwrap();
         let mut first = [0; 5];
         stdout.read_exact(&mut first).unwrap();
@@ -89,52 +89,52 @@ fn find(value: &Value, names: &[&str]) -> Option<String> {
 
 #[test]
 fn every_view_prints_a_table_and_parses_as_json() {
-    let room = Room::default();
-    let (_master, address) = room.master();
-    let _agent = room.agent(&address, "cpus:2;mem:512", 1);
+    let testbed = Testbed::default();
+    let (_master, address) = testbed.master();
+    let _agent = testbed.agent(&address, "cpus:2;mem:512", 1);
     for view in VIEWS {
-        let shown = room.run(&[view, "--master", &address], TIMEOUT);
+        let shown = testbed.run(&[view, "--master", &address], TIMEOUT);
         assert_eq!(shown.status, 0, "{view}: {}", shown.stderr);
-        assert!(room.json(&[view, "--master", &address]).is_some(), "{view} --json");
+        assert!(testbed.json(&[view, "--master", &address]).is_some(), "{view} --json");
     }
-    let tree = room.run(&["tree", "--master", &address], TIMEOUT).stdout;
+    let tree = testbed.run(&["tree", "--master", &address], TIMEOUT).stdout;
     for actor in ["master", "registrar", "allocator"] {
         assert!(tree.contains(actor), "{actor} in {tree}");
     }
-    let top = room.run(&["top", "--master", &address], TIMEOUT).stdout;
+    let top = testbed.run(&["top", "--master", &address], TIMEOUT).stdout;
     assert!(top.starts_with("ACTOR ") && ["master", "agent"].iter().all(|actor| top.contains(actor)), "{top}");
-    let mailbox = room.run(&["mailbox", "--master", &address, "master"], TIMEOUT);
+    let mailbox = testbed.run(&["mailbox", "--master", &address, "master"], TIMEOUT);
     assert!(mailbox.status == 0 && mailbox.stdout.starts_with("master@"), "{}{}", mailbox.stdout, mailbox.stderr);
-    let unknown = room.run(&["mailbox", "--master", &address, "nobody"], TIMEOUT);
+    let unknown = testbed.run(&["mailbox", "--master", &address, "nobody"], TIMEOUT);
     assert!(unknown.status == 1 && unknown.stderr.contains("nobody"), "{}: {}", unknown.status, unknown.stderr);
-    let version = room.json(&["version", "--master", &address]).unwrap();
+    let version = testbed.json(&["version", "--master", &address]).unwrap();
     assert_eq!(version["master"], version["version"]);
-    assert!(room.json(&["mailbox", "--master", &address, "master"]).is_some());
+    assert!(testbed.json(&["mailbox", "--master", &address, "master"]).is_some());
 }
 
 #[test]
 fn version_and_help_need_no_cluster() {
-    let room = Room::default();
-    let version = room.run(&["version"], TIMEOUT);
+    let testbed = Testbed::default();
+    let version = testbed.run(&["version"], TIMEOUT);
     assert!(version.status == 0 && version.stdout.contains(env!("CARGO_PKG_VERSION")), "{}", version.stdout);
-    assert!(room.json(&["version"]).is_some());
+    assert!(testbed.json(&["version"]).is_some());
     for command in ["run", "local", "master", "agent", "tasks", "logs"] {
-        let help = room.run(&[command, "--help"], TIMEOUT);
+        let help = testbed.run(&[command, "--help"], TIMEOUT);
         assert!(help.status == 0 && help.stdout.contains("Usage"), "{command}: {}", help.stderr);
     }
 }
 
 #[test]
 fn daemons_end_on_sigterm_and_leave_no_process() {
-    let room = Room::default();
-    let (master, address) = room.master();
-    let agent = room.agent(&address, "cpus:2;mem:512", 1);
-    let mut run = room.start(&["run", "--master", &address, "echo ready; sleep 1000"]);
+    let testbed = Testbed::default();
+    let (master, address) = testbed.master();
+    let agent = testbed.agent(&address, "cpus:2;mem:512", 1);
+    let mut run = testbed.start(&["run", "--master", &address, "echo ready; sleep 1000"]);
     run.wait_for("ready", TIMEOUT);
     agent.signal(Signal::SIGTERM);
     let ended = agent.wait(TIMEOUT);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
-    room.is_quiet(TIMEOUT, &[master.pid(), run.pid()]);
+    testbed.is_quiet(TIMEOUT, &[master.pid(), run.pid()]);
     master.signal(Signal::SIGTERM);
     let ended = master.wait(TIMEOUT);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
@@ -171,16 +171,16 @@ fn commands_of_the_readme_work_as_typed() {
     // Where another master holds the port that the README names, it is read with another one.
     let port = if TcpListener::bind(("127.0.0.1", 5050)).is_ok() { 5050 } else { ports::free() };
     let address = format!("127.0.0.1:{port}");
-    let room = Room::new(mesos);
+    let testbed = Testbed::new(mesos);
     let readme = fs::read_to_string(workspace::root().join("README.md")).unwrap().replace("127.0.0.1:5050", &address);
     let blocks = blocks(&readme);
     assert!(blocks.len() >= 3, "the README shows how to start: {blocks:?}");
     assert_eq!(blocks.concat().matches("cargo ").count(), 1, "the README compiles once: {blocks:?}");
     // The program is already built, so stub the README's build tool.
-    let tools = room.path("bin");
+    let tools = testbed.path("bin");
     fs::create_dir(&tools).unwrap();
-    fs::create_dir_all(room.path("target/debug")).unwrap();
-    symlink(&mesos.path, room.path("target/debug/mesos")).unwrap();
+    fs::create_dir_all(testbed.path("target/debug")).unwrap();
+    symlink(&mesos.path, testbed.path("target/debug/mesos")).unwrap();
     let cargo = tools.join("cargo");
     fs::write(&cargo, "#!/bin/sh -e\n[ \"$1 $2\" = 'run --' ]\nshift 2\nexec target/debug/mesos \"$@\"\n").unwrap();
     fs::set_permissions(&cargo, fs::Permissions::from_mode(0o755)).unwrap();
@@ -190,7 +190,7 @@ fn commands_of_the_readme_work_as_typed() {
         let stays = block.contains(" local ");
         // A cluster stays in its terminal, where Ctrl-C reaches it, while the next block is typed in another one.
         let script = if stays { format!("exec {block}") } else { block.clone() };
-        let mut command = room.command_at("/bin/sh", &["-ec", &script]);
+        let mut command = testbed.command_at("/bin/sh", &["-ec", &script]);
         command.env("PATH", &path);
         if port != 5050 {
             command.env("MESOS_PORT", port.to_string());
@@ -199,15 +199,15 @@ fn commands_of_the_readme_work_as_typed() {
             }
         }
         if stays {
-            cluster.insert(room.launch(command)).wait_for("Ctrl-C ends the cluster", TIMEOUT);
+            cluster.insert(testbed.launch(command)).wait_for("Ctrl-C ends the cluster", TIMEOUT);
             continue;
         }
-        let ended = room.launch(command).wait(TIMEOUT);
+        let ended = testbed.launch(command).wait(TIMEOUT);
         assert_eq!(ended.status, 0, "{script}stdout: {}\nstderr: {}", ended.stdout, ended.stderr);
         assert!(ended.stdout.contains("hello from "), "{script}{}", ended.stdout);
     }
     let cluster = cluster.expect("the README starts a cluster");
     cluster.signal(Signal::SIGINT);
     assert_eq!(cluster.wait(TIMEOUT).status, 0);
-    room.is_quiet(TIMEOUT, &[]);
+    testbed.is_quiet(TIMEOUT, &[]);
 }

@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use libprocess::os::blocking::wait;
-use mesos_conformance::{Room, TIMEOUT, binary, docker, ports, workspace};
+use mesos_conformance::{TIMEOUT, Testbed, binary, docker, ports, workspace};
 use serde_json::{Value, json};
 
 use crate::masters::Site;
@@ -35,7 +35,7 @@ fn assert_registry(site: &Site, leader: usize) -> u64 {
     site.json(&["registry", "backup", "check"]);
     let released = fs::read_to_string(fixture("0.1.0/master/registry")).unwrap();
     let agents = released.split_once("\"agents\"").unwrap().1;
-    assert!(String::from_utf8_lossy(&fs::read(site.room.path("check")).unwrap()).contains(agents));
+    assert!(String::from_utf8_lossy(&fs::read(site.testbed.path("check")).unwrap()).contains(agents));
     state["term"].as_u64().unwrap()
 }
 
@@ -70,37 +70,37 @@ fn master_log_1_and_backup_2_open() {
     }
 }
 
-fn unpack(name: &str, room: &Room) {
+fn unpack(name: &str, testbed: &Testbed) {
     let archive = fs::File::open(fixture(name)).unwrap();
-    tar::Archive::new(flate2::read::GzDecoder::new(archive)).unpack(room.path("")).unwrap();
+    tar::Archive::new(flate2::read::GzDecoder::new(archive)).unpack(testbed.path("")).unwrap();
 }
 
 /// Unpacks a release's `cluster.tar.gz`. The files name the default ports, so the test runs again in a network namespace,
 /// and gets the directory only there.
-fn unpack_cluster(release: &str, from_backup: bool) -> Option<Room> {
+fn unpack_cluster(release: &str, from_backup: bool) -> Option<Testbed> {
     if !docker::isolate() {
         return None;
     }
-    let room = Room::new(binary::mesos());
-    unpack(&format!("{release}/cluster.tar.gz"), &room);
+    let testbed = Testbed::new(binary::mesos());
+    unpack(&format!("{release}/cluster.tar.gz"), &testbed);
     if from_backup {
-        fs::rename(room.path("master"), room.path("lost")).unwrap();
-        assert_eq!(room.run(&["registry", "restore", "backup", "--work_dir=master"], TIMEOUT).status, 0);
+        fs::rename(testbed.path("master"), testbed.path("lost")).unwrap();
+        assert_eq!(testbed.run(&["registry", "restore", "backup", "--work_dir=master"], TIMEOUT).status, 0);
         // A backup has only the checksums of uploads.
-        if room.path("lost/uploads").exists() {
-            fs::rename(room.path("lost/uploads"), room.path("master/uploads")).unwrap();
+        if testbed.path("lost/uploads").exists() {
+            fs::rename(testbed.path("lost/uploads"), testbed.path("master/uploads")).unwrap();
         }
     }
-    Some(room)
+    Some(testbed)
 }
 
 /// Repeats a GET request until it succeeds with JSON that satisfies `holds`, and returns that.
-fn poll(room: &Room, curl_flags: &[&str], address: &str, path: &str, holds: &dyn Fn(&Value) -> bool) -> Value {
+fn poll(testbed: &Testbed, curl_flags: &[&str], address: &str, path: &str, holds: &dyn Fn(&Value) -> bool) -> Value {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        let mut curl = room.command_at("curl", &["-fsS", "--noproxy", "*", &format!("http://{address}{path}")]);
+        let mut curl = testbed.command_at("curl", &["-fsS", "--noproxy", "*", &format!("http://{address}{path}")]);
         curl.args(curl_flags);
-        let ended = room.launch(curl).wait(TIMEOUT);
+        let ended = testbed.launch(curl).wait(TIMEOUT);
         if ended.status == 0 {
             let body: Value = serde_json::from_str(&ended.stdout).unwrap();
             if holds(&body) {
@@ -124,13 +124,13 @@ fn column(array: &Value, pointer: &str) -> Value {
 }
 
 /// Waits for the contents of `rows` on a task's volume. It is read through the sandbox, wherever the agent keeps the volume.
-fn assert_rows(room: &Room, agent_state: &Value, task: &str, expected: &str) {
+fn assert_rows(testbed: &Testbed, agent_state: &Value, task: &str, expected: &str) {
     let frameworks = agent_state["frameworks"].as_array().unwrap();
     let executors = frameworks.iter().flat_map(|framework| framework["executors"].as_array());
     let executor = executors.flatten().find(|executor| executor["id"] == task).unwrap();
     let rows = Path::new(executor["directory"].as_str().unwrap()).join("data/rows");
     let read_rows = || fs::read_to_string(&rows).unwrap_or_default();
-    assert!(room.eventually(TIMEOUT, || read_rows() == expected), "{} holds {:?}", rows.display(), read_rows());
+    assert!(testbed.eventually(TIMEOUT, || read_rows() == expected), "{} holds {:?}", rows.display(), read_rows());
 }
 
 #[test]
@@ -150,16 +150,16 @@ fn open_cluster_of_0_2_0(from_backup: bool) {
     const AGENT_ID: &str = "ea592101-fbdc-4d36-9ae1-29bbbc15cfb1-S0";
     const DB_INSTANCE: &str = "shop_db.instance-9cf3263b-c602-4627-a9c8-ede47c58e589";
 
-    let Some(room) = unpack_cluster("0.2.0", from_backup) else { return };
-    let agent_dir = format!("--work_dir={}", room.path("agent").display());
+    let Some(testbed) = unpack_cluster("0.2.0", from_backup) else { return };
+    let agent_dir = format!("--work_dir={}", testbed.path("agent").display());
     let resources = "--resources=cpus:4;mem:2048;disk:1000";
     let _daemons = [
-        room.start(&["master", "--work_dir=master"]),
-        room.start(&["agent", "--master", MASTER, &agent_dir, "--hostname=node1", resources, "--attributes=rack:r1"]),
-        room.start(&["marathon", "--master", MASTER, "--mesos_role", "db"]),
-        room.start(&["chronos", "--master", MASTER]),
+        testbed.start(&["master", "--work_dir=master"]),
+        testbed.start(&["agent", "--master", MASTER, &agent_dir, "--hostname=node1", resources, "--attributes=rack:r1"]),
+        testbed.start(&["marathon", "--master", MASTER, "--mesos_role", "db"]),
+        testbed.start(&["chronos", "--master", MASTER]),
     ];
-    let until = |address: &str, path: &str, holds: &dyn Fn(&Value) -> bool| poll(&room, &[], address, path, holds);
+    let until = |address: &str, path: &str, holds: &dyn Fn(&Value) -> bool| poll(&testbed, &[], address, path, holds);
     let get = |address: &str, path: &str| until(address, path, &|_| true);
 
     // Every task of the fixture has ended, so those that the master shows as running are new.
@@ -170,7 +170,7 @@ fn open_cluster_of_0_2_0(from_backup: bool) {
     // Each start of /shop/db appends a line.
     let db = tasks.iter().find(|id| id.starts_with(DB_INSTANCE)).unwrap();
     let agent = get(AGENT, "/state");
-    assert_rows(&room, &agent, db, "row\nrow\n");
+    assert_rows(&testbed, &agent, db, "row\nrow\n");
     assert_eq!((&agent["id"], &agent["attributes"]["rack"]), (&json!(AGENT_ID), &json!("r1")));
 
     let state = get(MASTER, "/master/state");
@@ -202,7 +202,7 @@ fn open_cluster_of_0_2_0(from_backup: bool) {
     let frameworks = until(MASTER, "/master/frameworks", &|all| all["frameworks"][1].is_object());
     let ids: Vec<_> = frameworks["frameworks"].as_array().unwrap().iter().map(|framework| &framework["id"]).collect();
     assert!(["0000", "0001"].iter().all(|end| ids.contains(&&json!(AGENT_ID.replace("S0", end)))), "{ids:?}");
-    assert_eq!(room.run(&["job", "run", "nightly", "--chronos", CHRONOS], TIMEOUT).status, 0);
+    assert_eq!(testbed.run(&["job", "run", "nightly", "--chronos", CHRONOS], TIMEOUT).status, 0);
     until(CHRONOS, "/scheduler/jobs", &|jobs| jobs[1]["successCount"] == 2);
 }
 
@@ -225,21 +225,21 @@ fn open_cluster_of_0_3_0(from_backup: bool) {
     const AGENT_ID: &str = "edab0833-4c82-4c3c-82c4-09f8f2956525-S0";
     const OLD_WORKER: &str = "worker-one-1798637058245-1-node1-DEFAULT";
 
-    let Some(room) = unpack_cluster("0.3.0", from_backup) else { return };
-    let agent_dir = format!("--work_dir={}", room.path("agent").display());
+    let Some(testbed) = unpack_cluster("0.3.0", from_backup) else { return };
+    let agent_dir = format!("--work_dir={}", testbed.path("agent").display());
     let resources = "--resources=cpus:4;mem:2048;disk:1000";
-    let _agent = room.start(&["agent", KEY, "--master", MASTER, &agent_dir, "--hostname=node1", resources]);
+    let _agent = testbed.start(&["agent", KEY, "--master", MASTER, &agent_dir, "--hostname=node1", resources]);
     // No master runs yet, so this refusal comes from the agent's stored policy.
-    crate::deploy::until(&room, &format!("curl -s --noproxy '*' {AGENT}/state | grep 'user name and password'"));
+    crate::deploy::until(&testbed, &format!("curl -s --noproxy '*' {AGENT}/state | grep 'user name and password'"));
     let _daemons = [
-        room.start(&["master", KEY, "--work_dir=master"]),
-        room.start(&["start", "services", KEY, "--master", MASTER]),
-        room.start(&["start", "batch", KEY, "--master", MASTER]),
+        testbed.start(&["master", KEY, "--work_dir=master"]),
+        testbed.start(&["start", "services", KEY, "--master", MASTER]),
+        testbed.start(&["start", "batch", KEY, "--master", MASTER]),
         // By default, the history would expire two weeks after the fixture was written.
-        room.start(&["start", "singularity", KEY, "--master", MASTER, "--history_age=10000days"]),
+        testbed.start(&["start", "singularity", KEY, "--master", MASTER, "--history_age=10000days"]),
     ];
     let until = |address: &str, path: &str, holds: &dyn Fn(&Value) -> bool| {
-        poll(&room, &["-u", "admin:sample-password"], address, path, holds)
+        poll(&testbed, &["-u", "admin:sample-password"], address, path, holds)
     };
     let get = |address: &str, path: &str| until(address, path, &|_| true);
 
@@ -253,12 +253,12 @@ fn open_cluster_of_0_3_0(from_backup: bool) {
     let db = running(&tasks).into_iter().find(|id| id.starts_with("shop-db-0.")).unwrap();
     let agent = get(AGENT, "/state");
     assert_eq!(agent["id"], AGENT_ID);
-    assert_rows(&room, &agent, &db, "hello Zürich\nsalut Zürich\nsalut Zürich\n");
+    assert_rows(&testbed, &agent, &db, "hello Zürich\nsalut Zürich\nsalut Zürich\n");
 
     assert_eq!(get(MASTER, "/master/state")["cluster_id"], "076a50a7-60b5-4571-a821-5e6413655f95");
     assert_eq!(column(&get(MASTER, "/master/secrets")["secrets"], "/name"), json!(["services/city"]));
     assert_eq!(column(&get(MASTER, "/master/users")["users"], "/name"), json!(["admin", "member"]));
-    let member = poll(&room, &["-u", "member:sample-password"], MASTER, "/master/auth/whoami", &|_| true);
+    let member = poll(&testbed, &["-u", "member:sample-password"], MASTER, "/master/auth/whoami", &|_| true);
     assert_eq!(member["user"]["grants"], json!([{ "level": "member", "role": "eng", "run_as": ["nobody"] }]));
     let ids = json!([0, 1, 2].map(|n| format!("ad921cc1-a8a1-8151-b20d-2cbd388ae9d8-000{n}")));
     until(MASTER, "/master/frameworks", &|all| column(&all["frameworks"], "/id") == ids);
@@ -293,12 +293,12 @@ fn open_cluster_of_0_3_0(from_backup: bool) {
 #[test]
 fn released_journal_opens() {
     let site = Site::new();
-    copy("0.1.0/key_value", &site.room.path("store"));
-    let example = Path::new(&site.room.mesos()).with_file_name("examples/key_value");
+    copy("0.1.0/key_value", &site.testbed.path("store"));
+    let example = Path::new(&site.testbed.mesos()).with_file_name("examples/key_value");
     assert!(example.exists(), "run `cargo build -p libprocess --example key_value` first");
     let address = format!("127.0.0.1:{}", ports::free());
-    let mut server = site.room.launch(site.room.command_at(&example, &["serve", "store", &address]));
+    let mut server = site.testbed.launch(site.testbed.command_at(&example, &["serve", "store", &address]));
     server.wait_for("the store is open", TIMEOUT);
-    let listed = site.room.launch(site.room.command_at(&example, &["list", &address])).wait(TIMEOUT);
+    let listed = site.testbed.launch(site.testbed.command_at(&example, &["list", &address])).wait(TIMEOUT);
     assert_eq!(listed.stdout, "city Zürich\ncolour blue\n");
 }

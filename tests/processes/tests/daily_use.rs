@@ -28,7 +28,7 @@ fn names_and_prefixes_select_tasks_frameworks_and_agents() {
 
     cluster.expect("drain deactivate agent-2", 0, &[]);
     let is_deactivated = || cluster.expect("status", 0, &[]).contains("deactivated");
-    assert!(cluster.room.eventually(TIMEOUT, is_deactivated));
+    assert!(cluster.testbed.eventually(TIMEOUT, is_deactivated));
     assert!(cluster.program.stdout().contains(&format!("web UI: http://{}/", cluster.master)));
 }
 
@@ -40,8 +40,8 @@ fn bash_completes_names() {
         _mesos_with_names "$0" "$2"; echo "${COMPREPLY[@]}""#;
     for (command, typed, expected) in [("kill", "w", "web web."), ("drain start", "ag", "agent-1 agent-2")] {
         let line = format!("{command} --master={}", cluster.master);
-        let shell = cluster.room.command_at("bash", &["-c", script, &cluster.room.mesos(), &line, typed]);
-        let ended = cluster.room.launch(shell).wait(TIMEOUT);
+        let shell = cluster.testbed.command_at("bash", &["-c", script, &cluster.testbed.mesos(), &line, typed]);
+        let ended = cluster.testbed.launch(shell).wait(TIMEOUT);
         assert!(ended.stdout.starts_with(expected), "{ended:?}");
     }
 }
@@ -49,7 +49,7 @@ fn bash_completes_names() {
 #[test]
 fn watched_table_fits_the_terminal_and_its_ids_work() {
     let cluster = Local::start(2, &[RESOURCES]);
-    let mut terminal = on_terminal(&cluster.room, &["tasks", "--watch", "--master", &cluster.master]);
+    let mut terminal = on_terminal(&cluster.testbed, &["tasks", "--watch", "--master", &cluster.master]);
     let mut piped = cluster.start_command("tasks -w");
     terminal.wait_for("no active tasks");
     let name = "a-name-that-is-far-too-long-for-its-column";
@@ -58,7 +58,7 @@ fn watched_table_fits_the_terminal_and_its_ids_work() {
     piped.wait_for("-S", TIMEOUT);
     terminal.wait_for("agent-");
     let mut screen = String::new();
-    assert!(cluster.room.eventually(TIMEOUT, || {
+    assert!(cluster.testbed.eventually(TIMEOUT, || {
         screen = terminal.shows();
         screen.contains("TASK_RUNNING")
     }));
@@ -84,7 +84,7 @@ fn marathons_volume_example_runs_on_a_local_cluster() {
     let cluster = Local::start(1, &[RESOURCES, "--with=marathon", "--marathon_port=0"]);
     let page = std::fs::read_to_string(mesos_conformance::workspace::root().join("docs/marathon.md")).unwrap();
     let example = page.split("```").find(|block| block.contains(r#""persistent":"#)).unwrap();
-    std::fs::write(cluster.room.path("app.json"), example.trim_start_matches("json")).unwrap();
+    std::fs::write(cluster.testbed.path("app.json"), example.trim_start_matches("json")).unwrap();
     cluster.expect("app deploy app.json", 0, &[]);
     cluster.expect("app volumes", 0, &["used"]);
 }
@@ -102,14 +102,14 @@ fn batch_job_is_found_by_its_name() {
 #[test]
 fn decline_filter_counts_down() {
     let cluster = Local::start(1, &[RESOURCES, "--with=marathon", "--marathon_port=0"]);
-    std::fs::write(cluster.room.path("app.yaml"), "{id: big, cmd: date, cpus: 99}").unwrap();
+    std::fs::write(cluster.testbed.path("app.yaml"), "{id: big, cmd: date, cpus: 99}").unwrap();
     let _deploy = cluster.start_command("app deploy app.yaml");
     let remaining = || {
         let explanation = cluster.start_command("why framework marathon").wait(TIMEOUT).stdout;
         explanation.split_once(" ends in ")?.1.split(' ').next()?.parse::<f64>().ok()
     };
     let mut highest = 0.0_f64;
-    assert!(cluster.room.eventually(TIMEOUT, || {
+    assert!(cluster.testbed.eventually(TIMEOUT, || {
         let Some(seconds) = remaining() else { return false };
         highest = highest.max(seconds);
         seconds < highest

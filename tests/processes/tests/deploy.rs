@@ -4,7 +4,7 @@ pub(crate) mod hosts;
 mod packages;
 mod upgrade;
 
-use mesos_conformance::{Room, TIMEOUT, skip, workspace};
+use mesos_conformance::{TIMEOUT, Testbed, skip, workspace};
 
 /// Whether slow tests run. If not, the test is noted as skipped.
 fn is_full_run() -> bool {
@@ -21,17 +21,17 @@ pub(crate) fn has_programs(names: &[&str]) -> bool {
 
 /// Runs a script in the test directory, with `$MESOS` and `$REPOSITORY` set, and returns its output. It must succeed.
 #[track_caller]
-pub(crate) fn shell(room: &Room, script: &str) -> String {
-    let mut command = room.command_at("/bin/bash", &["-euo", "pipefail", "-c", script]);
-    command.env("MESOS", room.mesos()).env("REPOSITORY", workspace::root());
-    let ended = room.launch(command).wait(5 * TIMEOUT);
+pub(crate) fn shell(testbed: &Testbed, script: &str) -> String {
+    let mut command = testbed.command_at("/bin/bash", &["-euo", "pipefail", "-c", script]);
+    command.env("MESOS", testbed.mesos()).env("REPOSITORY", workspace::root());
+    let ended = testbed.launch(command).wait(5 * TIMEOUT);
     assert_eq!(ended.status, 0, "{script}\n{}{}", ended.stdout, ended.stderr);
     ended.stdout
 }
 
 /// Repeats a script until it succeeds.
 #[track_caller]
-pub(crate) fn until(room: &Room, script: &str) -> String {
+pub(crate) fn until(testbed: &Testbed, script: &str) -> String {
     let limit = TIMEOUT.as_secs();
-    shell(room, &format!("until out=$({script}); do [ $SECONDS -lt {limit} ]; sleep 0.5; done; echo \"$out\""))
+    shell(testbed, &format!("until out=$({script}); do [ $SECONDS -lt {limit} ]; sleep 0.5; done; echo \"$out\""))
 }

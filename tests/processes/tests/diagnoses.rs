@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mesos_conformance::{Room, TIMEOUT, http, ports, skip};
+use mesos_conformance::{TIMEOUT, Testbed, http, ports, skip};
 use nix::sys::signal::Signal;
 
 const SUBSCRIBE: &str = r#"{"type":"SUBSCRIBE","subscribe":{"framework_info":{"user":"root","name":"hoarder"}}}"#;
@@ -32,9 +32,9 @@ fn assert_contains(text: &str, parts: &[&str]) {
 }
 
 /// Repeats a request from before a daemon starts until it has stopped, and returns all statuses.
-fn statuses_over_a_lifetime(room: &Room, words: &[&str], port: u16, line: &str, body: &str) -> BTreeSet<u16> {
+fn statuses_over_a_lifetime(testbed: &Testbed, words: &[&str], port: u16, line: &str, body: &str) -> BTreeSet<u16> {
     let address = format!("127.0.0.1:{port}");
-    let mut daemon = room.start(words);
+    let mut daemon = testbed.start(words);
     let mut statuses = BTreeSet::new();
     let deadline = Instant::now() + TIMEOUT;
     let mut stopping = false;
@@ -56,8 +56,8 @@ fn statuses_over_a_lifetime(room: &Room, words: &[&str], port: u16, line: &str, 
 
 #[test]
 fn daemons_answer_503_while_they_start_and_stop() {
-    let room = Room::default();
-    let (_master, address) = room.master();
+    let testbed = Testbed::default();
+    let (_master, address) = testbed.master();
     let master = format!("--master={address}");
     let cases: [(&[&str], &str, &str, &str); 4] = [
         (&["master", "--work_dir=m"], "--port", "POST /api/v1/scheduler", SUBSCRIBE),
@@ -68,18 +68,18 @@ fn daemons_answer_503_while_they_start_and_stop() {
     for (words, port_flag, line, body) in cases {
         let port = ports::free();
         let flag = format!("{port_flag}={port}");
-        let statuses = statuses_over_a_lifetime(&room, &[words, &[&flag]].concat(), port, line, body);
+        let statuses = statuses_over_a_lifetime(&testbed, &[words, &[&flag]].concat(), port, line, body);
         assert!(statuses.is_subset(&[200, 503].into()), "{words:?}: {statuses:?}");
     }
 }
 
 #[test]
 fn routes_serve_once_health_succeeds() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     for round in 0..3 {
         let address = format!("127.0.0.1:{}", ports::free());
         let port = address.replace("127.0.0.1:", "--port=");
-        let mut master = room.start(&["master", &port, &format!("--work_dir=m{round}")]);
+        let mut master = testbed.start(&["master", &port, &format!("--work_dir=m{round}")]);
         let status = |path| http::get(&address, path, TIMEOUT).map_or(0, |answer| answer.status);
         while status("/health") != 200 {
             assert!(master.runs(), "{}", master.stderr());
@@ -91,24 +91,24 @@ fn routes_serve_once_health_succeeds() {
 
 #[test]
 fn routes_of_a_restarting_actor_answer_503() {
-    let room = Room::default();
-    let (_master, address) = room.master();
+    let testbed = Testbed::default();
+    let (_master, address) = testbed.master();
     // A suspended supervisor does not restart its child.
     for (action, actor) in [("suspend", "control"), ("stop", "files")] {
-        assert_eq!(room.run(&["actor", action, actor, "--master", &address], TIMEOUT).status, 0);
+        assert_eq!(testbed.run(&["actor", action, actor, "--master", &address], TIMEOUT).status, 0);
     }
     let status = |path| http::get(&address, path, TIMEOUT).unwrap().status;
-    assert!(room.eventually(TIMEOUT, || status("/files/debug") != 200));
+    assert!(testbed.eventually(TIMEOUT, || status("/files/debug") != 200));
     assert_eq!(["/files/debug", "/files/debug.json", "/filesystem"].map(status), [503, 503, 404]);
-    assert_eq!(room.run(&["actor", "resume", "control", "--master", &address], TIMEOUT).status, 0);
-    assert!(room.eventually(TIMEOUT, || status("/files/debug") == 200));
+    assert_eq!(testbed.run(&["actor", "resume", "control", "--master", &address], TIMEOUT).status, 0);
+    assert!(testbed.eventually(TIMEOUT, || status("/files/debug") == 200));
     assert_eq!(status("/files/read?path=/none"), 404);
 }
 
 #[test]
 fn websocket_is_refused_and_other_upgrades_are_ignored() {
-    let room = Room::default();
-    let (_master, address) = room.master();
+    let testbed = Testbed::default();
+    let (_master, address) = testbed.master();
     let status = |line, headers| request(&address, line, headers, "").unwrap().0;
     assert_eq!(status("GET /state", "Connection: close\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"), 400);
     assert_eq!(status("POST /api/v1", "Connection: Upgrade\r\nUpgrade: WebSocket\r\n"), 400);
@@ -132,14 +132,17 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
 #[test]
 fn wrong_clock_is_not_blamed_on_the_key() {
     let Some(cc) = skip::needs_program("cc") else { return };
-    let room = Room::default();
-    let (_master, address) = room.master();
-    fs::write(room.path("clock.c"), SHIFTED_CLOCK).unwrap();
-    assert_eq!(room.launch(room.command_at(cc, &["-shared", "-fPIC", "-o", "clock.so", "clock.c"])).wait(TIMEOUT).status, 0);
+    let testbed = Testbed::default();
+    let (_master, address) = testbed.master();
+    fs::write(testbed.path("clock.c"), SHIFTED_CLOCK).unwrap();
+    assert_eq!(
+        testbed.launch(testbed.command_at(cc, &["-shared", "-fPIC", "-o", "clock.so", "clock.c"])).wait(TIMEOUT).status,
+        0
+    );
     let shifted = |days: &str, words: &[&str]| {
-        let mut command = room.command(&[words, &["--master", &address]].concat());
-        command.env("LD_PRELOAD", room.path("clock.so")).env("SHIFT_DAYS", days);
-        room.launch(command)
+        let mut command = testbed.command(&[words, &["--master", &address]].concat());
+        command.env("LD_PRELOAD", testbed.path("clock.so")).env("SHIFT_DAYS", days);
+        testbed.launch(command)
     };
     // Two days ahead, only the master objects to a certificate.
     for days in ["-400", "2", "400"] {
@@ -153,29 +156,29 @@ fn wrong_clock_is_not_blamed_on_the_key() {
 
 #[test]
 fn run_names_the_framework_that_holds_the_offers() {
-    let room = Room::default();
-    let (mut master, address) = room.master();
-    let _agent = room.agent(&address, "cpus:2;mem:512", 1);
+    let testbed = Testbed::default();
+    let (mut master, address) = testbed.master();
+    let _agent = testbed.agent(&address, "cpus:2;mem:512", 1);
     let (status, _subscription) = request(&address, "POST /api/v1/scheduler", "", SUBSCRIBE).unwrap();
     assert_eq!(status, 200);
     master.wait_until("an offer is outstanding", TIMEOUT, |_| {
         http::get(&address, "/master/offers", TIMEOUT).is_ok_and(|offers| offers.body.contains("framework_id"))
     });
-    let ended = room.run(&["run", "--master", &address, "--no-wait", "true"], TIMEOUT);
+    let ended = testbed.run(&["run", "--master", &address, "--no-wait", "true"], TIMEOUT);
     assert_contains(&ended.stderr, &["hoarder", "--offer_timeout"]);
     assert!(!ended.stderr.contains("add an agent"), "{}", ended.stderr);
 }
 
 #[test]
 fn why_and_doctor_name_a_suspended_actor() {
-    let room = Room::default();
-    let (_master, address) = room.master();
-    let run = |words: &[&str]| room.run(&[words, &["--master", &address]].concat(), TIMEOUT);
+    let testbed = Testbed::default();
+    let (_master, address) = testbed.master();
+    let run = |words: &[&str]| testbed.run(&[words, &["--master", &address]].concat(), TIMEOUT);
     for actor in ["allocator", "leadership"] {
         assert_eq!(run(&["actor", "suspend", actor]).status, 0);
         let cause = format!("the actor {actor} of the master at {address} is suspended");
         let fix = format!("mesos actor resume '{actor}@{address}'");
-        let doctor = room.start(&["doctor", "--master", &address]);
+        let doctor = testbed.start(&["doctor", "--master", &address]);
         assert_contains(&run(&["why", "role", "*"]).stderr, &[&cause, &fix]);
         let doctor = doctor.wait(TIMEOUT);
         assert_eq!(doctor.status, 1);

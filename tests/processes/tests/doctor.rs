@@ -3,13 +3,13 @@
 use std::{fs, io::Write};
 
 use libprocess::keys::ClusterKey;
-use mesos_conformance::{Room, TIMEOUT, mock_server::MockServer, ports, skip};
+use mesos_conformance::{TIMEOUT, Testbed, mock_server::MockServer, ports, skip};
 use serde_json::Value;
 
 /// The exit status, and one line for each check. `prefix` is shell code that runs first.
-fn doctor(room: &Room, prefix: &str, flags: &str) -> (i32, Vec<String>) {
+fn doctor(testbed: &Testbed, prefix: &str, flags: &str) -> (i32, Vec<String>) {
     let script = format!("{prefix} exec \"$0\" doctor --json {flags}");
-    let ended = room.launch(room.command_at("/bin/sh", &["-c", &script, &room.mesos()])).wait(TIMEOUT);
+    let ended = testbed.launch(testbed.command_at("/bin/sh", &["-c", &script, &testbed.mesos()])).wait(TIMEOUT);
     let report: Value = serde_json::from_str(&ended.stdout).unwrap_or_else(|_| panic!("{ended:?}"));
     let line = |check: &Value| ["verdict", "check", "message", "fix"].map(|key| check[key].as_str().unwrap_or("")).join(" ");
     (ended.status, report["checks"].as_array().unwrap().iter().map(line).collect())
@@ -20,56 +20,59 @@ fn assert_finds(lines: &[String], start: &str, text: &str) {
     assert!(lines.iter().any(|line| line.starts_with(start) && line.contains(text)), "{start}, {text}: {lines:#?}");
 }
 
-fn configure(room: &Room, name: &str, value: &str) {
-    fs::create_dir_all(room.path("etc/mesos-slave")).unwrap();
-    fs::write(room.path("etc/mesos-slave").join(name), value).unwrap();
+fn configure(testbed: &Testbed, name: &str, value: &str) {
+    fs::create_dir_all(testbed.path("etc/mesos-slave")).unwrap();
+    fs::write(testbed.path("etc/mesos-slave").join(name), value).unwrap();
 }
 
 #[test]
 fn healthy_cluster_passes_and_another_key_does_not() {
-    let room = Room::default();
-    let (_master, address) = room.master();
-    let _agent = room.agent(&address, "cpus:1;mem:64", 1);
-    configure(&room, "master", &address);
-    let (status, lines) = doctor(&room, "", "");
+    let testbed = Testbed::default();
+    let (_master, address) = testbed.master();
+    let _agent = testbed.agent(&address, "cpus:1;mem:64", 1);
+    configure(&testbed, "master", &address);
+    let (status, lines) = doctor(&testbed, "", "");
     assert_eq!(status, 0, "{lines:#?}");
     assert_finds(&lines, "ok network", &address);
     assert_finds(&lines, "ok clock", &address);
     assert_finds(&lines, "ok agents", "1 without problems");
 
-    ClusterKey::generate().write(room.path("other")).unwrap();
-    let (status, lines) = doctor(&room, "", "--cluster-key=other");
+    ClusterKey::generate().write(testbed.path("other")).unwrap();
+    let (status, lines) = doctor(&testbed, "", "--cluster-key=other");
     assert_eq!(status, 1);
     assert_finds(&lines, "failed key", "another key");
 }
 
 #[test]
 fn blocked_udp_and_a_wrong_clock() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     let tcp_only = MockServer::start(|mut exchange| {
         let _ = exchange.stream.write_all(b"HTTP/1.1 200 OK\r\ndate: Thu, 01 Jan 2015 00:00:00 GMT\r\n\r\n");
     });
-    let (_, lines) = doctor(&room, "", &format!("--master={}", tcp_only.address));
+    let (_, lines) = doctor(&testbed, "", &format!("--master={}", tcp_only.address));
     assert_finds(&lines, "failed network", "open UDP port");
     assert_finds(&lines, "warning clock", "NTP");
 }
 
 #[test]
 fn wrong_advertised_address() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     let advertised = ports::free();
-    let (_master, address) = room.master_with(&["--work_dir=m", &format!("--advertise_port={advertised}")]);
-    let (_, lines) = doctor(&room, "", &format!("--master={address}"));
+    let (_master, address) = testbed.master_with(&["--work_dir=m", &format!("--advertise_port={advertised}")]);
+    let (_, lines) = doctor(&testbed, "", &format!("--master={address}"));
     assert_finds(&lines, "failed address", &format!("advertises 127.0.0.1:{advertised}"));
 }
 
 #[test]
 fn faults_of_the_host() {
     let Some(cc) = skip::needs_program("cc") else { return };
-    let room = Room::default();
-    let (_master, address) = room.master();
-    fs::write(room.path("slow.c"), "#include <unistd.h>\nint fdatasync(int fd) { return usleep(60000); }\n").unwrap();
-    assert_eq!(room.launch(room.command_at(cc, &["-shared", "-fPIC", "-o", "slow.so", "slow.c"])).wait(TIMEOUT).status, 0);
+    let testbed = Testbed::default();
+    let (_master, address) = testbed.master();
+    fs::write(testbed.path("slow.c"), "#include <unistd.h>\nint fdatasync(int fd) { return usleep(60000); }\n").unwrap();
+    assert_eq!(
+        testbed.launch(testbed.command_at(cc, &["-shared", "-fPIC", "-o", "slow.so", "slow.c"])).wait(TIMEOUT).status,
+        0
+    );
     for (name, value) in [
         ("master", address.as_str()),
         ("work_dir", "work"),
@@ -79,15 +82,15 @@ fn faults_of_the_host() {
         ("docker", "/bin/sh"),
         ("docker_socket", "no-socket"),
     ] {
-        configure(&room, name, value);
+        configure(&testbed, name, value);
     }
-    let (status, lines) = doctor(&room, "ulimit -n 512; export LD_PRELOAD=./slow.so;", "");
+    let (status, lines) = doctor(&testbed, "ulimit -n 512; export LD_PRELOAD=./slow.so;", "");
     assert_eq!(status, 1);
     assert_finds(&lines, "warning descriptors", "only 512");
     assert_finds(&lines, "failed cgroups", "lacks the controller cpu and memory");
     assert_finds(&lines, "failed docker", "no-socket");
     assert_finds(&lines, "warning disk", "SSD");
 
-    configure(&room, "port", "many");
-    assert_finds(&doctor(&room, "", &format!("--master={address}")).1, "failed configuration", "mesos-slave/port");
+    configure(&testbed, "port", "many");
+    assert_finds(&doctor(&testbed, "", &format!("--master={address}")).1, "failed configuration", "mesos-slave/port");
 }

@@ -7,7 +7,7 @@ mod pauses;
 mod sandbox;
 
 use mesos_conformance::processes::{self, Process};
-use mesos_conformance::{Program, Room, TIMEOUT, ports};
+use mesos_conformance::{Program, TIMEOUT, Testbed, ports};
 
 pub(crate) const SMALL: &str = "cpus:2;mem:512;disk:1024";
 
@@ -30,8 +30,8 @@ impl Naps {
         sleeps.filter(|process| process.command == self.0).collect()
     }
 
-    pub(crate) fn are_gone(&self, room: &Room) {
-        assert!(room.eventually(TIMEOUT, || self.running().is_empty()), "left: {:#?}", self.running());
+    pub(crate) fn are_gone(&self, testbed: &Testbed) {
+        assert!(testbed.eventually(TIMEOUT, || self.running().is_empty()), "left: {:#?}", self.running());
     }
 }
 
@@ -43,7 +43,7 @@ impl Drop for Naps {
 
 /// A master and an agent in one test environment.
 pub(crate) struct Cluster {
-    pub(crate) room: Room,
+    pub(crate) testbed: Testbed,
     pub(crate) master: Program,
     pub(crate) address: String,
     pub(crate) agent: Program,
@@ -53,11 +53,11 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// With an agent of two processors.
     pub(crate) fn small() -> Cluster {
-        let room = Room::default();
-        let (master, address) = room.master();
+        let testbed = Testbed::default();
+        let (master, address) = testbed.master();
         let agent_port = ports::free();
-        let agent = room.agent_at(agent_port, &address, SMALL, 1);
-        Cluster { room, master, address, agent, agent_port }
+        let agent = testbed.agent_at(agent_port, &address, SMALL, 1);
+        Cluster { testbed, master, address, agent, agent_port }
     }
 
     /// With an agent that checkpoints no task, so that all tasks end with it.
@@ -69,12 +69,12 @@ impl Cluster {
 
     /// Starts a command as a task.
     pub(crate) fn run(&self, command: &str) -> Program {
-        self.room.start(&["run", "--master", &self.address, command])
+        self.testbed.start(&["run", "--master", &self.address, command])
     }
 
     /// The ids of the agents that the master lists.
     pub(crate) fn agents(&self) -> Vec<String> {
-        let list = self.room.json(&["agents", "--master", &self.address]).unwrap_or_default();
+        let list = self.testbed.json(&["agents", "--master", &self.address]).unwrap_or_default();
         let agents = list["slaves"].as_array().cloned().unwrap_or_default();
         agents.iter().filter_map(|agent| agent["id"].as_str().map(str::to_owned)).collect()
     }
@@ -86,8 +86,8 @@ impl Cluster {
 
     fn restart_agent_with(&mut self, flags: &[&str]) {
         self.agent.signal(nix::sys::signal::Signal::SIGKILL);
-        assert!(self.room.eventually(TIMEOUT, || !self.agent.runs()));
-        self.agent = self.room.start(&[&self.agent.words(), flags].concat());
+        assert!(self.testbed.eventually(TIMEOUT, || !self.agent.runs()));
+        self.agent = self.testbed.start(&[&self.agent.words(), flags].concat());
         self.agent.wait_for("registered", TIMEOUT);
     }
 
@@ -100,7 +100,7 @@ impl Cluster {
     /// The one process below the agent that goes by that name.
     pub(crate) fn one_of_agent(&self, name: &str) -> Process {
         // A forked process keeps its parent's name until it calls exec.
-        assert!(self.room.eventually(TIMEOUT, || self.of_agent(name).len() == 1), "{name}: {:#?}", self.of_agent(name));
+        assert!(self.testbed.eventually(TIMEOUT, || self.of_agent(name).len() == 1), "{name}: {:#?}", self.of_agent(name));
         self.of_agent(name).remove(0)
     }
 }

@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::process::Stdio;
 use std::time::Duration;
 
-use mesos_conformance::{Program, Room, TIMEOUT, http, ports};
+use mesos_conformance::{Program, TIMEOUT, Testbed, http, ports};
 use nix::pty::openpty;
 use nix::sys::signal::Signal;
 
@@ -34,96 +34,97 @@ fn answers(address: &str) -> bool {
 
 #[test]
 fn links_are_the_daemons_they_are_named_after() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     for name in ["mesos-master", "mesos-slave", "mesos-agent"] {
-        symlink(room.mesos(), room.path(name)).unwrap();
+        symlink(testbed.mesos(), testbed.path(name)).unwrap();
     }
     let port = ports::free();
     let address = format!("127.0.0.1:{port}");
-    let work = |name: &str| format!("--work_dir={}", room.path(name).display());
+    let work = |name: &str| format!("--work_dir={}", testbed.path(name).display());
     let words = ["--ip=127.0.0.1", &format!("--port={port}"), &work("m")];
-    let mut master = room.launch(room.command_at(room.path("mesos-master"), &words));
+    let mut master = testbed.launch(testbed.command_at(testbed.path("mesos-master"), &words));
     master.wait_for(&format!("master at {address}\n"), TIMEOUT);
     let agents = ["mesos-slave", "mesos-agent"].map(|name| {
         let (to, wait) = (format!("--master={address}"), "--registration_backoff_factor=10ms");
         let words = [&to, "--ip=127.0.0.1", "--port=0", &work(&format!("{name}-work")), "--resources=cpus:1;mem:64", wait];
-        room.launch(room.command_at(room.path(name), &words))
+        testbed.launch(testbed.command_at(testbed.path(name), &words))
     });
-    let both =
-        || room.json(&["agents", "--master", &address]).is_some_and(|list| mesos_conformance::room::length(&list) == 2);
-    assert!(room.eventually(TIMEOUT, both), "{agents:?}");
+    let both = || {
+        testbed.json(&["agents", "--master", &address]).is_some_and(|list| mesos_conformance::testbed::length(&list) == 2)
+    };
+    assert!(testbed.eventually(TIMEOUT, both), "{agents:?}");
 }
 
 #[test]
 fn flags_come_from_variables_and_the_command_line_wins() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     let (port, other) = (ports::free(), ports::free());
-    let mut command = room.command(&["master", "--port", &port.to_string()]);
-    command.env("MESOS_PORT", other.to_string()).env("MESOS_IP", "127.0.0.1").env("MESOS_WORK_DIR", room.path("m"));
+    let mut command = testbed.command(&["master", "--port", &port.to_string()]);
+    command.env("MESOS_PORT", other.to_string()).env("MESOS_IP", "127.0.0.1").env("MESOS_WORK_DIR", testbed.path("m"));
     command.env("MESOS_CLUSTER", "shop").env("MESOS_ALLOCATION_INTERVAL", "50ms");
-    let mut master = room.launch(command);
+    let mut master = testbed.launch(command);
     let address = format!("127.0.0.1:{port}");
     master.wait_for(&format!("master at {address}\n"), TIMEOUT);
     assert!(!answers(&format!("127.0.0.1:{other}")));
-    assert!(room.path("m").is_dir(), "the work folder that the variable names");
+    assert!(testbed.path("m").is_dir(), "the work folder that the variable names");
     let flags = http::get(&address, "/flags", TIMEOUT).unwrap().body;
     assert!(flags.contains("shop") && flags.contains("50ms"), "{flags}");
-    let mut agents = room.command(&["agents"]);
+    let mut agents = testbed.command(&["agents"]);
     agents.env("MESOS_MASTER", &address).env("MESOS_JSON", "1");
-    let ended = room.launch(agents).wait(TIMEOUT);
+    let ended = testbed.launch(agents).wait(TIMEOUT);
     assert!(ended.status == 0 && ended.stdout.contains("\"slaves\""), "{}{}", ended.stdout, ended.stderr);
 }
 
 #[test]
 fn what_is_yes_or_no_is_spelled_as_in_mesos() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     for flag in ["--no-switch_user", "--no_switch_user", "--switch-user=0", "--switch_user=false"] {
-        let ended = room.run(&["run", flag, "true"], TIMEOUT);
+        let ended = testbed.run(&["run", flag, "true"], TIMEOUT);
         assert_eq!(ended.status, 0, "{flag}: {}", ended.stderr);
     }
-    let ended = room.run(&["run", "--switch_user=perhaps", "true"], TIMEOUT);
+    let ended = testbed.run(&["run", "--switch_user=perhaps", "true"], TIMEOUT);
     assert!(ended.status == 2 && ended.stderr.contains("perhaps"), "{}: {}", ended.status, ended.stderr);
 }
 
 #[test]
 fn every_command_explains_itself_with_examples() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     for words in ALL.iter().map(|command| vec![*command]).chain([vec!["cluster", "new-key"], vec![]]) {
-        let ended = room.run(&[&words[..], &["--help"]].concat(), TIMEOUT);
+        let ended = testbed.run(&[&words[..], &["--help"]].concat(), TIMEOUT);
         assert_eq!((ended.status, ended.stderr.as_str()), (0, ""), "{words:?}");
         assert!(ended.stdout.contains("Example") && ended.stdout.contains("  mesos "), "{words:?}: {}", ended.stdout);
     }
     for view in ["tasks", "agents", "frameworks", "kill", "logs", "tree", "top", "mailbox", "deadletters", "version"] {
-        let help = room.run(&[view, "--help"], TIMEOUT).stdout;
+        let help = testbed.run(&[view, "--help"], TIMEOUT).stdout;
         assert!(help.contains("--master") && help.contains("--json"), "{view}: {help}");
     }
 }
 
 #[test]
 fn shells_complete_commands_and_flags() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     for shell in ["bash", "zsh", "fish"] {
-        let ended = room.run(&["completion", shell], TIMEOUT);
+        let ended = testbed.run(&["completion", shell], TIMEOUT);
         assert_eq!(ended.status, 0, "{shell}: {}", ended.stderr);
         assert!(["deadletters", "new-key", "no-wait"].iter().all(|word| ended.stdout.contains(word)), "{shell}");
     }
     let script = "eval \"$(\"$0\" completion bash)\"; COMP_WORDS=(mesos dead); COMP_CWORD=1; _mesos mesos dead mesos; echo ${COMPREPLY[@]}";
-    let ended = room.launch(room.command_at("bash", &["-c", script, &room.mesos()])).wait(TIMEOUT);
+    let ended = testbed.launch(testbed.command_at("bash", &["-c", script, &testbed.mesos()])).wait(TIMEOUT);
     assert_eq!((ended.status, ended.stdout.as_str()), (0, "deadletters\n"), "{}", ended.stderr);
 }
 
 /// A master that has said where it listens.
-fn master(room: &Room, words: &[&str]) -> Program {
-    let work = format!("--work_dir={}", room.path("work").display());
-    let mut master = room.start(&[&["master", "--ip=127.0.0.1", "--port=0", &work], words].concat());
+fn master(testbed: &Testbed, words: &[&str]) -> Program {
+    let work = format!("--work_dir={}", testbed.path("work").display());
+    let mut master = testbed.start(&[&["master", "--ip=127.0.0.1", "--port=0", &work], words].concat());
     master.wait_until("it says where it listens", TIMEOUT, |master| master.stdout().contains('\n'));
     master
 }
 
 #[test]
 fn log_has_the_level_and_the_form_that_were_asked_for() {
-    let room = Room::default();
-    let mut chatty = master(&room, &["--log-level=debug", "--log-json"]);
+    let testbed = Testbed::default();
+    let mut chatty = master(&testbed, &["--log-level=debug", "--log-json"]);
     chatty.wait_for("elected as the leader", TIMEOUT);
     chatty.signal(Signal::SIGTERM);
     let ended = chatty.wait(TIMEOUT);
@@ -133,24 +134,24 @@ fn log_has_the_level_and_the_form_that_were_asked_for() {
         lines.iter().any(|line| line["level"] == "DEBUG") && lines.iter().any(|line| line["level"] == "INFO"),
         "{lines:?}"
     );
-    let silent = master(&room, &["--log_level=error"]);
+    let silent = master(&testbed, &["--log_level=error"]);
     assert!(answers(silent.stdout().trim_start_matches("master at ").trim()));
     silent.signal(Signal::SIGTERM);
     assert_eq!(silent.wait(TIMEOUT).stderr, "");
-    let said = master(&room, &["--json"]).stdout();
+    let said = master(&testbed, &["--json"]).stdout();
     let said: serde_json::Value = serde_json::from_str(&said).unwrap();
     assert!(said["role"] == "master" && said["address"].as_str().is_some_and(|at| at.starts_with("127.0.0.1:")), "{said}");
 }
 
 /// What a command shows on a terminal.
-fn on_terminal(room: &Room, words: &[&str], colours: bool) -> String {
+fn on_terminal(testbed: &Testbed, words: &[&str], colours: bool) -> String {
     let terminal = openpty(None, None).unwrap();
-    let mut command = room.command(words);
+    let mut command = testbed.command(words);
     command.stdout(Stdio::from(terminal.slave));
     if colours {
         command.env_remove("NO_COLOR");
     }
-    let child = room.launch(command);
+    let child = testbed.launch(command);
     // The command's own end of the terminal is open until it ends; then reading fails.
     let mut shown = Vec::new();
     let _ = fs::File::from(terminal.master).read_to_end(&mut shown);
@@ -160,35 +161,35 @@ fn on_terminal(room: &Room, words: &[&str], colours: bool) -> String {
 
 #[test]
 fn colours_are_for_terminals_only() {
-    let room = Room::default();
-    let (_local, address) = room.local(1, &[]);
+    let testbed = Testbed::default();
+    let (_local, address) = testbed.local(1, &[]);
     let words = ["agents", "--master", &address];
-    let shown = on_terminal(&room, &words, true);
+    let shown = on_terminal(&testbed, &words, true);
     assert!(shown.contains("\u{1b}[32mactive\u{1b}[0m"), "{shown:?}");
-    let plain = on_terminal(&room, &words, false);
+    let plain = on_terminal(&testbed, &words, false);
     assert!(plain.contains("active") && !plain.contains('\u{1b}'), "NO_COLOR is heard: {plain:?}");
-    let mut command = room.command(&words);
+    let mut command = testbed.command(&words);
     command.env_remove("NO_COLOR");
-    let piped = room.launch(command).wait(TIMEOUT).stdout;
+    let piped = testbed.launch(command).wait(TIMEOUT).stdout;
     assert!(piped.contains("active") && !piped.contains('\u{1b}'), "{piped:?}");
 }
 
 #[test]
 fn keys_are_made_once_and_join_those_who_share_them() {
-    let room = Room::default();
-    let (key, other) = (room.path("key").display().to_string(), room.path("other").display().to_string());
+    let testbed = Testbed::default();
+    let (key, other) = (testbed.path("key").display().to_string(), testbed.path("other").display().to_string());
     for file in [&key, &other] {
-        let made = room.run(&["cluster", "new-key", file], TIMEOUT);
+        let made = testbed.run(&["cluster", "new-key", file], TIMEOUT);
         assert!(made.status == 0 && made.stdout.contains(file.as_str()), "{}{}", made.stdout, made.stderr);
         assert_eq!(fs::metadata(file).unwrap().mode() & 0o777, 0o600, "readable by its owner only");
     }
     assert_ne!(fs::read(&key).unwrap(), fs::read(&other).unwrap());
-    let again = room.run(&["cluster", "new-key", &key], TIMEOUT);
+    let again = testbed.run(&["cluster", "new-key", &key], TIMEOUT);
     assert!(again.status == 1 && again.stderr.contains(&key), "{}: {}", again.status, again.stderr);
 
-    let master = master(&room, &["--cluster-key", &key]);
+    let master = master(&testbed, &["--cluster-key", &key]);
     let address = master.stdout().trim_start_matches("master at ").trim().to_owned();
-    let read = |flags: &[&str]| room.run(&[&["agents", "--master", &address], flags].concat(), TIMEOUT);
+    let read = |flags: &[&str]| testbed.run(&[&["agents", "--master", &address], flags].concat(), TIMEOUT);
     let shared = read(&["--cluster_key", &key]);
     assert_eq!(shared.status, 0, "{}", shared.stderr);
     for flags in [vec!["--cluster-key", &other], vec!["--insecure"], vec![]] {
@@ -197,6 +198,6 @@ fn keys_are_made_once_and_join_those_who_share_them() {
         assert!(refused.stderr.contains("key"), "{flags:?}: it says what may be wrong: {}", refused.stderr);
     }
     // The same of what is without a key: it joins nobody's cluster.
-    let run = room.run(&["run", "--master", &address, "--cluster-key", &other, "true"], TIMEOUT);
+    let run = testbed.run(&["run", "--master", &address, "--cluster-key", &other, "true"], TIMEOUT);
     assert!(run.status == 125 && run.stderr.contains("key"), "{}: {}", run.status, run.stderr);
 }

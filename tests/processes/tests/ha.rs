@@ -10,7 +10,7 @@ mod state;
 use std::{fs, process::Command, time::Duration};
 
 use libprocess::keys::ClusterKey;
-use mesos_conformance::{Program, Room, TIMEOUT, clusters::Masters, http, ports};
+use mesos_conformance::{Program, TIMEOUT, Testbed, clusters::Masters, http, ports};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
@@ -21,32 +21,32 @@ struct Group {
     addresses: Vec<String>,
     /// The value for `--master`.
     list: String,
-    room: Room,
+    testbed: Testbed,
 }
 
 impl Group {
     fn new(agents: usize) -> Group {
-        let room = Room::default();
-        ClusterKey::generate().write(room.path("key")).unwrap();
-        let Masters { programs, addresses, list } = room.masters((0..3).map(|_| ports::free()), &[]);
-        let mut group = Group { masters: programs, agents: Vec::new(), list, addresses, room };
+        let testbed = Testbed::default();
+        ClusterKey::generate().write(testbed.path("key")).unwrap();
+        let Masters { programs, addresses, list } = testbed.masters((0..3).map(|_| ports::free()), &[]);
+        let mut group = Group { masters: programs, agents: Vec::new(), list, addresses, testbed };
         group.leader();
         (0..agents).for_each(|_| group.add_agent(&group.list.clone()));
         group
     }
 
     fn launch(&self, mut command: Command) -> Program {
-        command.env("MESOS_CLUSTER_KEY", self.room.path("key"));
-        self.room.launch(command)
+        command.env("MESOS_CLUSTER_KEY", self.testbed.path("key"));
+        self.testbed.launch(command)
     }
 
     fn start(&self, words: &[&str]) -> Program {
-        self.launch(self.room.command(words))
+        self.launch(self.testbed.command(words))
     }
 
     fn add_agent(&mut self, master: &str) {
         let words = ["agent", "--master", master, "--resources=cpus:2;mem:512", "--registration_backoff_factor=10ms"];
-        self.agents.push(self.room.daemon(ports::free(), &words));
+        self.agents.push(self.testbed.daemon(ports::free(), &words));
         self.await_agents();
     }
 
@@ -57,7 +57,7 @@ impl Group {
 
     #[track_caller]
     fn wait(&self, what: &str, condition: impl FnMut() -> bool) {
-        assert!(self.room.eventually(TIMEOUT, condition), "timed out waiting until {what}");
+        assert!(self.testbed.eventually(TIMEOUT, condition), "timed out waiting until {what}");
     }
 
     fn get(&self, master: usize, view: &str) -> Option<http::Answer> {
@@ -112,11 +112,11 @@ impl Group {
     }
 
     fn path(&self, name: &str) -> String {
-        self.room.path(name).display().to_string()
+        self.testbed.path(name).display().to_string()
     }
 
     fn read(&self, name: &str) -> String {
-        fs::read_to_string(self.room.path(name)).unwrap_or_default()
+        fs::read_to_string(self.testbed.path(name)).unwrap_or_default()
     }
 
     /// A shell command that waits for [`Group::open_gate`].
@@ -125,7 +125,7 @@ impl Group {
     }
 
     fn open_gate(&self, name: &str) {
-        fs::write(self.room.path(name), "").unwrap();
+        fs::write(self.testbed.path(name), "").unwrap();
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use mesos_conformance::{Program, Room, TIMEOUT, ports};
+use mesos_conformance::{Program, TIMEOUT, Testbed, ports};
 use nix::pty::{OpenptyResult, Winsize, openpty};
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -21,12 +21,12 @@ pub(crate) struct OnTerminal {
     restored: Arc<Mutex<Vec<u8>>>,
 }
 
-pub(crate) fn on_terminal(room: &Room, words: &[&str]) -> OnTerminal {
+pub(crate) fn on_terminal(testbed: &Testbed, words: &[&str]) -> OnTerminal {
     let (rows, columns) = (24, 110);
     let size = Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 };
     let OpenptyResult { master, slave } = openpty(&size, None).unwrap();
     let end = || Stdio::from(slave.try_clone().unwrap());
-    let mut command = room.command(words);
+    let mut command = testbed.command(words);
     command.env("TERM", "xterm-256color").stdin(end()).stdout(end()).stderr(end());
     let child = command.spawn().unwrap();
     // Only the program holds the terminal's own end from here on.
@@ -68,9 +68,9 @@ impl OnTerminal {
 
 #[test]
 fn top_fills_a_terminal_follows_keys_and_gives_the_terminal_back() {
-    let room = Room::default();
-    let (_local, address) = room.local(1, &[]);
-    let mut top = on_terminal(&room, &["top", "--master", &address]);
+    let testbed = Testbed::default();
+    let (_local, address) = testbed.local(1, &[]);
+    let mut top = on_terminal(&testbed, &["top", "--master", &address]);
     top.wait_for("allocator");
     top.wait_for("QUEUE");
     top.wait_for("actors  [");
@@ -101,40 +101,40 @@ fn top_fills_a_terminal_follows_keys_and_gives_the_terminal_back() {
     assert_eq!(ended.status, 0);
     let leave = b"\x1b[?1049l";
     let holds = || restored.lock().windows(leave.len()).any(|window| window == leave);
-    assert!(room.eventually(TIMEOUT, holds), "the terminal is as it was before");
+    assert!(testbed.eventually(TIMEOUT, holds), "the terminal is as it was before");
 }
 
 #[test]
 fn top_off_a_terminal_is_a_table_and_json() {
-    let room = Room::default();
-    let (_local, address) = room.local(1, &[]);
-    let table = room.run(&["top", "--master", &address], TIMEOUT);
+    let testbed = Testbed::default();
+    let (_local, address) = testbed.local(1, &[]);
+    let table = testbed.run(&["top", "--master", &address], TIMEOUT);
     assert_eq!(table.status, 0, "{}", table.stderr);
     assert!(table.stdout.starts_with("ACTOR") && table.stdout.contains("allocator"), "{}", table.stdout);
-    let value = room.json(&["top", "--master", &address]).unwrap();
+    let value = testbed.json(&["top", "--master", &address]).unwrap();
     assert!(value["actors"].as_array().unwrap().iter().any(|actor| actor["id"] == "registrar"));
 }
 
 #[test]
 fn an_operator_sees_states_traces_exits_and_connections_of_all_nodes() {
-    let room = Room::default();
-    let (_local, address) = room.local(1, &[]);
+    let testbed = Testbed::default();
+    let (_local, address) = testbed.local(1, &[]);
     let master = ["--master", address.as_str()];
-    let state = room.run(&["state", "registrar", master[0], master[1]], TIMEOUT);
+    let state = testbed.run(&["state", "registrar", master[0], master[1]], TIMEOUT);
     assert_eq!(state.status, 0, "{}", state.stderr);
     let (there, nowhere) = (format!("registrar@{address}"), format!("127.0.0.1:{}", ports::free()));
-    let mailbox = room.run(&["mailbox", &there, "--master", &nowhere], TIMEOUT);
+    let mailbox = testbed.run(&["mailbox", &there, "--master", &nowhere], TIMEOUT);
     assert!(mailbox.status == 0 && mailbox.stdout.starts_with(&there), "no master is asked: {}", mailbox.stderr);
     assert!(serde_json::from_str::<Value>(&state.stdout).is_ok_and(|state| state.is_object()), "{}", state.stdout);
-    let trace = room.run(&["trace", "allocator", "--limit", "2", "--json", master[0], master[1]], TIMEOUT);
+    let trace = testbed.run(&["trace", "allocator", "--limit", "2", "--json", master[0], master[1]], TIMEOUT);
     assert_eq!(trace.status, 0, "{}", trace.stderr);
     let records: Vec<Value> = trace.stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!(records.len(), 2);
     assert!(records.iter().all(|record| record["actor"] == "allocator" && record["outcome"] == "handled"), "{records:?}");
-    let exits = room.run(&["exits", master[0], master[1]], TIMEOUT);
+    let exits = testbed.run(&["exits", master[0], master[1]], TIMEOUT);
     let none = "no abnormal exits; --all includes normal ones\n";
     assert_eq!((exits.status, exits.stdout.as_str()), (0, none), "{}", exits.stderr);
-    let connections = room.json(&["connections", master[0], master[1]]).unwrap();
+    let connections = testbed.json(&["connections", master[0], master[1]]).unwrap();
     let nodes = connections["nodes"].as_array().unwrap();
     assert_eq!(nodes.len(), 2, "the master and its agent");
     assert!(nodes[0]["answer"].as_array().unwrap().len() >= 2, "its agent and this command: {connections:#}");
@@ -142,16 +142,16 @@ fn an_operator_sees_states_traces_exits_and_connections_of_all_nodes() {
 
 #[test]
 fn an_operator_suspends_an_actor_and_lets_it_go_on_and_the_log_says_who() {
-    let room = Room::default();
-    let (local, address) = room.local(1, &["--log-level", "warn"]);
+    let testbed = Testbed::default();
+    let (local, address) = testbed.local(1, &["--log-level", "warn"]);
     let act = |words: &[&str]| {
-        let ended = room.run(&[&["actor"], words, &["--master", &address]].concat(), TIMEOUT);
+        let ended = testbed.run(&[&["actor"], words, &["--master", &address]].concat(), TIMEOUT);
         assert_eq!(ended.status, 0, "{words:?}: {}", ended.stderr);
         ended.stdout
     };
     assert!(act(&["suspend", "allocator"]).starts_with("allocator is suspended"));
     let suspended = || {
-        let top = room.json(&["top", "--master", &address]).unwrap();
+        let top = testbed.json(&["top", "--master", &address]).unwrap();
         let allocator = top["actors"].as_array().unwrap().iter().find(|actor| actor["id"] == "allocator").cloned();
         allocator.unwrap()["state"] == "suspended"
     };
@@ -160,9 +160,9 @@ fn an_operator_suspends_an_actor_and_lets_it_go_on_and_the_log_says_who() {
     assert!(!suspended());
     assert_eq!(act(&["log-level", "allocator", "debug", "--for", "1mins"]), "allocator logs at debug for 60 s\n");
     assert!(act(&["stop", "allocator"]).starts_with("allocator is stopping"));
-    let ended = room.run(&["exits", "--all", "--master", &address], TIMEOUT);
+    let ended = testbed.run(&["exits", "--all", "--master", &address], TIMEOUT);
     assert!(ended.stdout.lines().any(|line| line.contains("allocator#") && line.ends_with("shutdown")), "{}", ended.stdout);
-    let nobody = room.run(&["actor", "suspend", "nobody", "--master", &address], TIMEOUT);
+    let nobody = testbed.run(&["actor", "suspend", "nobody", "--master", &address], TIMEOUT);
     assert_eq!(nobody.status, 1);
     assert!(nobody.stderr.contains("no actor named nobody on this node"), "{}", nobody.stderr);
     let log = local.stderr();
@@ -174,33 +174,36 @@ fn an_operator_suspends_an_actor_and_lets_it_go_on_and_the_log_says_who() {
 
 #[test]
 fn whoever_looks_sees_all_nodes_that_the_first_one_knows() {
-    let room = Room::default();
-    let (_master, master) = room.master();
-    let (port, work) = (ports::free(), room.path("member"));
+    let testbed = Testbed::default();
+    let (_master, master) = testbed.master();
+    let (port, work) = (ports::free(), testbed.path("member"));
     let member = format!("127.0.0.1:{port}");
     let (port, work) = (format!("--port={port}"), format!("--work_dir={}", work.display()));
-    let _member = room.start(&["agent", "--master", &master, "--join", &master, "--ip=127.0.0.1", &port, &work]);
+    let _member = testbed.start(&["agent", "--master", &master, "--join", &master, "--ip=127.0.0.1", &port, &work]);
     let seen = |first: &[&str]| -> Vec<String> {
-        let connections = room.json(&[&["connections"], first].concat()).unwrap_or_default();
+        let connections = testbed.json(&[&["connections"], first].concat()).unwrap_or_default();
         let nodes = connections["nodes"].as_array().cloned().unwrap_or_default();
         nodes.iter().filter_map(|node| node["address"].as_str().map(str::to_owned)).collect()
     };
     let both = [member.clone(), master.clone()];
-    assert!(room.eventually(TIMEOUT, || seen(&["--node", &member]) == both), "a node and the members of its cluster");
+    assert!(testbed.eventually(TIMEOUT, || seen(&["--node", &member]) == both), "a node and the members of its cluster");
     let both = [master.clone(), member];
-    assert!(room.eventually(TIMEOUT, || seen(&["--master", &master]) == both), "an agent that is a member too comes once");
+    assert!(
+        testbed.eventually(TIMEOUT, || seen(&["--master", &master]) == both),
+        "an agent that is a member too comes once"
+    );
 }
 
 #[test]
-fn all_nodes_are_seen_while_the_master_stands_still_and_a_life_means_no_other() {
-    let room = Room::default();
-    let (_local, address) = room.local(1, &[]);
-    let former = room.run(&["actor", "stop", &format!("master@{address}#0000000000000001-3")], TIMEOUT);
+fn all_nodes_are_seen_while_the_master_stands_still_and_a_incarnation_means_no_other() {
+    let testbed = Testbed::default();
+    let (_local, address) = testbed.local(1, &[]);
+    let former = testbed.run(&["actor", "stop", &format!("master@{address}#0000000000000001-3")], TIMEOUT);
     assert_eq!(former.status, 1);
-    let life = former.stderr.split_once("is incarnation ").and_then(|(_, rest)| rest.split_once(',')).unwrap().0;
-    assert_eq!(room.run(&["actor", "suspend", &format!("master@{address}#{life}")], TIMEOUT).status, 0);
-    let top = room.json(&["top", "--master", &address]).unwrap();
+    let incarnation = former.stderr.split_once("is incarnation ").and_then(|(_, rest)| rest.split_once(',')).unwrap().0;
+    assert_eq!(testbed.run(&["actor", "suspend", &format!("master@{address}#{incarnation}")], TIMEOUT).status, 0);
+    let top = testbed.json(&["top", "--master", &address]).unwrap();
     let state = |id: &str| top["actors"].as_array().unwrap().iter().find(|actor| actor["id"] == id).map(|it| &it["state"]);
     assert!(state("master").is_some_and(|state| state == "suspended") && state("agent").is_some(), "{top:#}");
-    assert_eq!(room.run(&["actor", "resume", "master", "--master", &address], TIMEOUT).status, 0);
+    assert_eq!(testbed.run(&["actor", "resume", "master", "--master", &address], TIMEOUT).status, 0);
 }

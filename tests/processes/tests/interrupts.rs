@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use mesos_conformance::{Program, Room, TIMEOUT, processes};
+use mesos_conformance::{Program, TIMEOUT, Testbed, processes};
 
 /// The moments lie between the start of the program and the end of the others' tasks.
 const LATEST_MS: u64 = 1_500;
@@ -38,14 +38,14 @@ fn command(tag: &str, number: u64, forever: Option<bool>) -> String {
     }
 }
 
-fn tag(room: &Room, seed: u64, number: u64) -> String {
-    format!("{}-{seed}-{number}-task", room.tag())
+fn tag(testbed: &Testbed, seed: u64, number: u64) -> String {
+    format!("{}-{seed}-{number}-task", testbed.tag())
 }
 
 #[test]
 fn ctrl_c_at_any_moment_ends_one_of_five_and_leaves_the_others_alone() {
-    let room = Room::default();
-    let (local, address) = room.local(3, &[]);
+    let testbed = Testbed::default();
+    let (local, address) = testbed.local(3, &[]);
     for seed in 0..SEEDS {
         let mut chance = Chance::of(seed);
         let (victim, stubborn) = (chance.below(5), chance.below(3) == 0);
@@ -53,8 +53,8 @@ fn ctrl_c_at_any_moment_ends_one_of_five_and_leaves_the_others_alone() {
         let case = format!("seed {seed}: run {victim} of five after {moment:?}, stubborn: {stubborn}");
         let mut runs: Vec<(u64, Program)> = (0..5)
             .map(|number| {
-                let command = command(&tag(&room, seed, number), number, (number == victim).then_some(stubborn));
-                (number, room.start(&["run", "--master", &address, "--name", &format!("run-{number}"), &command]))
+                let command = command(&tag(&testbed, seed, number), number, (number == victim).then_some(stubborn));
+                (number, testbed.start(&["run", "--master", &address, "--name", &format!("run-{number}"), &command]))
             })
             .collect();
         let (_, interrupted) = runs.swap_remove(usize::try_from(victim).unwrap());
@@ -62,8 +62,8 @@ fn ctrl_c_at_any_moment_ends_one_of_five_and_leaves_the_others_alone() {
         interrupted.interrupt();
         let ended = interrupted.wait(TIMEOUT);
         assert_eq!(ended.status, 130, "{case}: {}", ended.stderr);
-        let left = || processes::with(&tag(&room, seed, victim));
-        assert!(room.eventually(TIMEOUT, || left().is_empty()), "{case}: {:#?} are left: {}", left(), ended.stderr);
+        let left = || processes::with(&tag(&testbed, seed, victim));
+        assert!(testbed.eventually(TIMEOUT, || left().is_empty()), "{case}: {:#?} are left: {}", left(), ended.stderr);
         for (number, run) in runs {
             let ended = run.wait(TIMEOUT);
             let expected: String = (1..=10).map(|i| format!("{number}.{i}\n")).collect();
@@ -78,6 +78,6 @@ fn ctrl_c_at_any_moment_ends_one_of_five_and_leaves_the_others_alone() {
     local.interrupt();
     let ended = local.wait(TIMEOUT);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
-    room.is_quiet(TIMEOUT, &[]);
-    assert_eq!(room.leftovers(), Vec::<String>::new());
+    testbed.is_quiet(TIMEOUT, &[]);
+    assert_eq!(testbed.leftovers(), Vec::<String>::new());
 }

@@ -2,7 +2,7 @@
 
 use libprocess::os::blocking;
 use libprocess::{Durable, prelude::*};
-use mesos_conformance::{Room, TIMEOUT};
+use mesos_conformance::{TIMEOUT, Testbed};
 
 /// Persists one more number in each incarnation.
 struct Keeper;
@@ -38,8 +38,8 @@ impl Actor for Keeper {
 
 #[test]
 fn a_journal_is_shown_with_its_histories_also_an_empty_one() {
-    let room = Room::default();
-    let [written, empty, other] = ["written", "empty", "home"].map(|name| room.path(name).display().to_string());
+    let testbed = Testbed::default();
+    let [written, empty, other] = ["written", "empty", "home"].map(|name| testbed.path(name).display().to_string());
     blocking::wait(async {
         for folder in [&written, &empty] {
             let node = Node::builder().threads(1).start().await.unwrap();
@@ -50,15 +50,15 @@ fn a_journal_is_shown_with_its_histories_also_an_empty_one() {
             node.shut_down(secs(5)).await;
         }
     });
-    let shown = room.run(&["journal", &written], TIMEOUT);
+    let shown = testbed.run(&["journal", &written], TIMEOUT);
     assert_eq!(shown.status, 0, "{}", shown.stderr);
     let history = shown.stdout.lines().last().unwrap_or_default();
     assert!(history.starts_with("keeper ") && history.contains(" conformance.kept "), "{}", shown.stdout);
-    let events = room.run(&["journal", &written, "--actor", "keeper"], TIMEOUT);
+    let events = testbed.run(&["journal", &written, "--actor", "keeper"], TIMEOUT);
     assert_eq!((events.status, events.stdout.lines().count()), (0, 2), "its head and one event: {}", events.stdout);
-    let shown = room.run(&["journal", &empty], TIMEOUT);
+    let shown = testbed.run(&["journal", &empty], TIMEOUT);
     assert!(shown.status == 0 && shown.stdout.contains("this journal is empty"), "{}{}", shown.stdout, shown.stderr);
-    assert_eq!(room.json(&["journal", &empty]).unwrap()["segments"], serde_json::json!([]));
-    let none = room.run(&["journal", &other], TIMEOUT);
+    assert_eq!(testbed.json(&["journal", &empty]).unwrap()["segments"], serde_json::json!([]));
+    let none = testbed.run(&["journal", &other], TIMEOUT);
     assert!(none.status == 1 && none.stderr.contains("it contains no journal segment"), "{}", none.stderr);
 }

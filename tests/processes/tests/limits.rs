@@ -8,19 +8,19 @@ use std::{
     time::Duration,
 };
 
-use mesos_conformance::{Program, Room, TIMEOUT, http, ports, skip};
+use mesos_conformance::{Program, TIMEOUT, Testbed, http, ports, skip};
 
 const NOBODY: u32 = 65534;
 
-fn start_limited(room: &Room, ulimit: &str, words: &[&str]) -> Program {
+fn start_limited(testbed: &Testbed, ulimit: &str, words: &[&str]) -> Program {
     let script = format!("ulimit {ulimit} && exec \"$0\" \"$@\"");
-    let mut daemon = room.launch(room.command_at("sh", &[&["-c", &script, &room.mesos()], words].concat()));
+    let mut daemon = testbed.launch(testbed.command_at("sh", &[&["-c", &script, &testbed.mesos()], words].concat()));
     daemon.wait_for(&format!("{} at", words[0]), TIMEOUT);
     daemon
 }
 
-fn run(room: &Room, master: &str, command: &str) -> String {
-    let ended = room.run(&["run", "--master", master, command], TIMEOUT);
+fn run(testbed: &Testbed, master: &str, command: &str) -> String {
+    let ended = testbed.run(&["run", "--master", master, command], TIMEOUT);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
     ended.stdout
 }
@@ -40,22 +40,22 @@ fn half_close(mut stream: TcpStream) -> String {
 
 #[test]
 fn agent_raises_its_limit_and_tasks_get_the_original() {
-    let room = Room::default();
-    let (_master, address) = room.master();
-    let agent = start_limited(&room, "-Sn 200", &["agent", "--master", &address, "--port=0", "--work_dir=agent"]);
+    let testbed = Testbed::default();
+    let (_master, address) = testbed.master();
+    let agent = start_limited(&testbed, "-Sn 200", &["agent", "--master", &address, "--port=0", "--work_dir=agent"]);
     let limits = fs::read_to_string(format!("/proc/{}/limits", agent.pid())).unwrap();
     let line = limits.lines().find(|line| line.starts_with("Max open files")).unwrap();
     let numbers: Vec<u64> = line.split_whitespace().filter_map(|word| word.parse().ok()).collect();
     assert_eq!(numbers[0], numbers[1].min(1 << 20), "{line}");
-    assert_eq!(run(&room, &address, "ulimit -Sn"), "200\n");
+    assert_eq!(run(&testbed, &address, "ulimit -Sn"), "200\n");
 }
 
 #[test]
 fn probes_of_agents_leave_connections_for_clients() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     let port = ports::free().to_string();
     let address = format!("127.0.0.1:{port}");
-    let _master = start_limited(&room, "-n 512", &["master", "--port", &port, "--work_dir=master"]);
+    let _master = start_limited(&testbed, "-n 512", &["master", "--port", &port, "--work_dir=master"]);
     let probe = |_| {
         let (mut stream, mut status) = (send(&address, "/health", "libprocess-optional-probe: 1\r\n"), [0; 12]);
         stream.read_exact(&mut status).unwrap();
@@ -64,23 +64,23 @@ fn probes_of_agents_leave_connections_for_clients() {
     let kept: Vec<_> = (0..400).filter_map(probe).collect();
     assert!((1..=64).contains(&kept.len()), "{} probes were kept", kept.len());
     assert_eq!(http::get(&address, "/health", TIMEOUT).unwrap().status, 200);
-    let _agent = room.agent(&address, "cpus:1;mem:64", 1);
-    assert_eq!(run(&room, &address, "echo alive"), "alive\n");
+    let _agent = testbed.agent(&address, "cpus:1;mem:64", 1);
+    assert_eq!(run(&testbed, &address, "echo alive"), "alive\n");
 }
 
 #[test]
 fn idle_connections_do_not_starve_the_master() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     // Each worker thread needs a few descriptors.
     let limit = 88 + 4 * std::thread::available_parallelism().unwrap().get();
     let port = ports::free().to_string();
     let address = format!("127.0.0.1:{port}");
-    let mut master = start_limited(&room, &format!("-n {limit}"), &["master", "--port", &port, "--work_dir=master"]);
+    let mut master = start_limited(&testbed, &format!("-n {limit}"), &["master", "--port", &port, "--work_dir=master"]);
     let idle: Vec<_> = (0..limit).map(|_| send(&address, "/health", "")).collect();
     let refused = http::get(&address, "/health", TIMEOUT).unwrap();
     assert!(refused.status == 503 && refused.body.contains("too many HTTP connections"), "{refused:?}");
-    let _agent = room.agent(&address, "cpus:1;mem:64", 1);
-    assert_eq!(run(&room, &address, "echo alive"), "alive\n");
+    let _agent = testbed.agent(&address, "cpus:1;mem:64", 1);
+    assert_eq!(run(&testbed, &address, "echo alive"), "alive\n");
     drop(idle);
     master
         .wait_until("HTTP recovers", TIMEOUT, |_| http::get(&address, "/health", TIMEOUT).is_ok_and(|it| it.status == 200));
@@ -90,15 +90,15 @@ fn idle_connections_do_not_starve_the_master() {
 #[test]
 fn master_works_when_no_thread_can_start() {
     // The limit does not apply to root, so the master runs as another user.
-    let Some(room) = skip::needs_root().then(Room::default) else { return };
+    let Some(testbed) = skip::needs_root().then(Testbed::default) else { return };
     for directory in ["", "etc", "home"] {
-        chown(room.path(directory), Some(NOBODY), None).unwrap();
+        chown(testbed.path(directory), Some(NOBODY), None).unwrap();
     }
-    assert_eq!(room.launch(room.command_at("install", &[&room.mesos(), "mesos"])).wait(TIMEOUT).status, 0);
+    assert_eq!(testbed.launch(testbed.command_at("install", &[&testbed.mesos(), "mesos"])).wait(TIMEOUT).status, 0);
     let as_nobody = |program: &str, words: &[&str]| {
-        let mut command = room.command_at(program, words);
+        let mut command = testbed.command_at(program, words);
         command.uid(NOBODY).gid(NOBODY);
-        room.launch(command)
+        testbed.launch(command)
     };
     let port = ports::free().to_string();
     let address = format!("127.0.0.1:{port}");
@@ -107,8 +107,8 @@ fn master_works_when_no_thread_can_start() {
     assert_eq!(as_nobody("prlimit", &["--nproc=1", "--pid", &master.pid().to_string()]).wait(TIMEOUT).status, 0);
     // Idle I/O threads exit after 10 s.
     std::thread::sleep(Duration::from_secs(11));
-    let _agent = room.agent(&address, "cpus:1;mem:64", 1);
-    assert_eq!(run(&room, &address, "echo alive"), "alive\n");
+    let _agent = testbed.agent(&address, "cpus:1;mem:64", 1);
+    assert_eq!(run(&testbed, &address, "echo alive"), "alive\n");
     let state = half_close(send(&address, "/master/state", "Accept-Encoding: gzip\r\n"));
     assert!(state.contains("vary: accept-encoding") && state.contains("\"slaves\""), "sent uncompressed: {state}");
     assert!(master.runs() && !master.stderr().contains("panicked"), "{}", master.stderr());
@@ -116,8 +116,8 @@ fn master_works_when_no_thread_can_start() {
 
 #[test]
 fn half_closed_client_gets_its_response() {
-    let room = Room::default();
-    let (_master, address) = room.master();
+    let testbed = Testbed::default();
+    let (_master, address) = testbed.master();
     for path in ["/master/state", "/metrics/snapshot", "/inspect/state/master"] {
         let response = half_close(send(&address, path, ""));
         let (head, body) = response.split_once("\r\n\r\n").unwrap_or_default();

@@ -6,7 +6,7 @@ use std::{
     path::PathBuf,
 };
 
-use mesos_conformance::{Room, TIMEOUT, binary, docker, skip, workspace};
+use mesos_conformance::{TIMEOUT, Testbed, binary, docker, skip, workspace};
 
 fn read(path: &str) -> String {
     fs::read_to_string(workspace::root().join(path)).unwrap()
@@ -62,15 +62,15 @@ fn readme_lists_every_page() {
 /// Runs the `sh` blocks of a page against a local cluster, and returns the output of each.
 fn follow(page: &str) -> Vec<String> {
     let mesos = binary::mesos();
-    let room = Room::new(mesos);
-    let (_cluster, master) = room.local(1, &[]);
-    fs::create_dir(room.path("bin")).unwrap();
-    symlink(&mesos.path, room.path("bin/mesos")).unwrap();
-    let path = format!("{}:{}", room.path("bin").display(), std::env::var("PATH").unwrap());
+    let testbed = Testbed::new(mesos);
+    let (_cluster, master) = testbed.local(1, &[]);
+    fs::create_dir(testbed.path("bin")).unwrap();
+    symlink(&mesos.path, testbed.path("bin/mesos")).unwrap();
+    let path = format!("{}:{}", testbed.path("bin").display(), std::env::var("PATH").unwrap());
     let run = |block: &str| {
-        let mut shell = room.command_at("/bin/sh", &["-ec", &block.replace("127.0.0.1:5050", &master)]);
+        let mut shell = testbed.command_at("/bin/sh", &["-ec", &block.replace("127.0.0.1:5050", &master)]);
         shell.env("PATH", &path).env("MESOS_MASTER", &master);
-        let ended = room.launch(shell).wait(TIMEOUT);
+        let ended = testbed.launch(shell).wait(TIMEOUT);
         assert_eq!(ended.status, 0, "{block}{}", ended.stderr);
         ended.stdout
     };
@@ -83,16 +83,16 @@ fn getting_started_works() {
     if skip::needs_program("python3").is_none() || !docker::isolate() {
         return;
     }
-    let room = Room::default();
+    let testbed = Testbed::default();
     // The user may not be able to reach the build directory.
     let install = r#"chown -R 65534:65534 . && mkdir -m 755 bin && { ln "$0" bin/mesos || cp "$0" bin/mesos; }"#;
-    assert_eq!(room.launch(room.command_at("sh", &["-c", install, &room.mesos()])).wait(TIMEOUT).status, 0);
-    fs::write(room.path("keys"), "echo shell of $(id -u) in $MARATHON_APP_ID\n").unwrap();
+    assert_eq!(testbed.launch(testbed.command_at("sh", &["-c", install, &testbed.mesos()])).wait(TIMEOUT).status, 0);
+    fs::write(testbed.path("keys"), "echo shell of $(id -u) in $MARATHON_APP_ID\n").unwrap();
     let start = |script: &str| {
-        let mut shell = room.command_at("/bin/sh", &["-ec", script]);
-        shell.env("PATH", format!("{}:/usr/bin:/bin", room.path("bin").display())).env_remove("USER");
-        shell.uid(65534).gid(65534).stdin(fs::File::open(room.path("keys")).unwrap());
-        room.launch(shell)
+        let mut shell = testbed.command_at("/bin/sh", &["-ec", script]);
+        shell.env("PATH", format!("{}:/usr/bin:/bin", testbed.path("bin").display())).env_remove("USER");
+        shell.uid(65534).gid(65534).stdin(fs::File::open(testbed.path("keys")).unwrap());
+        testbed.launch(shell)
     };
     let mut clusters = Vec::new();
     let mut output = String::new();
@@ -142,10 +142,12 @@ fn stuck_actor_is_found() {
 #[test]
 fn cluster_pages_use_existing_flags() {
     let commands = ["master", "agent", "run", "local", "marathon"];
-    let room = Room::default();
-    let mut help = commands.map(|command| room.run(&[command, "--help"], TIMEOUT).stdout).concat();
-    help.extend(["init", "join-commands", "token"].map(|command| room.run(&["cluster", command, "--help"], TIMEOUT).stdout));
-    help += &room.run(&["user", "add", "--help"], TIMEOUT).stdout;
+    let testbed = Testbed::default();
+    let mut help = commands.map(|command| testbed.run(&[command, "--help"], TIMEOUT).stdout).concat();
+    help.extend(
+        ["init", "join-commands", "token"].map(|command| testbed.run(&["cluster", command, "--help"], TIMEOUT).stdout),
+    );
+    help += &testbed.run(&["user", "add", "--help"], TIMEOUT).stdout;
     let pages = read("docs/running-a-cluster.md").replace("systemctl enable --now", "")
         + &read("docs/allocation.md").replace("--example", "");
     let words = pages.split(|c: char| !(c.is_alphanumeric() || c == '-' || c == '_'));

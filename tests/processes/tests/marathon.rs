@@ -13,7 +13,7 @@ use libprocess::{
     keys::ClusterKey,
     os::blocking::wait,
 };
-use mesos_conformance::{Ended, Program, Room, TIMEOUT, clusters::Masters, http, ports};
+use mesos_conformance::{Ended, Program, TIMEOUT, Testbed, clusters::Masters, http, ports};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
@@ -26,15 +26,15 @@ struct Site {
     /// The address of the Marathon that was started last.
     marathon: String,
     client: Client,
-    room: Room,
+    testbed: Testbed,
 }
 
 impl Site {
     fn with_masters(count: usize) -> Site {
-        let room = Room::default();
-        ClusterKey::generate().write(room.path("key")).unwrap();
-        let Masters { programs, addresses, .. } = room.masters((0..count).map(|_| ports::free()), &[]);
-        Site { daemons: programs, masters: addresses, marathon: String::new(), client: Client::start().unwrap(), room }
+        let testbed = Testbed::default();
+        ClusterKey::generate().write(testbed.path("key")).unwrap();
+        let Masters { programs, addresses, .. } = testbed.masters((0..count).map(|_| ports::free()), &[]);
+        Site { daemons: programs, masters: addresses, marathon: String::new(), client: Client::start().unwrap(), testbed }
     }
 
     fn new(marathon_flags: &[&str]) -> Site {
@@ -45,13 +45,13 @@ impl Site {
     }
 
     fn start(&self, words: &[&str]) -> Program {
-        let mut command = self.room.command(words);
-        command.env("MESOS_CLUSTER_KEY", self.room.path("key")).env("MESOS_MARATHON", &self.marathon);
-        self.room.launch(command)
+        let mut command = self.testbed.command(words);
+        command.env("MESOS_CLUSTER_KEY", self.testbed.path("key")).env("MESOS_MARATHON", &self.marathon);
+        self.testbed.launch(command)
     }
 
     fn add_daemon(&mut self, port: u16, words: &[&str]) {
-        self.daemons.push(self.room.daemon(port, words));
+        self.daemons.push(self.testbed.daemon(port, words));
     }
 
     fn add_agent(&mut self, flags: &[&str]) {
@@ -71,16 +71,16 @@ impl Site {
     }
 
     fn path(&self, name: &str) -> String {
-        self.room.path(name).display().to_string()
+        self.testbed.path(name).display().to_string()
     }
 
     fn lines(&self, name: &str) -> Vec<String> {
-        fs::read_to_string(self.room.path(name)).unwrap_or_default().lines().map(String::from).collect()
+        fs::read_to_string(self.testbed.path(name)).unwrap_or_default().lines().map(String::from).collect()
     }
 
     #[track_caller]
     fn await_lines(&self, name: &str, count: usize) -> Vec<String> {
-        assert!(self.room.eventually(TIMEOUT, || self.lines(name).len() >= count), "{name} has {:?}", self.lines(name));
+        assert!(self.testbed.eventually(TIMEOUT, || self.lines(name).len() >= count), "{name} has {:?}", self.lines(name));
         self.lines(name)
     }
 
@@ -107,7 +107,7 @@ impl Site {
     #[track_caller]
     fn until(&self, path: &str, holds: impl Fn(&Value) -> bool) -> Value {
         let mut last = (0, Value::Null);
-        let held = self.room.eventually(TIMEOUT, || {
+        let held = self.testbed.eventually(TIMEOUT, || {
             std::thread::sleep(Duration::from_millis(50));
             last = self.send(Request::get(&format!("/v2/{path}")));
             last.0 == 200 && holds(&last.1)
@@ -122,7 +122,7 @@ impl Site {
     }
 
     fn deploy(&self, definition: &Value, flags: &[&str]) -> Ended {
-        fs::write(self.room.path("app.json"), format!("\n{definition:#}")).unwrap();
+        fs::write(self.testbed.path("app.json"), format!("\n{definition:#}")).unwrap();
         self.start(&[&["app", "deploy", &self.path("app.json")], flags].concat()).wait(TIMEOUT)
     }
 }

@@ -5,34 +5,34 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 use libprocess::{Node, Role, keys::ClusterKey, os::blocking::wait, time::secs};
-use mesos_conformance::{Ended, Program, Room, TIMEOUT, http, ports, skip};
+use mesos_conformance::{Ended, Program, TIMEOUT, Testbed, http, ports, skip};
 use mesos_driver::state::Store;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use serde_json::Value;
 
 /// Four addresses for masters, of which the first three are the initial group.
 pub(crate) struct Site {
-    pub(crate) room: Room,
+    pub(crate) testbed: Testbed,
     pub(crate) addresses: [String; 4],
     client: Node,
 }
 
 impl Site {
     pub(crate) fn new() -> Site {
-        let room = Room::default();
+        let testbed = Testbed::default();
         let key = ClusterKey::generate();
-        key.write(room.path("key")).unwrap();
+        key.write(testbed.path("key")).unwrap();
         let client = wait(Node::builder().bind("127.0.0.1:0").role(Role::Framework).key(key).start()).unwrap();
-        Site { room, addresses: [(); 4].map(|()| format!("127.0.0.1:{}", ports::free())), client }
+        Site { testbed, addresses: [(); 4].map(|()| format!("127.0.0.1:{}", ports::free())), client }
     }
 
     pub(crate) fn work_dir(&self, n: usize) -> PathBuf {
-        self.room.path(&format!("m{n}"))
+        self.testbed.path(&format!("m{n}"))
     }
 
     fn spawn(&self, n: usize, flags: &[&str]) -> Program {
         let (port, work_dir) = (self.addresses[n].replace("127.0.0.1:", "--port="), format!("--work_dir=m{n}"));
-        self.room.start(&[&["master", "--ip=127.0.0.1", "--cluster-key=key", &port, &work_dir], flags].concat())
+        self.testbed.start(&[&["master", "--ip=127.0.0.1", "--cluster-key=key", &port, &work_dir], flags].concat())
     }
 
     pub(crate) fn single(&self) -> Program {
@@ -48,7 +48,7 @@ impl Site {
     }
 
     fn command(&self, words: &[&str]) -> Ended {
-        self.room.run(&[words, &["--cluster-key=key", "--master", &self.addresses.join(",")]].concat(), TIMEOUT)
+        self.testbed.run(&[words, &["--cluster-key=key", "--master", &self.addresses.join(",")]].concat(), TIMEOUT)
     }
 
     pub(crate) fn json(&self, words: &[&str]) -> Value {
@@ -61,7 +61,7 @@ impl Site {
     pub(crate) fn healthy(&self, size: usize) -> Value {
         let mut group = Value::Null;
         let is_up = |master: &Value| master["role"] != "learner" && master["lag"] == 0 && master["reachable"] == true;
-        let healthy = self.room.eventually(TIMEOUT, || {
+        let healthy = self.testbed.eventually(TIMEOUT, || {
             group = serde_json::from_str(&self.command(&["masters", "--json"]).stdout).unwrap_or_default();
             group["masters"].as_array().is_some_and(|masters| masters.len() == size && masters.iter().all(is_up))
         });
@@ -87,7 +87,7 @@ impl Site {
     }
 
     pub(crate) fn restore(&self, file: &str) -> Ended {
-        self.room.run(&["registry", "restore", file, "--work_dir=m0"], TIMEOUT)
+        self.testbed.run(&["registry", "restore", file, "--work_dir=m0"], TIMEOUT)
     }
 }
 
@@ -139,7 +139,7 @@ fn wiped_master_rejoins_under_a_new_id() {
     drop(wiped);
     fs::remove_dir_all(site.work_dir(0)).unwrap();
     let _wiped = site.member(0);
-    assert!(site.room.eventually(TIMEOUT, || id(site.healthy(3)) != old_id));
+    assert!(site.testbed.eventually(TIMEOUT, || id(site.healthy(3)) != old_id));
     site.transfer(0);
     assert_eq!(site.value("key"), "kept");
 }
@@ -151,7 +151,7 @@ fn backup_restores_into_a_new_group() {
     let large = "x".repeat(300_000);
     wait(site.store().put("key", &large)).unwrap();
     let summary = site.json(&["registry", "backup", "backup"]);
-    assert_eq!(fs::metadata(site.room.path("backup")).unwrap().permissions().mode() & 0o777, 0o600);
+    assert_eq!(fs::metadata(site.testbed.path("backup")).unwrap().permissions().mode() & 0o777, 0o600);
     assert_fails(&site.command(&["registry", "backup", "home"]), &["not a regular file"]);
     let lost_version = wait(site.store().put("key", "after the backup")).unwrap();
     assert_fails(&site.restore("backup"), &["another master"]);
@@ -161,7 +161,7 @@ fn backup_restores_into_a_new_group() {
     fs::write(site.work_dir(0).join("raft/log"), "garbage").unwrap();
     assert_fails(&site.spawn(0, &[]).wait(TIMEOUT), &["raft/log"]);
     fs::remove_dir_all(site.work_dir(0)).unwrap();
-    fs::write(site.room.path("short"), &fs::read(site.room.path("backup")).unwrap()[..1000]).unwrap();
+    fs::write(site.testbed.path("short"), &fs::read(site.testbed.path("backup")).unwrap()[..1000]).unwrap();
     assert_fails(&site.restore("short"), &["short", "checksum"]);
     assert_eq!(site.restore("backup").status, 0);
 
@@ -183,7 +183,7 @@ fn member_moves_to_a_new_address() {
     fs::rename(site.work_dir(0), site.work_dir(3)).unwrap();
     let _moved = site.member(3);
     let [old, other, _, new] = &site.addresses;
-    assert!(site.room.eventually(TIMEOUT, || site.command(&["masters"]).status == 0));
+    assert!(site.testbed.eventually(TIMEOUT, || site.command(&["masters"]).status == 0));
     assert_fails(&site.command(&["masters", "move", old, other]), &["is the address of the member"]);
     site.json(&["masters", "move", old, new]);
     site.healthy(3);
@@ -194,7 +194,7 @@ fn member_moves_to_a_new_address() {
 #[test]
 fn recovery_at_a_new_address_stops_the_old_masters() {
     let site = Site::new();
-    let recover = |work_dir: &str| site.room.run(&["registry", "recover", "--work_dir", work_dir], TIMEOUT);
+    let recover = |work_dir: &str| site.testbed.run(&["registry", "recover", "--work_dir", work_dir], TIMEOUT);
     assert_fails(&recover("m3"), &["no such directory"]);
     assert_fails(&recover("home"), &["no master's state"]);
     let masters = [0, 1, 2].map(|n| site.member(n));
@@ -233,7 +233,7 @@ fn periodic_backup_restores() {
     let mut master = site.spawn(0, &["--registry_backup_interval=1secs", "--registry_backup_dir=backups"]);
     wait(site.store().put("key", "in a periodic backup")).unwrap();
     let complete = || {
-        let files = fs::read_dir(site.room.path("backups")).unwrap().map(|file| file.unwrap().path());
+        let files = fs::read_dir(site.testbed.path("backups")).unwrap().map(|file| file.unwrap().path());
         let mut backups = files.filter(|path| path.extension().is_some_and(|extension| extension == "backup"));
         backups.find(|path| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).contains("in a periodic backup"))
     };
@@ -266,7 +266,7 @@ fn full_disk_refuses_writes_until_space_returns() {
     fs::write(disk.0.join("filler"), vec![1; 32 << 20]).unwrap_err();
     let impatient = site.store().with_timeout(secs(2));
     let refused = || wait(impatient.put("large", vec![1; 500_000])).is_err_and(|error| error.to_string().contains("space"));
-    assert!(site.room.eventually(TIMEOUT, refused), "{}", master.stderr());
+    assert!(site.testbed.eventually(TIMEOUT, refused), "{}", master.stderr());
     assert_fails(&site.command(&["masters"]), &["space"]);
 
     fs::remove_file(disk.0.join("filler")).unwrap();
@@ -278,14 +278,14 @@ fn full_disk_refuses_writes_until_space_returns() {
 
 #[test]
 fn local_runs_three_masters() {
-    let room = Room::default();
-    let (local, address) = room.local(1, &["--masters", "3"]);
-    let group = room.json(&["masters", "--master", &address]).unwrap();
+    let testbed = Testbed::default();
+    let (local, address) = testbed.local(1, &["--masters", "3"]);
+    let group = testbed.json(&["masters", "--master", &address]).unwrap();
     assert_eq!(group["masters"].as_array().unwrap().len(), 3);
-    assert_ne!(room.json(&["masters", "transfer", "--master", &address]).unwrap()["leader"], group["leader"]);
-    assert_eq!(room.run(&["run", "--master", &address, "echo hello"], TIMEOUT).stdout, "hello\n");
+    assert_ne!(testbed.json(&["masters", "transfer", "--master", &address]).unwrap()["leader"], group["leader"]);
+    assert_eq!(testbed.run(&["run", "--master", &address, "echo hello"], TIMEOUT).stdout, "hello\n");
     local.interrupt();
     assert_eq!(local.wait(TIMEOUT).status, 0);
-    room.is_quiet(TIMEOUT, &[]);
-    assert_eq!(room.leftovers(), Vec::<String>::new());
+    testbed.is_quiet(TIMEOUT, &[]);
+    assert_eq!(testbed.leftovers(), Vec::<String>::new());
 }

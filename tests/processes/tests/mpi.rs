@@ -5,15 +5,15 @@ use std::{
     os::unix::fs::symlink,
 };
 
-use mesos_conformance::{Ended, Program, Room, TIMEOUT, clusters::Local, skip::needs_program};
+use mesos_conformance::{Ended, Program, TIMEOUT, Testbed, clusters::Local, skip::needs_program};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
 /// Builds `allreduce` in the test's directory, with the compiler of `mpich` or `openmpi`.
-pub(crate) fn compile(room: &Room, implementation: &str) -> Option<()> {
+pub(crate) fn compile(testbed: &Testbed, implementation: &str) -> Option<()> {
     let compiler = needs_program(&format!("mpicc.{implementation}"))?;
-    fs::write(room.path("allreduce.c"), include_str!("mpi/allreduce.c")).unwrap();
-    let compiled = room.launch(room.command_at(compiler, &["allreduce.c", "-o", "allreduce"])).wait(TIMEOUT);
+    fs::write(testbed.path("allreduce.c"), include_str!("mpi/allreduce.c")).unwrap();
+    let compiled = testbed.launch(testbed.command_at(compiler, &["allreduce.c", "-o", "allreduce"])).wait(TIMEOUT);
     assert_eq!(compiled.status, 0, "{}", compiled.stderr);
     Some(())
 }
@@ -33,13 +33,13 @@ pub(crate) fn await_ranks(client: &mut Program) {
 
 /// Waits until no client, guard, mpiexec, daemon or rank is left.
 #[track_caller]
-pub(crate) fn await_no_processes(room: &Room) {
+pub(crate) fn await_no_processes(testbed: &Testbed) {
     let is_of_mpi = |command: &str| {
         [" mpi ", "mpiexec", "hydra_pmi_proxy", "orted ", ".mpi-rank", "allreduce"].iter().any(|word| command.contains(word))
     };
-    let left = || Vec::from_iter(room.processes().into_iter().filter(|process| is_of_mpi(&process.command)));
-    assert!(room.eventually(TIMEOUT, || left().is_empty()), "{:#?}", left());
-    assert!(!room.leftovers().iter().any(|name| name.starts_with("mesos-mpi-")), "{:?}", room.leftovers());
+    let left = || Vec::from_iter(testbed.processes().into_iter().filter(|process| is_of_mpi(&process.command)));
+    assert!(testbed.eventually(TIMEOUT, || left().is_empty()), "{:#?}", left());
+    assert!(!testbed.leftovers().iter().any(|name| name.starts_with("mesos-mpi-")), "{:?}", testbed.leftovers());
 }
 
 /// Three agents with two CPUs each, so that four ranks need several agents.
@@ -56,13 +56,13 @@ impl std::ops::Deref for Cluster {
 impl Cluster {
     fn new(implementation: &str) -> Option<Cluster> {
         let cluster = Cluster(Local::start(3, &["--with=batch", "--batch_port=0", "--resources=cpus:2;mem:1024"]));
-        compile(&cluster.room, implementation)?;
-        assert!(cluster.room.eventually(TIMEOUT, || cluster.jobs().is_some()));
+        compile(&cluster.testbed, implementation)?;
+        assert!(cluster.testbed.eventually(TIMEOUT, || cluster.jobs().is_some()));
         Some(cluster)
     }
 
     fn start(&self, words: &[&str]) -> Program {
-        self.room.start(&[&["mpi", "--master", &self.master, "-n", "4"], words].concat())
+        self.testbed.start(&[&["mpi", "--master", &self.master, "-n", "4"], words].concat())
     }
 
     fn run(&self, words: &[&str]) -> Ended {
@@ -70,7 +70,7 @@ impl Cluster {
     }
 
     fn jobs(&self) -> Option<Vec<Value>> {
-        let listing = self.room.json(&["batch", "list", "--master", &self.master])?;
+        let listing = self.testbed.json(&["batch", "list", "--master", &self.master])?;
         listing.get("jobs").unwrap_or(&listing).as_array().cloned()
     }
 
@@ -78,20 +78,21 @@ impl Cluster {
     #[track_caller]
     fn await_end(&self, states: &[&str]) {
         let has_ended = || self.jobs().is_some_and(|jobs| states.iter().any(|state| jobs[0]["state"] == *state));
-        assert!(self.room.eventually(TIMEOUT, has_ended), "{:#?}", self.jobs());
-        await_no_processes(&self.room);
+        assert!(self.testbed.eventually(TIMEOUT, has_ended), "{:#?}", self.jobs());
+        await_no_processes(&self.testbed);
     }
 }
 
 fn returns_output_and_status(implementation: &str) {
     let Some(cluster) = Cluster::new(implementation) else { return };
-    let room = &cluster.room;
+    let testbed = &cluster.testbed;
 
-    symlink(room.mesos(), room.path("mpiexec-mesos")).unwrap();
-    fs::write(room.path("input"), "32\n").unwrap();
-    let mut original = room.command_at(room.path("mpiexec-mesos"), &["-n", "4", &cluster.master, "./allreduce", "read"]);
-    original.stdin(File::open(room.path("input")).unwrap());
-    assert_sum(&room.launch(original).wait(TIMEOUT), 0, 42);
+    symlink(testbed.mesos(), testbed.path("mpiexec-mesos")).unwrap();
+    fs::write(testbed.path("input"), "32\n").unwrap();
+    let mut original =
+        testbed.command_at(testbed.path("mpiexec-mesos"), &["-n", "4", &cluster.master, "./allreduce", "read"]);
+    original.stdin(File::open(testbed.path("input")).unwrap());
+    assert_sum(&testbed.launch(original).wait(TIMEOUT), 0, 42);
     cluster.await_end(&["succeeded"]);
 
     assert_sum(&cluster.run(&["./allreduce", "exit", "7"]), 7, 10);
@@ -104,9 +105,9 @@ fn returns_output_and_status(implementation: &str) {
     let mpiexec = format!("--mpiexec=mpiexec.{implementation}");
     let script = "echo \"$RANK $GIVEN ${PRIVATE:-hidden} $1\"; [ $RANK != 1 ] || exit 9; exec ./allreduce";
     let flags = ["mpi", "--master", &cluster.master, "-n2", &mpiexec, "--upload=allreduce", "--env=GIVEN=given"];
-    let mut early = room.command(&[&flags[..], &["sh", "-c", script, "sh", ":"]].concat());
+    let mut early = testbed.command(&[&flags[..], &["sh", "-c", script, "sh", ":"]].concat());
     early.env("PRIVATE", "leaked");
-    let early = room.launch(early).wait(TIMEOUT);
+    let early = testbed.launch(early).wait(TIMEOUT);
     assert!(early.status == 9 && early.stdout.contains("1 given hidden :\n"), "{early:?}");
     cluster.await_end(&["failed"]);
 
@@ -170,7 +171,7 @@ fn waits_for_resources_and_leaves_nothing_behind() {
 
     let mut cancelled = cluster.start(&["./allreduce", "wait", "/nonexistent"]);
     await_ranks(&mut cancelled);
-    cluster.room.json(&["batch", "cancel", "4", "--master", &cluster.master]).unwrap();
+    cluster.testbed.json(&["batch", "cancel", "4", "--master", &cluster.master]).unwrap();
     let cancelled = cancelled.wait(TIMEOUT);
     assert!(cancelled.status == 125 && cancelled.stderr.contains("job 4 was cancelled"), "{cancelled:?}");
     cluster.await_end(&["cancelled"]);

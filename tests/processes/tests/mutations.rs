@@ -5,7 +5,7 @@ use std::{
     net::TcpStream,
 };
 
-use mesos_conformance::{Room, TIMEOUT, http};
+use mesos_conformance::{TIMEOUT, Testbed, http};
 use mesos_v1::{agent, executor, json, master, pb, scheduler};
 use proptest::{
     prelude::RngExt,
@@ -112,9 +112,9 @@ fn protobuf(daemon: &str, path: &str, call: &[u8]) -> Option<Vec<u8>> {
 
 #[test]
 fn no_request_causes_a_panic_or_500() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     let flags = ["--marathon", "--marathon_port=0", "--chronos", "--chronos_port=0", "--resources=cpus:1;mem:256;disk:64"];
-    let (mut local, master) = room.local(1, &flags);
+    let (mut local, master) = testbed.local(1, &flags);
     let announced = local.stdout();
     let address = |daemon: &str| announced.lines().find_map(|line| line.strip_prefix(daemon)?.strip_prefix(" at ")).unwrap();
     let (mut mutator, rounds) = (Mutator::new(), if std::env::var_os("MESOS_TEST_FULL").is_some() { 500 } else { 25 });
@@ -126,7 +126,7 @@ fn no_request_causes_a_panic_or_500() {
     let stream_id = head.lines().find(|line| line.to_lowercase().starts_with("mesos-stream-id")).unwrap();
     let subscribed = (&mut events).lines().map(Result::unwrap).find(|line| line.contains("SUBSCRIBED")).unwrap();
     let subscribed: Value = serde_json::Deserializer::from_str(&subscribed).into_iter().next().unwrap().unwrap();
-    let agents = room.json(&["agents", "--master", &master]).unwrap();
+    let agents = testbed.json(&["agents", "--master", &master]).unwrap();
     let corpus = CORPUS
         .replace("$FRAMEWORK", subscribed["subscribed"]["framework_id"]["value"].as_str().unwrap())
         .replace("$AGENT", agents["slaves"][0]["id"].as_str().unwrap());

@@ -3,7 +3,7 @@
 
 use std::{fs, os::unix::fs::symlink, process::Command};
 
-use mesos_conformance::{Ended, Room, TIMEOUT, workspace};
+use mesos_conformance::{Ended, TIMEOUT, Testbed, workspace};
 use serde_json::Value;
 
 const EXAMPLE: &str = "frameworks/framework/examples/queue.rs";
@@ -14,19 +14,19 @@ fn read(path: &str) -> String {
 }
 
 /// Runs the command in the directory `crates`.
-fn new_framework(room: &Room, words: &[&str]) -> Ended {
-    fs::create_dir_all(room.path("crates")).unwrap();
-    let mut command = room.command(&["new", "framework"]);
-    command.args(words).current_dir(room.path("crates"));
-    room.launch(command).wait(TIMEOUT)
+fn new_framework(testbed: &Testbed, words: &[&str]) -> Ended {
+    fs::create_dir_all(testbed.path("crates")).unwrap();
+    let mut command = testbed.command(&["new", "framework"]);
+    command.args(words).current_dir(testbed.path("crates"));
+    testbed.launch(command).wait(TIMEOUT)
 }
 
 #[test]
 fn crate_has_the_tested_sources() {
-    let room = Room::default();
-    let ended = new_framework(&room, &["render-2"]);
+    let testbed = Testbed::default();
+    let ended = new_framework(&testbed, &["render-2"]);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
-    let generated = |path: &str| fs::read_to_string(room.path("crates/render-2").join(path)).unwrap();
+    let generated = |path: &str| fs::read_to_string(testbed.path("crates/render-2").join(path)).unwrap();
     let main = generated("src/main.rs");
     assert!(main.contains(r#"Descriptor::new("render-2""#), "{main}");
     assert_eq!(main.replace("render-2", "queue"), read(EXAMPLE) + "\n#[cfg(test)]\nmod tests;\n");
@@ -37,17 +37,17 @@ fn crate_has_the_tested_sources() {
 
 #[test]
 fn cargo_reads_the_manifest_with_any_source_path() {
-    let room = Room::default();
-    let source = room.path(r#"my "mesos" \ {kit} é"#);
+    let testbed = Testbed::default();
+    let source = testbed.path(r#"my "mesos" \ {kit} é"#);
     fs::create_dir(&source).unwrap();
     for entry in fs::read_dir(workspace::root()).unwrap().map(Result::unwrap) {
         symlink(entry.path(), source.join(entry.file_name())).unwrap();
     }
-    let ended = new_framework(&room, &["render", "--source", source.to_str().unwrap()]);
+    let ended = new_framework(&testbed, &["render", "--source", source.to_str().unwrap()]);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
 
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.args(["metadata", "--no-deps", "--offline", "--format-version=1"]).current_dir(room.path("crates/render"));
+    cargo.args(["metadata", "--no-deps", "--offline", "--format-version=1"]).current_dir(testbed.path("crates/render"));
     let output = cargo.output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let package = &serde_json::from_slice::<Value>(&output.stdout).unwrap()["packages"][0];
@@ -64,13 +64,13 @@ fn cargo_reads_the_manifest_with_any_source_path() {
 
 #[test]
 fn moved_crates_have_their_libraries_and_actors_are_light() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     for (words, is_light) in
         [(&["actors", "ping"][..], true), (&["actors", "bank", "--keyed"], true), (&["framework", "jobs"], false)]
     {
-        assert_eq!(room.run(&[&["new"], words].concat(), TIMEOUT).status, 0);
-        let moved = room.path(&format!("moved-{}", words[1]));
-        fs::rename(room.path(words[1]), &moved).unwrap();
+        assert_eq!(testbed.run(&[&["new"], words].concat(), TIMEOUT).status, 0);
+        let moved = testbed.path(&format!("moved-{}", words[1]));
+        fs::rename(testbed.path(words[1]), &moved).unwrap();
         let output =
             Command::new(env!("CARGO")).args(["tree", "--offline", "--prefix=none"]).current_dir(&moved).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -84,14 +84,14 @@ fn moved_crates_have_their_libraries_and_actors_are_light() {
 
 #[test]
 fn libraries_are_upgraded_unless_edited() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     let upgrade = |status: i32, text: &str| {
-        let ended = room.run(&["new", "libraries"], TIMEOUT);
+        let ended = testbed.run(&["new", "libraries"], TIMEOUT);
         assert!(ended.status == status && ended.stderr.contains(text), "{ended:?}");
     };
     upgrade(1, "top directory of your project");
-    fs::write(room.path("Cargo.toml"), r#"libprocess = { path = "third_party/mesos/libprocess" }"#).unwrap();
-    let copy = room.path("third_party/mesos");
+    fs::write(testbed.path("Cargo.toml"), r#"libprocess = { path = "third_party/mesos/libprocess" }"#).unwrap();
+    let copy = testbed.path("third_party/mesos");
     fs::create_dir_all(&copy).unwrap();
     // It lists one empty file.
     let record = read("tests/fixtures/libraries-1.json");
@@ -111,10 +111,10 @@ fn libraries_are_upgraded_unless_edited() {
 
 #[test]
 fn bad_input_is_refused_and_creates_nothing() {
-    let room = Room::default();
-    fs::create_dir_all(room.path("crates/taken")).unwrap();
+    let testbed = Testbed::default();
+    fs::create_dir_all(testbed.path("crates/taken")).unwrap();
     let refused = |words: &[&str], cause: &str| {
-        let ended = new_framework(&room, words);
+        let ended = new_framework(&testbed, words);
         assert!(ended.status != 0 && ended.stderr.contains(cause), "{words:?}: {}", ended.stderr);
     };
     for name in ["", "Render", "a/b", "..", "2d", "a_b", "a--b", "a-", "é", &"a".repeat(41)] {
@@ -128,8 +128,8 @@ fn bad_input_is_refused_and_creates_nothing() {
     refused(&["render", "--source", "taken"], "set --source");
     refused(&["render", "--git", "host:mesos"], "start it with https://");
     refused(&["render", "--git", "file:///missing"], "cannot clone");
-    assert_eq!(fs::read_dir(room.path("crates")).unwrap().count(), 1);
-    assert_eq!(fs::read_dir(room.path("crates/taken")).unwrap().count(), 0);
+    assert_eq!(fs::read_dir(testbed.path("crates")).unwrap().count(), 1);
+    assert_eq!(fs::read_dir(testbed.path("crates/taken")).unwrap().count(), 0);
 }
 
 /// Doc tests cannot run the guide's tests, since the library does not depend on the simulated cluster.

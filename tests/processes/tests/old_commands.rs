@@ -5,7 +5,7 @@ use std::{
     os::unix::fs::{PermissionsExt, symlink},
 };
 
-use mesos_conformance::{Program, Room, TIMEOUT, ports};
+use mesos_conformance::{Program, TIMEOUT, Testbed, ports};
 use serde_json::{Value, json};
 
 /// Keeps files in the directory `hdfs` beside the directory of this script.
@@ -19,20 +19,20 @@ esac
 "#;
 
 struct Shell {
-    room: Room,
+    testbed: Testbed,
     port: u16,
 }
 
 impl Shell {
     fn with_cluster() -> (Shell, Program) {
-        let room = Room::default();
-        fs::create_dir(room.path("bin")).unwrap();
+        let testbed = Testbed::default();
+        fs::create_dir(testbed.path("bin")).unwrap();
         for name in ["execute", "resolve", "local", "ps", "cat", "tail"] {
-            symlink(room.mesos(), room.path(&format!("bin/mesos-{name}"))).unwrap();
+            symlink(testbed.mesos(), testbed.path(&format!("bin/mesos-{name}"))).unwrap();
         }
-        fs::write(room.path("bin/hadoop"), HADOOP).unwrap();
-        fs::set_permissions(room.path("bin/hadoop"), fs::Permissions::from_mode(0o755)).unwrap();
-        let shell = Shell { room, port: ports::free() };
+        fs::write(testbed.path("bin/hadoop"), HADOOP).unwrap();
+        fs::set_permissions(testbed.path("bin/hadoop"), fs::Permissions::from_mode(0o755)).unwrap();
+        let shell = Shell { testbed, port: ports::free() };
         let flags = "--num_slaves=2 --work_dir=work --hostname=here --cluster=old '--resources=cpus:1;cpus(eng):1;mem:999;disk:99;disk(eng):9'";
         let mut local = shell.start(&format!("unset MESOS_MASTER; exec mesos-local --port={} {flags}", shell.port));
         local.wait_for("Ctrl-C", TIMEOUT);
@@ -40,9 +40,9 @@ impl Shell {
     }
 
     fn start(&self, script: &str) -> Program {
-        let mut command = self.room.command_at("sh", &["-c", &format!("PATH=$PWD/bin:$PATH; {script}")]);
+        let mut command = self.testbed.command_at("sh", &["-c", &format!("PATH=$PWD/bin:$PATH; {script}")]);
         command.env("MESOS_MASTER", format!("127.0.0.1:{}", self.port));
-        self.room.launch(command)
+        self.testbed.launch(command)
     }
 
     #[track_caller]
@@ -64,20 +64,20 @@ fn task(id: &str, command: &str) -> Value {
 #[test]
 fn resolve_execute_and_read_files() {
     let (shell, _local) = Shell::with_cluster();
-    assert!(shell.room.path("work/agent-2").is_dir());
+    assert!(shell.testbed.path("work/agent-2").is_dir());
     let mut execute = shell.start(
         r#"echo $MESOS_MASTER >masters; MASTER=$(mesos-resolve file://masters); [ "$MASTER" = $MESOS_MASTER ] &&
            mesos-execute --master=$MASTER --name="cluster-test" --env="{\"ROOM\": \"$PWD\"}" \
                --command='echo one >log; touch $ROOM/ready; until [ -e $ROOM/go ]; do sleep 0.1; done; echo two >>log'"#,
     );
     execute.wait_for("Received status update TASK_RUNNING for task 'cluster-test'\n", TIMEOUT);
-    assert!(shell.room.eventually(TIMEOUT, || shell.room.path("ready").exists()));
+    assert!(shell.testbed.eventually(TIMEOUT, || shell.testbed.path("ready").exists()));
     shell.expect("mesos-ps", 0, "mesos-execute instance  cluster-test  here");
     shell.expect("mesos-cat --task=cluster-test --file=log", 0, "one\n");
     shell.expect("mesos-cat --task=cluster-test --file=none", 1, "there is no");
     let mut tail = shell.start("mesos-tail --task=cluster-test --file=log");
     tail.wait_for("one\n", TIMEOUT);
-    fs::write(shell.room.path("go"), "").unwrap();
+    fs::write(shell.testbed.path("go"), "").unwrap();
     assert_eq!((execute.wait(TIMEOUT).status, tail.wait(TIMEOUT).stdout.as_str()), (0, "one\ntwo\n"));
     let unresolved = shell.start(&format!("mesos-resolve --timeout=300ms 127.0.0.1:{}", ports::free())).wait(TIMEOUT);
     assert_eq!((unresolved.status, unresolved.stdout.as_str()), (1, ""));
@@ -86,7 +86,7 @@ fn resolve_execute_and_read_files() {
 #[test]
 fn execute_flags() {
     let (shell, _local) = Shell::with_cluster();
-    fs::write(shell.room.path("task.json"), task("json", "true").to_string()).unwrap();
+    fs::write(shell.testbed.path("task.json"), task("json", "true").to_string()).unwrap();
     for (flags, status, text) in [
         ("--task=file://task.json --content_type=json", 0, "Submitted task 'json' to agent"),
         (
@@ -108,10 +108,14 @@ fn execute_flags() {
 #[test]
 fn cat_reads_a_persistent_volume() {
     let (shell, _local) = Shell::with_cluster();
-    let agents = || shell.room.json(&["agents", &format!("--master=127.0.0.1:{}", shell.port)]).unwrap();
-    assert!(shell.room.eventually(TIMEOUT, || agents()["slaves"][0].is_object()));
-    shell.expect(&format!("{} volumes create {} eng db --size=9", shell.room.mesos(), agents()["slaves"][0]["id"]), 0, "");
-    let ready = shell.room.path("ready");
+    let agents = || shell.testbed.json(&["agents", &format!("--master=127.0.0.1:{}", shell.port)]).unwrap();
+    assert!(shell.testbed.eventually(TIMEOUT, || agents()["slaves"][0].is_object()));
+    shell.expect(
+        &format!("{} volumes create {} eng db --size=9", shell.testbed.mesos(), agents()["slaves"][0]["id"]),
+        0,
+        "",
+    );
+    let ready = shell.testbed.path("ready");
     let mut task = task("db", &format!("echo stored >data/file; touch {}; sleep 600", ready.display()));
     task["resources"].as_array_mut().unwrap().push(json!({
         "name": "disk", "type": "SCALAR", "scalar": { "value": 9 }, "role": "eng",
@@ -130,7 +134,7 @@ fn execute_a_task_group_and_a_package() {
     let mut execute = shell.start(&format!("mesos-execute '--task_group={group}'"));
     execute.wait_for("TASK_RUNNING for task 'two'", TIMEOUT);
     // The task may end, and take the command along, before the command exits.
-    shell.start(&format!("{} exec two touch go", shell.room.mesos())).wait(TIMEOUT);
+    shell.start(&format!("{} exec two touch go", shell.testbed.mesos())).wait(TIMEOUT);
     let ended = execute.wait(TIMEOUT);
     assert!(ended.status == 0 && ended.stdout.contains("Submitted task group with tasks { one, two }"), "{ended:?}");
     shell.expect("mesos-cat --task=one --file=stdout", 0, "first\n");

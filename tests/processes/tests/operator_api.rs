@@ -3,28 +3,28 @@
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use mesos_conformance::{Program, Room, TIMEOUT, skip};
+use mesos_conformance::{Program, TIMEOUT, Testbed, skip};
 use serde_json::{Value, json};
 
 use crate::masters::Site;
 
-fn curl(room: &Room, url: &str, options: &[&str]) -> Command {
+fn curl(testbed: &Testbed, url: &str, options: &[&str]) -> Command {
     let fixed =
         ["-qsN", "--noproxy", "*", "-H", "Content-Type: application/json", "-w", "\n%{http_code} %{redirect_url}", url];
-    room.command_at("curl", &[&fixed[..], options].concat())
+    testbed.command_at("curl", &[&fixed[..], options].concat())
 }
 
 /// Returns the status, followed by the target of a redirect, and the body as JSON or text.
-fn run(room: &Room, command: Command) -> (String, Value) {
-    let output = room.launch(command).wait(TIMEOUT).stdout;
+fn run(testbed: &Testbed, command: Command) -> (String, Value) {
+    let output = testbed.launch(command).wait(TIMEOUT).stdout;
     let (body, status) = output.trim_end().rsplit_once('\n').unwrap();
     (status.to_owned(), serde_json::from_str(body).unwrap_or_else(|_| body.into()))
 }
 
-fn master(flags: &[&str]) -> (Room, Program, String) {
-    let room = Room::default();
-    let (master, address) = room.master_with(&[&["--work_dir=m", "--log_dir=logs"], flags].concat());
-    (room, master, address)
+fn master(flags: &[&str]) -> (Testbed, Program, String) {
+    let testbed = Testbed::default();
+    let (master, address) = testbed.master_with(&[&["--work_dir=m", "--log_dir=logs"], flags].concat());
+    (testbed, master, address)
 }
 
 const WRITES: [&str; 2] = [
@@ -35,31 +35,33 @@ const READ_LOG: &str = r#"{"type":"READ_FILE","read_file":{"path":"/master/log",
 
 #[test]
 fn subscriber_follows_a_task() {
-    let (room, _master, address) = master(&[]);
-    let mut events = room.launch(curl(&room, &format!("{address}/api/v1"), &["-d", r#"{"type":"SUBSCRIBE"}"#]));
+    let (testbed, _master, address) = master(&[]);
+    let mut events = testbed.launch(curl(&testbed, &format!("{address}/api/v1"), &["-d", r#"{"type":"SUBSCRIBE"}"#]));
     events.wait_for("SUBSCRIBED", TIMEOUT);
-    let _agent = room.agent(&address, "cpus:1;mem:256", 1);
-    assert_eq!(room.run(&["run", "--master", &address, "true"], TIMEOUT).status, 0);
+    let _agent = testbed.agent(&address, "cpus:1;mem:256", 1);
+    assert_eq!(testbed.run(&["run", "--master", &address, "true"], TIMEOUT).status, 0);
     for text in ["AGENT_ADDED", "FRAMEWORK_ADDED", "TASK_ADDED", "TASK_FINISHED", "FRAMEWORK_REMOVED"] {
         events.wait_for(text, TIMEOUT);
     }
-    let (_, state) = run(&room, curl(&room, &format!("{address}/master/state.json"), &["--compressed"]));
+    let (_, state) = run(&testbed, curl(&testbed, &format!("{address}/master/state.json"), &["--compressed"]));
     assert_eq!(state["completed_frameworks"][0]["completed_tasks"][0]["state"], "TASK_FINISHED");
     assert_eq!(state["flags"]["registry"], "replicated_log");
     let agent = state["slaves"][0]["pid"].as_str().unwrap().strip_prefix("slave(1)@").unwrap();
     for daemon in [agent, &address] {
-        let (_, version) = run(&room, curl(&room, &format!("{daemon}/version"), &[]));
+        let (_, version) = run(&testbed, curl(&testbed, &format!("{daemon}/version"), &[]));
         assert_eq!([&version["version"], &version["product_version"]], ["1.11.0", env!("CARGO_PKG_VERSION")]);
     }
 }
 
 #[test]
 fn serves_the_log() {
-    let (room, _master, address) = master(&[]);
-    let get = |path: &str| run(&room, curl(&room, &format!("{address}/files/{path}"), &[]));
-    let call = |call: &str| run(&room, curl(&room, &format!("{address}/api/v1"), &["-d", call])).1;
-    assert!(room.eventually(TIMEOUT, || get("download?path=/master/log").1.to_string().contains("elected as the leader")));
-    let log = std::fs::read_to_string(room.path("logs/mesos-master.INFO")).unwrap();
+    let (testbed, _master, address) = master(&[]);
+    let get = |path: &str| run(&testbed, curl(&testbed, &format!("{address}/files/{path}"), &[]));
+    let call = |call: &str| run(&testbed, curl(&testbed, &format!("{address}/api/v1"), &["-d", call])).1;
+    assert!(
+        testbed.eventually(TIMEOUT, || get("download?path=/master/log").1.to_string().contains("elected as the leader"))
+    );
+    let log = std::fs::read_to_string(testbed.path("logs/mesos-master.INFO")).unwrap();
     assert_eq!(get("read?path=/master/log&offset=2&length=9").1, json!({ "data": log[2..11], "offset": 2 }));
     assert!(get("read.json?path=/master/log&offset=-1").1["offset"].as_u64().unwrap() >= log.len() as u64);
     assert!(get("browse?path=/master").1[0]["mode"].as_str().unwrap().starts_with("-rw-"));
@@ -73,8 +75,8 @@ fn serves_the_log() {
 #[test]
 fn only_writes_need_write_credentials() {
     let credentials = r#"--http_credentials={"credentials":[{"principal":"ops","secret":"pw"}]}"#;
-    let (room, _master, address) = master(&["--authenticate_http_readwrite", credentials]);
-    let call = |options: &[&str]| run(&room, curl(&room, &format!("{address}/api/v1"), options));
+    let (testbed, _master, address) = master(&["--authenticate_http_readwrite", credentials]);
+    let call = |options: &[&str]| run(&testbed, curl(&testbed, &format!("{address}/api/v1"), options));
     for write in WRITES {
         assert_eq!([call(&["-d", write]).0, call(&["-d", write, "-u", "ops:pw"]).0], ["401", "200"], "{write}");
     }
@@ -87,11 +89,11 @@ fn other_local_users_only_read_cluster_views() {
     if !skip::needs_root() {
         return;
     }
-    let (room, _master, address) = master(&[]);
+    let (testbed, _master, address) = master(&[]);
     let as_nobody = |path: &str, options: &[&str]| {
-        let mut command = curl(&room, &format!("{address}{path}"), options);
+        let mut command = curl(&testbed, &format!("{address}{path}"), options);
         command.current_dir("/").uid(65534).gid(65534);
-        run(&room, command)
+        run(&testbed, command)
     };
     for call in WRITES.into_iter().chain([READ_LOG, r#"{"type":"GET_FLAGS"}"#]) {
         assert_eq!(as_nobody("/api/v1", &["-d", call]).0, "403", "{call}");
@@ -107,7 +109,7 @@ fn other_local_users_only_read_cluster_views() {
 #[test]
 fn followers_redirect_every_route_of_the_leader() {
     let site = Site::new();
-    let get = |n: usize, path: &str| run(&site.room, curl(&site.room, &format!("{}{path}", site.addresses[n]), &[]));
+    let get = |n: usize, path: &str| run(&site.testbed, curl(&site.testbed, &format!("{}{path}", site.addresses[n]), &[]));
     let _follower = site.member(0);
     let spellings =
         ["/state.json", "/master/tasks.json?limit=1", "/api/v1", "/api/v1/scheduler", "/quota/a/b", "/roles.json"];
@@ -117,7 +119,7 @@ fn followers_redirect_every_route_of_the_leader() {
     let _others = [1, 2].map(|n| site.member(n));
     site.healthy(3);
     site.transfer(1);
-    assert!(site.room.eventually(TIMEOUT, || {
+    assert!(site.testbed.eventually(TIMEOUT, || {
         get(1, "/metrics/snapshot").1["master/elected"] == 1.0 && get(0, "/state").0.contains(&site.addresses[1])
     }));
     let [on_follower, on_leader] = [0, 1].map(|n| get(n, "/help?format=json").1.as_array().unwrap().clone());
@@ -141,12 +143,12 @@ fn followers_redirect_every_route_of_the_leader() {
 
 #[test]
 fn shows_reservations_volumes_and_drains() {
-    let (room, _master, address) = master(&[]);
-    let _agent = room.agent(&address, "cpus:1;mem:256;disk:100", 1);
-    let get = |path: &str| run(&room, curl(&room, &format!("{address}{path}"), &[])).1;
+    let (testbed, _master, address) = master(&[]);
+    let _agent = testbed.agent(&address, "cpus:1;mem:256;disk:100", 1);
+    let get = |path: &str| run(&testbed, curl(&testbed, &format!("{address}{path}"), &[])).1;
     let call = |kind: &str, member: Value| {
         let call = json!({ "type": kind, kind.to_lowercase(): member }).to_string();
-        run(&room, curl(&room, &format!("{address}/api/v1"), &["-d", &call]))
+        run(&testbed, curl(&testbed, &format!("{address}/api/v1"), &["-d", &call]))
     };
     let id = json!({ "value": get("/slaves")["slaves"][0]["id"] });
     let mut disk = json!({ "name": "disk", "type": "SCALAR", "scalar": { "value": 8 }, "role": "db", "reservation": {} });
@@ -154,7 +156,7 @@ fn shows_reservations_volumes_and_drains() {
     disk["disk"] = json!({ "persistence": { "id": "v" }, "volume": { "container_path": "data", "mode": "RW" } });
     assert_eq!(call("CREATE_VOLUMES", json!({ "agent_id": id, "volumes": [disk] })).0, "202");
     assert_eq!(call("DRAIN_AGENT", json!({ "agent_id": id })).0, "200");
-    assert!(room.eventually(TIMEOUT, || get("/state")["slaves"][0]["drain_info"]["state"] == "DRAINED"));
+    assert!(testbed.eventually(TIMEOUT, || get("/state")["slaves"][0]["drain_info"]["state"] == "DRAINED"));
     let agent = &get("/slaves")["slaves"][0];
     assert_eq!(agent["reserved_resources"]["db"]["disk"], 8.0);
     assert_eq!(agent["reserved_resources_full"]["db"][0]["disk"], disk["disk"]);

@@ -2,7 +2,7 @@
 
 use std::net::{TcpListener, UdpSocket};
 
-use mesos_conformance::{Ended, Program, Room, TIMEOUT, ports};
+use mesos_conformance::{Ended, Program, TIMEOUT, Testbed, ports};
 use nix::sys::signal::Signal;
 
 fn refused(ended: &Ended, words: &[&str]) {
@@ -15,103 +15,103 @@ fn refused(ended: &Ended, words: &[&str]) {
 
 #[test]
 fn unknown_flag_is_named() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     for command in ["run", "agent", "master"] {
-        refused(&room.run(&[command, "--no-such-flag=1"], TIMEOUT), &["--no-such-flag"]);
+        refused(&testbed.run(&[command, "--no-such-flag=1"], TIMEOUT), &["--no-such-flag"]);
     }
-    refused(&room.run(&["no-such-command"], TIMEOUT), &["no-such-command"]);
+    refused(&testbed.run(&["no-such-command"], TIMEOUT), &["no-such-command"]);
 }
 
 #[test]
 fn bad_duration_is_named_with_its_flag() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     refused(
-        &room.run(&["agent", "--master=127.0.0.1:1", "--registration_backoff_factor=5parsecs"], TIMEOUT),
+        &testbed.run(&["agent", "--master=127.0.0.1:1", "--registration_backoff_factor=5parsecs"], TIMEOUT),
         &["registration_backoff_factor", "5parsecs"],
     );
-    refused(&room.run(&["master", "--allocation_interval=soon"], TIMEOUT), &["allocation_interval", "soon"]);
+    refused(&testbed.run(&["master", "--allocation_interval=soon"], TIMEOUT), &["allocation_interval", "soon"]);
     for words in [["master", "--ip=127.0.0.1"], ["run", "true"]] {
-        let mut command = room.command(&words);
+        let mut command = testbed.command(&words);
         command.env("MESOS_ALLOCATION_INTERVAL", "never ever");
-        refused(&room.launch(command).wait(TIMEOUT), &["never ever", "variable MESOS_ALLOCATION_INTERVAL"]);
+        refused(&testbed.launch(command).wait(TIMEOUT), &["never ever", "variable MESOS_ALLOCATION_INTERVAL"]);
     }
 }
 
 #[test]
 fn an_unreadable_log_level_is_refused_with_those_there_are() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     for words in [["run", "true"], ["agents", "--json"], ["master", "--registry=in_memory"]] {
         for (level, word) in [("loud", "loud"), ("libprocess=debug,chatty", "chatty"), ("libprocess", "libprocess")] {
-            let ended = room.run(&[words[0], &format!("--log-level={level}"), words[1]], TIMEOUT);
+            let ended = testbed.run(&[words[0], &format!("--log-level={level}"), words[1]], TIMEOUT);
             assert_eq!(ended.status, 2, "{words:?} {level}: {}", ended.stderr);
             refused(&ended, &["--log-level", word, "is not a log level", "off, error, warn, info, debug, trace"]);
         }
     }
-    let mut command = room.command(&["agents"]);
+    let mut command = testbed.command(&["agents"]);
     command.env("MESOS_LOG_LEVEL", "everything");
-    let ended = room.launch(command).wait(TIMEOUT);
+    let ended = testbed.launch(command).wait(TIMEOUT);
     assert_eq!(ended.status, 2, "{}", ended.stderr);
     refused(&ended, &["everything", "is not a log level"]);
 }
 
 #[test]
 fn a_second_master_in_a_work_folder_is_refused() {
-    let room = Room::default();
-    let (mut first, address) = room.master();
+    let testbed = Testbed::default();
+    let (mut first, address) = testbed.master();
     let port = address.rsplit(':').next().unwrap();
-    let work = format!("--work_dir={}", room.path(&format!("master-{port}")).display());
-    let second = room.run(&["master", "--ip=127.0.0.1", "--port=0", &work], TIMEOUT);
+    let work = format!("--work_dir={}", testbed.path(&format!("master-{port}")).display());
+    let second = testbed.run(&["master", "--ip=127.0.0.1", "--port=0", &work], TIMEOUT);
     assert_eq!(second.status, 1, "{}", second.stderr);
     refused(&second, &["another master is using", "--work_dir"]);
-    assert!(room.json(&["agents", "--master", &address]).is_some(), "the first one goes on");
+    assert!(testbed.json(&["agents", "--master", &address]).is_some(), "the first one goes on");
     // However it ends, the folder is free for the next one.
     first.signal(Signal::SIGKILL);
     first.wait_until("it is gone", TIMEOUT, |it| !it.runs());
-    room.master_at(port.parse().unwrap());
+    testbed.master_at(port.parse().unwrap());
 }
 
 #[test]
 fn hints_fit_what_was_typed() {
-    let room = Room::default();
-    let (_master, address) = room.master();
-    let stranger = room.run(&["run", "--insecure", "--master", &address, "true"], TIMEOUT);
+    let testbed = Testbed::default();
+    let (_master, address) = testbed.master();
+    let stranger = testbed.run(&["run", "--insecure", "--master", &address, "true"], TIMEOUT);
     refused(&stranger, &["remove --insecure"]);
     assert!(!stranger.stderr.contains("use --insecure"), "{}", stranger.stderr);
     let nobody = format!("localhost:{}", ports::free());
-    let absent = room.run(&["tree", "--master", &address, "--node", &nobody], TIMEOUT);
+    let absent = testbed.run(&["tree", "--master", &address, "--node", &nobody], TIMEOUT);
     refused(&absent, &["is a node there?"]);
     assert!(!absent.stderr.contains("--master"), "{}", absent.stderr);
     let by_name = address.replace("127.0.0.1", "localhost");
-    let there = room.run(&["tree", "--master", &address, "--node", &by_name], TIMEOUT);
+    let there = testbed.run(&["tree", "--master", &address, "--node", &by_name], TIMEOUT);
     assert!(there.status == 0 && there.stdout.contains("registrar"), "{}{}", there.stdout, there.stderr);
     // `--node` works without a master.
-    let alone = room.run(&["tree", "--node", &by_name], TIMEOUT);
+    let alone = testbed.run(&["tree", "--node", &by_name], TIMEOUT);
     assert!(alone.status == 0 && alone.stdout.contains("registrar"), "{}{}", alone.stdout, alone.stderr);
-    let absent = room.run(&["tree", "--node", &nobody], TIMEOUT);
+    let absent = testbed.run(&["tree", "--node", &nobody], TIMEOUT);
     refused(&absent, &["is a node there?"]);
 }
 
 #[test]
 fn dashes_and_underscores_in_flags_are_alike() {
-    let room = Room::default();
-    refused(&room.run(&["master", "--allocation-interval=soon"], TIMEOUT), &["soon"]);
-    refused(&room.run(&["master", "--allocation_interval", "soon"], TIMEOUT), &["soon"]);
+    let testbed = Testbed::default();
+    refused(&testbed.run(&["master", "--allocation-interval=soon"], TIMEOUT), &["soon"]);
+    refused(&testbed.run(&["master", "--allocation_interval", "soon"], TIMEOUT), &["soon"]);
 }
 
 #[test]
 fn bad_resources_are_named() {
-    let room = Room::default();
-    let work = format!("--work_dir={}", room.path("work").display());
+    let testbed = Testbed::default();
+    let work = format!("--work_dir={}", testbed.path("work").display());
     for bad in ["cpus:many", "cpus:-1", "ports:[9-1]", "nonsense"] {
         let flag = format!("--resources={bad}");
-        let ended = room.run(&["agent", "--master=127.0.0.1:1", "--ip=127.0.0.1", "--port=0", &work, &flag], TIMEOUT);
+        let ended = testbed.run(&["agent", "--master=127.0.0.1:1", "--ip=127.0.0.1", "--port=0", &work, &flag], TIMEOUT);
         refused(&ended, &["resource", bad.split(':').next_back().unwrap_or(bad)]);
-        let ended = room.run(&["run", &flag, "true"], TIMEOUT);
+        let ended = testbed.run(&["run", &flag, "true"], TIMEOUT);
         refused(&ended, &["resource"]);
         assert_eq!(ended.status, 125, "{bad}: {}", ended.stderr);
     }
     for (flag, bad) in [("--cpus", "-1"), ("--mem", "lots"), ("--instances", "0"), ("--env", "NAME")] {
-        let ended = room.run(&["run", &format!("{flag}={bad}"), "true"], TIMEOUT);
+        let ended = testbed.run(&["run", &format!("{flag}={bad}"), "true"], TIMEOUT);
         assert_eq!(ended.status, 2, "{flag}: {}", ended.stderr);
         refused(&ended, &[flag, bad]);
     }
@@ -119,9 +119,9 @@ fn bad_resources_are_named() {
 
 #[test]
 fn unreachable_master_ends_run_with_125_and_others_with_1() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     let nobody = format!("127.0.0.1:{}", ports::free());
-    let ended = room.run(&["run", "--master", &nobody, "true"], TIMEOUT);
+    let ended = testbed.run(&["run", "--master", &nobody, "true"], TIMEOUT);
     assert_eq!(ended.status, 125, "{}", ended.stderr);
     refused(&ended, &[&nobody]);
     let words: [&[&str]; 11] = [
@@ -138,14 +138,14 @@ fn unreachable_master_ends_run_with_125_and_others_with_1() {
         &["version"],
     ];
     for command in words {
-        let ended = room.run(&[command, &["--master", &nobody]].concat(), TIMEOUT);
+        let ended = testbed.run(&[command, &["--master", &nobody]].concat(), TIMEOUT);
         assert_eq!(ended.status, 1, "{command:?}: {}", ended.stderr);
         refused(&ended, &[&nobody]);
     }
     // A black-hole host refuses nothing, so only a timeout detects it.
     let (_host, silent) = ports::silent_host();
     let (mut run, mut tasks) =
-        (room.start(&["run", "--master", &silent, "true"]), room.start(&["tasks", "--master", &silent]));
+        (testbed.start(&["run", "--master", &silent, "true"]), testbed.start(&["tasks", "--master", &silent]));
     run.wait_for(&silent, TIMEOUT);
     tasks.wait_for(&silent, TIMEOUT);
     assert_eq!((run.wait(TIMEOUT).status, tasks.wait(TIMEOUT).status), (125, 1));
@@ -153,12 +153,12 @@ fn unreachable_master_ends_run_with_125_and_others_with_1() {
 
 #[test]
 fn ctrl_c_does_not_wait_for_a_master_that_is_silent() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     let port = ports::free();
     let silent = UdpSocket::bind(("127.0.0.1", port)).unwrap();
     let _listener = TcpListener::bind(("127.0.0.1", port)).unwrap();
     for (signal, status) in [(Signal::SIGINT, 130), (Signal::SIGTERM, 143)] {
-        let run = room.start(&["run", "--master", &format!("127.0.0.1:{port}"), "true"]);
+        let run = testbed.start(&["run", "--master", &format!("127.0.0.1:{port}"), "true"]);
         // The command waits for a reply from its first packet on.
         silent.set_read_timeout(Some(TIMEOUT)).unwrap();
         silent.recv(&mut [0; 2048]).unwrap();
@@ -174,15 +174,15 @@ fn ctrl_c_does_not_wait_for_a_master_that_is_silent() {
 
 #[test]
 fn agent_without_a_master_keeps_trying_and_says_so() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     let port = ports::free();
     let nobody = format!("127.0.0.1:{port}");
-    let mut agent = room.start(&[
+    let mut agent = testbed.start(&[
         "agent",
         &format!("--master={nobody}"),
         "--ip=127.0.0.1",
         &format!("--port={}", ports::free()),
-        &format!("--work_dir={}", room.path("agent").display()),
+        &format!("--work_dir={}", testbed.path("agent").display()),
         "--resources=cpus:1;mem:64",
         "--registration_backoff_factor=100ms",
     ]);
@@ -192,68 +192,69 @@ fn agent_without_a_master_keeps_trying_and_says_so() {
     agent.wait_until("it goes on", TIMEOUT, |agent| tries(agent) >= 2);
     assert_eq!(agent.stderr().matches("node lost").count(), 1, "told once, however often it tries: {}", agent.stderr());
     assert!(agent.runs(), "{}", agent.stderr());
-    let (_master, address) = room.master_at(port);
-    let known =
-        || room.json(&["agents", "--master", &address]).is_some_and(|list| mesos_conformance::room::length(&list) == 1);
-    assert!(room.eventually(TIMEOUT, known), "{}", agent.stderr());
+    let (_master, address) = testbed.master_at(port);
+    let known = || {
+        testbed.json(&["agents", "--master", &address]).is_some_and(|list| mesos_conformance::testbed::length(&list) == 1)
+    };
+    assert!(testbed.eventually(TIMEOUT, known), "{}", agent.stderr());
 }
 
 #[test]
 fn port_in_use_says_whether_tcp_or_udp() {
-    let room = Room::default();
-    let work = format!("--work_dir={}", room.path("work").display());
+    let testbed = Testbed::default();
+    let work = format!("--work_dir={}", testbed.path("work").display());
     // Use ports outside the ephemeral range, so that the other protocol's port is free.
     let port = ports::free();
     let _tcp = TcpListener::bind(("127.0.0.1", port)).unwrap();
     let port = port.to_string();
-    refused(&room.run(&["master", "--ip=127.0.0.1", &format!("--port={port}"), &work], TIMEOUT), &[&port, "TCP"]);
+    refused(&testbed.run(&["master", "--ip=127.0.0.1", &format!("--port={port}"), &work], TIMEOUT), &[&port, "TCP"]);
     let port = ports::free();
     let _udp = UdpSocket::bind(("127.0.0.1", port)).unwrap();
     let port = port.to_string();
-    refused(&room.run(&["master", "--ip=127.0.0.1", &format!("--port={port}"), &work], TIMEOUT), &[&port, "UDP"]);
+    refused(&testbed.run(&["master", "--ip=127.0.0.1", &format!("--port={port}"), &work], TIMEOUT), &[&port, "UDP"]);
     let agent = ["agent", "--master=127.0.0.1:1", "--ip=127.0.0.1", &format!("--port={port}"), &work];
-    refused(&room.run(&agent, TIMEOUT), &[&port, "UDP"]);
-    let local = room.run(&["local", &format!("--port={port}")], TIMEOUT);
+    refused(&testbed.run(&agent, TIMEOUT), &[&port, "UDP"]);
+    let local = testbed.run(&["local", &format!("--port={port}")], TIMEOUT);
     refused(&local, &[&port, "UDP"]);
-    assert_eq!((local.status, room.leftovers()), (1, Vec::new()));
+    assert_eq!((local.status, testbed.leftovers()), (1, Vec::new()));
 }
 
 #[test]
 fn unwritable_work_folder_is_named() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     // Below a plain file nobody can make a folder, not even root.
-    std::fs::write(room.path("file"), "").unwrap();
-    let work = room.path("file").join("work").display().to_string();
+    std::fs::write(testbed.path("file"), "").unwrap();
+    let work = testbed.path("file").join("work").display().to_string();
     let flag = format!("--work_dir={work}");
     refused(
-        &room.run(&["master", "--ip=127.0.0.1", &format!("--port={}", ports::free()), &flag], TIMEOUT),
+        &testbed.run(&["master", "--ip=127.0.0.1", &format!("--port={}", ports::free()), &flag], TIMEOUT),
         &["work directory", &work],
     );
     let port = format!("--port={}", ports::free());
     refused(
-        &room.run(&["agent", "--master=127.0.0.1:1", "--ip=127.0.0.1", &port, &flag], TIMEOUT),
+        &testbed.run(&["agent", "--master=127.0.0.1:1", "--ip=127.0.0.1", &port, &flag], TIMEOUT),
         &["work directory", &work],
     );
 }
 
 #[test]
 fn address_off_loopback_without_a_key_is_refused() {
-    let room = Room::default();
-    let work = format!("--work_dir={}", room.path("work").display());
+    let testbed = Testbed::default();
+    let work = format!("--work_dir={}", testbed.path("work").display());
     let port = format!("--port={}", ports::free());
     let agent: &[&str] = &["agent", "--master=127.0.0.1:1"];
     for daemon in [&["master"], agent] {
-        let ended = room.run(&[daemon, &["--ip=0.0.0.0", &port, &work]].concat(), TIMEOUT);
+        let ended = testbed.run(&[daemon, &["--ip=0.0.0.0", &port, &work]].concat(), TIMEOUT);
         refused(&ended, &["--insecure", "mesos cluster new-key", "--cluster-key"]);
         assert_eq!(ended.status, 1, "{}", ended.stderr);
     }
     // The fix that the error message suggests.
-    let key = room.path("key").display().to_string();
-    assert_eq!(room.run(&["cluster", "new-key", &key], TIMEOUT).status, 0);
+    let key = testbed.path("key").display().to_string();
+    assert_eq!(testbed.run(&["cluster", "new-key", &key], TIMEOUT).status, 0);
     let insecure: &[&str] = &["--insecure"];
     for way in [&["--cluster-key", &key], insecure] {
         let words = [&["master", "--ip=0.0.0.0", "--advertise_ip=127.0.0.1", &port, &work], way].concat();
-        let mut master = room.start(&words);
+        let mut master = testbed.start(&words);
         master.wait_for("master at 127.0.0.1:", TIMEOUT);
         master.signal(Signal::SIGTERM);
         assert_eq!(master.wait(TIMEOUT).status, 0, "{way:?}");

@@ -38,32 +38,32 @@ impl Cluster {
 
     /// `$DIR` in the text becomes the test's directory.
     pub(crate) fn write(&self, name: &str, text: &str) {
-        let path = self.room.path(name);
+        let path = self.testbed.path(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
-        fs::write(path, text.replace("$DIR", self.room.path("").to_str().unwrap())).unwrap();
+        fs::write(path, text.replace("$DIR", self.testbed.path("").to_str().unwrap())).unwrap();
     }
 
     fn read(&self, name: &str) -> String {
-        chronos::read(&self.room, name)
+        chronos::read(&self.testbed, name)
     }
 }
 
 #[test]
 fn manual_works() {
-    let Some(room) = chronos::room().filter(|_| docker::isolate()) else { return };
-    let mut local = room.start(&["local", "--with=services", chronos::RESOURCES]);
+    let Some(testbed) = chronos::testbed().filter(|_| docker::isolate()) else { return };
+    let mut local = testbed.start(&["local", "--with=services", chronos::RESOURCES]);
     local.wait_for("Ctrl-C", TIMEOUT);
-    let output = chronos::follow(&room, "docs/services.md");
+    let output = chronos::follow(&testbed, "docs/services.md");
     assert!(output.contains("2/2 ready\nhello\nhello is removed"), "{output}");
 }
 
 #[test]
 fn settings_are_not_below_the_file_etc_services() {
-    let Some(room) = chronos::room() else { return };
-    fs::create_dir_all(room.path("etc/mesos-services/conf")).unwrap();
-    fs::write(room.path("etc/services"), "ssh 22/tcp\n").unwrap();
-    fs::write(room.path("etc/mesos-services/conf/port"), "eighty").unwrap();
-    let ended = room.run(&["start", "services", "--master=127.0.0.1:1"], TIMEOUT);
+    let Some(testbed) = chronos::testbed() else { return };
+    fs::create_dir_all(testbed.path("etc/mesos-services/conf")).unwrap();
+    fs::write(testbed.path("etc/services"), "ssh 22/tcp\n").unwrap();
+    fs::write(testbed.path("etc/mesos-services/conf/port"), "eighty").unwrap();
+    let ended = testbed.run(&["start", "services", "--master=127.0.0.1:1"], TIMEOUT);
     assert!(ended.status != 0 && ended.stderr.contains("eighty"), "{ended:?}");
 }
 
@@ -109,7 +109,7 @@ fn stack_with_hooks_from_up_to_down() {
     cluster.expect("service plan shop.yaml", 0, &["start db with 2 instances"]);
     cluster.expect("service show shop", 1, &["there is no stack"]);
     cluster.expect("service up shop.yaml --wait", 0, &["shop is running: 3/3 ready"]);
-    assert!(cluster.room.eventually(TIMEOUT, || cluster.column("shop.d*", "role") == ["leader", "follower"]));
+    assert!(cluster.testbed.eventually(TIMEOUT, || cluster.column("shop.d*", "role") == ["leader", "follower"]));
     let endpoints = cluster.expect("service endpoints shop.db", 0, &[]);
     assert_eq!(BTreeSet::from_iter(endpoints.trim().split(',')).len(), 2);
     cluster.expect("service logs shop", 0, &["shop.db-1 | it's `me` $(id)\n", &format!("shop.web-0 | uses {endpoints}")]);
@@ -135,7 +135,7 @@ fn stack_with_hooks_from_up_to_down() {
     assert_eq!(cluster.expect("service logs shop.db-0", 0, &[]), "shop.db-0 | it's `me` $(id)\n");
     assert_eq!(cluster.expect("service endpoints shop.db", 0, &[]), endpoints);
     cluster.expect("service down shop --destroy-data --wait", 0, &["shop is removed"]);
-    assert!(cluster.room.eventually(TIMEOUT, || !cluster.expect("volumes list", 0, &[]).contains("shop.db")));
+    assert!(cluster.testbed.eventually(TIMEOUT, || !cluster.expect("volumes list", 0, &[]).contains("shop.db")));
 }
 
 #[test]
@@ -156,12 +156,12 @@ services:
     cluster.write("length", "many");
     cluster.expect("service up auto.yaml", 0, &[]);
     let has = |service: &str, count: usize| {
-        cluster.room.eventually(TIMEOUT, || cluster.column(service, "state") == vec!["ready"; count])
+        cluster.testbed.eventually(TIMEOUT, || cluster.column(service, "state") == vec!["ready"; count])
     };
     assert!(has("auto.busy", 2));
     cluster.write("calm", "");
     assert!(
-        cluster.room.eventually(TIMEOUT, || cluster.column("auto.queue", "message")
+        cluster.testbed.eventually(TIMEOUT, || cluster.column("auto.queue", "message")
             == ["autoscale.command printed no number: many"])
     );
     for (length, count) in [("25", 3), ("1000", 4), ("0", 1)] {
@@ -186,7 +186,13 @@ fn package_comes_from_a_repository_and_its_program_from_an_archive() {
     cluster.write("greeter-1/bin/greet", "#!/bin/sh\necho hello from version $1\n");
     let pack = "chmod +x greeter-1/bin/greet && tar czf program.tgz greeter-1 && tar czf repo.tgz repo";
     assert!(
-        cluster.room.command_at("/bin/sh", &["-c", pack]).current_dir(cluster.room.path("")).status().unwrap().success()
+        cluster
+            .testbed
+            .command_at("/bin/sh", &["-c", pack])
+            .current_dir(cluster.testbed.path(""))
+            .status()
+            .unwrap()
+            .success()
     );
     cluster.expect("package repo add mine repo.tgz", 0, &["mine"]);
     cluster.expect("package search greet", 0, &["greeter  1"]);
@@ -203,12 +209,12 @@ fn package_comes_from_a_repository_and_its_program_from_an_archive() {
     cluster.expect("package install greeter --set path=/none --wait", 1, &["greet is not on PATH; install it"]);
     cluster.expect("package install greeter --set path=/other", 0, &["revision 2"]);
 
-    let archive = cluster.room.path("program.tgz");
+    let archive = cluster.testbed.path("program.tgz");
     let checksum = digest(fs::read(&archive).unwrap()).replace("sha256:", "");
     let upgrade = format!("package upgrade greeter --set url={} --set path=greeter-1 --set sha256", archive.display());
     cluster.expect(&format!("{upgrade}={}", "0".repeat(64)), 0, &["for program"]);
     let names_checksum = || cluster.column("greeter", "message")[0].as_str().is_some_and(|text| text.contains(&checksum));
-    assert!(cluster.room.eventually(TIMEOUT, names_checksum));
+    assert!(cluster.testbed.eventually(TIMEOUT, names_checksum));
     cluster.expect(&format!("{upgrade}={checksum} --wait"), 0, &["1/1 ready"]);
 
     cluster.write("repo/greeter-2.yaml", &package("2"));
@@ -245,16 +251,16 @@ fn load_balancer_and_dns_serve_a_service() {
     let _dns = cluster.start_command(&format!("dns --port {} --http_port {dns_port}", ports::free()));
     let get = |port: u16, path: &str| {
         let url = format!("http://127.0.0.1:{port}{path}");
-        cluster.room.launch(cluster.room.command_at("curl", &["-s", "--noproxy", "*", &url])).wait(TIMEOUT).stdout
+        cluster.testbed.launch(cluster.testbed.command_at("curl", &["-s", "--noproxy", "*", &url])).wait(TIMEOUT).stdout
     };
-    assert!(cluster.room.eventually(TIMEOUT, || get(port, "/") == "one"), "{}", lb.stderr());
+    assert!(cluster.testbed.eventually(TIMEOUT, || get(port, "/") == "one"), "{}", lb.stderr());
     let lists_both = || get(dns_port, "/v1/services/_http._web-shop._tcp.services.mesos").matches("\"port\"").count() == 2;
-    assert!(cluster.room.eventually(TIMEOUT, lists_both));
+    assert!(cluster.testbed.eventually(TIMEOUT, lists_both));
 
     cluster.expect("service up --name shop --set text=two --wait", 0, &[]);
-    assert!(cluster.room.eventually(TIMEOUT, || get(port, "/") == "two"));
+    assert!(cluster.testbed.eventually(TIMEOUT, || get(port, "/") == "two"));
     cluster.expect("service down shop --wait", 0, &[]);
-    assert!(cluster.room.eventually(TIMEOUT, || TcpStream::connect(("127.0.0.1", port)).is_err()));
+    assert!(cluster.testbed.eventually(TIMEOUT, || TcpStream::connect(("127.0.0.1", port)).is_err()));
     lb.interrupt();
     lb.wait_until("it exits", TIMEOUT, |lb| !lb.runs());
 }

@@ -4,15 +4,15 @@ mod outside;
 
 use std::fs;
 
-use mesos_conformance::{Program, Room, TIMEOUT, http, ports};
+use mesos_conformance::{Program, TIMEOUT, Testbed, http, ports};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use crate::chronos::curl;
 
-fn room() -> Option<Room> {
+fn testbed() -> Option<Testbed> {
     mesos_conformance::skip::needs_program("curl")?;
-    Some(Room::default())
+    Some(Testbed::default())
 }
 
 /// Waits until a daemon prints its address.
@@ -29,24 +29,24 @@ fn get(address: &str, path: &str) -> Value {
     answer.and_then(|answer| serde_json::from_str(&answer.body).ok()).unwrap_or_default()
 }
 
-fn submit(room: &Room, batch: &str, job: &Value) {
+fn submit(testbed: &Testbed, batch: &str, job: &Value) {
     let url = format!("http://{batch}/v1/jobs");
-    let response = curl(room, &["-H", "Content-Type: application/json", "-d", &job.to_string(), &url]);
+    let response = curl(testbed, &["-H", "Content-Type: application/json", "-d", &job.to_string(), &url]);
     assert!(response.starts_with("HTTP/1.1 201"), "{response}");
 }
 
-fn write_setting(room: &Room, path: &str, value: &str) {
-    let path = room.path(&format!("etc/{path}"));
+fn write_setting(testbed: &Testbed, path: &str, value: &str) {
+    let path = testbed.path(&format!("etc/{path}"));
     fs::create_dir_all(path.parent().unwrap()).unwrap();
     fs::write(path, value).unwrap();
 }
 
 /// Repeats `mesos why` until its output has `expected`, and returns that output.
 #[track_caller]
-fn await_why(room: &Room, master: &str, words: &[&str], expected: &str) -> String {
+fn await_why(testbed: &Testbed, master: &str, words: &[&str], expected: &str) -> String {
     let mut last = None;
-    let found = room.eventually(TIMEOUT, || {
-        let ended = last.insert(room.run(&[&["why"], words, &["--master", master]].concat(), TIMEOUT));
+    let found = testbed.eventually(TIMEOUT, || {
+        let ended = last.insert(testbed.run(&[&["why"], words, &["--master", master]].concat(), TIMEOUT));
         ended.status == 0 && ended.stdout.contains(expected)
     });
     assert!(found, "{expected}: {last:?}");
@@ -55,46 +55,46 @@ fn await_why(room: &Room, master: &str, words: &[&str], expected: &str) -> Strin
 
 #[test]
 fn standby_takes_over_with_settings_from_files_and_variables() {
-    let Some(room) = &room() else { return };
-    let (_master, master) = room.master();
-    write_setting(room, "mesos/zk", &master);
-    write_setting(room, "batch/conf/lease_ttl", "3secs\r\n");
-    write_setting(room, "batch/conf/framework_name", "overridden");
-    write_setting(room, "default/batch", "BATCH_ROLE=eng\n");
+    let Some(testbed) = &testbed() else { return };
+    let (_master, master) = testbed.master();
+    write_setting(testbed, "mesos/zk", &master);
+    write_setting(testbed, "batch/conf/lease_ttl", "3secs\r\n");
+    write_setting(testbed, "batch/conf/framework_name", "overridden");
+    write_setting(testbed, "default/batch", "BATCH_ROLE=eng\n");
     let start = || {
-        let mut command = room.command(&["start", "batch"]);
+        let mut command = testbed.command(&["start", "batch"]);
         command.env("BATCH_PORT", "0").env("BATCH_FRAMEWORK_NAME", "night").env("BATCH_MESOS_ROLE", "ignored");
-        let mut daemon = room.launch(command);
+        let mut daemon = testbed.launch(command);
         let address = address_of("batch", &mut daemon);
         (daemon, address)
     };
     let (mut first, first_address) = start();
-    submit(room, &first_address, &json!({ "command": "true" }));
+    submit(testbed, &first_address, &json!({ "command": "true" }));
     first.wait_for("ignoring unknown variable BATCH_MESOS_ROLE", TIMEOUT);
     let flags = get(&first_address, "/flags");
     assert_eq!(["lease_ttl", "framework_name", "role"].map(|name| &flags["flags"][name]), ["3secs", "night", "eng"]);
 
     // The framework has another name, so its label finds it. There is no agent, so the master explains.
-    let explained = await_why(room, &master, &["batch", "1"], "The master explains:");
+    let explained = await_why(testbed, &master, &["batch", "1"], "The master explains:");
     assert!(explained.starts_with("1: 1 task waits in role eng: there has been no offer\n"), "{explained}");
     let id = get(&first_address, "/framework")["id"].clone();
 
     let (second, second_address) = start();
     first.signal(Signal::SIGKILL);
     let leads = || get(&second_address, "/framework")["leader"] == second_address.as_str();
-    assert!(room.eventually(TIMEOUT, leads), "{second:?}");
-    await_why(room, &master, &["night"], "1: 1 task waits");
+    assert!(testbed.eventually(TIMEOUT, leads), "{second:?}");
+    await_why(testbed, &master, &["night"], "1: 1 task waits");
     assert_eq!(get(&second_address, "/framework")["id"], id);
     let has_metric =
         || http::get(&second_address, "/metrics", TIMEOUT).unwrap().body.contains("framework_demands_waiting 1");
-    assert!(room.eventually(TIMEOUT, has_metric));
+    assert!(testbed.eventually(TIMEOUT, has_metric));
     second.signal(Signal::SIGTERM);
     assert_eq!(second.wait(TIMEOUT).status, 0);
 }
 
 #[test]
 fn local_runs_frameworks_and_why_explains_their_queues() {
-    let Some(room) = &room() else { return };
+    let Some(testbed) = &testbed() else { return };
     let port = ports::free();
     let batch_port = format!("--batch_port={port}");
     let flags = [
@@ -105,32 +105,34 @@ fn local_runs_frameworks_and_why_explains_their_queues() {
         "--chronos_port=0",
         "--resources=cpus:2;mem:1024",
     ];
-    let (mut local, master) = room.local(1, &flags);
+    let (mut local, master) = testbed.local(1, &flags);
     let batch = address_of("batch", &mut local);
     assert_eq!(batch, format!("127.0.0.1:{port}"));
     assert!(get(&address_of("marathon", &mut local), "/v2/apps")["apps"].is_array());
     let job = json!({ "name": "large", "command": "true", "cpus": 64 });
-    fs::write(room.path("job.json"), job.to_string()).unwrap();
-    assert!(room.eventually(TIMEOUT, || room.run(&["job", "add", "job.json", "--master", &master], TIMEOUT).status == 0));
-    await_why(room, &master, &["chronos", "large"], "large: 1 task waits");
+    fs::write(testbed.path("job.json"), job.to_string()).unwrap();
+    assert!(
+        testbed.eventually(TIMEOUT, || testbed.run(&["job", "add", "job.json", "--master", &master], TIMEOUT).status == 0)
+    );
+    await_why(testbed, &master, &["chronos", "large"], "large: 1 task waits");
 
-    submit(room, &batch, &json!({ "command": "true", "cpus": 64 }));
-    let explained = await_why(room, &master, &["batch"], "cpus");
+    submit(testbed, &batch, &json!({ "command": "true", "cpus": 64 }));
+    let explained = await_why(testbed, &master, &["batch"], "cpus");
     assert!(explained.starts_with("1: 1 task waits") && !explained.contains("The master"), "{explained}");
-    await_why(room, &master, &["batch", "1", "--scheduler", &batch], "1: 1 task waits");
-    let unknown = room.run(&["why", "batch", "2", "--scheduler", &batch], TIMEOUT);
+    await_why(testbed, &master, &["batch", "1", "--scheduler", &batch], "1: 1 task waits");
+    let unknown = testbed.run(&["why", "batch", "2", "--scheduler", &batch], TIMEOUT);
     assert!(unknown.status == 1 && unknown.stderr.contains("batch has no workload 2"), "{unknown:?}");
-    assert_eq!(room.json(&["why", "batch", "1", "--master", &master]).unwrap()["queue"][0]["owner"], "1");
-    await_why(room, &master, &["framework", "batch"], "for framework");
-    let ended = room.run(&["why", "bacth", "--master", &master], TIMEOUT);
+    assert_eq!(testbed.json(&["why", "batch", "1", "--master", &master]).unwrap()["queue"][0]["owner"], "1");
+    await_why(testbed, &master, &["framework", "batch"], "for framework");
+    let ended = testbed.run(&["why", "bacth", "--master", &master], TIMEOUT);
     assert!(ended.status == 1 && ended.stderr.contains("did you mean `mesos why batch`?"), "{ended:?}");
 }
 
 #[test]
 fn help_shows_each_frameworks_own_flags() {
-    let Some(room) = &room() else { return };
+    let Some(testbed) = &testbed() else { return };
     let help = |words: &[&str]| {
-        let text = room.run(&[words, &["--help"]].concat(), TIMEOUT).stdout;
+        let text = testbed.run(&[words, &["--help"]].concat(), TIMEOUT).stdout;
         Vec::from_iter(text.split_whitespace()).join(" ")
     };
     let batch = help(&["start", "batch"]);
@@ -149,7 +151,7 @@ fn help_shows_each_frameworks_own_flags() {
 
 #[test]
 fn misspelt_names_and_foreign_flags_are_refused() {
-    let Some(room) = &room() else { return };
+    let Some(testbed) = &testbed() else { return };
     let cases: [(&[&str], &[&str]); 7] = [
         (&["start", "bacth"], &["marathon, chronos, batch", "did you mean batch?"]),
         (&["start", "../no-such-framework"], &["install another as mesos-NAME"]),
@@ -160,7 +162,7 @@ fn misspelt_names_and_foreign_flags_are_refused() {
         (&["cluster", "init", "--with=bacth"], &["similar value exists: 'batch'"]),
     ];
     for (words, expected) in cases {
-        let ended = room.run(words, TIMEOUT);
+        let ended = testbed.run(words, TIMEOUT);
         assert!(ended.status == 2 && expected.iter().all(|text| ended.stderr.contains(text)), "{words:?}: {ended:?}");
     }
 }

@@ -14,20 +14,20 @@ fn text_stays_intact() {
 
 fn joined_words_warn_and_no_shell_keeps_them(cluster: &Cluster) {
     let run =
-        |flag| cluster.room.run(&["run", "--master", &cluster.address, flag, "--", "sh", "-c", "echo one two"], TIMEOUT);
+        |flag| cluster.testbed.run(&["run", "--master", &cluster.address, flag, "--", "sh", "-c", "echo one two"], TIMEOUT);
     let joined = run("--name=joined");
     assert!(joined.stdout == "\n" && joined.stderr.contains("--no-shell"), "{joined:?}");
     let direct = run("--no-shell");
     assert!(direct.stdout == "one two\n" && !direct.stderr.contains("warning"), "{direct:?}");
-    let missing = cluster.room.run(&["run", "--master", &cluster.address, "--no-shell", "no-such-program"], TIMEOUT);
+    let missing = cluster.testbed.run(&["run", "--master", &cluster.address, "--no-shell", "no-such-program"], TIMEOUT);
     assert!(missing.status != 0 && missing.stderr.contains("no-such-program"), "{missing:?}");
 }
 
 fn non_ascii_task_can_be_paged_and_killed(cluster: &Cluster) {
     let script = "yes 日 | head -n 30000 | tr -d '\\n' >text; echo written; sleep 600";
-    let mut run = cluster.room.start(&["run", "--master", &cluster.address, "--name", "Übung", script]);
+    let mut run = cluster.testbed.start(&["run", "--master", &cluster.address, "--name", "Übung", script]);
     run.wait_for("written\n", TIMEOUT);
-    let tasks = cluster.room.json(&["tasks", "--master", &cluster.address]).unwrap();
+    let tasks = cluster.testbed.json(&["tasks", "--master", &cluster.address]).unwrap();
     let [id, framework, agent] = ["id", "framework_id", "agent_address"].map(|key| tasks["tasks"][0][key].as_str().unwrap());
     let read = |offset: usize| -> Value {
         let path = format!("/files/read?path=/frameworks/{framework}/executors/{id}/runs/latest/text&offset={offset}");
@@ -40,30 +40,30 @@ fn non_ascii_task_can_be_paged_and_killed(cluster: &Cluster) {
     for beyond in [90_000, 90_001, usize::MAX] {
         assert_eq!(read(beyond), serde_json::json!({ "data": "", "offset": 90_000 }));
     }
-    assert_eq!(cluster.room.run(&["kill", "--master", &cluster.address, id], TIMEOUT).status, 0);
+    assert_eq!(cluster.testbed.run(&["kill", "--master", &cluster.address, id], TIMEOUT).status, 0);
     assert_eq!(run.wait(TIMEOUT).status, 143);
 }
 
 #[test]
 fn environment_values_are_redacted() {
     let cluster = Cluster::small();
-    let (room, agent) = (&cluster.room, format!("127.0.0.1:{}", cluster.agent_port));
+    let (testbed, agent) = (&cluster.testbed, format!("127.0.0.1:{}", cluster.agent_port));
     let actors = ["agent", "containerizer"].map(|name| format!("{name}@{agent}"));
     let mesos = |words: &[&str]| {
-        let ended = room.run(words, TIMEOUT);
+        let ended = testbed.run(words, TIMEOUT);
         assert_eq!(ended.status, 0, "{ended:?}");
         ended.stdout
     };
-    let trace = room.start(&["trace", "--master", &cluster.address, "master"]);
+    let trace = testbed.start(&["trace", "--master", &cluster.address, "master"]);
     for actor in &actors {
         mesos(&["actor", "log-level", actor, "trace"]);
         mesos(&["actor", "suspend", actor]);
     }
-    let run = room.start(&["run", "--master", &cluster.address, "--env", "TOKEN=s3cret", "printenv TOKEN"]);
+    let run = testbed.start(&["run", "--master", &cluster.address, "--env", "TOKEN=s3cret", "printenv TOKEN"]);
     let mut shown = String::new();
     for (actor, variable) in actors.iter().zip(["TOKEN", "MESOS_SANDBOX"]) {
         let mailbox = || mesos(&["mailbox", "--json", actor]);
-        assert!(room.eventually(TIMEOUT, || mailbox().contains(variable)), "{}", mailbox());
+        assert!(testbed.eventually(TIMEOUT, || mailbox().contains(variable)), "{}", mailbox());
         shown += &mailbox();
         mesos(&["actor", "resume", actor]);
         shown += &mesos(&["state", actor]);

@@ -2,25 +2,25 @@
 
 use std::fs;
 
-use mesos_conformance::{Room, TIMEOUT, clusters::Local, http};
+use mesos_conformance::{TIMEOUT, Testbed, clusters::Local, http};
 use serde_json::Value;
 
 use crate::deploy::shell;
 
 #[test]
 fn files_and_directories_arrive_unchanged() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     shell(
-        &room,
+        &testbed,
         "mkdir -p in/site/empty in/site/bin; cd in; echo 'echo ran' >tool; chmod +x tool; cp tool site/bin
         ln -s bin/tool site/link; : >nothing; head -c 1500000 /dev/urandom >not-unpacked.tgz",
     );
     let uploads = ["--upload=in/tool", "--upload=in/site/", "--upload=in/nothing", "--upload=in/not-unpacked.tgz"];
     let script = format!(
         "./tool && site/link && test -L site/link -a ! -x nothing && diff -r -x 'std*' -x '.*' . {}",
-        room.path("in").display()
+        testbed.path("in").display()
     );
-    let ended = room.run(&[&["run"], &uploads[..], &[&script]].concat(), TIMEOUT);
+    let ended = testbed.run(&[&["run"], &uploads[..], &[&script]].concat(), TIMEOUT);
     assert_eq!((ended.status, ended.stdout.as_str()), (0, "ran\nran\n"), "{ended:?}");
 }
 
@@ -28,11 +28,11 @@ fn files_and_directories_arrive_unchanged() {
 fn store_keeps_one_copy_and_refuses_early() {
     let cluster = Local::start(1, &["--upload_limit=1MB", "--fetcher_cache_size=0B"]);
     shell(
-        &cluster.room,
+        &cluster.testbed,
         "mkdir site; echo hello >site/page; mkfifo pipe; : >stdout; truncate -s 1M big; truncate -s 3G huge",
     );
     cluster.expect("run --upload site cat site/page", 0, &["hello"]);
-    shell(&cluster.room, "touch -d 2020-01-01 site site/page");
+    shell(&cluster.testbed, "touch -d 2020-01-01 site site/page");
     cluster.expect("run --upload site cat site/page", 0, &["hello"]);
     for (path, cause) in [
         ("big", "--upload_limit is 1MB"),
@@ -49,7 +49,7 @@ fn store_keeps_one_copy_and_refuses_early() {
 #[test]
 fn cached_file_is_not_given_to_another_role() {
     let cluster = Local::start(1, &[]);
-    fs::write(cluster.room.path("page"), "hello").unwrap();
+    fs::write(cluster.testbed.path("page"), "hello").unwrap();
     cluster.expect("run --role eng --upload page cat page", 0, &["hello"]);
     let sha256 = stored(&cluster)[0]["sha256"].as_str().unwrap().to_owned();
     let upload = serde_json::json!({ "value": format!("upload://{sha256}-5"), "cache": true, "output_file": "page" });
@@ -58,8 +58,8 @@ fn cached_file_is_not_given_to_another_role() {
         "resources": [{ "name": "cpus", "type": "SCALAR", "scalar": { "value": 0.1 } }],
         "command": { "value": "cat page", "uris": [upload] },
     });
-    fs::write(cluster.room.path("task.json"), task.to_string()).unwrap();
-    let execute = format!("execute --task=file://{}", cluster.room.path("task.json").display());
+    fs::write(cluster.testbed.path("task.json"), task.to_string()).unwrap();
+    let execute = format!("execute --task=file://{}", cluster.testbed.path("task.json").display());
     cluster.expect(&format!("{execute} --role=eng"), 0, &["TASK_FINISHED"]);
     cluster.expect(&format!("{execute} --role=ops"), 1, &["the masters have no upload", "of role ops"]);
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesos_conformance::{Room, skip, workspace};
+use mesos_conformance::{Testbed, skip, workspace};
 
 #[test]
 fn cgroup_v2() {
@@ -12,10 +12,10 @@ fn cgroup_v2() {
     if ["qemu-system-x86_64", "busybox", "cpio", "apt-get"].iter().any(|name| skip::needs_program(name).is_none()) {
         return;
     }
-    let room = Room::default();
+    let testbed = Testbed::default();
     let scripts = workspace::root().join("tests/vm");
-    let mut command = room.command_at(scripts.join("run"), &[&room.mesos()]);
+    let mut command = testbed.command_at(scripts.join("run"), &[&testbed.mesos()]);
     command.arg(scripts.join("cgroup-v2.sh"));
-    let ended = room.launch(command).wait(Duration::from_secs(1000));
+    let ended = testbed.launch(command).wait(Duration::from_secs(1000));
     assert_eq!(ended.status, 0, "{}{}", ended.stdout, ended.stderr);
 }

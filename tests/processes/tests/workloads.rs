@@ -48,7 +48,7 @@ fn app_dry_run_and_logs() {
     cluster.expect("app list --state failed", 0, &["none is in this state"]);
 
     let all = || cluster.expect("app logs web --all -n 1", 0, &[]);
-    assert!(cluster.room.eventually(TIMEOUT, || all().matches(" | v1.10\n").count() == 2), "{}", all());
+    assert!(cluster.testbed.eventually(TIMEOUT, || all().matches(" | v1.10\n").count() == 2), "{}", all());
     assert_eq!(all().matches(" | 30000\n").count(), 2);
     assert_eq!(cluster.expect("app logs web --both -n 1", 0, &[]), "30000\nv1.10\n");
     assert_eq!(cluster.expect("app logs web -n 0", 0, &[]), "");
@@ -88,9 +88,12 @@ fn job_is_checked_awaited_and_explained() {
     for (answer, status, listed) in [("", 1, "no jobs"), ("y", 0, "typo")] {
         // `script` gives the command a terminal.
         let line = format!("echo {answer} | script -qec '$MESOS job add typo.yaml' /dev/null");
-        let mut command = cluster.room.command_at("/bin/sh", &["-c", &line]);
-        command.env("MESOS", cluster.room.mesos()).env("MESOS_MASTER", &cluster.master).current_dir(cluster.room.path(""));
-        let ended = cluster.room.launch(command).wait(TIMEOUT);
+        let mut command = cluster.testbed.command_at("/bin/sh", &["-c", &line]);
+        command
+            .env("MESOS", cluster.testbed.mesos())
+            .env("MESOS_MASTER", &cluster.master)
+            .current_dir(cluster.testbed.path(""));
+        let ended = cluster.testbed.launch(command).wait(TIMEOUT);
         assert!(ended.status == status && ended.stdout.contains("Continue anyway?"), "{ended:?}");
         cluster.expect("job list", 0, &[listed]);
     }
@@ -111,7 +114,7 @@ fn job_is_checked_awaited_and_explained() {
     cluster.expect("job add job.yaml --dry-run", 0, &["+   \"cpus\": 64.0", "0 of 1"]);
     cluster.expect("job add job.yaml", 0, &[]);
     cluster.expect("job run report --wait --timeout 1ms", 1, &["the run is queued"]);
-    assert!(cluster.room.eventually(TIMEOUT, || cluster.expect("why job report", 0, &[]).contains("cpus: needs 64")));
+    assert!(cluster.testbed.eventually(TIMEOUT, || cluster.expect("why job report", 0, &[]).contains("cpus: needs 64")));
 }
 
 #[test]

@@ -3,37 +3,37 @@
 use std::{fs, net::TcpStream};
 
 use libprocess::keys::ClusterKey;
-use mesos_conformance::{Ended, Program, Room, TIMEOUT, binary, http, ports, workspace, zookeeper};
+use mesos_conformance::{Ended, Program, TIMEOUT, Testbed, binary, http, ports, workspace, zookeeper};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
 struct Site {
     server: String,
-    room: Room,
+    testbed: Testbed,
 }
 
 impl Site {
     fn new() -> Option<Site> {
-        let room = Room::new(zookeeper::is_installed().then(binary::mesos)?);
-        ClusterKey::generate().write(room.path("key")).unwrap();
-        Some(Site { server: format!("127.0.0.1:{}", ports::free()), room })
+        let testbed = Testbed::new(zookeeper::is_installed().then(binary::mesos)?);
+        ClusterKey::generate().write(testbed.path("key")).unwrap();
+        Some(Site { server: format!("127.0.0.1:{}", ports::free()), testbed })
     }
 
     /// Each `id` has its own data.
     fn zookeeper(&self, id: usize) -> Program {
-        let mut server = self.room.launch(zookeeper::server(&self.room, &["env"], &self.server, id, &[]));
+        let mut server = self.testbed.launch(zookeeper::server(&self.testbed, &["env"], &self.server, id, &[]));
         server.wait_until("ZooKeeper listens", TIMEOUT, |_| TcpStream::connect(&self.server).is_ok());
         server
     }
 
     fn run(&self, words: &[&str]) -> Ended {
-        self.room.start_with_key(words).wait(TIMEOUT)
+        self.testbed.start_with_key(words).wait(TIMEOUT)
     }
 
     #[track_caller]
     fn until(&self, words: &[&str], holds: impl Fn(&str) -> bool) -> String {
         let mut last = None;
-        let held = self.room.eventually(TIMEOUT, || {
+        let held = self.testbed.eventually(TIMEOUT, || {
             let ended = last.insert(self.run(words));
             ended.status == 0 && holds(&ended.stdout)
         });
@@ -51,16 +51,16 @@ impl Site {
 
     fn kazoo(&self, words: &[&str]) -> Ended {
         let python = std::env::var_os("MESOS_TEST_PYTHON").expect("tests/run sets MESOS_TEST_PYTHON");
-        let mut command = self.room.command_at(python, &[]);
+        let mut command = self.testbed.command_at(python, &[]);
         command.arg(workspace::root().join("tests/clients/zookeeper_nodes.py")).arg(&self.server).args(words);
-        self.room.launch(command).wait(TIMEOUT)
+        self.testbed.launch(command).wait(TIMEOUT)
     }
 
     /// Waits until a third-party client sees this leader and no other.
     #[track_caller]
     fn await_published(&self, leader: &str) -> Value {
         let mut nodes = Value::Null;
-        let published = self.room.eventually(TIMEOUT, || {
+        let published = self.testbed.eventually(TIMEOUT, || {
             nodes = serde_json::from_str(&self.kazoo(&["/mesos"]).stdout).unwrap_or_default();
             nodes[0]["info"]["pid"] == format!("master@{leader}") && nodes[1].is_null()
         });
@@ -82,15 +82,15 @@ fn cluster_forms_fails_over_and_outlives_zookeeper() {
     let Some(site) = Site::new().filter(|_| has_python()) else { return };
     let (_silent, dead) = ports::silent_host();
     let url = &format!("zk://ops:s3cret@{dead},{}/mesos", site.server);
-    fs::create_dir(site.room.path("etc/mesos")).unwrap();
-    fs::write(site.room.path("etc/mesos/zk"), format!("{url}\r\n")).unwrap();
+    fs::create_dir(site.testbed.path("etc/mesos")).unwrap();
+    fs::write(site.testbed.path("etc/mesos/zk"), format!("{url}\r\n")).unwrap();
 
     // Everything may start before ZooKeeper does.
     let ports = [(); 4].map(|()| ports::free());
-    let master = |n: usize| site.room.daemon(ports[n], &["master", "--quorum=2"]);
+    let master = |n: usize| site.testbed.daemon(ports[n], &["master", "--quorum=2"]);
     let mut masters = vec![master(0)];
-    let mut agent = site.room.daemon(ports::free(), &["agent", "--resources=cpus:2;mem:512"]);
-    let frameworks = ["marathon", "chronos"].map(|name| site.room.start_with_key(&[name, "--http_port=0"]));
+    let mut agent = site.testbed.daemon(ports::free(), &["agent", "--resources=cpus:2;mem:512"]);
+    let frameworks = ["marathon", "chronos"].map(|name| site.testbed.start_with_key(&[name, "--http_port=0"]));
     masters[0].wait_for("no server answers", TIMEOUT);
     agent.wait_for("no server answers", TIMEOUT);
     let zookeeper = site.zookeeper(1);
@@ -110,7 +110,8 @@ fn cluster_forms_fails_over_and_outlives_zookeeper() {
     assert!(node["name"].as_str().unwrap().starts_with("json.info_000"), "{node}");
     assert_eq!(format!("{}:{}", node["info"]["hostname"].as_str().unwrap(), node["info"]["address"]["port"]), first);
     assert!(site.kazoo(&["/mesos/json.info_0", "{}"]).stderr.contains("NoAuthError"));
-    let mut dns = site.room.start_with_key(&["dns", "--master", url, &format!("--port={}", ports::free()), "--http_port=0"]);
+    let mut dns =
+        site.testbed.start_with_key(&["dns", "--master", url, &format!("--port={}", ports::free()), "--http_port=0"]);
     dns.wait_for("dns at ", TIMEOUT);
     let address = dns.stdout().trim().replace("dns at ", "");
     let leader_record = || http::get(&address, "/v1/services/_leader._tcp.mesos", TIMEOUT).unwrap().body;
@@ -140,7 +141,7 @@ fn a_path_belongs_to_one_cluster() {
     let Some(site) = Site::new().filter(|_| has_python()) else { return };
     let _zookeeper = site.zookeeper(1);
     let url = |path: &str| format!("zk://{}/{path}", site.server);
-    let master = |port: u16, path: &str| site.room.daemon(port, &["master", "--quorum=1", "--zk", &url(path)]);
+    let master = |port: u16, path: &str| site.testbed.daemon(port, &["master", "--quorum=1", "--zk", &url(path)]);
 
     let (old, new) = (ports::free(), ports::free());
     let first = master(old, "a/b");
@@ -148,9 +149,9 @@ fn a_path_belongs_to_one_cluster() {
     master(ports::free(), "a/b").wait_for("all that --quorum=1 allows", TIMEOUT);
 
     // The same cluster takes its path along to another address, once its leader has published the cluster id.
-    assert!(site.room.eventually(TIMEOUT, || site.kazoo(&["/a/b"]).stdout.contains("json.info_")));
+    assert!(site.testbed.eventually(TIMEOUT, || site.kazoo(&["/a/b"]).stdout.contains("json.info_")));
     drop(first);
-    fs::rename(site.room.path(&old.to_string()), site.room.path(&new.to_string())).unwrap();
+    fs::rename(site.testbed.path(&old.to_string()), site.testbed.path(&new.to_string())).unwrap();
     let moved = master(new, "a/b");
     assert_eq!(site.leader(&url("a/b")), format!("127.0.0.1:{new}"));
     drop(moved);
@@ -167,7 +168,7 @@ fn recovered_master_replaces_the_published_members() {
     let Some(site) = Site::new() else { return };
     let _zookeeper = site.zookeeper(1);
     let url = &format!("zk://{}/mesos", site.server);
-    let master = |port: u16| site.room.daemon(port, &["master", "--quorum=2", "--zk", url, "--zk_session_timeout=4secs"]);
+    let master = |port: u16| site.testbed.daemon(port, &["master", "--quorum=2", "--zk", url, "--zk_session_timeout=4secs"]);
     let [survivor, lost, new] = [(); 3].map(|()| ports::free());
     let masters = [survivor, lost].map(master);
     site.leader(url);
@@ -183,7 +184,7 @@ fn recovered_master_replaces_the_published_members() {
 
 #[test]
 fn bad_settings_are_refused() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     for (flags, expected) in [
         ("--zk=zk://127.0.0.1:1/mesos", "--quorum"),
         ("--zk=zk://127.0.0.1:1/mesos --quorum=0", "--quorum"),
@@ -195,7 +196,7 @@ fn bad_settings_are_refused() {
         ("--zk=127.0.0.1:1,127.0.0.1:2,127.0.0.1:3 --quorum=1", "--quorum=2"),
     ] {
         let words: Vec<_> = ["master", "--port=0", "--work_dir=m"].into_iter().chain(flags.split(' ')).collect();
-        let ended = room.run(&words, TIMEOUT);
+        let ended = testbed.run(&words, TIMEOUT);
         assert!(ended.status != 0 && ended.stderr.contains(expected) && !ended.stderr.contains("s3cret"), "{ended:?}");
     }
 }

@@ -23,10 +23,10 @@ pub(crate) fn stack(services: &Services, stack: &Deployment, has_instances: bool
         author: revision.record.author.clone(),
         succeeded: revision.record.has_succeeded,
     });
-    let mut room = if has_instances { MAX_INSTANCES } else { 0 };
+    let mut remaining = if has_instances { MAX_INSTANCES } else { 0 };
     let describe = |one| {
-        let view = service(services, one, room, step);
-        room -= view.instances.len();
+        let view = service(services, one, remaining, step);
+        remaining -= view.instances.len();
         view
     };
     StackView {

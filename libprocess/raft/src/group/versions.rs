@@ -17,7 +17,7 @@ use crate::{
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Caller {
     pub(crate) address: SocketAddr,
-    pub(crate) life: Option<Incarnation>,
+    pub(crate) incarnation: Option<Incarnation>,
 }
 
 /// The layouts of the leader's commands, which are fetched once in its term.

@@ -93,10 +93,10 @@ impl AnyContext<'_> {
     pub(crate) fn expects(&mut self, notice: &ExitNotice) -> bool {
         match notice.relation {
             Relation::Child => {
-                if let Some(life) = notice.pid.incarnation()
+                if let Some(incarnation) = notice.pid.incarnation()
                     && let Some(relations) = self.slot.head().family.lock().relations.as_mut()
                 {
-                    relations.children.remove(&life.counter);
+                    relations.children.remove(&incarnation.counter);
                 }
                 true
             }
@@ -146,7 +146,7 @@ impl AnyContext<'_> {
 
     fn link_here(&mut self, other: Pid, slot: &Arc<dyn AnySlot>, counter: u64) {
         // A name resolves to its current incarnation, if any.
-        let holder = Incarnation { node: slot.head().node.life, counter };
+        let holder = Incarnation { node: slot.head().node.incarnation, counter };
         let other = if counter == 0 { other } else { other.with_incarnation(Some(holder)) };
         self.enter_link(&other, Some(slot));
         let me = linked_as(&self.this_incarnation());
@@ -177,7 +177,7 @@ impl AnyContext<'_> {
     }
 
     fn this_incarnation(&self) -> Pid {
-        self.slot.pid().with_incarnation(Some(Incarnation { node: self.core().life, counter: self.counter }))
+        self.slot.pid().with_incarnation(Some(Incarnation { node: self.core().incarnation, counter: self.counter }))
     }
 
     /// Resolves a PID again: a local PID that was received while its name was unregistered has no route.

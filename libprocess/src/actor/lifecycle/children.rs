@@ -52,7 +52,10 @@ impl Family {
     /// Takes the children that are left, in the order of their start.
     pub(super) fn children_left(&mut self) -> Vec<Left> {
         let children = self.relations.as_mut().map(|relations| std::mem::take(&mut relations.children)).unwrap_or_default();
-        children.into_iter().filter_map(|(life, child)| Some((child.slot.upgrade()?, life, child.shutdown))).collect()
+        children
+            .into_iter()
+            .filter_map(|(incarnation, child)| Some((child.slot.upgrade()?, incarnation, child.shutdown)))
+            .collect()
     }
 
     /// The counter of the terminating incarnation, or 0.
@@ -90,35 +93,39 @@ pub(crate) fn hurry(head: &Head, counter: u64) {
 }
 
 /// Kills an actor and its descendants at once, since they share its shutdown timeout.
-pub(crate) fn kill_all(child: &Arc<dyn AnySlot>, life: u64) {
+pub(crate) fn kill_all(child: &Arc<dyn AnySlot>, incarnation: u64) {
     let mut family = child.head().family.lock();
-    if family.lasts(&**child, life) {
+    if family.lasts(&**child, incarnation) {
         family.relations.get_or_insert_default().hurried = true;
     }
     drop(family);
-    child.kill(life);
+    child.kill(incarnation);
 }
 
 /// Adds a child to the current actor, which is exiting or has abandoned the child's start.
-pub(crate) fn adopt(child: &Arc<dyn AnySlot>, life: u64, shutdown: Shutdown) {
+pub(crate) fn adopt(child: &Arc<dyn AnySlot>, incarnation: u64, shutdown: Shutdown) {
     let Some((_, parent)) = current_slot() else { return };
     // A crashing node is torn down from another node.
     if Arc::ptr_eq(&child.head().node, &parent.head().node) {
         let mut family = parent.head().family.lock();
-        family.relations.get_or_insert_default().children.insert(life, Child { slot: Arc::downgrade(child), shutdown });
+        family
+            .relations
+            .get_or_insert_default()
+            .children
+            .insert(incarnation, Child { slot: Arc::downgrade(child), shutdown });
     }
 }
 
 /// Stops the children in reverse start order, and waits for them to exit.
 pub(super) async fn end_all(node: Arc<NodeCore>, children: Vec<Left>, mut hurried: Option<Answer<()>>) {
-    let mut ended = pin!(join_all(children.iter().rev().map(|(child, life, shutdown)| {
-        await_end(child, *life);
-        end_and_wait(&node, child, *life, *shutdown)
+    let mut ended = pin!(join_all(children.iter().rev().map(|(child, incarnation, shutdown)| {
+        await_end(child, *incarnation);
+        end_and_wait(&node, child, *incarnation, *shutdown)
     })));
     poll_fn(|cx| {
         if hurried.as_mut().is_some_and(|told| Pin::new(told).poll(cx).is_ready()) {
             hurried = None;
-            children.iter().for_each(|(child, life, _)| kill_all(child, *life));
+            children.iter().for_each(|(child, incarnation, _)| kill_all(child, *incarnation));
         }
         ended.as_mut().poll(cx).map(drop)
     })

@@ -33,7 +33,7 @@ const LETS_GO: u8 = 8;
 pub fn after_success(of: Incarnation, then: impl FnOnce() + Send + 'static) {
     let Some((counter, slot)) = current_slot() else { return };
     let head = slot.head();
-    if counter == of.counter && head.node.life == of.node {
+    if counter == of.counter && head.node.incarnation == of.node {
         head.family.lock().relations.get_or_insert_default().succeeded.push(Box::new(then));
         head.after.store(head.after.load(Ordering::Relaxed) | SUCCEEDS, Ordering::Relaxed);
     }

@@ -157,11 +157,11 @@ pub(crate) fn with_links<R>(slot: &Arc<dyn AnySlot>, counter: u64, change: impl 
 pub(crate) fn untie(slot: &Arc<dyn AnySlot>, me: &Address, with: &Address) {
     let cut = slot.head().family.lock().relations.as_mut().map(|relations| relations.links.cut(with));
     for (held, end) in cut.into_iter().flatten() {
-        if let (End::Here(theirs), Some(life)) = (end, held.life)
+        if let (End::Here(theirs), Some(incarnation)) = (end, held.life)
             && let Some(theirs) = theirs.upgrade()
         {
             // The next incarnation of that name has links of its own.
-            with_links(&theirs, life.counter, |links| links.end(me));
+            with_links(&theirs, incarnation.counter, |links| links.end(me));
         }
     }
 }

@@ -74,9 +74,9 @@ async fn holder(sim: &Sim) -> (Pid<Message>, Probe<u32>, impl Fn(u32) -> Receipt
     let node = sim.node("10.0.0.1:1").start().await;
     let probe = Probe::<u32>::new(&node, "probe").await;
     let holder = node.spawn::<Holder>("holder", ()).await.unwrap();
-    let life = holder.ask(|reply| Message::Incarnation { reply }, secs(1)).await.unwrap();
+    let incarnation = holder.ask(|reply| Message::Incarnation { reply }, secs(1)).await.unwrap();
     let to = probe.pid();
-    (holder, probe, move |number| Receipt { number, holder: life, to: to.clone() })
+    (holder, probe, move |number| Receipt { number, holder: incarnation, to: to.clone() })
 }
 
 #[test]
@@ -136,7 +136,7 @@ impl Actor for Sum {
     }
 }
 
-fn size_of_incarnation<A: Actor, F>(_life: impl FnOnce(Context<A>, A::Args, Reply<Result<(), Exit>>) -> F) -> usize {
+fn size_of_incarnation<A: Actor, F>(_incarnation: impl FnOnce(Context<A>, A::Args, Reply<Result<(), Exit>>) -> F) -> usize {
     size_of::<F>()
 }
 
@@ -145,9 +145,9 @@ fn an_idle_actor_takes_few_bytes() {
     assert_eq!(size_of::<Payload>(), 32);
     // Includes the `Arc`'s two counts. 256 bytes is an allocator size class.
     let slot = size_of::<Slot<Payload>>() + 2 * size_of::<usize>();
-    let life = size_of_incarnation::<Sum, _>(life::<Sum>);
+    let incarnation = size_of_incarnation::<Sum, _>(incarnation::<Sum>);
     assert!(slot <= 256, "the slot takes {slot} bytes");
-    assert!(life <= 192, "the life takes {life} bytes");
+    assert!(incarnation <= 192, "the life takes {incarnation} bytes");
 }
 
 #[test]

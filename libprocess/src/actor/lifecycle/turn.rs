@@ -106,8 +106,8 @@ fn finish(slot: &dyn AnySlot, counter: u64, exit: Exit) {
         return tell(slot, counter, exit);
     }
     let cause = head.cause_for_children(&exit);
-    for (child, life, _) in &children {
-        set_stop_cause(&**child, *life, &cause);
+    for (child, incarnation, _) in &children {
+        set_stop_cause(&**child, *incarnation, &cause);
     }
     let (slot, ended) = (slot.arc(), children::end_all(node.clone(), children, hurried));
     Job::start(&head.worker, async move {
@@ -144,14 +144,14 @@ fn tell(slot: &dyn AnySlot, counter: u64, exit: Exit) {
     // Expected references: the worker or the job that stopped the children, this function, and any waiting supervisor.
     let own = if relations.awaited { 3 } else { 2 };
     node.registry.ended(&slot.arc(), own);
-    let life = Some(Incarnation { node: node.life, counter });
-    let pid = slot.pid().with_incarnation(life);
+    let incarnation = Some(Incarnation { node: node.incarnation, counter });
+    let pid = slot.pid().with_incarnation(incarnation);
     let notice = |relation| ExitNotice { pid: pid.clone(), reason: exit.clone(), relation };
     for watcher in relations.watchers {
         tell_watcher(watcher, notice);
     }
-    for (linked, life) in relations.links.here() {
-        linked.notice(life, notice(Relation::Link));
+    for (linked, incarnation) in relations.links.here() {
+        linked.notice(incarnation, notice(Relation::Link));
     }
     if let Some(parent) = parent.filter(|_| !relations.awaited)
         && let Some(slot) = parent.slot.upgrade()

@@ -67,10 +67,10 @@ pub(crate) fn watch(slot: &Arc<dyn AnySlot>, counter: u64, watcher: Watcher) -> 
 /// Registers an exit callback, which stays active while the result is held. Returns `None` if the incarnation has exited.
 pub(crate) fn when_ended(
     slot: &Arc<dyn AnySlot>,
-    life: Incarnation,
+    incarnation: Incarnation,
     call: impl FnOnce(&ExitNotice) + Send + 'static,
 ) -> Option<Arc<Incarnation>> {
-    let held = Arc::new(life);
+    let held = Arc::new(incarnation);
     let by = Arc::downgrade(&held);
-    watch(slot, life.counter, Watcher::Call { by, call: Box::new(call) }).ok().map(|()| held)
+    watch(slot, incarnation.counter, Watcher::Call { by, call: Box::new(call) }).ok().map(|()| held)
 }

@@ -51,7 +51,7 @@ impl NodeCore {
         let progress = request.stream.as_ref().map(Reader::progress);
         let (reply, answer) = Reply::pair();
         (target.deliver)(request, reply)?;
-        match target.life {
+        match target.incarnation {
             Some(_) if matches!(target.takes, Takes::PiecesOf(_)) => answer.await,
             Some(_) => self.answer_in_time(answer, progress).await,
             // Built-in routes enforce their own timeouts.
@@ -83,7 +83,7 @@ impl NodeCore {
 
     /// The error response when an actor did not reply. Includes its exit reason if it exited.
     async fn why_failed(self: &Arc<Self>, target: &Target, error: AskError) -> Response {
-        let Some((counter, slot)) = &target.life else { return failed(error) };
+        let Some((counter, slot)) = &target.incarnation else { return failed(error) };
         let (watcher, ended) = Watcher::outside();
         let watched = slot.upgrade().is_some_and(|slot| watch(&slot, *counter, watcher).is_ok());
         let reason = match watched {

@@ -106,9 +106,9 @@ impl<A: Actor> Context<A> {
 
     fn put_route(&mut self, path: &str, access: Access, help: &'static str, takes: Takes, deliver: Deliver) {
         let any: Weak<dyn AnySlot> = self.slot.me.clone();
-        let life = Some((self.incarnation().counter, any));
+        let incarnation = Some((self.incarnation().counter, any));
         self.slot.head.family.lock().relations.get_or_insert_default().serves = true;
-        let target = Target { access, help, takes, below: true, life, deliver };
+        let target = Target { access, help, takes, below: true, incarnation, deliver };
         self.slot.head.node.http().routes.add(trimmed(path).to_owned(), target);
     }
 }
@@ -189,7 +189,7 @@ impl NodeCore {
 
     fn put_own_route(&self, path: &str, access: Access, help: &'static str, deliver: Deliver) {
         let (path, below) = path.strip_suffix('/').map_or((path, false), |path| (path, true));
-        let target = Target { access, help, takes: Takes::Nothing, below, life: None, deliver };
+        let target = Target { access, help, takes: Takes::Nothing, below, incarnation: None, deliver };
         self.http().routes.add(path.to_owned(), target);
     }
 }

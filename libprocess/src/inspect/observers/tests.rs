@@ -241,7 +241,7 @@ fn ends_in_order_are_kept_too_and_push_out_none_of_the_others() {
 }
 
 #[test]
-fn an_actor_shows_the_memory_that_its_mailbox_and_its_life_take() {
+fn an_actor_shows_the_memory_that_its_mailbox_and_its_incarnation_take() {
     simulate(seeds(5), async |sim| {
         let node = sim.node("10.0.0.1:5050").start().await;
         let worker = node.spawn::<Worker>("worker", ()).await.unwrap();

@@ -198,7 +198,7 @@ fn an_old_segment_that_was_damaged_meanwhile_is_not_deleted_with_what_could_not_
 }
 
 #[test]
-fn a_segment_that_gets_no_more_events_holds_no_room_for_them() {
+fn a_segment_that_gets_no_more_events_holds_no_capacity_for_them() {
     simulate(seeds(10), async |sim| {
         let running = node(&sim).await;
         begin_second_segment(&running).await;

@@ -115,7 +115,7 @@ impl Disk for RealDisk {
         })
     }
 
-    fn open_append(&self, path: &Path, room_to: u64) -> Io<Arc<dyn Appender>> {
+    fn open_append(&self, path: &Path, space_to: u64) -> Io<Arc<dyn Appender>> {
         let disk = self.clone();
         self.on(path, "opened", move |path| {
             let is_new = !path.exists();
@@ -125,7 +125,7 @@ impl Disk for RealDisk {
                 sync_folder_of(path)?;
             }
             let end = file.metadata()?.len();
-            let file = Arc::new(Mutex::new(Open { file, end, room: end, room_to }));
+            let file = Arc::new(Mutex::new(Open { file, end, space: end, space_to }));
             Ok(Arc::new(RealAppender { disk, path: path.into(), file }) as Arc<dyn Appender>)
         })
     }
@@ -250,26 +250,26 @@ impl RandomAccess for RealFile {
 }
 
 /// The file size from which appends are preallocated. A sync that need not update the file's length does half the work.
-const ROOM_FROM: u64 = 64 << 10;
+const SPACE_FROM: u64 = 64 << 10;
 
 /// Bytes preallocated at a time.
-const ROOM: u64 = 1 << 20;
+const SPACE: u64 = 1 << 20;
 
 struct Open {
     file: File,
     /// Where the next bytes go.
     end: u64,
     /// The file's length: there are zeros from `end` on.
-    room: u64,
+    space: u64,
     /// The limit of preallocation, which leaves disk space for other files.
-    room_to: u64,
+    space_to: u64,
 }
 
 impl Open {
     fn append(&mut self, bytes: &[u8]) -> io::Result<u64> {
         self.file.write_all_at(bytes, self.end)?;
         self.end += bytes.len() as u64;
-        self.room = self.room.max(self.end);
+        self.space = self.space.max(self.end);
         Ok(self.end)
     }
 
@@ -277,17 +277,17 @@ impl Open {
         let end = self.append(bytes)?;
         self.file.sync_data()?;
         // Preallocate last, so that the data neither waits for the zeros nor loses disk space to them.
-        if self.room == end && (ROOM_FROM..self.room_to).contains(&end) {
-            self.make_room();
+        if self.space == end && (SPACE_FROM..self.space_to).contains(&end) {
+            self.make_space();
         }
         Ok(end)
     }
 
-    fn make_room(&mut self) {
-        let room = ROOM.min(self.room_to - self.end) as usize;
+    fn make_space(&mut self) {
+        let space = SPACE.min(self.space_to - self.end) as usize;
         // Ignore errors: preallocation is only an optimisation, and may be partial on a nearly full disk.
-        let _ = self.file.write_all_at(&vec![0; room], self.end);
-        self.room = self.file.metadata().map_or(self.end, |data| data.len());
+        let _ = self.file.write_all_at(&vec![0; space], self.end);
+        self.space = self.file.metadata().map_or(self.end, |data| data.len());
     }
 }
 

@@ -36,7 +36,7 @@ struct Stored {
     /// Length of the durable prefix.
     synced: usize,
     /// Number of preallocated zeros after the content.
-    room: usize,
+    space: usize,
     /// The length at the last sync, including preallocation. A crash never makes the file shorter.
     length: usize,
     /// Ranges that a sync failed to write. They count as clean: reads still return them, no later sync writes them, and a
@@ -55,28 +55,28 @@ impl Stored {
     }
 
     fn len(&self) -> usize {
-        self.bytes.len() + self.room
+        self.bytes.len() + self.space
     }
 
     fn append(&mut self, bytes: &[u8]) -> u64 {
-        self.room = self.room.saturating_sub(bytes.len());
+        self.space = self.space.saturating_sub(bytes.len());
         self.bytes.extend_from_slice(bytes);
         self.bytes.len() as u64
     }
 
     /// Preallocates space for a large file that has none left, as the real disk does after a sync. Limited by the length
     /// `room_to` and the free space.
-    fn make_room(&mut self, room_to: u64, free: u64) {
-        if self.room == 0 && self.bytes.len() >= ROOM {
-            let most = room_to.saturating_sub(self.bytes.len() as u64).min(free);
-            self.room = ROOM.min(usize::try_from(most).unwrap_or(ROOM));
+    fn make_space(&mut self, space_to: u64, free: u64) {
+        if self.space == 0 && self.bytes.len() >= SPACE {
+            let most = space_to.saturating_sub(self.bytes.len() as u64).min(free);
+            self.space = SPACE.min(usize::try_from(most).unwrap_or(SPACE));
         }
     }
 
     /// Truncates the file to `bytes`, a prefix of its content. Their durability is unchanged until the next sync.
     fn cut(&mut self, bytes: Vec<u8>) {
         let end = bytes.len();
-        (self.bytes, self.room) = (bytes, 0);
+        (self.bytes, self.space) = (bytes, 0);
         (self.synced, self.length) = (self.synced.min(end), self.length.min(end));
         self.gone.iter_mut().for_each(|gone| *gone = gone.start.min(end)..gone.end.min(end));
     }
@@ -108,7 +108,7 @@ impl Stored {
         }
         // Whatever survived the crash is durable.
         self.bytes.resize(self.bytes.len().max(self.length), 0);
-        (self.room, self.synced, self.length) = (0, self.bytes.len(), self.bytes.len());
+        (self.space, self.synced, self.length) = (0, self.bytes.len(), self.bytes.len());
     }
 }
 
@@ -116,7 +116,7 @@ impl Stored {
 const SECTOR: usize = 32;
 
 /// The preallocation step, and the file size at which preallocation starts.
-const ROOM: usize = 512;
+const SPACE: usize = 512;
 
 /// What the folder held before a rename or creation that is not durable yet.
 struct Undo {
@@ -135,7 +135,7 @@ struct State {
     /// The next operation to fail: its verb and the fault's name.
     fail_next: Option<(&'static str, &'static str)>,
     /// The disk's capacity in bytes.
-    room: Option<u64>,
+    space: Option<u64>,
     /// Numbers of whole-file reads and of syncs.
     reads: u64,
     syncs: u64,
@@ -144,7 +144,7 @@ struct State {
     halt: Option<(u64, Weak<Notify>)>,
     is_stalled: bool,
     /// Incremented by each crash, which invalidates earlier handles.
-    life: u64,
+    incarnation: u64,
     /// Held lock files, with the incarnation that locked each.
     kept: LookupMap<PathBuf, u64>,
 }
@@ -167,7 +167,7 @@ impl State {
     /// Free space in bytes.
     fn free(&self) -> u64 {
         let used: u64 = self.files.values().map(|stored| stored.len() as u64).sum();
-        self.room.map_or(u64::MAX, |room| room.saturating_sub(used))
+        self.space.map_or(u64::MAX, |space| space.saturating_sub(used))
     }
 }
 
@@ -181,13 +181,13 @@ impl SimDisk {
             sync_failures: 0.0,
             fail_next_sync: false,
             fail_next: None,
-            room: None,
+            space: None,
             reads: 0,
             syncs: 0,
             steps: 0,
             halt: None,
             is_stalled: false,
-            life: 0,
+            incarnation: 0,
             kept: LookupMap::new(),
         };
         SimDisk { state: Arc::new(Mutex::new(state)), world: world.clone(), faults: faults.clone(), lock: None }
@@ -196,8 +196,8 @@ impl SimDisk {
     /// Simulates a power failure, which loses some or all unsynced data.
     pub(crate) fn crash(&self) {
         let mut state = self.state.lock();
-        let State { files, undo, rng, life, .. } = &mut *state;
-        *life += 1;
+        let State { files, undo, rng, incarnation, .. } = &mut *state;
+        *incarnation += 1;
         // The newest first, so that a file renamed over twice comes back as it was.
         for Undo { path, before } in undo.drain(..).rev() {
             if rng.below(2) == 0 && self.faults.draws("renames undone by a crash") {
@@ -233,7 +233,7 @@ impl SimDisk {
     }
 
     pub(crate) fn limit(&self, bytes: Option<u64>) {
-        self.state.lock().room = bytes;
+        self.state.lock().space = bytes;
     }
 
     pub(crate) fn damage(&self, path: &Path) -> String {
@@ -366,11 +366,11 @@ impl SimDisk {
     fn begin<T: Send + 'static>(&self, call: impl Future<Output = io::Result<T>> + Send + 'static) -> Io<T> {
         let (reply, answer) = Reply::pair();
         let state = self.state.clone();
-        let life = state.lock().life;
+        let incarnation = state.lock().incarnation;
         self.world.spawn_future(async move {
             let mut call = pin!(call);
             let done = poll_fn(|cx| {
-                if state.lock().life != life {
+                if state.lock().incarnation != incarnation {
                     return Poll::Ready(Err(io::Error::other("the machine lost its power")));
                 }
                 call.as_mut().poll(cx)
@@ -437,14 +437,14 @@ impl Disk for SimDisk {
         })
     }
 
-    fn open_append(&self, path: &Path, room_to: u64) -> Io<Arc<dyn Appender>> {
+    fn open_append(&self, path: &Path, space_to: u64) -> Io<Arc<dyn Appender>> {
         self.call(path, "opened", move |disk, state, path| {
             disk.admit(state, path, 0)?;
             let stored = state.files.entry(path.to_owned()).or_default();
             // Append at the end of the file, after any preallocated zeros.
             stored.bytes = stored.content();
-            stored.room = 0;
-            let file = SimAppender { disk: disk.clone(), path: path.to_owned(), life: state.life, room_to };
+            stored.space = 0;
+            let file = SimAppender { disk: disk.clone(), path: path.to_owned(), incarnation: state.incarnation, space_to };
             Ok(Arc::new(file) as Arc<dyn Appender>)
         })
     }
@@ -498,11 +498,11 @@ impl Disk for SimDisk {
     fn keep_alone(&self, file: &Path) -> Io<Option<Arc<dyn Disk>>> {
         self.call(file, "taken", |disk, state, file| {
             // Locks do not survive a crash.
-            if state.kept.get(file) == Some(&state.life) {
+            if state.kept.get(file) == Some(&state.incarnation) {
                 return Ok(None);
             }
-            state.kept.insert(file.to_owned(), state.life);
-            let lock = Lock { state: disk.state.clone(), file: file.to_owned(), life: state.life };
+            state.kept.insert(file.to_owned(), state.incarnation);
+            let lock = Lock { state: disk.state.clone(), file: file.to_owned(), incarnation: state.incarnation };
             Ok(Some(Arc::new(SimDisk { lock: Some(Arc::new(lock)), ..disk.clone() }) as Arc<dyn Disk>))
         })
     }
@@ -531,13 +531,13 @@ impl Disk for SimDisk {
 struct Lock {
     state: Arc<Mutex<State>>,
     file: PathBuf,
-    life: u64,
+    incarnation: u64,
 }
 
 impl Drop for Lock {
     fn drop(&mut self) {
         let mut state = self.state.lock();
-        if state.kept.get(&self.file) == Some(&self.life) {
+        if state.kept.get(&self.file) == Some(&self.incarnation) {
             state.kept.remove(&self.file);
         }
     }
@@ -547,20 +547,20 @@ impl Drop for Lock {
 struct SimAppender {
     disk: SimDisk,
     path: PathBuf,
-    life: u64,
-    room_to: u64,
+    incarnation: u64,
+    space_to: u64,
 }
 
 impl SimAppender {
     fn write(&self, bytes: &[u8]) -> io::Result<u64> {
         let mut state = self.disk.state.lock();
-        if state.life != self.life {
+        if state.incarnation != self.incarnation {
             return Err(io::Error::other("the file was opened before a crash"));
         }
-        let room = state.files.get(&self.path).ok_or_else(missing)?.room;
-        let admitted = self.disk.admit(&state, &self.path, bytes.len().saturating_sub(room));
+        let space = state.files.get(&self.path).ok_or_else(missing)?.space;
+        let admitted = self.disk.admit(&state, &self.path, bytes.len().saturating_sub(space));
         // A full disk writes the part that fits, and then fails.
-        let fits = usize::try_from(state.free()).map_or(bytes.len(), |free| free.saturating_add(room).min(bytes.len()));
+        let fits = usize::try_from(state.free()).map_or(bytes.len(), |free| free.saturating_add(space).min(bytes.len()));
         let end = state.files.get_mut(&self.path).ok_or_else(missing)?.append(&bytes[..fits]);
         admitted.map(|()| end)
     }
@@ -576,11 +576,11 @@ impl SimAppender {
         self.disk.sync_file(&self.path).map_err(|error| told(&self.path, "synced", error))
     }
 
-    fn make_room(&self) {
+    fn make_space(&self) {
         let mut state = self.disk.state.lock();
         let free = state.free();
         if let Some(stored) = state.files.get_mut(&self.path) {
-            stored.make_room(self.room_to, free);
+            stored.make_space(self.space_to, free);
         }
     }
 }
@@ -596,7 +596,7 @@ impl Appender for SimAppender {
         self.disk.begin(async move {
             let end = file.add(bytes).await?;
             file.flush().await?;
-            file.make_room();
+            file.make_space();
             Ok(end)
         })
     }

@@ -110,7 +110,7 @@ impl SmallDisk {
 }
 
 #[test]
-fn a_disk_that_is_almost_full_takes_what_still_fits_though_there_is_no_room_behind_it() {
+fn a_disk_that_is_almost_full_takes_what_still_fits_though_there_is_no_space_behind_it() {
     let small = match SmallDisk::mount() {
         Ok(small) => small,
         Err(why) => {

@@ -182,19 +182,19 @@ impl Launch {
         started.recv().map_err(|_| io::Error::other("the thread that starts processes is gone"))?
     }
 
-    /// Forks and runs `life` in the child, without exec. The program name, possibly truncated, becomes the process name.
-    /// This is cheaper than loading a program, and `life` can capture secrets. Blocks until the child is set up.
+    /// Forks and runs `incarnation` in the child, without exec. The program name, possibly truncated, becomes the process name.
+    /// This is cheaper than loading a program, and `incarnation` can capture secrets. Blocks until the child is set up.
     ///
     /// The environment is unchanged. A parent-death signal is sent when the calling thread exits.
     ///
     /// # Errors
     /// This process has several threads, whose locks would stay held in the child, or a user, directory or file is
     /// unusable.
-    pub fn copy(self, life: impl FnOnce() -> u8) -> io::Result<Copied> {
+    pub fn copy(self, incarnation: impl FnOnce() -> u8) -> io::Result<Copied> {
         let name = self.program.clone();
         let told =
             |error: io::Error| io::Error::new(error.kind(), format!("{} was not started: {error}", name.to_string_lossy()));
-        copy::start(self, life).map_err(told)
+        copy::start(self, incarnation).map_err(told)
     }
 
     fn start(self) -> io::Result<Child> {

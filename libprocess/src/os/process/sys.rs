@@ -163,10 +163,10 @@ pub(super) fn rename(name: &std::ffi::CStr) -> io::Result<()> {
     }
     // SAFETY: the kernel reports this range as the arguments, which are writable memory on the main thread's stack. The
     // process has one thread (see the callers), so there is no concurrent reader.
-    let room = unsafe { std::slice::from_raw_parts_mut(std::ptr::with_exposed_provenance_mut::<u8>(begin), end - begin) };
-    room.fill(0);
-    let short = name.to_bytes().len().min(room.len() - 1);
-    room[..short].copy_from_slice(&name.to_bytes()[..short]);
+    let buffer = unsafe { std::slice::from_raw_parts_mut(std::ptr::with_exposed_provenance_mut::<u8>(begin), end - begin) };
+    buffer.fill(0);
+    let short = name.to_bytes().len().min(buffer.len() - 1);
+    buffer[..short].copy_from_slice(&name.to_bytes()[..short]);
     Ok(())
 }
 

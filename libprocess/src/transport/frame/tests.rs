@@ -6,7 +6,7 @@ use crate::mutations;
 /// One line of hexadecimal digits per frame of [`all`], in that order: the bytes that peers of this version exchange.
 const CORPUS: &str = include_str!("corpus.txt");
 
-fn life(counter: u64) -> Incarnation {
+fn incarnation(counter: u64) -> Incarnation {
     Incarnation { node: 0x8f3c_2a00_0000_0001, counter }
 }
 
@@ -17,7 +17,7 @@ fn controls() -> Vec<Control> {
         Control::Hello(Hello {
             versions: (1, 1),
             node,
-            life: 7,
+            incarnation: 7,
             to: node,
             link: 8,
             last: 9,
@@ -32,33 +32,33 @@ fn controls() -> Vec<Control> {
             from: from.clone(),
             from_counter: 3,
             to: to.clone(),
-            life: Some(life(2)),
+            incarnation: Some(incarnation(2)),
             protocol: "count".into(),
             version: 1,
             credit: 0,
         },
         Control::Forget { below: 4 },
         Control::Undeliverable { ask: 5, cause: AskError::Refused },
-        Control::Watch { key: 6, name: to.clone(), life: None },
-        Control::Watching { key: 6, life: life(2) },
+        Control::Watch { key: 6, name: to.clone(), incarnation: None },
+        Control::Watching { key: 6, incarnation: incarnation(2) },
         Control::Unwatch { key: 6 },
-        Control::Exited { key: 6, life: Some(life(2)), reason: Exit::Panic("why".into()), after: 100 },
-        Control::Link { to: to.clone(), to_life: None, from: from.clone(), from_life: life(3) },
+        Control::Exited { key: 6, incarnation: Some(incarnation(2)), reason: Exit::Panic("why".into()), after: 100 },
+        Control::Link { to: to.clone(), to_incarnation: None, from: from.clone(), from_incarnation: incarnation(3) },
         Control::LinkEnded {
             to: to.clone(),
-            to_life: None,
+            to_incarnation: None,
             from: from.clone(),
-            from_life: life(3),
+            from_incarnation: incarnation(3),
             reason: Exit::Normal,
             after: 9,
         },
-        Control::Unlink { to: to.clone(), to_life: None, from, from_life: life(3) },
+        Control::Unlink { to: to.clone(), to_incarnation: None, from, from_incarnation: incarnation(3) },
         Control::Heartbeat { number: 1, bulk: 2, control: 3 },
-        Control::Connect { id: 1, name: to, life: None, protocol: "count".into(), version: 1 },
+        Control::Connect { id: 1, name: to, incarnation: None, protocol: "count".into(), version: 1 },
         Control::Connected { id: 1, result: Err(AskError::NoSuchActor) },
         Control::Ack { bulk: 1, control: 2 },
         Control::Large { part: 1, channel: 2, number: 3, ask: 4, bytes: 5, msg_context: vec![6, 7] },
-        Control::LargeAnswer { part: 1, question: 2, life: 3, bytes: 4 },
+        Control::LargeAnswer { part: 1, question: 2, incarnation: 3, bytes: 4 },
         Control::Announce { channel: 1, to: "counter".into(), bytes: 2 },
         Control::Admit { channel: 1 },
         Control::Credit { channel: 1, bytes: 2 },
@@ -120,8 +120,11 @@ fn every_frame_is_read_as_it_was_written() {
     let mut decoder = Decoder::default();
     decoder.space().extend_from_slice(&bytes);
     assert_eq!(decoder.next(), Ok(Some(Frame::Data { channel: 3, number: 17, ask: 4, body: b"message" })));
-    assert_eq!(decoder.next(), Ok(Some(Frame::Answer { question: 4, life: 5, result: Ok(b"answer") })));
-    assert_eq!(decoder.next(), Ok(Some(Frame::Answer { question: 4, life: 5, result: Err(AskError::HandlerFailed) })));
+    assert_eq!(decoder.next(), Ok(Some(Frame::Answer { question: 4, incarnation: 5, result: Ok(b"answer") })));
+    assert_eq!(
+        decoder.next(),
+        Ok(Some(Frame::Answer { question: 4, incarnation: 5, result: Err(AskError::HandlerFailed) }))
+    );
     assert_eq!(decoder.next(), Ok(Some(Frame::Part { part: 6, body: b"part" })));
     let contextual = Frame::WithContext { channel: 3, number: 18, ask: 4, rest: b"carriedmessage" };
     assert_eq!(decoder.next(), Ok(Some(contextual)));
@@ -197,7 +200,7 @@ fn a_long_reason_is_cut_between_two_characters() {
 
 #[test]
 fn a_name_that_no_actor_can_have_is_neither_written_nor_read() {
-    let watch = |bytes: usize| Control::Watch { key: 1, name: "x".repeat(bytes), life: None };
+    let watch = |bytes: usize| Control::Watch { key: 1, name: "x".repeat(bytes), incarnation: None };
     let mut out = Vec::new();
     assert!(put_control(&mut out, &watch(NAME_MAX)) && !put_control(&mut out, &watch(NAME_MAX + 1)));
     assert_eq!(count(&out), (1, true));

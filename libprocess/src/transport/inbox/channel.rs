@@ -33,7 +33,7 @@ pub(super) struct Receiver {
 /// A channel of the peer.
 pub(super) struct Channel {
     pub(super) receiver: Arc<Receiver>,
-    pub(super) life: Option<Incarnation>,
+    pub(super) incarnation: Option<Incarnation>,
     pub(super) protocol: String,
     pub(super) version: u16,
     pub(super) layout: Option<Arc<PeerLayout>>,
@@ -96,7 +96,7 @@ impl Channel {
 
     /// Whether both channels have the same sender, receiver and protocol, so that their messages must stay in order.
     pub(super) fn goes_on_from(&self, closed: &Channel) -> bool {
-        let way = |it: &Channel| (it.life, it.version, Arc::as_ptr(&it.receiver));
+        let way = |it: &Channel| (it.incarnation, it.version, Arc::as_ptr(&it.receiver));
         way(self) == way(closed) && self.protocol == closed.protocol && self.sender.pid == closed.sender.pid
     }
 

@@ -70,8 +70,8 @@ pub(super) fn deliver(
     }
     let delivered = channel.with_port(core, |port| {
         let inlet = &port?.inlet;
-        inlet.try_reserve(channel.life)?;
-        channel.reads(|| inlet.deliver(channel.life, channel.encoded(body), channel.from(), msg_context))
+        inlet.try_reserve(channel.incarnation)?;
+        channel.reads(|| inlet.deliver(channel.incarnation, channel.encoded(body), channel.from(), msg_context))
     });
     match delivered {
         Ok(()) => {}
@@ -106,7 +106,7 @@ pub(super) async fn reserve(core: &Arc<NodeCore>, channel: &Channel) -> Result<A
         // The inlet outlives its lock, since waiting for capacity may take long.
         let inlet = channel.with_port(core, |port| port.map(|port| port.inlet.clone()));
         match inlet {
-            Ok(inlet) => inlet.poll_reserve(channel.life, cx).map(|reserved| reserved.map(|()| inlet)),
+            Ok(inlet) => inlet.poll_reserve(channel.incarnation, cx).map(|reserved| reserved.map(|()| inlet)),
             Err(cause) => Poll::Ready(Err(cause)),
         }
     })
@@ -124,7 +124,7 @@ pub(super) async fn drain(peer: Arc<Peer>, receiver: Arc<Receiver>) {
                 let reserved = reserve(&core, &channel).await;
                 let delivered = match reserved {
                     Ok(inlet) => inlet
-                        .put(channel.life, message, channel.from(), msg_context.map(|msg_context| *msg_context))
+                        .put(channel.incarnation, message, channel.from(), msg_context.map(|msg_context| *msg_context))
                         .map(|()| inlet),
                     Err(cause) => {
                         libprocess_wire::dropping_because(libprocess_wire::Dropped::NoSuchActor, || drop(message));
@@ -148,7 +148,7 @@ pub(super) async fn drain(peer: Arc<Peer>, receiver: Arc<Receiver>) {
                 let scope = core.scope();
                 let msg_context = msg_context.map(|msg_context| *msg_context);
                 let deliver = |inlet: Arc<dyn Inlet>| {
-                    channel.reads(|| inlet.deliver(channel.life, channel.encoded(&body), channel.from(), msg_context))
+                    channel.reads(|| inlet.deliver(channel.incarnation, channel.encoded(&body), channel.from(), msg_context))
                 };
                 libprocess_wire::with_scope(&scope, || {
                     if let Err(cause) = reserved.and_then(deliver) {

@@ -109,7 +109,7 @@ impl Reading {
                 *admitted != 0
             }
             What::Message { .. } => true,
-            What::Answer { question, life } => *life == core.life && core.pending.is_asked(*question),
+            What::Answer { question, incarnation } => *incarnation == core.incarnation && core.pending.is_asked(*question),
         };
         let bytes = usize::try_from(bytes).map_err(|_| Unexpected("message size is out of range"))?;
         let dropped = bytes > core.message_max() || !is_wanted;
@@ -134,9 +134,9 @@ impl Reading {
             Some(Whole { what: What::Message { channel, number, ask, msg_context, admitted }, bytes, body }) => {
                 self.on_whole(peer, core, (channel, number), (ask, msg_context), (bytes, body), admitted)
             }
-            Some(Whole { what: What::Answer { question, life }, bytes, body }) => {
+            Some(Whole { what: What::Answer { question, incarnation }, bytes, body }) => {
                 // Another incarnation of this node may have used the same request id.
-                if life == core.life {
+                if incarnation == core.incarnation {
                     on_whole_answer(peer, core, question, (bytes, body));
                 }
                 Ok(())

@@ -83,7 +83,7 @@ pub(crate) struct Reading {
     pub(super) role: Option<Role>,
     pub(super) executor: Option<Arc<str>>,
     pub(super) certificate: Option<Arc<crate::transport::tls::certificate::Certificate>>,
-    pub(super) life: NodeIncarnation,
+    pub(super) incarnation: NodeIncarnation,
     pub(super) channels: VecDeque<Open>,
     /// Number of the first channel in `channels`.
     pub(super) channels_from: u32,
@@ -116,12 +116,21 @@ impl Reading {
                 let msg_context = if contextual.is_empty() { None } else { Some(msg_context(&contextual, core)?.0) };
                 self.on_large(peer, core, part, What::Message { channel, number, ask, msg_context, admitted: 0 }, bytes)
             }
-            Frame::Control(Control::LargeAnswer { part, question, life, bytes }) => {
-                self.on_large(peer, core, part, What::Answer { question, life }, bytes)
+            Frame::Control(Control::LargeAnswer { part, question, life: incarnation, bytes }) => {
+                self.on_large(peer, core, part, What::Answer { question, incarnation }, bytes)
             }
-            Frame::Control(Control::Open { channel, from, from_counter, to, life, protocol, version, credit }) => {
+            Frame::Control(Control::Open {
+                channel,
+                from,
+                from_counter,
+                to,
+                life: incarnation,
+                protocol,
+                version,
+                credit,
+            }) => {
                 let sender = (from, from_counter);
-                self.on_open(peer, core, (channel, credit), sender, (to, life), (protocol, version))
+                self.on_open(peer, core, (channel, credit), sender, (to, incarnation), (protocol, version))
             }
             Frame::Control(Control::Layout { protocol, version, text }) => {
                 self.layouts.declare(peer.address, protocol, version, text.as_deref())
@@ -167,7 +176,7 @@ impl Reading {
         core: &Arc<NodeCore>,
         (number, granted): (u32, i64),
         (from, from_counter): (String, u64),
-        (to, life): (String, Option<Incarnation>),
+        (to, incarnation): (String, Option<Incarnation>),
         (protocol, version): (String, u16),
     ) -> Result<(), Unexpected> {
         let Some(at) = number.checked_sub(self.channels_from).map(|at| at as usize).filter(|at| *at >= self.channels.len())
@@ -181,8 +190,8 @@ impl Reading {
         let name: Name = to.into();
         let receiver = self.receiver(&name, &peer.inbox.budget);
         let pid = (from_counter != 0).then(|| {
-            let life = Incarnation { node: self.life, counter: from_counter };
-            Pid::foreign(Address::new(from, peer.address).with_incarnation(Some(life)), peer.path(core))
+            let incarnation = Incarnation { node: self.incarnation, counter: from_counter };
+            Pid::foreign(Address::new(from, peer.address).with_incarnation(Some(incarnation)), peer.path(core))
         });
         let role = self.role.ok_or(Unexpected("a channel was opened before the hello"))?;
         let origin = core.remote_senders.enter(core, pid.as_ref(), peer.address);
@@ -192,7 +201,8 @@ impl Reading {
         let port = Mutex::new((core.ports.changes().wrapping_sub(1), Err(AskError::NoSuchActor)));
         let asks_for_itself = core.confines(role) || peer.is_restricted();
         let layout = self.layouts.latest(&protocol, version);
-        let channel = Arc::new(Channel { receiver, life, protocol, version, layout, sender, asks_for_itself, origin, port });
+        let channel =
+            Arc::new(Channel { receiver, incarnation, protocol, version, layout, sender, asks_for_itself, origin, port });
         let open = Open { channel, granted, next: 0, touched: 0 };
         open.name(peer, number);
         self.channels.push_back(open);

@@ -42,7 +42,7 @@ pub(super) const CHANNELS_FULL: usize = 3 * CHANNELS_MAX;
 pub(super) struct Key {
     pub(super) from: u64,
     pub(super) to: Name,
-    pub(super) life: Option<Incarnation>,
+    pub(super) incarnation: Option<Incarnation>,
     pub(super) protocol: &'static str,
     pub(super) version: u16,
 }
@@ -121,7 +121,7 @@ impl Channel {
             from: self.from_name.as_deref().unwrap_or_default().to_owned(),
             from_counter: self.key.from,
             to: self.key.to.as_ref().to_owned(),
-            life: self.key.life,
+            life: self.key.incarnation,
             protocol: self.key.protocol.to_owned(),
             version: self.key.version,
             credit: self.granted,
@@ -142,12 +142,12 @@ impl Out {
     ) -> usize {
         if let Some(channel) = self.channels.get(self.last) {
             let key = &channel.key;
-            let same = key.from == from && key.life == to.life && std::ptr::eq(key.protocol, protocol);
+            let same = key.from == from && key.incarnation == to.life && std::ptr::eq(key.protocol, protocol);
             if same && key.version == version && key.to == to.name {
                 return self.last;
             }
         }
-        let key = Key { from, to: to.name.clone(), life: to.life, protocol, version };
+        let key = Key { from, to: to.name.clone(), incarnation: to.life, protocol, version };
         if let Some(at) = self.index.get(&key) {
             self.last = *at;
             return *at;
@@ -189,7 +189,7 @@ impl Out {
     /// Whether this sender needs a new channel but cannot open one: the limit is reached, and a message that awaits
     /// admission prevents closing them.
     pub(super) fn shuts_out(&self, from: u64, to: &Address, (protocol, version): Protocol) -> bool {
-        let key = || Key { from, to: to.name.clone(), life: to.life, protocol, version };
+        let key = || Key { from, to: to.name.clone(), incarnation: to.life, protocol, version };
         self.channels.len() >= CHANNELS_FULL && self.streams.any_waits() && !self.index.contains_key(&key())
     }
 

@@ -38,12 +38,12 @@ impl Peer {
 
     /// Ends the association if the peer's hello names a different one.
     fn meet(self: &Arc<Self>, core: &Arc<NodeCore>, hello: &Hello) {
-        let (theirs, life) = {
+        let (theirs, incarnation) = {
             let state = self.state.lock();
-            (state.theirs, state.life)
+            (state.theirs, state.incarnation)
         };
         if theirs != 0 && theirs != hello.association {
-            self.lost(core, if life == Some(hello.life) { Loss::Renewed } else { Loss::NewIncarnation });
+            self.lost(core, if incarnation == Some(hello.life) { Loss::Renewed } else { Loss::NewIncarnation });
         }
     }
 
@@ -52,7 +52,7 @@ impl Peer {
         let state = self.state.lock();
         let (now, lower) = (core.clock.now(), core.address() < self.address);
         match &state.session {
-            Some(session) if state.life == Some(hello.life) => {
+            Some(session) if state.incarnation == Some(hello.life) => {
                 let interval = state.announced.theirs.unwrap_or(network.settings.heartbeat);
                 let alive = now.saturating_sub(self.heard()) < interval * ALIVE_BEATS;
                 hello.last != session.number && session.dialled && lower && alive
@@ -80,7 +80,7 @@ impl Peer {
             link.close(why);
             return self.ring();
         }
-        state.life = Some(hello.life);
+        state.incarnation = Some(hello.life);
         state.theirs = hello.association;
         state.role = Some(link.proof().role);
         state.known = state.role;

@@ -41,7 +41,7 @@ impl Peer {
     pub(crate) fn lost(self: &Arc<Self>, core: &Arc<NodeCore>, why: Loss) {
         let mut state = self.state.lock();
         let session = state.session.take();
-        let known = state.life.take();
+        let known = state.incarnation.take();
         state.since = None;
         state.role = None;
         state.mine = core.engine.random().max(1);

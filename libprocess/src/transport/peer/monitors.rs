@@ -66,7 +66,7 @@ impl Peer {
             return None;
         }
         let peer = Arc::downgrade(self);
-        when_ended(&slot, Incarnation { node: core.life, counter: *counter }, move |notice: &ExitNotice| {
+        when_ended(&slot, Incarnation { node: core.incarnation, counter: *counter }, move |notice: &ExitNotice| {
             if let Some(peer) = peer.upgrade() {
                 peer.linker_ended(key, &notice.reason);
             }
@@ -106,8 +106,8 @@ impl Peer {
             // An unread exit notice would have this address.
             with_links(slot, counter, |links| links.cut(&self.called(target)));
             let (to, from) = (target.name.as_ref().to_owned(), slot.head().name.as_ref().to_owned());
-            let from_life = Incarnation { node: core.life, counter };
-            self.tell(&Control::Unlink { to, to_life: target.life, from, from_life });
+            let from_incarnation = Incarnation { node: core.incarnation, counter };
+            self.tell(&Control::Unlink { to, to_life: target.life, from, from_life: from_incarnation });
         }
         !keys.is_empty()
     }
@@ -116,10 +116,19 @@ impl Peer {
     fn linker_ended(&self, key: u64, why: &Exit) {
         let Some(watching) = self.relations.lock().take(key) else { return };
         self.tell(&Control::Unwatch { key });
-        let Some(Control::Link { to, to_life, from, from_life }) = watching.link() else { return };
+        let Some(Control::Link { to, to_life: to_incarnation, from, from_life: from_incarnation }) = watching.link() else {
+            return;
+        };
         let reason = frame::portable(why);
-        let ended = move |after| Control::LinkEnded { to, to_life, from, from_life, reason, after };
-        self.tell_exit(from_life.counter, ended);
+        let ended = move |after| Control::LinkEnded {
+            to,
+            to_life: to_incarnation,
+            from,
+            from_life: from_incarnation,
+            reason,
+            after,
+        };
+        self.tell_exit(from_incarnation.counter, ended);
     }
 
     /// Sends the exit notice of the actor with this counter after all its messages.
@@ -151,19 +160,23 @@ impl Peer {
         self.relations.lock().linking = Some(from);
     }
 
-    pub(crate) fn on_watch(self: &Arc<Self>, core: &Arc<NodeCore>, key: u64, name: &str, life: Option<Incarnation>) {
-        let (known, room, linking) = {
+    pub(crate) fn on_watch(self: &Arc<Self>, core: &Arc<NodeCore>, key: u64, name: &str, incarnation: Option<Incarnation>) {
+        let (known, capacity, linking) = {
             let mut relations = self.relations.lock();
-            (relations.watched.get(&key).map(|life| **life), relations.has_capacity(), relations.linking.take())
+            (
+                relations.watched.get(&key).map(|incarnation| **incarnation),
+                relations.has_capacity(),
+                relations.linking.take(),
+            )
         };
-        if let Some(life) = known {
-            return self.tell(&Control::Watching { key, life });
+        if let Some(incarnation) = known {
+            return self.tell(&Control::Watching { key, life: incarnation });
         }
         let refuse = |reason: Exit| {
-            let gone = move |after| Control::Exited { key, life, reason, after };
-            match life {
+            let gone = move |after| Control::Exited { key, life: incarnation, reason, after };
+            match incarnation {
                 // The actor's last messages may still be in flight.
-                Some(life) => self.tell_exit(life.counter, gone),
+                Some(incarnation) => self.tell_exit(incarnation.counter, gone),
                 None => self.tell(&gone(0)),
             }
         };
@@ -171,14 +184,14 @@ impl Peer {
         if core.confines(self.role()) && !core.ports.admit(name, Role::Executor) {
             return refuse(Exit::NoSuchActor);
         }
-        if !room {
+        if !capacity {
             return refuse(Exit::failed("too many monitors from this peer"));
         }
         let slot = core.registry.get(name);
         // An incarnation that waits for its children has not exited yet. Its reason is reported when it does.
-        let held = slot.as_ref().map(|slot| Incarnation { node: core.life, counter: present(&**slot) });
+        let held = slot.as_ref().map(|slot| Incarnation { node: core.incarnation, counter: present(&**slot) });
         let (Some(slot), Some(held)) = (slot, held) else { return refuse(Exit::NoSuchActor) };
-        if held.counter == 0 || life.is_some_and(|life| life != held) {
+        if held.counter == 0 || incarnation.is_some_and(|incarnation| incarnation != held) {
             return refuse(Exit::NoSuchActor);
         }
         if let Some(from) = linking.filter(|_| !self.is_restricted()) {
@@ -199,7 +212,7 @@ impl Peer {
 
     /// Links an actor of the peer to a local incarnation, unless that has started without opening a port that admits the
     /// peer.
-    fn linked(&self, core: &NodeCore, slot: &Arc<dyn AnySlot>, life: Incarnation, from: Address) {
+    fn linked(&self, core: &NodeCore, slot: &Arc<dyn AnySlot>, incarnation: Incarnation, from: Address) {
         let Some(network) = self.network() else { return };
         let (head, role) = (slot.head(), self.role());
         // Check in this order: an actor that has finished starting has opened its ports.
@@ -207,25 +220,26 @@ impl Peer {
             return;
         }
         let mut relations = self.relations.lock();
-        let enters = || with_links(slot, life.counter, |links| links.came(from.clone(), role)) == Some(true);
+        let enters = || with_links(slot, incarnation.counter, |links| links.came(from.clone(), role)) == Some(true);
         if relations.may_watch() && enters() {
-            let watcher = Watcher::Local { slot: Arc::downgrade(slot), counter: life.counter, relation: Relation::Link };
+            let watcher =
+                Watcher::Local { slot: Arc::downgrade(slot), counter: incarnation.counter, relation: Relation::Link };
             self.enter(&mut relations, network.next_key(), from, watcher, None);
         }
     }
 
-    fn watched_ended(&self, key: u64, life: Incarnation, reason: &Exit) {
+    fn watched_ended(&self, key: u64, incarnation: Incarnation, reason: &Exit) {
         if self.relations.lock().watched.remove(&key).is_none() {
             return;
         }
         let reason = frame::portable(reason);
-        let ended = move |after| Control::Exited { key, life: Some(life), reason, after };
-        self.tell_exit(life.counter, ended);
+        let ended = move |after| Control::Exited { key, life: Some(incarnation), reason, after };
+        self.tell_exit(incarnation.counter, ended);
     }
 
-    pub(crate) fn on_watching(&self, key: u64, life: Incarnation) {
+    pub(crate) fn on_watching(&self, key: u64, incarnation: Incarnation) {
         let mut relations = self.relations.lock();
-        if !relations.holds(key, life) {
+        if !relations.holds(key, incarnation) {
             drop(relations.take(key));
             self.tell(&Control::Unwatch { key });
         }
@@ -240,8 +254,8 @@ impl Peer {
         let relations = self.relations.lock();
         match end {
             Control::Exited { key, .. } => relations.is_watching(*key),
-            Control::LinkEnded { to, to_life, from, from_life, .. } => {
-                !relations.link_watches(from, *from_life, to, *to_life).is_empty()
+            Control::LinkEnded { to, to_life: to_incarnation, from, from_life: from_incarnation, .. } => {
+                !relations.link_watches(from, *from_incarnation, to, *to_incarnation).is_empty()
             }
             _ => true,
         }
@@ -254,15 +268,15 @@ impl Peer {
             return self.lost(&core, Loss::Ended);
         }
         let mut relations = self.relations.lock();
-        let (keys, life, reason) = match end {
-            Control::Exited { key, life, reason, .. } => (vec![key], life, reason),
-            Control::LinkEnded { to, to_life, from, from_life, reason, .. } => {
-                (relations.link_watches(&from, from_life, &to, to_life), Some(from_life), reason)
+        let (keys, incarnation, reason) = match end {
+            Control::Exited { key, life: incarnation, reason, .. } => (vec![key], incarnation, reason),
+            Control::LinkEnded { to, to_life: to_incarnation, from, from_life: from_incarnation, reason, .. } => {
+                (relations.link_watches(&from, from_incarnation, &to, to_incarnation), Some(from_incarnation), reason)
             }
             _ => return,
         };
         let mut ended: Vec<Watching> = keys.into_iter().filter_map(|key| relations.take(key)).collect();
-        ended.iter().for_each(|watching| relations.incarnation_ended(&watching.target.name, life));
+        ended.iter().for_each(|watching| relations.incarnation_ended(&watching.target.name, incarnation));
         // End the link now, although earlier messages may be backlogged, so that an unlink before delivery suppresses the
         // notice.
         ended.retain(|watching| watching.watcher.learns_of(&watching.target));
@@ -270,9 +284,15 @@ impl Peer {
         ended.into_iter().for_each(|watching| self.notify(&core, watching, reason.clone()));
     }
 
-    pub(crate) fn on_unlink(&self, to: &str, to_life: Option<Incarnation>, from: &str, from_life: Incarnation) {
+    pub(crate) fn on_unlink(
+        &self,
+        to: &str,
+        to_incarnation: Option<Incarnation>,
+        from: &str,
+        from_incarnation: Incarnation,
+    ) {
         let mut relations = self.relations.lock();
-        for key in relations.link_watches(from, from_life, to, to_life) {
+        for key in relations.link_watches(from, from_incarnation, to, to_incarnation) {
             self.tell(&Control::Unwatch { key });
             if let Some(watching) = relations.take(key) {
                 watching.watcher.with_links(|links| links.end(&watching.target));
@@ -285,13 +305,13 @@ impl Peer {
         core: &Arc<NodeCore>,
         id: u64,
         name: &str,
-        life: Option<Incarnation>,
+        incarnation: Option<Incarnation>,
         protocol: (&str, u16),
     ) {
         let result = (|| {
             let counter = core.registry.get(name).map(|slot| slot.counter()).filter(|counter| *counter != 0);
-            let held = Incarnation { node: core.life, counter: counter.ok_or(AskError::NoSuchActor)? };
-            if life.is_some_and(|life| life != held) {
+            let held = Incarnation { node: core.incarnation, counter: counter.ok_or(AskError::NoSuchActor)? };
+            if incarnation.is_some_and(|incarnation| incarnation != held) {
                 return Err(AskError::NoSuchActor);
             }
             let port = find_port(core, name, protocol.0, self.role())?;
@@ -303,8 +323,8 @@ impl Peer {
     pub(crate) fn on_connected(&self, id: u64, result: Result<Incarnation, AskError>) {
         let mut relations = self.relations.lock();
         let Some(connecting) = relations.connecting.remove(&id) else { return };
-        if let Ok(life) = result {
-            relations.lives_of(connecting.to.name.clone(), life);
+        if let Ok(incarnation) = result {
+            relations.incarnations_of(connecting.to.name.clone(), incarnation);
         }
         drop(relations);
         match result {

@@ -26,9 +26,9 @@ async fn nodes_of_two_clusters_do_not_talk() {
 
 /// The reply of `there` when `node` presents its own certificate but claims the address `called`.
 async fn greeted(node: &Node, called: SocketAddr, there: &Node) -> Control {
-    let (life, to, carrier) = (node.core.life, there.address(), node.core.transport().unwrap().carrier());
+    let (incarnation, to, carrier) = (node.core.incarnation, there.address(), node.core.transport().unwrap().carrier());
     let (versions, purpose) = (VERSIONS, Purpose::Carry);
-    let hello = Hello { versions, node: called, life, to, link: 1, last: 0, association: 1, known: 0, purpose };
+    let hello = Hello { versions, node: called, incarnation, to, link: 1, last: 0, association: 1, known: 0, purpose };
     let (reply, answer) = Reply::pair();
     Job::start(&carrier.worker().clone(), async move {
         let link = carrier.dial(to).await.unwrap();
@@ -91,7 +91,7 @@ impl Actor for Guarded {
 }
 
 #[tokio::test]
-async fn a_door_admits_the_roles_it_names() {
+async fn a_port_admits_the_roles_it_names() {
     let key = ClusterKey::generate();
     let with = |role| Node::builder().bind("127.0.0.1:0").key(key.clone()).role(role).threads(1).start();
     let (agent, master, framework) = (with(Role::Agent), with(Role::Master), with(Role::Framework));
@@ -106,7 +106,7 @@ async fn a_door_admits_the_roles_it_names() {
 }
 
 #[tokio::test]
-async fn an_executor_reaches_the_doors_for_executors_of_its_own_agent_only() {
+async fn an_executor_reaches_the_ports_for_executors_of_its_own_agent_only() {
     let key = ClusterKey::generate();
     let with = |role| Node::builder().bind("127.0.0.1:0").key(key.clone()).role(role).threads(1).start();
     let (agent, other, master) = (with(Role::Agent), with(Role::Agent), with(Role::Master));
@@ -189,7 +189,7 @@ impl Actor for Linked {
 }
 
 #[test]
-fn whoever_links_itself_to_the_actors_of_another_node_and_fails_takes_along_only_who_opened_a_door_for_it() {
+fn whoever_links_itself_to_the_actors_of_another_node_and_fails_takes_along_only_who_opened_a_port_for_it() {
     simulate(seeds(20), async |sim| {
         let master = sim.node("10.0.0.1:5050").role(Role::Master).start().await;
         let framework = sim.node("10.0.0.2:1").role(Role::Framework).start().await;
@@ -200,21 +200,21 @@ fn whoever_links_itself_to_the_actors_of_another_node_and_fails_takes_along_only
         let _shut = Probe::<u64>::new(&master, "shut").await;
         sim.settle().await;
         let names = ["http", "journal", "members", "membership", "open to masters", "shut", "open to all"];
-        let lives = || names.map(|name| master.core.registry.get(name).map(|slot| slot.counter()));
-        let before = lives();
+        let incarnations = || names.map(|name| master.core.registry.get(name).map(|slot| slot.counter()));
+        let before = incarnations();
         assert!(before.iter().all(Option::is_some), "{before:?}");
         let others = names.map(|name| framework.untyped(&Address::new(name, master.address())));
         let linked = framework.spawn::<Linked>("linked", others.to_vec()).await.unwrap();
         sim.clock().advance(secs(1)).await;
         linked.tell(()).unwrap();
         sim.clock().advance(secs(1)).await;
-        let (after, last) = (lives(), names.len() - 1);
+        let (after, last) = (incarnations(), names.len() - 1);
         assert_eq!((&after[..last], after[last]), (&before[..last], None));
     });
 }
 
 #[test]
-fn an_actor_without_a_door_for_executors_links_itself_to_one_of_theirs_both_ways() {
+fn an_actor_without_a_port_for_executors_links_itself_to_one_of_theirs_both_ways() {
     for executor_ends in [true, false] {
         simulate(seeds(20), async |sim| {
             let agent = sim.node("10.0.0.1:5051").role(Role::Agent).start().await;
@@ -366,7 +366,7 @@ fn an_executor_asks_in_no_other_name_and_may_pass_on_what_it_was_asked() {
         let forges = async {
             let guarded = executor.connect::<Forged>(at("guarded", &agent)).await.unwrap();
             for id in 0..20 {
-                let reply = Token { node: agent.address(), life: agent.incarnation(), id };
+                let reply = Token { node: agent.address(), incarnation: agent.incarnation(), id };
                 guarded.send(Forged::Echo { text: "forged".into(), reply }).await.unwrap();
             }
         };

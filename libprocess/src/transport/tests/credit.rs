@@ -72,7 +72,7 @@ fn small_messages_pass_large_ones_of_others_to_the_same_receiver() {
         sim.clock().advance(secs(2)).await;
         assert_eq!(notes(&there).await, [(0..100).collect(), vec![bytes; senders]].concat());
         sim.clock().advance(secs(1)).await;
-        let (left, given) = room(&a, &b);
+        let (left, given) = capacity(&a, &b);
         assert_eq!(left, given, "both sides agree");
     });
 }
@@ -147,7 +147,7 @@ fn a_stopped_receiver_stops_nobody_else_on_its_connection() {
         assert_eq!(notes(&other).await.len(), 2000);
         assert!(sim.clock().now() - begun < secs(1), "{:?}", sim.clock().now() - begun);
         let seen = connection(&a);
-        let left = |name: &str| seen.credit.iter().find(|room| room.to == name).map(|room| room.left);
+        let left = |name: &str| seen.credit.iter().find(|capacity| capacity.to == name).map(|capacity| capacity.left);
         assert!(left("notebook").is_some_and(|left| left <= 0) && left("other").is_some_and(|left| left > 0), "{seen:?}");
         assert!(b.suspend(&here, false));
         sim.clock().advance(secs(1)).await;
@@ -206,7 +206,7 @@ fn a_window_that_is_not_used_for_a_while_gives_back_what_it_grew_by() {
         sim.clock().advance(secs(30)).await;
         let promised = metric(&b, "transport/credit_promised");
         assert!(promised < 1.4 * WINDOW_FIRST as f64, "{promised}: but for what is too little to be given back");
-        let (left, given) = room(&a, &b);
+        let (left, given) = capacity(&a, &b);
         assert_eq!(left, given, "both sides agree");
         there.send(Word::Note(1)).await.unwrap();
         assert_eq!(notes(&there).await.len(), 101);
@@ -233,16 +233,16 @@ fn credit_is_neither_lost_nor_doubled_by_links_that_break() {
         futures_util::future::join(sends, breaks).await;
         assert_eq!(notes(&there).await.len(), 600);
         sim.clock().advance(secs(3)).await;
-        let (left, given) = room(&a, &b);
+        let (left, given) = capacity(&a, &b);
         assert_eq!(left, given, "both sides agree");
     });
     report.faults.expect_some();
 }
 
 /// The credit for the notebook, as the sender and the receiver see it.
-fn room(from: &Node, to: &Node) -> (i64, i64) {
+fn capacity(from: &Node, to: &Node) -> (i64, i64) {
     let (from, to) = (connection(from), connection(to));
-    let left = from.credit.iter().find(|room| room.to == "notebook").unwrap().left;
+    let left = from.credit.iter().find(|capacity| capacity.to == "notebook").unwrap().left;
     let window = to.windows.iter().find(|window| window.to == "notebook").unwrap();
     (left, window.window as i64 - window.held as i64)
 }
@@ -271,7 +271,7 @@ fn a_stopped_receiver_stays_full_however_many_channels_to_others_are_opened_and_
         sim.clock().advance(secs(1)).await;
         assert_eq!(notes(&there).await.len(), taken);
         sim.clock().advance(secs(1)).await;
-        let (left, given) = room(&a, &b);
+        let (left, given) = capacity(&a, &b);
         assert_eq!(left, given, "and both sides agree");
         assert!(connection(&a).credit.len() < 40_000, "those who hold nothing are forgotten");
     });
@@ -325,14 +325,14 @@ fn a_stopped_receiver_stays_full_when_its_node_is_lost_and_found_again() {
             there.send(Word::Bytes(vec![0; 8000])).await.unwrap();
         }
         sim.clock().advance(secs(1)).await;
-        let (left, given) = room(&a, &b);
+        let (left, given) = capacity(&a, &b);
         assert_eq!(left, given, "both sides agree");
     });
     report.faults.expect_some();
 }
 
 #[test]
-fn whoever_got_an_answer_has_room_for_the_next_question() {
+fn whoever_got_an_answer_has_capacity_for_the_next_question() {
     /// Replies with the text's length.
     struct Measure;
     impl Actor for Measure {

@@ -9,7 +9,7 @@ use crate::{
 };
 
 #[tokio::test]
-async fn a_name_bound_pid_follows_a_restart_and_a_pinned_one_dies_with_its_life() {
+async fn a_name_bound_pid_follows_a_restart_and_a_pinned_one_dies_with_its_incarnation() {
     let (a, b) = pair().await;
     let top = b.supervisor("top").start().await.unwrap();
     top.child::<Notebook>("notebook", ()).start().await.unwrap();
@@ -99,7 +99,7 @@ async fn linked_actors_of_two_nodes_share_their_fate_both_ways() {
 }
 
 #[test]
-fn a_pid_of_an_earlier_life_of_a_node_never_means_the_actor_that_has_its_number_now() {
+fn a_pid_of_an_earlier_incarnation_of_a_node_never_means_the_actor_that_has_its_number_now() {
     simulate(seeds(10), async |sim| {
         let node = sim.node("10.0.0.1:1").start().await;
         let former = node.spawn::<Notebook>("notebook", ()).await.unwrap().pin();
@@ -133,7 +133,7 @@ fn a_pid_without_type_that_comes_home_is_the_actor_there() {
 }
 
 #[test]
-fn a_place_put_aside_in_one_life_is_no_way_into_the_next() {
+fn a_place_put_aside_in_one_incarnation_is_no_way_into_the_next() {
     simulate(seeds(3), async |sim| {
         let node = sim.node("10.0.0.1:1").start().await;
         let first = node.spawn::<Notebook>("notebook", ()).await.unwrap().pin();

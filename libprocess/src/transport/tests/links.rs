@@ -97,7 +97,7 @@ async fn a_node_that_ends_in_order_says_so_after_its_last_words() {
 }
 
 #[tokio::test]
-async fn a_node_that_returns_has_a_new_life_and_the_same_address() {
+async fn a_node_that_returns_has_a_new_incarnation_and_the_same_address() {
     let key = ClusterKey::generate();
     let (a, b) = (node_with(&key).await, node_with(&key).await);
     let there = notebook(&b, &a).await;
@@ -219,7 +219,7 @@ fn ends_that_nobody_waits_for_are_not_kept_however_many_are_told() {
         let there = notebook(&b, &a).await;
         let transport = a.core.transport().unwrap();
         for key in 1_000_000..1_300_000 {
-            transport.say(b.address(), Control::Exited { key, life: None, reason: Exit::Normal, after: u64::MAX });
+            transport.say(b.address(), Control::Exited { key, incarnation: None, reason: Exit::Normal, after: u64::MAX });
         }
         sim.clock().advance(secs(5)).await;
         assert_eq!(notes(&there).await, [0; 0]);

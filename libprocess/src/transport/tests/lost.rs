@@ -58,7 +58,7 @@ fn what_is_told_to_an_address_that_is_not_the_nodes_own_is_a_dead_letter_that_na
 }
 
 #[test]
-fn the_loss_of_a_node_is_told_after_what_came_from_it_and_waits_for_room() {
+fn the_loss_of_a_node_is_told_after_what_came_from_it_and_waits_for_capacity() {
     let part = Part { words: |count| (0..count).map(Word::Note).collect(), fails: false };
     simulate(seeds(20), async |sim| {
         let (a, b) = two(&sim).await;

@@ -53,7 +53,7 @@ async fn a_pid_inside_a_message_leads_back() {
 }
 
 #[tokio::test]
-async fn nobody_there_another_protocol_and_another_life_are_told_apart() {
+async fn nobody_there_another_protocol_and_another_incarnation_are_told_apart() {
     #[derive(Debug, Serialize, Deserialize)]
     struct Other;
     impl Wire for Other {

@@ -98,11 +98,12 @@ fn ends_of_actors_that_linked_themselves_from_another_node_fill_no_mailbox_witho
         let (slot, _) = crate::actor::context::local(&here.erase()).unwrap();
         let transport = a.core.transport().unwrap();
         let links_itself_and_ends = |counter| {
-            let (to, from, from_life) =
-                ("notebook".to_owned(), "linked".to_owned(), Incarnation { node: a.core.life, counter });
-            let link = Control::Link { to: to.clone(), to_life: None, from: from.clone(), from_life };
-            let watch = Control::Watch { key: counter, name: to.clone(), life: None };
-            let ended = Control::LinkEnded { to, to_life: None, from, from_life, reason: Exit::Normal, after: 0 };
+            let (to, from, from_incarnation) =
+                ("notebook".to_owned(), "linked".to_owned(), Incarnation { node: a.core.incarnation, counter });
+            let link = Control::Link { to: to.clone(), to_incarnation: None, from: from.clone(), from_incarnation };
+            let watch = Control::Watch { key: counter, name: to.clone(), incarnation: None };
+            let ended =
+                Control::LinkEnded { to, to_incarnation: None, from, from_incarnation, reason: Exit::Normal, after: 0 };
             for control in [link, watch, Control::Unwatch { key: counter }, ended] {
                 transport.say(b.address(), control);
             }
@@ -121,20 +122,24 @@ fn ends_of_actors_that_linked_themselves_from_another_node_fill_no_mailbox_witho
 }
 
 #[test]
-fn whoever_links_itself_by_name_to_an_actor_that_is_started_again_just_then_is_linked_with_its_next_life() {
+fn whoever_links_itself_by_name_to_an_actor_that_is_started_again_just_then_is_linked_with_its_next_incarnation() {
     simulate(seeds(5), async |sim| {
         let (a, b) = (sim.node("10.0.0.1:1").start().await, sim.node("10.0.0.2:1").start().await);
         notebook(&b, &a).await;
         let transport = a.core.transport().unwrap();
-        let (to, from, from_life) =
-            ("notebook".to_owned(), "linked".to_owned(), Incarnation { node: a.core.life, counter: 1000 });
-        transport.say(b.address(), Control::Link { to: to.clone(), to_life: None, from: from.clone(), from_life });
+        let (to, from, from_incarnation) =
+            ("notebook".to_owned(), "linked".to_owned(), Incarnation { node: a.core.incarnation, counter: 1000 });
+        transport
+            .say(b.address(), Control::Link { to: to.clone(), to_incarnation: None, from: from.clone(), from_incarnation });
         sim.clock().advance(secs(1)).await;
         b.stop(&b.find::<Word>("notebook").unwrap(), secs(1)).await;
         let next = b.spawn::<Notebook>("notebook", ()).await.unwrap();
-        transport.say(b.address(), Control::Watch { key: 1000, name: to.clone(), life: None });
-        let to_life = next.pin().incarnation();
-        transport.say(b.address(), Control::LinkEnded { to, to_life, from, from_life, reason: Exit::Killed, after: 0 });
+        transport.say(b.address(), Control::Watch { key: 1000, name: to.clone(), incarnation: None });
+        let to_incarnation = next.pin().incarnation();
+        transport.say(
+            b.address(),
+            Control::LinkEnded { to, to_incarnation, from, from_incarnation, reason: Exit::Killed, after: 0 },
+        );
         sim.clock().advance(secs(1)).await;
         assert!(b.find::<Word>("notebook").is_none(), "it outlived whoever linked itself to it");
     });

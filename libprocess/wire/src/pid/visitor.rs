@@ -61,11 +61,11 @@ impl AnyRoute for Placeholder {
 }
 
 impl<M> Route<M> for Placeholder {
-    fn offer(&self, _life: Option<Incarnation>, _message: &mut Option<M>) -> Result<(), AskError> {
+    fn offer(&self, _incarnation: Option<Incarnation>, _message: &mut Option<M>) -> Result<(), AskError> {
         Err(AskError::NoSuchActor)
     }
 
-    fn poll_room(&self, _life: Option<Incarnation>, _message: Option<&M>, _cx: &mut Context<'_>) -> Poll<()> {
+    fn poll_room(&self, _incarnation: Option<Incarnation>, _message: Option<&M>, _cx: &mut Context<'_>) -> Poll<()> {
         Poll::Ready(())
     }
 }

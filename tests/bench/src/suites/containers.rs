@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mesos_conformance::{Program, Room, binary::Mesos, docker::Engine, http, image::Image, ports, skip};
+use mesos_conformance::{Program, Testbed, binary::Mesos, docker::Engine, http, image::Image, ports, skip};
 use nix::{
     sched::{CloneFlags, unshare},
     sys::signal::Signal,
@@ -33,28 +33,28 @@ pub(super) fn figures(quick: bool, only: &str) -> Result<Vec<Figure>, String> {
         return Err("cgroups and images need root; run this suite as root".into());
     }
     let measurements = [
-        ("image_start", "s", Goal::WithinPeer(0.33), image_start as fn(&Room, bool) -> Measured),
+        ("image_start", "s", Goal::WithinPeer(0.33), image_start as fn(&Testbed, bool) -> Measured),
         ("bridge_start", "s", Goal::WithinPeer(0.5), bridge_start),
         ("isolated_rate", "/s", Goal::TimesPeer(0.7), isolated_rate),
         ("task_bytes", "B", Goal::AtMost(2e6), task_bytes),
     ];
     let mut figures = Vec::new();
     for (name, unit, goal, measure) in measurements.into_iter().filter(|(name, ..)| name.starts_with(only)) {
-        let room = new_room()?;
-        let (ours, peer) = measure(&room, quick).map_err(|error| format!("{name}: {error}"))?;
+        let testbed = new_testbed()?;
+        let (ours, peer) = measure(&testbed, quick).map_err(|error| format!("{name}: {error}"))?;
         let peer = peer.map(|(name, theirs)| (name.to_owned(), theirs));
         figures.push(Figure { name: name.into(), ours, unit, peer, goals: vec![goal], growth: Vec::new(), setting: None });
     }
     Ok(figures)
 }
 
-fn new_room() -> Result<Room, String> {
-    Ok(Room::new(&Mesos::at(Path::new(tasks::mesos()?.get_program()))))
+fn new_testbed() -> Result<Testbed, String> {
+    Ok(Testbed::new(&Mesos::at(Path::new(tasks::mesos()?.get_program()))))
 }
 
 /// A master and one agent.
 struct Cluster<'a> {
-    room: &'a Room,
+    testbed: &'a Testbed,
     master: Program,
     master_address: String,
     agent: Program,
@@ -63,18 +63,18 @@ struct Cluster<'a> {
 
 impl Cluster<'_> {
     /// The agent has resources for `slots` tasks.
-    fn start<'a>(room: &'a Room, slots: u32, flags: &[&str]) -> Cluster<'a> {
-        let ((master, master_address), port) = (room.master(), ports::free());
-        let mut command = room.command(&["agent", "--master", &master_address, "--cgroups_root=mesos-bench"]);
+    fn start<'a>(testbed: &'a Testbed, slots: u32, flags: &[&str]) -> Cluster<'a> {
+        let ((master, master_address), port) = (testbed.master(), ports::free());
+        let mut command = testbed.command(&["agent", "--master", &master_address, "--cgroups_root=mesos-bench"]);
         command.args(flags).args([format!("--port={port}"), format!("--work_dir=agent-{port}")]);
         command.arg(format!("--resources=cpus:{};mem:{}", f64::from(slots) / 10.0, slots * 32));
-        let mut agent = room.launch(command);
+        let mut agent = testbed.launch(command);
         agent.wait_for("registered", TIMEOUT);
-        Cluster { room, master, master_address, agent, agent_address: format!("127.0.0.1:{port}") }
+        Cluster { testbed, master, master_address, agent, agent_address: format!("127.0.0.1:{port}") }
     }
 
     fn run(&self, words: &[&str]) -> Command {
-        self.room.command(&[&["run", "--master", &self.master_address, "--cpus=0.1", "--mem=32"], words].concat())
+        self.testbed.command(&[&["run", "--master", &self.master_address, "--cpus=0.1", "--mem=32"], words].concat())
     }
 
     fn running_tasks(&self) -> Option<f64> {
@@ -87,7 +87,7 @@ impl Cluster<'_> {
 impl Drop for Cluster<'_> {
     fn drop(&mut self) {
         self.agent.signal(Signal::SIGUSR1);
-        self.room.eventually(TIMEOUT, || !self.agent.runs());
+        self.testbed.eventually(TIMEOUT, || !self.agent.runs());
     }
 }
 
@@ -107,42 +107,42 @@ fn race<const N: usize>(rounds: usize, mut commands: [Command; N]) -> Result<[f6
     Ok(times.map(median))
 }
 
-fn image_start(room: &Room, quick: bool) -> Measured {
-    start_times(room, quick, Engine::start(room), "--network=host", &[])
+fn image_start(testbed: &Testbed, quick: bool) -> Measured {
+    start_times(testbed, quick, Engine::start(testbed), "--network=host", &[])
 }
 
 /// Runs in a new network namespace, so that the machine gets neither the bridge nor firewall rules.
-fn bridge_start(room: &Room, quick: bool) -> Measured {
+fn bridge_start(testbed: &Testbed, quick: bool) -> Measured {
     let measure = || {
         unshare(CloneFlags::CLONE_NEWNET).map_err(|error| format!("cannot create a network namespace: {error}"))?;
         let mut loopback = Command::new(skip::needs_program("ip").ok_or("install iproute2")?);
         loopback.args(["link", "set", "lo", "up"]).status().map_err(|error| error.to_string())?;
-        start_times(room, quick, Engine::with_firewall(room), "--publish=31000:80", &["--publish=31000:80"])
+        start_times(testbed, quick, Engine::with_firewall(testbed), "--publish=31000:80", &["--publish=31000:80"])
     };
     std::thread::scope(|scope| scope.spawn(measure).join()).map_err(|_| "the measurement panicked")?
 }
 
 /// Both times are of the whole client command.
-fn start_times(room: &Room, quick: bool, engine: Option<Engine>, theirs: &str, ours: &[&str]) -> Measured {
+fn start_times(testbed: &Testbed, quick: bool, engine: Option<Engine>, theirs: &str, ours: &[&str]) -> Measured {
     let engine = engine.ok_or(NO_DOCKER)?;
     let docker = docker_run(&engine, theirs)?;
-    let (_cluster, run) = mesos_run(room, ours)?;
+    let (_cluster, run) = mesos_run(testbed, ours)?;
     let [ours, theirs] = race(if quick { 3 } else { 21 }, [run, docker])?;
     Ok((ours, Some(("docker run", theirs))))
 }
 
 /// Our side of `image_start` alone.
 pub(super) fn our_image_start(runs: usize) -> Result<f64, String> {
-    let room = new_room()?;
-    let (_cluster, run) = mesos_run(&room, &[])?;
+    let testbed = new_testbed()?;
+    let (_cluster, run) = mesos_run(&testbed, &[])?;
     let [seconds] = race(runs, [run])?;
     Ok(seconds)
 }
 
 /// Docker's side of `image_start` alone.
 pub(super) fn docker_image_start(runs: usize) -> Result<f64, String> {
-    let room = new_room()?;
-    let engine = Engine::start(&room).ok_or(NO_DOCKER)?;
+    let testbed = new_testbed()?;
+    let engine = Engine::start(&testbed).ok_or(NO_DOCKER)?;
     let [seconds] = race(runs, [docker_run(&engine, "--network=host")?])?;
     Ok(seconds)
 }
@@ -154,33 +154,34 @@ fn docker_run(engine: &Engine, network: &str) -> Result<Command, String> {
 }
 
 /// A cluster that has the image, and the command that runs `true` in it.
-fn mesos_run<'a>(room: &'a Room, flags: &[&str]) -> Result<(Cluster<'a>, Command), String> {
-    Image::busybox().ok_or(NO_BUSYBOX)?.save(&room.path("home"), "busybox");
-    let registry = format!("--docker_registry={}", room.path("home").display());
+fn mesos_run<'a>(testbed: &'a Testbed, flags: &[&str]) -> Result<(Cluster<'a>, Command), String> {
+    Image::busybox().ok_or(NO_BUSYBOX)?.save(&testbed.path("home"), "busybox");
+    let registry = format!("--docker_registry={}", testbed.path("home").display());
     let isolation = format!("{CGROUPS},filesystem/linux,docker/runtime,namespaces/pid,namespaces/ipc");
-    let cluster = Cluster::start(room, 64, &[&isolation, "--image_providers=docker", &registry, "--docker_store_dir=store"]);
+    let cluster =
+        Cluster::start(testbed, 64, &[&isolation, "--image_providers=docker", &registry, "--docker_store_dir=store"]);
     let run = cluster.run(&[flags, &["--image=busybox", "true"]].concat());
     Ok((cluster, run))
 }
 
-fn isolated_rate(room: &Room, quick: bool) -> Measured {
+fn isolated_rate(testbed: &Testbed, quick: bool) -> Measured {
     let (rounds, tasks) = if quick { (1, 64) } else { (ROUNDS, 1000) };
-    let clusters = [CGROUPS, POSIX].map(|isolation| Cluster::start(room, 64, &[isolation]));
+    let clusters = [CGROUPS, POSIX].map(|isolation| Cluster::start(testbed, 64, &[isolation]));
     let commands = clusters.each_ref().map(|cluster| cluster.run(&[&format!("--instances={tasks}"), "true"]));
     let [ours, theirs] = race(rounds, commands)?.map(|seconds| f64::from(tasks) / seconds);
     Ok((ours, Some(("posix isolation", theirs))))
 }
 
 /// The PSS of the agent, supervisors and executors, above that of the empty agent.
-fn task_bytes(room: &Room, quick: bool) -> Measured {
+fn task_bytes(testbed: &Testbed, quick: bool) -> Measured {
     let tasks = if quick { 50 } else { 500 };
-    let cluster = Cluster::start(room, tasks, &[CGROUPS]);
+    let cluster = Cluster::start(testbed, tasks, &[CGROUPS]);
     let total = |excluded: &[i32]| -> f64 {
-        let ours = room.processes().into_iter().filter(|process| !process.command.starts_with("sleep "));
+        let ours = testbed.processes().into_iter().filter(|process| !process.command.starts_with("sleep "));
         ours.filter(|process| !excluded.contains(&process.pid)).filter_map(|process| pss(process.pid)).sum()
     };
     let empty = total(&[cluster.master.pid()]);
-    let mut run = room.launch(cluster.run(&[&format!("--instances={tasks}"), "exec sleep 3600"]));
+    let mut run = testbed.launch(cluster.run(&[&format!("--instances={tasks}"), "exec sleep 3600"]));
     run.wait_until("all tasks run", TIMEOUT, |_| cluster.running_tasks() == Some(tasks.into()));
     // Idle processes return freed memory.
     std::thread::sleep(Duration::from_secs(5));

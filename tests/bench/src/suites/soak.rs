@@ -114,16 +114,18 @@ fn partner(at: Throw, players: usize) -> usize {
 async fn throw(players: &[(Node, Pid<Ball>)], at: Throw, time: u64) -> Result<(), String> {
     let ((node, one), (their_node, partner)) = (&players[at], &players[partner(at, players.len())]);
     let address = format!("{}@{}", partner.address().name, their_node.address());
-    let back = between_lives(async || node.connect::<Ball>(address.clone()).await).await?;
+    let back = between_incarnations(async || node.connect::<Ball>(address.clone()).await).await?;
     for _ in 0..BALLS[at % 2] {
-        between_lives(async || one.send(Ball::Pass { back: back.clone(), throw: at, time, filling: vec![0; 400] }).await)
-            .await?;
+        between_incarnations(async || {
+            one.send(Ball::Pass { back: back.clone(), throw: at, time, filling: vec![0; 400] }).await
+        })
+        .await?;
     }
     Ok(())
 }
 
 /// Retries while the name is unregistered: a restart takes a few milliseconds.
-async fn between_lives<T, E: std::fmt::Display>(mut reach: impl AsyncFnMut() -> Result<T, E>) -> Result<T, String> {
+async fn between_incarnations<T, E: std::fmt::Display>(mut reach: impl AsyncFnMut() -> Result<T, E>) -> Result<T, String> {
     let mut tried = 0;
     loop {
         match reach().await {
@@ -136,7 +138,7 @@ async fn between_lives<T, E: std::fmt::Display>(mut reach: impl AsyncFnMut() -> 
 
 /// Messages handled by a player's current incarnation, or by the next if it has exited.
 async fn handled_by(player: &Pid<Ball>) -> Result<u64, String> {
-    between_lives(async || player.ask(|reply| Ball::Handled { reply }, LONG).await).await
+    between_incarnations(async || player.ask(|reply| Ball::Handled { reply }, LONG).await).await
 }
 
 async fn soak(seconds: u64) -> Result<Vec<f64>, String> {

@@ -62,7 +62,7 @@ fn a_kill_reaches_a_reader_that_is_queued_runs_or_parks() {
 }
 
 #[test]
-fn a_late_kill_or_stop_spares_the_next_life() {
+fn a_late_kill_or_stop_spares_the_next_incarnation() {
     model(Some(3), || {
         let actor = Actor::queued(2, Overflow::Wait);
         let other = actor.meanwhile(|slot| {

@@ -8,7 +8,7 @@ use crate::{
 };
 
 #[test]
-fn a_message_between_two_lives_is_handled_handed_out_or_given_back_once() {
+fn a_message_between_two_incarnations_is_handled_handed_out_or_given_back_once() {
     model(Some(3), || {
         let actor = Actor::parked(4, Overflow::Wait);
         let sender = actor.meanwhile(|slot| Vec::from_iter((1..=2).filter(|n| pid(slot).tell(Message::new(*n)).is_err())));
@@ -25,7 +25,7 @@ fn a_message_between_two_lives_is_handled_handed_out_or_given_back_once() {
 }
 
 #[test]
-fn a_message_for_one_life_never_reaches_the_next() {
+fn a_message_for_one_incarnation_never_reaches_the_next() {
     // The mailbox is full: its sender lets go of the lock on the way, to wait or to displace.
     for overflow in [Overflow::Wait, Overflow::DropOldest, Overflow::DropNewest] {
         model(Some(3), move || {
@@ -48,14 +48,14 @@ fn a_message_for_one_life_never_reaches_the_next() {
 }
 
 #[test]
-fn whoever_waits_is_woken_by_the_end_of_a_life() {
+fn whoever_waits_is_woken_by_the_end_of_a_incarnation() {
     model(Some(3), || {
         let actor = Actor::parked(1, Overflow::Wait);
         tell(&actor.slot, 1);
-        let for_room = actor.meanwhile(|slot| block_on(pid(slot).send(Message::new(2))).is_err());
+        let for_capacity = actor.meanwhile(|slot| block_on(pid(slot).send(Message::new(2))).is_err());
         let for_progress = actor.meanwhile(|slot| block_on(std::future::poll_fn(|cx| slot.poll_handled(1, cx))));
         assert_eq!(actor.slot.end().0.len(), 1);
-        assert!(for_room.join().unwrap(), "its message comes back");
+        assert!(for_capacity.join().unwrap(), "its message comes back");
         for_progress.join().unwrap();
     });
 }

@@ -32,7 +32,7 @@ fn a_place_that_was_waited_for_takes_its_message() {
 }
 
 #[test]
-fn a_place_put_aside_ends_with_its_life() {
+fn a_place_put_aside_ends_with_its_incarnation() {
     model(None, || {
         let actor = Actor::parked(1, Overflow::Wait);
         actor.slot.reserve(Some(FIRST), WhenFull::None).unwrap();
@@ -65,14 +65,14 @@ fn whoever_waits_for_messages_to_be_handled_is_woken() {
 
 #[test]
 fn whoever_waits_is_woken_before_the_reader_runs_dry() {
-    for for_room in [true, false] {
+    for for_capacity in [true, false] {
         model(None, move || {
             let (actor, woken) = (Actor::parked(4, Overflow::Wait), Arc::new(Signal::new()));
             (1..=4).for_each(|n| tell(&actor.slot, n));
             let waker = Waker::from(woken.clone());
             let port = actor.meanwhile(move |slot| {
                 let mut cx = Context::from_waker(&waker);
-                if for_room { slot.poll_room(&mut cx) } else { slot.poll_handled(2, &mut cx) }
+                if for_capacity { slot.poll_room(&mut cx) } else { slot.poll_handled(2, &mut cx) }
             });
             actor.slot.find();
             assert!(port.join().unwrap().is_pending());

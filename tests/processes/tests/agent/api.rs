@@ -22,12 +22,12 @@ pub(super) struct Curl<'a>(pub(super) &'a Site, pub(super) Option<u32>);
 impl Curl<'_> {
     pub(super) fn start(&self, path: &str, options: &[&str]) -> Program {
         let url = format!("http://127.0.0.1:{}{path}", self.0.port);
-        let mut command = self.0.room.command_at("curl", &["-sN", "--noproxy", "*", "-w%{stderr}%{http_code}", &url]);
+        let mut command = self.0.testbed.command_at("curl", &["-sN", "--noproxy", "*", "-w%{stderr}%{http_code}", &url]);
         command.args(options);
         if let Some(uid) = self.1 {
             command.uid(uid).gid(uid);
         }
-        self.0.room.launch(command)
+        self.0.testbed.launch(command)
     }
 
     pub(super) fn send(&self, path: &str, options: &[&str]) -> (u16, String) {
@@ -90,10 +90,10 @@ fn state_in_every_spelling_and_encoding() {
     ] {
         assert_eq!(curl.ok(kind, &Value::Null).pointer(pointer), Some(&expected), "{kind}");
         let call = v1::Call { r#type: v1::call::Type::from_name(kind), ..Default::default() };
-        fs::write(site.room.path("call"), pb::encode(&call)).unwrap();
+        fs::write(site.testbed.path("call"), pb::encode(&call)).unwrap();
         let headers = ["-HContent-Type: application/x-protobuf", "-HAccept: application/x-protobuf"];
         curl.send("/api/v1", &[headers[0], headers[1], "--data-binary", "@call", "-oresponse"]);
-        let response: v1::Response = pb::decode(&fs::read(site.room.path("response")).unwrap()).unwrap();
+        let response: v1::Response = pb::decode(&fs::read(site.testbed.path("response")).unwrap()).unwrap();
         mesos_v1::Message::check(&response).unwrap();
         let response: Value = serde_json::from_slice(&mesos_v1::json::encode(&response)).unwrap();
         assert_eq!(response[kind.to_lowercase()].pointer(pointer), Some(&expected), "{kind}");

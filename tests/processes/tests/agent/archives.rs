@@ -150,7 +150,7 @@ fn describe(root: &Path, has_link_times: bool) -> BTreeMap<PathBuf, String> {
 }
 
 fn compare(site: &Site, seed: u64) {
-    let source = site.room.path(&seed.to_string());
+    let source = site.testbed.path(&seed.to_string());
     site.put(&format!("{seed}/plain/run"), "echo");
     let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &seed.to_le_bytes().repeat(4));
     Generator { rng, files: Vec::new() }.directory(&source.join("tree"), 0);

@@ -40,7 +40,7 @@ fn reports_usage() {
     let site = Site::new(&[]);
     let _agent = site.agent("");
     site.start("big", &format!("x=$(head -c 20000000 /dev/zero | tr '\\0' x); {WAITS}"));
-    let listed = || site.room.json(&["tasks", "--master", &site.master]).unwrap()["tasks"][0]["statistics"].take();
+    let listed = || site.testbed.json(&["tasks", "--master", &site.master]).unwrap()["tasks"][0]["statistics"].take();
     site.until("`mesos tasks` has statistics", || listed()["mem_rss_bytes"].as_u64() > Some(20_000_000));
     for usage in [
         &site.get("/monitor/statistics")[0]["statistics"],
@@ -49,7 +49,7 @@ fn reports_usage() {
     ] {
         assert!(usage["mem_rss_bytes"].as_u64() > Some(20_000_000) && usage["mem_limit_bytes"] == 64 << 20, "{usage}");
     }
-    let table = site.room.run(&["ps", "--master", &site.master, "--timeout=30"], TIMEOUT).stdout;
+    let table = site.testbed.run(&["ps", "--master", &site.master, "--timeout=30"], TIMEOUT).stdout;
     let row: Vec<_> = table.lines().nth(1).unwrap().split_whitespace().collect();
     assert!(row[1..4] == ["test", "big", "host-1"] && row[4].parse::<f64>().unwrap() > 19.0, "{table}");
 }
@@ -164,7 +164,7 @@ fn users_enter_only_their_own_containers() {
         assert_eq!(other.call(kind, &launch(&own, "true")).0, 403, "{kind}");
     }
     let id = nested(&site, "new");
-    let volumes = json!([{ "host_path": site.room.path("etc"), "container_path": "etc", "mode": "RO" }]);
+    let volumes = json!([{ "host_path": site.testbed.path("etc"), "container_path": "etc", "mode": "RO" }]);
     for member in [
         launch(&json!({ "value": "alone" }), "true"),
         launch(&json!({ "value": "inner", "parent": shell }), "true"),
@@ -222,9 +222,9 @@ fn exec_passes_streams_status_and_terminal() {
     site.submit("web", TaskInfo::command(WAITS).env("COLOUR", "red"));
     site.reaches("web", TaskState::Running);
     let shell = |script: &str| {
-        let mut command = site.room.command_at("sh", &["-c", script, &site.room.mesos(), TYPIST]);
+        let mut command = site.testbed.command_at("sh", &["-c", script, &site.testbed.mesos(), TYPIST]);
         command.env("MESOS_MASTER", &site.master);
-        site.room.launch(command)
+        site.testbed.launch(command)
     };
     for (script, status, stdout, stderr) in [
         ("$0 exec web -- sh -c 'cat; ls stdout; echo $COLOUR >&2; exit 3'", 3, "stdout\n", "red\n"),
@@ -262,17 +262,25 @@ fn exec_passes_streams_status_and_terminal() {
 fn exec_in_an_image_and_prune() {
     let Some(image) = Image::busybox().filter(|_| skip::needs_root()) else { return };
     let site = Site::new(&[]);
-    image.layer(&Tar::default().file("marker", "inside\n")).save(&site.room.path("home"), "app");
+    image.layer(&Tar::default().file("marker", "inside\n")).save(&site.testbed.path("home"), "app");
     let flags =
         "--image_providers=docker --docker_registry=$HOME --docker_store_dir=store --isolation=namespaces/pid,posix/rlimits";
     let (_agent, curl) = (site.agent(flags), Curl(&site, None));
     let rlimits = r#"--rlimits={"rlimits": [{"type": "RLMT_NOFILE", "soft": 99, "hard": 99}]}"#;
     let command = "--command=until [ -e go ]; do sleep 0.1; done; [ -t 0 ] && [ $(ulimit -n) = 99 ]";
-    let mut task =
-        site.room.start(&["execute", "--master", &site.master, "--name=a", "--docker_image=app", "--tty", rlimits, command]);
+    let mut task = site.testbed.start(&[
+        "execute",
+        "--master",
+        &site.master,
+        "--name=a",
+        "--docker_image=app",
+        "--tty",
+        rlimits,
+        command,
+    ]);
     task.wait_for("TASK_RUNNING", TIMEOUT);
     curl.ok("PRUNE_IMAGES", &json!({}));
-    let ended = site.room.run(&["exec", "--master", &site.master, "a", "--", "sh", "-c", "cat /marker; ps"], TIMEOUT);
+    let ended = site.testbed.run(&["exec", "--master", &site.master, "a", "--", "sh", "-c", "cat /marker; ps"], TIMEOUT);
     assert!(ended.stdout.starts_with("inside\n") && ended.stdout.contains("until"), "{ended:?}");
     assert!(!ended.stdout.contains("--registry=in_memory"), "the host's processes are visible: {ended:?}");
     site.go("a");
@@ -281,7 +289,7 @@ fn exec_in_an_image_and_prune() {
     site.until("the container is gone", || site.get("/state")["frameworks"] == json!([]));
     let kept = |member: Value| {
         curl.ok("PRUNE_IMAGES", &member);
-        !site.room.launch(site.room.command_at("find", &["store", "-name", "marker"])).wait(TIMEOUT).stdout.is_empty()
+        !site.testbed.launch(site.testbed.command_at("find", &["store", "-name", "marker"])).wait(TIMEOUT).stdout.is_empty()
     };
     assert!(kept(json!({ "excluded_images": [{ "type": "DOCKER", "docker": { "name": "app" } }] })));
     site.until("the image is removed", || !kept(json!({})));
@@ -309,10 +317,13 @@ there $0 exec --cluster-key=wrong web true || echo "wrong key: $?"
 
 #[test]
 fn exec_from_another_host() {
-    let room = Room::default();
-    if room.launch(room.command_at("unshare", &["--net", "ip", "link", "add", "type", "veth"])).wait(TIMEOUT).status != 0 {
+    let testbed = Testbed::default();
+    if testbed.launch(testbed.command_at("unshare", &["--net", "ip", "link", "add", "type", "veth"])).wait(TIMEOUT).status
+        != 0
+    {
         return skip::skip("needs network namespaces and iproute2");
     }
-    let ended = room.launch(room.command_at("unshare", &["--net", "sh", "-c", TWO_HOSTS, &room.mesos()])).wait(TIMEOUT);
+    let ended =
+        testbed.launch(testbed.command_at("unshare", &["--net", "sh", "-c", TWO_HOSTS, &testbed.mesos()])).wait(TIMEOUT);
     assert!(ended.stdout.ends_with("REMOTE\nright key: 5\nwrong key: 125\n"), "{ended:?}");
 }

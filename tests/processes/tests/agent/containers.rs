@@ -75,18 +75,18 @@ impl std::ops::Deref for Host {
 impl Host {
     fn new() -> Option<Host> {
         let site = skip::needs_root().then(|| Site::new(&[]))?;
-        Some(Host { cgroups: CgroupRoot(site.room.tag().to_owned()), site })
+        Some(Host { cgroups: CgroupRoot(site.testbed.tag().to_owned()), site })
     }
 
     /// With the image `box`.
     fn with_image() -> Option<Host> {
         let host = Host::new()?;
-        Image::busybox()?.save(&host.room.path("images"), "box");
+        Image::busybox()?.save(&host.testbed.path("images"), "box");
         Some(host)
     }
 
     fn agent(&self, flags: &str) -> Program {
-        let images = Some(self.room.path("images")).filter(|path| path.exists());
+        let images = Some(self.testbed.path("images")).filter(|path| path.exists());
         let images = images.map(|path| format!("--image_providers=docker --docker_registry={}", path.display()));
         self.site.agent(&format!("--cgroups_root={} {} {flags}", self.cgroups.0, images.unwrap_or_default()))
     }
@@ -105,9 +105,9 @@ impl Host {
 
     fn assert_clean(&self) {
         self.until("no cgroup is left", || self.cgroups.containers().is_empty());
-        self.until("no mount is left", || processes::mounts(&self.room.path("work")).is_empty());
+        self.until("no mount is left", || processes::mounts(&self.testbed.path("work")).is_empty());
         let is_daemon = |command: &str| command.contains("--ip=") || command.starts_with("mesos-starter");
-        self.until("no process is left", || self.room.processes().iter().all(|process| is_daemon(&process.command)));
+        self.until("no process is left", || self.testbed.processes().iter().all(|process| is_daemon(&process.command)));
     }
 }
 
@@ -155,7 +155,7 @@ fn containers_survive_a_restart_and_leave_nothing() {
     assert_ne!(host.end("orphan").state, TaskState::Finished);
     host.finish("steady");
     host.assert_clean();
-    host.until("the root file systems are deleted", || subdirectories(&host.room.path("work/provisioner")).is_empty());
+    host.until("the root file systems are deleted", || subdirectories(&host.testbed.path("work/provisioner")).is_empty());
 }
 
 #[test]

@@ -44,7 +44,7 @@ const EXECUTOR: &str = r#"cd $MESOS_SANDBOX
 
 fn setup() -> Option<(Site, Engine, Image)> {
     let (site, busybox) = images::setup()?;
-    let engine = Engine::with_bridge(&site.room)?;
+    let engine = Engine::with_bridge(&site.testbed)?;
     engine.load("app", &busybox.clone().set("Entrypoint", json!(["echo", "entry"])).set("StopSignal", json!("SIGUSR1")));
     Some((site, engine, busybox))
 }
@@ -84,7 +84,7 @@ fn inspected(site: &Site, id: &str) -> Value {
 fn assert_removed(site: &Site, engine: &Engine) {
     site.until("the containers are removed", || entries(site, "work/docker") == 0);
     assert_eq!(engine.containers(), [""; 0]);
-    assert!(!fs::read_to_string("/proc/self/mountinfo").unwrap().contains(site.room.path("work").to_str().unwrap()));
+    assert!(!fs::read_to_string("/proc/self/mountinfo").unwrap().contains(site.testbed.path("work").to_str().unwrap()));
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn runs_with_volumes_parameters_and_limits() {
     let writer = writer.id(TaskId::new("db").unwrap()).resources(resources).user("nobody");
     blocking::wait(site.node.spawn::<operator::VolumeUser>("db", (writer, site.log.clone())).into_future()).unwrap();
     assert_eq!(site.end("db").message.unwrap(), "Container exited with status 0");
-    assert_eq!(fs::read_to_string(site.room.path("work/volumes/roles/db/v/rows")).unwrap(), "one\ntwo\n");
+    assert_eq!(fs::read_to_string(site.testbed.path("work/volumes/roles/db/v/rows")).unwrap(), "one\ntwo\n");
     assert_removed(&site, &engine);
 }
 
@@ -210,7 +210,7 @@ fn survives_an_agent_restart_and_removes_orphans() {
     // One task loses its supervisor, and another only its client.
     parent(parent(client(&unwatched))).kill();
     client(&killed).kill();
-    let own = format!("--label=mesos.work_dir={}", site.room.path("work").canonicalize().unwrap().display());
+    let own = format!("--label=mesos.work_dir={}", site.testbed.path("work").canonicalize().unwrap().display());
     for (name, label) in [
         ("mesos-own", own.as_str()),
         ("mesos-00000000-0000-4000-8000-000000000000", "--label=old"),
@@ -226,7 +226,7 @@ fn survives_an_agent_restart_and_removes_orphans() {
     site.kill("killed");
     assert_eq!(site.end("killed").message.unwrap(), "Container exited with status 9");
     let session =
-        site.room.run(&["exec", "--master", &site.master, "long", "--", "sh", "-c", "id -u; ls /mnt; exit 4"], TIMEOUT);
+        site.testbed.run(&["exec", "--master", &site.master, "long", "--", "sh", "-c", "id -u; ls /mnt; exit 4"], TIMEOUT);
     assert_eq!((session.status, session.stdout.as_str()), (4, "65534\nmesos\n"), "{}", session.stderr);
     let all = site.get("/monitor/statistics");
     let usage = &all.as_array().unwrap().iter().find(|entry| entry["executor_id"] == "long").unwrap()["statistics"];
@@ -241,7 +241,7 @@ fn survives_an_agent_restart_and_removes_orphans() {
 #[test]
 fn pulls_from_a_private_registry() {
     let Some((site, engine, busybox)) = setup() else { return };
-    let Some(registry) = Registry::with_password(&site.room) else { return };
+    let Some(registry) = Registry::with_password(&site.testbed) else { return };
     let (name, login) = (registry.push("app", &version(&busybox, "one")), registry::docker_config(&registry.address));
     let image = |name: &str, force| docker(|info| (info.image, info.force_pull_image) = (name.into(), force));
     let agent = start_agent(&site, &engine, "");
@@ -291,7 +291,7 @@ fn bad_tasks_and_a_stopped_engine_fail_alone() {
     site.start("plain", WAITS);
     let parameter = |key: &str, value: &str| docker(|info| info.parameters.push((key.into(), value.into())));
     let networks = vec![NetworkInfo { name: Some("container:other".into()), ..NetworkInfo::default() }];
-    let link = site.put("link.tar", Tar::default().symlink("link", site.room.path("home").to_str().unwrap()).bytes());
+    let link = site.put("link.tar", Tar::default().symlink("link", site.testbed.path("home").to_str().unwrap()).bytes());
     let cases = [
         (docker(|info| info.image = "--privileged".into()), "invalid reference format"),
         (parameter("no-such-option", "1"), "unknown flag: --no-such-option"),
@@ -314,7 +314,7 @@ fn bad_tasks_and_a_stopped_engine_fail_alone() {
     assert!(end.state == TaskState::Failed && end.message.as_ref().unwrap().contains("Docker engine"), "{end:?}");
     site.launches_fail("stopped", [(task("true"), "Is the docker daemon running?")]);
     site.finish("plain");
-    let engine = Engine::with_bridge(&site.room).unwrap();
+    let engine = Engine::with_bridge(&site.testbed).unwrap();
     assert_eq!(site.words_of("again", task("echo ran")), "ran");
     assert_removed(&site, &engine);
 }

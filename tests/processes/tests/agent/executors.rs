@@ -132,7 +132,7 @@ fn task_groups_survive_an_agent_restart() {
 fn a_failed_probe_does_not_kill_a_task_that_has_exited() {
     let site = Site::new(&[]);
     let agent = site.agent("");
-    let exit_file = site.room.path("exit");
+    let exit_file = site.testbed.path("exit");
     let has_exited = exit_file.clone();
     let server = MockServer::start(move |request| {
         request.reply(if has_exited.exists() { "503 Service Unavailable" } else { "200 OK" }, "");
@@ -160,9 +160,9 @@ fn a_failed_probe_does_not_kill_a_task_that_has_exited() {
 #[test]
 fn the_example_executor_runs_as_its_user_across_an_agent_restart() {
     let Some(site) = skip::needs_program("curl").filter(|_| skip::needs_root()).map(|_| Site::new(&[])) else { return };
-    let example = Path::new(&site.room.mesos()).with_file_name("examples/words");
-    fs::copy(example, site.room.path("words")).expect("run `cargo build -p mesos-executors --example words` first");
-    let command = Some(CommandInfo::shell(site.room.path("words").to_str().unwrap()).user("nobody"));
+    let example = Path::new(&site.testbed.mesos()).with_file_name("examples/words");
+    fs::copy(example, site.testbed.path("words")).expect("run `cargo build -p mesos-executors --example words` first");
+    let command = Some(CommandInfo::shell(site.testbed.path("words").to_str().unwrap()).user("nobody"));
     let words = ExecutorInfo { command, ..executor("words") };
     let count = |id: &str| site.run(id, TaskDraft::by(words.clone()).data(b"one two".to_vec()));
     let agent = site.agent("");
@@ -182,9 +182,9 @@ fn the_example_executor_runs_as_its_user_across_an_agent_restart() {
     let url = format!("127.0.0.1:{}/api/v1/executor", site.port);
     for (uid, status) in [(0, "202"), (65534, "202"), (1, "403")] {
         let mut curl =
-            site.room.command_at("curl", &["-sw%{http_code}", "--noproxy", "*", "--json", &call.to_string(), &url]);
+            site.testbed.command_at("curl", &["-sw%{http_code}", "--noproxy", "*", "--json", &call.to_string(), &url]);
         curl.uid(uid);
-        let output = site.room.launch(curl).wait(TIMEOUT).stdout;
+        let output = site.testbed.launch(curl).wait(TIMEOUT).stdout;
         assert!(output.ends_with(status), "uid {uid}: {output}");
     }
     stop(agent, Signal::SIGUSR1);
@@ -203,8 +203,9 @@ fn off_loopback_the_api_is_open_only_to_the_agents_own_address() {
         call 10.9.9.2
         kill $!; wait"#;
     let tools = skip::needs_root() && ["ip", "curl"].iter().all(|tool| skip::needs_program(tool).is_some());
-    let Some(room) = tools.then(Room::default) else { return };
-    let ended = room.launch(room.command_at("unshare", &["--net", "sh", "-c", SCRIPT, &room.mesos()])).wait(TIMEOUT);
+    let Some(testbed) = tools.then(Testbed::default) else { return };
+    let ended =
+        testbed.launch(testbed.command_at("unshare", &["--net", "sh", "-c", SCRIPT, &testbed.mesos()])).wait(TIMEOUT);
     if ended.stderr.contains("unshare failed") {
         return skip::skip("needs a network namespace");
     }

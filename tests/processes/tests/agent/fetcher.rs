@@ -52,7 +52,7 @@ impl Site {
     }
 
     pub(super) fn put(&self, name: &str, content: impl AsRef<[u8]>) -> Uri {
-        let path = self.room.path(name);
+        let path = self.testbed.path(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(&path, content).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
@@ -61,19 +61,20 @@ impl Site {
 
     /// Runs a script in the test directory. It stops at the first command that fails.
     pub(super) fn shell(&self, script: &str) {
-        let ended = self.room.launch(self.room.command_at("/bin/sh", &["-ec", script])).wait(TIMEOUT);
+        let ended = self.testbed.launch(self.testbed.command_at("/bin/sh", &["-ec", script])).wait(TIMEOUT);
         assert_eq!(ended.status, 0, "{script}: {}{}", ended.stdout, ended.stderr);
     }
 
     fn run_python(&self, script: &str) -> Option<()> {
-        let ended = self.room.launch(self.room.command_at(skip::needs_program("python3")?, &["-c", script])).wait(TIMEOUT);
+        let ended =
+            self.testbed.launch(self.testbed.command_at(skip::needs_program("python3")?, &["-c", script])).wait(TIMEOUT);
         assert_eq!(ended.status, 0, "{}", ended.stderr);
         Some(())
     }
 }
 
 /// Serves the test's files over TLS, with a certificate for 127.0.0.1 in `cert.pem`.
-pub(super) fn tls_server(room: &Room) -> Option<(Program, String)> {
+pub(super) fn tls_server(testbed: &Testbed) -> Option<(Program, String)> {
     let script = "
 import http.server as http, ssl, subprocess, sys
 subprocess.run([sys.argv[1], *'''req -x509 -newkey ed25519 -nodes -keyout key.pem -out cert.pem -subj /CN=test
@@ -85,7 +86,7 @@ server.socket = tls.wrap_socket(server.socket, server_side=True)
 print(f'127.0.0.1:{server.server_port}', flush=True)
 server.serve_forever()";
     let (python, openssl) = (skip::needs_program("python3")?, skip::needs_program("openssl")?);
-    let mut server = room.launch(room.command_at(python, &["-c", script, openssl.to_str()?]));
+    let mut server = testbed.launch(testbed.command_at(python, &["-c", script, openssl.to_str()?]));
     server.wait_for("127.0.0.1:", TIMEOUT);
     let address = server.stdout().trim().to_owned();
     Some((server, address))
@@ -106,7 +107,7 @@ with zipfile.ZipFile('windows.zip', 'w') as archive:
         entry = zipfile.ZipInfo(name.replace('/', chr(92)))
         entry.create_system = 0
         archive.writestr(entry, content)";
-    let (Some(()), Some((_tls, secure))) = (site.run_python(archives), tls_server(&site.room)) else { return };
+    let (Some(()), Some((_tls, secure))) = (site.run_python(archives), tls_server(&site.testbed)) else { return };
     site.put("hadoop/bin/hadoop", "#!/bin/sh\necho \"$1 $2 $3 $AWS_REGION\" > \"$4\"");
     let server = MockServer::start(|request| match request.path.as_str() {
         "/moved" => request.reply("302 Found\r\nLocation: /script", ""),
@@ -118,7 +119,7 @@ with zipfile.ZipFile('windows.zip', 'w') as archive:
     let _agent =
         site.agent_by(&format!("SSL_CERT_FILE=cert.pem AWS_REGION=here {EXEC}"), "--frameworks_home=. --hadoop_home=hadoop");
     let uris = [
-        uri(format!("file://{}", site.room.path("a.tar").display())),
+        uri(format!("file://{}", site.testbed.path("a.tar").display())),
         uri(format!("https://{secure}/a.tar.gz")),
         uri("a.tar.bz2"),
         uri("a.tar.xz"),
@@ -213,7 +214,7 @@ fn bad_uris_fail_only_their_task() {
         _ => request.reply("404 Not Found", ""),
     });
     let _agent = site.agent("--fetcher_stall_timeout=4secs --hadoop_home=none");
-    let (file, outside) = (site.put("outside/file", "old").value, site.room.path("outside").display().to_string());
+    let (file, outside) = (site.put("outside/file", "old").value, site.testbed.path("outside").display().to_string());
     let link = || Tar::default().symlink("link", &outside);
     let remote = |path: &str| uri(format!("http://user:s3cret@{}/{path}", server.address));
     let cases = [
@@ -224,7 +225,7 @@ fn bad_uris_fail_only_their_task() {
         (uri("hdfs://cluster/a"), "--hadoop_home"),
         (uri(&outside), "not a regular file"),
         (Uri { output_file: Some("../file".into()), ..uri(&file) }, "contains \"..\""),
-        (uri(site.room.path("up.zip").display()), "contains \"..\""),
+        (uri(site.testbed.path("up.zip").display()), "contains \"..\""),
         (site.put("up.tar", Tar::default().file("../file", "new").bytes()), "contains \"..\""),
         (site.put("link.tar", link().file("link/file", "new").bytes()), "escapes"),
         (site.put("hard.tar", link().hard_link("hard", "link/file").bytes()), "escapes"),
@@ -266,7 +267,7 @@ fn a_stuck_download_is_an_actor() {
     let _agent = site.agent("");
     site.submit("stuck", fetching("true", [uri(format!("http://user:s3cret@{}/big?key=s3cret", server.address))]));
     let agent = format!("127.0.0.1:{}", site.port);
-    let state = || site.room.run(&["state", &format!("download(1)@{agent}")], TIMEOUT).stdout;
+    let state = || site.testbed.run(&["state", &format!("download(1)@{agent}")], TIMEOUT).stdout;
     let has_progress = |state: &str| ["0.9 of 4.0 MB", "1.0 of 4.0 MB"].iter().any(|progress| state.contains(progress));
     site.until("the download shows its progress", || has_progress(&state()));
     assert!(state().contains(&format!("\"http://{}/big\"", server.address)) && state().contains("age_secs"), "{}", state());

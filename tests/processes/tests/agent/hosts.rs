@@ -26,17 +26,17 @@ fn process_without_its_main_thread_is_killed() {
     let site = Site::new(&[]);
     let source = "#include <pthread.h>\n#include <unistd.h>\nvoid *idle(void *none) { sleep(300); return none; }\n\
                   int main(void) { pthread_t thread; pthread_create(&thread, 0, idle, 0); pthread_exit(0); }\n";
-    fs::write(site.room.path("main.c"), source).unwrap();
+    fs::write(site.testbed.path("main.c"), source).unwrap();
     if !Command::new("cc")
         .args(["-pthread", "main.c"])
-        .current_dir(site.room.path(""))
+        .current_dir(site.testbed.path(""))
         .status()
         .is_ok_and(|status| status.success())
     {
         return skip::skip("needs a C compiler");
     }
     let _agent = site.agent("");
-    let pid = site.start("task", &format!("{} & echo $!; wait", site.room.path("a.out").display()));
+    let pid = site.start("task", &format!("{} & echo $!; wait", site.testbed.path("a.out").display()));
     let stat = || fs::read_to_string(format!("/proc/{pid}/stat"));
     site.until("the main thread exits", || stat().unwrap().contains(") Z "));
     site.kill("task");
@@ -70,7 +70,7 @@ fn refused_agent_logs_the_reason() {
     site.run("task", TaskInfo::command("true"));
     stop(agent, Signal::SIGKILL);
     let mut other = Site::new(&[]);
-    fs::rename(site.room.path("work"), other.room.path("work")).unwrap();
+    fs::rename(site.testbed.path("work"), other.testbed.path("work")).unwrap();
     other.port = site.port;
     let log = other.agent("").stderr();
     assert!(log.contains("the master refused this agent: this is cluster"), "{log}");
@@ -83,9 +83,9 @@ fn strict_umask_allows_other_users() {
     let task = || TaskInfo::command("id -un >/dev/stdout").user("nobody");
     assert_eq!(site.run("open", task()).message.unwrap(), "Command exited with status 0");
     assert_eq!(site.file("open", "stdout"), "nobody\n");
-    fs::set_permissions(site.room.path("work"), fs::Permissions::from_mode(0o750)).unwrap();
+    fs::set_permissions(site.testbed.path("work"), fs::Permissions::from_mode(0o750)).unwrap();
     let message = site.run("closed", task()).message.unwrap();
-    assert!(message.contains(site.room.path("work").to_str().unwrap()), "{message}");
+    assert!(message.contains(site.testbed.path("work").to_str().unwrap()), "{message}");
 }
 
 /// A shell prefix that runs the agent under a uid that no account or other test has.
@@ -180,7 +180,7 @@ const OFFERS_FULL_AGENTS: &[&str] = &["--ignored_agent_conditions=disk_full"];
 #[test]
 fn full_disk_fails_only_new_tasks() {
     let site = Site::new(OFFERS_FULL_AGENTS);
-    let disk = Tmpfs(site.room.path("work"));
+    let disk = Tmpfs(site.testbed.path("work"));
     fs::create_dir(&disk.0).unwrap();
     if mount(Some("tmpfs"), &disk.0, Some("tmpfs"), MsFlags::empty(), Some("size=2m")).is_err() {
         return skip::skip("needs permission to mount a tmpfs");
@@ -196,7 +196,7 @@ fn full_disk_fails_only_new_tasks() {
         assert!(message.contains("No space left on device") && message.contains(disk.0.to_str().unwrap()), "{message}");
     }
     site.until("status names the cause", || {
-        site.room.run(&["status", "--master", &site.master], TIMEOUT).stdout.contains("disk full")
+        site.testbed.run(&["status", "--master", &site.master], TIMEOUT).stdout.contains("disk full")
     });
     site.finish("during");
     stop(agent, Signal::SIGKILL);
@@ -212,7 +212,7 @@ fn full_disk_fails_only_new_tasks() {
 #[test]
 fn agent_recovers_what_finished_tasks_used_up() {
     let Some(site) = skip::needs_program("chattr").map(|_| Site::new(OFFERS_FULL_AGENTS)) else { return };
-    let disk = Tmpfs(site.room.path("work"));
+    let disk = Tmpfs(site.testbed.path("work"));
     fs::create_dir(&disk.0).unwrap();
     if mount(Some("tmpfs"), &disk.0, Some("tmpfs"), MsFlags::empty(), Some("size=4m,nr_inodes=2000")).is_err() {
         return skip::skip("needs permission to mount a tmpfs");
@@ -242,7 +242,7 @@ fn agent_recovers_what_finished_tasks_used_up() {
     let (fills_blocks, fills_inodes) = ("cat /dev/zero > large", "while true > f$((n += 1)); do :; done");
 
     // A shared mount with a mount below it. The task binds both into its sandbox.
-    let host = Tmpfs(site.room.path("host"));
+    let host = Tmpfs(site.testbed.path("host"));
     for directory in [host.0.clone(), host.0.join("inner")] {
         fs::create_dir(&directory).unwrap();
         mount(Some("tmpfs"), &directory, Some("tmpfs"), MsFlags::empty(), Some("size=1m")).unwrap();
@@ -266,7 +266,7 @@ fn agent_recovers_what_finished_tasks_used_up() {
         agent = collects("1hrs");
         let sandbox = start(id, script);
         site.end(id);
-        let report = site.room.run(&["doctor", "--master", &site.master, "--work_dir=work"], TIMEOUT).stdout;
+        let report = site.testbed.run(&["doctor", "--master", &site.master, "--work_dir=work"], TIMEOUT).stdout;
         assert!(report.contains(&format!("{unit} of the file system of {} are in use", disk.0.display())), "{report}");
         if id == "blocks" {
             stall_journal(id, &agent);

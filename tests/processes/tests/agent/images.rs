@@ -51,13 +51,13 @@ fn from_registry(address: &str) -> String {
 }
 
 pub(super) fn entries(site: &Site, directory: &str) -> usize {
-    fs::read_dir(site.room.path(directory)).unwrap().count()
+    fs::read_dir(site.testbed.path(directory)).unwrap().count()
 }
 
 fn assert_unmounted(site: &Site) {
     site.until("the root file systems are removed", || entries(site, "work/provisioner") == 0);
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap();
-    assert!(!mounts.contains(&format!("{}", site.room.path("work/provisioner").display())), "{mounts}");
+    assert!(!mounts.contains(&format!("{}", site.testbed.path("work/provisioner").display())), "{mounts}");
 }
 
 /// Answers as a registry that has `image` under every name.
@@ -79,15 +79,15 @@ fn save_dependent_images(site: &Site, busybox: &Image, link: &Tar) {
     let top = tar().directory("lib", 0o755).file("lib/.wh..wh..opq", "").file("lib/own", "").hard_link("hard", "run/kept");
     let top = top.file("link/new", "new ").file("link/.wh.file", "").file("link/file", "new");
     let image = busybox.clone().layer(&base).layer(link).layer(&shared).layer(&top);
-    image.layer(&Tar::from_file(&site.room.path("sparse.tar"))).save(&site.room.path("images"), "dependent");
+    image.layer(&Tar::from_file(&site.testbed.path("sparse.tar"))).save(&site.testbed.path("images"), "dependent");
     let other = busybox.clone().layer(&tar().owned_directory("srv", 0o700, 7)).layer(&shared);
-    other.save(&site.room.path("images"), "other-base");
+    other.save(&site.testbed.path("images"), "other-base");
 }
 
 #[test]
 fn both_backends_apply_layers_and_refuse_bad_ones() {
     let Some((site, busybox)) = setup().filter(|_| skip::needs_program("tar").is_some()) else { return };
-    let (directory, tar) = (site.room.path("images"), Tar::default);
+    let (directory, tar) = (site.testbed.path("images"), Tar::default);
     let lower = tar().file("d/gone", "").file("d/opaque/old", "").file("d/kept", "old").file("d/was-dir/old", "");
     let upper = tar().file("d/.wh.gone", "").file("d/opaque/new", "").file("d/opaque/.wh..wh..opq", "");
     let upper = upper.file("d/kept", "new").hard_link("d/linked", "d/kept").file("d/was-dir", "");
@@ -97,7 +97,7 @@ fn both_backends_apply_layers_and_refuse_bad_ones() {
     let complete = complete.file("d/.wh.gone", "").file("d/opaque/new", "").file("d/was-dir", "");
     let complete = complete.file("d/kept", "new").hard_link("d/linked", "d/kept");
     busybox.clone().layer(&lower).layer(&complete).save(&directory, "complete");
-    let (file, outside) = (site.put("outside/file", "old").value, site.room.path("outside").display().to_string());
+    let (file, outside) = (site.put("outside/file", "old").value, site.testbed.path("outside").display().to_string());
     let link = || tar().symlink("link", &outside);
     save_dependent_images(&site, &busybox, &link());
     let bad = [
@@ -112,7 +112,7 @@ fn both_backends_apply_layers_and_refuse_bad_ones() {
     swapped.save(&directory, "swapped");
 
     // ramfs lacks the extended attributes that overlayfs needs.
-    let ramfs = site.room.path("tmp");
+    let ramfs = site.testbed.path("tmp");
     nix::mount::mount(Some("none"), &ramfs, Some("ramfs"), nix::mount::MsFlags::empty(), None::<&str>).unwrap();
     let forced = site.spawn(EXEC, &format!("{FROM_ARCHIVES} --docker_store_dir=tmp --image_provisioner_backend=overlay"));
     assert!(forced.wait(TIMEOUT).stderr.contains("set --image_provisioner_backend=copy"));
@@ -145,10 +145,10 @@ fn image_settings_apply() {
     let Some((site, busybox)) = setup() else { return };
     let stops = "trap 'echo stopped; exit' USR1; echo ready; while :; do sleep 0.1; done";
     let cleared = busybox.clone().set("Entrypoint", json!([""])).set("Cmd", json!(["sh", "-c", stops]));
-    cleared.set("StopSignal", json!("SIGUSR1")).save(&site.room.path("images"), "stops");
+    cleared.set("StopSignal", json!("SIGUSR1")).save(&site.testbed.path("images"), "stops");
     let app = busybox.set("Entrypoint", json!(["sh", "-c", "echo $0 $A $B $PWD $(id -u); touch $MESOS_SANDBOX/file"]));
     let app = app.set("Cmd", json!(["cmd"])).set("Env", json!(["PATH=/bin", "A=image", "B=image"]));
-    app.set("WorkingDir", json!("/tmp")).set("User", json!("web")).save_layout(&site.room.path("images"), "team/app:1");
+    app.set("WorkingDir", json!("/tmp")).set("User", json!("web")).save_layout(&site.testbed.path("images"), "team/app:1");
     let _agent = site.agent(FROM_ARCHIVES);
     let task = |arguments| entry_point(arguments).container(container("team/app:1", true, None));
     assert_eq!(site.words_of("defaults", task(&[])), "cmd image image /tmp 33");
@@ -173,7 +173,7 @@ fn image_settings_apply() {
 #[test]
 fn pulls_from_a_private_registry() {
     let Some((site, busybox)) = setup() else { return };
-    let Some(registry) = Registry::with_password(&site.room) else { return };
+    let Some(registry) = Registry::with_password(&site.testbed) else { return };
     let [one, two] = ["one", "two"].map(|text| version(&busybox, text));
     registry.push("app", &one);
     registry.push("app:2", &two);
@@ -309,7 +309,7 @@ fn interrupted_pulls_leave_nothing() {
 #[test]
 fn damaged_layer_is_pulled_again_while_a_container_uses_it() {
     let Some((site, busybox)) = setup() else { return };
-    version(&busybox, "whole").save(&site.room.path("images"), "app");
+    version(&busybox, "whole").save(&site.testbed.path("images"), "app");
     let agent = site.agent(FROM_ARCHIVES);
     site.submit("long", task("app", "until [ -e go ]; do sleep 0.1; done; ls /version"));
     site.reaches("long", TaskState::Running);
@@ -326,7 +326,7 @@ fn damaged_layer_is_pulled_again_while_a_container_uses_it() {
 #[test]
 fn layers_in_use_survive_a_restart_and_pruning() {
     let Some((site, busybox)) = setup() else { return };
-    ["used", "unused"].iter().for_each(|name| version(&busybox, name).save(&site.room.path("images"), name));
+    ["used", "unused"].iter().for_each(|name| version(&busybox, name).save(&site.testbed.path("images"), name));
     let agent = site.agent(FROM_ARCHIVES);
     site.submit("long", task("used", "until [ -e go ]; do sleep 0.1; done; cat /version"));
     assert_eq!(site.words_of("short", task("unused", "cat /version")), "unused");
@@ -345,21 +345,21 @@ fn layers_in_use_survive_a_restart_and_pruning() {
 #[test]
 fn run_shows_progress_and_keeps_the_image() {
     let Some((site, busybox)) = setup() else { return };
-    let Some((server, address)) = fetcher::tls_server(&site.room) else { return };
+    let Some((server, address)) = fetcher::tls_server(&site.testbed) else { return };
     let app = busybox.set("Cmd", json!(["echo", "default"]));
     site.put("v2/app/manifests/latest", app.manifest());
     app.blobs().iter().for_each(|(digest, blob)| drop(site.put(&format!("v2/app/blobs/{digest}"), blob)));
     let run = |words: &[&str]| {
-        let mut command = site.room.command(&["run", "--image=app", &format!("--docker_registry=https://{address}")]);
+        let mut command = site.testbed.command(&["run", "--image=app", &format!("--docker_registry=https://{address}")]);
         command.args(words).env("SSL_CERT_FILE", "cert.pem").env_remove("XDG_CACHE_HOME");
-        site.room.launch(command).wait(TIMEOUT)
+        site.testbed.launch(command).wait(TIMEOUT)
     };
     let first = run(&[]);
     assert_eq!((first.status, first.stdout.as_str()), (0, "default\n"), "{}", first.stderr);
     let steps = ["pulling app:latest", "layer 1/1: 1.", "unpacking", "pulled app:latest", "TASK_RUNNING"];
     let positions = steps.map(|step| first.stderr.find(step));
     assert!(positions[0].is_some() && positions.is_sorted(), "{}", first.stderr);
-    let untrusted = |words: &[&str]| site.room.run(&[&["run"], words].concat(), TIMEOUT);
+    let untrusted = |words: &[&str]| site.testbed.run(&[&["run"], words].concat(), TIMEOUT);
     let on_loopback = untrusted(&[&format!("--image={address}/app"), "--docker_store_dir=store"]);
     assert_eq!((on_loopback.status, on_loopback.stdout.as_str()), (0, "default\n"), "{}", on_loopback.stderr);
     let explicit = untrusted(&["--image=app", &format!("--docker_registry=https://{address}"), "--docker_store_dir=store"]);
@@ -369,5 +369,5 @@ fn run_shows_progress_and_keeps_the_image() {
     assert!(cached.status == 3 && !cached.stderr.contains("pulling"), "{}", cached.stderr);
     let forced = run(&["--pull"]);
     assert!(forced.status == 125 && forced.stderr.contains("cannot reach the registry"), "{}", forced.stderr);
-    assert_eq!(site.room.leftovers(), [""; 0]);
+    assert_eq!(site.testbed.leftovers(), [""; 0]);
 }

@@ -19,12 +19,12 @@ fn numbers(count: u32) -> String {
 
 fn site(master_flags: &[&str]) -> Site {
     let site = Site::new(master_flags);
-    fs::create_dir(site.room.path("archive")).unwrap();
+    fs::create_dir(site.testbed.path("archive")).unwrap();
     site
 }
 
 fn logs(site: &Site, words: &[&str]) -> Ended {
-    site.room.run(&[&["logs", "--master", &site.master], words].concat(), TIMEOUT)
+    site.testbed.run(&[&["logs", "--master", &site.master], words].concat(), TIMEOUT)
 }
 
 #[track_caller]
@@ -57,7 +57,7 @@ fn start_chatty(site: &Site, id: &str) -> PathBuf {
 }
 
 fn move_store(site: &Site, from: &str, to: &str) {
-    fs::rename(site.room.path(from), site.room.path(to)).unwrap();
+    fs::rename(site.testbed.path(from), site.testbed.path(to)).unwrap();
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn logs_outlive_sandbox_agent_and_task() {
     assert_eq!(printed["data"], "oops\n");
 
     assert_eq!(stop(agent, Signal::SIGUSR1), 0);
-    fs::remove_dir_all(site.room.path("work")).unwrap();
+    fs::remove_dir_all(site.testbed.path("work")).unwrap();
     let _other = site.agent(ARCHIVE);
     assert_streams(&site, &["chatty"], &numbers(10_000), "oops\n");
 
@@ -100,7 +100,7 @@ fn logs_of_thermos_processes_are_kept() {
     let sandbox = site.sandbox("job");
     site.go("job");
     site.until("the sandbox is collected", || !sandbox.exists());
-    let cat = |file: &str| site.room.run(&["cat", "--master", &site.master, "--task=job", "--file", file], TIMEOUT);
+    let cat = |file: &str| site.testbed.run(&["cat", "--master", &site.master, "--task=job", "--file", file], TIMEOUT);
     let all = numbers(2_000_000);
     assert!(cat(".logs/a b/0/stdout").stdout == all);
     assert!(cat("go").stderr.contains("go was empty or is not in the log archive"));
@@ -136,9 +136,9 @@ fn outage_holds_the_sandbox_across_a_restart() {
     site.until("the collector has passed over the sandbox", || metric(&site, "gc/path_removals_pending") == 1.0);
     site.until("all output waits", || metric(&site, "log_archive/backlog_bytes") == (numbers(10_000).len() + 5) as f64);
     let actor = format!("log_archive@127.0.0.1:{}", site.port);
-    let shown = site.room.run(&["state", "--master", &site.master, &actor], TIMEOUT).stdout;
+    let shown = site.testbed.run(&["state", "--master", &site.master, &actor], TIMEOUT).stdout;
     assert!(shown.contains("backlog_files") && shown.contains("archive is gone"), "{shown}");
-    assert!(site.room.run(&["tree", "--master", &site.master], TIMEOUT).stdout.contains("log_archive"));
+    assert!(site.testbed.run(&["tree", "--master", &site.master], TIMEOUT).stdout.contains("log_archive"));
     assert!(logs(&site, &["chatty", "--archived"]).stderr.contains("cannot read the log archive"));
     stop(agent, Signal::SIGKILL);
     assert!(sandbox.exists());
@@ -180,9 +180,9 @@ fn timeout_releases_the_sandbox() {
 fn links_in_a_sandbox_are_not_followed() {
     let site = site(&[]);
     let _agent = site.agent(ARCHIVE);
-    fs::write(site.room.path("other"), "not a log").unwrap();
+    fs::write(site.testbed.path("other"), "not a log").unwrap();
     let script = r#"ln -sf "$OTHER" stdout; ln -sf "$OTHER" stdout.1; ln -sf "$OTHER" stderr; seq 10000"#;
-    site.run("links", TaskInfo::command(script).env("OTHER", site.room.path("other").to_str().unwrap()));
+    site.run("links", TaskInfo::command(script).env("OTHER", site.testbed.path("other").to_str().unwrap()));
     await_archived(&site, "links");
     assert_logs(&site, &["links", "--archived"], &numbers(10_000));
     assert_logs(&site, &["links", "--archived", "--stderr"], "");
@@ -209,7 +209,7 @@ fn group_tasks_have_their_own_logs() {
 #[test]
 fn bad_flags_are_refused_without_their_secrets() {
     let site = site(&[]);
-    fs::write(site.room.path("bad.json"), r#""s3cret""#).unwrap();
+    fs::write(site.testbed.path("bad.json"), r#""s3cret""#).unwrap();
     let endpoint = format!("127.0.0.1:{}", ports::free());
     let s3 = format!("--log_archive=s3://logs --log_archive_endpoint=http://{endpoint}");
     for (flags, cause) in [

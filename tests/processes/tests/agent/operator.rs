@@ -11,7 +11,7 @@ impl Site {
     /// Runs `mesos`, and returns its output with single spaces.
     pub(super) fn mesos(&self, line: &str, status: i32) -> String {
         let words: Vec<_> = line.split(' ').chain(["--master", &self.master]).collect();
-        let ended = self.room.run(&words, TIMEOUT);
+        let ended = self.testbed.run(&words, TIMEOUT);
         assert_eq!(ended.status, status, "{line}: {}", ended.stderr);
         (ended.stdout + &ended.stderr).split_whitespace().collect::<Vec<_>>().join(" ")
     }
@@ -80,7 +80,7 @@ fn volume_keeps_its_data_across_tasks_and_agent_ids() {
     ]);
     assert_eq!(site.get("/state")["reserved_resources"]["db"]["disk"], 50.0);
     append("second", 20);
-    let directory = site.room.path("work/volumes/roles/db/v");
+    let directory = site.testbed.path("work/volumes/roles/db/v");
     assert_eq!(fs::read_to_string(directory.join("rows")).unwrap(), "first\nsecond\n");
     site.expect(&[
         ("reserve remove host-1 db", 1, "destroy it first"),

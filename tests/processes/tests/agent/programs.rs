@@ -18,7 +18,7 @@ chmod 4777 "$1/bin/tool"
 
 fn start_agent(site: &Site, flags: &str) -> Program {
     site.put("clients/micromamba", CLIENT);
-    site.agent_by(&format!("PATH={}:$PATH; {EXEC}", site.room.path("clients").display()), flags)
+    site.agent_by(&format!("PATH={}:$PATH; {EXEC}", site.testbed.path("clients").display()), flags)
 }
 
 fn installing(package: &str, command: &str) -> TaskDraft {

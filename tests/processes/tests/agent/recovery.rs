@@ -19,7 +19,7 @@ fn tasks_survive_sigkill_and_a_replaced_binary() {
     let agent = site.agent_by(install, "--runtime_dir=run");
     let id = site.agent_id();
     let [long, short, killed] = ["long", "short", "killed"].map(|id| site.start(id, WAITS));
-    let records = || fs::read_dir(site.room.path("run/containers")).unwrap().count();
+    let records = || fs::read_dir(site.testbed.path("run/containers")).unwrap().count();
     assert_eq!(records(), 3);
     stop(agent, Signal::SIGKILL);
     site.go("short");
@@ -28,7 +28,7 @@ fn tasks_survive_sigkill_and_a_replaced_binary() {
     let _agent = site.agent_by(install, "");
     assert_eq!(site.agent_id(), id);
     assert_eq!(site.end("short").message.unwrap(), "Command exited with status 7");
-    fs::remove_file(site.room.path("mesos")).unwrap();
+    fs::remove_file(site.testbed.path("mesos")).unwrap();
     assert_eq!(site.run("new", TaskInfo::command("true")).state, TaskState::Finished);
     site.kill("killed");
     assert!(runs(long) && !runs(killed));
@@ -67,7 +67,7 @@ fn silent_agent_becomes_unreachable_and_returns() {
     let pid = site.start("task", WAITS);
     agent.signal(Signal::SIGSTOP);
     site.reaches("task", TaskState::Unreachable);
-    let _other = site.room.agent(&site.master, "cpus:1;mem:100", 1);
+    let _other = site.testbed.agent(&site.master, "cpus:1;mem:100", 1);
     let replacement = site.run("replacement", TaskInfo::command("true"));
     assert_eq!(replacement.state, TaskState::Finished);
     assert_ne!(replacement.agent_id, site.updates("task")[0].agent_id);
@@ -130,7 +130,7 @@ fn damaged_state_is_refused_and_orphans_are_destroyed() {
     let agent = site.agent("");
     let [damaged, orphan] = ["damaged", "orphan"].map(|id| site.start(id, WAITS));
     stop(agent, Signal::SIGKILL);
-    let record = site.room.path("work/meta/containers").join(site.sandbox("damaged").file_name().unwrap());
+    let record = site.testbed.path("work/meta/containers").join(site.sandbox("damaged").file_name().unwrap());
     fs::write(&record, "junk\n").unwrap();
     let refused = site.spawn(EXEC, "").wait(TIMEOUT);
     assert!(refused.status == 1 && refused.stderr.contains(record.to_str().unwrap()) && runs(damaged), "{refused:?}");
@@ -138,17 +138,19 @@ fn damaged_state_is_refused_and_orphans_are_destroyed() {
     assert_eq!((site.end("damaged").state, runs(damaged), runs(orphan)), (TaskState::Gone, false, true));
     assert_eq!(site.get("/metrics/snapshot")["slave/recovery_errors"].as_f64(), Some(1.0));
     stop(agent, Signal::SIGKILL);
-    fs::remove_dir_all(site.room.path("work/meta/journal")).unwrap();
+    fs::remove_dir_all(site.testbed.path("work/meta/journal")).unwrap();
     let _agent = site.agent("");
     assert!(!runs(orphan));
-    site.until("no executor is left", || !site.room.processes().iter().any(|process| process.command == "mesos-executor"));
+    site.until("no executor is left", || {
+        !site.testbed.processes().iter().any(|process| process.command == "mesos-executor")
+    });
 }
 
 #[test]
 fn released_work_directory_opens_and_is_garbage_collected() {
     let site = Site::new(&[]);
-    let old = site.room.path("work/slaves/c-S0/frameworks/f/executors/e/runs/run-1");
-    let record = site.room.path("work/meta/containers/run-1");
+    let old = site.testbed.path("work/slaves/c-S0/frameworks/f/executors/e/runs/run-1");
+    let record = site.testbed.path("work/meta/containers/run-1");
     fs::create_dir_all(&old).and_then(|()| fs::create_dir_all(record.parent().unwrap())).unwrap();
     fs::write(old.join("stdout"), "kept").unwrap();
     fs::write(&record, include_str!("../../../../slave/containerizer/fixtures/record-v1")).unwrap();
@@ -159,7 +161,7 @@ fn released_work_directory_opens_and_is_garbage_collected() {
     let sandbox = site.sandbox("task");
     stop(agent, Signal::SIGKILL);
     let _agent = site.agent("--gc_disk_headroom=1 --disk_watch_interval=100ms");
-    site.until("the old agent's directory is removed", || !site.room.path("work/slaves/c-S0").exists());
+    site.until("the old agent's directory is removed", || !site.testbed.path("work/slaves/c-S0").exists());
     site.finish("task");
     site.until("the sandbox is removed", || !sandbox.exists());
     assert_eq!(site.run("next", TaskInfo::command("true")).state, TaskState::Finished);
@@ -203,14 +205,14 @@ impl Launcher for Panicking {
 #[test]
 fn tasks_survive_actor_panics() {
     let mut site = Site::new(&[]);
-    let node = crate::faults::actors::node(&site.room, libprocess::Role::Agent);
+    let node = crate::faults::actors::node(&site.testbed, libprocess::Role::Agent);
     site.port = node.address().port();
     let flags = format!(
         "--master={} --work_dir={} --registration_backoff_factor=10ms",
         site.master,
-        site.room.path("work").display()
+        site.testbed.path("work").display()
     );
-    let launcher = Panicking(ProcessLauncher::recoverable(site.room.mesos(), None).unwrap(), true.into());
+    let launcher = Panicking(ProcessLauncher::recoverable(site.testbed.mesos(), None).unwrap(), true.into());
     // Other tests may share this process, and it must not adopt their orphans.
     nix::sys::prctl::set_child_subreaper(false).unwrap();
     blocking::wait(mesos_slave::start(&node, mesos_protocol::flags::read(&flags).unwrap(), Arc::new(launcher))).unwrap();
@@ -233,12 +235,12 @@ fn tasks_survive_actor_panics() {
 #[test]
 fn containers_of_every_kind_outlive_their_actors() {
     let mut site = Site::new(&[]);
-    let node = crate::faults::actors::node(&site.room, libprocess::Role::Agent);
+    let node = crate::faults::actors::node(&site.testbed, libprocess::Role::Agent);
     site.port = node.address().port();
-    let work = site.room.path("work");
+    let work = site.testbed.path("work");
     let flags = format!("--master={} --work_dir={} --registration_backoff_factor=10ms", site.master, work.display());
     // This launcher's containers end as soon as nothing holds them.
-    let launcher = Arc::new(ProcessLauncher::new(site.room.mesos()).unwrap());
+    let launcher = Arc::new(ProcessLauncher::new(site.testbed.mesos()).unwrap());
     nix::sys::prctl::set_child_subreaper(false).unwrap();
     blocking::wait(mesos_slave::start(&node, mesos_protocol::flags::read(&flags).unwrap(), launcher.clone())).unwrap();
     let pid = site.start("task", WAITS);

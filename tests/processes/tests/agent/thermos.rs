@@ -108,7 +108,7 @@ fn processes_survive_an_agent_restart_and_can_be_inspected() {
     let second = printed_pid(&site, "web", "second");
     let _agent = site.agent("");
 
-    let mesos = |words: &[&str]| site.room.run(&[words, &["--master", &site.master]].concat(), TIMEOUT).stdout;
+    let mesos = |words: &[&str]| site.testbed.run(&[words, &["--master", &site.master]].concat(), TIMEOUT).stdout;
     let mut tree = String::new();
     site.until("the tree shows the process", || {
         tree = mesos(&["tree"]);
@@ -139,7 +139,7 @@ fn a_snoozed_health_check_passes(site: &Site) {
 #[test]
 fn processes_run_in_an_image_but_not_under_docker() {
     let Some((site, busybox)) = images::setup() else { return };
-    images::version(&busybox, "1").save(&site.room.path("images"), "app");
+    images::version(&busybox, "1").save(&site.testbed.path("images"), "app");
     let _agent = site.agent("--image_providers=docker --docker_registry=$PWD/images");
     let data = json!({ "task": { "processes": [{ "name": "main", "cmdline": "cat /version" }] } });
     let in_container = |id: &str, container: ContainerInfo| {

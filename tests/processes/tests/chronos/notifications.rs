@@ -10,7 +10,7 @@ use std::{
 use mesos_conformance::TIMEOUT;
 use serde_json::{Value, json};
 
-use super::{Chronos, RESOURCES, read, room};
+use super::{Chronos, RESOURCES, read, testbed};
 
 /// Drops the first connection, then serves three. Returns the address and what each received.
 fn mock(serve: fn(&TcpStream) -> String) -> (String, Receiver<String>) {
@@ -50,25 +50,25 @@ fn http(mut stream: &TcpStream) -> String {
 
 #[test]
 fn owners_hear_once_of_failure_exhaustion_and_deletion() {
-    let Some(room) = room() else { return };
-    let (_cluster, master) = room.local(1, &[RESOURCES]);
+    let Some(testbed) = testbed() else { return };
+    let (_cluster, master) = testbed.local(1, &[RESOURCES]);
     let ((mail, mails), (hook, posts), (chat, chats)) = (mock(smtp), mock(http), mock(http));
     let flags = format!(
         "--failure_retry 10 --cluster_name test --mail_server {mail} --mail_from chronos@example.com --mail_user a --mail_password b \
          --http_notification_url http://{hook}/ --http_notification_credentials a:b --slack_url http://{chat}/"
     );
-    let chronos = Chronos::start(&room, &master, &flags.split(' ').collect::<Vec<_>>());
+    let chronos = Chronos::start(&testbed, &master, &flags.split(' ').collect::<Vec<_>>());
     let expect = |subject: &str| {
         let received = [&mails, &posts, &chats].map(|channel| channel.recv_timeout(TIMEOUT).unwrap());
         assert!(received.iter().all(|text| text.contains(&format!("[test] [Chronos] {subject}"))), "{received:#?}");
         received
     };
 
-    let command = format!("echo $CHRONOS_JOB_RUN_ATTEMPT $MODE >> {}; exit 3", room.path("attempts").display());
+    let command = format!("echo $CHRONOS_JOB_RUN_ATTEMPT $MODE >> {}; exit 3", testbed.path("attempts").display());
     let variables = json!([{"name": "MODE", "value": "x"}, {"name": "CHRONOS_JOB_RUN_ATTEMPT", "value": "9"}]);
     chronos.add(json!({"name": "bad", "command": command, "owner": "ops@example.com", "environmentVariables": variables}));
     let [mail, post, _] = expect("job 'bad' failed!");
-    assert_eq!(read(&room, "attempts"), "0 x\n1 x\n2 x\n");
+    assert_eq!(read(&testbed, "attempts"), "0 x\n1 x\n2 x\n");
     assert!(
         ["AUTH PLAIN AGEAYg==", "RCPT TO:<ops@example.com>", "status 3"].iter().all(|part| mail.contains(part)),
         "{mail}"

@@ -34,26 +34,26 @@ fn cluster_backup_opens() {
 
 /// To the agent, this is a reboot.
 fn open_cluster(from_backup: bool) {
-    let Some(room) = unpack_cluster("0.4.0", from_backup) else { return };
-    let until = |address: &str, path: &str, holds: &dyn Fn(&Value) -> bool| poll(&room, &[], address, path, holds);
+    let Some(testbed) = unpack_cluster("0.4.0", from_backup) else { return };
+    let until = |address: &str, path: &str, holds: &dyn Fn(&Value) -> bool| poll(&testbed, &[], address, path, holds);
     let get = |address: &str, path: &str| until(address, path, &|_| true);
     let mesos = |words: &[&str]| {
-        let ended = room.run(&[words, &[KEY]].concat(), TIMEOUT);
+        let ended = testbed.run(&[words, &[KEY]].concat(), TIMEOUT);
         assert_eq!(ended.status, 0, "{ended:?}");
     };
     let wait_for_log = |text: &str| {
-        let read_log = || room.run(&["logs", "ping", KEY], TIMEOUT);
-        assert!(room.eventually(TIMEOUT, || read_log().stdout.contains(text)), "{:?}", read_log());
+        let read_log = || testbed.run(&["logs", "ping", KEY], TIMEOUT);
+        assert!(testbed.eventually(TIMEOUT, || read_log().stdout.contains(text)), "{:?}", read_log());
     };
 
-    let _master = room.start(&["master", KEY, "--work_dir=master"]);
+    let _master = testbed.start(&["master", KEY, "--work_dir=master"]);
     assert_eq!(get(MASTER, "/master/state")["cluster_id"], "d7173475-dba0-403d-8540-cfd0932c091c");
     assert_eq!(column(&get(MASTER, "/master/uploads")["uploads"], "/size"), json!([109, 57, 2560, 57]));
     // This comes before the agent starts, which would add to the usage.
     assert_usage(&get(MASTER, "/master/usage?since=53weeks&by=workload"));
 
     let _daemons = [
-        room.start(&[
+        testbed.start(&[
             "agent",
             KEY,
             "--master",
@@ -62,8 +62,8 @@ fn open_cluster(from_backup: bool) {
             "--hostname=node1",
             "--resources=cpus:4;mem:2048;disk:1000",
         ]),
-        room.start(&["start", "services", KEY, "--master", MASTER]),
-        room.start(&["start", "batch", KEY, "--master", MASTER]),
+        testbed.start(&["start", "services", KEY, "--master", MASTER]),
+        testbed.start(&["start", "batch", KEY, "--master", MASTER]),
     ];
     // The agent reports the task in its journal as gone, and the scheduler replaces it.
     let tasks = until(MASTER, "/master/tasks", &|tasks| running(tasks).len() == 1 && tasks["tasks"][1].is_object());
@@ -92,7 +92,7 @@ fn open_cluster(from_backup: bool) {
     mesos(&["batch", "cancel", "held"]);
     mesos(&["batch", "retry", "held", "--cpus=1", "--wait"]);
     mesos(&["batch", "get", "held"]);
-    assert_eq!(fs::read_to_string(room.path("out/7.txt")).unwrap(), "49\n");
+    assert_eq!(fs::read_to_string(testbed.path("out/7.txt")).unwrap(), "49\n");
     wait_for_log("one Zürich");
 }
 
@@ -115,27 +115,27 @@ struct Bank {
 impl Bank {
     fn start(from_volumes: bool) -> Bank {
         let cluster = Local::start(3, &["--with=services", "--services_port=0", "--resources=cpus:4;mem:2048;disk:1024"]);
-        let room = &cluster.room;
-        let program = Path::new(&room.mesos()).with_file_name("examples/keyed-bank");
+        let testbed = &cluster.testbed;
+        let program = Path::new(&testbed.mesos()).with_file_name("examples/keyed-bank");
         assert!(program.exists(), "run `cargo build --workspace --example keyed-bank` first");
-        unpack("0.4.0/keyed.tar.gz", room);
+        unpack("0.4.0/keyed.tar.gz", testbed);
         let mut command = format!("exec {program:?}");
         if from_volumes {
-            let volumes = room.path("keyed-sample");
+            let volumes = testbed.path("keyed-sample");
             command = format!("[ -e data/keyed ] || mv {volumes:?}/node-$SERVICE_INDEX/* data/; {command}");
         }
         let node = json!({ "command": command, "keyed": true, "instances": 3, "mem": 256, "volume": 256 });
-        fs::write(room.path("bank.yaml"), json!({ "name": "bank", "services": { "node": node } }).to_string()).unwrap();
+        fs::write(testbed.path("bank.yaml"), json!({ "name": "bank", "services": { "node": node } }).to_string()).unwrap();
         cluster.expect("service up bank.yaml --wait", 0, &[]);
         Bank { cluster, program }
     }
 
     /// Runs the example's client, and returns its output.
     fn call(&self, words: &[&str]) -> String {
-        let room = &self.cluster.room;
-        let mut client = room.command_at(&self.program, &["bank/account"]);
+        let testbed = &self.cluster.testbed;
+        let mut client = testbed.command_at(&self.program, &["bank/account"]);
         client.args(words).env("MESOS_MASTER", &self.cluster.master);
-        let ended = room.launch(client).wait(TIMEOUT);
+        let ended = testbed.launch(client).wait(TIMEOUT);
         assert_eq!(ended.status, 0, "{ended:?}");
         ended.stdout
     }
@@ -148,7 +148,7 @@ impl Bank {
         }
         if fixture_age().is_some() {
             let is_booked = || self.call(&["balance", "cy"]) == "cy has 5\n";
-            assert!(self.cluster.room.eventually(TIMEOUT, is_booked), "the stored reminder was not delivered");
+            assert!(self.cluster.testbed.eventually(TIMEOUT, is_booked), "the stored reminder was not delivered");
         }
         assert_eq!(self.call(&["deposit", "ann", "1"]), "ann has 71\n");
     }
@@ -162,7 +162,7 @@ fn keyed_volumes_open() {
 #[test]
 fn keyed_backup_opens() {
     let bank = Bank::start(false);
-    let backup = bank.cluster.room.path("keyed-sample/backup");
+    let backup = bank.cluster.testbed.path("keyed-sample/backup");
     bank.cluster.expect(&format!("service restore bank --from {} --destroy-data", backup.display()), 0, &[]);
     bank.assert_accounts(30);
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use mesos_conformance::{Program, Room, TIMEOUT, http, ports};
+use mesos_conformance::{Program, TIMEOUT, Testbed, http, ports};
 use serde_json::Value;
 
 use super::fixture;
@@ -12,13 +12,13 @@ const UNKNOWN_ROUTE: [&str; 6] =
     ["no endpoint", "no such endpoint", "no such call", "URI not found", "is not allowed for", "unknown or not supported"];
 
 struct Daemon<'a> {
-    room: &'a Room,
+    testbed: &'a Testbed,
     address: String,
     program: Program,
 }
 
 impl<'a> Daemon<'a> {
-    fn start(room: &'a Room, name: &str, master_port: u16) -> Daemon<'a> {
+    fn start(testbed: &'a Testbed, name: &str, master_port: u16) -> Daemon<'a> {
         let port = if name == "master" { master_port } else { ports::free() };
         // The routes work without the outside systems, so nothing listens here.
         let absent = format!("127.0.0.1:{}", ports::free());
@@ -30,21 +30,21 @@ impl<'a> Daemon<'a> {
             "myriad" => format!("start myriad --port={port} --resource_manager=http://{absent}"),
             "kubernetes" => {
                 let identity = rcgen::generate_simple_self_signed(["bridge".to_owned()]).unwrap();
-                fs::write(room.path("pem"), identity.cert.pem() + &identity.signing_key.serialize_pem()).unwrap();
+                fs::write(testbed.path("pem"), identity.cert.pem() + &identity.signing_key.serialize_pem()).unwrap();
                 format!(
                     "start kubernetes --port={port} --api_servers=https://{absent} --api_ca_file=pem --api_cert_file=pem"
                 )
             }
             _ => format!("start {name} --port={port}"),
         };
-        let mut command = room.command(&Vec::from_iter(line.split(' ')));
+        let mut command = testbed.command(&Vec::from_iter(line.split(' ')));
         command.env("MESOS_MASTER", format!("127.0.0.1:{master_port}"));
-        Daemon { room, address: format!("127.0.0.1:{port}"), program: room.launch(command) }
+        Daemon { testbed, address: format!("127.0.0.1:{port}"), program: testbed.launch(command) }
     }
 
     /// Waits for `/help` to list these paths, because actors add their routes as they start. Returns the missing ones.
     fn unlisted<'p>(&self, mut paths: Vec<&'p str>) -> Vec<&'p str> {
-        self.room.eventually(TIMEOUT, || {
+        self.testbed.eventually(TIMEOUT, || {
             let help = self.request("GET", "/help?format=json", "");
             let listed: Vec<Value> = serde_json::from_str(&help.body).unwrap();
             paths.retain(|path| !listed.iter().any(|route| route["path"] == *path));
@@ -56,7 +56,7 @@ impl<'a> Daemon<'a> {
     /// Repeats a request until the daemon listens and has recovered.
     fn request(&self, method: &str, path: &str, body: &str) -> http::Answer {
         let mut answer = None;
-        self.room.eventually(TIMEOUT, || {
+        self.testbed.eventually(TIMEOUT, || {
             answer = http::request(&self.address, method, path, body, TIMEOUT).ok();
             answer.as_ref().is_some_and(|answer| answer.status != 503)
         });
@@ -77,7 +77,7 @@ impl<'a> Daemon<'a> {
 #[test]
 fn routes_of_0_4_0_are_served() {
     let list = fs::read_to_string(fixture("0.4.0/routes.txt")).unwrap();
-    let room = Room::default();
+    let testbed = Testbed::default();
     let master_port = ports::free();
     let mut daemons = Vec::new();
     let mut broken = Vec::new();
@@ -85,7 +85,7 @@ fn routes_of_0_4_0_are_served() {
         let (heading, lines) = section.split_once('\n').unwrap();
         let name = heading.trim_matches(['[', ']']);
         let (paths, requests): (Vec<_>, Vec<_>) = lines.lines().partition(|line| line.starts_with('/'));
-        let daemon = Daemon::start(&room, name, master_port);
+        let daemon = Daemon::start(&testbed, name, master_port);
         for path in daemon.unlisted(paths) {
             broken.push(format!("{name}: /help lacks {path}"));
         }

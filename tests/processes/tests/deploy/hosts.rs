@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use mesos_conformance::{Program, Room, TIMEOUT, docker, http, zookeeper};
+use mesos_conformance::{Program, TIMEOUT, Testbed, docker, http, zookeeper};
 use serde_json::{Value, json};
 
 use super::{has_programs, is_full_run, shell, until};
@@ -29,26 +29,27 @@ pub(crate) const NETWORK: &str = "
     done
     $MESOS cluster new-key key";
 
-fn start(room: &Room, host: &str, words: &[&str], variables: &[(&str, &str)]) -> Program {
-    let mut command = room.command_at("ip", &[&["netns", "exec", host, &room.mesos()], words].concat());
-    command.env("MESOS_CLUSTER_KEY", room.path("key")).envs(variables.iter().copied());
-    room.launch(command)
+fn start(testbed: &Testbed, host: &str, words: &[&str], variables: &[(&str, &str)]) -> Program {
+    let mut command = testbed.command_at("ip", &[&["netns", "exec", host, &testbed.mesos()], words].concat());
+    command.env("MESOS_CLUSTER_KEY", testbed.path("key")).envs(variables.iter().copied());
+    testbed.launch(command)
 }
 
 /// Calls the Marathon on `host` until it succeeds.
 #[track_caller]
-fn marathon(room: &Room, host: &str, method: &str, path: &str, body: &Value) -> Value {
+fn marathon(testbed: &Testbed, host: &str, method: &str, path: &str, body: &Value) -> Value {
     let body = if body.is_null() { String::new() } else { format!("-H 'Content-Type: application/json' -d '{body}'") };
     let curl = format!("curl -fsS --noproxy '*' -m 5 -u ops:secret -X {method} {body} 'http://{host}:8080/v2/{path}'");
-    serde_json::from_str(&until(room, &curl)).unwrap()
+    serde_json::from_str(&until(testbed, &curl)).unwrap()
 }
 
 /// Waits until an app has `count` running tasks and no others, and returns their ids.
 #[track_caller]
-fn running(room: &Room, host: &str, app: &str, count: usize) -> BTreeSet<String> {
+fn running(testbed: &Testbed, host: &str, app: &str, count: usize) -> BTreeSet<String> {
     let mut tasks = Vec::new();
-    let settled = room.eventually(TIMEOUT, || {
-        tasks = marathon(room, host, "GET", &format!("apps/{app}/tasks"), &Value::Null)["tasks"].as_array().unwrap().clone();
+    let settled = testbed.eventually(TIMEOUT, || {
+        tasks =
+            marathon(testbed, host, "GET", &format!("apps/{app}/tasks"), &Value::Null)["tasks"].as_array().unwrap().clone();
         tasks.len() == count && tasks.iter().all(|task| task["state"] == "TASK_RUNNING")
     });
     assert!(settled, "{app}: {tasks:#?}");
@@ -68,8 +69,8 @@ fn survives_each_host(with_zookeeper: bool) {
     {
         return;
     }
-    let room = &Room::default();
-    shell(room, NETWORK);
+    let testbed = &Testbed::default();
+    shell(testbed, NETWORK);
     let list = |port: u16| MASTERS.map(|host| format!("{host}:{port}")).join(",");
     let masters = if with_zookeeper { format!("zk://{}/mesos", list(2181)) } else { list(5050) };
     let mut daemons = Vec::new();
@@ -77,51 +78,51 @@ fn survives_each_host(with_zookeeper: bool) {
         let mut variables = vec![("MESOS_IP", host), ("MESOS_HOSTNAME", host), ("MESOS_WORK_DIR", host)];
         if with_zookeeper {
             let address = format!("{host}:2181");
-            daemons.push(room.launch(zookeeper::server(room, &["ip", "netns", "exec", host], &address, id, &MASTERS)));
+            daemons.push(testbed.launch(zookeeper::server(testbed, &["ip", "netns", "exec", host], &address, id, &MASTERS)));
             variables.extend([("MESOS_ZK", masters.as_str()), ("MESOS_QUORUM", "2"), ("MESOS_REGISTRY", "in_memory")]);
         } else {
             variables.push(("MESOS_MASTERS", &masters));
         }
-        daemons.push(start(room, host, &["master", "--agent_ping_timeout=2secs"], &variables));
+        daemons.push(start(testbed, host, &["master", "--agent_ping_timeout=2secs"], &variables));
         let words = ["marathon", "--master", &masters, "--http_credentials=ops:secret"];
-        daemons.push(start(room, host, &words, &[("MARATHON_HTTP_ADDRESS", host), ("MARATHON_HOSTNAME", host)]));
+        daemons.push(start(testbed, host, &words, &[("MARATHON_HTTP_ADDRESS", host), ("MARATHON_HOSTNAME", host)]));
     }
     for host in AGENTS {
         let resources = format!("--resources=cpus:2;mem:1024;ports:[{SERVICE_PORT}-{SERVICE_PORT}]");
         let variables = [("MESOS_IP", host), ("MESOS_HOSTNAME", host), ("MESOS_WORK_DIR", host), ("MESOS_MASTER", &masters)];
-        daemons.push(start(room, host, &["agent", &resources], &variables));
+        daemons.push(start(testbed, host, &["agent", &resources], &variables));
     }
     let web = json!({ "instances": 2, "cpus": 0.1, "mem": 32, "cmd": "echo hello >index.html; exec busybox httpd -f -p $PORT0",
         "unreachableStrategy": { "inactiveAfterSeconds": 600, "expungeAfterSeconds": 600 } });
-    marathon(room, MASTERS[0], "PUT", "apps/web?force=true", &web);
-    let tasks = running(room, MASTERS[0], "web", 2);
-    assert!(room.eventually(TIMEOUT, || AGENTS.into_iter().all(answers)));
+    marathon(testbed, MASTERS[0], "PUT", "apps/web?force=true", &web);
+    let tasks = running(testbed, MASTERS[0], "web", 2);
+    assert!(testbed.eventually(TIMEOUT, || AGENTS.into_iter().all(answers)));
 
     let mesos = format!("MESOS_CLUSTER_KEY=key MESOS_MASTER={masters} $MESOS");
     let cut_each_host = || {
         for (n, host) in MASTERS.into_iter().enumerate() {
-            until(room, &format!("[ $({mesos} masters | grep -c ' up ') = 3 ] && {mesos} masters transfer {host}:5050"));
-            shell(room, &format!("ip link set to{host} nomaster"));
-            until(room, &format!("{mesos} resolve {masters} | grep -v {host}"));
+            until(testbed, &format!("[ $({mesos} masters | grep -c ' up ') = 3 ] && {mesos} masters transfer {host}:5050"));
+            shell(testbed, &format!("ip link set to{host} nomaster"));
+            until(testbed, &format!("{mesos} resolve {masters} | grep -v {host}"));
             // The other hosts can still deploy.
             let (other, app) = (MASTERS[(n + 1) % 3], format!("during-{n}"));
             let idle = json!({ "cpus": 0.1, "mem": 32, "cmd": "sleep 1000", "portDefinitions": [] });
-            marathon(room, other, "PUT", &format!("apps/{app}?force=true"), &idle);
-            running(room, other, &app, 1);
-            shell(room, &format!("ip link set to{host} master switch"));
-            assert_eq!(running(room, host, "web", 2), tasks);
+            marathon(testbed, other, "PUT", &format!("apps/{app}?force=true"), &idle);
+            running(testbed, other, &app, 1);
+            shell(testbed, &format!("ip link set to{host} master switch"));
+            assert_eq!(running(testbed, host, "web", 2), tasks);
         }
         for host in AGENTS {
-            shell(room, &format!("ip link set to{host} nomaster"));
+            shell(testbed, &format!("ip link set to{host} nomaster"));
             until(
-                room,
+                testbed,
                 &format!(
                     "curl -fsS --noproxy '*' -m 5 -u ops:secret {}:8080/v2/apps/web | grep TASK_UNREACHABLE",
                     MASTERS[0]
                 ),
             );
-            shell(room, &format!("ip link set to{host} master switch"));
-            assert_eq!(running(room, MASTERS[0], "web", 2), tasks);
+            shell(testbed, &format!("ip link set to{host} master switch"));
+            assert_eq!(running(testbed, MASTERS[0], "web", 2), tasks);
         }
     };
     let done = AtomicBool::new(false);

@@ -1,23 +1,25 @@
 //! The output of `cli/packaging/build`.
 
-use mesos_conformance::{Room, docker, image::Image};
+use mesos_conformance::{Testbed, docker, image::Image};
 
 use super::{has_programs, is_full_run, shell, until};
 
 const BUILD: &str = "$REPOSITORY/cli/packaging/build --binary=$MESOS --output=packages";
 
-fn room(programs: &[&str]) -> Option<Room> {
-    (is_full_run() && has_programs(programs)).then(Room::default)
+fn testbed(programs: &[&str]) -> Option<Testbed> {
+    (is_full_run() && has_programs(programs)).then(Testbed::default)
 }
 
 #[test]
 fn deb_rpm_and_tarball_hold_the_same_files() {
-    let Some(room) = &room(&["dpkg-deb", "rpmbuild", "strip"]) else { return };
-    shell(room, &format!("{BUILD} deb rpm tar"));
-    let deb =
-        shell(room, "for deb in packages/*.deb; do dpkg-deb -x $deb deb; done; find deb ! -type d -printf '/%P\n' | sort");
+    let Some(testbed) = &testbed(&["dpkg-deb", "rpmbuild", "strip"]) else { return };
+    shell(testbed, &format!("{BUILD} deb rpm tar"));
+    let deb = shell(
+        testbed,
+        "for deb in packages/*.deb; do dpkg-deb -x $deb deb; done; find deb ! -type d -printf '/%P\n' | sort",
+    );
     let rpm = shell(
-        room,
+        testbed,
         "rpm --dbpath $PWD/rpmdb -qp --qf '[%{FILEMODES:perms} %{FILENAMES}\n]' packages/*.rpm | grep -v ^d | cut -c12- | sort",
     );
     assert_eq!(deb, rpm);
@@ -33,15 +35,18 @@ fn deb_rpm_and_tarball_hold_the_same_files() {
     ] {
         assert!(deb.lines().any(|line| line == path), "{path} is not in\n{deb}");
     }
-    assert!(shell(room, "rpm --dbpath $PWD/rpmdb -qp --scripts packages/mesos-*.rpm").contains("new-key"));
+    assert!(shell(testbed, "rpm --dbpath $PWD/rpmdb -qp --scripts packages/mesos-*.rpm").contains("new-key"));
 
     // The second installation is an upgrade.
-    shell(room, "tar xf packages/*.tar.gz; for n in 1 2; do mesos-*/install --prefix=opt; done");
-    shell(room, "diff -r -x systemd -x mesos deb/usr opt; cmp deb/usr/bin/mesos opt/bin/mesos");
-    shell(room, r#"grep -x "ExecStart=$PWD/opt/sbin/mesos-slave --keep_tasks" opt/lib/systemd/system/mesos-slave.service"#);
-    let (_cluster, master) = room.local(1, &["--resources=cpus:5;mem:1024"]);
-    shell(room, &format!("opt/bin/mesos-execute --master=$(opt/bin/mesos-resolve {master}) --name=t --command=true"));
-    shell(room, &format!("opt/bin/test-framework {master}"));
+    shell(testbed, "tar xf packages/*.tar.gz; for n in 1 2; do mesos-*/install --prefix=opt; done");
+    shell(testbed, "diff -r -x systemd -x mesos deb/usr opt; cmp deb/usr/bin/mesos opt/bin/mesos");
+    shell(
+        testbed,
+        r#"grep -x "ExecStart=$PWD/opt/sbin/mesos-slave --keep_tasks" opt/lib/systemd/system/mesos-slave.service"#,
+    );
+    let (_cluster, master) = testbed.local(1, &["--resources=cpus:5;mem:1024"]);
+    shell(testbed, &format!("opt/bin/mesos-execute --master=$(opt/bin/mesos-resolve {master}) --name=t --command=true"));
+    shell(testbed, &format!("opt/bin/test-framework {master}"));
 }
 
 /// The engine can reach no registry, so the base image is busybox with this machine's libraries and Docker client.
@@ -50,18 +55,18 @@ fn images_run_the_compose_file_and_docker_tasks() {
     if !(is_full_run() && has_programs(&["docker-compose", "curl", "strip"]) && docker::isolate()) {
         return;
     }
-    let Some(room) = &room(&[]) else { return };
-    let (Some(engine), Some(busybox)) = (docker::Engine::with_bridge(room), Image::busybox()) else { return };
+    let Some(testbed) = &testbed(&[]) else { return };
+    let (Some(engine), Some(busybox)) = (docker::Engine::with_bridge(testbed), Image::busybox()) else { return };
     engine.load("busybox", &busybox);
     let docker = "export PATH=/usr/bin:$PATH DOCKER_HOST=unix://$PWD/docker/socket MESOS_PASSWORD=secret;";
     let base = r"mkdir -p base/etc/ssl/certs
         ldd $MESOS /usr/bin/docker | grep -o '\s/[^ ]*' | sort -u | xargs cp --parents -t base /usr/bin/docker
         printf 'FROM busybox\nCOPY . /\nENV PATH=/usr/sbin:/usr/bin:/bin\n' | docker build -q -t base -f - base";
-    shell(room, &format!("{docker} {base}; {BUILD} --base=base image; docker-compose -f packages/compose.yaml up -d"));
+    shell(testbed, &format!("{docker} {base}; {BUILD} --base=base image; docker-compose -f packages/compose.yaml up -d"));
     let curl = "curl -fsSL --location-trusted --noproxy '*' -m 5 -u admin:secret";
     let app = r#"-X PUT -H 'Content-Type: application/json' -d '{"cmd": "sleep 1000", "cpus": 0.1, "mem": 32}'"#;
-    until(room, &format!("{curl} {app} 10.70.0.30:8080/v2/apps/idle"));
-    until(room, &format!("{curl} 10.70.0.10:5050/master/tasks | grep TASK_RUNNING"));
+    until(testbed, &format!("{curl} {app} 10.70.0.30:8080/v2/apps/idle"));
+    until(testbed, &format!("{curl} 10.70.0.10:5050/master/tasks | grep TASK_RUNNING"));
 
     // The work directory has another path inside the agent's container than on the host.
     let run = "docker run --net=host -v packages_key:/etc/mesos:ro -e MESOS_MASTER=10.70.0.10,10.70.0.11,10.70.0.12";
@@ -69,17 +74,17 @@ fn images_run_the_compose_file_and_docker_tasks() {
         -e MESOS_WORK_DIR=/var/tmp/mesos -e MESOS_CONTAINERIZERS=docker,mesos -e MESOS_SWITCH_USER=0 mesos-slave";
     let task = "execute --name=t --containerizer=docker --docker_image=busybox --command='echo seen >$MESOS_SANDBOX/proof'";
     shell(
-        room,
+        testbed,
         &format!("{docker} docker-compose -f packages/compose.yaml stop agent-1 agent-2; {run} {agent}; {run} mesos {task}"),
     );
-    assert_eq!(shell(room, "find agent -name proof -exec cat {} +"), "seen\n");
-    shell(room, &format!("{docker} docker-compose -f packages/compose.yaml down -t 1"));
+    assert_eq!(shell(testbed, "find agent -name proof -exec cat {} +"), "seen\n");
+    shell(testbed, &format!("{docker} docker-compose -f packages/compose.yaml down -t 1"));
 }
 
 #[test]
 fn deb_under_systemd() {
-    let Some(room) = &room(&["qemu-system-x86_64", "debootstrap", "mke2fs", "dpkg-deb"]) else { return };
+    let Some(testbed) = &testbed(&["qemu-system-x86_64", "debootstrap", "mke2fs", "dpkg-deb"]) else { return };
     if mesos_conformance::skip::needs_root() {
-        shell(room, &format!("{BUILD} deb; $REPOSITORY/tests/vm/systemd packages $REPOSITORY/tests/vm/deb.sh"));
+        shell(testbed, &format!("{BUILD} deb; $REPOSITORY/tests/vm/systemd packages $REPOSITORY/tests/vm/deb.sh"));
     }
 }

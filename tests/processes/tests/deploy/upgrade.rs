@@ -2,7 +2,7 @@
 
 use std::{fs, path::PathBuf};
 
-use mesos_conformance::{Program, Room, TIMEOUT, ports, workspace};
+use mesos_conformance::{Program, TIMEOUT, Testbed, ports, workspace};
 use nix::sys::signal::Signal;
 use serde_json::json;
 
@@ -10,7 +10,7 @@ use super::{is_full_run, shell, until};
 
 /// Up to three masters, numbered from 0, and two agents, numbered from 3. Each may run the old or the new program.
 struct Site {
-    room: Room,
+    testbed: Testbed,
     released: PathBuf,
     old: String,
     new: String,
@@ -22,11 +22,11 @@ impl Site {
         if !is_full_run() {
             return None;
         }
-        let room = Room::default();
+        let testbed = Testbed::default();
         let released = workspace::root().join("target").join(release);
         assert!(released.join("hello").exists(), "run tests/released first, as tests/run --full does");
         let old = released.join("mesos").display().to_string();
-        Some(Site { new: room.mesos(), old, room, released, ports: [(); 5].map(|()| ports::free()) })
+        Some(Site { new: testbed.mesos(), old, testbed, released, ports: [(); 5].map(|()| ports::free()) })
     }
 
     fn address(&self, n: usize) -> String {
@@ -38,50 +38,50 @@ impl Site {
     }
 
     fn launch(&self, program: &str, words: &[&str]) -> Program {
-        self.room.launch(self.room.command_at(program, words))
+        self.testbed.launch(self.testbed.command_at(program, words))
     }
 
     fn daemon(&self, program: &str, n: usize, words: &[&str]) -> Program {
         let port = format!("--port={}", self.ports[n]);
-        let work_dir = format!("--work_dir={}", self.room.path(&n.to_string()).display());
+        let work_dir = format!("--work_dir={}", self.testbed.path(&n.to_string()).display());
         self.launch(program, &[words, &[port.as_str(), work_dir.as_str()]].concat())
     }
 
     fn assert_old_clients_work(&self, master: &str) {
-        assert_eq!(until(&self.room, &format!("{} run --master {master} 'echo hello'", self.old)), "hello\n");
-        shell(&self.room, &format!("{} --master {master}", self.released.join("hello").display()));
+        assert_eq!(until(&self.testbed, &format!("{} run --master {master} 'echo hello'", self.old)), "hello\n");
+        shell(&self.testbed, &format!("{} --master {master}", self.released.join("hello").display()));
     }
 
     fn cluster_id(&self) -> String {
-        let state = until(&self.room, &format!("curl -fsSL --noproxy '*' {}/master/state", self.address(0)));
+        let state = until(&self.testbed, &format!("curl -fsSL --noproxy '*' {}/master/state", self.address(0)));
         serde_json::from_str::<serde_json::Value>(&state).unwrap()["cluster_id"].as_str().unwrap().to_owned()
     }
 
     /// The response of a master to a request for the first user.
     fn add_user(&self, n: usize) -> String {
         let user = r#"{"name": "ada", "password": "long enough", "grants": [{"level": "administrator"}]}"#;
-        shell(&self.room, &format!("curl -sS --noproxy '*' -d '{user}' {}/master/users/add", self.address(n)))
+        shell(&self.testbed, &format!("curl -sS --noproxy '*' -d '{user}' {}/master/users/add", self.address(n)))
     }
 
     /// A command that appends its pid to the file `starts`, and runs until the file `finish` exists.
     fn long_command(&self, starts: &str) -> String {
-        let directory = self.room.path("");
+        let directory = self.testbed.path("");
         format!("cd {}; echo $$ >>{starts}; until [ -e finish ]; do sleep 0.2; done; echo done", directory.display())
     }
 
     /// Starts a task through the old `mesos run`.
     fn start_long_task(&self, master: &str) -> Program {
         let task = self.launch(&self.old, &["run", "--master", master, &self.long_command("starts")]);
-        until(&self.room, "cat starts");
+        until(&self.testbed, "cat starts");
         task
     }
 
     /// Lets the task finish, and checks that it ran only once.
     fn finish_long_task(&self, task: Program) {
-        fs::write(self.room.path("finish"), "").unwrap();
+        fs::write(self.testbed.path("finish"), "").unwrap();
         let ended = task.wait(TIMEOUT);
         assert_eq!((ended.status, ended.stdout.as_str()), (0, "done\n"), "{}", ended.stderr);
-        assert_eq!(shell(&self.room, "wc -l <starts"), "1\n");
+        assert_eq!(shell(&self.testbed, "wc -l <starts"), "1\n");
     }
 }
 
@@ -94,7 +94,7 @@ fn stop(daemon: Program) {
 #[test]
 fn from_0_1_0() {
     let Some(site) = &Site::new("0.1.0") else { return };
-    let Site { old, new, room, .. } = site;
+    let Site { old, new, testbed, .. } = site;
     let master = &site.address(0);
     let list = &site.masters();
     let agent = |program, n| site.daemon(program, n, &["agent", "--master", master, "--resources=cpus:2;mem:512"]);
@@ -116,7 +116,7 @@ fn from_0_1_0() {
 
     stop(first);
     let _masters = [0, 1, 2].map(|n| site.daemon(new, n, &["master", "--masters", list]));
-    until(room, &format!("{new} masters transfer {master} --master {list}"));
+    until(testbed, &format!("{new} masters transfer {master} --master {list}"));
     site.assert_old_clients_work(master);
     assert_eq!(site.cluster_id(), id);
     site.finish_long_task(task);
@@ -128,7 +128,7 @@ fn agent_of_0_2_0_refuses_secrets() {
     let (new, master) = (&site.new, &site.address(0));
     let _master = site.daemon(new, 0, &["master"]);
     let _agent = site.daemon(&site.old, 3, &["agent", "--master", master, "--resources=cpus:2;mem:512"]);
-    until(&site.room, &format!("printf x | {new} secret put db --master {master}"));
+    until(&site.testbed, &format!("printf x | {new} secret put db --master {master}"));
     let ended = site.launch(new, &["run", "--master", master, "--secret-env=A=db", "true"]).wait(TIMEOUT);
     assert!(ended.status == 125 && ended.stderr.contains("upgrade the agent"), "{ended:?}");
 }
@@ -153,7 +153,7 @@ fn from_0_4_0() {
 fn rolling_upgrade(release: &str) {
     let Some(site) = &Site::new(release) else { return };
     let predates_users = release == "0.2.0";
-    let Site { old, new, room, .. } = site;
+    let Site { old, new, testbed, .. } = site;
     let list = &site.masters();
     let [marathon_port, chronos_port] = [(); 2].map(|()| ports::free());
     let master = |program, n| site.daemon(program, n, &["master", "--masters", list]);
@@ -163,8 +163,8 @@ fn rolling_upgrade(release: &str) {
         [("marathon", marathon_port), ("chronos", chronos_port)]
             .map(|(name, port)| site.launch(program, &[name, "--master", list, &format!("--http_port={port}")]))
     };
-    let app = |words: &str| until(room, &format!("{old} app {words} --marathon 127.0.0.1:{marathon_port}"));
-    let job = |words: &str| until(room, &format!("{old} job {words} --chronos 127.0.0.1:{chronos_port}"));
+    let app = |words: &str| until(testbed, &format!("{old} app {words} --marathon 127.0.0.1:{marathon_port}"));
+    let job = |words: &str| until(testbed, &format!("{old} job {words} --chronos 127.0.0.1:{chronos_port}"));
 
     let old_masters = [0, 1, 2].map(|n| master(old, n));
     let old_agent = agent(old);
@@ -173,11 +173,11 @@ fn rolling_upgrade(release: &str) {
     let id = site.cluster_id();
     let task = site.start_long_task(list);
     let web = json!({ "id": "web", "cpus": 0.1, "mem": 32, "cmd": site.long_command("web-starts") });
-    fs::write(room.path("web.json"), web.to_string()).unwrap();
+    fs::write(testbed.path("web.json"), web.to_string()).unwrap();
     app("deploy web.json");
-    let touch = format!("touch {}", room.path("reported").display());
+    let touch = format!("touch {}", testbed.path("reported").display());
     let report = json!({ "name": "report", "schedule": "R0//P1D", "disk": 0, "command": touch });
-    fs::write(room.path("report.json"), report.to_string()).unwrap();
+    fs::write(testbed.path("report.json"), report.to_string()).unwrap();
     job("add report.json");
 
     // Each upgraded master leads once, so that old followers, agents and frameworks meet a new leader.
@@ -185,7 +185,7 @@ fn rolling_upgrade(release: &str) {
     for (n, old_master) in old_masters.into_iter().enumerate() {
         stop(old_master);
         new_masters.push(master(new, n));
-        until(room, &format!("{new} masters transfer {} --master {list}", site.address(n)));
+        until(testbed, &format!("{new} masters transfer {} --master {list}", site.address(n)));
         site.assert_old_clients_work(list);
         if predates_users && n < 2 {
             let refusal = site.add_user(n);
@@ -200,29 +200,29 @@ fn rolling_upgrade(release: &str) {
     old_frameworks.into_iter().for_each(stop);
     let _new_frameworks = frameworks(new);
     app("scale web 2");
-    until(room, "[ $(wc -l <web-starts) -ge 2 ]");
+    until(testbed, "[ $(wc -l <web-starts) -ge 2 ]");
     job("run report");
-    until(room, "[ -e reported ]");
+    until(testbed, "[ -e reported ]");
 
     // The first instance was never replaced.
-    assert_eq!(shell(room, "kill -0 $(head -1 web-starts); wc -l <web-starts"), "2\n");
+    assert_eq!(shell(testbed, "kill -0 $(head -1 web-starts); wc -l <web-starts"), "2\n");
     assert_eq!(site.cluster_id(), id);
 
     // Holders of the key keep working under the policy, with the framework ids of the old release.
-    until(room, &format!("{new} masters transfer {} --master {list}", site.address(0)));
+    until(testbed, &format!("{new} masters transfer {} --master {list}", site.address(0)));
     let added = site.add_user(0);
     assert!(added.contains(r#""enforced":true"#), "{added}");
-    until(room, &format!("curl -s --noproxy '*' {}/state | grep 'user name and password'", site.address(3)));
-    until(room, &format!("{new} masters transfer {} --master {list}", site.address(1)));
+    until(testbed, &format!("curl -s --noproxy '*' {}/state | grep 'user name and password'", site.address(3)));
+    until(testbed, &format!("{new} masters transfer {} --master {list}", site.address(1)));
     site.assert_old_clients_work(list);
     app("scale web 3");
-    until(room, "[ $(wc -l <web-starts) -ge 3 ]");
+    until(testbed, "[ $(wc -l <web-starts) -ge 3 ]");
     app("remove web");
 
     if predates_users {
         let _late = site.daemon(old, 4, &["master", "--masters", list]);
         let add = format!("{new} masters add {} --master {list} 2>&1", site.address(4));
-        until(room, &format!("{{ {add} || true; }} | grep 'runs an older release'"));
+        until(testbed, &format!("{{ {add} || true; }} | grep 'runs an older release'"));
     }
     site.finish_long_task(task);
 }
@@ -240,7 +240,7 @@ fn frameworks_and_users_of_0_4_0() {
 /// Upgrades a cluster that has a user and a secret, under the running tasks of services, batch and Singularity.
 fn upgrade_frameworks_and_users(release: &str) {
     let Some(site) = &Site::new(release) else { return };
-    let Site { old, new, room, .. } = site;
+    let Site { old, new, testbed, .. } = site;
     let master = &site.address(0);
     let [services_port, batch_port, singularity_port] = [(); 3].map(|()| ports::free());
     let agent =
@@ -249,31 +249,31 @@ fn upgrade_frameworks_and_users(release: &str) {
         [("services", services_port), ("batch", batch_port), ("singularity", singularity_port)]
             .map(|(name, port)| site.launch(program, &["start", name, "--master", master, &format!("--port={port}")]))
     };
-    let client = |words: &str| until(room, &format!("{old} {words} --master {master}"));
+    let client = |words: &str| until(testbed, &format!("{old} {words} --master {master}"));
     let singularity = |path: &str, body: serde_json::Value| {
         let curl = "curl -fsS --noproxy '*' -u 'ada:long enough' -H 'Content-Type: application/json'";
-        until(room, &format!("{curl} -d '{body}' 127.0.0.1:{singularity_port}/singularity/api/{path}"))
+        until(testbed, &format!("{curl} -d '{body}' 127.0.0.1:{singularity_port}/singularity/api/{path}"))
     };
 
     let old_master = site.daemon(old, 0, &["master"]);
     let old_agent = agent(old);
     let old_frameworks = frameworks(old);
-    fs::write(room.path("city"), "Bern").unwrap();
+    fs::write(testbed.path("city"), "Bern").unwrap();
     client("secret put services/city --file city");
     let added = site.add_user(0);
     assert!(added.contains(r#""enforced":true"#), "{added}");
 
     // The secret is part of the file's name.
     let web = json!({ "mem": 32, "secrets": { "CITY": "services/city" }, "command": site.long_command("web-$CITY") });
-    fs::write(room.path("shop.json"), json!({ "name": "shop", "services": { "web": web } }).to_string()).unwrap();
+    fs::write(testbed.path("shop.json"), json!({ "name": "shop", "services": { "web": web } }).to_string()).unwrap();
     client("service up shop.json --wait");
-    until(room, &format!("{old} batch submit --master {master} --name long '{}'", site.long_command("job")));
+    until(testbed, &format!("{old} batch submit --master {master} --name long '{}'", site.long_command("job")));
     singularity("requests", json!({ "id": "worker", "requestType": "WORKER", "instances": 1 }));
     let resources = json!({ "cpus": 0.1, "memoryMb": 32 });
     let deploy =
         json!({ "requestId": "worker", "id": "one", "resources": resources, "command": site.long_command("worker") });
     singularity("deploys", json!({ "deploy": deploy }));
-    until(room, "cat web-Bern job worker");
+    until(testbed, "cat web-Bern job worker");
 
     stop(old_master);
     let _new_master = site.daemon(new, 0, &["master"]);
@@ -287,11 +287,11 @@ fn upgrade_frameworks_and_users(release: &str) {
     client("service scale shop 2");
     singularity("requests", json!({ "id": "worker", "requestType": "WORKER", "instances": 2 }));
     for starts in ["web-Bern", "worker"] {
-        until(room, &format!("[ $(wc -l <{starts}) -ge 2 ]"));
+        until(testbed, &format!("[ $(wc -l <{starts}) -ge 2 ]"));
         // The first instance was never replaced.
-        assert_eq!(shell(room, &format!("kill -0 $(head -1 {starts}); wc -l <{starts}")), "2\n");
+        assert_eq!(shell(testbed, &format!("kill -0 $(head -1 {starts}); wc -l <{starts}")), "2\n");
     }
-    fs::write(room.path("finish"), "").unwrap();
+    fs::write(testbed.path("finish"), "").unwrap();
     client("batch wait long");
-    assert_eq!(shell(room, "wc -l <job"), "1\n");
+    assert_eq!(shell(testbed, "wc -l <job"), "1\n");
 }

@@ -11,7 +11,7 @@ use hickory_server::proto::{
 use mesos_conformance::{TIMEOUT, http, ports};
 use serde_json::json;
 
-use crate::chronos::{RESOURCES, room};
+use crate::chronos::{RESOURCES, testbed};
 
 fn query(name: &str, kind: RecordType) -> Vec<u8> {
     Message::new(7, MessageType::Query, OpCode::Query)
@@ -48,14 +48,14 @@ pub(super) fn values(message: &Message) -> Vec<String> {
 
 #[test]
 fn records_follow_tasks_and_other_domains_are_relayed() {
-    let Some(room) = room() else { return };
-    let (cluster, master) = room.local(1, &[RESOURCES, "--chronos", "--chronos_port=0"]);
+    let Some(testbed) = testbed() else { return };
+    let (cluster, master) = testbed.local(1, &[RESOURCES, "--chronos", "--chronos_port=0"]);
     let [port, resolver, api] = [(); 3].map(|()| ports::free());
     let config = json!({"masters": [master], "port": port, "HTTPPort": api, "refreshSeconds": 3600, "resolvers": [format!("127.0.0.1:{resolver}")]});
-    fs::write(room.path("config.json"), config.to_string()).unwrap();
-    let mut server = room.start(&["dns", "--config=config.json"]);
+    fs::write(testbed.path("config.json"), config.to_string()).unwrap();
+    let mut server = testbed.start(&["dns", "--config=config.json"]);
     let mut upstream =
-        room.start(&["dns", "--master", &master, "--domain=test", "--http_port=0", &format!("--port={resolver}")]);
+        testbed.start(&["dns", "--master", &master, "--domain=test", "--http_port=0", &format!("--port={resolver}")]);
     for (process, port, name) in [(&mut server, port, "leader.mesos."), (&mut upstream, resolver, "leader.test.")] {
         process.wait_for("dns at", TIMEOUT);
         process.wait_until("the zone is loaded", TIMEOUT, |_| !over_udp(port, name, RecordType::A).answers.is_empty());
@@ -84,21 +84,21 @@ fn records_follow_tasks_and_other_domains_are_relayed() {
     let mut scheduler = http::connect(&master, TIMEOUT).unwrap();
     let head = "POST /api/v1/scheduler HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json";
     write!(scheduler, "{head}\r\nContent-Length: {}\r\n\r\n{call}", call.len()).unwrap();
-    assert!(room.eventually(TIMEOUT, || values(&over_udp(port, "over-http.mesos.", RecordType::A)) == ["127.0.0.1"]));
+    assert!(testbed.eventually(TIMEOUT, || values(&over_udp(port, "over-http.mesos.", RecordType::A)) == ["127.0.0.1"]));
     drop(scheduler);
 
     let task = "chronostaskmy-job.chronos.mesos.";
-    fs::write(room.path("job.json"), r#"{"name": "my_job", "command": "sleep 600"}"#).unwrap();
-    room.json(&["job", "add", "job.json", "--master", &master]).unwrap();
-    assert!(room.eventually(TIMEOUT, || values(&over_udp(port, task, RecordType::A)) == ["127.0.0.1"]));
+    fs::write(testbed.path("job.json"), r#"{"name": "my_job", "command": "sleep 600"}"#).unwrap();
+    testbed.json(&["job", "add", "job.json", "--master", &master]).unwrap();
+    assert!(testbed.eventually(TIMEOUT, || values(&over_udp(port, task, RecordType::A)) == ["127.0.0.1"]));
     for path in [&format!("hosts/{task}"), "services/_leader._tcp.mesos", "axfr", "enumerate", "config"] {
         assert!(
             http::get(&format!("127.0.0.1:{api}"), &format!("/v1/{path}"), TIMEOUT).unwrap().body.contains("127.0.0.1"),
             "{path}"
         );
     }
-    room.json(&["job", "kill", "my_job", "--master", &master]).unwrap();
-    assert!(room.eventually(TIMEOUT, || code(port, task) == ResponseCode::NXDomain));
+    testbed.json(&["job", "kill", "my_job", "--master", &master]).unwrap();
+    assert!(testbed.eventually(TIMEOUT, || code(port, task) == ResponseCode::NXDomain));
 
     drop(cluster);
     server.wait_for("no event stream", TIMEOUT);

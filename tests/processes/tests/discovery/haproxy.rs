@@ -2,22 +2,22 @@
 
 use std::{fs, net::TcpStream, sync::Arc};
 
-use mesos_conformance::{Program, Room, TIMEOUT, mock_server::MockServer, ports, processes, skip};
+use mesos_conformance::{Program, TIMEOUT, Testbed, mock_server::MockServer, ports, processes, skip};
 use nix::sys::signal::Signal;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use crate::chronos::{curl, read, room};
+use crate::chronos::{curl, read, testbed};
 
 /// Starts a load balancer that listens only on free ports of loopback.
-pub(super) fn start_lb(room: &Room, marathon: &str, flags: &[&str]) -> Program {
+pub(super) fn start_lb(testbed: &Testbed, marathon: &str, flags: &[&str]) -> Program {
     let mut command =
-        room.command(&["lb", "--marathon", marathon, "--group=*", "--bind-addr=127.0.0.1", "--haproxy-config"]);
-    command.arg(room.path("haproxy.cfg")).args(flags);
+        testbed.command(&["lb", "--marathon", marathon, "--group=*", "--bind-addr=127.0.0.1", "--haproxy-config"]);
+    command.arg(testbed.path("haproxy.cfg")).args(flags);
     let unset =
         ["--stats-port", "--app-id-port", "--http-port", "--https-port"].into_iter().filter(|flag| !flags.contains(flag));
     command.args(unset.map(|flag| format!("{flag}={}", ports::free())));
-    room.launch(command)
+    testbed.launch(command)
 }
 
 /// Its event stream ends after one event, so the load balancer keeps refreshing.
@@ -40,16 +40,21 @@ fn app(id: &str, port: u16, instance: &MockServer, labels: &[(&str, &str)]) -> V
 }
 
 /// Writes `cert.pem` with its key, and returns the hash of the password `s3cret`.
-fn create_secrets(room: &Room) -> String {
+fn create_secrets(testbed: &Testbed) -> String {
     let certificate = "req -x509 -newkey ed25519 -nodes -subj /CN=localhost -out cert.pem -keyout cert.pem.key";
-    assert_eq!(room.launch(room.command_at("openssl", &Vec::from_iter(certificate.split(' ')))).wait(TIMEOUT).status, 0);
-    room.launch(room.command_at("openssl", &["passwd", "-5", "s3cret"])).wait(TIMEOUT).stdout
+    assert_eq!(
+        testbed.launch(testbed.command_at("openssl", &Vec::from_iter(certificate.split(' ')))).wait(TIMEOUT).status,
+        0
+    );
+    testbed.launch(testbed.command_at("openssl", &["passwd", "-5", "s3cret"])).wait(TIMEOUT).stdout
 }
 
 #[test]
 fn labels_route_requests_and_haproxy_outlives_faults() {
-    let Some((room, _)) = room().zip(skip::needs_program("haproxy").and(skip::needs_program("openssl"))) else { return };
-    let hash = create_secrets(&room);
+    let Some((testbed, _)) = testbed().zip(skip::needs_program("haproxy").and(skip::needs_program("openssl"))) else {
+        return;
+    };
+    let hash = create_secrets(&testbed);
     let [site, api] = ["the site", "the api"].map(|body| MockServer::start(move |exchange| exchange.reply("200 OK", body)));
     let apps = Arc::new(Mutex::new(vec![
         app("/a/site", ports::free(), &site, &[("VHOST", "shop.test,www.shop.test"), ("STICKY", "true")]),
@@ -66,7 +71,7 @@ fn labels_route_requests_and_haproxy_outlives_faults() {
         "--auth-credentials a:b --ssl-certs cert.pem --http-port {http} --https-port {https} --app-id-port {by_id} --stats-port {stats}"
     );
     let start = || {
-        let mut lb = start_lb(&room, &format!("http://{}", marathon.address), &Vec::from_iter(flags.split(' ')));
+        let mut lb = start_lb(&testbed, &format!("http://{}", marathon.address), &Vec::from_iter(flags.split(' ')));
         lb.wait_for("reloaded HAProxy", TIMEOUT);
         lb
     };
@@ -80,31 +85,33 @@ fn labels_route_requests_and_haproxy_outlives_faults() {
         (format!("-HX-Marathon-App-Id:/a/site 127.0.0.1:{by_id}"), "the site"),
         (format!("127.0.0.1:{stats}/_haproxy_health_check"), "HTTP/1.1 200"),
     ] {
-        let response = curl(&room, &Vec::from_iter(request.split(' ')));
+        let response = curl(&testbed, &Vec::from_iter(request.split(' ')));
         assert!(response.contains(expected), "{request}: {response}");
     }
 
     let port = ports::free();
-    let serves = || curl(&room, &[&format!("127.0.0.1:{port}")]).contains("the api");
+    let serves = || curl(&testbed, &[&format!("127.0.0.1:{port}")]).contains("the api");
     apps.lock().extend([app("/taken", port_of(&site.address), &api, &[]), app("/tcp", port, &api, &[])]);
     lb.wait_for("not exposing taken_", TIMEOUT);
     assert!(serves());
 
-    let haproxies = || processes::with(&room.path("haproxy.cfg.new").to_string_lossy());
+    let haproxies = || processes::with(&testbed.path("haproxy.cfg.new").to_string_lossy());
     haproxies().iter().for_each(processes::Process::kill);
-    assert!(room.eventually(TIMEOUT, serves), "HAProxy is started again");
+    assert!(testbed.eventually(TIMEOUT, serves), "HAProxy is started again");
     drop(lb);
     assert!(serves(), "HAProxy survives a crash of mesos lb");
     let lb = start();
     lb.signal(Signal::SIGTERM);
     assert_eq!(lb.wait(TIMEOUT).status, 0);
-    assert!(room.eventually(TIMEOUT, || haproxies().is_empty() && TcpStream::connect(("127.0.0.1", port)).is_err()));
+    assert!(testbed.eventually(TIMEOUT, || haproxies().is_empty() && TcpStream::connect(("127.0.0.1", port)).is_err()));
 }
 
 #[test]
 fn restrictions_hold_and_apps_keep_their_traffic() {
-    let Some((room, _)) = room().zip(skip::needs_program("haproxy").and(skip::needs_program("openssl"))) else { return };
-    let auth = format!("Staff only:ada:{}", create_secrets(&room));
+    let Some((testbed, _)) = testbed().zip(skip::needs_program("haproxy").and(skip::needs_program("openssl"))) else {
+        return;
+    };
+    let auth = format!("Staff only:ada:{}", create_secrets(&testbed));
     let [own, rest, rival] = ["own", "rest", "rival"].map(|name| {
         MockServer::start(move |exchange| {
             let body = format!("<{name} {}>", exchange.path);
@@ -126,8 +133,8 @@ fn restrictions_hold_and_apps_keep_their_traffic() {
     let marathon = marathon(apps.clone());
     let flags =
         format!("--auth-credentials a:b --ssl-certs cert.pem --http-port {http} --https-port {https} --app-id-port {by_id}");
-    let start = || start_lb(&room, &format!("http://{}", marathon.address), &Vec::from_iter(flags.split(' ')));
-    let get = |request: &str| curl(&room, &Vec::from_iter(request.split(' ')));
+    let start = || start_lb(&testbed, &format!("http://{}", marathon.address), &Vec::from_iter(flags.split(' ')));
+    let get = |request: &str| curl(&testbed, &Vec::from_iter(request.split(' ')));
     let mut lb = start();
     lb.wait_for("reloaded HAProxy", TIMEOUT);
     for request in [
@@ -157,7 +164,7 @@ fn restrictions_hold_and_apps_keep_their_traffic() {
     ]);
     let mut lb = start();
     lb.wait_for("reloaded HAProxy", TIMEOUT);
-    assert!(room.eventually(TIMEOUT, || get(&format!("-HHost:free.test 127.0.0.1:{http}/long/path")).contains("<rival")));
+    assert!(testbed.eventually(TIMEOUT, || get(&format!("-HHost:free.test 127.0.0.1:{http}/long/path")).contains("<rival")));
     for (request, expected) in [
         (format!("127.0.0.1:{site}"), "<own />"),
         (format!("-HHost:site.test 127.0.0.1:{http}/long/path"), "<own /long/path>"),
@@ -180,13 +187,13 @@ fn restrictions_hold_and_apps_keep_their_traffic() {
 
 #[test]
 fn reload_command_runs_only_after_a_change() {
-    let Some((room, _)) = room().zip(skip::needs_program("haproxy")) else { return };
+    let Some((testbed, _)) = testbed().zip(skip::needs_program("haproxy")) else { return };
     let marathon = marathon(Arc::default());
     let url = format!("http://127.0.0.1:{},http://{}", ports::free(), marathon.address);
-    fs::write(room.path("haproxy.cfg"), "handwritten").unwrap();
-    assert!(start_lb(&room, &url, &["--dry"]).wait(TIMEOUT).stderr.contains("--auth-credentials"));
-    assert!(start_lb(&room, &url, &["--dry", "--auth-credentials=a:b"]).wait(TIMEOUT).stdout.contains("listen stats"));
-    let mut lb = start_lb(&room, &url, &["--auth-credentials=a:b", "--command", "echo reloaded >> reloads"]);
+    fs::write(testbed.path("haproxy.cfg"), "handwritten").unwrap();
+    assert!(start_lb(&testbed, &url, &["--dry"]).wait(TIMEOUT).stderr.contains("--auth-credentials"));
+    assert!(start_lb(&testbed, &url, &["--dry", "--auth-credentials=a:b"]).wait(TIMEOUT).stdout.contains("listen stats"));
+    let mut lb = start_lb(&testbed, &url, &["--auth-credentials=a:b", "--command", "echo reloaded >> reloads"]);
     lb.wait_until("it has refreshed repeatedly", TIMEOUT, |_| marathon.requests("/v2/apps") >= 5);
-    assert_eq!([read(&room, "reloads"), read(&room, "haproxy.cfg.orig")], ["reloaded\n", "handwritten"]);
+    assert_eq!([read(&testbed, "reloads"), read(&testbed, "haproxy.cfg.orig")], ["reloaded\n", "handwritten"]);
 }

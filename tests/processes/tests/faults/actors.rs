@@ -8,7 +8,7 @@ use std::time::Duration;
 use libprocess::keys::ClusterKey;
 use libprocess::os::blocking;
 use libprocess::{Address, Node, Role};
-use mesos_conformance::{Program, Room, TIMEOUT, http};
+use mesos_conformance::{Program, TIMEOUT, Testbed, http};
 use mesos_protocol::ids::FrameworkId;
 use mesos_protocol::messages::master_scheduler::ToMaster;
 
@@ -20,12 +20,12 @@ const INSTANCES: usize = 24;
 struct Stage {
     node: Node,
     address: String,
-    room: Room,
+    testbed: Testbed,
 }
 
 /// The cluster key in the test's home directory.
-pub(crate) fn key_of(room: &Room) -> ClusterKey {
-    let path = room.path("home/.local/state/mesos/cluster-key");
+pub(crate) fn key_of(testbed: &Testbed) -> ClusterKey {
+    let path = testbed.path("home/.local/state/mesos/cluster-key");
     if !path.exists() {
         fs::create_dir_all(path.parent().unwrap_or(Path::new("/"))).unwrap();
         ClusterKey::generate().write(&path).unwrap();
@@ -33,38 +33,38 @@ pub(crate) fn key_of(room: &Room) -> ClusterKey {
     ClusterKey::load(&path).unwrap()
 }
 
-pub(crate) fn node(room: &Room, role: Role) -> Node {
-    blocking::wait(Node::builder().bind("127.0.0.1:0").role(role).key(key_of(room)).threads(2).start()).unwrap()
+pub(crate) fn node(testbed: &Testbed, role: Role) -> Node {
+    blocking::wait(Node::builder().bind("127.0.0.1:0").role(role).key(key_of(testbed)).threads(2).start()).unwrap()
 }
 
 impl Stage {
     fn start() -> Stage {
-        let room = Room::default();
+        let testbed = Testbed::default();
         mesos_driver::logging::to_stderr(&"info".parse().unwrap(), false);
-        let node = node(&room, Role::Master);
+        let node = node(&testbed, Role::Master);
         let flags = mesos_master::Flags {
-            work_dir: Some(room.path("master")),
+            work_dir: Some(testbed.path("master")),
             allocation_interval: Duration::from_millis(50),
             ..mesos_master::Flags::default()
         };
         blocking::wait(mesos_master::start(&node, flags)).unwrap();
-        Stage { address: node.address().to_string(), node, room }
+        Stage { address: node.address().to_string(), node, testbed }
     }
 
     /// A framework with more tasks than can run at once. Each notes its begin and end, and its name.
     fn load(&self) -> Program {
-        let (ledger, names) = (self.room.path("ledger"), self.room.path("names"));
+        let (ledger, names) = (self.testbed.path("ledger"), self.testbed.path("names"));
         let task = format!(
             "echo 1 >> {ledger}; sleep 0.1; echo -1 >> {ledger}; echo $MESOS_EXECUTOR_ID >> {names}",
             ledger = ledger.display(),
             names = names.display()
         );
         let (instances, cpus) = (INSTANCES.to_string(), ["--cpus", "1", "--instances"]);
-        self.room.start(&[&["run", "--master", &self.address], &cpus[..], &[&instances, &task]].concat())
+        self.testbed.start(&[&["run", "--master", &self.address], &cpus[..], &[&instances, &task]].concat())
     }
 
     fn names(&self) -> Vec<String> {
-        let text = fs::read_to_string(self.room.path("names")).unwrap_or_default();
+        let text = fs::read_to_string(self.testbed.path("names")).unwrap_or_default();
         text.lines().map(str::to_owned).collect()
     }
 
@@ -74,7 +74,7 @@ impl Stage {
         names.sort();
         names.dedup();
         assert_eq!((names.len(), self.names().len()), (run, run), "each runs once: {:#?}", self.names());
-        let ledger = fs::read_to_string(self.room.path("ledger")).unwrap();
+        let ledger = fs::read_to_string(self.testbed.path("ledger")).unwrap();
         let changes = ledger.lines().map(|line| line.parse::<i64>().unwrap());
         let at_once = changes.scan(0, |running, change| {
             *running += change;
@@ -99,7 +99,7 @@ impl Stage {
 
     fn crashes_under_load(victim: &str) {
         let stage = Stage::start();
-        let mut agent = stage.room.agent(&stage.address, AGENT, 1);
+        let mut agent = stage.testbed.agent(&stage.address, AGENT, 1);
         let mut run = stage.load();
         // As often as the supervisor restarts it.
         for crash in 1..=3 {
@@ -108,7 +108,7 @@ impl Stage {
             let incarnation = stage.node.untyped(&Address::new(victim, stage.node.address()));
             stage.node.kill(&incarnation);
         }
-        if !stage.room.eventually(TIMEOUT, || !run.runs()) {
+        if !stage.testbed.eventually(TIMEOUT, || !run.runs()) {
             stage.shows(&agent);
         }
         let ended = run.wait(TIMEOUT);
@@ -157,10 +157,10 @@ fn tasks_go_on_and_nothing_is_offered_twice_when_the_registrar_crashes_under_loa
 #[test]
 fn a_full_mailbox_of_the_master_delays_and_loses_nothing() {
     let stage = Stage::start();
-    let _agent = stage.room.agent(&stage.address, AGENT, 1);
+    let _agent = stage.testbed.agent(&stage.address, AGENT, 1);
     let mut run = stage.load();
     run.wait_until("tasks run", TIMEOUT, |_| !stage.names().is_empty());
-    let framework = node(&stage.room, Role::Framework);
+    let framework = node(&stage.testbed, Role::Framework);
     let master = Address::new("master", stage.node.address());
     let (local, far) = (stage.node.untyped(&master), framework.pid::<ToMaster>(&master));
     assert!(stage.node.suspend(&local, true));
@@ -174,7 +174,7 @@ fn a_full_mailbox_of_the_master_delays_and_loses_nothing() {
         }
         sent < 1_000_000
     };
-    let is_full = stage.room.eventually(TIMEOUT, full);
+    let is_full = stage.testbed.eventually(TIMEOUT, full);
     assert!(is_full && sent > 1_000, "a sender is told: {sent}");
     assert!(stage.names().len() < INSTANCES, "there is something left to do");
     assert!(stage.node.suspend(&local, false));

@@ -61,10 +61,10 @@ fn one_agent_outlasts_killed_tasks() {
 fn a_killed_task_is_asked_first_and_then_every_descendant_ends(cluster: &Cluster) {
     let naps = Naps::new();
     let mut run = running(cluster, &naps);
-    let tasks = cluster.room.json(&["tasks", "--master", &cluster.address]).unwrap();
+    let tasks = cluster.testbed.json(&["tasks", "--master", &cluster.address]).unwrap();
     let id = tasks["tasks"][0]["id"].as_str().unwrap_or_else(|| panic!("{tasks}")).to_owned();
     let begun = Instant::now();
-    assert_eq!(cluster.room.run(&["kill", "--master", &cluster.address, &id], TIMEOUT).status, 0);
+    assert_eq!(cluster.testbed.run(&["kill", "--master", &cluster.address, &id], TIMEOUT).status, 0);
     run.wait_until("it is asked to end", TIMEOUT, |it| it.stdout().contains("asked"));
     assert!(naps.running().len() >= 2, "those that ignore it have their grace: {:#?}", naps.running());
     failed(run, &["TASK_KILLED"]);
@@ -92,7 +92,7 @@ fn a_task_is_killed_by_plain_http_on_this_machine_if_it_is_clear_which() {
     let naps = Naps::new();
     let mut run = cluster.run(naps.command());
     run.wait_until("it runs", TIMEOUT, |_| naps.running().len() == 1);
-    let tasks = cluster.room.json(&["tasks", "--master", &cluster.address]).unwrap();
+    let tasks = cluster.testbed.json(&["tasks", "--master", &cluster.address]).unwrap();
     let (id, framework) = (&tasks["tasks"][0]["id"], &tasks["tasks"][0]["framework_id"]);
     assert_eq!(asked(&cluster.address, "GET", ""), 405);
     for (body, status) in [("nonsense", 400), ("{}", 400), (r#"{"task_id":"no-such-task"}"#, 404)] {
@@ -103,14 +103,14 @@ fn a_task_is_killed_by_plain_http_on_this_machine_if_it_is_clear_which() {
     assert_eq!(naps.running().len(), 1);
     assert_eq!(asked(&cluster.address, "POST", &format!(r#"{{"task_id":{id},"framework_id":{framework}}}"#)), 200);
     failed(run, &["TASK_KILLED"]);
-    naps.are_gone(&cluster.room);
+    naps.are_gone(&cluster.testbed);
 }
 
 fn a_task_whose_executor_is_killed_fails_with_the_reason_and_leaves_nothing(cluster: &Cluster) {
     let naps = Naps::new();
     let run = running(cluster, &naps);
     cluster.one_of_agent("mesos-executor").kill();
-    naps.are_gone(&cluster.room);
+    naps.are_gone(&cluster.testbed);
     failed(run, &["TASK_FAILED", "Killed", "REASON_EXECUTOR_TERMINATED"]);
 }
 
@@ -118,11 +118,11 @@ fn a_task_whose_watching_process_is_killed_fails_and_leaves_nothing(cluster: &Cl
     let naps = Naps::new();
     let run = running(cluster, &naps);
     cluster.one_of_agent("mesos-supervise").kill();
-    naps.are_gone(&cluster.room);
+    naps.are_gone(&cluster.testbed);
     // The reason depends on which reports first: the executor (task killed) or the agent (executor killed).
     failed(run, &["TASK_FAILED"]);
     let is_left = |name: &&str| !cluster.of_agent(name).is_empty();
-    assert!(cluster.room.eventually(TIMEOUT, || !["mesos-supervise", "mesos-executor"].iter().any(is_left)));
+    assert!(cluster.testbed.eventually(TIMEOUT, || !["mesos-supervise", "mesos-executor"].iter().any(is_left)));
 }
 
 #[test]
@@ -133,15 +133,15 @@ fn a_starter_that_is_killed_harms_no_task_and_is_replaced() {
     let starter = cluster.one_of_agent("mesos-starter");
     starter.kill();
     let gone = || !cluster.of_agent("mesos-starter").iter().any(|process| process.pid == starter.pid);
-    assert!(cluster.room.eventually(TIMEOUT, gone));
+    assert!(cluster.testbed.eventually(TIMEOUT, gone));
     let next = cluster.run("echo as before").wait(TIMEOUT);
     assert_eq!((next.status, next.stdout.as_str()), (0, "as before\n"), "{}", next.stderr);
     assert_ne!(cluster.one_of_agent("mesos-starter").pid, starter.pid);
     assert!(run.runs() && naps.running().len() == SLEEPERS, "the first task goes on");
     // The new one's tasks and those of the former one alike end with the agent.
     cluster.agent.signal(Signal::SIGKILL);
-    naps.are_gone(&cluster.room);
-    cluster.room.is_quiet(TIMEOUT, &[cluster.master.pid(), run.pid(), cluster.agent.pid()]);
+    naps.are_gone(&cluster.testbed);
+    cluster.testbed.is_quiet(TIMEOUT, &[cluster.master.pid(), run.pid(), cluster.agent.pid()]);
 }
 
 #[test]
@@ -151,8 +151,8 @@ fn an_agent_that_is_killed_takes_all_along_and_its_tasks_are_lost_when_it_return
     let run = running(&cluster, &naps);
     let before = cluster.agents();
     cluster.agent.signal(Signal::SIGKILL);
-    naps.are_gone(&cluster.room);
-    cluster.room.is_quiet(TIMEOUT, &[cluster.master.pid(), run.pid(), cluster.agent.pid()]);
+    naps.are_gone(&cluster.testbed);
+    cluster.testbed.is_quiet(TIMEOUT, &[cluster.master.pid(), run.pid(), cluster.agent.pid()]);
     cluster.restart_agent();
     assert_eq!(cluster.agents(), before);
     failed(run, &["TASK_LOST"]);
@@ -166,7 +166,7 @@ fn an_agent_that_is_told_to_end_takes_all_along_and_its_tasks_are_lost() {
     let naps = Naps::new();
     let run = running(&cluster, &naps);
     cluster.agent.signal(Signal::SIGTERM);
-    naps.are_gone(&cluster.room);
+    naps.are_gone(&cluster.testbed);
     let ended = cluster.agent.wait(TIMEOUT);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
     // The command waits a while for output that was lost with the agent.
@@ -180,8 +180,8 @@ fn an_agent_that_is_killed_with_what_watches_over_a_task_leaves_nothing() {
     let run = running(&cluster, &naps);
     let agent = Process { pid: cluster.agent.pid(), parent: 0, command: "agent".into() };
     kill_together(&[agent, cluster.one_of_agent("mesos-supervise")]);
-    naps.are_gone(&cluster.room);
-    cluster.room.is_quiet(TIMEOUT, &[cluster.master.pid(), run.pid()]);
+    naps.are_gone(&cluster.testbed);
+    cluster.testbed.is_quiet(TIMEOUT, &[cluster.master.pid(), run.pid()]);
 }
 
 #[test]
@@ -191,8 +191,8 @@ fn an_agent_that_is_killed_with_an_executor_leaves_nothing() {
     let run = running(&cluster, &naps);
     let agent = Process { pid: cluster.agent.pid(), parent: 0, command: "agent".into() };
     kill_together(&[agent, cluster.one_of_agent("mesos-executor")]);
-    naps.are_gone(&cluster.room);
-    cluster.room.is_quiet(TIMEOUT, &[cluster.master.pid(), run.pid()]);
+    naps.are_gone(&cluster.testbed);
+    cluster.testbed.is_quiet(TIMEOUT, &[cluster.master.pid(), run.pid()]);
 }
 
 /// Omits the process that hides all traces, which cannot be attributed once its ancestors are gone.
@@ -209,7 +209,7 @@ fn an_executor_that_is_killed_with_what_watches_over_it_leaves_nothing(cluster: 
     let naps = Naps::new();
     let run = running(cluster, &naps);
     kill_together(&[cluster.one_of_agent("mesos-supervise"), cluster.one_of_agent("mesos-executor")]);
-    naps.are_gone(&cluster.room);
+    naps.are_gone(&cluster.testbed);
     failed(run, &["TASK_FAILED", "REASON_EXECUTOR_TERMINATED"]);
 }
 
@@ -224,9 +224,9 @@ fn an_agent_that_is_killed_with_an_executor_and_what_watches_over_it_leaves_noth
     let mut other = cluster.run(others.command());
     other.wait_until("it runs", TIMEOUT, |_| others.running().len() == 1);
     kill_together(&killed);
-    naps.are_gone(&cluster.room);
-    others.are_gone(&cluster.room);
-    cluster.room.is_quiet(TIMEOUT, &[cluster.master.pid(), run.pid(), other.pid(), cluster.agent.pid()]);
+    naps.are_gone(&cluster.testbed);
+    others.are_gone(&cluster.testbed);
+    cluster.testbed.is_quiet(TIMEOUT, &[cluster.master.pid(), run.pid(), other.pid(), cluster.agent.pid()]);
 }
 
 #[test]
@@ -242,23 +242,23 @@ fn what_is_left_when_the_starter_is_killed_with_all_others_ends_before_the_next_
     kill_together(&[agent, starter, supervise, executor]);
     let of_shell = |process: &Process| process.pid == shell.pid;
     assert!(
-        cluster.room.eventually(TIMEOUT, || !cluster.room.processes().iter().any(of_shell)),
+        cluster.testbed.eventually(TIMEOUT, || !cluster.testbed.processes().iter().any(of_shell)),
         "the kernel ends the first"
     );
     assert_eq!(naps.running().len(), SLEEPERS, "this is the fault that the test is about");
     cluster.restart_agent();
     assert_eq!(naps.running(), [], "gone before it registers");
     failed(run, &["TASK_LOST"]);
-    let records = cluster.room.path(&format!("agent-{}", cluster.agent_port)).join("meta/containers");
+    let records = cluster.testbed.path(&format!("agent-{}", cluster.agent_port)).join("meta/containers");
     assert_eq!(std::fs::read_dir(records).unwrap().count(), 0);
 }
 
 fn a_second_agent_in_a_work_folder_is_refused(cluster: &Cluster) {
-    let work = format!("--work_dir={}", cluster.room.path(&format!("agent-{}", cluster.agent_port)).display());
+    let work = format!("--work_dir={}", cluster.testbed.path(&format!("agent-{}", cluster.agent_port)).display());
     let naps = Naps::new();
     let mut run = running(cluster, &naps);
     let second = ["agent", "--ip=127.0.0.1", "--port=0", &format!("--master={}", cluster.address), &work];
-    let ended = cluster.room.run(&second, TIMEOUT);
+    let ended = cluster.testbed.run(&second, TIMEOUT);
     assert_eq!(ended.status, 1, "{}", ended.stderr);
     assert!(ended.stderr.contains("another agent") && ended.stderr.contains("--work_dir"), "{}", ended.stderr);
     assert!(run.runs() && naps.running().len() == SLEEPERS, "the first one's task goes on");

@@ -4,7 +4,7 @@ use std::io::{self, Read, Write};
 use std::thread;
 use std::time::Duration;
 
-use mesos_conformance::{Room, TIMEOUT, ports};
+use mesos_conformance::{TIMEOUT, Testbed, ports};
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
@@ -43,8 +43,8 @@ fn tasks_of_an_agent_that_stands_still_go_on() {
 
 #[test]
 fn a_run_that_is_stopped_by_ctrl_z_goes_on_with_its_task() {
-    let room = Room::default();
-    let mut run = room.start(&["run", &counts()]);
+    let testbed = Testbed::default();
+    let mut run = testbed.start(&["run", &counts()]);
     run.wait_for("line 2\n", TIMEOUT);
     let job = Pid::from_raw(run.pid());
     killpg(job, Signal::SIGSTOP).unwrap();
@@ -52,22 +52,22 @@ fn a_run_that_is_stopped_by_ctrl_z_goes_on_with_its_task() {
     killpg(job, Signal::SIGCONT).unwrap();
     let ended = run.wait(TIMEOUT);
     assert_eq!((ended.status, ended.stdout), (5, counted()), "{}", ended.stderr);
-    room.is_quiet(super::TIMEOUT, &[]);
+    testbed.is_quiet(super::TIMEOUT, &[]);
 }
 
 #[test]
 fn a_master_whose_log_nobody_reads_goes_on() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     let (mut reader, mut log) = io::pipe().unwrap();
     let size = fcntl(&log, FcntlArg::F_GETPIPE_SZ).unwrap() as usize;
     log.write_all(&vec![b'.'; size]).unwrap();
     let address = format!("127.0.0.1:{}", ports::free());
     let port = address.replace("127.0.0.1:", "--port=");
-    let mut command = room.command(&["master", "--ip=127.0.0.1", &port, "--registry=in_memory"]);
+    let mut command = testbed.command(&["master", "--ip=127.0.0.1", &port, "--registry=in_memory"]);
     command.stderr(log);
-    let mut master = room.launch(command);
+    let mut master = testbed.launch(command);
     master.wait_until("the master says where it listens", TIMEOUT, |master| master.stdout().contains(&address));
-    assert!(room.json(&["tree", "--master", &address]).is_some());
+    assert!(testbed.json(&["tree", "--master", &address]).is_some());
     // The buffered output arrives once it is read.
     let mut read = vec![0; size + 100];
     reader.read_exact(&mut read).unwrap();

@@ -23,9 +23,9 @@ fn tasks_get_their_context() {
 }
 
 fn a_task_is_told_who_and_where_it_is_and_its_output_is_in_its_sandbox(cluster: &Cluster) {
-    let mut command = cluster.room.command(&["run", "--master", &cluster.address, "--env", "OWN=yes"]);
+    let mut command = cluster.testbed.command(&["run", "--master", &cluster.address, "--env", "OWN=yes"]);
     command.args(["env; echo HERE=$(pwd -P); echo to stderr >&2; echo FILES=$(ls -A)"]).env("OF_AGENT_ONLY", "secret");
-    let ended = cluster.room.launch(command).wait(TIMEOUT);
+    let ended = cluster.testbed.launch(command).wait(TIMEOUT);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
     let said = variables(&ended.stdout);
     let of = |name: &str| *said.get(name).unwrap_or_else(|| panic!("{name} in: {}", ended.stdout));
@@ -46,12 +46,12 @@ fn a_task_is_told_who_and_where_it_is_and_its_output_is_in_its_sandbox(cluster: 
         assert_eq!(of(name), value, "{name}");
     }
     assert!(matches!(of("MESOS_CHECKPOINT"), "0" | "1") && !of("PATH").is_empty());
-    assert_ne!(of("HOME"), cluster.room.path("home").to_str().unwrap());
+    assert_ne!(of("HOME"), cluster.testbed.path("home").to_str().unwrap());
     // No other variable of the daemons' environment leaks through.
     for foreign in ["CONFORMANCE_ROOM", "OF_AGENT_ONLY", "TMPDIR"] {
         assert!(!said.contains_key(foreign), "{foreign} in: {}", ended.stdout);
     }
-    let runs = cluster.room.path(&format!("agent-{}", cluster.agent_port)).canonicalize().unwrap();
+    let runs = cluster.testbed.path(&format!("agent-{}", cluster.agent_port)).canonicalize().unwrap();
     let runs = runs.join("slaves").join(of("MESOS_SLAVE_ID")).join("frameworks").join(of("MESOS_FRAMEWORK_ID"));
     let runs = runs.join("executors").join(of("MESOS_EXECUTOR_ID")).join("runs");
     let sandbox = runs.join(of("MESOS_CONTAINER_ID"));
@@ -67,8 +67,8 @@ fn a_task_leads_a_session_of_its_own_and_inherits_neither_descriptors_nor_ignore
                 grep -E '^Sig(Blk|Ign)' /proc/self/status; ls -l /proc/self/fd";
     // Start it as a shell starts a detached background job.
     let quiet =
-        format!("trap '' INT QUIT HUP TERM USR1; exec {} run \"$0\"", cluster.room.command(&[]).get_program().display());
-    let ended = cluster.room.launch(cluster.room.command_at("/bin/sh", &["-c", &quiet, look])).wait(TIMEOUT);
+        format!("trap '' INT QUIT HUP TERM USR1; exec {} run \"$0\"", cluster.testbed.command(&[]).get_program().display());
+    let ended = cluster.testbed.launch(cluster.testbed.command_at("/bin/sh", &["-c", &quiet, look])).wait(TIMEOUT);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
     let lines: Vec<&str> = ended.stdout.lines().collect();
     let numbers: Vec<&str> = lines[0].split(' ').collect();
@@ -87,14 +87,14 @@ fn an_agent_of_root_starts_tasks_as_their_user_to_whom_the_sandbox_belongs(clust
     if !skip::needs_root() {
         return;
     }
-    fs::set_permissions(cluster.room.path(""), fs::Permissions::from_mode(0o711)).unwrap();
+    fs::set_permissions(cluster.testbed.path(""), fs::Permissions::from_mode(0o711)).unwrap();
     let look = "id -un; id -gn; id -Gn; touch made; stat -c '%n %U' . stdout stderr made";
-    let ended = cluster.room.run(&["run", "--master", &cluster.address, "--user", "nobody", look], TIMEOUT);
+    let ended = cluster.testbed.run(&["run", "--master", &cluster.address, "--user", "nobody", look], TIMEOUT);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
     assert_eq!(ended.stdout, "nobody\nnogroup\nnogroup\n. nobody\nstdout nobody\nstderr nobody\nmade nobody\n");
-    let ended = cluster.room.run(&["run", "--master", &cluster.address, "id -un; stat -c %U . stdout"], TIMEOUT);
+    let ended = cluster.testbed.run(&["run", "--master", &cluster.address, "id -un; stat -c %U . stdout"], TIMEOUT);
     assert_eq!(ended.stdout, "root\nroot\nroot\n", "who runs it, if nothing is said");
-    let ended = cluster.room.run(&["run", "--switch_user=false", "--user", "nobody", "id -un"], TIMEOUT);
+    let ended = cluster.testbed.run(&["run", "--switch_user=false", "--user", "nobody", "id -un"], TIMEOUT);
     assert_eq!(ended.stdout, "root\n", "its agent was told not to switch: {}", ended.stderr);
 }
 
@@ -102,7 +102,7 @@ fn a_task_of_a_user_that_the_machine_does_not_know_fails_and_says_so(cluster: &C
     if !skip::needs_root() {
         return;
     }
-    let ended = cluster.room.run(&["run", "--master", &cluster.address, "--user", "no-such-user", "true"], TIMEOUT);
+    let ended = cluster.testbed.run(&["run", "--master", &cluster.address, "--user", "no-such-user", "true"], TIMEOUT);
     assert_eq!(ended.status, 125, "{}", ended.stderr);
     for word in ["TASK_FAILED", "REASON_CONTAINER_LAUNCH_FAILED", "there is no user no-such-user"] {
         assert!(ended.stderr.contains(word), "{word:?} in: {}", ended.stderr);

@@ -188,6 +188,6 @@ fn killed_run_frees_its_resources_after_the_failover_timeout() {
     kill(&mut counter.run);
     assert_eq!(group.mesos(&["run", "--master", &group.list, "--cpus=2", "echo offered again"]), "offered again\n");
     assert!(!is_running(&counter.pid));
-    let has_executor = || group.room.processes().iter().any(|process| process.command.starts_with("mesos-executor"));
+    let has_executor = || group.testbed.processes().iter().any(|process| process.command.starts_with("mesos-executor"));
     group.wait("the executors are gone", || !has_executor());
 }

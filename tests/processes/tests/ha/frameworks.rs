@@ -14,7 +14,7 @@ const ARGUMENT: &str = "CONFORMANCE_SCHEDULER";
 
 fn start_scheduler(group: &Group, test: &str, argument: &str) -> Program {
     let words = ["--exact", &format!("ha::frameworks::{test}"), "--nocapture"];
-    let mut command = group.room.command_at(std::env::current_exe().unwrap(), &words);
+    let mut command = group.testbed.command_at(std::env::current_exe().unwrap(), &words);
     command.env(ARGUMENT, argument).env("MESOS_MASTER", &group.list);
     group.launch(command)
 }

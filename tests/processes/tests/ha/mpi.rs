@@ -7,7 +7,7 @@ use crate::mpi::{assert_sum, await_no_processes, await_ranks, compile};
 
 fn survives_failovers(implementation: &str) {
     let mut group = Group::new(2);
-    let Some(()) = compile(&group.room, implementation) else { return };
+    let Some(()) = compile(&group.testbed, implementation) else { return };
     let list = group.list.clone();
     let start_scheduler = ["start", "batch", "--master", &list, "--port=0"];
     let shows = |group: &Group, words: &[&str], text: &str| {
@@ -34,7 +34,7 @@ fn survives_failovers(implementation: &str) {
     assert!(lost.status != 0 && lost.stderr.contains("mesos: "), "{lost:?}");
     let has_ended = |state: &str| shows(&group, &["show", "2"], &format!(r#""state": "{state}""#));
     group.wait("the job has ended", || has_ended("failed") || has_ended("cancelled"));
-    await_no_processes(&group.room);
+    await_no_processes(&group.testbed);
 }
 
 #[test]

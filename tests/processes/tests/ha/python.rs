@@ -5,22 +5,22 @@ use mesos_conformance::{skip, workspace};
 use super::*;
 
 /// Starts a script of this repository with the interpreter that has the packages of `tests/clients/requirements.txt`.
-pub(crate) fn python(room: &Room, script: &str, arguments: &[&str]) -> Option<Program> {
+pub(crate) fn python(testbed: &Testbed, script: &str, arguments: &[&str]) -> Option<Program> {
     let Some(python) = std::env::var_os("MESOS_TEST_PYTHON") else {
         skip::skip("needs MESOS_TEST_PYTHON, which tests/run sets");
         return None;
     };
     let script = workspace::root().join(script);
-    let mut command = room.command_at(python, &[&["-B", script.to_str().unwrap()], arguments].concat());
+    let mut command = testbed.command_at(python, &[&["-B", script.to_str().unwrap()], arguments].concat());
     command.env("no_proxy", "*");
-    Some(room.launch(command))
+    Some(testbed.launch(command))
 }
 
 #[test]
 fn mesoshttp_runs_tasks_through_a_follower() {
     let group = Group::new(1);
     let follower = &group.addresses[(group.leader() + 1) % 3];
-    let Some(client) = python(&group.room, "tests/clients/mesoshttp_tasks.py", &[follower, &group.path("output")]) else {
+    let Some(client) = python(&group.testbed, "tests/clients/mesoshttp_tasks.py", &[follower, &group.path("output")]) else {
         return;
     };
     let ended = client.wait(TIMEOUT);
@@ -37,7 +37,8 @@ fn scheduler_and_executor_survive_a_leader_change_and_an_agent_restart() {
     let mut group = Group::new(1);
     let command = format!("echo $$ >>{}; {}", group.path("pids"), group.gate("go"));
     // Two tasks fit at a time, so the others start after the failures.
-    let Some(mut framework) = python(&group.room, "frameworks/python/test-framework", &[&group.list, "--command", &command])
+    let Some(mut framework) =
+        python(&group.testbed, "frameworks/python/test-framework", &[&group.list, "--command", &command])
     else {
         return;
     };

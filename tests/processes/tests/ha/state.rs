@@ -9,7 +9,7 @@ use super::*;
 fn with_store(test: impl AsyncFnOnce(&mut Group, &Node, Store)) {
     let mut group = Group::new(0);
     blocking::wait(async {
-        let builder = Node::builder().bind("127.0.0.1:0").role(Role::Framework).cluster_key(group.room.path("key"));
+        let builder = Node::builder().bind("127.0.0.1:0").role(Role::Framework).cluster_key(group.testbed.path("key"));
         let node = builder.start().await.unwrap();
         let store = Store::new(&node, &group.list, "test").unwrap();
         test(&mut group, &node, store).await;

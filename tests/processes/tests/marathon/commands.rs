@@ -86,7 +86,7 @@ fn an_instance_without_its_port_backs_off_alone() {
 #[test]
 fn link_name_variables_and_basic_authentication() {
     let mut site = Site::with_masters(1);
-    std::os::unix::fs::symlink(site.room.mesos(), site.room.path("marathon")).unwrap();
+    std::os::unix::fs::symlink(site.testbed.mesos(), site.testbed.path("marathon")).unwrap();
     let port = ports::free().to_string();
     let flags = [
         "--master",
@@ -97,14 +97,14 @@ fn link_name_variables_and_basic_authentication() {
         "--launch_tokens",
         "9",
     ];
-    let mut command = site.room.command_at(site.room.path("marathon"), &flags);
-    command.env("MESOS_CLUSTER_KEY", site.room.path("key"));
+    let mut command = site.testbed.command_at(site.testbed.path("marathon"), &flags);
+    command.env("MESOS_CLUSTER_KEY", site.testbed.path("key"));
     command.envs([
         ("MARATHON_HTTP_PORT", &*port),
         ("MARATHON_FRAMEWORK_NAME", "second"),
         ("MESOSPHERE_HTTP_CREDENTIALS", "a:b"),
     ]);
-    site.daemons.push(site.room.launch(command));
+    site.daemons.push(site.testbed.launch(command));
     site.marathon = format!("127.0.0.1:{port}");
     let info = |token: &str| {
         site.send(Request {
@@ -112,7 +112,7 @@ fn link_name_variables_and_basic_authentication() {
             ..Request::get("/v2/info")
         })
     };
-    assert!(site.room.eventually(TIMEOUT, || info("YTpi").0 == 200), "{}", site.daemons[1].stderr());
+    assert!(site.testbed.eventually(TIMEOUT, || info("YTpi").0 == 200), "{}", site.daemons[1].stderr());
     let shown = info("YTpi").1;
     let settings = json!([shown["name"], shown["marathon_config"]["checkpoint"], shown["zookeeper_config"]["zk_path"]]);
     assert_eq!(settings, json!(["second", false, "/other"]));

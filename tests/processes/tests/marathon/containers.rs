@@ -24,14 +24,14 @@ fn docker_tutorials_work_as_typed() {
         return;
     }
     let mut site = Site::with_masters(1);
-    let Some((image, engine)) = Image::busybox().zip(Engine::with_bridge(&site.room)) else { return };
+    let Some((image, engine)) = Image::busybox().zip(Engine::with_bridge(&site.testbed)) else { return };
     engine.load("centos", &image.layer(&Tar::default().file("bin/python", PYTHON)));
     site.add_agent(&engine.agent_flags().each_ref().map(String::as_str));
     site.add_marathon(8080, &[]);
     let post = |line: &str| -> Value {
-        let mut shell = site.room.command_at("sh", &["-c", line]);
+        let mut shell = site.testbed.command_at("sh", &["-c", line]);
         shell.env("no_proxy", "*");
-        serde_json::from_str(&succeeded(site.room.launch(shell).wait(TIMEOUT))).unwrap()
+        serde_json::from_str(&succeeded(site.testbed.launch(shell).wait(TIMEOUT))).unwrap()
     };
 
     let created = post(FIRST_CONTAINER);
@@ -45,7 +45,7 @@ fn docker_tutorials_work_as_typed() {
     assert_eq!(post(MAPPED_PORT)["ports"], json!([9000]));
     let port = site.until("why/webserver", |why| why["ready"] == 1)["tasks"][0]["ports"][0].take();
     let serves = |at: &str| http::get(at, "/", TIMEOUT).is_ok_and(|answer| answer.body.trim() == format!("{port} {port}"));
-    assert!(site.room.eventually(TIMEOUT, || serves(&format!("127.0.0.1:{port}"))));
+    assert!(site.testbed.eventually(TIMEOUT, || serves(&format!("127.0.0.1:{port}"))));
     site.call("DELETE", "groups?force=true", Value::Null);
     site.until("deployments", |running| *running == json!([]));
     assert_eq!(engine.docker(&["ps", "-q"]), "");
@@ -62,9 +62,9 @@ fn agents_run_health_checks() {
     succeeded(site.deploy(&json!([app("command", "COMMAND"), app("http", "MESOS_HTTP"), app("tcp", "MESOS_TCP")]), &[]));
     let task = site.get("why/command")["tasks"][0].take();
     assert_eq!(task["healthy"], true);
-    fs::write(site.room.path("sick"), "").unwrap();
+    fs::write(site.testbed.path("sick"), "").unwrap();
     site.until("why/command", |why| why["lastTaskFailure"]["taskId"] == task["id"]);
-    fs::remove_file(site.room.path("sick")).unwrap();
+    fs::remove_file(site.testbed.path("sick")).unwrap();
     site.until("why/command", |why| why["ready"] == 1);
 }
 
@@ -75,7 +75,7 @@ fn counter(site: &Site) -> String {
 
 fn await_no_reservation(site: &Site) {
     let agents = || http::get(&site.masters[0], "/master/slaves", TIMEOUT).unwrap().body;
-    assert!(site.room.eventually(TIMEOUT, || !agents().contains("marathon_task_id")), "{}", agents());
+    assert!(site.testbed.eventually(TIMEOUT, || !agents().contains("marathon_task_id")), "{}", agents());
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn persistent_volumes_keep_their_data() {
 #[test]
 fn a_task_never_starts_without_its_data() {
     let mut site = Site::with_masters(1);
-    let disk = site.room.path("disk");
+    let disk = site.testbed.path("disk");
     fs::create_dir(&disk).unwrap();
     let scalar = |name: &str, value: u32| json!({ "name": name, "type": "SCALAR", "scalar": { "value": value } });
     let mut mount = scalar("disk", 20);
@@ -136,18 +136,18 @@ fn a_task_never_starts_without_its_data() {
     let (master, agent) = (format!("--master={}", site.masters[0]), site.get("volumes")["volumes"][0]["agentId"].take());
     site.mesos(&["drain", "start", agent.as_str().unwrap(), "--graceful", "--wait", &master]);
     assert_contains(&site.mesos(&["app", "volumes"]), "stopped");
-    fs::rename(&disk, site.room.path("away")).unwrap();
+    fs::rename(&disk, site.testbed.path("away")).unwrap();
     fs::create_dir(&disk).unwrap();
     site.mesos(&["drain", "reactivate", agent.as_str().unwrap(), &master]);
     site.until("why/db", |why| why["reasons"].to_string().contains("replaced by an empty directory"));
-    fs::rename(site.room.path("away"), &disk).unwrap();
+    fs::rename(site.testbed.path("away"), &disk).unwrap();
     assert_eq!(site.await_lines("counts", 2), ["1", "2"]);
 
     site.mesos(&["app", "scale", "db", "0"]);
     let instance = site.get("volumes")["volumes"][0]["instanceId"].take();
     site.mesos(&["app", "volumes", "destroy", instance.as_str().unwrap()]);
     await_no_reservation(&site);
-    assert!(site.room.eventually(TIMEOUT, || !disk.join("starts").exists()));
+    assert!(site.testbed.eventually(TIMEOUT, || !disk.join("starts").exists()));
     let kept = fs::read_dir(&disk).unwrap().next().unwrap().unwrap().path();
     assert_eq!(fs::read_to_string(kept.join("starts")).unwrap(), "x\nx\n");
     site.mesos(&["app", "scale", "db", "1"]);
@@ -174,7 +174,7 @@ fn pod_members_share_volumes_and_fail_together() {
     assert_eq!(site.get("pods/pair::versions"), json!([status["spec"]["version"]]));
 
     site.await_lines("counts", 1);
-    site.room.processes().iter().find(|process| process.pid.to_string() == site.lines("pid")[0]).unwrap().kill();
+    site.testbed.processes().iter().find(|process| process.pid.to_string() == site.lines("pid")[0]).unwrap().kill();
     site.await_lines("counts", 2);
     site.call("DELETE", "pods/pair::instances", json!([status["instances"][0]["id"]]));
     assert_eq!(site.await_lines("counts", 3), ["1", "2", "3"]);
@@ -186,7 +186,7 @@ fn pod_members_share_volumes_and_fail_together() {
 fn artifacts_and_a_custom_executor() {
     let site = Site::new(&[]);
     let program = format!("#!/bin/sh\necho \"$1|$MESOS_EXECUTOR_ID\" >> {}; exec sleep 600", site.path("out"));
-    fs::write(site.room.path("bundle.tar"), Tar::default().file("run", program).bytes()).unwrap();
+    fs::write(site.testbed.path("bundle.tar"), Tar::default().file("run", program).bytes()).unwrap();
     site.call(
         "POST",
         "apps",

@@ -59,7 +59,7 @@ fn an_external_volume_outlives_its_task() {
         return;
     }
     let mut site = Site::with_masters(1);
-    let Some((image, engine)) = Image::busybox().zip(Engine::with_bridge(&site.room)) else { return };
+    let Some((image, engine)) = Image::busybox().zip(Engine::with_bridge(&site.testbed)) else { return };
     engine.load("counter", &image);
     site.add_agent(&engine.agent_flags().each_ref().map(String::as_str));
     site.add_marathon(ports::free(), &[]);
@@ -81,6 +81,6 @@ fn an_external_volume_outlives_its_task() {
 fn python_client_reads_every_reply() {
     let site = Site::new(&[]);
     let url = format!("http://{}", site.marathon);
-    let Some(client) = crate::ha::python::python(&site.room, "tests/clients/marathon_calls.py", &[&url]) else { return };
+    let Some(client) = crate::ha::python::python(&site.testbed, "tests/clients/marathon_calls.py", &[&url]) else { return };
     succeeded(client.wait(TIMEOUT));
 }

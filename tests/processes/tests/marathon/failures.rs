@@ -12,7 +12,7 @@ fn both_leaders_die_during_a_deployment() {
     site.add_marathon(ports::free(), &[SHORT_LEASE]);
     let command = format!("echo $MESOS_TASK_ID >> {}; {SERVER} --directory {}", site.path("starts"), site.path("www"));
     let check = |path: &str| json!([{ "path": path, "intervalSeconds": 1, "maxConsecutiveFailures": 0 }]);
-    fs::create_dir(site.room.path("www")).unwrap();
+    fs::create_dir(site.testbed.path("www")).unwrap();
     succeeded(
         site.deploy(&json!({ "id": "web", "cmd": command, "cpus": 0.1, "instances": 2, "healthChecks": check("/") }), &[]),
     );
@@ -25,14 +25,14 @@ fn both_leaders_die_during_a_deployment() {
 
     let leads = |master: &String| http::get(master, "/master/slaves", TIMEOUT).is_ok_and(|answer| answer.status == 200);
     let mut master = None;
-    assert!(site.room.eventually(TIMEOUT, || {
+    assert!(site.testbed.eventually(TIMEOUT, || {
         master = site.masters.iter().position(leads);
         master.is_some()
     }));
     [master.unwrap(), 4].iter().for_each(|leader| site.daemons[*leader].signal(Signal::SIGKILL));
     site.until("leader", |body| body["leader"] == site.marathon);
     assert_eq!(site.get("apps/web")["app"]["tasksHealthy"], 2);
-    fs::write(site.room.path("www/gate"), "").unwrap();
+    fs::write(site.testbed.path("www/gate"), "").unwrap();
     site.until(&format!("deployments/{}", update["deploymentId"].as_str().unwrap()), |body| body["state"] == "succeeded");
     let (starts, tasks) = (site.lines("starts"), site.get("tasks").to_string());
     assert_eq!(starts.iter().map(|task| tasks.contains(task)).collect::<Vec<_>>(), [false, false, true, true]);
@@ -46,7 +46,7 @@ fn definitions_survive_the_death_of_every_process() {
     site.await_lines("old", 1);
     let created = site.call("POST", "apps", app("new"));
     site.daemons.iter().for_each(|daemon| daemon.signal(Signal::SIGKILL));
-    site.room.processes().iter().for_each(|process| process.kill());
+    site.testbed.processes().iter().for_each(|process| process.kill());
     for n in 0..site.daemons.len() {
         site.daemons[n].wait_until("it has exited", TIMEOUT, |daemon| !daemon.runs());
         site.daemons[n] = site.start(&site.daemons[n].words());

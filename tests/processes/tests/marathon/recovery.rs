@@ -25,7 +25,7 @@ fn services_survive_the_loss_of_two_masters() {
     }
     // Only a majority is sure to have the last write.
     let last_entry = |n: &usize| {
-        let found = site.room.json(&["registry", "recover", "--dry_run", "--work_dir", &work_dirs[*n]]).unwrap();
+        let found = site.testbed.json(&["registry", "recover", "--dry_run", "--work_dir", &work_dirs[*n]]).unwrap();
         (found["last_entry"][0].as_u64().unwrap(), found["last_entry"][1].as_u64().unwrap())
     };
     let survivor = (0..3).max_by_key(last_entry).unwrap();
@@ -40,7 +40,7 @@ fn services_survive_the_loss_of_two_masters() {
     // The agent and Marathon keep running, and know only the old addresses.
     let deploy = |site: &Site, id: &str| {
         let request = || Request { method: "PUT".into(), ..Request::post(&format!("/v2/apps/{id}?force=true"), &app(id)) };
-        let accepted = site.room.eventually(TIMEOUT, || (200..300).contains(&site.send(request()).0));
+        let accepted = site.testbed.eventually(TIMEOUT, || (200..300).contains(&site.send(request()).0));
         assert!(accepted, "{}", site.daemons[4].stderr());
         site.until(&format!("apps/{id}"), |body| body["app"]["tasksRunning"] == 1);
     };

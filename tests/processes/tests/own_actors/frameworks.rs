@@ -4,7 +4,7 @@ use super::*;
 
 fn start(flags: &[&str]) -> (Local, String) {
     let cluster = Local::start(1, &[flags, &["--resources=cpus:4;mem:2048;disk:1024"]].concat());
-    let ping = example(&cluster.room, "ping").display().to_string();
+    let ping = example(&cluster.testbed, "ping").display().to_string();
     (cluster, ping)
 }
 
@@ -12,7 +12,7 @@ fn start(flags: &[&str]) -> (Local, String) {
 fn expect_peers(cluster: &Local, nodes: [&str; 2]) {
     for node in nodes {
         let state = || cluster.start_command(&format!("state {node}/counter")).wait(TIMEOUT);
-        assert!(cluster.room.eventually(TIMEOUT, || state().stdout.contains("\"127.0.0.1:")), "{:?}", state());
+        assert!(cluster.testbed.eventually(TIMEOUT, || state().stdout.contains("\"127.0.0.1:")), "{:?}", state());
         cluster.expect(&format!("mailbox {node}/counter"), 0, &["counter@"]);
         cluster.expect("tree", 0, &[&format!("({node} on ")]);
     }
@@ -29,14 +29,14 @@ fn gang_members_share_a_sandbox() {
     cluster.expect(&format!("{submit} --wait {ping}"), 1, &["this task has no identity"]);
     cluster.expect(&format!("{submit} --group=a/b {ping}"), 1, &["not the name of a group"]);
     cluster.expect("batch cancel 1", 0, &[]);
-    assert!(cluster.room.eventually(TIMEOUT, || !cluster.expect("tree", 0, &[]).contains("(train.")));
+    assert!(cluster.testbed.eventually(TIMEOUT, || !cluster.expect("tree", 0, &[]).contains("(train.")));
 }
 
 #[test]
 fn containers_of_a_marathon_pod() {
     let (cluster, ping) = start(&["--with=marathon", "--marathon_port=0"]);
     let deploy = |definition: &Value, status, texts: &[&str]| {
-        fs::write(cluster.room.path("app.json"), definition.to_string()).unwrap();
+        fs::write(cluster.testbed.path("app.json"), definition.to_string()).unwrap();
         cluster.expect("app deploy app.json", status, texts);
     };
     let container = |name: &str| json!({ "name": name, "resources": { "cpus": 0.5, "mem": 256 }, "exec": { "command": { "shell": ping } } });
@@ -69,7 +69,7 @@ fn processes_of_an_aurora_task() {
         let response = wait(client.send(&format!("http://127.0.0.1:{port}"), http::Request::post("/api", &call), TIMEOUT));
         response.map(|response| String::from_utf8_lossy(&response.body).into_owned()).unwrap_or_default()
     };
-    assert!(cluster.room.eventually(TIMEOUT, || create_job("two words").contains("not the name of a group")));
+    assert!(cluster.testbed.eventually(TIMEOUT, || create_job("two words").contains("not the name of a group")));
     create_job("shop");
     expect_peers(&cluster, ["shop.0.a", "shop.0.b"]);
     cluster.expect("tree shop.0", 0, &["(shop.0.a on ", "(shop.0.b on "]);

@@ -17,10 +17,10 @@ const KEYS: [&str; 5] = ["17", "ann@example.com", "http://host:80/a/b/?c=%41#d",
 #[test]
 fn commands_show_partitions_and_find_keys() {
     let cluster = Cluster::with("services", 3);
-    let room = &cluster.room;
-    let command = format!("echo $$ >>{:?}; exec {:?}", room.path("pids"), example(room, "keyed-bank"));
+    let testbed = &cluster.testbed;
+    let command = format!("echo $$ >>{:?}; exec {:?}", testbed.path("pids"), example(testbed, "keyed-bank"));
     let node = json!({ "command": command, "keyed": true, "instances": 3, "mem": 256, "volume": 64 });
-    fs::write(room.path("bank.yaml"), json!({ "name": "bank", "services": { "node": node } }).to_string()).unwrap();
+    fs::write(testbed.path("bank.yaml"), json!({ "name": "bank", "services": { "node": node } }).to_string()).unwrap();
     cluster.expect("service up bank.yaml --wait", 0, &[]);
     cluster.expect("mailbox bank/account/17", 1, &["may be asleep"]);
 
@@ -30,37 +30,37 @@ fn commands_show_partitions_and_find_keys() {
         let partitions = state["types"][0]["partitions"].as_array().unwrap();
         partitions.iter().all(|one| one["leader"].is_number() && one["leader"] == one["wanted"][0])
     };
-    assert!(room.eventually(TIMEOUT, has_preferred_leaders));
+    assert!(testbed.eventually(TIMEOUT, has_preferred_leaders));
 
     for key in KEYS {
-        let mut client = room.command_at(example(room, "keyed-bank"), &["bank/account", "deposit", key, "1"]);
+        let mut client = testbed.command_at(example(testbed, "keyed-bank"), &["bank/account", "deposit", key, "1"]);
         client.env("MESOS_MASTER", &cluster.master);
-        let ended = room.launch(client).wait(TIMEOUT);
+        let ended = testbed.launch(client).wait(TIMEOUT);
         assert_eq!(ended.status, 0, "{ended:?}");
 
         let mut mailbox = cluster.command("mailbox --json");
         mailbox.arg(format!("bank/account/{key}"));
-        let ended = room.launch(mailbox).wait(TIMEOUT);
+        let ended = testbed.launch(mailbox).wait(TIMEOUT);
         assert!(ended.status == 0 && ended.stdout.contains(&format!("\"account/{key}\"")), "{ended:?}");
         for view in ["tree bank", "top bank --json"] {
             cluster.expect(view, 0, &[&format!("account/{key}")]);
         }
     }
-    assert!(room.eventually(TIMEOUT, || cluster.expect("partitions bank", 0, &["LEADER"]).contains("account: 5 keys")));
+    assert!(testbed.eventually(TIMEOUT, || cluster.expect("partitions bank", 0, &["LEADER"]).contains("account: 5 keys")));
     cluster.expect("partitions", 2, &["STACK"]);
     cluster.expect(&format!("partitions --node {}", cluster.master), 1, &["no keyed actors"]);
 
     let state: Value = serde_json::from_str(&cluster.expect("partitions bank.node-1 --json", 0, &[])).unwrap();
     assert_eq!(state["instance"], 1);
 
-    let pids = fs::read_to_string(room.path("pids")).unwrap();
+    let pids = fs::read_to_string(testbed.path("pids")).unwrap();
     let signal_two = |signal| {
         for pid in pids.lines().take(2) {
             kill(Pid::from_raw(pid.parse().unwrap()), signal).unwrap();
         }
     };
     signal_two(Signal::SIGSTOP);
-    let is_reported = room.eventually(TIMEOUT, || cluster.expect("partitions bank", 0, &[]).contains("no leader"));
+    let is_reported = testbed.eventually(TIMEOUT, || cluster.expect("partitions bank", 0, &[]).contains("no leader"));
     signal_two(Signal::SIGCONT);
     assert!(is_reported);
 

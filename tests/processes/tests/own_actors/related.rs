@@ -32,12 +32,12 @@ impl Actor for Echo {
 }
 
 fn node_of_app(cluster: &Local, name: &str, labels: &Value) -> Node {
-    let path = cluster.room.path(name);
+    let path = cluster.testbed.path(name);
     let command = format!("printf %s $MESOS_NODE_CREDENTIAL >new; mv new {}; exec sleep 1000", path.display());
     let app = json!({ "id": name, "cmd": command, "cpus": 0.1, "labels": labels });
-    fs::write(cluster.room.path("app.json"), app.to_string()).unwrap();
+    fs::write(cluster.testbed.path("app.json"), app.to_string()).unwrap();
     cluster.expect("app deploy app.json", 0, &[]);
-    assert!(cluster.room.eventually(TIMEOUT, || path.exists()));
+    assert!(cluster.testbed.eventually(TIMEOUT, || path.exists()));
 
     let credential = ExecutorCredential::from_text(&fs::read_to_string(path).unwrap()).unwrap();
     let container_id = ContainerId::new(credential.executor().rsplit(' ').next().unwrap()).unwrap();
@@ -61,7 +61,7 @@ fn another_group_disconnects_an_ended_task() {
     assert_eq!(ask(&ending), Ok(()));
 
     cluster.expect("app remove /ending", 0, &[]);
-    assert!(cluster.room.eventually(TIMEOUT, || ask(&ending) == Err(AskError::Refused)));
+    assert!(cluster.testbed.eventually(TIMEOUT, || ask(&ending) == Err(AskError::Refused)));
     assert_eq!(ask(&staying), Ok(()));
     for node in [db, ending, staying] {
         wait(node.shut_down(secs(1)));

@@ -15,7 +15,7 @@ use libprocess::{
     http::{Client, Credential, Request},
     os::blocking::wait,
 };
-use mesos_conformance::{Ended, Program, Room, TIMEOUT, ports};
+use mesos_conformance::{Ended, Program, TIMEOUT, Testbed, ports};
 use serde_json::{Value, json};
 
 /// Each principal's secret is `pw`.
@@ -25,19 +25,19 @@ struct Site {
     master: String,
     client: Client,
     daemon: Program,
-    room: Room,
+    testbed: Testbed,
 }
 
-fn room() -> Room {
-    let room = Room::default();
-    libprocess::keys::ClusterKey::generate().write(room.path("key")).unwrap();
+fn testbed() -> Testbed {
+    let testbed = Testbed::default();
+    libprocess::keys::ClusterKey::generate().write(testbed.path("key")).unwrap();
     let credentials = PRINCIPALS.map(|(name, _)| json!({ "principal": name, "secret": "pw" }));
-    fs::write(room.path("credentials"), json!({ "credentials": credentials }).to_string()).unwrap();
+    fs::write(testbed.path("credentials"), json!({ "credentials": credentials }).to_string()).unwrap();
     for ((name, _), credential) in PRINCIPALS.iter().zip(credentials) {
-        fs::write(room.path(name), format!("\u{feff}{credential}\r\n")).unwrap();
+        fs::write(testbed.path(name), format!("\u{feff}{credential}\r\n")).unwrap();
     }
-    fs::write(room.path("wrong"), r#"{"principal": "ops", "secret": "guess"}"#).unwrap();
-    room
+    fs::write(testbed.path("wrong"), r#"{"principal": "ops", "secret": "guess"}"#).unwrap();
+    testbed
 }
 
 /// A rule that gives `principal` the objects `values`.
@@ -60,21 +60,21 @@ fn user() -> String {
 
 impl Site {
     fn new(flags: &[&str]) -> Site {
-        Site::in_room(room(), flags)
+        Site::in_testbed(testbed(), flags)
     }
 
-    fn in_room(room: Room, flags: &[&str]) -> Site {
+    fn in_testbed(testbed: Testbed, flags: &[&str]) -> Site {
         let fixed =
             ["--cluster-key=key", "--registry=in_memory", "--allocation_interval=100ms", "--credentials=credentials"];
-        let (daemon, master) = room.master_with(&[&fixed, flags].concat());
-        Site { master, client: Client::start().unwrap(), daemon, room }
+        let (daemon, master) = testbed.master_with(&[&fixed, flags].concat());
+        Site { master, client: Client::start().unwrap(), daemon, testbed }
     }
 
     fn start_agent(&self, flags: &[&str]) -> (Program, String) {
         let port = ports::free().to_string();
         let work = format!("--work_dir=agent-{port}");
         let fixed = ["agent", "--master", &self.master, "--port", &port, &work, "--registration_backoff_factor=10ms"];
-        (self.room.start_with_key(&[&fixed, flags].concat()), format!("127.0.0.1:{port}"))
+        (self.testbed.start_with_key(&[&fixed, flags].concat()), format!("127.0.0.1:{port}"))
     }
 
     fn agent(&self, flags: &[&str]) -> (Program, String) {
@@ -84,7 +84,7 @@ impl Site {
     }
 
     fn start_command(&self, command: &str, flags: &[&str]) -> Program {
-        self.room.start_with_key(&[&[command, "--master", &self.master], flags].concat())
+        self.testbed.start_with_key(&[&[command, "--master", &self.master], flags].concat())
     }
 
     fn command(&self, command: &str, flags: &[&str]) -> Ended {
@@ -115,11 +115,12 @@ impl Site {
 
     fn curl(&self, options: &[&str]) -> Program {
         let fixed = ["-qsSN", "--noproxy", "*", "-H", "Content-Type: application/json"];
-        self.room.launch(self.room.command_at("curl", &[&fixed, options].concat()))
+        self.testbed.launch(self.testbed.command_at("curl", &[&fixed, options].concat()))
     }
 
     fn operator(&self, caller: Option<&str>) -> Operator {
-        let builder = Node::builder().bind("127.0.0.1:0").role(Role::Operator).threads(1).cluster_key(self.room.path("key"));
+        let builder =
+            Node::builder().bind("127.0.0.1:0").role(Role::Operator).threads(1).cluster_key(self.testbed.path("key"));
         let builder = caller
             .map(|name| Credential::new(name, "pw").unwrap())
             .into_iter()
@@ -147,7 +148,7 @@ impl Drop for Operator {
 
 #[test]
 fn invalid_settings_are_refused_at_start() {
-    let room = room();
+    let testbed = testbed();
     let rule = |action: &str, rule: Value| format!("--acls={}", json!({ action: [rule] }));
     for (flag, cause) in [
         (r#"--acls={"run_task": []}"#.to_owned(), "is not an action"),
@@ -164,7 +165,7 @@ fn invalid_settings_are_refused_at_start() {
         ("--credentials=ops".to_owned(), "cannot be used"),
         ("--ssl_enabled".to_owned(), "--ssl_cert_file"),
     ] {
-        let ended = room.start_with_key(&["master", "--registry=in_memory", "--port=0", &flag]).wait(TIMEOUT);
+        let ended = testbed.start_with_key(&["master", "--registry=in_memory", "--port=0", &flag]).wait(TIMEOUT);
         assert!(ended.status != 0 && ended.stderr.contains(cause), "{flag}: {}", ended.stderr);
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use libprocess::keys::ExecutorCredential;
 use libprocess::os::blocking;
 use libprocess::prelude::*;
-use mesos_conformance::{Room, TIMEOUT, binary, http, skip};
+use mesos_conformance::{TIMEOUT, Testbed, binary, http, skip};
 use mesos_containerizer::{
     Boxed, Chunk, ContainerConfig, Ended, Entry, FileError, LaunchError, Launcher, Machine, Run, SandboxPath,
 };
@@ -113,19 +113,19 @@ fn register(run: &ContainerConfig) -> Said {
 
 #[test]
 fn an_executor_with_the_credential_of_another_run_is_refused() {
-    let room = Room::default();
-    let agent = actors::node(&room, Role::Agent);
-    let (_master, address) = room.master();
+    let testbed = Testbed::default();
+    let agent = actors::node(&testbed, Role::Agent);
+    let (_master, address) = testbed.master();
     let (launched, launches) = channel();
     let flags = mesos_slave::Flags {
         master: Some(address.clone()),
-        work_dir: Some(room.path("agent")),
+        work_dir: Some(testbed.path("agent")),
         resources: Some(SMALL.into()),
         registration_backoff_factor: Duration::ZERO,
         ..mesos_slave::Flags::default()
     };
     blocking::wait(mesos_slave::start(&agent, flags, Arc::new(Captor(Mutex::new(launched))))).unwrap();
-    let _run = room.start(&["run", "--master", &address, "--instances", "2", "true"]);
+    let _run = testbed.start(&["run", "--master", &address, "--instances", "2", "true"]);
     let (one, other) = (launches.recv_timeout(TIMEOUT).unwrap(), launches.recv_timeout(TIMEOUT).unwrap());
     let (node, speaker, hears) = executor(&one);
 
@@ -134,7 +134,7 @@ fn an_executor_with_the_credential_of_another_run_is_refused() {
         let page = http::get(&agent.address().to_string(), "/metrics/snapshot", TIMEOUT).unwrap().body;
         page.contains("\"slave/refused_executors\":1")
     };
-    assert!(room.eventually(TIMEOUT, refused), "the agent counts it");
+    assert!(testbed.eventually(TIMEOUT, refused), "the agent counts it");
     speaker.tell(register(&one)).unwrap();
     match hears.recv_timeout(TIMEOUT).unwrap() {
         ToExecutor::Registered { container_id, .. } => assert_eq!(container_id, one.container_id, "the only answer"),
@@ -160,11 +160,11 @@ fn search(places: &str) -> String {
 
 #[test]
 fn a_task_of_the_agents_user_finds_no_credential_in_environment_descriptors_and_sandbox() {
-    let room = Room::default();
+    let testbed = Testbed::default();
     // In its own folder everything but what it made and what it prints.
     let places = "/proc/self/environ /proc/$$/environ $(find . -type f ! -name words ! -name decoy ! -name stdout) \
                   $(find /proc/self/fd /proc/$$/fd -lname '/*' ! -lname '*/stdout' ! -lname '/dev/*' ! -lname '/proc/*')";
-    let ended = room.run(&["run", &search(places)], TIMEOUT);
+    let ended = testbed.run(&["run", &search(places)], TIMEOUT);
     let lines: Vec<&str> = ended.stdout.lines().collect();
     assert_eq!(&lines[1..], ["decoy", "searched"], "{}\n{}", ended.stdout, ended.stderr);
 }
@@ -175,13 +175,13 @@ fn a_task_of_another_user_finds_no_credential_in_any_process_or_file_that_it_may
     if !skip::needs_root() {
         return;
     }
-    let room = Room::new(mesos);
-    fs::set_permissions(room.path(""), fs::Permissions::from_mode(0o711)).unwrap();
+    let testbed = Testbed::new(mesos);
+    fs::set_permissions(testbed.path(""), fs::Permissions::from_mode(0o711)).unwrap();
     // What is older was not made by this cluster.
-    let mark = room.path("mark");
+    let mark = testbed.path("mark");
     fs::write(&mark, "").unwrap();
-    let (_master, address) = room.master();
-    let _agent = room.agent(&address, SMALL, 1);
+    let (_master, address) = testbed.master();
+    let _agent = testbed.agent(&address, SMALL, 1);
     let places = format!(
         "/proc/[0-9]*/environ /proc/[0-9]*/cmdline \
          $(find /proc/[0-9]*/fd -type l -lname '/*' ! -lname '/dev/*' ! -lname '/proc/*' ! -lname \"$PWD/*\" 2>/dev/null) \
@@ -193,7 +193,7 @@ fn a_task_of_another_user_finds_no_credential_in_any_process_or_file_that_it_may
         "for what in environ maps fd/0; do head -c 1 /proc/$PPID/$what >/dev/null 2>&1 && echo open $what; done; {}",
         search(&places)
     );
-    let ended = room.run(&["run", "--master", &address, "--user", "nobody", &look], TIMEOUT);
+    let ended = testbed.run(&["run", "--master", &address, "--user", "nobody", &look], TIMEOUT);
     assert_eq!(
         ended.stdout, "nobody\ndecoy\nsearched\n",
         "its executor is closed to it, and nothing is found: {}",

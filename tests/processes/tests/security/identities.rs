@@ -8,7 +8,7 @@ mod secrets;
 use std::{fs, io, net::SocketAddr, path::Path};
 
 use libprocess::{Builder, Node, Role, identity::JoinToken, keys::ClusterKey, os::blocking::wait, time::secs};
-use mesos_conformance::{Ended, Program, Room, TIMEOUT, clusters::Masters, http, ports, workspace};
+use mesos_conformance::{Ended, Program, TIMEOUT, Testbed, clusters::Masters, http, ports, workspace};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
@@ -17,24 +17,24 @@ struct Site {
     addresses: Vec<SocketAddr>,
     /// The value for `--master`.
     list: String,
-    room: Room,
+    testbed: Testbed,
 }
 
 impl Site {
     fn new(masters: usize) -> Site {
-        let room = Room::default();
-        ClusterKey::generate().write(room.path("key")).unwrap();
-        let Masters { programs, addresses, list } = room.masters((0..masters).map(|_| ports::free()), &[]);
+        let testbed = Testbed::default();
+        ClusterKey::generate().write(testbed.path("key")).unwrap();
+        let Masters { programs, addresses, list } = testbed.masters((0..masters).map(|_| ports::free()), &[]);
         let addresses = addresses.iter().map(|address| address.parse().unwrap()).collect();
-        let site = Site { masters: programs, addresses, list, room };
+        let site = Site { masters: programs, addresses, list, testbed };
         site.wait("a master leads", || site.run(&["agents", "--cluster-key=key"]).status == 0);
         site
     }
 
     fn start(&self, words: &[&str]) -> Program {
-        let mut command = self.room.command(words);
+        let mut command = self.testbed.command(words);
         command.env("MESOS_MASTER", &self.list);
-        self.room.launch(command)
+        self.testbed.launch(command)
     }
 
     fn run(&self, words: &[&str]) -> Ended {
@@ -77,14 +77,15 @@ impl Site {
 
     /// Starts `mesos run` with a task that runs until [`Site::finish`].
     fn long_task(&self, token: &str) -> Program {
-        let script = format!("echo begun; until [ -e {} ]; do sleep 0.2; done; echo done", self.room.path("gate").display());
+        let script =
+            format!("echo begun; until [ -e {} ]; do sleep 0.2; done; echo done", self.testbed.path("gate").display());
         let mut run = self.start(&["run", token, &script]);
         run.wait_until("the task runs", TIMEOUT, |run| run.stdout() == "begun\n");
         run
     }
 
     fn finish(&self, run: Program) {
-        fs::write(self.room.path("gate"), "").unwrap();
+        fs::write(self.testbed.path("gate"), "").unwrap();
         let ended = run.wait(TIMEOUT);
         assert_eq!((ended.status, ended.stdout.as_str()), (0, "begun\ndone\n"), "{}", ended.stderr);
     }
@@ -102,7 +103,7 @@ impl Site {
 
     #[track_caller]
     fn wait(&self, what: &str, condition: impl FnMut() -> bool) {
-        assert!(self.room.eventually(TIMEOUT, condition), "timed out waiting until {what}");
+        assert!(self.testbed.eventually(TIMEOUT, condition), "timed out waiting until {what}");
     }
 }
 
@@ -179,10 +180,10 @@ fn frameworks_run_with_tokens() {
     let owners = site.admin(&["cluster", "status"])["owners"].as_object().unwrap().values().cloned().collect::<Vec<_>>();
     assert!(owners.len() == 2 && owners.contains(&"chronos".into()) && owners.contains(&"marathon".into()), "{owners:?}");
 
-    let hello = Path::new(&site.room.mesos()).with_file_name("examples/hello");
+    let hello = Path::new(&site.testbed.mesos()).with_file_name("examples/hello");
     assert!(hello.exists(), "run `cargo build --example hello` first");
     let words = ["--master", &site.list, &site.token("framework", "hello")];
-    let ended = site.room.launch(site.room.command_at(&hello, &words)).wait(TIMEOUT);
+    let ended = site.testbed.launch(site.testbed.command_at(&hello, &words)).wait(TIMEOUT);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
 }
 
@@ -192,8 +193,8 @@ fn unusable_tokens_are_refused_with_the_cause() {
     let token = |flags: &[&str]| site.ok(&[&["cluster", "token", "--role=operator"], flags].concat()).trim().to_owned();
     let agents = |token: &str| site.run(&["agents", "--join_token", token]);
     let (valid, brief) = (token(&["--cluster-key=key"]), token(&["--cluster-key=key", "--ttl=1secs"]));
-    fs::write(site.room.path("token"), format!("\u{feff}{valid}\r\n")).unwrap();
-    assert_eq!(agents(&format!("file://{}", site.room.path("token").display())).status, 0);
+    fs::write(site.testbed.path("token"), format!("\u{feff}{valid}\r\n")).unwrap();
+    assert_eq!(agents(&format!("file://{}", site.testbed.path("token").display())).status, 0);
     assert_fails(&agents(&valid[..valid.len() - 8]), "cut off");
     assert_fails(&agents(&token(&[])), "another cluster");
     assert_fails(&agents(&token(&["--cluster-key=key", "--address=127.0.0.9"])), "is for 127.0.0.9");
@@ -211,7 +212,7 @@ fn identity_1_and_backup_4_open() {
     let token: JoinToken = format!("file://{}", fixtures.join("identity-1/token").display()).parse().unwrap();
     assert_eq!((token.role(), token.principal()), (Role::Agent, "rack-7"));
 
-    let directory = site.room.path("identity");
+    let directory = site.testbed.path("identity");
     fs::create_dir(&directory).unwrap();
     for name in ["key", "identity.json"] {
         fs::copy(fixtures.join("identity-1").join(name), directory.join(name)).unwrap();

@@ -16,17 +16,17 @@ use libprocess::{
     os::blocking::wait,
     time::secs,
 };
-use mesos_conformance::{Ended, Program, Room, TIMEOUT, ports};
+use mesos_conformance::{Ended, Program, TIMEOUT, Testbed, ports};
 use serde_json::{Value, json};
 
 const PASSWORD: &str = "correct horse";
 const CONTEXTS: &str = "home/.config/mesos/contexts.json";
 
 /// The file `password` holds every user's password.
-fn room() -> Room {
-    let room = Room::default();
-    fs::write(room.path("password"), format!("{PASSWORD}\n")).unwrap();
-    room
+fn testbed() -> Testbed {
+    let testbed = Testbed::default();
+    fs::write(testbed.path("password"), format!("{PASSWORD}\n")).unwrap();
+    testbed
 }
 
 /// A node in this process that holds a cluster key.
@@ -46,7 +46,7 @@ impl Drop for Holder {
 
 /// A cluster with a key of its own, and the address of its first leader.
 struct Cluster<'a> {
-    room: &'a Room,
+    testbed: &'a Testbed,
     address: String,
     /// `--cluster-key=FILE`.
     key: String,
@@ -56,13 +56,13 @@ struct Cluster<'a> {
 }
 
 impl<'a> Cluster<'a> {
-    fn start(room: &'a Room, name: &str, port: u16) -> Cluster<'a> {
-        Cluster::with_masters(room, name, &[port])
+    fn start(testbed: &'a Testbed, name: &str, port: u16) -> Cluster<'a> {
+        Cluster::with_masters(testbed, name, &[port])
     }
 
-    fn with_masters(room: &'a Room, name: &str, ports: &[u16]) -> Cluster<'a> {
+    fn with_masters(testbed: &'a Testbed, name: &str, ports: &[u16]) -> Cluster<'a> {
         let secret = ClusterKey::generate();
-        secret.write(room.path(name)).unwrap();
+        secret.write(testbed.path(name)).unwrap();
         let key = format!("--cluster-key={name}");
         let addresses: Vec<_> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         let start = |port: &u16| {
@@ -71,12 +71,12 @@ impl<'a> Cluster<'a> {
                 format!("--work_dir={name}.{port}"),
                 format!("--masters={}", addresses.join(",")),
             ];
-            let mut master = room.start(&["master", &key, &own[0], &own[1], &own[2], "--allocation_interval=100ms"]);
+            let mut master = testbed.start(&["master", &key, &own[0], &own[1], &own[2], "--allocation_interval=100ms"]);
             master.wait_for("master at", TIMEOUT);
             master
         };
         let mut cluster = Cluster {
-            room,
+            testbed,
             masters: ports.iter().map(start).collect(),
             address: String::new(),
             key,
@@ -84,7 +84,7 @@ impl<'a> Cluster<'a> {
             operator: Holder::start(&secret, Role::Operator),
         };
         let mut candidates = addresses.iter().cycle();
-        assert!(room.eventually(TIMEOUT, || {
+        assert!(testbed.eventually(TIMEOUT, || {
             cluster.address.clone_from(candidates.next().unwrap());
             cluster.send(Request::get("/master/slaves")).is_success()
         }));
@@ -104,7 +104,7 @@ impl<'a> Cluster<'a> {
     /// Also writes the user's credential to a file of that name.
     fn add_user(&self, name: &str, grant: &Value) {
         self.post("/master/users/add", &json!({ "name": name, "password": PASSWORD, "grants": [grant] }));
-        fs::write(self.room.path(name), json!({ "principal": name, "secret": PASSWORD }).to_string()).unwrap();
+        fs::write(self.testbed.path(name), json!({ "principal": name, "secret": PASSWORD }).to_string()).unwrap();
     }
 
     fn with_administrator(self) -> Cluster<'a> {
@@ -115,14 +115,15 @@ impl<'a> Cluster<'a> {
     fn log_in(&self, user: &str, flags: &[&str]) -> Ended {
         let fingerprint = self.authority.fingerprint();
         let words = ["login", &self.address, "--user", user, "--password-file=password", "--fingerprint", &fingerprint];
-        self.room.run(&[&words, flags].concat(), TIMEOUT)
+        self.testbed.run(&[&words, flags].concat(), TIMEOUT)
     }
 
     fn agent(&self) -> Program {
         let port = format!("--port={}", ports::free());
         let words = ["agent", "--master", &self.address, &self.key, &port, "--work_dir=agent"];
-        let mut agent =
-            self.room.start(&[&words[..], &["--resources=cpus:2;mem:512", "--registration_backoff_factor=10ms"]].concat());
+        let mut agent = self
+            .testbed
+            .start(&[&words[..], &["--resources=cpus:2;mem:512", "--registration_backoff_factor=10ms"]].concat());
         agent.wait_for("registered", TIMEOUT);
         agent
     }
@@ -130,7 +131,7 @@ impl<'a> Cluster<'a> {
     /// Starts Marathon or Chronos, and returns its address once it has subscribed.
     fn framework(&self, name: &str, flags: &[&str]) -> (Program, String) {
         let port = ports::free().to_string();
-        let mut daemon = self.room.start(&[&[name, "--master", &self.address, "--http_port", &port], flags].concat());
+        let mut daemon = self.testbed.start(&[&[name, "--master", &self.address, "--http_port", &port], flags].concat());
         let address = format!("127.0.0.1:{port}");
         daemon.wait_until("it has subscribed", TIMEOUT, |_| self.frameworks().contains(&format!("@{address}")));
         (daemon, address)
@@ -142,15 +143,15 @@ impl<'a> Cluster<'a> {
 
     /// `--join_token=...`.
     fn token(&self, role: &str) -> String {
-        let token = ok(self.room.run(&["cluster", "token", "--role", role, "--principal", role, &self.key], TIMEOUT));
+        let token = ok(self.testbed.run(&["cluster", "token", "--role", role, "--principal", role, &self.key], TIMEOUT));
         format!("--join_token={}", token.trim())
     }
 
     /// Configures the test environment as a host of this cluster.
     fn join_host(&self) {
-        fs::create_dir_all(self.room.path("etc/mesos")).unwrap();
-        fs::write(self.room.path("etc/mesos/cluster-authority"), format!("{}\n", self.authority)).unwrap();
-        fs::write(self.room.path("etc/mesos/zk"), format!("{}\n", self.address)).unwrap();
+        fs::create_dir_all(self.testbed.path("etc/mesos")).unwrap();
+        fs::write(self.testbed.path("etc/mesos/cluster-authority"), format!("{}\n", self.authority)).unwrap();
+        fs::write(self.testbed.path("etc/mesos/zk"), format!("{}\n", self.address)).unwrap();
     }
 }
 
@@ -165,72 +166,73 @@ fn assert_fails(ended: &Ended, cause: &str) {
     assert!(ended.status != 0 && ended.stderr.contains(cause), "{ended:?}");
 }
 
-fn run_with(room: &Room, variable: &str, value: &str, words: &[&str]) -> Ended {
-    let mut command = room.command(words);
+fn run_with(testbed: &Testbed, variable: &str, value: &str, words: &[&str]) -> Ended {
+    let mut command = testbed.command(words);
     command.env(variable, value);
-    room.launch(command).wait(TIMEOUT)
+    testbed.launch(command).wait(TIMEOUT)
 }
 
 /// Answers the question about the fingerprint on a terminal.
-fn answer(room: &Room, words: &[&str], answer: &str) -> Ended {
+fn answer(testbed: &Testbed, words: &[&str], answer: &str) -> Ended {
     let terminal = nix::pty::openpty(None, None).unwrap();
-    let mut command = room.command(words);
+    let mut command = testbed.command(words);
     command.stdin(terminal.slave);
     let mut keys = File::from(terminal.master);
     writeln!(keys, "{answer}").unwrap();
-    room.launch(command).wait(TIMEOUT)
+    testbed.launch(command).wait(TIMEOUT)
 }
 
 #[test]
 fn login_verifies_the_master_and_ends_with_the_password() {
-    let (room, port) = (room(), ports::free());
-    let run = |words: &[&str]| room.run(words, TIMEOUT);
-    let cluster = Cluster::start(&room, "a", port).with_administrator();
+    let (testbed, port) = (testbed(), ports::free());
+    let run = |words: &[&str]| testbed.run(words, TIMEOUT);
+    let cluster = Cluster::start(&testbed, "a", port).with_administrator();
     cluster.add_user("bob", &json!({ "level": "viewer" }));
     let (address, fingerprint) = (cluster.address.clone(), cluster.authority.fingerprint());
     let unverified = ["login", &address, "--user=bob", "--password-file=password", "--context=prod"];
     assert_fails(&run(&unverified), &format!("unknown authority {fingerprint}"));
     assert_fails(&run(&[&unverified[..], &["--fingerprint", &format!("sha256:{}", "0".repeat(64))]].concat()), "not sent");
-    assert_fails(&answer(&room, &unverified, "n"), "not accepted");
+    assert_fails(&answer(&testbed, &unverified, "n"), "not accepted");
     assert_fails(&cluster.log_in("nobody", &[]), "wrong user name or password");
     assert_fails(&run(&["agents", "--master", &address]), "mesos login");
-    assert!(!room.path(CONTEXTS).exists());
+    assert!(!testbed.path(CONTEXTS).exists());
 
-    let accepted = answer(&room, &unverified, "y");
+    let accepted = answer(&testbed, &unverified, "y");
     assert!(accepted.stderr.contains(&fingerprint) && ok(accepted).contains("logged in as bob"));
     ok(run(&["agents"]));
-    assert_eq!(fs::metadata(room.path(CONTEXTS)).unwrap().permissions().mode() & 0o777, 0o600);
-    assert!(!fs::read_to_string(room.path(CONTEXTS)).unwrap().contains(PASSWORD));
+    assert_eq!(fs::metadata(testbed.path(CONTEXTS)).unwrap().permissions().mode() & 0o777, 0o600);
+    assert!(!fs::read_to_string(testbed.path(CONTEXTS)).unwrap().contains(PASSWORD));
     let listed = ok(run(&["context", "list", "--json"]));
     assert!(listed.contains(&fingerprint) && !listed.contains("join1."), "{listed}");
 
     ok(run(&["logout"]));
-    assert!(!fs::read_to_string(room.path(CONTEXTS)).unwrap().contains("join1."));
+    assert!(!fs::read_to_string(testbed.path(CONTEXTS)).unwrap().contains("join1."));
     assert_fails(&run(&["run", "true"]), "run `mesos login --context prod`");
     ok(run(&["login", "--password-file=password"]));
 
     let assert_ended = || {
         assert!(
-            room.eventually(TIMEOUT, || run(&["agents"]).stderr.contains("was refused; run `mesos login --context prod`"))
+            testbed
+                .eventually(TIMEOUT, || run(&["agents"]).stderr.contains("was refused; run `mesos login --context prod`"))
         );
     };
     cluster.post("/master/auth/password", &json!({ "name": "bob", "password": "another password" }));
     assert_ended();
     assert_fails(&run(&["login", "--password-file=password"]), "wrong user name or password");
-    fs::write(room.path("new"), "another password").unwrap();
+    fs::write(testbed.path("new"), "another password").unwrap();
     ok(run(&["login", "--password-file=new"]));
     ok(run(&["agents"]));
     cluster.post("/master/users/remove", &json!({ "name": "bob" }));
     assert_ended();
 
     let guess = || run(&["login", "--user=ada", "--password-file=new"]);
-    assert!(room.eventually(TIMEOUT, || guess().stderr.contains("too many failed logins")));
+    assert!(testbed.eventually(TIMEOUT, || guess().stderr.contains("too many failed logins")));
 
     drop(cluster);
-    let replaced = Cluster::start(&room, "b", port).with_administrator();
+    let replaced = Cluster::start(&testbed, "b", port).with_administrator();
     let changed = format!("is {}, but the context prod has {fingerprint}", replaced.authority.fingerprint());
     assert_fails(&run(&["agents"]), &changed);
-    assert_fails(&answer(&room, &["login", &address, "--user=ada", "--password-file=password"], "y"), &changed);
+    assert_fails(&answer(&testbed, &["login", &address, "--user=ada", "--password-file=password"], "y"), &changed);
     assert_fails(&run(&["agents", "--credential=ada"]), "the password was not sent");
     assert!(ok(replaced.log_in("ada", &[])).contains("the current context is prod"));
     ok(run(&["agents"]));
@@ -238,59 +240,61 @@ fn login_verifies_the_master_and_ends_with_the_password() {
 
 #[test]
 fn login_has_no_rights_once_the_users_are_lost() {
-    let room = room();
-    let mut cluster = Cluster::start(&room, "a", ports::free());
-    ok(room.run(&["registry", "backup", "backup", "--master", &cluster.address, &cluster.key], TIMEOUT));
+    let testbed = testbed();
+    let mut cluster = Cluster::start(&testbed, "a", ports::free());
+    ok(testbed.run(&["registry", "backup", "backup", "--master", &cluster.address, &cluster.key], TIMEOUT));
     cluster = cluster.with_administrator();
     ok(cluster.log_in("ada", &[]));
-    ok(room.run(&["tasks"], TIMEOUT));
+    ok(testbed.run(&["tasks"], TIMEOUT));
 
     cluster.masters.clear();
-    ok(room.run(&["registry", "restore", "backup", "--work_dir=restored"], TIMEOUT));
+    ok(testbed.run(&["registry", "restore", "backup", "--work_dir=restored"], TIMEOUT));
     let port = cluster.address.replace("127.0.0.1:", "--port=");
-    let mut master = room.start(&["master", &cluster.key, &port, "--work_dir=restored"]);
+    let mut master = testbed.start(&["master", &cluster.key, &port, "--work_dir=restored"]);
     master.wait_for("master at", TIMEOUT);
     for command in [&["tasks"][..], &["run", "true"], &["user", "add", "ada", "--administrator", "--no-password"]] {
-        assert_fails(&room.run(command, TIMEOUT), "this login has no rights");
+        assert_fails(&testbed.run(command, TIMEOUT), "this login has no rights");
     }
-    ok(room.run(&["tasks", "--master", &cluster.address, &cluster.token("operator")], TIMEOUT));
+    ok(testbed.run(&["tasks", "--master", &cluster.address, &cluster.token("operator")], TIMEOUT));
 }
 
 #[test]
 fn context_outlives_the_master_of_its_login() {
-    let (room, ports) = (room(), [(); 3].map(|()| ports::free()));
-    let mut cluster = Cluster::with_masters(&room, "a", &ports).with_administrator();
+    let (testbed, ports) = (testbed(), [(); 3].map(|()| ports::free()));
+    let mut cluster = Cluster::with_masters(&testbed, "a", &ports).with_administrator();
     let context: Value = serde_json::from_str(&ok(cluster.log_in("ada", &["--json"]))).unwrap();
     assert_eq!(context["masters"].as_array().unwrap().len(), 3, "{context}");
     let leader = ports.iter().position(|port| cluster.address == format!("127.0.0.1:{port}")).unwrap();
     drop(cluster.masters.remove(leader));
-    assert!(room.eventually(TIMEOUT, || room.run(&["agents"], TIMEOUT).status == 0));
-    ok(room.run(&["login", "--password-file=password"], TIMEOUT));
+    assert!(testbed.eventually(TIMEOUT, || testbed.run(&["agents"], TIMEOUT).status == 0));
+    ok(testbed.run(&["login", "--password-file=password"], TIMEOUT));
 }
 
 #[test]
 fn one_setting_selects_the_cluster_and_its_marathon() {
-    let room = room();
-    let run = |words: &[&str]| room.run(words, TIMEOUT);
-    let [a, b] = ["a", "b"].map(|name| Cluster::start(&room, name, ports::free()).with_administrator());
+    let testbed = testbed();
+    let run = |words: &[&str]| testbed.run(words, TIMEOUT);
+    let [a, b] = ["a", "b"].map(|name| Cluster::start(&testbed, name, ports::free()).with_administrator());
     let (_marathon_a, marathon_a) = a.framework("marathon", &[&a.key]);
     let _marathon_b = b.framework("marathon", &[&b.key]);
     ok(b.log_in("ada", &["--context=b"]));
     ok(a.log_in("ada", &["--context=a"]));
     for id in ["in-a", "in-b"] {
-        fs::write(room.path(id), json!({ "id": id, "cmd": "true", "instances": 0 }).to_string()).unwrap();
+        fs::write(testbed.path(id), json!({ "id": id, "cmd": "true", "instances": 0 }).to_string()).unwrap();
     }
-    assert!(room.eventually(TIMEOUT, || ["a", "b"].iter().all(|name| run(&["app", "list", "--context", name]).status == 0)));
+    assert!(
+        testbed.eventually(TIMEOUT, || ["a", "b"].iter().all(|name| run(&["app", "list", "--context", name]).status == 0))
+    );
     ok(run(&["app", "deploy", "in-a"]));
-    ok(run_with(&room, "MESOS_MASTER", &b.address, &["app", "deploy", "in-b"]));
+    ok(run_with(&testbed, "MESOS_MASTER", &b.address, &["app", "deploy", "in-b"]));
     let apps = |ended: Ended| {
         let listed = ok(ended);
         Vec::from_iter(["in-a", "in-b"].into_iter().filter(|id| listed.contains(id)))
     };
     assert_eq!(apps(run(&["app", "list"])), ["in-a"]);
-    assert_eq!(apps(run_with(&room, "MESOS_CONTEXT", "b", &["app", "list"])), ["in-b"]);
+    assert_eq!(apps(run_with(&testbed, "MESOS_CONTEXT", "b", &["app", "list"])), ["in-b"]);
     assert_fails(
-        &run_with(&room, "MESOS_MASTER", &b.address, &["app", "list", "--context=a"]),
+        &run_with(&testbed, "MESOS_MASTER", &b.address, &["app", "list", "--context=a"]),
         "no master of the context a",
     );
     assert_fails(&run(&["agents", "--context=c"]), "no context \"c\"");
@@ -303,8 +307,8 @@ fn one_setting_selects_the_cluster_and_its_marathon() {
 
     // A daemon takes no login from a context.
     let lb = ["lb", "--dry", "--group=*"];
-    assert_fails(&run_with(&room, "MESOS_MASTER", &b.address, &lb), "refused the connection");
-    assert!(ok(run_with(&room, "MESOS_MASTER", &b.address, &[&lb[..], &[&b.key]].concat())).contains("frontend"));
+    assert_fails(&run_with(&testbed, "MESOS_MASTER", &b.address, &lb), "refused the connection");
+    assert!(ok(run_with(&testbed, "MESOS_MASTER", &b.address, &[&lb[..], &[&b.key]].concat())).contains("frontend"));
 
     a.join_host();
     assert_eq!(apps(run(&["app", "list"])), ["in-b"]);
@@ -317,14 +321,14 @@ fn one_setting_selects_the_cluster_and_its_marathon() {
 
 #[test]
 fn only_trusted_frameworks_are_found() {
-    let room = room();
-    let cluster = Cluster::start(&room, "a", ports::free());
+    let testbed = testbed();
+    let cluster = Cluster::start(&testbed, "a", ports::free());
     let address = cluster.address.clone();
-    let jobs = |flag: &str| room.run(&["job", "list", "--master", &address, flag], TIMEOUT);
-    let assert_found = |flag: &str| assert!(room.eventually(TIMEOUT, || jobs(flag).status == 0), "{:?}", jobs(flag));
+    let jobs = |flag: &str| testbed.run(&["job", "list", "--master", &address, flag], TIMEOUT);
+    let assert_found = |flag: &str| assert!(testbed.eventually(TIMEOUT, || jobs(flag).status == 0), "{:?}", jobs(flag));
 
     let operator = cluster.token("operator");
-    let mut impostor = room.start(&["run", "--master", &cluster.address, &operator, "--name=chronos", "true"]);
+    let mut impostor = testbed.start(&["run", "--master", &cluster.address, &operator, "--name=chronos", "true"]);
     impostor.wait_until("it has subscribed", TIMEOUT, |_| cluster.frameworks().contains("chronos"));
     assert_fails(&jobs(&cluster.key), "is not trusted");
     let framework = cluster.token("framework");
@@ -336,10 +340,10 @@ fn only_trusted_frameworks_are_found() {
     cluster.add_user("framework", &json!({ "level": "member", "role": "eng", "run_as": ["nobody"] }));
     cluster.add_user("bob", &json!({ "level": "member", "role": "ops", "run_as": ["nobody"] }));
     // The earlier two have lost their rights, and may exit at any time. This one has the rights to stay.
-    let mut member = room.start(&["run", "--master", &address, &framework, "--name=chronos", "--role=eng", "true"]);
+    let mut member = testbed.start(&["run", "--master", &address, &framework, "--name=chronos", "--role=eng", "true"]);
     member.wait_until("it has subscribed", TIMEOUT, |_| cluster.frameworks().contains("\"eng\""));
     ok(cluster.log_in("bob", &[]));
-    let jobs = || room.run(&["job", "list"], TIMEOUT);
+    let jobs = || testbed.run(&["job", "list"], TIMEOUT);
     assert_fails(&jobs(), "is not trusted");
 
     cluster.post("/master/users/grant", &json!({ "name": "framework", "grants": [{ "level": "framework" }] }));
@@ -349,7 +353,7 @@ fn only_trusted_frameworks_are_found() {
         let why = jobs().stderr;
         ["several frameworks", first.as_str(), second.as_str()].into_iter().all(|part| why.contains(part))
     };
-    assert!(room.eventually(TIMEOUT, names_both), "{:?}", jobs());
+    assert!(testbed.eventually(TIMEOUT, names_both), "{:?}", jobs());
 }
 
 /// Serves one path with fixed JSON.
@@ -372,8 +376,8 @@ impl Actor for Canned {
 
 #[test]
 fn certificate_role_decides_at_a_master_without_the_route() {
-    let (room, key) = (room(), ClusterKey::generate());
-    key.write(room.path("key")).unwrap();
+    let (testbed, key) = (testbed(), ClusterKey::generate());
+    key.write(testbed.path("key")).unwrap();
     let serve = |role, path, body| {
         let holder = Holder::start(&key, role);
         wait(holder.0.spawn::<Canned>("canned", (path, body)).into_future()).unwrap();
@@ -385,24 +389,25 @@ fn certificate_role_decides_at_a_master_without_the_route() {
         .each_ref()
         .map(|node| json!({ "id": "id", "name": "chronos", "active": true, "pid": format!("driver@{}", node.0.address()) }));
     let master = serve(Role::Master, "/master/frameworks", json!({ "frameworks": frameworks }));
-    let listed = ok(room.run(&["job", "list", "--master", &master.0.address().to_string(), "--cluster-key=key"], TIMEOUT));
+    let listed =
+        ok(testbed.run(&["job", "list", "--master", &master.0.address().to_string(), "--cluster-key=key"], TIMEOUT));
     assert!(listed.contains("genuine"), "{listed}");
 }
 
 #[test]
 fn drivers_need_only_a_password() {
-    let room = room();
-    let run = |words: &[&str]| room.run(words, TIMEOUT);
-    let cluster = Cluster::start(&room, "a", ports::free()).with_administrator();
+    let testbed = testbed();
+    let run = |words: &[&str]| testbed.run(words, TIMEOUT);
+    let cluster = Cluster::start(&testbed, "a", ports::free()).with_administrator();
     cluster.add_user("shared", &json!({ "level": "framework" }));
     let _agent = cluster.agent();
-    let example = Path::new(&room.mesos()).with_file_name("examples/hello");
+    let example = Path::new(&testbed.mesos()).with_file_name("examples/hello");
     assert!(example.exists(), "run `cargo build --example hello` first");
-    let hello = |words: &[&str]| room.launch(room.command_at(&example, words)).wait(TIMEOUT);
+    let hello = |words: &[&str]| testbed.launch(testbed.command_at(&example, words)).wait(TIMEOUT);
     assert_fails(&hello(&[]), "set --master, or run `mesos login ADDRESS`");
 
     cluster.join_host();
-    let authority = room.path("etc/mesos/cluster-authority");
+    let authority = testbed.path("etc/mesos/cluster-authority");
     fs::write(&authority, ClusterAuthority::of_key(&ClusterKey::generate()).unwrap().to_string()).unwrap();
     assert_fails(&hello(&["--credential=ada"]), "the password was not sent");
     assert_fails(&run(&["chronos", "--credential=shared", "--http_port=0"]), "the password was not sent");
@@ -417,13 +422,13 @@ fn drivers_need_only_a_password() {
     let _marathon = cluster.framework("marathon", &secret);
 
     // From here on, the authority comes from the context.
-    fs::remove_dir_all(room.path("etc/mesos")).unwrap();
+    fs::remove_dir_all(testbed.path("etc/mesos")).unwrap();
     ok(cluster.log_in("ada", &[]));
     let _chronos = cluster.framework("chronos", &["--credential=shared"]);
     let trusted: Value = serde_json::from_slice(&cluster.send(Request::get("/master/trusted-frameworks")).body).unwrap();
     let owners: Vec<_> = trusted["frameworks"].as_array().unwrap().iter().map(|framework| &framework["principal"]).collect();
     assert_eq!(owners, ["shared", "shared"], "{trusted}");
-    assert!(room.eventually(TIMEOUT, || ["app", "job"].iter().all(|command| run(&[command, "list"]).status == 0)));
+    assert!(testbed.eventually(TIMEOUT, || ["app", "job"].iter().all(|command| run(&[command, "list"]).status == 0)));
     ok(hello(&[]));
     assert_eq!(ok(run(&["run", "echo $MESOS_SANDBOX"])).lines().filter(|line| line.contains("/agent/")).count(), 1);
 }

@@ -3,7 +3,7 @@
 use std::fs;
 
 use libprocess::{Node, Role, http::Request, identity::JoinToken, keys::ClusterKey, os::blocking::wait, time::secs};
-use mesos_conformance::{Ended, Program, Room, TIMEOUT, ports, skip};
+use mesos_conformance::{Ended, Program, TIMEOUT, Testbed, ports, skip};
 use serde_json::{Value, json};
 
 const PASSWORD: &str = "long enough";
@@ -16,7 +16,7 @@ struct Site {
     marathons: Vec<String>,
     daemons: Vec<Program>,
     key: ClusterKey,
-    room: Room,
+    testbed: Testbed,
 }
 
 fn address(port: u16) -> String {
@@ -34,12 +34,12 @@ fn assert_refused(ended: &Ended, cause: &str) {
 
 impl Site {
     fn new(master_flags: &[&str]) -> Site {
-        let room = Room::default();
+        let testbed = Testbed::default();
         let key = ClusterKey::generate();
-        key.write(room.path("key")).unwrap();
+        key.write(testbed.path("key")).unwrap();
         let fixed = [KEY, "--work_dir=master", "--allocation_interval=100ms"];
-        let (daemon, master) = room.master_with(&[&fixed, master_flags].concat());
-        let mut site = Site { master, marathons: Vec::new(), daemons: vec![daemon], key, room };
+        let (daemon, master) = testbed.master_with(&[&fixed, master_flags].concat());
+        let mut site = Site { master, marathons: Vec::new(), daemons: vec![daemon], key, testbed };
         for expected in ["elected as the leader", "marathon at"] {
             let port = ports::free();
             site.daemon(&["marathon", KEY, "--http_credentials=legacy:secret", &format!("--http_port={port}")], expected);
@@ -49,10 +49,10 @@ impl Site {
     }
 
     fn start(&self, words: &[&str]) -> Program {
-        let mut command = self.room.command(words);
+        let mut command = self.testbed.command(words);
         command.env("MESOS_MASTER", &self.master);
         command.envs(self.marathons.last().filter(|_| words[0] != "marathon").map(|standby| ("MESOS_MARATHON", standby)));
-        self.room.launch(command)
+        self.testbed.launch(command)
     }
 
     fn daemon(&mut self, words: &[&str], expected: &str) {
@@ -90,7 +90,7 @@ impl Site {
         if body != "null" {
             words.extend(["-H", "Content-Type: application/json", "-d", &body]);
         }
-        let output = self.room.launch(self.room.command_at("curl", &words)).wait(TIMEOUT).stdout;
+        let output = self.testbed.launch(self.testbed.command_at("curl", &words)).wait(TIMEOUT).stdout;
         let (text, status) = output.split_at(output.len() - 3);
         (status.parse().unwrap(), text.to_owned())
     }
@@ -109,7 +109,7 @@ impl Site {
     fn write_app(&self, id: &str, extra: Value) {
         let mut app = json!({ "id": id, "cmd": "exec sleep 1000", "cpus": 0.1, "mem": 32 });
         app.as_object_mut().unwrap().extend(extra.as_object().unwrap().clone());
-        fs::write(self.room.path("app.json"), app.to_string()).unwrap();
+        fs::write(self.testbed.path("app.json"), app.to_string()).unwrap();
     }
 }
 
@@ -126,7 +126,7 @@ fn members_viewers_and_administrators() {
     site.add_user("bob", json!({ "level": "member", "role": "ops", "run_as": [run_as] }));
     site.add_user("eye", json!({ "level": "viewer" }));
     for marathon in &site.marathons {
-        assert!(site.room.eventually(TIMEOUT, || site.get("eye", &format!("{marathon}/v2/apps")).0 == 200));
+        assert!(site.testbed.eventually(TIMEOUT, || site.get("eye", &format!("{marathon}/v2/apps")).0 == 200));
     }
 
     site.write_app("/eng/web", json!({ "portDefinitions": [{ "port": ports::free() }] }));
@@ -154,12 +154,12 @@ fn members_viewers_and_administrators() {
     assert_refused(&site.start(&[&lb[..], &["--dry", KEY, &url, &login]].concat()).wait(TIMEOUT), "mesos grant ann viewer");
     let mut balancer = site.start(&[&lb[..], &[&site.token_flag("eye")]].concat());
     balancer.wait_for("reloaded HAProxy", TIMEOUT);
-    assert!(fs::read_to_string(site.room.path("haproxy.cfg")).unwrap().contains("backend eng_web"));
+    assert!(fs::read_to_string(site.testbed.path("haproxy.cfg")).unwrap().contains("backend eng_web"));
     let anonymous = |port: u16, path: &str| site.http("", "GET", &format!("{}{path}", address(port)), Value::Null).0;
     assert_eq!(["/_haproxy_health_check", "/haproxy?stats"].map(|path| anonymous(stats, path)), [200, 403]);
     balancer.wait_for("lb at", TIMEOUT);
     let port = balancer.stdout().trim().strip_prefix("lb at 127.0.0.1:").unwrap().parse().unwrap();
-    assert!(site.room.eventually(TIMEOUT, || anonymous(port, "/flags") == 401));
+    assert!(site.testbed.eventually(TIMEOUT, || anonymous(port, "/flags") == 401));
 
     let dns = |principal: &str, port: u16| {
         let ports = [format!("--port={}", ports::free()), format!("--http_port={port}")];
@@ -170,8 +170,8 @@ fn members_viewers_and_administrators() {
     let _dns = dns("eye", port);
     let url = |path: &str| format!("{}/v1/{path}", address(port));
     let hosts = || site.http("", "GET", &url("hosts/web-eng.marathon.mesos"), Value::Null).1;
-    assert!(site.room.eventually(TIMEOUT, || hosts().contains("127.0.0.1")), "{}", hosts());
-    assert!(site.room.eventually(TIMEOUT, || anonymous(port, "/v1/enumerate") == 401));
+    assert!(site.testbed.eventually(TIMEOUT, || hosts().contains("127.0.0.1")), "{}", hosts());
+    assert!(site.testbed.eventually(TIMEOUT, || anonymous(port, "/v1/enumerate") == 401));
     assert_eq!(["eye", "bob"].map(|user| site.get(user, &url("enumerate")).0), [200, 403]);
     assert_eq!(["admin", "eye"].map(|user| site.get(user, &url("config")).0), [200, 403]);
 
@@ -216,7 +216,7 @@ fn masters_acls_hold_without_users() {
             assert!(!text.contains("classified") && (response.status != 200 || !text.contains("shop")), "{path}: {text}");
             response.status
         };
-        assert!(site.room.eventually(TIMEOUT, || send("GET", "/v2/apps", Value::Null) == 200));
+        assert!(site.testbed.eventually(TIMEOUT, || send("GET", "/v2/apps", Value::Null) == 200));
         for (method, path, body, status) in [
             ("GET", "/v2/groups", Value::Null, 200),
             ("GET", "/v2/apps/shop/web", Value::Null, 404),

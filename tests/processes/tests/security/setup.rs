@@ -4,7 +4,7 @@ mod uploads;
 
 use std::{fs, os::unix::fs::PermissionsExt};
 
-use mesos_conformance::{Program, Room, TIMEOUT, docker};
+use mesos_conformance::{Program, TIMEOUT, Testbed, docker};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
@@ -20,7 +20,7 @@ const ALL_MASTERS: &str = "10.70.0.10:5050,10.70.0.11:5050,10.70.0.12:5050";
 const HOST_NAMES: &str = "printf '10.70.0.10 m1.test\\n10.70.0.20 a1.test\\n' >hosts && mount --bind hosts /etc/hosts";
 
 struct Site {
-    room: Room,
+    testbed: Testbed,
 }
 
 impl Site {
@@ -28,17 +28,17 @@ impl Site {
         if !(has_programs(&["curl"]) && docker::isolate()) {
             return None;
         }
-        let room = Room::default();
-        shell(&room, NETWORK);
-        shell(&room, HOST_NAMES);
-        fs::write(room.path("password"), PASSWORD).unwrap();
-        Some(Site { room })
+        let testbed = Testbed::default();
+        shell(&testbed, NETWORK);
+        shell(&testbed, HOST_NAMES);
+        fs::write(testbed.path("password"), PASSWORD).unwrap();
+        Some(Site { testbed })
     }
 
     fn start(&self, host: &str, words: &[&str]) -> Program {
-        let mut command = self.room.command_at("ip", &[&["netns", "exec", host, &self.room.mesos()], words].concat());
-        command.env("MESOS_CONFIG_ROOT", self.room.path(&format!("{host}/etc")));
-        self.room.launch(command)
+        let mut command = self.testbed.command_at("ip", &[&["netns", "exec", host, &self.testbed.mesos()], words].concat());
+        command.env("MESOS_CONFIG_ROOT", self.testbed.path(&format!("{host}/etc")));
+        self.testbed.launch(command)
     }
 
     #[track_caller]
@@ -74,20 +74,20 @@ impl Site {
     }
 
     fn read(&self, host: &str, file: &str) -> String {
-        fs::read_to_string(self.room.path(&format!("{host}/etc/{file}"))).unwrap()
+        fs::read_to_string(self.testbed.path(&format!("{host}/etc/{file}"))).unwrap()
     }
 
     /// Repeats a request until its output matches.
     #[track_caller]
     fn https(&self, options: &str, url: &str, pattern: &str) -> String {
         let curl = format!("curl -sS --noproxy '*' -m 20 --cacert {}/etc/mesos/https-ca.pem --location-trusted", MASTERS[0]);
-        until(&self.room, &format!("{curl} {options} 'https://{url}' | grep -E '{pattern}'"))
+        until(&self.testbed, &format!("{curl} {options} 'https://{url}' | grep -E '{pattern}'"))
     }
 
     #[track_caller]
     fn await_masters(&self, count: usize) {
         let list = format!("$MESOS masters --master {ALL_MASTERS} --cluster-key {}/etc/mesos/cluster-key", MASTERS[0]);
-        until(&self.room, &format!("[ $({list} | grep -cE '(leader|follower) +up') = {count} ]"));
+        until(&self.testbed, &format!("[ $({list} | grep -cE '(leader|follower) +up') = {count} ]"));
     }
 
     /// The two commands on the administrator's machine. `login` is the line that `init` has printed.
@@ -104,9 +104,10 @@ impl Site {
     /// Runs a command with a home directory that no daemon shares, and without a host's configuration.
     #[track_caller]
     fn run_as_user(&self, words: &[&str]) -> String {
-        let mut command = self.room.command_at("ip", &[&["netns", "exec", AGENTS[0], &self.room.mesos()], words].concat());
-        command.env("HOME", self.room.path("administrator"));
-        let ended = self.room.launch(command).wait(TIMEOUT);
+        let mut command =
+            self.testbed.command_at("ip", &[&["netns", "exec", AGENTS[0], &self.testbed.mesos()], words].concat());
+        command.env("HOME", self.testbed.path("administrator"));
+        let ended = self.testbed.launch(command).wait(TIMEOUT);
         assert_eq!(ended.status, 0, "{words:?}: {}", ended.stderr);
         ended.stdout
     }
@@ -130,11 +131,11 @@ fn stop(daemon: Program) {
 #[test]
 fn secure_cluster_in_eight_commands() {
     let Some(site) = Site::new() else { return };
-    let (room, admin) = (&site.room, format!("-u admin:{PASSWORD}"));
+    let (testbed, admin) = (&site.testbed, format!("-u admin:{PASSWORD}"));
     // What the packages leave on a host.
     for host in MASTERS {
         shell(
-            room,
+            testbed,
             &format!(
                 "mkdir -p {host}/etc/mesos; cp -R $REPOSITORY/cli/packaging/etc {host}; chmod -R o-w {host}
                 cp key {host}/etc/mesos/cluster-key; echo localhost:5050 >{host}/etc/mesos/zk"
@@ -156,7 +157,7 @@ fn secure_cluster_in_eight_commands() {
     for url in masters.into_iter().chain(["a1.test:5051/state", "10.70.0.21:5051/state", "10.70.0.11:8080/v2/apps"]) {
         site.https(&format!("{status} {admin}"), url, "200");
         assert_eq!(site.https(status, url, ".").trim(), "401", "{url}");
-        assert_eq!(shell(room, &format!("curl -sS --noproxy '*' {status} {admin} http://{url}")), "403", "{url}");
+        assert_eq!(shell(testbed, &format!("curl -sS --noproxy '*' {status} {admin} http://{url}")), "403", "{url}");
     }
     let bob = format!("-u bob:{PASSWORD}");
     assert_eq!(site.https(&bob, "10.70.0.12:5050/master/https-ca", "."), site.read(AGENTS[0], "mesos/https-ca.pem"));
@@ -170,14 +171,15 @@ fn secure_cluster_in_eight_commands() {
     let (key, authority) = (site.read(MASTERS[0], "mesos/cluster-key"), site.read(MASTERS[0], "mesos/https-authority"));
     for host in MASTERS {
         assert_eq!(site.read(host, "mesos/cluster-key"), key);
-        assert_eq!(site.read(host, "mesos/cluster-key.old-1"), fs::read_to_string(room.path("key")).unwrap());
+        assert_eq!(site.read(host, "mesos/cluster-key.old-1"), fs::read_to_string(testbed.path("key")).unwrap());
     }
     for secret in [key.trim(), authority.lines().nth(2).unwrap()] {
         assert!(!printed.contains(secret));
-        let holders = shell(room, &format!("grep -rlF -D skip -e '{secret}' 10.70.0.* | cut -d/ -f1 | sort -u"));
+        let holders = shell(testbed, &format!("grep -rlF -D skip -e '{secret}' 10.70.0.* | cut -d/ -f1 | sort -u"));
         assert_eq!(Vec::from_iter(holders.lines()), MASTERS);
     }
-    let mode = |file: &str| fs::metadata(room.path(&format!("10.70.0.11/etc/mesos/{file}"))).unwrap().permissions().mode();
+    let mode =
+        |file: &str| fs::metadata(testbed.path(&format!("10.70.0.11/etc/mesos/{file}"))).unwrap().permissions().mode();
     for file in ["cluster-key", "cluster-key.old-1", "https-authority", "master.pem", "marathon.pem", "marathon.token"] {
         assert_eq!(mode(file) & 0o777, 0o600, "{file}");
     }
@@ -189,12 +191,12 @@ fn secure_cluster_in_eight_commands() {
         masters.sort();
         masters.join(",") == ALL_MASTERS
     };
-    assert!(room.eventually(TIMEOUT, lists_all));
+    assert!(testbed.eventually(TIMEOUT, lists_all));
     [first, marathon, agent].into_iter().for_each(stop);
-    shell(room, "rm 10.70.0.11/etc/marathon/conf/join_token 10.70.0.21/etc/mesos-slave/join_token");
+    shell(testbed, "rm 10.70.0.11/etc/marathon/conf/join_token 10.70.0.21/etc/mesos-slave/join_token");
     let certificate = site.read(AGENTS[1], "mesos/agent.pem");
     let _agent = site.daemon(AGENTS[1], "agent", &["agent"]);
-    assert!(room.eventually(TIMEOUT, || site.read(AGENTS[1], "mesos/agent.pem") != certificate), "no renewal");
+    assert!(testbed.eventually(TIMEOUT, || site.read(AGENTS[1], "mesos/agent.pem") != certificate), "no renewal");
     let _marathon = site.daemon(MASTERS[1], "marathon", &["marathon"]);
     site.https(&admin, "10.70.0.11:8080/v2/apps/web/tasks", "TASK_RUNNING");
     site.https(&format!("{status} {admin}"), "10.70.0.21:5051/state", "200");
@@ -223,14 +225,14 @@ fn secure_cluster_in_eight_commands() {
 #[test]
 fn master_without_state_waits_for_a_restore() {
     let Some(site) = Site::new() else { return };
-    let (room, host) = (&site.room, MASTERS[0]);
+    let (testbed, host) = (&site.testbed, MASTERS[0]);
     let first = site.init();
     site.log_in_and_add_member(first.stdout().lines().map(str::trim).find(|line| line.starts_with("mesos login")).unwrap());
     site.run_as_user(&["registry", "backup", "backup"]);
     stop(first);
     site.refuses(host, &["cluster", "init", "--new-cluster"], "holds a cluster's state");
 
-    shell(room, "rm -r 10.70.0.10/master");
+    shell(testbed, "rm -r 10.70.0.10/master");
     site.refuses(host, &["cluster", "init"], "mesos registry restore");
     let mut waiting = site.daemon(host, "master", &["master"]);
     waiting.wait_for("mesos cluster init --new-cluster", TIMEOUT);
@@ -247,9 +249,9 @@ fn master_without_state_waits_for_a_restore() {
 #[test]
 fn wrong_tokens_and_hosts_are_refused() {
     let Some(site) = Site::new() else { return };
-    let (room, [host, foreign]) = (&site.room, AGENTS);
+    let (testbed, [host, foreign]) = (&site.testbed, AGENTS);
     // An attempt that fails half-way can be repeated.
-    fs::write(room.path("short"), "short").unwrap();
+    fs::write(testbed.path("short"), "short").unwrap();
     let init = ["cluster", "init", "--ip", MASTERS[0], "--password-file=short", "--work_dir=10.70.0.10/master"];
     site.refuses(MASTERS[0], &init, "a password has");
     let key = site.read(MASTERS[0], "mesos/cluster-key");
@@ -267,7 +269,7 @@ fn wrong_tokens_and_hosts_are_refused() {
         with_join_token(&token(&printed, daemon), &join)
     };
     let brief = site.run(MASTERS[0], &["cluster", "join-commands", "--ttl=1secs"]);
-    shell(room, "sleep 2");
+    shell(testbed, "sleep 2");
     let (master, agent) = (token(&printed, "master"), token(&printed, "agent"));
     for (token, cause) in [
         (token(&brief, "agent"), "has expired"),
@@ -281,7 +283,7 @@ fn wrong_tokens_and_hosts_are_refused() {
     }
     site.refuses(host, &["cluster", "join", &agent, "--work_dir=unused", "--hostname=m1.test"], "does not resolve to");
     site.refuses(host, &["cluster", "join", &master, "--work_dir=foreign"], "set up by hand");
-    assert_eq!(shell(room, &format!("find {host} -type f")), "");
+    assert_eq!(shell(testbed, &format!("find {host} -type f")), "");
 
     let foreign_key = site.read(foreign, "mesos/cluster-key");
     site.refuses(foreign, &["cluster", "join", &master], "another cluster");
@@ -289,7 +291,7 @@ fn wrong_tokens_and_hosts_are_refused() {
     site.refuses(MASTERS[0], &["cluster", "init", "--work_dir=elsewhere"], "is set up with --work_dir");
 
     // With the unit installed, systemd starts the daemon. The command sees an empty /etc, and a script as systemctl.
-    fs::write(room.path("token"), &agent).unwrap();
+    fs::write(testbed.path("token"), &agent).unwrap();
     let script = format!(
         r#"mkdir -p bin /run/systemd/system
         printf '#!/bin/sh\necho "$*" >>calls\n' >bin/systemctl; chmod +x bin/systemctl
@@ -297,7 +299,7 @@ fn wrong_tokens_and_hosts_are_refused() {
             sh -ec 'mount -t tmpfs none /etc; $MESOS cluster join - --work_dir=unused <token'
         cat calls"#
     );
-    assert_eq!(shell(room, &script), "cat mesos-slave\nenable mesos-slave\nrestart mesos-slave\n");
+    assert_eq!(shell(testbed, &script), "cat mesos-slave\nenable mesos-slave\nrestart mesos-slave\n");
 
     let script = format!(
         r#"rm calls; PATH=$PWD/bin:$PATH MESOS_CONFIG_ROOT=/etc ip netns exec {host} unshare --mount \
@@ -306,10 +308,10 @@ fn wrong_tokens_and_hosts_are_refused() {
         grep -v ^cat calls"#
     );
     let calls = "enable mesos-master\nrestart mesos-master\nenable mesos-framework@batch\nrestart mesos-framework@batch\n";
-    assert_eq!(shell(room, &script), calls);
+    assert_eq!(shell(testbed, &script), calls);
 
     // The stored authority follows a rotation of the cluster key.
     let authority = site.read(MASTERS[0], "mesos/cluster-authority");
-    shell(room, "for step in prepare switch; do $MESOS cluster rotate-key $step 10.70.0.10/etc/mesos/cluster-key; done");
-    assert!(room.eventually(TIMEOUT, || site.read(MASTERS[0], "mesos/cluster-authority") != authority));
+    shell(testbed, "for step in prepare switch; do $MESOS cluster rotate-key $step 10.70.0.10/etc/mesos/cluster-key; done");
+    assert!(testbed.eventually(TIMEOUT, || site.read(MASTERS[0], "mesos/cluster-authority") != authority));
 }

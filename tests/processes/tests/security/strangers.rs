@@ -5,16 +5,16 @@ use std::io::Write;
 use std::net::TcpStream;
 
 use mesos_conformance::processes::anonymous;
-use mesos_conformance::{Program, Room, TIMEOUT, binary, http, ports, skip};
+use mesos_conformance::{Program, TIMEOUT, Testbed, binary, http, ports, skip};
 
 use crate::faults::Cluster;
 
 /// An agent that tries to join that master as often as it can.
-fn suitor(room: &Room, master: &str, more: &[&str]) -> Program {
-    let work = format!("--work_dir={}", room.path(&format!("suitor-{}", ports::free())).display());
+fn suitor(testbed: &Testbed, master: &str, more: &[&str]) -> Program {
+    let work = format!("--work_dir={}", testbed.path(&format!("suitor-{}", ports::free())).display());
     let master = format!("--master={master}");
     let words = ["agent", "--ip=127.0.0.1", "--port=0", &master, &work, "--registration_backoff_factor=10ms"];
-    room.start(&[&words[..], more].concat())
+    testbed.start(&[&words[..], more].concat())
 }
 
 /// How often each cause of a refusal appears in what a node printed.
@@ -38,10 +38,10 @@ pub(crate) fn counter(address: &str, name: &str) -> f64 {
 #[test]
 fn nodes_of_another_cluster_are_refused_and_each_cause_is_logged_once_a_minute() {
     let cluster = Cluster::small();
-    let theirs = Room::default();
+    let theirs = Testbed::default();
     let mut strangers: Vec<Program> = (0..3).map(|_| suitor(&theirs, &cluster.address, &[])).collect();
     let refused = || counter(&cluster.address, "transport/peers_refused") >= 6.0;
-    assert!(cluster.room.eventually(TIMEOUT, refused), "each of them tries more than once");
+    assert!(cluster.testbed.eventually(TIMEOUT, refused), "each of them tries more than once");
     let logged = refusals(&cluster.master.stderr());
     assert!(!logged.is_empty() && logged.values().all(|times| *times == 1), "{logged:#?}");
     assert!(logged.len() <= 2, "few causes: {logged:#?}");
@@ -54,23 +54,23 @@ fn nodes_of_another_cluster_are_refused_and_each_cause_is_logged_once_a_minute()
 #[test]
 fn what_proves_nothing_never_joins_a_cluster_with_a_key_nor_the_other_way_round() {
     let cluster = Cluster::small();
-    let _suitor = suitor(&cluster.room, &cluster.address, &["--insecure"]);
+    let _suitor = suitor(&cluster.testbed, &cluster.address, &["--insecure"]);
     let refused = || counter(&cluster.address, "transport/peers_refused") >= 2.0;
-    assert!(cluster.room.eventually(TIMEOUT, refused), "{}", cluster.master.stderr());
+    assert!(cluster.testbed.eventually(TIMEOUT, refused), "{}", cluster.master.stderr());
     assert_eq!(cluster.agents().len(), 1);
-    let ended = cluster.room.run(&["tasks", "--insecure", "--master", &cluster.address], TIMEOUT);
+    let ended = cluster.testbed.run(&["tasks", "--insecure", "--master", &cluster.address], TIMEOUT);
     assert_eq!(ended.status, 1, "{}", ended.stdout);
 
-    let (_master, open) = cluster.room.master_with(&["--insecure", "--ip=127.0.0.1", "--work_dir=open"]);
-    let keyed = suitor(&cluster.room, &open, &[]);
-    let insecure = suitor(&cluster.room, &open, &["--insecure"]);
+    let (_master, open) = cluster.testbed.master_with(&["--insecure", "--ip=127.0.0.1", "--work_dir=open"]);
+    let keyed = suitor(&cluster.testbed, &open, &[]);
+    let insecure = suitor(&cluster.testbed, &open, &["--insecure"]);
     let known = || {
-        let list = cluster.room.json(&["agents", "--insecure", "--master", &open]).unwrap_or_default();
+        let list = cluster.testbed.json(&["agents", "--insecure", "--master", &open]).unwrap_or_default();
         list["slaves"].as_array().map_or(0, Vec::len)
     };
-    assert!(cluster.room.eventually(TIMEOUT, || known() == 1), "its like may join: {}", insecure.stderr());
+    assert!(cluster.testbed.eventually(TIMEOUT, || known() == 1), "its like may join: {}", insecure.stderr());
     let refused = || counter(&open, "transport/peers_refused") >= 2.0;
-    assert!(cluster.room.eventually(TIMEOUT, refused), "{}", keyed.stderr());
+    assert!(cluster.testbed.eventually(TIMEOUT, refused), "{}", keyed.stderr());
     assert_eq!(known(), 1);
 }
 
@@ -134,12 +134,12 @@ fn off_loopback_only_health_and_version_are_told_to_strangers() {
     if !skip::needs_root() {
         return;
     }
-    let room = Room::new(mesos);
-    let key = room.path("key");
-    assert_eq!(room.run(&["cluster", "new-key", &key.display().to_string()], TIMEOUT).status, 0);
-    let mut command = room.command_at("unshare", &["--net", "bash", "-c", ELSEWHERE]);
-    command.env("MESOS", &mesos.path).env("KEY", &key).env("WORK", room.path("master"));
-    let ended = room.launch(command).wait(TIMEOUT);
+    let testbed = Testbed::new(mesos);
+    let key = testbed.path("key");
+    assert_eq!(testbed.run(&["cluster", "new-key", &key.display().to_string()], TIMEOUT).status, 0);
+    let mut command = testbed.command_at("unshare", &["--net", "bash", "-c", ELSEWHERE]);
+    command.env("MESOS", &mesos.path).env("KEY", &key).env("WORK", testbed.path("master"));
+    let ended = testbed.launch(command).wait(TIMEOUT);
     if ended.stderr.contains("unshare failed") {
         return skip::skip("this machine allows no network of its own");
     }

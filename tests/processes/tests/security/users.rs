@@ -7,7 +7,7 @@ mod singularity;
 
 use std::{fs, os::unix::fs::PermissionsExt};
 
-use mesos_conformance::{Ended, Program, Room, TIMEOUT, ports, skip};
+use mesos_conformance::{Ended, Program, TIMEOUT, Testbed, ports, skip};
 use serde_json::{Value, json};
 
 const PASSWORD: &str = "long enough";
@@ -19,7 +19,7 @@ struct Site {
     _master: Program,
     master: String,
     chronos: String,
-    room: Room,
+    testbed: Testbed,
 }
 
 fn words(line: &str) -> Vec<&str> {
@@ -34,26 +34,26 @@ fn expect(ended: &Ended, status: i32, text: &str) {
 
 impl Site {
     fn new(flags: &[&str]) -> Site {
-        let room = Room::default();
+        let testbed = Testbed::default();
         // Tasks of other users must reach their sandboxes.
-        fs::set_permissions(room.path(""), fs::Permissions::from_mode(0o755)).unwrap();
-        libprocess::keys::ClusterKey::generate().write(room.path("key")).unwrap();
-        fs::write(room.path("password"), format!("{PASSWORD}\n")).unwrap();
+        fs::set_permissions(testbed.path(""), fs::Permissions::from_mode(0o755)).unwrap();
+        libprocess::keys::ClusterKey::generate().write(testbed.path("key")).unwrap();
+        fs::write(testbed.path("password"), format!("{PASSWORD}\n")).unwrap();
         let fixed = ["--cluster-key=key", "--work_dir=master", "--allocation_interval=100ms"];
-        let (daemon, master) = room.master_with(&[&fixed, flags].concat());
-        Site { _master: daemon, master, chronos: format!("127.0.0.1:{}", ports::free()), room }
+        let (daemon, master) = testbed.master_with(&[&fixed, flags].concat());
+        Site { _master: daemon, master, chronos: format!("127.0.0.1:{}", ports::free()), testbed }
     }
 
     fn start(&self, caller: &str, words: &[&str]) -> Program {
-        let mut command = self.room.command(words);
+        let mut command = self.testbed.command(words);
         command.env("MESOS_MASTER", &self.master).env("MESOS_CHRONOS", &self.chronos);
         if caller == KEY {
-            command.env("MESOS_CLUSTER_KEY", self.room.path("key"));
+            command.env("MESOS_CLUSTER_KEY", self.testbed.path("key"));
         } else {
             let token = self.run(KEY, &format!("cluster token --role operator --principal {caller}"));
             command.env("MESOS_JOIN_TOKEN", token.stdout.trim());
         }
-        self.room.launch(command)
+        self.testbed.launch(command)
     }
 
     fn run(&self, caller: &str, line: &str) -> Ended {
@@ -81,7 +81,7 @@ impl Site {
     }
 
     fn add_job(&self, caller: &str, job: &Value) -> Ended {
-        fs::write(self.room.path("job.json"), job.to_string()).unwrap();
+        fs::write(self.testbed.path("job.json"), job.to_string()).unwrap();
         self.run(caller, "job add job.json")
     }
 
@@ -98,7 +98,7 @@ impl Site {
         if method != "GET" {
             options.extend(["-H", "Content-Type: application/json", "-d", &body]);
         }
-        let output = self.room.launch(self.room.command_at("curl", &options)).wait(TIMEOUT).stdout;
+        let output = self.testbed.launch(self.testbed.command_at("curl", &options)).wait(TIMEOUT).stdout;
         let (body, status) = output.rsplit_once('\n').unwrap();
         (status.parse().unwrap(), body.to_owned())
     }
@@ -189,7 +189,7 @@ fn chronos_jobs_belong_to_roles() {
     assert_eq!(json!([stored["role"], stored["runAsUser"]]), json!(["eng", user]));
     expect(&site.run("bob", "job run payroll"), 0, "queued");
     let history = || site.http("vic", "GET job/payroll/history", none).1;
-    assert!(site.room.eventually(TIMEOUT, || history().contains("success")), "{}", history());
+    assert!(site.testbed.eventually(TIMEOUT, || history().contains("success")), "{}", history());
     expect(&site.run(KEY, "tasks --all --json"), 0, r#""role": "eng""#);
 
     for (field, value, cause) in [
@@ -236,7 +236,7 @@ fn chronos_obeys_the_acls_of_the_masters() {
     let site = Site::new(&[&format!("--acls={acls}")]);
     let _chronos = site.start_chronos("--http_credentials=admin:secret");
     let job = |name: &str| json!({ "name": name, "command": "true", "schedule": "R0//P1D" });
-    assert!(site.room.eventually(TIMEOUT, || site.add_job("ops", &job("payroll")).status == 0));
+    assert!(site.testbed.eventually(TIMEOUT, || site.add_job("ops", &job("payroll")).status == 0));
     expect(&site.add_job("eve", &job("other")), 1, "the masters' --acls");
     expect(&site.run("eve", "job list"), 0, "no jobs");
     expect(&site.run("eve", "job remove payroll"), 1, "not found");

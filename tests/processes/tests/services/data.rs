@@ -46,7 +46,7 @@ fn volumes_are_copied_into_another_stack() {
     cluster.expect("service backup old", 1, &["all its instances stop", "add --stop"]);
     cluster.expect("service backup old --stop", 1, &["no such directory"]);
     assert_eq!(cluster.read("old-0"), "old-0\n", "a wrong location has stopped it");
-    shell(&cluster.room, "mkdir backups");
+    shell(&cluster.testbed, "mkdir backups");
     cluster.expect("service restore old --destroy-data", 1, &["no complete backup", "unchanged"]);
     cluster.expect("service backup old --stop", 0, &["wrote old.db-"]);
     assert_eq!(cluster.read("old-1"), "old-1\nold-1\n");
@@ -58,12 +58,12 @@ fn volumes_are_copied_into_another_stack() {
     assert_eq!(cluster.read("new.id"), cluster.read("old.id"));
 
     let advice = "service up --name new --set disk=12";
-    assert!(cluster.room.eventually(TIMEOUT, || cluster.expect("service show new", 0, &[]).contains(advice)));
+    assert!(cluster.testbed.eventually(TIMEOUT, || cluster.expect("service show new", 0, &[]).contains(advice)));
     cluster.expect(&format!("{advice} --wait --min-uptime 0s"), 0, &[]);
     assert!(!cluster.expect("service show new", 0, &[]).contains("% full"));
 
     let tasks = cluster.column("new", "task");
-    shell(&cluster.room, "truncate -s -1 backups/old*/1/data.00000001");
+    shell(&cluster.testbed, "truncate -s -1 backups/old*/1/data.00000001");
     cluster.expect("service restore new --destroy-data", 1, &["is damaged", "unchanged"]);
     cluster.expect("service up --name new --set version=2.0 --wait --min-uptime 0s", 0, &[]);
     cluster.expect("service restore new --destroy-data", 1, &["--set version=1.0"]);
@@ -74,7 +74,7 @@ fn volumes_are_copied_into_another_stack() {
 fn hooks_back_up_and_restore() {
     let cluster = start(&format!("{STORE}{HOOKS}"));
     let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/../fixtures/service-backup-1");
-    shell(&cluster.room, &format!("cp -r '{fixture}' backups; touch broken"));
+    shell(&cluster.testbed, &format!("cp -r '{fixture}' backups; touch broken"));
     cluster.expect("service backup old", 1, &["status 4: no space"]);
     cluster.expect("service show old", 0, &["the last backup failed"]);
 
@@ -82,7 +82,7 @@ fn hooks_back_up_and_restore() {
     cluster.expect("service restore old --destroy-data", 1, &["stays stopped until a restore succeeds"]);
     cluster.expect("service down old --wait", 0, &[]);
     cluster.expect("service up --name old --set disk=30 --wait", 1, &["run `mesos service restore` again"]);
-    shell(&cluster.room, "rm broken");
+    shell(&cluster.testbed, "rm broken");
     cluster.expect("service restore old --destroy-data", 0, &["restored app.db-20260101T000000.000Z"]);
     assert_eq!([cluster.read("old-0"), cluster.read("old-1")], ["one\ntwo\nold-0\n", "old-1\n"]);
     assert_eq!(cluster.read("joins"), "0\n1\n0\n1\n");
@@ -92,16 +92,20 @@ fn hooks_back_up_and_restore() {
     cluster.write("often.yaml", &format!("{STORE}{HOOKS}").replace("default: \"\"", "default: '* * * * * *'"));
     cluster.expect("service up often.yaml --name old", 0, &[]);
     assert!(
-        cluster.room.eventually(TIMEOUT, || cluster.expect("service backups old", 0, &[]).matches("scheduled").count() > 3)
+        cluster
+            .testbed
+            .eventually(TIMEOUT, || cluster.expect("service backups old", 0, &[]).matches("scheduled").count() > 3)
     );
     // It is refused while a backup runs.
     assert!(
-        cluster
-            .room
-            .eventually(TIMEOUT, || cluster.start_command("service up store.yaml --name old").wait(TIMEOUT).status == 0)
+        cluster.testbed.eventually(TIMEOUT, || cluster
+            .start_command("service up store.yaml --name old")
+            .wait(TIMEOUT)
+            .status
+            == 0)
     );
-    let index = shell(&cluster.room, "ls backups/index");
+    let index = shell(&cluster.testbed, "ls backups/index");
     assert!(index.contains("app.db") && index.contains(manual["name"].as_str().unwrap()), "{index}");
-    assert_eq!((index.lines().count(), shell(&cluster.room, "ls backups").lines().count()), (4, 5), "{index}");
+    assert_eq!((index.lines().count(), shell(&cluster.testbed, "ls backups").lines().count()), (4, 5), "{index}");
     assert_eq!(cluster.column("old", "task"), tasks);
 }

@@ -44,8 +44,8 @@ fn start_runs_a_separate_program() {
     if let Ok(arguments) = env::var(ARGUMENTS) {
         run_as_program(&arguments);
     }
-    let Some(room) = &room() else { return };
-    let (program, test) = (room.path("bin/mesos-greedy-queue"), env::current_exe().unwrap());
+    let Some(testbed) = &testbed() else { return };
+    let (program, test) = (testbed.path("bin/mesos-greedy-queue"), env::current_exe().unwrap());
     let script = format!(
         "#!/bin/sh\n{ARGUMENTS}=\"$*\" exec '{}' --exact start::outside::start_runs_a_separate_program --nocapture\n",
         test.display()
@@ -53,14 +53,14 @@ fn start_runs_a_separate_program() {
     // Written by another process, since a file that this one has open for writing cannot be executed.
     let install = r#"mkdir bin && printf %s "$1" >"$0""#;
     assert_eq!(
-        room.launch(room.command_at("sh", &["-c", install, program.to_str().unwrap(), &script])).wait(TIMEOUT).status,
+        testbed.launch(testbed.command_at("sh", &["-c", install, program.to_str().unwrap(), &script])).wait(TIMEOUT).status,
         0
     );
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
     let start = |words: &[&str]| {
-        let mut command = room.command(words);
-        command.env("PATH", room.path("bin")).env("GREEDY_QUEUE_ROLE", "eng");
-        room.launch(command)
+        let mut command = testbed.command(words);
+        command.env("PATH", testbed.path("bin")).env("GREEDY_QUEUE_ROLE", "eng");
+        testbed.launch(command)
     };
 
     let help = start(&["start", "greedy-queue", "--help"]).wait(TIMEOUT);
@@ -69,11 +69,11 @@ fn start_runs_a_separate_program() {
     let failed = start(&["--json", "start", "greedy-queue", "--cluster-key=missing"]).wait(TIMEOUT);
     assert!(failed.status == 1 && failed.stderr.contains(r#"{"message":"#), "{failed:?}");
 
-    let (_master, master) = room.master();
-    write_setting(room, "greedy-queue/conf/master", &master);
+    let (_master, master) = testbed.master();
+    write_setting(testbed, "greedy-queue/conf/master", &master);
     // A value may be the name of a built-in framework.
     let mut daemon = start(&["start", "greedy-queue", "--port", "0", "--namespace", "batch"]);
     let address = address_of("greedy-queue", &mut daemon);
     assert_eq!(get(&address, "/flags")["flags"]["namespace"], "batch");
-    await_why(room, &master, &["greedy-queue", "large"], "large: 1 task waits in role eng");
+    await_why(testbed, &master, &["greedy-queue", "large"], "large: 1 task waits in role eng");
 }

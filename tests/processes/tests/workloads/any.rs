@@ -37,7 +37,7 @@ fn check(cluster: &Local, framework: &str, names: [&str; 3]) {
             let line = command.replace("NAME", name).replace("FRAMEWORK", framework);
             let stdout = stdout.replace("NAME", name);
             let mut last: Option<Ended> = None;
-            let holds = cluster.room.eventually(TIMEOUT, || {
+            let holds = cluster.testbed.eventually(TIMEOUT, || {
                 let ended = last.insert(cluster.start_command(&line).wait(TIMEOUT));
                 statuses.contains(&ended.status) && ended.stdout.contains(&stdout) && ended.stderr.contains(stderr)
             });
@@ -66,7 +66,7 @@ fn cluster_with(framework: &str) -> Local {
 fn check_files(framework: &str, command: &str, definition: fn(&str, &str, f64) -> Value) {
     let cluster = cluster_with(framework);
     for (name, script, cpus) in WORK {
-        std::fs::write(cluster.room.path("file"), definition(name, script, cpus).to_string()).unwrap();
+        std::fs::write(cluster.testbed.path("file"), definition(name, script, cpus).to_string()).unwrap();
         cluster.expect(command, 0, &[]);
     }
     check(&cluster, framework, NAMES);
@@ -74,7 +74,7 @@ fn check_files(framework: &str, command: &str, definition: fn(&str, &str, f64) -
 
 fn send(cluster: &Local, method: &str, url: &str, body: &Value) {
     let response =
-        curl(&cluster.room, &["-X", method, "-H", "Content-Type: application/json", "-d", &body.to_string(), url]);
+        curl(&cluster.testbed, &["-X", method, "-H", "Content-Type: application/json", "-d", &body.to_string(), url]);
     assert!(response.starts_with("HTTP/1.1 20"), "{response}");
 }
 
@@ -112,7 +112,7 @@ fn batch() {
     for (name, command, cpus) in WORK {
         let mut submit = cluster.command(&format!("batch submit --name={name} --cpus={cpus}"));
         submit.arg(command);
-        assert_eq!(cluster.room.launch(submit).wait(TIMEOUT).status, 0);
+        assert_eq!(cluster.testbed.launch(submit).wait(TIMEOUT).status, 0);
     }
     check(&cluster, "batch", NAMES);
     cluster.expect("logs 3", 0, &["no such table"]);
@@ -165,7 +165,7 @@ fn myriad() {
     let mut start = cluster.command("start myriad --port=0 --profile=good=1:64 --profile=big=64:64 --profile=bad=2:64");
     start.arg(format!("--master={}", cluster.master));
     start.arg(format!("--node_command=case $NODE_MANAGER_OPTIONS in *vcores=2*) {CRASH};; esac; {SERVE}"));
-    let mut myriad = cluster.room.launch(start);
+    let mut myriad = cluster.testbed.launch(start);
     let url = format!("http://{}/api/cluster/flexup", address_of("myriad", &mut myriad));
     for profile in NAMES {
         send(&cluster, "PUT", &url, &json!({ "profile": profile, "instances": 1 }));
@@ -218,8 +218,8 @@ fn own_framework() {
         return;
     }
     let cluster = Local::start(1, &[RESOURCES]);
-    let mut program = cluster.room.command_at(env::current_exe().unwrap(), &["--exact", "workloads::any::own_framework"]);
+    let mut program = cluster.testbed.command_at(env::current_exe().unwrap(), &["--exact", "workloads::any::own_framework"]);
     program.env("OWN_MASTER", &cluster.master);
-    let _framework = cluster.room.launch(program);
+    let _framework = cluster.testbed.launch(program);
     check(&cluster, "own", NAMES);
 }

@@ -18,7 +18,7 @@ fn cluster_with_all() -> Local {
     let flags = ports.iter().map(String::as_str).chain(["--with=all", "--resources=cpus:4;mem:2048;disk:1024"]);
     let cluster = Local::start(1, &Vec::from_iter(flags));
     for (name, text) in [("app.yaml", APP), ("job.yaml", JOB), ("stack.yaml", STACK), ("other.yaml", "kind: Pod")] {
-        fs::write(cluster.room.path(name), text).unwrap();
+        fs::write(cluster.testbed.path(name), text).unwrap();
     }
     cluster
 }
@@ -36,19 +36,19 @@ fn deploy_recognises_files_and_ambiguous_names_list_choices() {
     cluster.expect("list", 0, &["no workloads"]);
 
     let mut piped = cluster.command("--json deploy -");
-    piped.stdin(fs::File::open(cluster.room.path("job.yaml")).unwrap());
-    assert!(cluster.room.launch(piped).wait(TIMEOUT).stdout.contains(r#""name": "report""#));
+    piped.stdin(fs::File::open(cluster.testbed.path("job.yaml")).unwrap());
+    assert!(cluster.testbed.launch(piped).wait(TIMEOUT).stdout.contains(r#""name": "report""#));
     cluster.expect("deploy app.yaml --wait --min_uptime=0secs", 0, &["succeeded"]);
     cluster.expect("exec web echo inside", 0, &["using the instance web-", "inside"]);
     cluster.expect("exec web echo -i inside", 0, &["put `--` before the command"]);
-    let mut shell = on_terminal(&cluster.room, &["exec", "web", "--master", &cluster.master]);
+    let mut shell = on_terminal(&cluster.testbed, &["exec", "web", "--master", &cluster.master]);
     shell.press("test -t 0 && echo $((6 * 7)) apples\n");
     shell.wait_for("42 apples");
     let logs = cluster.start_command("logs web").wait(TIMEOUT);
     assert_eq!([logs.stdout.matches(" | out\n").count(), logs.stderr.matches(" | err\n").count()], [2, 2], "{logs:?}");
     assert_eq!(cluster.expect("app logs web", 0, &["err\n"]), "out\n");
 
-    on_terminal(&cluster.room, &["deploy", "stack.yaml", "--master", &cluster.master]).wait_for("web is running");
+    on_terminal(&cluster.testbed, &["deploy", "stack.yaml", "--master", &cluster.master]).wait_for("web is running");
     for (command, status) in [("status", 1), ("why", 1), ("logs", 1), ("exec", 125)] {
         cluster.expect(&format!("{command} web"), status, &["marathon:/web", "services:web"]);
         cluster.expect(&format!("{command} marathon:/web"), 0, &[]);
@@ -77,7 +77,7 @@ fn check_mistakes(cluster: &Local) {
         ("{name: a, container: {type: MESOS, image: b}}", 0, ["0 of 1", "--image_providers=docker"]),
         ("{name: a, services: {b: {image: c}}}", 0, ["0 of 1", "without root"]),
     ] {
-        fs::write(cluster.room.path("file.yaml"), definition).unwrap();
+        fs::write(cluster.testbed.path("file.yaml"), definition).unwrap();
         cluster.expect("deploy file.yaml --dry-run", status, &texts);
     }
     let trusted = http::get(&cluster.master, "/master/trusted-frameworks", TIMEOUT).unwrap();
@@ -96,7 +96,7 @@ fn check_scale_is_kept(cluster: &Local) {
     let container = "{name: c, resources: {cpus: 0.1, mem: 32}, exec: {command: {shell: exec sleep 600}}}";
     let group = format!("id: g\ngroups: [{{id: h, pods: [{{id: pod, containers: [{container}]}}]}}]");
     for (id, definition) in [("/g/h/pod", group), ("/web", APP.replace("instances: 2\n", ""))] {
-        fs::write(cluster.room.path("file.yaml"), definition).unwrap();
+        fs::write(cluster.testbed.path("file.yaml"), definition).unwrap();
         cluster.expect("deploy file.yaml --min-uptime 0secs", 0, &[]);
         cluster.expect(&format!("app scale {id} 3 --min-uptime 0secs"), 0, &[]);
         cluster.expect("deploy file.yaml --dry-run", 0, &["no changes"]);
@@ -113,7 +113,7 @@ fn another_roles_secret_is_refused_at_once() {
     let app = "{id: web, cmd: date, secrets: {db: {source: eng/db}}, env: {A: {secret: db}}}";
     let job = "{name: report, command: date, secrets: [{source: eng/db, variable: A}]}";
     for definition in [app, job] {
-        fs::write(cluster.room.path("file.yaml"), definition).unwrap();
+        fs::write(cluster.testbed.path("file.yaml"), definition).unwrap();
         cluster.expect("deploy file.yaml --dry-run", 1, &refusal);
         cluster.expect("deploy file.yaml", 1, &refusal);
     }
@@ -125,7 +125,7 @@ fn fix_supersedes_a_stalled_deployment_and_logs_follow_it() {
     let cluster = Cluster::with("marathon", 1);
     cluster.write("web.yaml", &APP.replace("0.1", "64"));
     cluster.expect("deploy web.yaml --detach", 0, &[]);
-    assert!(cluster.room.eventually(TIMEOUT, || cluster.expect("status", 0, &[]).contains("cpus: needs 64")));
+    assert!(cluster.testbed.eventually(TIMEOUT, || cluster.expect("status", 0, &[]).contains("cpus: needs 64")));
     cluster.expect("logs web", 1, &["no task has started"]);
     let mut logs = cluster.start_command("logs -f web");
     cluster.write("web.yaml", APP);
@@ -149,7 +149,7 @@ fn failing_apps_are_listed_once_and_within_the_grace_period() {
         cluster.expect("deploy app.yaml --detach", 0, &[]);
     }
     let failing = || cluster.expect("list --state failing", 0, &[]);
-    assert!(cluster.room.eventually(TIMEOUT, || failing().matches("(failing)").count() == 3), "{}", failing());
+    assert!(cluster.testbed.eventually(TIMEOUT, || failing().matches("(failing)").count() == 3), "{}", failing());
     assert!(!failing().contains("huge"));
     let status = cluster.expect("status", 0, &["failing a health check", "the nearest agent is agent-"]);
     assert_eq!(status.matches("crash").count(), 1, "{status}");
@@ -160,7 +160,7 @@ fn lookup_names_a_framework_that_is_down() {
     let cluster = Local::start(1, &[]);
     let marathon =
         cluster.start_command(&format!("marathon --http_address=127.0.0.1 --http_port=0 --master={}", cluster.master));
-    assert!(cluster.room.eventually(TIMEOUT, || cluster.expect("frameworks", 0, &[]).contains("marathon")));
+    assert!(cluster.testbed.eventually(TIMEOUT, || cluster.expect("frameworks", 0, &[]).contains("marathon")));
     marathon.signal(nix::sys::signal::Signal::SIGKILL);
     marathon.wait(TIMEOUT);
     for (command, status) in [("status", 1), ("why", 1), ("logs", 1), ("exec", 125)] {
@@ -185,15 +185,15 @@ fn tasks_have_their_users_variables_unless_set() {
         format!("{{name: job, command: {print}}}"),
         format!("{{name: stack, services: {{one: {{command: {serve}}}}}}}"),
     ] {
-        fs::write(cluster.room.path("file.yaml"), definition).unwrap();
+        fs::write(cluster.testbed.path("file.yaml"), definition).unwrap();
         cluster.expect("deploy file.yaml", 0, &[]);
     }
     let mut submit = cluster.command("batch submit --name=array");
     submit.arg(print);
-    assert_eq!(cluster.room.launch(submit).wait(TIMEOUT).status, 0);
+    assert_eq!(cluster.testbed.launch(submit).wait(TIMEOUT).status, 0);
     for name in ["app", "pod", "job", "stack", "array"] {
         let logs = || cluster.start_command(&format!("logs {name}")).wait(TIMEOUT);
-        assert!(cluster.room.eventually(TIMEOUT, || logs().stdout.contains(&own)), "{name}: {:?}", logs());
+        assert!(cluster.testbed.eventually(TIMEOUT, || logs().stdout.contains(&own)), "{name}: {:?}", logs());
     }
     cluster.expect("app list", 0, &["/app", "/pod", "1/1"]);
 
@@ -210,9 +210,9 @@ fn logs_follow_a_truncated_file() {
     cluster.write("web.yaml", &APP.replace("echo out", "echo a long first line"));
     cluster.expect("deploy web.yaml --min_uptime=0secs", 0, &[]);
     let mut logs = cluster.start_command("logs -f web");
-    assert!(cluster.room.eventually(TIMEOUT, || logs.stdout().matches("first line").count() == 2));
+    assert!(cluster.testbed.eventually(TIMEOUT, || logs.stdout().matches("first line").count() == 2));
     cluster.write("short", "short\n");
-    cluster.expect(&format!("exec web cp {} stdout", cluster.room.path("short").display()), 0, &[]);
+    cluster.expect(&format!("exec web cp {} stdout", cluster.testbed.path("short").display()), 0, &[]);
     logs.wait_for("| short", TIMEOUT);
 }
 
@@ -250,7 +250,7 @@ fn plain_local_cluster_gives_local_advice() {
     cluster.expect("why broken", 0, &super::CAUSE);
     let _tasks = cluster.start_command("run --name=pair --instances=2 sleep 600");
     assert!(
-        cluster.room.eventually(TIMEOUT, || cluster.start_command("status pair").wait(TIMEOUT).stdout.contains("2 of 2"))
+        cluster.testbed.eventually(TIMEOUT, || cluster.start_command("status pair").wait(TIMEOUT).stdout.contains("2 of 2"))
     );
     cluster.expect("exec pair echo inside", 0, &["inside"]);
 

@@ -76,7 +76,7 @@ pub(super) fn check(cluster: &Local, framework: &str, name: &str) {
         let ended = cluster.start_command(&line).wait(TIMEOUT);
         assert!(ended.status == 0 && ended.stderr.contains("undo"), "{line}: {ended:#?}");
         undo = ended.stderr.rsplit("`mesos ").next().unwrap().split('`').next().unwrap().to_owned();
-        let holds = cluster.room.eventually(TIMEOUT, || match (then, instances()) {
+        let holds = cluster.testbed.eventually(TIMEOUT, || match (then, instances()) {
             (Runs(count), Some(now)) => now.len() == *count && now.iter().all(|one| one["state"] == "running"),
             (Replaced, Some(now)) => now.len() == 1 && now[0]["state"] == "running" && now[0]["task"] != before[0]["task"],
             (Gone | Runs(0), None) => true,

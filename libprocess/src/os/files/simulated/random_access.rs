@@ -54,23 +54,23 @@ impl Overwrites {
 struct SimFile {
     disk: SimDisk,
     path: PathBuf,
-    life: u64,
+    incarnation: u64,
 }
 
 pub(super) fn open(disk: &SimDisk, state: &mut State, path: &Path) -> io::Result<Arc<dyn RandomAccess>> {
     disk.admit(state, path, 0)?;
     state.files.entry(path.to_owned()).or_default().overwrites = Overwrites::default();
-    Ok(Arc::new(SimFile { disk: disk.clone(), path: path.to_owned(), life: state.life }))
+    Ok(Arc::new(SimFile { disk: disk.clone(), path: path.to_owned(), incarnation: state.incarnation }))
 }
 
 impl SimFile {
     /// Accesses the file, provided that `space` bytes are free.
     fn with<T>(&self, space: usize, access: impl FnOnce(&mut Stored) -> T) -> io::Result<T> {
         let mut state = self.disk.state.lock();
-        if state.life != self.life {
+        if state.incarnation != self.incarnation {
             return Err(io::Error::other("the file was opened before a crash"));
         }
-        if space > 0 && state.room.is_some() {
+        if space > 0 && state.space.is_some() {
             self.disk.admit(&state, &self.path, space)?;
         }
         state.files.get_mut(&self.path).map(access).ok_or_else(missing)

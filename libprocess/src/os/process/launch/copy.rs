@@ -74,7 +74,7 @@ impl Copied {
     }
 }
 
-pub(super) fn start(launch: Launch, life: impl FnOnce() -> u8) -> io::Result<Copied> {
+pub(super) fn start(launch: Launch, incarnation: impl FnOnce() -> u8) -> io::Result<Copied> {
     let name = CString::new(launch.program.into_vec())?;
     let place = Place::of(launch.user, launch.own_session, launch.dir, launch.parent_death)?;
     let stdin = launch.stdin.map_or_else(null, Ok)?;
@@ -104,14 +104,14 @@ pub(super) fn start(launch: Launch, life: impl FnOnce() -> u8) -> io::Result<Cop
                 sys::rename(&name)?;
                 sys::keep_only([standard[0], standard[1], standard[2], says.as_raw_fd()])
             };
-            live(become_it(), &says, life)
+            live(become_it(), &says, incarnation)
         }
     }
 }
 
 /// Runs the forked child until it exits. The parent's stack frames are never dropped: their descriptors are already closed,
 /// and their cleanup belongs to the parent.
-fn live(became: io::Result<()>, says: &OwnedFd, life: impl FnOnce() -> u8) -> ! {
+fn live(became: io::Result<()>, says: &OwnedFd, incarnation: impl FnOnce() -> u8) -> ! {
     if let Err(error) = became {
         let number = error.raw_os_error().unwrap_or(libc::EIO);
         // If this write fails, the parent still sees the child exit.
@@ -119,7 +119,7 @@ fn live(became: io::Result<()>, says: &OwnedFd, life: impl FnOnce() -> u8) -> ! 
         std::process::exit(PANICKED.into())
     }
     let _ = nix::unistd::close(KEPT);
-    let status = catch_unwind(AssertUnwindSafe(life)).unwrap_or(PANICKED);
+    let status = catch_unwind(AssertUnwindSafe(incarnation)).unwrap_or(PANICKED);
     let _ = io::stdout().flush();
     std::process::exit(status.into())
 }

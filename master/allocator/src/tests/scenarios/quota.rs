@@ -220,7 +220,7 @@ fn new_agents_serve_the_role_that_still_lacks_its_guarantee() {
 }
 
 #[test]
-fn reservations_as_large_as_the_limit_leave_room_for_nothing_else() {
+fn reservations_as_large_as_the_limit_leave_capacity_for_nothing_else() {
     let mut cluster = Cluster::new();
     cluster.quota("role1", "cpus:2;mem:1024", "cpus:2;mem:1024");
     cluster.framework("fw1", &["role1"]);

@@ -17,7 +17,7 @@ struct Scheduler<'a> {
 impl Scheduler<'_> {
     fn start(host: &Host) -> Scheduler<'_> {
         let port = ports::free().to_string();
-        let process = host.room.start(&["start", "batch", "--master", &host.master, "--ip=127.0.0.1", "--port", &port]);
+        let process = host.testbed.start(&["start", "batch", "--master", &host.master, "--ip=127.0.0.1", "--port", &port]);
         let url = format!("http://127.0.0.1:{port}");
         let scheduler = Scheduler { host, url, client: Client::start().unwrap(), _process: process };
         host.until("the scheduler leads", || scheduler.call(Request::get("/v1/jobs")).is_ok());
@@ -63,7 +63,7 @@ impl Scheduler<'_> {
         let [agent, framework, executor] =
             ["agent_id", "framework_id", "executor_id"].map(|name| task["sandbox"][name].as_str().unwrap());
         let sandbox = format!("work/slaves/{agent}/frameworks/{framework}/executors/{executor}/runs/latest");
-        let directory = self.host.room.path(&sandbox).canonicalize().unwrap().join(".batch");
+        let directory = self.host.testbed.path(&sandbox).canonicalize().unwrap().join(".batch");
         let read = |file: &str, offset: u64, length: u64| {
             let path = format!("/files/read?path={}/{file}&offset={offset}&length={length}", directory.display());
             self.host.get(&path)["data"].as_str().unwrap().to_owned()
@@ -80,8 +80,8 @@ fn jobs_run_in_their_containers() {
     let flags = format!("{FULL} --launcher=linux --cgroups_limit_swap");
     let agent = host.agent(&flags);
     let scheduler = Scheduler::start(&host);
-    fs::write(host.room.path("value"), "hunter2").unwrap();
-    let stored = host.room.run(&["secret", "put", "db", "--file=value", "--master", &host.master], TIMEOUT);
+    fs::write(host.testbed.path("value"), "hunter2").unwrap();
+    let stored = host.testbed.run(&["secret", "put", "db", "--file=value", "--master", &host.master], TIMEOUT);
     assert_eq!(stored.status, 0, "{}", stored.stderr);
 
     // The agent restarts while the first task runs. It then has no value for the secret, which the second task still needs.
@@ -165,7 +165,7 @@ fn successors_inherit_no_daemon_or_memory() {
            6) {EATS_MEMORY}; true ;;
          esac"
     );
-    let command = command.replace("/dev/shm/left", &format!("/dev/shm/{}", host.room.tag()));
+    let command = command.replace("/dev/shm/left", &format!("/dev/shm/{}", host.testbed.tag()));
     let job = scheduler.submit(json!({ "command": command, "array": "1-7", "cpus": 60, "mem": 64, "user": "nobody" }));
     scheduler.fails_alone(&job, 6, "raise --mem");
     host.assert_clean();
@@ -204,7 +204,7 @@ fn each_task_has_a_cpu_quota_that_it_cannot_change() {
 #[test]
 fn disk_limit_binds_only_the_greedy_task() {
     let Some(host) = Host::new() else { return };
-    if statfs(&host.room.path("")).unwrap().filesystem_type() == TMPFS_MAGIC {
+    if statfs(&host.testbed.path("")).unwrap().filesystem_type() == TMPFS_MAGIC {
         return skip::skip("the kernel does not count writes to a tmpfs; set TMPDIR to a directory on a disk");
     }
     let _agent = host.agent("--isolation=disk/du --enforce_container_disk_quota --container_disk_watch_interval=100ms");
@@ -242,7 +242,7 @@ fn tasks_get_their_own_gpus_and_a_gang_all_of_its() {
     let scheduler = Scheduler::start(host);
     let meet = format!(
         "cd {}; touch $MESOS_ARRAY_INDEX; until [ -e 1 -a -e 2 ]; do sleep 0.1; done",
-        host.room.path("dev").display()
+        host.testbed.path("dev").display()
     );
     let job = scheduler.submit(
         json!({ "command": format!("echo $CUDA_VISIBLE_DEVICES; {meet}"), "array": "1-2", "gpus": 1, "user": "root" }),

@@ -15,16 +15,16 @@ fn install(host: &Host) -> String {
         "mkdir dev; mount -t tmpfs none dev; n=0; for gpu in a b c; do mknod -m 666 dev/gpu-$gpu c 240 $((n=n+1)); done",
     );
     let library = host.put("driver/libcuda.so.550.1", "driver").value;
-    std::os::unix::fs::symlink(&library, host.room.path("driver/libcuda.so.1")).unwrap();
+    std::os::unix::fs::symlink(&library, host.testbed.path("driver/libcuda.so.1")).unwrap();
     let device = |gpu: &str| {
-        let node = json!({ "path": format!("/dev/gpu-{gpu}"), "hostPath": host.room.path(&format!("dev/gpu-{gpu}")) });
+        let node = json!({ "path": format!("/dev/gpu-{gpu}"), "hostPath": host.testbed.path(&format!("dev/gpu-{gpu}")) });
         json!({ "name": format!("GPU-{gpu}"), "containerEdits": { "deviceNodes": [node] } })
     };
     let mount = json!({ "hostPath": library, "containerPath": "/usr/lib/libcuda.so.550.1", "options": ["ro", "bind"] });
     let common = json!({ "env": ["DRIVER=550"], "mounts": [mount] });
     let spec = json!({ "cdiVersion": "0.6.0", "kind": "nvidia.com/gpu", "devices": (["a", "b", "c"].map(device)), "containerEdits": common });
     host.put("cdi/nvidia.json", spec.to_string());
-    format!("--isolation=gpu/nvidia --cdi_spec_dirs={}", host.room.path("cdi").display())
+    format!("--isolation=gpu/nvidia --cdi_spec_dirs={}", host.testbed.path("cdi").display())
 }
 
 /// Unmounts the device nodes, so that the test directory can be removed.
@@ -42,12 +42,12 @@ impl GpuHost {
 
 impl Drop for GpuHost {
     fn drop(&mut self) {
-        let _ = std::process::Command::new("umount").arg("-l").arg(self.0.room.path("dev")).status();
+        let _ = std::process::Command::new("umount").arg("-l").arg(self.0.testbed.path("dev")).status();
     }
 }
 
 fn probe(host: &Host, gpus: u32, then: &str) -> TaskDraft {
-    let devices = host.room.path("dev").display().to_string();
+    let devices = host.testbed.path("dev").display().to_string();
     let task = task(&format!("{PROBE}; {then}"), json!({})).env("DEVICES", devices);
     task.resources(Resources::none().gpus(gpus))
 }
@@ -90,8 +90,8 @@ fn a_pod_grows_and_shrinks_in_both_cgroup_versions() {
         let Some(GpuHost(host, flags)) = &GpuHost::new() else { return };
         // A device filter needs no controller, so this works on a machine with cgroup v1 too.
         host.shell("mkdir dev/unified; mount -t cgroup2 none dev/unified");
-        let hierarchy = if unified { host.room.path("dev/unified") } else { HIERARCHY.into() };
-        let _cgroups = CgroupRoot(host.room.path("dev/unified").join(host.room.tag()).display().to_string());
+        let hierarchy = if unified { host.testbed.path("dev/unified") } else { HIERARCHY.into() };
+        let _cgroups = CgroupRoot(host.testbed.path("dev/unified").join(host.testbed.tag()).display().to_string());
         let _agent = host.agent(&format!("{flags} --cgroups_hierarchy={}", hierarchy.display()));
         let member = |id: &'static str, gpus: u32| {
             groups::launch(host, "pod", [(id, probe(host, gpus, "until [ -e go ]; do sleep 0.1; done"))]);
@@ -113,7 +113,7 @@ fn a_pod_grows_and_shrinks_in_both_cgroup_versions() {
 #[test]
 fn images_and_docker_get_devices_and_the_driver() {
     let Some(GpuHost(host, flags)) = &GpuHost::new() else { return };
-    let Some((engine, busybox)) = Engine::start(&host.room).zip(Image::busybox()) else { return };
+    let Some((engine, busybox)) = Engine::start(&host.testbed).zip(Image::busybox()) else { return };
     engine.load("box", &busybox);
     let _agent = host.agent(&format!("{flags} {}", engine.agent_flags().join(" ")));
     assert_eq!(hold(host, "first", 1), "[GPU-a] a");

@@ -70,7 +70,7 @@ fn groups_share_volumes_and_survive_a_restart() {
         assert_eq!(host.end("server").state, TaskState::Killed);
         assert_eq!(host.file("pod", "tasks/server/stdout"), "drained\n");
         host.assert_clean();
-        host.until("no record is left", || fs::read_dir(host.room.path("work/meta/containers")).unwrap().count() == 0);
+        host.until("no record is left", || fs::read_dir(host.testbed.path("work/meta/containers")).unwrap().count() == 0);
     }
 }
 
@@ -113,7 +113,7 @@ fn failures_stay_within_their_group() {
 #[test]
 fn a_fetched_program_is_found_by_its_name() {
     let Some((host, busybox)) = Host::with_image().zip(Image::busybox()) else { return };
-    busybox.set("WorkingDir", json!("/tmp")).save(&host.room.path("images"), "elsewhere");
+    busybox.set("WorkingDir", json!("/tmp")).save(&host.testbed.path("images"), "elsewhere");
     let _agent = host.agent("");
     let uris = vec![Uri { executable: true, ..host.put("run.sh", "#!/bin/sh\necho ran $1\n") }];
     let program = |settings| {

@@ -17,7 +17,7 @@ use super::*;
 struct Machine {
     launcher: ProcessLauncher,
     work: PathBuf,
-    room: Room,
+    testbed: Testbed,
     cgroups: CgroupRoot,
 }
 
@@ -25,12 +25,12 @@ fn id(text: &str) -> ContainerId {
     text.parse().unwrap()
 }
 
-fn open(room: &Room, flags: &[&str]) -> ProcessLauncher {
-    let flags = ContainerFlags::from_arguments(&[flags, &["--cgroups_root", room.tag()]].concat()).unwrap();
-    let launcher = ProcessLauncher::recoverable_with(room.mesos(), None, flags).unwrap();
+fn open(testbed: &Testbed, flags: &[&str]) -> ProcessLauncher {
+    let flags = ContainerFlags::from_arguments(&[flags, &["--cgroups_root", testbed.tag()]].concat()).unwrap();
+    let launcher = ProcessLauncher::recoverable_with(testbed.mesos(), None, flags).unwrap();
     // The previous launcher unlocks the directory on its own thread.
-    assert!(room.eventually(TIMEOUT, || wait(launcher.machine(room.path("work"))).is_ok()));
-    wait(launcher.recover(room.path("work"), Default::default(), true)).unwrap();
+    assert!(testbed.eventually(TIMEOUT, || wait(launcher.machine(testbed.path("work"))).is_ok()));
+    wait(launcher.recover(testbed.path("work"), Default::default(), true)).unwrap();
     launcher
 }
 
@@ -42,9 +42,14 @@ fn read_all(streams: &dyn ContainerIo) -> String {
 
 impl Machine {
     fn new(flags: &[&str]) -> Option<Machine> {
-        let room = skip::needs_root().then(Room::default)?;
-        fs::set_permissions(room.path(""), fs::Permissions::from_mode(0o755)).unwrap();
-        Some(Machine { launcher: open(&room, flags), work: room.path("work"), cgroups: CgroupRoot(room.tag().into()), room })
+        let testbed = skip::needs_root().then(Testbed::default)?;
+        fs::set_permissions(testbed.path(""), fs::Permissions::from_mode(0o755)).unwrap();
+        Some(Machine {
+            launcher: open(&testbed, flags),
+            work: testbed.path("work"),
+            cgroups: CgroupRoot(testbed.tag().into()),
+            testbed,
+        })
     }
 
     /// Starts the container `top`.
@@ -131,11 +136,11 @@ fn sessions_count_as_usage_and_leave_no_process() {
         machine.session("setsid sleep 1000 & while :; do :; done");
         let is_throttled = || flags.is_empty() || usage().cpus_nr_throttled > Some(0);
         let is_busy = || usage().processes == 5 && usage().cpus_user_time_secs > 0.0 && is_throttled();
-        assert!(machine.room.eventually(TIMEOUT, is_busy), "{:?}", usage());
+        assert!(machine.testbed.eventually(TIMEOUT, is_busy), "{:?}", usage());
         assert_eq!((usage().cpus_limit, usage().mem_limit_bytes), (Some(0.1), Some(64 << 20)));
         wait(machine.launcher.signal_container(&machine.work, &id("top.debug"), 9)).unwrap();
         assert_eq!(machine.reap("top.debug"), Some(9));
-        assert!(machine.room.eventually(TIMEOUT, || usage().processes == 2), "{:?}", usage());
+        assert!(machine.testbed.eventually(TIMEOUT, || usage().processes == 2), "{:?}", usage());
 
         let streams = machine.session("sleep 1000");
         run.destroy();
@@ -161,7 +166,7 @@ fn standalone_terminal_survives_the_launcher() {
     assert!(start(gpu).unwrap_err().to_string().contains("add gpu/nvidia"));
 
     drop(machine.launcher);
-    machine.launcher = open(&machine.room, &[FULL]);
+    machine.launcher = open(&machine.testbed, &[FULL]);
     assert!(wait(machine.launcher.remove_container(&machine.work, &id("top"))).is_err());
     wait(machine.launcher.signal_container(&machine.work, &id("top.child"), 15)).unwrap();
     assert_eq!(machine.reap("top.child"), Some(15));

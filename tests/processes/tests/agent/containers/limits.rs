@@ -46,10 +46,10 @@ fn cgroups_limit_a_task_and_spare_its_neighbour() {
 
 #[test]
 fn run_enforces_memory() {
-    let Some(room) = skip::needs_root().then(Room::default) else { return };
-    let cgroups = CgroupRoot(room.tag().to_owned());
+    let Some(testbed) = skip::needs_root().then(Testbed::default) else { return };
+    let cgroups = CgroupRoot(testbed.tag().to_owned());
     let flags = ["--isolation=cgroups/mem", "--launcher=linux", "--cgroups_limit_swap", "--cgroups_root", &cgroups.0];
-    let ended = room.run(&[&["run", "--mem=32"], &flags[..], &[EATS_MEMORY]].concat(), TIMEOUT);
+    let ended = testbed.run(&[&["run", "--mem=32"], &flags[..], &[EATS_MEMORY]].concat(), TIMEOUT);
     assert!(ended.status == 137 && ended.stderr.contains("REASON_CONTAINER_LIMITATION_MEMORY"), "{}", ended.stderr);
     assert!(cgroups.containers().is_empty());
 }
@@ -110,7 +110,7 @@ fn an_image_sees_its_own_v2_cgroup_as_the_root() {
     let view = "grep ^0:: /proc/self/cgroup; grep -x $$ /sys/fs/cgroup/cgroup.procs >/dev/null && echo member";
     host.submit("image", task(&format!("{view}; {WAITS}"), json!({ "mesos": image() })));
     host.reaches("image", TaskState::Running);
-    let session = host.room.run(&["exec", "--master", &host.master, "image", "--", "sh", "-c", view], TIMEOUT);
+    let session = host.testbed.run(&["exec", "--master", &host.master, "image", "--", "sh", "-c", view], TIMEOUT);
     assert_eq!(session.stdout, "0::/\nmember\n", "{}", session.stderr);
     host.finish("image");
     assert!(host.file("image", "stdout").starts_with("0::/\nmember\n"));

@@ -29,7 +29,7 @@ fn setup() -> Option<Host> {
 }
 
 fn flags(host: &Host) -> String {
-    let [networks, plugins] = ["networks", "plugins"].map(|name| host.room.path(name).display().to_string());
+    let [networks, plugins] = ["networks", "plugins"].map(|name| host.testbed.path(name).display().to_string());
     format!("--network_cni_config_dir={networks} --network_cni_plugins_dir={plugins}:{PLUGINS}")
 }
 
@@ -79,12 +79,12 @@ fn held(host: &Host) -> Vec<String> {
             .filter(|rule| rule.contains(" id: ") || rule.contains("CNI-DN-"))
             .map(String::from),
     );
-    held.extend(subdirectories(&host.room.path("work/network")).iter().map(|path| path.display().to_string()));
+    held.extend(subdirectories(&host.testbed.path("work/network")).iter().map(|path| path.display().to_string()));
     held
 }
 
 fn assert_nothing_leaks(host: &Host) {
-    assert!(host.room.eventually(TIMEOUT, || held(host).is_empty()), "{:#?}", held(host));
+    assert!(host.testbed.eventually(TIMEOUT, || held(host).is_empty()), "{:#?}", held(host));
     host.assert_clean();
 }
 
@@ -123,7 +123,7 @@ fn bridge_needs_no_configuration_and_survives_a_restart() {
     let client = task(&script, json!({ "network_infos": [{ "name": "mesos-bridge" }] })).user("nobody");
     assert_eq!(host.output("client", client), "hello from web\nhello from web\n1\n");
     let session =
-        host.room.run(&["exec", "--master", &host.master, "web", "--", "wget", "-q", "-O", "-", "localhost"], TIMEOUT);
+        host.testbed.run(&["exec", "--master", &host.master, "web", "--", "wget", "-q", "-O", "-", "localhost"], TIMEOUT);
     assert_eq!(session.stdout, "hello from web\n", "{}", session.stderr);
     assert!(output("iptables-save", &[]).contains("-A INPUT -d 127.0.0.0/8 -i mesos0"));
     host.kill("web");
@@ -213,7 +213,7 @@ fn crashes_and_reboots_leave_nothing() {
     start("rebooted", "blue", 31003);
     host.reaches("rebooted", TaskState::Running);
     stop(agent, Signal::SIGKILL);
-    for process in host.room.processes().iter().filter(|process| !process.command.contains("--ip=")) {
+    for process in host.testbed.processes().iter().filter(|process| !process.command.contains("--ip=")) {
         let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(process.pid), Signal::SIGKILL);
     }
     host.shell("PATH=$PATH:/usr/sbin; umount work/network/*/ns; iptables -t nat -F; iptables -t nat -X");

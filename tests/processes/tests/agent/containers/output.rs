@@ -24,7 +24,7 @@ fn splice_blocks_neither_supervisor_nor_agent() {
         host.reaches("relay", TaskState::Running);
         host.until("stderr is copied", || host.file("relay", "stderr").len() == "one two".len());
 
-        let mut session = host.room.start(&["exec", "--master", &host.master, "relay", "--", python, "-c", SPLICES]);
+        let mut session = host.testbed.start(&["exec", "--master", &host.master, "relay", "--", python, "-c", SPLICES]);
         session.wait_for("two", TIMEOUT);
         host.kill("relay");
         assert_eq!(host.file("relay", "stdout"), "x".repeat(100));

@@ -30,7 +30,7 @@ fn devices_are_denied_unless_allowed() {
     for hierarchy in [HIERARCHY, "/sys/fs/cgroup/unified"].into_iter().filter(|path| Path::new(path).exists()) {
         let Some(host) = Host::new() else { return };
         // Major 60 is reserved for experiments and has no driver, so an open that is allowed fails with ENXIO.
-        let node = host.room.path("device").display().to_string();
+        let node = host.testbed.path("device").display().to_string();
         assert!(std::process::Command::new("mknod").args([&node, "c", "60", "900"]).status().unwrap().success());
         let allowed = json!({ "allowed_devices": [{ "device": { "path": node }, "access": { "read": true } }] });
         let _agent = host
@@ -48,7 +48,7 @@ fn devices_are_denied_unless_allowed() {
 fn capabilities_and_seccomp() {
     let Some(host) = Host::new() else { return };
     let rule = json!({ "names": ["mkdir", "mkdirat"], "action": "SCMP_ACT_ERRNO" });
-    fs::write(host.room.path("profile"), json!({ "defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule] }).to_string())
+    fs::write(host.testbed.path("profile"), json!({ "defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule] }).to_string())
         .unwrap();
     let rule = json!({ "names": ["setuid", "of_a_newer_kernel"], "action": "SCMP_ACT_ERRNO" });
     host.put("strict", json!({ "defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule] }).to_string());
@@ -81,13 +81,13 @@ fn capabilities_and_seccomp() {
 #[test]
 fn isolation_without_root_is_refused_at_start() {
     let Some(host) = Host::new() else { return };
-    let mesos = fs::File::open(host.room.mesos()).unwrap();
+    let mesos = fs::File::open(host.testbed.mesos()).unwrap();
     for flag in ["--isolation=cgroups/mem", "--isolation=namespaces/pid", "--launcher=linux", "--image_providers=docker"] {
         // The user may have no access to the build directory.
         let mut command =
-            host.room.command_at("/proc/self/fd/0", &["agent", "--master", &host.master, "--work_dir=w", flag]);
+            host.testbed.command_at("/proc/self/fd/0", &["agent", "--master", &host.master, "--work_dir=w", flag]);
         command.stdin(mesos.try_clone().unwrap()).uid(65534).gid(65534);
-        let ended = host.room.launch(command).wait(TIMEOUT);
+        let ended = host.testbed.launch(command).wait(TIMEOUT);
         assert!(ended.status == 1 && ended.stderr.contains("needs root"), "{flag}: {}", ended.stderr);
     }
 }

@@ -25,15 +25,15 @@ services:
 fn hooks_files_and_volume_are_in_the_container() {
     let Some(host) = Host::with_image() else { return };
     let _agent = host.agent(&format!("{FULL} --launcher=linux"));
-    let _scheduler = host.room.start(&["start", "services", "--master", &host.master, "--ip=127.0.0.1", "--port=0"]);
-    let run = |line: &str| host.room.run(&Vec::from_iter(line.split(' ').chain(["--master", &host.master])), TIMEOUT);
+    let _scheduler = host.testbed.start(&["start", "services", "--master", &host.master, "--ip=127.0.0.1", "--port=0"]);
+    let run = |line: &str| host.testbed.run(&Vec::from_iter(line.split(' ').chain(["--master", &host.master])), TIMEOUT);
     let output = |line: &str| {
         let ended = run(line);
         assert_eq!(ended.status, 0, "{line}: {ended:?}");
         ended.stdout
     };
-    fs::write(host.room.path("value"), "hunter2").unwrap();
-    fs::write(host.room.path("db.yaml"), STACK).unwrap();
+    fs::write(host.testbed.path("value"), "hunter2").unwrap();
+    fs::write(host.testbed.path("db.yaml"), STACK).unwrap();
     output("secret put services/db --file=value");
     host.until("the scheduler leads", || run("service list").status == 0);
 

@@ -30,7 +30,7 @@ fn matches_the_cgroups_across_a_restart() {
     let Some(host) = Host::new() else { return };
     let flags = "--isolation=cgroups/all --usage_report_interval=1secs";
     let usage = |flags: &[&str]| {
-        let ended = host.room.run(&[&["usage", "--master", &host.master, "--by=workload"], flags].concat(), TIMEOUT);
+        let ended = host.testbed.run(&[&["usage", "--master", &host.master, "--by=workload"], flags].concat(), TIMEOUT);
         assert_eq!(ended.status, 0, "{}", ended.stderr);
         ended.stdout
     };
@@ -61,7 +61,7 @@ fn matches_the_cgroups_across_a_restart() {
     let steady_seconds = steady_since.elapsed().as_secs_f64();
     host.assert_clean();
     host.until("the master has confirmed everything", || {
-        let ledger: Value = serde_json::from_slice(&fs::read(host.room.path("work/meta/usage.json")).unwrap()).unwrap();
+        let ledger: Value = serde_json::from_slice(&fs::read(host.testbed.path("work/meta/usage.json")).unwrap()).unwrap();
         ledger["meters"] == json!({}) && ledger["backlog"] == json!([]) && ledger["unconfirmed"].is_null()
     });
 

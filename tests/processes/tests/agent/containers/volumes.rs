@@ -11,7 +11,7 @@ use super::*;
 #[test]
 fn every_kind_of_volume_mounts() {
     let Some(host) = Host::with_image() else { return };
-    let data = host.room.path("data");
+    let data = host.testbed.path("data");
     fs::create_dir(&data).unwrap();
     fs::set_permissions(&data, fs::Permissions::from_mode(0o777)).unwrap();
     let _agent = host.agent(&format!("{FULL} --host_path_volume_force_creation={}", data.display()));
@@ -37,7 +37,7 @@ fn every_kind_of_volume_mounts() {
         assert_eq!(fs::read_to_string(data.join("file")).unwrap().trim(), id);
         assert_eq!([host.file(id, "scratch/file"), host.file(id, "key")], ["kept\n", ""]);
     }
-    let missing = host.room.path("missing");
+    let missing = host.testbed.path("missing");
     let mounts = |target: &Path, source: &Path| {
         task("true", json!({ "volumes": [{ "mode": "RW", "container_path": target, "host_path": source }] }))
     };
@@ -49,7 +49,7 @@ fn every_kind_of_volume_mounts() {
 #[test]
 fn image_is_the_root_and_its_links_stay_inside() {
     let Some((host, base)) = Host::new().zip(Image::busybox()) else { return };
-    let outside = host.room.path("outside");
+    let outside = host.testbed.path("outside");
     fs::create_dir(&outside).unwrap();
     let link = outside.to_str().unwrap();
     let script = format!(
@@ -60,7 +60,7 @@ fn image_is_the_root_and_its_links_stay_inside() {
     let app = app.set("Entrypoint", json!(["sh", "-ec", script])).set("Cmd", json!(["world"])).set("User", json!("web"));
     app.set("Env", json!(["PATH=/bin", "GREETING=hello"]))
         .set("WorkingDir", json!("/app"))
-        .save(&host.room.path("images"), "box");
+        .save(&host.testbed.path("images"), "box");
     let _agent = host.agent(FULL);
     let settings = json!({ "mesos": image(), "volumes": [{ "mode": "RW", "container_path": "/link/v", "host_path": "v" }] });
     let entry_point = TaskDraft::new(CommandInfo { value: None, shell: false, ..CommandInfo::shell("") });

@@ -17,7 +17,7 @@ fn assert_complete(site: &Site, id: &str, stops: usize) {
 #[test]
 fn tasks_keep_their_results_and_output() {
     let Some((site, busybox)) = images::setup() else { return };
-    let Some(mut engine) = Engine::with_live_restore(&site.room) else { return };
+    let Some(mut engine) = Engine::with_live_restore(&site.testbed) else { return };
     engine.load("app", &busybox);
     let _agent = start_agent(&site, &engine, "");
     let ids = ["job", "failing", "killed", "service"];

@@ -25,7 +25,7 @@ fn the_images_user_writes_to_its_sandbox_and_volume() {
 
     site.mesos("reserve add host-1 db cpus:1;disk:10", 0);
     site.mesos("volumes create host-1 db v --size 10", 0);
-    let data = site.room.path("work/volumes/roles/db/v");
+    let data = site.testbed.path("work/volumes/roles/db/v");
     let run = |id: &str, script: &str, container: ContainerInfo| {
         let disk = Resource::disk_space(MiB(10)).with_disk(DiskInfo::persistent("v", None, Volume::at("data"))).unwrap();
         let reservation = Reservation::dynamic(Role::new("db").unwrap());
@@ -52,7 +52,7 @@ fn the_images_user_writes_to_its_sandbox_and_volume() {
     let container = ContainerInfo { volumes, ..docker(|info| info.volume_driver = Some("local".into())) };
     let end = run("aliases", "test -e /db/old; test -e /all/data/old", container.clone());
     assert_eq!(end.state, TaskState::Finished, "{end:?}");
-    fs::rename(&data, site.room.path("moved")).unwrap();
+    fs::rename(&data, site.testbed.path("moved")).unwrap();
     let end = run("missing", "true", container);
     assert!(end.state != TaskState::Finished && end.message.as_ref().unwrap().contains("volume"), "{end:?}");
     assert!(!data.exists());
@@ -65,7 +65,7 @@ fn settings_apply_or_are_refused() {
     let Some((site, engine, _)) = setup() else { return };
     // Like an engine that refuses the client's own version, this fails every call without the variable.
     let client = site.put("client", "#!/bin/sh\n[ \"$DOCKER_API_VERSION\" = 1.41 ] || exit 99\nexec \"$0.real\" \"$@\"\n");
-    std::os::unix::fs::symlink(engine.command(&[]).get_program(), site.room.path("client.real")).unwrap();
+    std::os::unix::fs::symlink(engine.command(&[]).get_program(), site.testbed.path("client.real")).unwrap();
     let rule = json!({ "names": ["mkdir", "mkdirat"], "action": "SCMP_ACT_ERRNO" });
     site.put("profiles/no-mkdir", json!({ "defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule] }).to_string());
     let [containerizers, _, socket] = engine.agent_flags();
@@ -86,7 +86,7 @@ fn settings_apply_or_are_refused() {
     let logs = files.filter(|file| file.file_name().to_string_lossy().contains(".log"));
     assert!(logs.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum::<u64>() < 200_000);
     let session =
-        site.room.run(&["exec", "--master", &site.master, "chatty", "--", "touch", "/mnt/mesos/sandbox/go"], TIMEOUT);
+        site.testbed.run(&["exec", "--master", &site.master, "chatty", "--", "touch", "/mnt/mesos/sandbox/go"], TIMEOUT);
     assert_ne!(session.status, 99, "{}", session.stderr);
     assert_eq!(site.end("chatty").message.unwrap(), "Container exited with status 7");
 

@@ -16,7 +16,7 @@ const RESOURCES: &str = "--resources=cpus:4;mem:1024;disk:1024";
 /// A site whose sandboxes other users can reach.
 fn site(flags: &[&str]) -> Option<Site> {
     let site = skip::needs_root().then(|| Site::new(flags))?;
-    fs::set_permissions(site.room.path(""), fs::Permissions::from_mode(0o711)).unwrap();
+    fs::set_permissions(site.testbed.path(""), fs::Permissions::from_mode(0o711)).unwrap();
     Some(site)
 }
 
@@ -138,7 +138,7 @@ fn members_use_only_their_role_and_users() {
     let token = site.token("operator", "bob");
     let bob = |command: &str, flags: &[&str]| site.start_with_token(&token, command, flags);
     assert_prints(bob("logs", &["done"]), "ended\n");
-    assert!(site.room.eventually(TIMEOUT, || bob("logs", &["shared"]).wait(TIMEOUT).stdout == "begun\n"));
+    assert!(site.testbed.eventually(TIMEOUT, || bob("logs", &["shared"]).wait(TIMEOUT).stdout == "begun\n"));
     for task in ["web", "pod", "shared"] {
         assert_prints(bob("exec", &[task, "whoami"]), "nobody\n");
     }
@@ -181,7 +181,7 @@ fn members_use_only_their_role_and_users() {
         assert_response(send("bob", request), 200, "");
     }
 
-    let marker = format!("{}-session", site.room.tag());
+    let marker = format!("{}-session", site.testbed.tag());
     let mut session = bob("exec", &["web", "--", "sh", "-c", "echo inside; sleep 1000; true", &marker]);
     session.wait_for("inside", TIMEOUT);
     let command = json!({ "value": format!("echo inside; sleep 1000; true {marker}") });
@@ -193,7 +193,7 @@ fn members_use_only_their_role_and_users() {
     for client in [session, curl] {
         assert_ne!(client.wait(TIMEOUT).status, 0);
     }
-    assert!(site.room.eventually(TIMEOUT, || processes::with(&marker).is_empty()));
+    assert!(site.testbed.eventually(TIMEOUT, || processes::with(&marker).is_empty()));
 }
 
 #[test]
@@ -208,8 +208,8 @@ fn policy_and_sandbox_roles_outlast_the_masters_and_a_restart() {
     let (_, sandbox) = locate(&site, &address, "web");
     let read = Request::get(&format!("/files/read?offset=0&path={sandbox}/stdout"));
     let [bob, kim] = ["bob", "kim"].map(|name| site.enrolled("operator", name));
-    let file = site.room.path("work/access-policy.json");
-    assert!(site.room.eventually(TIMEOUT, || fs::read_to_string(&file).is_ok_and(|text| text.contains("bob"))));
+    let file = site.testbed.path("work/access-policy.json");
+    assert!(site.testbed.eventually(TIMEOUT, || fs::read_to_string(&file).is_ok_and(|text| text.contains("bob"))));
     assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
     assert!(!fs::read_to_string(&file).unwrap().contains("argon"));
     let assert_enforced = |site: &Site| {
@@ -217,9 +217,9 @@ fn policy_and_sandbox_roles_outlast_the_masters_and_a_restart() {
             let response = wait(bob.0.fetch(address.parse::<SocketAddr>().unwrap(), read.clone(), TIMEOUT));
             response.is_ok_and(|response| String::from_utf8_lossy(&response.body).contains("begun"))
         };
-        assert!(site.room.eventually(TIMEOUT, shows_output), "{:?}", bob.send(&address, read.clone()));
+        assert!(site.testbed.eventually(TIMEOUT, shows_output), "{:?}", bob.send(&address, read.clone()));
         let refusal = || wait(kim.0.fetch(address.parse::<SocketAddr>().unwrap(), read.clone(), TIMEOUT));
-        assert!(site.room.eventually(TIMEOUT, || refusal().is_ok_and(|response| response.status == 403)));
+        assert!(site.testbed.eventually(TIMEOUT, || refusal().is_ok_and(|response| response.status == 403)));
         assert_eq!(site.http(&address, None, read.clone()).0, 401);
     };
     let kill = |daemon: &mut Program| {
@@ -271,7 +271,7 @@ fn no_root_submissions_holds_on_agents() {
     let Some(site) = site(&["--no-root_submissions"]) else { return };
     let agent = format!("127.0.0.1:{}", ports::free());
     let _agent = start_agent_at(&site, &agent);
-    assert!(site.room.eventually(TIMEOUT, || site.room.path("work/access-policy.json").exists()));
+    assert!(site.testbed.eventually(TIMEOUT, || site.testbed.path("work/access-policy.json").exists()));
     let (operator, alone, id) = (site.operator(None), json!({ "value": "alone" }), "web");
     let _scheduler = launch_in_eng(&site, task(id, "nobody", "sleep 1000"), "TASK_STARTING");
     assert_fails(site.start_command("exec", &["--user=root", id, "true"]), "--no-root_submissions");
@@ -290,11 +290,11 @@ fn no_root_submissions_refuses_another_name_for_uid_0() {
     let Some(site) = site(&["--no-root_submissions"]) else { return };
     // Only the test's mount namespace sees the account.
     crate::deploy::shell(
-        &site.room,
+        &site.testbed,
         "(cat /etc/passwd; echo toor:x:0:0::/:/bin/sh) >passwd; mount --bind passwd /etc/passwd",
     );
     let _agent = start_agent_at(&site, &format!("127.0.0.1:{}", ports::free()));
-    assert!(site.room.eventually(TIMEOUT, || site.room.path("work/access-policy.json").exists()));
+    assert!(site.testbed.eventually(TIMEOUT, || site.testbed.path("work/access-policy.json").exists()));
     launch_in_eng(&site, task("web", "toor", "true"), "user toor has uid 0");
 }
 
@@ -302,8 +302,8 @@ fn no_root_submissions_refuses_another_name_for_uid_0() {
 fn no_root_submissions_stops_a_root_agent_that_does_not_switch_users() {
     let Some(site) = site(&["--no-root_submissions"]) else { return };
     let (_agent, agent) = site.agent(&["--no-switch_user", RESOURCES]);
-    let file = site.room.path(&format!("agent-{}/access-policy.json", agent.rsplit(':').next().unwrap()));
-    assert!(site.room.eventually(TIMEOUT, || file.exists()));
+    let file = site.testbed.path(&format!("agent-{}/access-policy.json", agent.rsplit(':').next().unwrap()));
+    assert!(site.testbed.eventually(TIMEOUT, || file.exists()));
     let standalone = launch(&json!({ "value": "alone" }), Some("nobody"), Value::Null);
     assert_response(site.operator(None).send(&agent, standalone), 403, "may not run as root");
     launch_in_eng(&site, task("web", "nobody", "true"), "remove the agent's --no-switch_user");

@@ -32,7 +32,7 @@ impl Site {
     /// Changes the policy as a holder of the cluster key. `change` is `add`, `remove`, `grant` or `revoke`.
     pub(super) fn edit_user(&self, change: &str, body: Value) {
         let (operator, mut response) = (self.operator(None), (0, String::new()));
-        self.room.eventually(TIMEOUT, || {
+        self.testbed.eventually(TIMEOUT, || {
             response = operator.send(&self.master, Request::post(&format!("/master/users/{change}"), &body));
             response.0 != 503
         });
@@ -45,7 +45,8 @@ impl Site {
     }
 
     pub(super) fn token(&self, role: &str, principal: &str) -> String {
-        let ended = self.room.start_with_key(&["cluster", "token", "--role", role, "--principal", principal]).wait(TIMEOUT);
+        let ended =
+            self.testbed.start_with_key(&["cluster", "token", "--role", role, "--principal", principal]).wait(TIMEOUT);
         assert_eq!(ended.status, 0, "{}", ended.stderr);
         ended.stdout.trim().to_owned()
     }
@@ -60,13 +61,13 @@ impl Site {
 
     /// Starts a command that has a join token instead of the cluster key.
     pub(super) fn start_with_token(&self, token: &str, command: &str, flags: &[&str]) -> Program {
-        self.room.start(&[&[command, "--master", &self.master, "--join_token", token], flags].concat())
+        self.testbed.start(&[&[command, "--master", &self.master, "--join_token", token], flags].concat())
     }
 
     /// Waits until a daemon has received the change after which it answers a user's request with `status`.
     #[track_caller]
     pub(super) fn await_status(&self, daemon: &str, name: &str, path: &str, status: u16) {
         let send = || self.http(daemon, None, as_user(name, Request::get(path)));
-        assert!(self.room.eventually(TIMEOUT, || send().0 == status), "{path} at {daemon} as {name}: {:?}", send());
+        assert!(self.testbed.eventually(TIMEOUT, || send().0 == status), "{path} at {daemon} as {name}: {:?}", send());
     }
 }

@@ -98,7 +98,7 @@ fn agents_and_frameworks_must_authenticate() {
     let app = Request::post("/v2/apps", &json!({ "id": "web", "cmd": "sleep 1000", "cpus": 0.1, "mem": 32 }));
     assert_eq!(site.http(&format!("127.0.0.1:{port}"), None, app).0, 201);
     marathon.wait_for("API call", TIMEOUT);
-    assert!(site.room.eventually(TIMEOUT, || site.json(&site.master, "ops", "/tasks").to_string().contains("web")));
+    assert!(site.testbed.eventually(TIMEOUT, || site.json(&site.master, "ops", "/tasks").to_string().contains("web")));
 }
 
 #[test]
@@ -131,7 +131,7 @@ fn acls_limit_roles_users_reservations_and_state() {
     assert!(status["message"].as_str().unwrap().contains("reserve_resources"), "{status}");
     // The framework of the denied task may not have been removed yet.
     let frameworks = || site.json(&site.master, "ops", "/frameworks")["frameworks"].as_array().unwrap().clone();
-    assert!(site.room.eventually(TIMEOUT, || frameworks().len() == 2), "{:?}", frameworks());
+    assert!(site.testbed.eventually(TIMEOUT, || frameworks().len() == 2), "{:?}", frameworks());
     for framework in frameworks() {
         let teardown = call("TEARDOWN", json!({ "framework_id": { "value": framework["id"] } }));
         assert_eq!(
@@ -155,7 +155,7 @@ fn rate_limits_queue_and_then_refuse() {
             ["received", "processed"].map(|stage| metrics[format!("frameworks/ops/messages_{stage}")].as_f64());
         received > Some(4.0) && received == processed
     };
-    assert!(site.room.eventually(TIMEOUT, drained));
+    assert!(site.testbed.eventually(TIMEOUT, drained));
 
     let mut scheduler = Scheduler::subscribe(&site, "eve", "*");
     let suppress = scheduler.request("SUPPRESS", json!({}));
@@ -176,7 +176,7 @@ fn executor_token_works_under_the_policy() {
 
 fn check_executor_token(has_users: bool) {
     let site = Site::new(&[]);
-    fs::write(site.room.path("jwt"), "a key of thirty-two bytes, or more\n").unwrap();
+    fs::write(site.testbed.path("jwt"), "a key of thirty-two bytes, or more\n").unwrap();
     let flags = "--authenticate_http_executors --jwt_secret_key=jwt --http_authenticators=jwt --authenticate_http_readwrite \
                  --authenticate_http_readonly --executor_registration_timeout=5mins --resources=cpus:2;mem:512";
     let (_agent, agent) = site.agent(&Vec::from_iter(flags.split(' ')));
@@ -187,7 +187,7 @@ fn check_executor_token(has_users: bool) {
     }
     let mut scheduler = Scheduler::subscribe(&site, "ops", "*");
     let task = |name: &str, agent_id: &Value| {
-        let file = site.room.path(name).display().to_string();
+        let file = site.testbed.path(name).display().to_string();
         let script = format!("echo $MESOS_CONTAINER_ID $MESOS_EXECUTOR_AUTHENTICATION_TOKEN > {file}; sleep 1000");
         let resources = [scalar("cpus", 0.1), scalar("mem", 32.0)];
         let executor = json!({ "executor_id": { "value": name }, "command": { "value": script }, "resources": resources });
@@ -196,8 +196,8 @@ fn check_executor_token(has_users: bool) {
     scheduler
         .accept(|agent| json!({ "type": "LAUNCH", "launch": { "task_infos": [task("one", agent), task("two", agent)] } }));
     let [(own, token), (other, other_token)] = ["one", "two"].map(|name| {
-        let read = || fs::read_to_string(site.room.path(name)).unwrap_or_default();
-        assert!(site.room.eventually(TIMEOUT, || read().ends_with('\n')), "{}", scheduler.events.stdout());
+        let read = || fs::read_to_string(site.testbed.path(name)).unwrap_or_default();
+        assert!(site.testbed.eventually(TIMEOUT, || read().ends_with('\n')), "{}", scheduler.events.stdout());
         read().trim().split_once(' ').map(|(container, token)| (container.to_owned(), token.to_owned())).unwrap()
     });
     let send = |token: Option<&str>, mut request: Request| {
@@ -216,7 +216,7 @@ fn check_executor_token(has_users: bool) {
     let requests =
         [launch(&other, None), launch(&own, Some("daemon")), call("GET_FLAGS", json!({})), Request::get("/state")];
     assert_eq!(requests.map(|request| send(Some(&token), request)), [403, 403, 403, 401]);
-    assert!(site.room.eventually(TIMEOUT, || send(Some(&token), launch(&own, None)) == 200));
+    assert!(site.testbed.eventually(TIMEOUT, || send(Some(&token), launch(&own, None)) == 200));
     let nested = json!({ "container_id": { "value": "nested", "parent": { "value": own } } });
     let calls = ["WAIT_NESTED_CONTAINER", "REMOVE_NESTED_CONTAINER"].map(|kind| call(kind, nested.clone()));
     assert_eq!(calls.map(|request| send(Some(&token), request)), [200, 200]);

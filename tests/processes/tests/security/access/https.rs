@@ -4,18 +4,21 @@ use mesos_conformance::skip;
 
 use super::*;
 
-fn room_with_certificate() -> Option<Room> {
-    let (openssl, room) = (skip::needs_program("openssl")?, room());
+fn testbed_with_certificate() -> Option<Testbed> {
+    let (openssl, testbed) = (skip::needs_program("openssl")?, testbed());
     for name in ["", "other-"] {
         let request = format!(
             "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1 \
              -keyout {name}key.pem -out {name}cert.pem"
         );
-        assert_eq!(room.launch(room.command_at(&openssl, &Vec::from_iter(request.split(' ')))).wait(TIMEOUT).status, 0);
+        assert_eq!(
+            testbed.launch(testbed.command_at(&openssl, &Vec::from_iter(request.split(' ')))).wait(TIMEOUT).status,
+            0
+        );
     }
-    let both = ["key.pem", "cert.pem"].map(|name| fs::read_to_string(room.path(name)).unwrap()).concat();
-    fs::write(room.path("both.pem"), format!("\u{feff}{}", both.replace('\n', "\r\n"))).unwrap();
-    Some(room)
+    let both = ["key.pem", "cert.pem"].map(|name| fs::read_to_string(testbed.path(name)).unwrap()).concat();
+    fs::write(testbed.path("both.pem"), format!("\u{feff}{}", both.replace('\n', "\r\n"))).unwrap();
+    Some(testbed)
 }
 
 impl Site {
@@ -30,8 +33,8 @@ const TLS: [&str; 2] = ["--ssl_cert_file=cert.pem", "--ssl_key_file=key.pem"];
 
 #[test]
 fn daemons_serve_https_and_keep_working_together() {
-    let Some(room) = room_with_certificate() else { return };
-    let site = Site::in_room(room, &TLS);
+    let Some(testbed) = testbed_with_certificate() else { return };
+    let site = Site::in_testbed(testbed, &TLS);
     let (_agent, agent) = site.agent(&TLS);
     for daemon in [&site.master, &agent] {
         assert_eq!(site.status(&format!("https://{daemon}/state"), &["--tlsv1.3"]), "200");
@@ -57,7 +60,7 @@ fn daemons_serve_https_and_keep_working_together() {
         assert_eq!(site.status(&format!("http://127.0.0.1:{http}{path}"), &[]), plain);
         let link = format!(r#""webui_url":"https://127.0.0.1:{http}""#);
         let get = |url: String| site.curl(&["--cacert", "cert.pem", "-i", &url]).wait(TIMEOUT).stdout;
-        assert!(site.room.eventually(TIMEOUT, || get(format!("https://{}/frameworks", site.master)).contains(&link)));
+        assert!(site.testbed.eventually(TIMEOUT, || get(format!("https://{}/frameworks", site.master)).contains(&link)));
         if framework == "marathon" {
             let response = get(format!("https://127.0.0.1:{http}{path}"));
             assert!(response.contains("x-marathon-leader: https://"), "{response}");
@@ -67,13 +70,13 @@ fn daemons_serve_https_and_keep_working_together() {
 
 #[test]
 fn libprocess_variables_configure_https() {
-    let Some(room) = room_with_certificate() else { return };
-    let (site, port) = (Site::in_room(room, &[]), ports::free().to_string());
+    let Some(testbed) = testbed_with_certificate() else { return };
+    let (site, port) = (Site::in_testbed(testbed, &[]), ports::free().to_string());
     let master = |name: &str, value: &str| {
-        let mut command = site.room.command(&["master", "--registry=in_memory", "--port", &port]);
+        let mut command = site.testbed.command(&["master", "--registry=in_memory", "--port", &port]);
         let variables = [("ENABLED", "1"), ("CERT_FILE", "cert.pem"), ("KEY_FILE", "key.pem"), (name, value)];
         command.envs(variables.map(|(name, value)| (format!("LIBPROCESS_SSL_{name}"), value)));
-        site.room.launch(command)
+        site.testbed.launch(command)
     };
     for (name, value, cause) in [
         ("KEY_FILE", "other-key.pem", "cannot be used with the certificate"),

@@ -12,7 +12,7 @@ fn archived_logs_belong_to_their_role() {
         let command = format!("--command=echo {role}");
         assert_eq!(site.command("execute", &["--name=job", "--role", role, &command]).status, 0);
         let read = || site.http(&address, None, Request::get(READ)).1;
-        assert!(site.room.eventually(TIMEOUT, || read() == format!("{role}\n")), "{}", read());
+        assert!(site.testbed.eventually(TIMEOUT, || read() == format!("{role}\n")), "{}", read());
     }
     drop(first);
     let (_second, agent) = site.agent(&["--log_archive=."]);
@@ -32,7 +32,7 @@ fn archived_logs_belong_to_their_role() {
     assert_eq!(site.enrolled("framework", "bob").send(&agent, Request::get(READ)).0, 403);
 
     let summary: Value = serde_json::from_str(&read("bob", "/files/archive?task_id=job").1).unwrap();
-    let container = site.room.path("containers").join(summary["manifest"]["container_id"].as_str().unwrap());
+    let container = site.testbed.path("containers").join(summary["manifest"]["container_id"].as_str().unwrap());
     fs::write(container.join("several-roles"), "").unwrap();
     assert_eq!(read("bob", READ).0, 403);
 }

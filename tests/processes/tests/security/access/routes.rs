@@ -257,7 +257,7 @@ fn every_route_as_anonymous_denied_and_allowed_caller() {
     ]);
     let _task = site.task("classified-task", &["--role=classified-role"]);
     let archived = Request::get("/files/archive?task_id=classified-task");
-    assert!(site.room.eventually(TIMEOUT, || site.http(&agent, Some("ops"), archived.clone()).0 == 200));
+    assert!(site.testbed.eventually(TIMEOUT, || site.http(&agent, Some("ops"), archived.clone()).0 == 200));
     let quota = json!({ "quota_configs": [{ "role": "classified-role", "limits": { "cpus": { "value": 9 } } }] });
     for setup in [call("UPDATE_QUOTA", quota), Request::post("/maintenance/schedule", &schedule())] {
         assert_eq!(site.http(&site.master, Some("ops"), setup), (200, String::new()));

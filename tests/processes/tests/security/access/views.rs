@@ -24,7 +24,7 @@ fn views_and_events_show_only_permitted_tasks_and_roles() {
     });
     let acls = format!("--acls={acls}");
     let site = Site::new(&[&acls, "--weights=eng=2,eng/web=3,engine=4"]);
-    fs::set_permissions(site.room.path(""), fs::Permissions::from_mode(0o755)).unwrap();
+    fs::set_permissions(site.testbed.path(""), fs::Permissions::from_mode(0o755)).unwrap();
     let resources = "--resources=cpus:2;mem:512;cpus(eng):1;cpus(eng/web):1";
     let (_agent, agent) = site.agent(&[&acls, "--credentials=credentials", resources]);
     let url = format!("{}/api/v1", site.master);

@@ -71,7 +71,7 @@ fn agent_cannot_vote() {
     let mut site = Site::new(3);
     let token = site.token("agent", "a");
     let agent = site.node(&token);
-    let holder = Node::builder().bind("127.0.0.1:0").role(Role::Master).cluster_key(site.room.path("key"));
+    let holder = Node::builder().bind("127.0.0.1:0").role(Role::Master).cluster_key(site.testbed.path("key"));
     let holder = Running::start(holder).unwrap();
     for &master in &site.addresses {
         assert_eq!(connect::<Raft>(&holder.0, "raft", master), Ok(()));
@@ -136,7 +136,7 @@ impl Wire for Vote {
 #[test]
 fn agent_cannot_reply_in_place_of_another_node() {
     let site = Site::new(1);
-    let holder = || Node::builder().bind("127.0.0.1:0").threads(1).cluster_key(site.room.path("key"));
+    let holder = || Node::builder().bind("127.0.0.1:0").threads(1).cluster_key(site.testbed.path("key"));
     let [caller, voter, other] = [(); 3].map(|()| Running::start(holder()).unwrap());
     let agent = site.node(&site.token("agent", "a"));
     // The request goes to `first`, which forwards it to `second`, which replies.

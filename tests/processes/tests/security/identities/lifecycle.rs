@@ -20,14 +20,14 @@ fn certificate_is_renewed_after_the_token_has_expired() {
 #[test]
 fn status_names_an_agent_whose_certificate_has_expired() {
     let (site, port) = (Site::new(1), ports::free());
-    let key = ClusterKey::load(site.room.path("key")).unwrap();
+    let key = ClusterKey::load(site.testbed.path("key")).unwrap();
     let issuer = Node::builder().bind("127.0.0.1:0").threads(1).role(Role::Master).key(key).certificate_lifetime(secs(6));
     let issuer = Running::start(issuer).unwrap();
     let (token, at) = (site.token("agent", "rack"), issuer.0.address());
     let address = format!("127.0.0.1:{port}");
     let builder = site.builder(&token).bind(address.as_str()).enrol_at(move || Ok(vec![at]));
-    let node = Running::start(builder.identity_dir(site.room.path("a/identity"))).unwrap();
-    let obstacle = site.room.path("a/identity/identity.new");
+    let node = Running::start(builder.identity_dir(site.testbed.path("a/identity"))).unwrap();
+    let obstacle = site.testbed.path("a/identity/identity.new");
     site.wait("no write is in progress", || std::fs::create_dir(&obstacle).is_ok());
     site.wait("a failed write warns", || node.0.conditions().has(Kind::CertificateExpiring));
     std::fs::remove_dir(obstacle).unwrap();
@@ -47,14 +47,14 @@ fn status_names_an_agent_whose_certificate_has_expired() {
 
 #[test]
 fn master_refuses_a_damaged_cluster_key() {
-    let room = Room::default();
-    ClusterKey::from_text(&"01".repeat(32)).unwrap().write(room.path("key")).unwrap();
+    let testbed = Testbed::default();
+    ClusterKey::from_text(&"01".repeat(32)).unwrap().write(testbed.path("key")).unwrap();
     let port = format!("--port={}", ports::free());
-    let start = || room.launch(room.command(&["master", &port, "--work_dir=m", "--cluster-key=key"]));
+    let start = || testbed.launch(testbed.command(&["master", &port, "--work_dir=m", "--cluster-key=key"]));
     let mut master = start();
-    assert!(room.eventually(TIMEOUT, || room.path("m/key-fingerprint").exists()));
+    assert!(testbed.eventually(TIMEOUT, || testbed.path("m/key-fingerprint").exists()));
     kill(&mut master);
-    fs::write(room.path("key"), format!("05{}", "01".repeat(31))).unwrap();
+    fs::write(testbed.path("key"), format!("05{}", "01".repeat(31))).unwrap();
     assert_fails(&start().wait(TIMEOUT), "change character 2 of its first line to `1`");
 }
 
@@ -95,7 +95,7 @@ fn key_rotates_while_a_task_runs() {
     let run = site.long_task(&site.token("framework", "batch"));
     let _holder = site.agent("holder", ports::free(), &["--cluster-key=key"]);
     let old_token = site.token("operator", "ada");
-    fs::copy(site.room.path("key"), site.room.path("old-key")).unwrap();
+    fs::copy(site.testbed.path("key"), site.testbed.path("old-key")).unwrap();
     let operator = site.node(&old_token);
     let term = site.admin(&["masters"])["raft_term"].clone();
 

@@ -12,7 +12,8 @@ use super::{confinement::call, *};
 
 impl Site {
     fn key_holder(&self, role: Role) -> Running {
-        Running::start(Node::builder().bind("127.0.0.1:0").threads(1).role(role).cluster_key(self.room.path("key"))).unwrap()
+        Running::start(Node::builder().bind("127.0.0.1:0").threads(1).role(role).cluster_key(self.testbed.path("key")))
+            .unwrap()
     }
 
     /// Kills the only master, and starts it again after `mesos registry recover`.

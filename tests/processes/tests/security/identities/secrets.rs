@@ -28,10 +28,10 @@ fn expect(text: &str) -> String {
 
 impl Site {
     fn put(&self, caller: &str, name: &str, value: &[u8]) -> Ended {
-        fs::write(self.room.path("value"), value).unwrap();
-        let mut command = self.room.command(&["secret", "put", name, caller, "--master", &self.list]);
-        command.stdin(fs::File::open(self.room.path("value")).unwrap());
-        self.room.launch(command).wait(TIMEOUT)
+        fs::write(self.testbed.path("value"), value).unwrap();
+        let mut command = self.testbed.command(&["secret", "put", name, caller, "--master", &self.list]);
+        command.stdin(fs::File::open(self.testbed.path("value")).unwrap());
+        self.testbed.launch(command).wait(TIMEOUT)
     }
 
     fn with_secret() -> Site {
@@ -56,20 +56,20 @@ impl Site {
 
     fn restart_master(&mut self, work_dir: &str) {
         let port = format!("--port={}", self.addresses[0].port());
-        self.masters[0] = self.room.start(&["master", KEY, &port, "--work_dir", work_dir, "--masters", &self.list]);
+        self.masters[0] = self.testbed.start(&["master", KEY, &port, "--work_dir", work_dir, "--masters", &self.list]);
         self.wait("a master leads", || self.run(&["agents", KEY]).status == 0);
     }
 
     /// The files below these paths that have the value.
     fn files_with_value(&self, paths: &[&str]) -> String {
         let mut grep = Command::new("grep");
-        grep.arg("-rlF").args(ENCODINGS.iter().flat_map(|text| ["-e", text])).args(paths).current_dir(self.room.path(""));
-        assert!(paths.iter().all(|path| self.room.path(path).exists()), "{paths:?}");
+        grep.arg("-rlF").args(ENCODINGS.iter().flat_map(|text| ["-e", text])).args(paths).current_dir(self.testbed.path(""));
+        assert!(paths.iter().all(|path| self.testbed.path(path).exists()), "{paths:?}");
         String::from_utf8(grep.output().unwrap().stdout).unwrap()
     }
 
     fn define(&self, file: &str, definition: &Value) {
-        fs::write(self.room.path(file), definition.to_string()).unwrap();
+        fs::write(self.testbed.path(file), definition.to_string()).unwrap();
     }
 
     /// Returns the daemon, and the flag that locates it.
@@ -104,7 +104,7 @@ fn values_reach_only_tasks_and_leave_no_trace() {
     let inline = variable("B", json!({ "type": "VALUE", "value": { "data": "Y29ycmVjdC1ob3JzZQ==" } }));
     let environment = json!({ "variables": [reference, inline] });
     let check = format!("{}; {}", expect("$A"), expect("$B"));
-    let script = format!("{check}; until [ -e {} ]; do sleep 0.2; done", site.room.path("gate").display());
+    let script = format!("{check}; until [ -e {} ]; do sleep 0.2; done", site.testbed.path("gate").display());
     let scalar = |name: &str, value: f64| json!({ "name": name, "type": "SCALAR", "scalar": { "value": value } });
     let task = |id: &str, check_environment: &Value| {
         let command = json!({ "value": check, "environment": check_environment });
@@ -126,7 +126,7 @@ fn values_reach_only_tasks_and_leave_no_trace() {
             KEY,
             "--role=eng",
             "--checkpoint",
-            &format!("--{flag}=file://{}", site.room.path(file).display()),
+            &format!("--{flag}=file://{}", site.testbed.path(file).display()),
         ])
     });
     let get = |address: &str, path: &str| http::get(address, path, TIMEOUT).unwrap().body;
@@ -153,7 +153,7 @@ fn values_reach_only_tasks_and_leave_no_trace() {
     let files = site.files_with_value(&["a"]);
     assert!(files.lines().count() == 2 && files.lines().all(|file| file.starts_with("a/meta/secrets/")), "{files}");
 
-    fs::write(site.room.path("gate"), "").unwrap();
+    fs::write(site.testbed.path("gate"), "").unwrap();
     for run in runs {
         let ended = run.wait(TIMEOUT);
         assert_eq!(ended.status, 0, "{ended:?}");
@@ -173,7 +173,7 @@ fn members_manage_their_roles() {
         ("viewer", json!({ "level": "viewer" })),
         ("shared", json!({ "level": "framework" })),
     ];
-    let key = ClusterKey::load(site.room.path("key")).unwrap();
+    let key = ClusterKey::load(site.testbed.path("key")).unwrap();
     let admin = Running::start(Node::builder().bind("127.0.0.1:0").threads(1).role(Role::Operator).key(key)).unwrap();
     let [web, ops, viewer, shared] = users.map(|(name, grant)| {
         let request = libprocess::http::Request::post("/master/users/add", &json!({ "name": name, "grants": [grant] }));
@@ -192,7 +192,7 @@ fn members_manage_their_roles() {
     site.ok(&["secret", "remove", "eng/web/api/token", &web]);
     assert_fails(&site.run(&["secret", "remove", "eng/web/api/token", &web]), "there is no secret");
 
-    let (_insecure, address) = site.room.master_with(&["--insecure", "--work_dir=insecure"]);
+    let (_insecure, address) = site.testbed.master_with(&["--insecure", "--work_dir=insecure"]);
     let ended = site.run(&["secret", "put", "db", "--file=value", "--insecure", "--master", &address]);
     assert_fails(&ended, "need a cluster key");
 }
@@ -216,7 +216,7 @@ fn secrets_survive_rotation_and_restore() {
     rotate(&site, "finish");
     site.wait("only the new key wraps it", || rewraps(&site) == 2);
     kill(&mut site.masters[0]);
-    fs::rename(site.room.path("key.retired"), site.room.path("first")).unwrap();
+    fs::rename(site.testbed.path("key.retired"), site.testbed.path("first")).unwrap();
     site.restart_master(&site.master_dir());
     assert_usable(&site, "a");
 
@@ -225,7 +225,7 @@ fn secrets_survive_rotation_and_restore() {
     for step in ["prepare", "switch", "finish"] {
         rotate(&site, step);
     }
-    assert_eq!(fs::metadata(site.room.path("key.retired")).unwrap().permissions().mode() & 0o777, 0o600);
+    assert_eq!(fs::metadata(site.testbed.path("key.retired")).unwrap().permissions().mode() & 0o777, 0o600);
     site.restart_master(&site.master_dir());
     assert_usable(&site, "b");
 
@@ -234,7 +234,7 @@ fn secrets_survive_rotation_and_restore() {
     site.ok(&["registry", "restore", "backup", "--work_dir=restored"]);
     site.restart_master("restored");
     assert_fails(&site.put(KEY, "eng/db", b"other"), "KEY_FILE.retired");
-    fs::rename(site.room.path("first"), site.room.path("key.retired")).unwrap();
+    fs::rename(site.testbed.path("first"), site.testbed.path("key.retired")).unwrap();
     site.wait("the data key is rewrapped", || rewraps(&site) == 1);
     assert_usable(&site, "c");
 }
@@ -245,8 +245,8 @@ fn files_and_logins_in_containers_and_frameworks() {
         return;
     }
     let site = Site::with_secret();
-    let Some((registry, busybox)) = Registry::with_password(&site.room).zip(Image::busybox()) else { return };
-    let Some(engine) = Engine::start(&site.room) else { return };
+    let Some((registry, busybox)) = Registry::with_password(&site.testbed).zip(Image::busybox()) else { return };
+    let Some(engine) = Engine::start(&site.testbed) else { return };
     let image = registry.push("private", &busybox);
     assert_eq!(site.put(KEY, "eng/login", registry::docker_config(&registry.address).as_bytes()).status, 0);
     let (docker, default_registry) = (engine.agent_flags(), format!("--docker_registry=http://{}", registry.address));

@@ -15,7 +15,7 @@ services:
 #[test]
 fn member_uploads_updates_and_rolls_back() {
     let Some(site) = Site::new() else { return };
-    let room = &site.room;
+    let testbed = &site.testbed;
     let first = site.init();
     let printed = first.stdout();
     let _others = [MASTERS[1], MASTERS[2]].map(|host| site.join(host, "master", &printed, &[]));
@@ -26,13 +26,13 @@ fn member_uploads_updates_and_rolls_back() {
     site.log_in_and_add_member(login);
     let login = login.replace("--user admin", "--user bob --password-file=password");
     site.run_as_user(&Vec::from_iter(login.split(' ').skip(1)));
-    until(room, "HOME=$PWD/administrator $MESOS service list");
+    until(testbed, "HOME=$PWD/administrator $MESOS service list");
 
-    shell(room, &format!("chmod a+x . {}; mkdir -p ping/target", AGENTS[1]));
-    fs::write(room.path("ping/ping.yaml"), STACK).unwrap();
+    shell(testbed, &format!("chmod a+x . {}; mkdir -p ping/target", AGENTS[1]));
+    fs::write(testbed.path("ping/ping.yaml"), STACK).unwrap();
     let build = |version: &str| {
         shell(
-            room,
+            testbed,
             &format!("cd ping/target; echo 'echo {version} $(id -un); touch started; sleep 1000' >ping; chmod +x ping"),
         );
     };
@@ -42,7 +42,7 @@ fn member_uploads_updates_and_rolls_back() {
     };
     build("first");
     site.run_as_user(&["service", "up", "ping/ping.yaml", "--dry-run"]);
-    assert!(!room.path("10.70.0.10/master/uploads").exists());
+    assert!(!testbed.path("10.70.0.10/master/uploads").exists());
     site.run_as_user(&["service", "up", "ping/ping.yaml", "--wait"]);
     expect("first nobody");
     assert!(site.run_as_user(&["service", "up", "ping/ping.yaml"]).contains("no changes"));

@@ -18,8 +18,8 @@ fn stacks_belong_to_roles() {
     site.add_user("bob --role eng --run-as nobody");
     site.add_user("eve --role ops --run-as daemon");
     let write = |name: &str, text: &str| {
-        fs::write(site.room.path(name), text).unwrap();
-        site.room.path(name).display().to_string()
+        fs::write(site.testbed.path(name), text).unwrap();
+        site.testbed.path(name).display().to_string()
     };
     let secret = write("secret", "swordfish");
     expect(&site.run("bob", &format!("secret put eng/word --file {secret}")), 0, "");
@@ -59,22 +59,22 @@ fn member_can_neither_read_another_roles_volume_nor_hold_up_a_drain() {
     let site = Site::new(&[]);
     // As an earlier release has left them.
     for directory in ["roles/ops/old", "destroyed/99999999999999/old"] {
-        fs::create_dir_all(site.room.path(&format!("agent/volumes/{directory}"))).unwrap();
-        fs::write(site.room.path(&format!("agent/volumes/{directory}/rows")), "classified").unwrap();
+        fs::create_dir_all(site.testbed.path(&format!("agent/volumes/{directory}"))).unwrap();
+        fs::write(site.testbed.path(&format!("agent/volumes/{directory}/rows")), "classified").unwrap();
     }
     site.add_user("bob --role eng --run-as nobody");
     site.add_user("eve --role ops --run-as daemon");
     let _agent = site.agent();
     let mut scheduler = site.start(KEY, &words(&format!("start services --port={}", ports::free())));
     scheduler.wait_for("subscribed", TIMEOUT);
-    assert!(site.room.eventually(TIMEOUT, || site.room.path("agent/access-policy.json").exists()));
+    assert!(site.testbed.eventually(TIMEOUT, || site.testbed.path("agent/access-policy.json").exists()));
     // The second instance is never ready, so the framework does not let the first one go.
     let service = "{stateful: true, instances: 2, volume: 1, ready: {command: 'test $SERVICE_INDEX = 0'}, \
                    command: 'echo classified > data/rows; exec sleep 1000'}";
-    fs::write(site.room.path("db.yaml"), format!("{{name: db, services: {{main: {service}}}}}")).unwrap();
+    fs::write(site.testbed.path("db.yaml"), format!("{{name: db, services: {{main: {service}}}}}")).unwrap();
     expect(&site.run("eve", "service up db.yaml"), 0, "");
-    let files = || crate::deploy::shell(&site.room, "find \"$PWD/agent/volumes\" -name rows -size +0");
-    assert!(site.room.eventually(TIMEOUT, || files().lines().count() == 4), "{}", files());
+    let files = || crate::deploy::shell(&site.testbed, "find \"$PWD/agent/volumes\" -name rows -size +0");
+    assert!(site.testbed.eventually(TIMEOUT, || files().lines().count() == 4), "{}", files());
 
     let files = files();
     let read = |user| site.start(user, &["run", &format!("cat {}", files.replace('\n', " "))]).wait(TIMEOUT);
@@ -83,15 +83,15 @@ fn member_can_neither_read_another_roles_volume_nor_hold_up_a_drain() {
     assert_eq!(read("eve").stdout.matches("classified").count(), 3);
     let file = files.lines().find(|file| file.contains("db.main")).unwrap();
     fs::write(
-        site.room.path("spy.yaml"),
+        site.testbed.path("spy.yaml"),
         format!("{{name: spy, services: {{main: {{command: sleep 1000, fetch: [{file}]}}}}}}"),
     )
     .unwrap();
     expect(&site.run("bob", "service up spy.yaml"), 0, "");
-    assert!(site.room.eventually(TIMEOUT, || site.run("bob", "service show spy").stdout.contains("denied")));
+    assert!(site.testbed.eventually(TIMEOUT, || site.run("bob", "service show spy").stdout.contains("denied")));
     expect(&site.run("bob", "service down spy --wait"), 0, "");
 
-    assert!(site.room.eventually(TIMEOUT, || site.run("eve", "service list").stdout.contains("1/2")));
+    assert!(site.testbed.eventually(TIMEOUT, || site.run("eve", "service list").stdout.contains("1/2")));
     let agents: serde_json::Value = serde_json::from_str(&site.run(KEY, "agents --json").stdout).unwrap();
     let agent = agents["slaves"][0]["id"].as_str().unwrap();
     let mut drain = site.start(KEY, &words(&format!("drain start {agent} --max-grace-period 2secs --wait")));
@@ -127,14 +127,14 @@ services:
     ready:
       command: test -e started && openssl verify -x509_strict -verify_ip $SERVICE_HOST -CAfile private/ca.pem private/cert.pem
 ";
-    fs::write(site.room.path("db.yaml"), source).unwrap();
+    fs::write(site.testbed.path("db.yaml"), source).unwrap();
     for password in ["p@ss\"word!", "two\nlines", "\n"] {
-        fs::write(site.room.path("own"), password).unwrap();
+        fs::write(site.testbed.path("own"), password).unwrap();
         expect(&site.run("bob", "secret put eng/db.own --file own"), 0, "");
         expect(&site.run("bob", "service up db.yaml"), 1, "digits and ._-; replace it with `mesos secret put eng/db.own`");
     }
     expect(&site.run("bob", "service show db"), 1, "");
-    fs::write(site.room.path("own"), "swordfish\r\n").unwrap();
+    fs::write(site.testbed.path("own"), "swordfish\r\n").unwrap();
     expect(&site.run("bob", "secret put eng/db.own --file own"), 0, "");
     expect(&site.run("bob", "service plan db.yaml"), 0, "");
     assert!(!site.run("bob", "secret list").stdout.contains("db.password"));

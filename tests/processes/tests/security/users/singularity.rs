@@ -22,7 +22,7 @@ fn requests_belong_to_roles() {
         let response = http(user, call, &body);
         assert!(response.0 == status && response.1.contains(text), "{user} {call} {body}: {response:?}");
     };
-    assert!(site.room.eventually(TIMEOUT, || http("bob", "GET requests", &Value::Null).0 == 200));
+    assert!(site.testbed.eventually(TIMEOUT, || http("bob", "GET requests", &Value::Null).0 == 200));
 
     let request = json!({ "id": "job", "requestType": "ON_DEMAND" });
     let deploy = |member: &str, value: Value| json!({ "deploy": { "requestId": "job", "id": "v1", "command": "echo $(whoami) $STARTED_BY_USER", member: value } });
@@ -45,7 +45,7 @@ fn requests_belong_to_roles() {
     expect("bob", "POST requests/request/job/run", json!({ "runId": "one" }), 200, "pendingRequest");
 
     let track = || http("bob", "GET track/run/job/one", &Value::Null).1;
-    assert!(site.room.eventually(TIMEOUT, || track().contains("TASK_FINISHED")), "{}", track());
+    assert!(site.testbed.eventually(TIMEOUT, || track().contains("TASK_FINISHED")), "{}", track());
     let task = serde_json::from_str::<Value>(&track()).unwrap()["taskId"]["id"].as_str().unwrap().to_owned();
     let read = format!("GET sandbox/{task}/read?offset=0&path=stdout");
     expect("bob", &read, Value::Null, 200, "nobody bob");

@@ -34,10 +34,10 @@ fn service_takes_back_what_a_job_borrowed() {
          --isolation=cgroups/cpu,cgroups/mem --resource_estimator=usage --qos_controller=usage",
         host.master,
         host.port,
-        host.room.path("work").display(),
+        host.testbed.path("work").display(),
         host.cgroups.0
     );
-    let mut agent = host.room.start(&line.split(' ').collect::<Vec<_>>());
+    let mut agent = host.testbed.start(&line.split(' ').collect::<Vec<_>>());
     agent.wait_for("registered", TIMEOUT);
     // The service must get CPU time however busy the machine is.
     set_for_all(&host, ["cpu.shares", "cpu.weight"], 10_000);
@@ -51,7 +51,7 @@ fn service_takes_back_what_a_job_borrowed() {
     host.until("the service idles", || sandbox.join("ready").exists());
 
     let scheduler = Scheduler::start(&host);
-    let runs_file = host.room.path("runs");
+    let runs_file = host.testbed.path("runs");
     let runs = || fs::read_to_string(&runs_file).unwrap_or_default();
     let command = format!("runs={}; {BORROWER}", runs_file.display());
     scheduler.submit(json!({ "command": command, "cpus": 1.6, "mem": 256, "retries": 0, "revocable": true }));

@@ -112,9 +112,9 @@ impl Probe<'_> {
 
 /// Starts a daemon with the cluster key, and returns it with its address.
 fn daemon(site: &Site, words: &[&str]) -> (Program, String) {
-    let mut command = site.room.command(words);
-    command.env("MESOS_CLUSTER_KEY", site.room.path("key")).env("MESOS_MASTER", &site.master);
-    let mut daemon = site.room.launch(command);
+    let mut command = site.testbed.command(words);
+    command.env("MESOS_CLUSTER_KEY", site.testbed.path("key")).env("MESOS_MASTER", &site.master);
+    let mut daemon = site.testbed.launch(command);
     let announcement = match words[0] {
         "start" => format!("{} at ", words[1]),
         "events" => format!("events-{} at ", words[1]),
@@ -130,7 +130,7 @@ fn daemon(site: &Site, words: &[&str]) -> (Program, String) {
 /// Its routes need no API server, so it gets the address of none.
 fn kubernetes_bridge(site: &Site) -> (Program, String) {
     let identity = rcgen::generate_simple_self_signed(["bridge".to_owned()]).unwrap();
-    let file = site.room.path("bridge.pem");
+    let file = site.testbed.path("bridge.pem");
     let mut writer = fs::File::options().write(true).create_new(true).mode(0o600).open(&file).unwrap();
     writer.write_all((identity.cert.pem() + &identity.signing_key.serialize_pem()).as_bytes()).unwrap();
     let [ca, cert] = ["ca", "cert"].map(|name| format!("--api_{name}_file={}", file.display()));

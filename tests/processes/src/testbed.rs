@@ -16,11 +16,11 @@ use crate::processes::{self, Process};
 use crate::reaper::Reaper;
 use crate::{Program, TIMEOUT, polling, ports};
 
-static ROOMS: AtomicU64 = AtomicU64::new(1);
+static TESTBEDS: AtomicU64 = AtomicU64::new(1);
 
 /// A test's isolated environment. Everything started in it is killed when it is dropped, or when the test is killed.
 #[derive(Debug)]
-pub struct Room {
+pub struct Testbed {
     /// First, so that the processes end before their directory is removed.
     _reaper: Reaper,
     folder: TempDir,
@@ -28,26 +28,26 @@ pub struct Room {
     mesos: PathBuf,
 }
 
-impl Default for Room {
-    fn default() -> Room {
-        Room::new(crate::binary::mesos())
+impl Default for Testbed {
+    fn default() -> Testbed {
+        Testbed::new(crate::binary::mesos())
     }
 }
 
-impl Room {
+impl Testbed {
     /// An empty environment for the program.
     ///
     /// # Panics
     /// If its folder cannot be made.
-    pub fn new(mesos: &Mesos) -> Room {
-        let number = ROOMS.fetch_add(1, Ordering::Relaxed);
+    pub fn new(mesos: &Mesos) -> Testbed {
+        let number = TESTBEDS.fetch_add(1, Ordering::Relaxed);
         let tag = format!("conformance-{}-{number}-room", std::process::id());
         let folder = tempfile::Builder::new().prefix(&tag).tempdir().unwrap_or_else(|error| panic!("no folder: {error}"));
         for name in ["etc", "home", "tmp"] {
             fs::create_dir(folder.path().join(name)).unwrap_or_else(|error| panic!("no folder {name}: {error}"));
         }
         let reaper = Reaper::start(&tag, folder.path()).unwrap_or_else(|error| panic!("cannot start the reaper: {error}"));
-        Room { _reaper: reaper, folder, tag, mesos: mesos.path.clone() }
+        Testbed { _reaper: reaper, folder, tag, mesos: mesos.path.clone() }
     }
 
     /// A path in the test's directory.
@@ -70,7 +70,7 @@ impl Room {
         self.command_at(&self.mesos, words)
     }
 
-    /// As [`command`](Room::command), with another program.
+    /// As [`command`](Testbed::command), with another program.
     pub fn command_at(&self, program: impl AsRef<OsStr>, words: &[&str]) -> Command {
         let mut command = Command::new(program);
         command.args(words).current_dir(self.folder.path());
@@ -104,7 +104,7 @@ impl Room {
         self.launch(self.command(words))
     }
 
-    /// Starts a command made by [`command`](Room::command).
+    /// Starts a command made by [`command`](Testbed::command).
     ///
     /// # Panics
     /// If it cannot be started.
@@ -131,7 +131,7 @@ impl Room {
         self.master_at(ports::free())
     }
 
-    /// As [`master`](Room::master), on this port; the same port has the same work folder.
+    /// As [`master`](Testbed::master), on this port; the same port has the same work folder.
     ///
     /// # Panics
     /// As there.
@@ -155,7 +155,7 @@ impl Room {
         self.agent_at(ports::free(), master, resources, count)
     }
 
-    /// As [`agent`](Room::agent), on this port; the same port has the same work folder.
+    /// As [`agent`](Testbed::agent), on this port; the same port has the same work folder.
     ///
     /// # Panics
     /// As there.

@@ -8,7 +8,7 @@ use libprocess::{AskError, ConnectError, Role};
 use super::kit::*;
 
 #[tokio::test]
-async fn agents_and_frameworks_come_in_through_their_own_door_only() {
+async fn agents_and_frameworks_come_in_through_their_own_port_only() {
     let key = ClusterKey::generate();
     let with = |role| Node::builder().bind("127.0.0.1:0").key(key.clone()).role(role).threads(1).start();
     let (master, agent, framework) = (with(Role::Master), with(Role::Agent), with(Role::Framework));

@@ -101,7 +101,7 @@ impl Actor for Guest {
 }
 
 #[test]
-fn doors_of_one_actor_keep_one_order_and_know_their_sender() {
+fn ports_of_one_actor_keep_one_order_and_know_their_sender() {
     simulate(seeds(50), async |sim| {
         let node = sim.node(NODE).start().await;
         let house = node.spawn::<House>("house", ()).capacity(3).await.unwrap();
@@ -133,7 +133,7 @@ fn connecting_says_why_not() {
 }
 
 #[test]
-fn doors_close_with_their_life() {
+fn ports_close_with_their_incarnation() {
     simulate(seeds(20), async |sim| {
         let node = sim.node(NODE).start().await;
         let house = node.spawn::<House>("house", ()).await.unwrap();
@@ -146,7 +146,7 @@ fn doors_close_with_their_life() {
 }
 
 #[test]
-fn a_door_pid_follows_the_restart_of_its_name() {
+fn a_port_pid_follows_the_restart_of_its_name() {
     simulate(seeds(30), async |sim| {
         let node = sim.node(NODE).start().await;
         let top = node.supervisor("top").start().await.unwrap();
@@ -161,7 +161,7 @@ fn a_door_pid_follows_the_restart_of_its_name() {
 }
 
 #[test]
-fn a_probe_at_a_door_knows_who_spoke() {
+fn a_probe_at_a_port_knows_who_spoke() {
     simulate(seeds(20), async |sim| {
         let node = sim.node(NODE).start().await;
         let mut greets = Probe::<Greet>::with_port(&node, "greets").await;
