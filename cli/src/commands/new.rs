@@ -28,7 +28,8 @@ const KEYED_EXAMPLE: &str = "frameworks/task/keyed/examples/bank";
 const EXAMPLE: &str = "frameworks/framework/examples/queue.rs";
 const EXAMPLE_TESTS: &str = "tests/simulated/tests/contract/queue.rs";
 
-const MAX_NAME_LENGTH: usize = 40;
+const MAX_FRAMEWORK_NAME: usize = 40;
+const MAX_STACK_NAME: usize = 30;
 /// Other actors on a framework's node, the subcommands of `mesos why`, and the prefix of the daemons' variables.
 const RESERVED: &[&str] =
     &["access", "app", "cluster", "election", "http", "inspect", "members", "mesos", "role", "upkeep", "waiting-work"];
@@ -69,11 +70,11 @@ type Files = Vec<(String, String)>;
 pub(super) fn run(command: NewCommand, as_json: bool) -> Result<(), Failure> {
     match command {
         NewCommand::Actors { args, keyed } => {
-            check_spelling("stack", &args.name)?;
+            check_spelling("stack", &args.name, MAX_STACK_NAME)?;
             new_crate(&args, &args.name, if keyed { keyed_files } else { actor_files }, as_json)
         }
         NewCommand::Framework(args) => {
-            check_spelling("framework", &args.name)?;
+            check_spelling("framework", &args.name, MAX_FRAMEWORK_NAME)?;
             new_crate(&args, &format!("mesos-{}", args.name), framework_files, as_json)
         }
         NewCommand::Libraries => libraries::upgrade(as_json),
@@ -98,7 +99,7 @@ fn new_crate(
         if path == "README.md" {
             *text += sources.describe();
         } else if path == "Cargo.toml" && matches!(sources, Sources::Embedded) {
-            libraries = libraries::files(libraries::named_in(text));
+            libraries = libraries::files(libraries::named_in(text)?);
             *text += &format!("exclude = [\"{}\"]\n", libraries::DIRECTORY);
         }
     }
@@ -125,6 +126,9 @@ fn reserved(by: &str, name: &str) -> Failure {
 fn task_manifest(name: &str, library: &str, directory: &str, sources: &Sources) -> Result<String, Failure> {
     if ["build", "deps", "examples", "incremental"].contains(&name) {
         return Err(reserved("Cargo", name));
+    }
+    if ["null", "true", "false"].contains(&name) {
+        return Err(reserved("YAML", name));
     }
     if ["journal", "stderr", "stdout"].contains(&name) {
         return Err(reserved("a task's sandbox", name));
@@ -195,24 +199,37 @@ fn framework_files(name: &str, sources: &Sources) -> Result<Files, Failure> {
     Ok(files.map(|(path, text)| (path.to_owned(), text)).into())
 }
 
-fn check_spelling(kind: &str, name: &str) -> Result<(), Failure> {
+fn check_spelling(kind: &str, name: &str, max_length: usize) -> Result<(), Failure> {
     let is_word = |word: &str| !word.is_empty() && word.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit());
-    if name.starts_with(|c: char| c.is_ascii_lowercase()) && name.split('-').all(is_word) && name.len() <= MAX_NAME_LENGTH {
+    if name.starts_with(|c: char| c.is_ascii_lowercase()) && name.split('-').all(is_word) && name.len() <= max_length {
         return Ok(());
     }
-    let rule = format!("use up to {MAX_NAME_LENGTH} lower-case letters, digits and inner hyphens, and start with a letter");
+    if name.contains('/') || name == "." {
+        return Err(Failure::new(format!("invalid {kind} name {name:?}; it is a path, so change to the parent directory"))
+            .with_code(2));
+    }
+    let rule =
+        format!("use up to {max_length} lower-case letters, digits and single inner hyphens, and start with a letter");
     Err(Failure::new(format!("invalid {kind} name {name:?}; {rule}")).with_code(2))
 }
 
-/// Leaves nothing behind if it fails.
+/// Takes a new directory, or one that has at most a new Git repository. Leaves none of its files behind if it fails.
 fn create(directory: &Path, files: &Files) -> Result<(), Failure> {
     let shown = directory.display();
-    fs::create_dir(directory).map_err(|error| match error.kind() {
-        ErrorKind::AlreadyExists => Failure::new(format!("{shown} exists already; remove it, or choose another name")),
-        _ => Failure::new(format!("cannot create {shown}: {error}; change to a directory that you can write to")),
-    })?;
+    let is_empty = fs::read_dir(directory).is_ok_and(|entries| entries.flatten().all(|entry| entry.file_name() == ".git"));
+    if !is_empty {
+        fs::create_dir(directory).map_err(|error| match error.kind() {
+            ErrorKind::AlreadyExists => {
+                Failure::new(format!("{shown} exists already, and is not empty; choose another name"))
+            }
+            _ => Failure::new(format!("cannot create {shown}: {error}; change to a directory that you can write to")),
+        })?;
+    }
     write_files(directory, files).map_err(|error| {
-        let _ = fs::remove_dir_all(directory);
+        for name in files.iter().filter_map(|(path, _)| path.split('/').next()) {
+            let _ = mesos_fetcher::paths::remove(&directory.join(name));
+        }
+        let _ = fs::remove_dir(directory);
         Failure::new(format!("cannot write to {shown}: {error}"))
     })
 }

@@ -21,6 +21,7 @@ const FORMAT: u32 = 1;
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
 /// Cargo creates the last two if it runs in the directory.
 const UNRECORDED: [&str; 3] = [RECORD, "Cargo.lock", "target"];
+const MAX_MEMBER_DEPTH: u32 = 4;
 const MAX_NAMED_FILES: usize = 5;
 
 /// What was written, so that edits can be found.
@@ -33,10 +34,28 @@ struct Record {
 }
 
 /// The directories of the libraries that a project's manifest names.
-pub(super) fn named_in(manifest: &str) -> Vec<&'static str> {
-    let paths = Vec::from_iter(manifest.split(['"', '\'']).filter_map(|text| text.split_once(DIRECTORY)));
-    let is_named = |directory: &&str| paths.iter().any(|(_, rest)| rest.trim_matches('/') == *directory);
-    LIBRARIES.iter().map(|library| library.directory).filter(is_named).collect()
+pub(super) fn named_in(manifest: &str) -> Result<Vec<&'static str>, Failure> {
+    let known = Vec::from_iter(LIBRARIES.iter().map(|library| library.directory));
+    let lines = manifest.lines().filter_map(|line| line.split('#').next());
+    let paths = lines.flat_map(|line| line.split(['"', '\''])).filter_map(|text| text.split_once(DIRECTORY));
+    let find = |path: &str| {
+        let unknown = || Failure::new(format!("there is no library {DIRECTORY}/{path}; use one of {}", known.join(", ")));
+        known.iter().copied().find(|directory| *directory == path).ok_or_else(unknown)
+    };
+    paths.map(|(_, rest)| rest.trim_matches('/')).filter(|path| !path.is_empty()).map(find).collect()
+}
+
+/// The manifests of a workspace's members, as one text.
+fn manifests_below(directory: &Path, depth: u32) -> String {
+    let mut text = String::new();
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        if depth > 0 && ![".git", "target", "third_party", "vendor"].iter().any(|name| entry.file_name() == *name) {
+            text.push('\n');
+            text += &fs::read_to_string(entry.path().join("Cargo.toml")).unwrap_or_default();
+            text += &manifests_below(&entry.path(), depth - 1);
+        }
+    }
+    text
 }
 
 /// The contents of [`DIRECTORY`]: a workspace of these libraries and their dependencies.
@@ -72,7 +91,12 @@ pub(super) fn upgrade(as_json: bool) -> Result<(), Failure> {
     let manifest = fs::read_to_string("Cargo.toml").map_err(|error| {
         Failure::new(format!("cannot read Cargo.toml: {error}; change to the top directory of your project"))
     })?;
-    let mut wanted = named_in(&manifest);
+    if manifest.contains(&format!("../{DIRECTORY}")) {
+        return Err(Failure::new(
+            "this crate takes its libraries from a directory above; change to the top directory of your project",
+        ));
+    }
+    let mut wanted = named_in(&(manifest + &manifests_below(Path::new("."), MAX_MEMBER_DEPTH)))?;
     if Path::new(DIRECTORY).exists() {
         let record = read_unedited()?;
         // Other crates of the project may use them.
@@ -119,7 +143,7 @@ fn edited_files(record: &Record) -> io::Result<BTreeSet<String>> {
             let entry = entry?;
             let path = format!("{prefix}{}", entry.file_name().to_string_lossy());
             let kind = entry.file_type()?;
-            if UNRECORDED.contains(&path.as_str()) {
+            if UNRECORDED.contains(&path.as_str()) || entry.file_name() == ".DS_Store" {
                 continue;
             }
             if kind.is_dir() {
