@@ -1,6 +1,6 @@
 //! Refuses a program that the agents cannot run, because of their processor or their C library.
 
-use std::{fs::File, path::Path};
+use std::{fs::File, os::unix::fs::FileExt, path::Path};
 
 use elf::{ElfStream, abi, endian::AnyEndian, gnu_symver::VerNeedIterator, string_table::StringTable};
 use mesos_client::{
@@ -13,6 +13,9 @@ use serde::Deserialize;
 use crate::stack::Service;
 
 const MAX_ASKED_AGENTS: usize = 100;
+/// The first bytes of their programs.
+const OTHER_SYSTEMS: [([u8; 4], &str); 3] =
+    [(*b"\xcf\xfa\xed\xfe", "macOS"), (*b"\xca\xfe\xba\xbe", "macOS"), (*b"MZ\x90\0", "Windows")];
 
 /// What a program needs, or what an agent's `/version` reports.
 #[derive(Debug, Deserialize)]
@@ -24,7 +27,13 @@ struct Platform {
 impl Platform {
     /// `None` for a script, or if it cannot be told.
     fn of_program(path: &Path) -> Option<Platform> {
-        let mut program = ElfStream::<AnyEndian, _>::open_stream(File::open(path).ok()?).ok()?;
+        let file = File::open(path).ok()?;
+        let mut magic = [0; 4];
+        file.read_exact_at(&mut magic, 0).ok()?;
+        if let Some((_, system)) = OTHER_SYSTEMS.iter().find(|(known, _)| *known == magic) {
+            return Some(Platform { architecture: (*system).to_owned(), glibc: None });
+        }
+        let mut program = ElfStream::<AnyEndian, _>::open_stream(file).ok()?;
         let architecture = match program.ehdr.e_machine {
             abi::EM_X86_64 => "x86_64",
             abi::EM_AARCH64 => "aarch64",
@@ -74,10 +83,17 @@ fn numbers(version: &str) -> Vec<u32> {
     version.split('.').map_while(|number| number.parse().ok()).collect()
 }
 
+/// The file in the sandbox that a shell command starts first.
+fn started_program(command: &str) -> Option<&str> {
+    let word = command.split_whitespace().find(|word| !["exec", "env"].contains(word) && !word.contains('='))?;
+    let (directory, name) = word.split_once('/')?;
+    let is_sandbox = [".", "MESOS_SANDBOX", "PWD"].contains(&directory.trim_matches(['"', '\'', '$', '{', '}']));
+    is_sandbox.then(|| name.trim_matches(['"', '\'', ';']))
+}
+
 /// Checks one of a service's uploads, if its command starts with that file.
 pub(super) async fn check(cluster: &Remote, service: &Service, file: &Path) -> Result<(), Failure> {
-    let first_word = service.command.as_ref().and_then(|command| command.0.split_whitespace().find(|word| *word != "exec"));
-    let name = first_word.and_then(|word| word.strip_prefix("./")).filter(|name| file.ends_with(name));
+    let name = service.command.as_ref().and_then(|command| started_program(&command.0)).filter(|name| file.ends_with(name));
     let Some(name) = name else { return Ok(()) };
     let Some(mut needs) = Platform::of_program(file) else { return Ok(()) };
     if service.image.is_some() {
@@ -106,6 +122,14 @@ pub(super) async fn check(cluster: &Remote, service: &Service, file: &Path) -> R
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn program_is_found_behind_variables_and_quotes() {
+        for command in ["./a", "A=b exec \"./a\" x", "exec env A=b ${MESOS_SANDBOX}/a"] {
+            assert_eq!(started_program(command), Some("a"));
+        }
+        assert_eq!(started_program("qemu-aarch64 ./a"), None);
+    }
 
     #[test]
     fn older_c_library_is_an_obstacle() {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use libprocess::collections::Collect;
+use libprocess::internal::collections::Collect;
 use mesos_client::{failure::Failure, upload};
 
 use super::{build, client::Client, platform};
@@ -20,6 +20,12 @@ pub(super) async fn attach(
     let mut paths = stack.upload_paths().iter().map(|path| (path.clone(), directory.join(path))).collect_map();
     if let Some(profile) = build_profile {
         build::run(directory, profile, &mut paths).await?;
+    } else if let Some((name, _)) = paths.iter().find(|(name, path)| name.starts_with("target/") && !path.exists())
+        && directory.join("Cargo.toml").exists()
+    {
+        return Err(Failure::new(format!(
+            "cannot upload {name}: it does not exist; build it first, or use `mesos service up` with --build"
+        )));
     }
     let local = upload::read(paths.values().cloned().collect()).await?;
     for service in stack.services.values() {
