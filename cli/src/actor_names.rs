@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use mesos_protocol::messages::task_nodes::{Stage, split_name};
+use mesos_protocol::internal::task_nodes::{Stage, split_name};
 
 use crate::{
     commands::list,

@@ -1,5 +1,7 @@
 //! `mesos master` and `mesos agent`: a node with its actors, until a signal comes or restarts do not help any more.
 
+use mesos_master::internal::ConfigInternal as _;
+use mesos_slave::internal::ConfigInternal as _;
 use std::{fs, path::Path, pin::Pin, sync::Arc};
 
 use libprocess::{
@@ -144,7 +146,10 @@ async fn until_over(node: &Node, supervisor: &Supervisor, wind_down: Option<Wind
             });
         })?;
     }
-    running.while_wanted(async { Err(mesos_driver::exit_reason(node, &supervisor.pid()).await) }).await.unwrap_or(Ok(()))
+    running
+        .while_wanted(async { Err(mesos_driver::internal::exit_reason(node, &supervisor.pid()).await) })
+        .await
+        .unwrap_or(Ok(()))
 }
 
 /// Marks a daemon that has started as ready, and prints its address.

@@ -1,6 +1,7 @@
 //! A cluster inside this process: a master and agents as nodes of their own that talk over QUIC on loopback; executors are
 //! processes. All of it ends with this process. Its files are removed, unless it was given a work directory.
 
+use mesos_master::internal::ConfigInternal;
 use std::{
     collections::BTreeMap, fs, net::SocketAddr, os::unix::fs::PermissionsExt, path::PathBuf, sync::Arc, time::Duration,
 };

@@ -16,6 +16,9 @@ mod progress;
 pub(crate) mod secrets;
 mod verdict;
 
+use libprocess::internal::BuilderInternal;
+use mesos_driver::internal::NeedsInternal;
+use mesos_framework::internal::FetchInternal;
 use std::{
     net::{Ipv4Addr, SocketAddr},
     path::PathBuf,
@@ -35,7 +38,7 @@ use mesos_client::values::{parse_cpus, parse_size, parse_variable};
 use mesos_driver::Flags;
 use mesos_protocol::{
     framework::{FrameworkCapability, FrameworkInfo},
-    labels::TaskLabel,
+    internal::labels::TaskLabel,
     resources::Resources,
     roles::Role,
     task::{CommandInfo, TaskDraft},

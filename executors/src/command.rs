@@ -9,8 +9,7 @@
 
 pub(crate) mod checks;
 mod hooks;
-#[doc(hidden)]
-pub mod requests;
+pub(crate) mod requests;
 mod task;
 #[cfg(test)]
 mod tests;

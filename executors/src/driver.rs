@@ -3,7 +3,7 @@
 //! The actor receives [`Event`]s and reports through a [`Driver`], which subscribes, retries updates and reconnects to a
 //! restarted agent. The executor is a node in a group of its framework, so it can be inspected and reached by PID.
 
-mod actor;
+pub(crate) mod actor;
 mod http;
 
 use std::{fmt, net::SocketAddr, process::ExitCode, time::Duration};
@@ -158,8 +158,7 @@ async fn start_node() -> Result<Node, Exit> {
 }
 
 /// Like [`main`], on the caller's node. It is not a stable interface.
-#[doc(hidden)]
-pub async fn run_over_http<E: Actor<Message: From<Event>>>(
+pub(crate) async fn run_over_http<E: Actor<Message: From<Event>>>(
     node: &Node,
     args: impl FnOnce(Driver) -> E::Args,
 ) -> Result<(), Exit> {

@@ -1,5 +1,7 @@
 //! The process of a built-in executor.
 
+use libprocess::internal::BuilderInternal;
+use libprocess::wire::internal::WireTypeInternal;
 use std::{
     net::SocketAddr,
     path::PathBuf,
@@ -42,7 +44,6 @@ const REDIAL_AFTER: Duration = Duration::from_millis(200);
 static NODE: OnceLock<Node> = OnceLock::new();
 
 /// Does the work that is the same for all executors. Call it in the process from which they are forked.
-#[doc(hidden)]
 pub fn preload() {
     for protocol in [WireType::of::<ToAgent>(), WireType::of::<ToExecutor>()] {
         // The result is cached, and a connection reports an error in it.

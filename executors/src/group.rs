@@ -13,10 +13,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use libprocess::prelude::*;
 use mesos_protocol::{
     ids::{ContainerId, TaskId, UpdateUuid},
-    messages::{
-        agent_executor::{ToAgent, ToExecutor},
-        task_nodes::CREDENTIAL_VARIABLE,
-    },
+    internal::task_nodes::CREDENTIAL_VARIABLE,
+    messages::agent_executor::{ToAgent, ToExecutor},
     status::{Source, TaskState, TaskStatus},
     task::TaskInfo,
 };

@@ -15,26 +15,25 @@
 //! agent appears in no environment, file or descriptor of a child; an executor whose agent is gone ends its task, at once
 //! or, with `MESOS_CHECKPOINT=1`, after `MESOS_RECOVERY_TIMEOUT`.
 
-#[doc(hidden)]
-pub mod backups;
-#[doc(hidden)]
-pub mod batch;
+#[allow(missing_docs, reason = "internal")]
+mod backups;
+mod batch;
 pub mod command;
 pub mod driver;
 mod entry;
 mod exit;
 pub mod group;
-pub mod kill_policy;
 #[doc(hidden)]
-pub mod lifecycle;
+pub mod internal;
+pub mod kill_policy;
+mod lifecycle;
 mod main_thread;
 pub mod runner;
 mod session;
 mod supervisor;
-#[doc(hidden)]
-pub mod thermos;
+mod thermos;
 
-pub use entry::{main, preload};
+pub use entry::main;
 
 /// The names that an executor written as an actor needs.
 pub mod prelude {

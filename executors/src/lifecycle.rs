@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, time::Duration};
 use mesos_protocol::{
     checks::{HealthCheck, HealthProbe},
     ids::TaskId,
-    labels::{StatusLabel, TaskLabel},
+    internal::labels::{StatusLabel, TaskLabel},
     status::TaskStatus,
     task::TaskInfo,
 };

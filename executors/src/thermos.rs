@@ -23,7 +23,7 @@ use mesos_protocol::{
     container::{ContainerInfo, ContainerKind},
     executor::ExecutorInfo,
     ids::ExecutorId,
-    labels::{ExecutorLabel, THERMOS_EXECUTOR},
+    internal::labels::{ExecutorLabel, THERMOS_EXECUTOR},
     task::{CommandInfo, TaskDraft},
 };
 use parking_lot::Mutex;

@@ -332,11 +332,52 @@ pub fn look(pid: i32) -> io::Result<Option<ProcessInfo>> {
 #[cfg(test)]
 #[allow(deprecated, reason = "released names must keep working")]
 mod tests {
+    use super::*;
     use crate::{
         Life, NodeLife, Supervising,
         prelude::*,
         testing::{Probe, seeds, simulate},
     };
+
+    /// Each of these only forwards, so the compiler's check of its path and its signature is the test.
+    #[allow(dead_code, reason = "it only has to compile")]
+    async fn use_released_names<A: Actor>(
+        sim: Sim,
+        ctx: &mut Context<A>,
+        mut outbox: Outbox<A, u8>,
+        pool: Pool<A>,
+    ) -> Result<(), Exit> {
+        let builder = Node::builder().ends_with_its_top(secs(1)).every_capacity(1).turn(1, secs(1)).when_idle(|| {});
+        let builder = builder.certificate_valid(secs(1)).message_max(1).node_lost_after(secs(1));
+        let node = builder.join([]).join_through([]).start().await?;
+        node.run_beside(async {});
+        node.run_until_told::<Exit>(secs(1), async { Ok(()) }).await?;
+        crate::run_all_until_told::<Exit>(&[], secs(1), async { Ok(()) }).await?;
+        let _: (Vec<Act>, bool) = (node.acts(), node.refused_for_dates(node.address()));
+
+        let _: (Life, usize) = (ctx.life(), ctx.on_own_time(|ctx| ctx.waiting()));
+        ctx.join("group").await?;
+        ctx.leave("group").await?;
+        outbox.point_at(None);
+        let _ = |notice: crate::Room, _: crate::ReceiverRoom, _: crate::pool::Pooling<A>| outbox.go_on(notice, ctx);
+        pool.end(secs(1)).await;
+
+        let mut probe = Probe::<crate::http::Piece>::at_door(&node, "probe").await;
+        let _: Heard<_> = probe.next_heard(secs(1)).await;
+        let _: Exit = node.ended(&probe.pid()).await;
+        let _: crate::Address = probe.pid().address().with_life(None);
+        sim.go_on(&node);
+        let _: bool = sim.strikes("fault");
+        let _: fn(&Network, f64) = Network::double;
+        let _: fn(&Network, f64, RangeInclusive<Duration>) = Network::late;
+        let _: fn(&Request) -> String = Request::asked_by;
+        let _: fn(&mut Outgoing<u8>, u64) = Outgoing::begin_anew;
+        let _: fn(&Incoming, &Numbered<u8>) -> Taken = Incoming::look;
+        let _: fn(&mut Incoming, u64, u64) = Incoming::took;
+        let _: fn(Change) = crate::logging::take_back;
+        let _: Option<ProcessInfo> = crate::os::process::look(1)?;
+        Ok(crate::os::signals::hold_back(&[])?)
+    }
 
     #[test]
     fn released_names_work() {

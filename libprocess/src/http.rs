@@ -30,7 +30,7 @@ mod page;
 mod pipe;
 pub(crate) mod server;
 mod state;
-mod tls;
+pub(crate) mod tls;
 
 use std::{collections::BTreeMap, fmt};
 
@@ -237,8 +237,7 @@ impl Request {
     }
 
     /// Whether the caller has its certificate from a login.
-    #[doc(hidden)]
-    pub fn is_from_login(&self) -> bool {
+    pub(crate) fn is_from_login(&self) -> bool {
         self.headers.contains_key(PEER_LOGIN)
     }
 

@@ -9,12 +9,11 @@
 //! for the accepted authorities and the revocations. The simulator has no certificates, and so no identities.
 
 mod admission;
-mod enrolment;
+pub(crate) mod enrolment;
 mod login;
 mod refresh;
 mod store;
-#[doc(hidden)]
-pub mod tasks;
+pub(crate) mod tasks;
 mod token;
 
 use std::{
@@ -29,8 +28,6 @@ use std::{
 use parking_lot::Mutex;
 use serde::Serialize;
 
-#[doc(hidden)]
-pub use self::enrolment::EnrolmentError;
 pub use self::{
     login::{ClusterAuthority, LOGIN_LIFETIME, LoginError},
     token::{JoinToken, check_principal},

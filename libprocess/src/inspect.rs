@@ -10,8 +10,8 @@ pub(crate) mod preview;
 mod relations;
 pub(crate) mod trace;
 pub(crate) mod types;
-#[doc(hidden)]
-pub mod waits;
+#[allow(missing_docs, reason = "internal")]
+pub(crate) mod waits;
 
 use std::{
     collections::BTreeMap,

@@ -20,19 +20,17 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use libprocess_wire::{Name, Pid, Reply, WireType, layout::Layouts};
+use libprocess_wire::{Name, Pid, Reply, WireType, internal::layout::Layouts};
 
-#[doc(hidden)]
-pub mod batches;
+pub(crate) mod batches;
 pub mod contents;
 mod folder;
 mod format;
-#[doc(hidden)]
-pub mod layouts;
+pub(crate) mod layouts;
 mod recall;
 mod retry;
-#[doc(hidden)]
-pub mod watermark;
+#[allow(missing_docs, reason = "internal")]
+pub(crate) mod watermark;
 
 pub use folder::JournalError;
 pub(crate) use folder::Stored;

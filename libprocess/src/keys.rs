@@ -228,8 +228,7 @@ impl ClusterKey {
     }
 
     /// The id of the signing key, as in [`Node::cluster_key_ids`].
-    #[doc(hidden)]
-    pub fn id(&self) -> io::Result<String> {
+    pub(crate) fn id(&self) -> io::Result<String> {
         Ok(tls::enrolment::PublicKey::of_cluster(self)?[0].id())
     }
 
@@ -299,14 +298,12 @@ impl ExecutorCredential {
     }
 
     /// Encodes a credential that every process of a container may use, for an environment variable.
-    #[doc(hidden)]
-    pub fn to_text(&self) -> io::Result<String> {
+    pub(crate) fn to_text(&self) -> io::Result<String> {
         Ok(URL_SAFE_NO_PAD.encode(self.to_bytes()?))
     }
 
     /// The inverse of [`to_text`](Self::to_text).
-    #[doc(hidden)]
-    pub fn from_text(text: &str) -> io::Result<ExecutorCredential> {
+    pub(crate) fn from_text(text: &str) -> io::Result<ExecutorCredential> {
         ExecutorCredential::from_bytes(&URL_SAFE_NO_PAD.decode(text).map_err(io::Error::other)?)
     }
 
@@ -334,8 +331,7 @@ pub fn executor_credential(node: &Node, executor: &str) -> io::Result<ExecutorCr
 ///
 /// # Errors
 /// The node is not bound to an address.
-#[doc(hidden)]
-pub fn lasting_executor_credential(node: &Node, executor: &str) -> io::Result<ExecutorCredential> {
+pub(crate) fn lasting_executor_credential(node: &Node, executor: &str) -> io::Result<ExecutorCredential> {
     issue_credential(node, executor, Some(crate::time::hours(100 * 365 * 24)))
 }
 

@@ -41,20 +41,21 @@ pub mod http;
 
 pub mod identity;
 
-#[doc(hidden)]
-pub mod advice;
-#[doc(hidden)]
-pub mod backoff;
+#[allow(missing_docs, reason = "internal")]
+mod advice;
+mod backoff;
 #[cfg(test)]
 mod changed_types;
-#[doc(hidden)]
-pub mod collections;
+#[allow(missing_docs, reason = "internal")]
+mod collections;
 mod compat;
-#[doc(hidden)]
-pub mod conditions;
+#[allow(missing_docs, reason = "internal")]
+mod conditions;
 mod engine;
+#[allow(missing_docs, reason = "internal")]
+mod hosted;
 #[doc(hidden)]
-pub mod hosted;
+pub mod internal;
 pub mod keys;
 pub mod logging;
 mod mailbox;
@@ -82,18 +83,13 @@ pub use actor::{Actor, Exit, ExitNotice, Inspection, Relation};
 #[allow(deprecated, reason = "released names must keep working")]
 pub use compat::{ReceiverRoom, Room, Supervising, run_all_until_told};
 pub use durable::Durable;
-#[doc(hidden)]
-pub use durable::round_trip::check as check_round_trip;
 pub use engine::handles::{Clock, Random};
-pub use engine::threads::SharedThread;
 pub use http::routes::Endpoint;
 pub use inspect::control::Act;
 pub use inspect::handler_times::HandlerTime;
 pub use inspect::preview::Waiting;
 pub use inspect::trace::{Trace, TraceFilter, TraceRecord};
 pub use inspect::{ActorInfo, Branch};
-#[doc(hidden)]
-pub use inspect::{types::TypeStats, waits};
 pub use libprocess_wire::{
     self as wire, Address, AskError, Conversions, Incarnation, Name, NodeIncarnation, Pid, Reply, TellError, Untyped,
     Unwanted, Wire, WireType, codec,
@@ -105,8 +101,6 @@ pub use node::builder::Builder;
 pub use node::dead_letters::{DeadLetter, DeadLetterFeed, DeadLetters};
 pub use node::role::Role;
 pub use node::{ConnectError, ExitRecord, Exits, Node, Phase, run_all_until_signal};
-#[doc(hidden)]
-pub use panics::quietly as without_panic_messages;
 pub use supervisor::{ChildInfo, ChildPolicy, NewChild, Restart, Shutdown, Strategy, Supervisor, SupervisorBuilder};
 pub use transport::connections::{ConnectionInfo, ReceiverCredit, ReceiverWindow};
 

@@ -6,8 +6,7 @@
 mod queue;
 mod recent;
 mod stderr;
-#[doc(hidden)]
-pub mod subscriber;
+pub(crate) mod subscriber;
 mod tee;
 
 use std::{

@@ -9,7 +9,7 @@ pub(crate) mod builder;
 pub(crate) mod cancellations;
 mod core;
 pub(crate) mod dead_letters;
-mod exits;
+pub(crate) mod exits;
 pub(crate) mod pending_requests;
 mod ports;
 pub(crate) mod registry;
@@ -188,29 +188,25 @@ impl Node {
     }
 
     /// The role of one of the [`connections`](Self::connections).
-    #[doc(hidden)]
-    pub fn peer_role(&self, peer: std::net::SocketAddr) -> Option<crate::Role> {
+    pub(crate) fn peer_role(&self, peer: std::net::SocketAddr) -> Option<crate::Role> {
         self.core.transport()?.peer_role(peer)
     }
 
     /// Connects again now if `peer` has missed three heartbeats, or has no connection. For callers that poll it.
-    #[doc(hidden)]
-    pub fn redial_if_silent(&self, peer: std::net::SocketAddr) {
+    pub(crate) fn redial_if_silent(&self, peer: std::net::SocketAddr) {
         if let Some(transport) = self.core.transport() {
             transport.redial_if_silent(peer, self.core.clock.now());
         }
     }
 
     /// Whether a connection to `peer` is established now.
-    #[doc(hidden)]
-    pub fn is_connected(&self, peer: std::net::SocketAddr) -> bool {
+    pub(crate) fn is_connected(&self, peer: std::net::SocketAddr) -> bool {
         self.core.transport().is_some_and(|transport| transport.is_linked(peer))
     }
 
     /// On a master, its connected agents, and on an agent, its connected masters, each with the interval of its heartbeats.
     /// Peers of releases before 0.3.0 announce no interval, and are left out.
-    #[doc(hidden)]
-    pub fn announced_heartbeats(&self) -> Vec<(std::net::SocketAddr, Duration)> {
+    pub(crate) fn announced_heartbeats(&self) -> Vec<(std::net::SocketAddr, Duration)> {
         let peers = crate::transport::connections::peers(&self.core);
         let linked = peers.iter().filter(|peer| peer.is_linked());
         linked.filter_map(|peer| Some((peer.address, peer.announced_interval()?))).collect()
@@ -218,8 +214,7 @@ impl Node {
 
     /// Sets how many heartbeats per second a master sends to its agents before it stretches their interval. With a low rate,
     /// a few agents behave like a large cluster.
-    #[doc(hidden)]
-    pub fn limit_heartbeats(&self, per_second: usize) {
+    pub(crate) fn limit_heartbeats(&self, per_second: usize) {
         if let Some(transport) = self.core.transport() {
             transport.limit_heartbeats(per_second);
         }

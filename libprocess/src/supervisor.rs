@@ -21,7 +21,7 @@ mod terminate;
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
-use libprocess_wire::{AskError, Incarnation, Name, Pid, Reply, waits::Need};
+use libprocess_wire::{AskError, Incarnation, Name, Pid, Reply, internal::waits::Need};
 
 use self::{
     children::Child,
@@ -100,8 +100,7 @@ impl SupervisorBuilder {
     }
 
     /// Starts the supervisor and its children on the thread that serves inspection. They must never block.
-    #[doc(hidden)]
-    pub fn on_runtime_thread(mut self) -> Self {
+    pub(crate) fn on_runtime_thread(mut self) -> Self {
         self.placement = Placement::Runtime;
         self
     }
@@ -285,8 +284,7 @@ impl<A: Actor> NewChild<A> {
 
     /// Runs the actor on the thread that receives the node's datagrams, which saves each remote message a thread switch. Its
     /// handlers must be short.
-    #[doc(hidden)]
-    pub fn on_network_thread(mut self) -> Self {
+    pub(crate) fn on_network_thread(mut self) -> Self {
         self.policy.placement = Placement::Network;
         self
     }

@@ -29,7 +29,7 @@
 //! after it run twice to check determinism. A test also fails if a kind of fault that it requested never occurred.
 
 mod deadlocks;
-mod disk;
+pub(crate) mod disk;
 mod faults;
 mod layouts;
 mod network;
@@ -47,10 +47,6 @@ pub use probe::{Heard, Probe};
 pub(crate) use run::found;
 pub use run::{Report, Run, Seeds, record, seeds, simulate, skip};
 pub use sim::{Clock, NodeSpec, Sim};
-
-/// How long our tests on the real clock wait for a condition. Only a hang reaches it, even on a slow and busy machine.
-#[doc(hidden)]
-pub const HANG_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(240);
 
 #[cfg(test)]
 mod tests;

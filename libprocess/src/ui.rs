@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 pub use self::listing::Listing;
 use crate::{
+    advice::Tool,
     http::{Access, Request, Response},
     node::{Node, NodeCore},
 };
@@ -111,6 +112,10 @@ impl Ui {
                 Response::bytes("text/html; charset=utf-8", PAGE.replace("{root}", root).replace("{main}", self.main).into())
             }
             "peers.json" => Response::json(&(self.peers)(node)),
+            "tools.json" => {
+                let [resume, why] = [Tool::Resume, Tool::Why].map(|tool| tool("ACTOR").to_string().replace('`', ""));
+                Response::json(&serde_json::json!({ "resume": resume, "why": why }))
+            }
             path => match self.assets.iter().chain(COMMON).find(|(known, _)| *known == path) {
                 Some(asset) => file(asset, request),
                 None => Response::error(404, &format!("the web UI has no file {path}; open {root}")),

@@ -1,5 +1,6 @@
 //! Forking without exec. This needs a single-threaded process, so the program is its own test harness.
 
+use libprocess::internal::ClusterKeyInternal;
 use std::{
     fs::{self, File},
     io::{Read, Write},

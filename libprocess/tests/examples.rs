@@ -17,9 +17,9 @@ use std::{
 };
 
 use libprocess::{
+    internal::HANG_TIMEOUT,
     os::blocking,
     prelude::*,
-    testing::HANG_TIMEOUT,
     testing::{seeds, simulate},
 };
 

@@ -1,5 +1,6 @@
 //! Shutdown of a real server process by signals.
 
+use libprocess::internal::ClusterKeyInternal;
 use std::{
     io::{BufRead, BufReader},
     os::unix::process::CommandExt,
@@ -10,12 +11,12 @@ use std::{
 use libprocess::{
     AskError, Node, Role,
     http::{Request, Response},
+    internal::HANG_TIMEOUT,
     os::{
         blocking,
         process::{Signal, look_up, signal},
         signals::ENDING,
     },
-    testing::HANG_TIMEOUT,
     time::millis,
 };
 use nix::sys::{prctl, signal::SigHandler};

@@ -15,10 +15,12 @@ pub(crate) mod users;
 
 use futures_util::future::BoxFuture;
 use libprocess::http::{Access, Request, Response};
+use libprocess::internal::NodeInternal;
 use libprocess::prelude::*;
+use mesos_access::internal::SecurityInternal;
+use mesos_access::internal::shares::{Slot, Slots};
 use mesos_access::policy::Policy;
 use mesos_access::security::Security;
-use mesos_access::shares::{Slot, Slots};
 use mesos_access::{Approver, messages};
 use serde_json::json;
 

@@ -1,5 +1,7 @@
 //! The actor `conditions`: watches this master's disk and central actors, and exchanges clocks and conditions with the others.
 
+use libprocess::internal::NodeInternal;
+use libprocess_raft::internal::ReplicaInternal;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::pin::pin;
@@ -8,11 +10,11 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, select};
 use libprocess::ConnectError;
-use libprocess::conditions::{Condition, Kind, MAX_CLOCK_SKEW, Monitor, TICK};
+use libprocess::internal::conditions::{Condition, Kind, MAX_CLOCK_SKEW, Monitor, TICK};
 use libprocess::keys::ClusterKey;
 use libprocess::prelude::*;
 use libprocess_raft::Member;
-use mesos_protocol::messages::conditions::{ACTOR, GetTime};
+use mesos_protocol::internal::conditions::{ACTOR, GetTime};
 use mesos_protocol::messages::{leadership, state};
 use parking_lot::Mutex;
 

@@ -4,6 +4,7 @@ mod backups;
 mod policy;
 mod uploads;
 
+use libprocess_raft::internal::ConfigInternal;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -91,17 +92,15 @@ impl Config {
 
     /// Declares that `mesos cluster init` has created the cluster. The master then never starts an empty one, enforces the
     /// access policy even if it finds no users, and leaves the tasks of another cluster's agents running.
-    #[doc(hidden)]
     #[must_use]
-    pub fn initialised(mut self, is_initialised: bool) -> Config {
+    pub(crate) fn initialised(mut self, is_initialised: bool) -> Config {
         self.policy.is_initialised = is_initialised;
         self
     }
 
     /// Stores uploads below this directory if the master has no work directory.
-    #[doc(hidden)]
     #[must_use]
-    pub fn temporary_uploads(mut self, directory: std::path::PathBuf) -> Config {
+    pub(crate) fn temporary_uploads(mut self, directory: std::path::PathBuf) -> Config {
         self.uploads.fallback_directory = Some(directory);
         self
     }

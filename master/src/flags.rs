@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{ArgAction, ValueEnum};
-use libprocess::collections::Collect;
+use libprocess::internal::collections::Collect;
 use mesos_allocator::constraints::PatternLimits;
 use mesos_allocator::policy::{self, Hierarchical, Order, Policy, PolicySettings, Refused};
 use mesos_protocol::flags;
@@ -134,7 +134,6 @@ pub struct Flags {
 }
 
 /// Faults that tests inject. No flag or variable sets them.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Planted {
     /// What a framework declines is offered to it again at once.

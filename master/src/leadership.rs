@@ -2,6 +2,7 @@
 
 use libprocess::Phase;
 use libprocess::http::{Access, Request, Response};
+use libprocess::internal::NewChildInternal;
 use libprocess::metrics::Gauge;
 use libprocess::prelude::*;
 use libprocess_raft::Status;
@@ -257,7 +258,7 @@ async fn start_leader(
     let framework_state = leader.child::<framework_state::Server>(state::ACTOR, replica.clone()).on_network_thread();
     framework_state.start().await.map_err(start_failure)?;
     // Summing up a year blocks its thread.
-    let accounting = leader.child::<usage::Server>(mesos_protocol::usage::ACTOR, replica.clone()).blocking();
+    let accounting = leader.child::<usage::Server>(mesos_protocol::internal::usage::ACTOR, replica.clone()).blocking();
     accounting.start().await.map_err(start_failure)?;
     if let Some(settings) = backups {
         leader.child::<backups::Backups>("backups", (settings, replica)).start().await.map_err(start_failure)?;

@@ -56,6 +56,8 @@ mod flags;
 mod framework_state;
 mod http;
 mod identities;
+#[doc(hidden)]
+pub mod internal;
 mod key_check;
 mod leadership;
 mod master;
@@ -75,15 +77,13 @@ mod work_dir;
 mod zookeeper;
 
 use libprocess::prelude::*;
+use libprocess_raft::internal::ConfigInternal;
 use libprocess_raft::{Replica, StateMachine};
+use mesos_access::internal::SecurityInternal;
 
 pub use access::secrets::keep_retired_key;
 pub use config::Config;
-#[doc(hidden)]
-pub use flags::Planted;
 pub use flags::{Flags, RegistryKind};
-#[doc(hidden)]
-pub use work_dir::holds_state;
 pub use work_dir::{BackupSummary, RecoverySummary, check_backup, check_recovery, recover, restore};
 
 use work_dir::WorkDir;
@@ -146,7 +146,7 @@ async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Re
     let members = conditions::MemberConditions::default();
     let args = conditions::Args { replica: replica.clone(), work_dir: flags.work_dir.clone(), members: members.clone() };
     // An actor that blocks its thread must not stop the one that watches it.
-    let watcher = control.child::<conditions::Watcher>(mesos_protocol::messages::conditions::ACTOR, args).pinned();
+    let watcher = control.child::<conditions::Watcher>(mesos_protocol::internal::conditions::ACTOR, args).pinned();
     watcher.start().await.map_err(start_failure)?;
     // Before the other routes, which the policy guards.
     let enforcing_agents = access::agents::EnforcingAgents::new(node.address());
@@ -170,7 +170,12 @@ async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Re
         .map_err(start_failure)?;
     control.child::<http::files::Files>("files", ()).start().await.map_err(start_failure)?;
     let args = (config.uploads.settings(flags.work_dir.as_deref()), replica.clone());
-    control.child::<uploads::Server>(mesos_protocol::uploads::ACTOR, args).spread().start().await.map_err(start_failure)?;
+    control
+        .child::<uploads::Server>(mesos_protocol::internal::uploads::ACTOR, args)
+        .spread()
+        .start()
+        .await
+        .map_err(start_failure)?;
     if let Some(settings) = config.zookeeper().map_err(Exit::failed)? {
         control
             .child::<zookeeper::ZooKeeper>("zookeeper", (settings, replica.clone(), recovered_cluster))

@@ -37,7 +37,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::time::Duration;
 
-use libprocess::{Address, collections::LookupMap, conditions::Kind};
+use libprocess::{
+    Address,
+    internal::{collections::LookupMap, conditions::Kind},
+};
 use mesos_allocator::AgentFacts;
 use mesos_allocator::constraints::PatternLimits;
 use mesos_protocol::ids::{AgentId, ClusterId, FrameworkId, InvalidId, OfferId, OperationId, Term, UpdateUuid};
@@ -107,7 +110,7 @@ pub(crate) enum Effect {
     /// Sends this to a connected agent, in order with its other messages.
     Executors(AgentId, mesos_protocol::messages::executors::ToAgent),
     /// Launches these tasks on a connected agent, with the values of the secrets that they reference.
-    LaunchWithSecrets(AgentId, Vec<TaskKey>, mesos_access::secrets::messages::Launch, mesos_access::secrets::Values),
+    LaunchWithSecrets(AgentId, Vec<TaskKey>, mesos_access::internal::messages::Launch, mesos_access::internal::Values),
     /// Send to a connected framework.
     ToFramework(FrameworkId, master_scheduler::ToScheduler),
     /// Send once to an agent that has no outbox.

@@ -19,6 +19,7 @@ mod secrets;
 mod throttle;
 mod uploads;
 
+use libprocess::internal::NodeInternal;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -26,7 +27,10 @@ use libprocess::http::{Access, Request, Response};
 use libprocess::prelude::*;
 use libprocess::{CapacityNotice, Phase};
 use mesos_protocol::ids::{AgentId, FrameworkId, UpdateUuid};
-use mesos_protocol::messages::{conditions, master_agent, master_scheduler, operations};
+use mesos_protocol::{
+    internal::conditions,
+    messages::{master_agent, master_scheduler, operations},
+};
 
 use crate::access::agents::EnforcingAgents;
 use crate::access::log::CommitError;

@@ -10,15 +10,17 @@ mod rights;
 mod stuck;
 mod targets;
 
+use libprocess::internal::NodeInternal;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use libprocess::{
     http::{self, Access},
-    identity::{Revocations, tasks::node_id},
+    identity::Revocations,
+    internal::tasks::node_id,
     prelude::*,
 };
-use mesos_access::{Approver, policy::Policy, security::Security, shares::Slots};
-use mesos_protocol::messages::task_nodes::{
+use mesos_access::{Approver, internal::shares::Slots, policy::Policy, security::Security};
+use mesos_protocol::internal::task_nodes::{
     ACTOR, Caller, MASTER_ROUTE, MAX_NODES_PER_EXECUTOR, Member, POLL_INTERVAL, Refusal, Request, Response, Settings, Sync,
     ToMaster, Version, check_node_name,
 };

@@ -9,6 +9,7 @@ mod records;
 #[cfg(test)]
 mod tests;
 
+use libprocess::internal::NodeInternal;
 use std::{collections::VecDeque, time::Duration};
 
 use libprocess::{
@@ -17,8 +18,8 @@ use libprocess::{
 };
 use mesos_access::Approver;
 use mesos_protocol::{
+    internal::usage::{HOUR, MAX_ROWS, ROUTE, Submit},
     messages::state::{CommitId, Write},
-    usage::{HOUR, MAX_ROWS, ROUTE, Submit},
 };
 
 use self::records::Batch;

@@ -23,7 +23,8 @@ pub mod flags;
 pub mod framework;
 pub mod ids;
 #[doc(hidden)]
-pub mod labels;
+pub mod internal;
+mod labels;
 pub mod master;
 pub mod messages;
 #[cfg(test)]
@@ -38,10 +39,8 @@ pub mod roles;
 pub mod status;
 pub mod task;
 pub mod units;
-#[doc(hidden)]
-pub mod uploads;
-#[doc(hidden)]
-pub mod usage;
+mod uploads;
+mod usage;
 pub mod values;
 
 #[cfg(test)]
@@ -61,15 +60,3 @@ pub mod prelude {
     pub use crate::task::{CommandInfo, TaskInfo};
     pub use crate::values::{MiB, Scalar};
 }
-
-/// The path and source of the web UI's navigation module, which masters and frameworks both serve.
-#[doc(hidden)]
-pub const UI_NAVIGATION: (&str, &str) = ("navigation.js", include_str!("../ui/navigation.js"));
-
-/// The same for the module that follows the leading master.
-#[doc(hidden)]
-pub const UI_FAILOVER: (&str, &str) = ("failover.js", include_str!("../ui/failover.js"));
-
-/// The same for the module that shows the actor nodes of tasks.
-#[doc(hidden)]
-pub const UI_TASK_NODES: (&str, &str) = ("task-nodes.js", include_str!("../ui/task-nodes.js"));

@@ -22,23 +22,22 @@ macro_rules! precompiled_codec {
 
         #[inline(never)]
         fn __describe() -> libprocess_wire::WireType {
-            libprocess_wire::WireType::describe::<Self>()
+            libprocess_wire::internal::describe::<Self>()
         }
     };
 }
 
 pub mod agent_executor;
 pub mod authentication;
-#[doc(hidden)]
-pub mod conditions;
+#[allow(missing_docs, reason = "internal")]
+pub(crate) mod conditions;
 pub mod executors;
 pub mod leadership;
 pub mod master_agent;
 pub mod master_scheduler;
 pub mod operations;
 pub mod state;
-#[doc(hidden)]
-pub mod task_nodes;
+pub(crate) mod task_nodes;
 
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,7 @@
 //! Tasks: what a framework wants to run, and what master and agent remember of it.
 
 mod command;
-mod draft;
+pub(crate) mod draft;
 
 use std::time::Duration;
 

@@ -42,11 +42,15 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use libprocess::{
     CapacityNotice, Outbox, Phase as Phases,
-    collections::LookupMap,
     http::{Request, Response},
+    internal::collections::LookupMap,
     prelude::*,
 };
-use mesos_containerizer::{Ended, LaunchError, actors, container::Launched, host::Host};
+use mesos_containerizer::{
+    Ended, LaunchError,
+    container::Launched,
+    internal::{actors, host::Host},
+};
 use mesos_detector::Detector;
 use mesos_protocol::{
     agent::AgentInfo,
@@ -119,7 +123,7 @@ pub(crate) enum Message {
     /// From the master, about custom and default executors.
     Runs(Sender, messages::executors::ToAgent),
     /// From the master, about tasks that reference secrets.
-    Secrets(Sender, mesos_access::secrets::messages::ToAgent),
+    Secrets(Sender, mesos_access::internal::messages::ToAgent),
     /// A request to `/api/v1/executor`.
     ExecutorCall(Request, Reply<Response>),
     /// The uid of the executor that a request names was looked up.
@@ -135,9 +139,9 @@ pub(crate) enum Message {
     /// A search for the leading master has finished.
     Found(Result<std::net::SocketAddr, mesos_detector::Error>),
     /// Time to check the connections to the masters.
-    CheckLeader(mesos_detector::LeaderCheck),
+    CheckLeader(mesos_detector::internal::LeaderCheck),
     /// From a new leader.
-    Invited(Sender, messages::leadership::Invitation),
+    Invited(Sender, mesos_protocol::internal::Invitation),
     /// A batch is on disk, or the checkpoint actor has failed.
     Committed(bool),
     /// The journal cannot write for this reason, and keeps trying.
@@ -179,7 +183,7 @@ pub(crate) enum Message {
     /// From the resource estimator and the QoS controller.
     Lending(crate::lending::Request),
     /// From the fetcher.
-    Download(mesos_protocol::uploads::Download),
+    Download(mesos_protocol::internal::uploads::Download),
     /// An outbox can send again.
     CapacityNotice(To, CapacityNotice),
 }

@@ -14,6 +14,7 @@ mod operator;
 mod programs;
 mod sandbox_access;
 
+use libprocess::internal::NodeInternal;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
@@ -27,7 +28,7 @@ use libprocess::{
     http::{Access, Request, Response},
     prelude::*,
 };
-use mesos_containerizer::{Boxed, host::Host};
+use mesos_containerizer::{Boxed, internal::host::Host};
 use mesos_protocol::ids::ContainerId;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;

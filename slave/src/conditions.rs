@@ -2,17 +2,18 @@
 //!
 //! It has a thread of its own and sends its own messages, so it can report that the agent is stuck.
 
+use libprocess::internal::NodeInternal;
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use libprocess::{
     ConnectError,
-    conditions::{Condition, MAX_CLOCK_SKEW, Monitor, TICK},
+    internal::conditions::{Condition, MAX_CLOCK_SKEW, Monitor, TICK},
     prelude::*,
     time::hours,
 };
 use mesos_protocol::{
     ids::AgentId,
-    messages::conditions::{self, GetTime, REPORT_INTERVAL, Report},
+    internal::conditions::{self, GetTime, REPORT_INTERVAL, Report},
 };
 use parking_lot::Mutex;
 

@@ -31,7 +31,7 @@ pub struct Config {
     #[command(flatten)]
     pub(crate) lending: crate::lending::LendingFlags,
     /// The agent's region and zone: REGION/ZONE, or the JSON of a DomainInfo.
-    #[arg(long, env = "MESOS_DOMAIN", value_name = "DOMAIN", value_parser = mesos_v1::convert::parse_domain)]
+    #[arg(long, env = "MESOS_DOMAIN", value_name = "DOMAIN", value_parser = mesos_v1::internal::parse_domain)]
     pub(crate) domain: Option<mesos_protocol::agent::Domain>,
     #[command(flatten)]
     pub(crate) api: ApiFlags,
@@ -171,8 +171,7 @@ impl Config {
     }
 
     /// Checks `--log_archive` and its flags, without contacting a server.
-    #[doc(hidden)]
-    pub fn check_log_archive(&self) -> Result<(), String> {
+    pub(crate) fn check_log_archive(&self) -> Result<(), String> {
         self.archive.target().map(drop)
     }
 

@@ -77,7 +77,6 @@ pub struct Flags {
 }
 
 /// Faults that tests inject. No flag or variable sets them.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Planted {
     /// An update is sent once, whether it is acknowledged or not.

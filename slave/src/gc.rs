@@ -1,9 +1,10 @@
 //! Runs sandbox garbage collection at an interval.
 
+use libprocess::internal::NodeInternal;
 use std::{sync::Arc, time::Duration};
 
 use libprocess::prelude::*;
-use mesos_containerizer::{Collected, host::Sandboxes};
+use mesos_containerizer::{Collected, internal::host::Sandboxes};
 
 use crate::config::GcFlags;
 

@@ -45,6 +45,8 @@ mod credential;
 mod environment;
 mod flags;
 mod gc;
+#[doc(hidden)]
+pub mod internal;
 mod lending;
 mod metrics;
 mod ownership;
@@ -57,18 +59,20 @@ mod status_updates;
 mod task_nodes;
 mod usage;
 
+use libprocess::internal::NodeInternal;
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use libprocess::prelude::*;
-use mesos_containerizer::{Launcher, Machine, actors, host::Host};
+use mesos_containerizer::{
+    Launcher, Machine,
+    internal::{actors, host::Host},
+};
 use mesos_detector::Detector;
 use mesos_protocol::agent::{AgentCapability, AgentInfo};
 
 pub use config::Config;
 pub use flags::Flags;
-#[doc(hidden)]
-pub use flags::Planted;
 pub use status_updates::{RETRY_FIRST, RETRY_MAX};
 
 /// The last access policy, in the work directory.
@@ -175,7 +179,7 @@ async fn start_actors(node: &Node, config: Config, launcher: Arc<dyn Launcher>) 
         }
         node.conditions().serve_ready();
         lending::start(&supervisor, &lending, agent.clone(), sampler.clone()).await?;
-        supervisor.child::<task_nodes::Relay>(mesos_protocol::messages::task_nodes::ACTOR, agent).start().await
+        supervisor.child::<task_nodes::Relay>(mesos_protocol::internal::task_nodes::ACTOR, agent).start().await
     };
     if let Err(why) = started.await {
         node.stop(&supervisor.pid(), CONTAINERS_END_WITHIN).await;

@@ -5,10 +5,10 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::{Reply, collections::Collect};
+use libprocess::{Reply, internal::collections::Collect};
 use mesos_containerizer::SandboxPath;
 use mesos_protocol::{
-    container::ContainerStatus, executor::ExecutorInfo, messages::operations::Record, messages::task_nodes::Refusal,
+    container::ContainerStatus, executor::ExecutorInfo, internal::task_nodes::Refusal, messages::operations::Record,
     prelude::*, task::Task,
 };
 

@@ -3,16 +3,17 @@
 //! It tells the master which container a request comes from, and when a node has ended. It stores nothing, because the nodes
 //! repeat their requests after a restart.
 
+use libprocess::internal::NodeInternal;
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use libprocess::{
     http::{self, Access},
-    identity::tasks::node_id,
+    internal::tasks::node_id,
     prelude::*,
 };
 use mesos_protocol::{
     ids::ContainerId,
-    messages::task_nodes::{
+    internal::task_nodes::{
         ACTOR, AGENT_ROUTE, Caller, MAX_NAME_BYTES, MAX_NODES_PER_TASK, Origin, POLL_INTERVAL, Refusal, Request, Sync,
         ToAgent, ToMaster, check_node_name,
     },

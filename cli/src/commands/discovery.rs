@@ -1,5 +1,7 @@
 //! `mesos lb` and `mesos dns`.
 
+use libprocess::internal::BuilderInternal;
+use mesos_discovery::internal::ConfigInternal;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use clap::Args;

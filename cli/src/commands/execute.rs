@@ -2,6 +2,7 @@
 
 mod flags;
 
+use mesos_framework::internal::UnknownVolumesInternal;
 use std::{sync::mpsc, time::Duration};
 
 use mesos_driver::{Flags, prelude::*};

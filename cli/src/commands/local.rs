@@ -3,6 +3,7 @@
 pub(crate) mod daemon_flags;
 pub(crate) mod framework_flags;
 
+use libprocess::internal::BuilderInternal;
 use std::{
     collections::BTreeMap,
     env, fs,
@@ -19,7 +20,7 @@ use libprocess::{
     os::{blocking, folder_lock::FolderLock},
     run_all_until_signal,
 };
-use mesos_framework::LocalNeeds;
+use mesos_framework::internal::LocalNeeds;
 
 use crate::{
     args::LocalArgs,
@@ -122,7 +123,11 @@ async fn serve(cluster: &Embedded, args: &LocalArgs, as_json: bool) -> Result<()
         }
         tell(cluster, &frameworks, as_json)?;
         let failures = frameworks.iter().map(|Framework { kind, node, top }| async move {
-            Err::<(), _>(Failure::new(format!("{} gave up: {}", kind.name, mesos_driver::exit_reason(node, top).await)))
+            Err::<(), _>(Failure::new(format!(
+                "{} gave up: {}",
+                kind.name,
+                mesos_driver::internal::exit_reason(node, top).await
+            )))
         });
         try_join_all(failures).await?;
         pending().await

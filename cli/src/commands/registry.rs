@@ -11,7 +11,8 @@ use std::{
 use clap::Subcommand;
 use libprocess::{
     http::Request,
-    os::files::{self, Durability, FileAccess},
+    internal::{Durability, FileAccess},
+    os::files,
 };
 use mesos_master::{BackupSummary, RecoverySummary};
 use serde_json::json;
@@ -107,7 +108,7 @@ fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     if fs::symlink_metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
         return Err(io::Error::other("it is not a regular file; choose another name"));
     }
-    files::replace(path, bytes, FileAccess::Private, Durability::Synced)
+    libprocess::internal::replace_file(path, bytes, FileAccess::Private, Durability::Synced)
 }
 
 fn report(verb: &str, path: &Path, summary: &BackupSummary, as_json: bool) -> Result<(), Failure> {

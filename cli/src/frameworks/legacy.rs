@@ -1,5 +1,6 @@
 //! Marathon and Chronos, which keep the flags of the original programs.
 
+use libprocess::internal::BuilderInternal;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Command};

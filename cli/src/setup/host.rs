@@ -1,5 +1,6 @@
 //! One daemon's configuration on this host: what is there already, and what `init` and `join` write.
 
+use libprocess::internal::ExecutorCredentialInternal;
 use std::{
     collections::BTreeMap,
     ffi::OsString,

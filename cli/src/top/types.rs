@@ -1,8 +1,9 @@
 //! `mesos top --by type`: the actors of each type, summed over all nodes.
 
+use mesos_framework::internal::UnknownVolumesInternal;
 use std::{collections::BTreeMap, net::SocketAddr};
 
-use libprocess::TypeStats;
+use libprocess::internal::TypeStats;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

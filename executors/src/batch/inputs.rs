@@ -18,7 +18,8 @@ use futures_util::{
     lock,
 };
 use libprocess::{
-    Node, Reply, backoff,
+    Node, Reply,
+    internal::backoff,
     os::blocking,
     time::{millis, mins, secs},
 };

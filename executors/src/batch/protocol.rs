@@ -14,7 +14,7 @@ use libprocess::codec::{self, CodecError};
 use mesos_protocol::{
     executor::ExecutorInfo,
     ids::TaskId,
-    labels::{BATCH_EXECUTOR, ExecutorLabel},
+    internal::labels::{BATCH_EXECUTOR, ExecutorLabel},
     task::CommandInfo,
     values::Blob,
 };

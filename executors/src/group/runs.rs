@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use libprocess::{
-    backoff,
+    internal::backoff,
     time::{mins, secs},
 };
 use mesos_protocol::status::{TaskState, TaskStatus};

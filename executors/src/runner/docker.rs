@@ -19,7 +19,8 @@ use std::{
 
 use futures_util::future::{Either, select};
 use libprocess::{
-    Node, backoff,
+    Node,
+    internal::backoff,
     os::{
         blocking,
         process::{Child, Launch, Output, ProcessId, Signal, look_up, signal},

@@ -238,13 +238,11 @@ impl Description {
     }
 
     /// Adds the names of `announce.portmap` to the assigned ports.
-    #[doc(hidden)]
     pub fn add_port_aliases(&self, ports: &mut BTreeMap<String, u16>) {
         self.aliases.add_to(ports);
     }
 
     /// The name in `announce.primary_port`.
-    #[doc(hidden)]
     pub fn primary_port(&self) -> Option<&str> {
         self.job.announce.as_ref().map(Announce::primary_port)
     }

@@ -1,9 +1,10 @@
 //! The hosts that an operator has taken out of use through the API, and the tasks on each host.
 
+use mesos_framework::internal::StepInternal;
 use std::collections::BTreeSet;
 
-use libprocess::collections::{Collect, LookupMap};
-use mesos_framework::{offers::Avoid, prelude::*, replicas::group_of};
+use libprocess::internal::collections::{Collect, LookupMap};
+use mesos_framework::{internal::Avoid, prelude::*, replicas::group_of};
 use serde::{Deserialize, Serialize};
 
 use crate::{

@@ -8,6 +8,7 @@ pub(crate) mod sla;
 mod tasks;
 pub(crate) mod update;
 
+use mesos_framework::internal::ReplicasInternal;
 use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet},
@@ -15,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::collections::Collect;
+use libprocess::internal::collections::Collect;
 use mesos_driver::access::Workload;
 use mesos_framework::{
     prelude::*,

@@ -1,11 +1,12 @@
 //! Frees resources for pending tasks, by tier and priority. The library finds the agent and the victims among those allowed here.
 
+use mesos_framework::internal::StepInternal;
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
-use libprocess::collections::Collect;
+use libprocess::internal::collections::Collect;
 use mesos_framework::{
     prelude::*,
     replicas::{group_of, index_of},

@@ -6,7 +6,7 @@ pub(crate) mod workloads;
 
 use mesos_driver::{
     access::{Action, Caller, SecretName, Workload},
-    json::Members,
+    internal::Members,
 };
 use mesos_framework::{
     prelude::*,

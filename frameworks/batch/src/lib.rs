@@ -8,13 +8,14 @@
 #![warn(clippy::needless_for_each)]
 
 mod api;
-#[doc(hidden)]
-pub mod commands;
+#[allow(missing_docs, reason = "internal")]
+mod commands;
 mod fair_share;
 mod input;
-mod job;
 #[doc(hidden)]
-pub mod model;
+pub mod internal;
+mod job;
+mod model;
 mod outputs;
 mod progress;
 mod prospects;
@@ -35,8 +36,12 @@ pub const PORT: u16 = 7070;
 
 /// Starts the scheduler. Calling this, instead of the generic function, compiles its actors with this crate's optimisation
 /// level and not the caller's.
-#[doc(hidden)]
 #[inline(never)]
-pub fn start(node: Node, masters: String, settings: Settings, config: Config) -> LocalBoxFuture<'static, Result<Pid, Exit>> {
+pub(crate) fn start(
+    node: Node,
+    masters: String,
+    settings: Settings,
+    config: Config,
+) -> LocalBoxFuture<'static, Result<Pid, Exit>> {
     Box::pin(async move { mesos_framework::start::<Batch>(&node, &masters, settings, config).await })
 }

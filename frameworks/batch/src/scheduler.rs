@@ -9,16 +9,16 @@ use std::{
 };
 
 use clap::{Args, value_parser};
-use libprocess::{Context, Exit, Pid, collections::Collect};
-use mesos_driver::access::{Approver, Capacity};
-use mesos_executors::batch::protocol::{self, ToScheduler};
+use libprocess::{Context, Exit, Pid, internal::collections::Collect};
+use mesos_driver::{access::Approver, internal::Capacity};
+use mesos_executors::internal::batch::protocol::{self, ToScheduler};
 use mesos_framework::{
     Handle, Host,
     prelude::*,
     table,
     workloads::{Change, WorkloadView},
 };
-use mesos_protocol::{ids::ExecutorId, units::parse_duration, uploads::Files};
+use mesos_protocol::{ids::ExecutorId, internal::uploads::Files, units::parse_duration};
 use serde_json::{Value, json};
 
 use self::dependencies::Dependencies;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use libprocess::http::Request;
 use mesos_driver::{access::Approver, state::Entry};
-use mesos_executors::batch::protocol::{self, Item, ItemResult, Reply, Report, ToExecutor, ToScheduler};
+use mesos_executors::internal::batch::protocol::{self, Item, ItemResult, Reply, Report, ToExecutor, ToScheduler};
 use mesos_framework::{Settings, prelude::*, testing::Harness};
 use mesos_protocol::{messages::state::MAX_NAMESPACE_BYTES, task::TaskInfo};
 use serde_json::{Value, json};

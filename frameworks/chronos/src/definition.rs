@@ -253,8 +253,8 @@ impl Definition {
 }
 
 /// The members of a job's definition that have no effect.
-pub(crate) fn unknown_members(document: &Value) -> Vec<json::Unknown> {
-    let members = json::Members::of(document);
+pub(crate) fn unknown_members(document: &Value) -> Vec<mesos_driver::internal::Unknown> {
+    let members = mesos_driver::internal::Members::of(document);
     members.read::<Definition>(document);
     members.read::<Counters>(document);
     members.unknown()

@@ -1,5 +1,6 @@
 //! The state machine of one job: a run is queued, launched, retried and finished.
 
+use mesos_driver::internal::LocationInternal;
 use std::collections::BTreeMap;
 
 use mesos_driver::{placement::Location, prelude::*};

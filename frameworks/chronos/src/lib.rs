@@ -12,12 +12,14 @@
 #![warn(clippy::needless_for_each)]
 
 mod api;
-#[doc(hidden)]
-pub mod commands;
+#[allow(missing_docs, reason = "internal")]
+mod commands;
 mod config;
 mod definition;
 mod framework;
 mod history;
+#[doc(hidden)]
+pub mod internal;
 mod job;
 mod jobs;
 mod notify;

@@ -9,7 +9,6 @@ pub mod preview;
 pub mod states;
 mod yaml;
 
-#[doc(hidden)]
 pub use yaml::describe as describe_yaml_error;
 
 /// The default of `--min-uptime`.

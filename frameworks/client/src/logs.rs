@@ -13,7 +13,6 @@ use std::{
 };
 
 use libprocess::{Node, Pid, http::Request, time::secs};
-use mesos_framework::sandbox;
 use serde_json::json;
 
 use self::archive::{Archived, OwnAgent};
@@ -157,7 +156,9 @@ async fn copy(
     // It tells the actors of simultaneous copies apart.
     let name = stream.file();
     let start = match flags.lines {
-        Some(count) => sandbox::File { node: &cluster.node, agent, path: &path }.start_of_last_lines(count).await?,
+        Some(count) => {
+            mesos_framework::internal::File { node: &cluster.node, agent, path: &path }.start_of_last_lines(count).await?
+        }
         None => 0,
     };
     if as_json {

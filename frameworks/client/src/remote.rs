@@ -164,7 +164,6 @@ impl RemoteFlags {
 }
 
 /// Splits `NAME@NODE`. In `STACK/TYPE/KEY`, an `@` belongs to the key unless a port follows, as keys are often mail addresses.
-#[doc(hidden)]
 pub fn split_address(actor: &str) -> Option<(&str, &str)> {
     let (name, node) = actor.rsplit_once('@')?;
     let host_and_port = node.split('#').next().unwrap_or_default();
@@ -254,7 +253,6 @@ impl Remote {
     }
 
     /// Like [`json`](Self::json), for a path below `/inspect`. `None` if the node has no such actor.
-    #[doc(hidden)]
     pub async fn json_if_found(&self, at: SocketAddr, path: &str) -> Result<Option<Value>, Failure> {
         let response = self.fetch_any_status(at, Request::get(path)).await?;
         if response.status == 404 {
@@ -400,7 +398,6 @@ impl Remote {
     }
 
     /// A warning, if the caller's login is about to end.
-    #[doc(hidden)]
     pub fn login_warning(&self) -> Option<String> {
         self.key.context()?.expiry_warning(self.node.clock().since_epoch())
     }

@@ -120,7 +120,7 @@ impl Rest {
             json_of(response).map_err(|failure| Failure::new(printable(&failure.why)))?;
         }
         let body = if response.body.is_empty() { b"null" } else { &response.body[..] };
-        mesos_driver::json::exact_from_slice(body).map_err(unreadable)
+        mesos_driver::internal::exact_from_slice(body).map_err(unreadable)
     }
 
     /// Finds an instance that answers, or says why there is none.
@@ -267,7 +267,7 @@ fn is_unavailable(response: &Response) -> bool {
 
 /// Gives a type to a reply that `--json` prints as it is.
 pub fn typed<T: DeserializeOwned>(reply: &Value) -> Result<T, Failure> {
-    mesos_driver::json::exact_from_value(reply).map_err(unreadable)
+    mesos_driver::internal::exact_from_value(reply).map_err(unreadable)
 }
 
 fn unreadable(error: mesos_driver::json::Error) -> Failure {

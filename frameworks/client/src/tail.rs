@@ -8,11 +8,12 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use libprocess::{
-    Actor, AskError, Context, Exit, Key, Pid, Reply, backoff,
+    Actor, AskError, Context, Exit, Key, Node, Pid, Reply,
     http::{Request, Response},
+    internal::backoff,
     time::{millis, secs},
 };
-pub use mesos_framework::sandbox::{File, LastLines};
+pub use mesos_framework::internal::{File, LastLines};
 use mesos_protocol::status::TaskState;
 
 use crate::{output::Print, remote::escaped};
@@ -108,6 +109,20 @@ pub fn piece(path: &str, offset: u64) -> String {
 /// Like [`piece`], for at most `length` bytes.
 pub fn range(path: &str, offset: u64, length: u64) -> String {
     format!("/files/read?path={}&offset={offset}&length={}&format=raw", escaped(path), length.min(MAX_PIECE_BYTES))
+}
+
+/// Lists a directory of a sandbox.
+pub async fn browse(
+    node: &Node,
+    agent: SocketAddr,
+    path: &str,
+) -> Result<serde_json::Value, mesos_framework::http::ApiError> {
+    mesos_framework::internal::sandbox_json(
+        node.clone(),
+        agent,
+        Request::get(&format!("/files/browse?path={}", escaped(path))),
+    )
+    .await
 }
 
 impl Actor for Tail {

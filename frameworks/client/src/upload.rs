@@ -15,8 +15,8 @@ use libprocess::{
     time::{millis, mins, secs},
 };
 use mesos_protocol::{
+    internal::uploads::{self, Begun, CHUNK_BYTES, Files, MAX_FILES, Received},
     roles::Role,
-    uploads::{self, Begun, CHUNK_BYTES, Files, MAX_FILES, Received},
 };
 use serde::de::DeserializeOwned;
 
@@ -159,7 +159,7 @@ impl Attempt<'_> {
         let name = printable(&file.upload.name);
         let path = format!("/master/uploads/append?role={}&file={content}", escaped(self.files.role.as_str()));
         while offset < content.size() {
-            let amount = mesos_fetcher::progress::megabytes(offset, Some(content.size()));
+            let amount = mesos_fetcher::internal::progress::megabytes(offset, Some(content.size()));
             self.show(&format!("{} {amount}, uploading {name}", bar(offset, content.size())));
             let mut body = vec![0; (content.size() - offset).min(CHUNK_BYTES as u64) as usize];
             if let Err(error) = file.bytes.read_exact_at(&mut body, offset) {

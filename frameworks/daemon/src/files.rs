@@ -7,7 +7,7 @@ use std::{
     path::Path,
 };
 
-use libprocess::os::files::{self, Durability, FileAccess};
+use libprocess::internal::{Durability, FileAccess};
 
 pub fn write_public(path: &Path, text: &str) -> Result<(), String> {
     write(path, text, FileAccess::Public)
@@ -60,7 +60,8 @@ fn write(path: &Path, text: &str, access: FileAccess) -> Result<(), String> {
     let directory = path.parent().unwrap_or(Path::new("/"));
     create_directory(directory)?;
     // The temporary file's name starts with a dot, so the configuration loader skips it.
-    files::replace(&path, text.as_bytes(), access, Durability::Synced).map_err(|error| cannot_write(&path, &error))
+    libprocess::internal::replace_file(&path, text.as_bytes(), access, Durability::Synced)
+        .map_err(|error| cannot_write(&path, &error))
 }
 
 fn cannot_write(path: &Path, error: &io::Error) -> String {

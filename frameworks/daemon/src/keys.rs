@@ -1,5 +1,6 @@
 //! Starts a node with the cluster key, a join token or a login.
 
+use libprocess::internal::ClusterKeyInternal;
 use std::{
     io::ErrorKind,
     net::SocketAddr,
@@ -100,7 +101,6 @@ impl KeyFlags {
     }
 
     /// The context whose login these flags use.
-    #[doc(hidden)]
     pub fn context(&self) -> Option<&Context> {
         match &self.login {
             Some(Login::Saved(context)) => Some(context),

@@ -1,6 +1,7 @@
 //! The actor `upkeep`: keeps the files current that `mesos cluster init` or `join` wrote, which are the list of masters, the
 //! HTTPS certificate and the cluster's authority. On a new master, it also asks the leader to add it to the group.
 
+use libprocess::internal::NodeInternal;
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -9,8 +10,9 @@ use std::{
 
 use clap::Args;
 use libprocess::{
-    Actor, Context, Exit, Key, Node, Role, backoff,
+    Actor, Context, Exit, Key, Node, Role,
     http::{Https, Request},
+    internal::backoff,
     time::{hours, millis, mins, secs},
 };
 use mesos_detector::Detector;

@@ -3,9 +3,10 @@
 mod config;
 mod owners;
 mod records;
-mod server;
-mod zone;
+pub(crate) mod server;
+pub(crate) mod zone;
 
+use mesos_access::internal::SecurityInternal;
 use std::{
     net::{SocketAddr, TcpListener, UdpSocket},
     sync::Arc,
@@ -20,8 +21,7 @@ use crate::{
     watcher::{self, Watcher},
 };
 pub use config::{Config, Flags};
-#[doc(hidden)]
-pub use {server::Source, zone::Data};
+pub(crate) use server::Source;
 
 /// Starts the server on a node with the operator role, and returns its supervisor. The node serves the HTTP API.
 pub async fn start(node: &Node, config: Config) -> Result<Pid, Exit> {
@@ -47,8 +47,7 @@ pub async fn start(node: &Node, config: Config) -> Result<Pid, Exit> {
 }
 
 /// Serves another system's names below `domain`, and relays other queries to the `resolvers`. It must run on an actor.
-#[doc(hidden)]
-pub async fn serve(
+pub(crate) async fn serve(
     node: Node,
     address: SocketAddr,
     domain: &str,

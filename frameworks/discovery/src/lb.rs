@@ -133,8 +133,7 @@ impl Config {
     }
 
     /// Leaves Marathon out, if the flags name another framework. Returns whether they do.
-    #[doc(hidden)]
-    pub fn drop_default_marathon(&mut self) -> bool {
+    pub(crate) fn drop_default_marathon(&mut self) -> bool {
         if self.frameworks().any(|kind| kind != Kind::Marathon) {
             self.marathon.clear();
         }

@@ -5,6 +5,8 @@
 #![warn(clippy::needless_for_each)]
 
 pub mod dns;
+#[doc(hidden)]
+pub mod internal;
 pub mod lb;
 mod upstream;
 mod watcher;

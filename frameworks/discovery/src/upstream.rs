@@ -18,7 +18,7 @@ use libprocess::{
     http::{Reader, Request},
     time::secs,
 };
-use mesos_access::{Approver, Caller, acl::Action, policy::Grant, security::awaits_policy};
+use mesos_access::{Approver, Caller, acl::Action, internal::awaits_policy, policy::Grant};
 use mesos_detector::Detector;
 use mesos_http_client::Proxy;
 use reqwest::{Client, Url};

@@ -3,12 +3,13 @@
 //! Receives `Join` when a driver is created, and `Subscribed` and `Left` from drivers. Replies to `Join` with the masters,
 //! the operator's flags, and the id of the framework's previous incarnation.
 
+use mesos_access::internal::SecurityInternal;
 use std::{sync::Arc, time::Duration};
 
 use libprocess::{
     Actor, Context, Exit, Name, Node, Reply,
-    collections::LookupMap,
     http::{Request, Response},
+    internal::collections::LookupMap,
     time::secs,
 };
 use mesos_access::security::Security;

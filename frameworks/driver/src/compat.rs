@@ -15,3 +15,9 @@ where
 {
     crate::run_with_teardown_timeout::<F>(node, flags, args, farewell).await
 }
+
+#[cfg(test)]
+#[allow(deprecated, dead_code, reason = "checks that the released name compiles")]
+async fn use_released_name<F: Actor<Message: From<Event>>>(node: &Node, flags: Flags, args: F::Args) -> Exit {
+    crate::run_with_farewell::<F>(node, flags, args, Duration::ZERO).await
+}

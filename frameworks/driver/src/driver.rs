@@ -56,8 +56,7 @@ impl Driver {
     }
 
     /// Like [`subscribe`](Driver::subscribe), for a framework that keeps its own id and takes no flags.
-    #[doc(hidden)]
-    pub async fn subscribe_as<A>(subscription: Subscription, ctx: &mut Context<A>) -> Result<Driver, Exit>
+    pub(crate) async fn subscribe_as<A>(subscription: Subscription, ctx: &mut Context<A>) -> Result<Driver, Exit>
     where
         A: Actor,
         A::Message: From<Event>,

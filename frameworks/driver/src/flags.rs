@@ -33,7 +33,6 @@ pub struct Flags {
 }
 
 /// Faults that tests inject to verify that they detect them. No flag or environment variable sets them.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Planted {
     /// Delivers duplicate status updates.

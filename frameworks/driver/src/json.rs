@@ -5,14 +5,13 @@
 //! `flatten`, `tag` and `untagged`.
 
 mod access;
-mod members;
+pub(crate) mod members;
 mod reader;
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-#[doc(hidden)]
-pub use self::members::{Members, Unknown, nearest};
+pub(crate) use self::members::Members;
 use self::reader::{Mode, Reader};
 
 /// Why a document was refused.
@@ -50,8 +49,7 @@ pub fn parse(bytes: &[u8]) -> Result<Value, Error> {
 }
 
 /// Decodes a file as `parse` does, without its byte-order mark.
-#[doc(hidden)]
-pub fn text(bytes: &[u8]) -> Result<String, Error> {
+pub(crate) fn text(bytes: &[u8]) -> Result<String, Error> {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
         String::from_utf16(&units).map_err(|_| Error::Syntax("malformed UTF-16; save the file as UTF-8".into()))
@@ -74,14 +72,12 @@ pub fn from_value<T: DeserializeOwned>(value: &Value) -> Result<T, Error> {
 
 /// Reads what a program has written, without conversions. Unlike with `serde_json`, `T` is not compiled for a second
 /// deserializer. Members come in the order of their names, and integers have at most 64 bits.
-#[doc(hidden)]
-pub fn exact_from_slice<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
+pub(crate) fn exact_from_slice<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     exact_from_value(&parse(bytes)?)
 }
 
 /// See [`exact_from_slice`].
-#[doc(hidden)]
-pub fn exact_from_value<T: DeserializeOwned>(value: &Value) -> Result<T, Error> {
+pub(crate) fn exact_from_value<T: DeserializeOwned>(value: &Value) -> Result<T, Error> {
     deserialize(value, Mode::Exact)
 }
 

@@ -9,8 +9,7 @@
 //! `/ping` and `/ready` itself.
 
 mod candidate;
-#[doc(hidden)]
-pub mod peer;
+pub(crate) mod peer;
 mod proxy;
 mod sections;
 
@@ -22,7 +21,8 @@ use libprocess::{
     time::secs,
 };
 use mesos_protocol::{
-    framework::FrameworkInfo, ids::FrameworkId, labels::FrameworkLabel, messages::master_scheduler::FRAMEWORK_REMOVED,
+    framework::FrameworkInfo, ids::FrameworkId, internal::labels::FrameworkLabel,
+    messages::master_scheduler::FRAMEWORK_REMOVED,
 };
 
 use crate::{Event, state::Store};
@@ -63,8 +63,7 @@ impl Leadership {
     }
 
     /// Adds the recorded id to a framework's description. Without one, all leaders of the namespace get the same new id.
-    #[doc(hidden)]
-    pub async fn identify(&self, info: FrameworkInfo) -> Result<FrameworkInfo, Exit> {
+    pub(crate) async fn identify(&self, info: FrameworkInfo) -> Result<FrameworkInfo, Exit> {
         let id = self.framework_id().await?;
         Ok(FrameworkInfo { id, ..info.label(FrameworkLabel::Namespace.key(), self.store.namespace()) })
     }

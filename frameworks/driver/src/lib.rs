@@ -19,8 +19,7 @@
 
 pub mod access;
 mod backoff;
-#[doc(hidden)]
-pub mod binding;
+mod binding;
 mod cluster;
 mod compat;
 mod desk;
@@ -28,6 +27,8 @@ mod driver;
 mod event;
 mod flags;
 mod identity;
+#[doc(hidden)]
+pub mod internal;
 pub mod json;
 pub mod leader;
 pub mod logging;
@@ -40,21 +41,13 @@ pub mod state;
 pub mod ui;
 
 pub use backoff::Backoff;
-#[doc(hidden)]
-pub use cluster::{call_master, read_master, read_master_if_served};
 pub use cluster::{current_user, join};
 #[allow(deprecated, reason = "released names must keep working")]
 pub use compat::run_with_farewell;
 pub use driver::Driver;
 pub use event::{DeferredUpdate, Event, Update};
-#[doc(hidden)]
-pub use flags::Planted;
-#[doc(hidden)]
-pub use flags::with_both_spellings;
 pub use flags::{Flags, masters, same_dashes};
 pub use mesos_protocol::messages::MASTER_PORT;
-#[doc(hidden)]
-pub use program::exit_reason;
 pub use program::{main, run, run_with_teardown_timeout};
 pub use roles::RoleSet;
 

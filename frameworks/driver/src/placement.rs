@@ -2,8 +2,8 @@
 //!
 //! [`Constraint`]s select agents by their [`Location`]. [`Available`] then takes each task's [`Needs`] out of the offer.
 
-mod constraint;
-mod matching;
+pub(crate) mod constraint;
+pub(crate) mod matching;
 #[cfg(test)]
 mod tests;
 

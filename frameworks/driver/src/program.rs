@@ -1,5 +1,6 @@
 //! A program that is one framework: reads its flags, starts a node, runs the framework until it ends.
 
+use libprocess::internal::ExitsInternal;
 use std::{future::poll_fn, pin::pin, process::ExitCode, task::Poll, time::Duration};
 
 use clap::{Args, Command, FromArgMatches, error::ErrorKind};
@@ -138,7 +139,6 @@ where
 
 /// Waits for a local actor to exit. Unlike [`Node::ended`], it also returns the reason of an actor that has just exited, as one
 /// does that the master refuses before its starter gets to run again.
-#[doc(hidden)]
 pub async fn exit_reason<M: 'static>(node: &Node, actor: &Pid<M>) -> Exit {
     let reason = node.wait_for_exit(actor).await;
     if reason != Exit::NoSuchActor {

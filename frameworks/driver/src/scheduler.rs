@@ -8,7 +8,8 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use libprocess::{
     Actor, Address, CapacityNotice, Context, Exit, ExitNotice, Incarnation, Inspection, Key, Name, Outbox, Pid, Relation,
-    Sender, backoff,
+    Sender,
+    internal::backoff,
     time::{mins, secs},
 };
 use mesos_detector::Detector;

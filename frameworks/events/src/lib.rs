@@ -16,14 +16,14 @@
 
 #![warn(clippy::needless_for_each)]
 
-#[doc(hidden)]
-pub mod api;
-#[doc(hidden)]
-pub mod backend;
+mod api;
+mod backend;
 pub mod client;
-#[doc(hidden)]
-pub mod commands;
+#[allow(missing_docs, reason = "internal")]
+mod commands;
 mod cookie;
+#[doc(hidden)]
+pub mod internal;
 mod kafka;
 mod keys;
 mod log;

@@ -1,5 +1,6 @@
 //! A copy of the master's list of agents. The host renews it while a group of replicas or the framework watches it.
 
+use mesos_driver::internal::LocationInternal;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
@@ -8,7 +9,7 @@ use std::{
 
 use libprocess::{
     Exit,
-    collections::LookupMap,
+    internal::collections::LookupMap,
     time::{millis, secs},
 };
 use mesos_driver::placement::{Available, Location};

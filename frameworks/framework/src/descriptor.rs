@@ -1,7 +1,7 @@
 //! What the library, the command line and the web UI know about a framework.
 
 use libprocess::ui::Asset;
-use mesos_protocol::{framework::FrameworkInfo, labels::FrameworkLabel};
+use mesos_protocol::{framework::FrameworkInfo, internal::labels::FrameworkLabel};
 
 /// A framework's name, port, routes and UI section.
 #[derive(Clone, Copy, Debug)]
@@ -29,8 +29,8 @@ pub struct Descriptor {
 }
 
 /// What a built-in framework needs from `mesos local`.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "internal")]
 pub enum LocalNeeds {
     Nothing,
     /// A port range for each agent.
@@ -125,8 +125,7 @@ impl Descriptor {
 
     /// Adds the labels by which the command line and the web UI recognise the framework. They also make the master mark
     /// offers from other regions, so the framework can take those.
-    #[doc(hidden)]
-    pub fn announce(&self, info: FrameworkInfo) -> FrameworkInfo {
+    pub(crate) fn announce(&self, info: FrameworkInfo) -> FrameworkInfo {
         let info = info.capability(mesos_protocol::framework::FrameworkCapability::RegionAware);
         info.label(FrameworkLabel::Kind.key(), self.name).label(FrameworkLabel::Title.key(), crate::ui::title(self))
     }

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use libprocess::collections::LookupMap;
+use libprocess::internal::collections::LookupMap;
 
 pub(crate) struct FairQueue<T> {
     by_team: LookupMap<String, VecDeque<T>>,

@@ -36,23 +36,24 @@
 //! assert!(monitor.framework().is_healthy);
 //! ```
 
-mod service;
+pub(crate) mod opened;
+pub(crate) mod service;
 
 use std::{
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
-use futures_util::{StreamExt, TryStreamExt, stream::BoxStream};
-use libprocess::collections::LookupMap;
-use mesos_driver::access::{Slot, Slots};
+use futures_util::{StreamExt, TryStreamExt};
+use libprocess::internal::collections::LookupMap;
+use mesos_driver::internal::{Slot, Slots};
 use mesos_http_client::Proxy;
 use mesos_protocol::roles::Role;
 use reqwest::{Client, ClientBuilder, Method, Url, redirect::Policy};
 use serde_json::Value;
 
-#[doc(hidden)]
-pub use self::service::{MutualTls, Service};
+pub(crate) use self::opened::Opened;
+pub(crate) use self::service::Service;
 use crate::fair_queue::FairQueue;
 
 /// The requests that one leader has in progress. Others wait.
@@ -117,8 +118,7 @@ impl Fetched {
 }
 
 /// Checks that `text` is an `http://` or `https://` URL.
-#[doc(hidden)]
-pub fn check_url(text: &str) -> Result<String, String> {
+pub(crate) fn check_url(text: &str) -> Result<String, String> {
     match Url::parse(text) {
         Ok(url) if matches!(url.scheme(), "http" | "https") => Ok(text.to_owned()),
         _ => Err("expected an http:// or https:// URL".to_owned()),
@@ -153,8 +153,7 @@ impl Fetch {
     }
 
     /// Like [`send`](Self::send), but leaves the body to the caller.
-    #[doc(hidden)]
-    pub async fn open(mut self) -> Result<Opened, String> {
+    pub(crate) async fn open(mut self) -> Result<Opened, String> {
         match self.service.take() {
             Some(service) => service.open(self).await,
             None => self.open_with(&client(self.is_insecure, self.is_http2)?).await,
@@ -178,27 +177,6 @@ impl Fetch {
     }
 }
 
-/// A response whose body has not been read.
-#[doc(hidden)]
-pub struct Opened {
-    pub status: u16,
-    pub content_type: String,
-    pub body: BoxStream<'static, Result<Vec<u8>, String>>,
-}
-
-impl Opened {
-    /// Reads up to `max_bytes` of the body.
-    pub async fn read(mut self, max_bytes: usize) -> Fetched {
-        let mut body = Vec::new();
-        while body.len() < max_bytes
-            && let Some(Ok(chunk)) = self.body.next().await
-        {
-            body.extend_from_slice(&chunk[..chunk.len().min(max_bytes - body.len())]);
-        }
-        Fetched { status: self.status, content_type: self.content_type, body: String::from_utf8_lossy(&body).into() }
-    }
-}
-
 fn builder() -> ClientBuilder {
     mesos_http_client::builder(Proxy::None).redirect(Policy::none())
 }
@@ -214,8 +192,7 @@ fn client(is_insecure: bool, is_http2: bool) -> Result<Client, String> {
 }
 
 /// The message of an error's innermost source.
-#[doc(hidden)]
-pub fn root_cause(error: impl std::error::Error) -> String {
+pub(crate) fn root_cause(error: impl std::error::Error) -> String {
     let mut cause: &dyn std::error::Error = &error;
     while let Some(source) = cause.source() {
         cause = source;

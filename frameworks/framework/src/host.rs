@@ -2,12 +2,14 @@
 //!
 //! So no task is launched, no update acknowledged and no request answered that the next leader would not know about.
 
+use mesos_driver::internal::LeadershipInternal;
 use std::{any::Any, collections::BTreeSet, marker::PhantomData, mem::take, time::Duration};
 
 use libprocess::{Node, Relation, http::Response};
 use mesos_driver::{
     Flags,
-    access::{Approver, Slot, Slots},
+    access::Approver,
+    internal::{Slot, Slots},
     leader::{Election, HttpCall, Leadership},
     prelude::*,
 };

@@ -32,6 +32,8 @@
 //! assert_eq!(adder.call("POST", "/sum", json!("one")).0, 400);
 //! ```
 
+pub(crate) mod overview;
+
 use std::pin::Pin;
 
 use libprocess::{
@@ -46,6 +48,7 @@ use mesos_protocol::{ids::FrameworkId, roles::Role};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+pub(crate) use self::overview::Overview;
 use crate::{Descriptor, Step, tasks::Task};
 
 pub(crate) const STATUS_ROUTE: &str = mesos_daemon::STATUS_ROUTE;
@@ -160,50 +163,6 @@ impl From<Denied> for ApiError {
 impl From<ApiError> for Response {
     fn from(error: ApiError) -> Response {
         Response { status: error.status, ..Response::json(&json!({ "message": error.message })) }
-    }
-}
-
-/// The response to `GET /framework`, also for a framework that has no [`Host`](crate::Host).
-#[doc(hidden)]
-#[derive(Default)]
-pub struct Overview {
-    queue: Vec<Value>,
-    tasks: Vec<Value>,
-}
-
-impl Overview {
-    /// The path and its line of help.
-    pub const ROUTE: (&str, &str) = (STATUS_ROUTE, STATUS_HELP);
-
-    /// Lists a demand, unless the list is full.
-    pub fn add_demand(&mut self, owner: &str, count: u32, role: &Role, reason: Option<&str>) {
-        if self.queue.len() < MAX_LISTED {
-            self.queue.push(json!({ "owner": owner, "count": count, "role": role, "reason": reason }));
-        }
-    }
-
-    /// Lists a task, unless the list is full.
-    pub fn add_task(&mut self, task: &Task) {
-        if self.tasks.len() >= MAX_LISTED {
-            return;
-        }
-        let state = match (task.is_killing, task.has_started) {
-            (true, _) => "killing",
-            (false, true) => "running",
-            (false, false) => "launched",
-        };
-        let Task { id, owner, agent, location, role, .. } = task;
-        let host = location.hostname();
-        self.tasks.push(json!({ "id": id, "owner": owner, "agent_id": agent, "host": host, "role": role, "state": state }));
-    }
-
-    /// `name` and `id` are the framework's in Mesos.
-    pub fn response(self, descriptor: &Descriptor, name: &str, id: Option<&FrameworkId>, leader: &str) -> Response {
-        let Overview { queue, tasks } = self;
-        let framework = descriptor.name;
-        Response::json(
-            &json!({ "framework": framework, "name": name, "id": id, "leader": leader, "queue": queue, "tasks": tasks }),
-        )
     }
 }
 

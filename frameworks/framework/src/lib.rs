@@ -30,11 +30,10 @@
 #![warn(clippy::needless_for_each)]
 
 mod agents;
-#[doc(hidden)]
-pub mod capacity;
+#[allow(missing_docs, reason = "internal")]
+mod capacity;
 pub mod container;
-#[doc(hidden)]
-pub mod daemon;
+mod daemon;
 mod descriptor;
 mod fair_queue;
 pub mod fetch;
@@ -44,7 +43,8 @@ mod host;
 pub mod http;
 mod instance;
 #[doc(hidden)]
-pub mod maintenance;
+pub mod internal;
+mod maintenance;
 mod messages;
 pub mod notify;
 pub mod offers;
@@ -65,17 +65,12 @@ pub mod workloads;
 #[doc(inline)]
 pub use daemon::main;
 pub use descriptor::Descriptor;
-#[doc(hidden)]
-pub use descriptor::LocalNeeds;
 pub use framework::Framework;
 pub use host::{Handle, Host, start};
 pub use messages::Origin;
 pub use settings::Settings;
 pub use step::Step;
-#[doc(hidden)]
-pub use ui::SHARED_ASSETS;
-#[doc(hidden)]
-pub use workloads::listing::list_workloads;
+pub(crate) use workloads::listing::list_workloads;
 
 /// The types that most frameworks use.
 ///

@@ -44,7 +44,7 @@
 //! assert_eq!(worker.step().wanted("job"), 0);
 //! ```
 
-mod avoided;
+pub(crate) mod avoided;
 mod callbacks;
 mod class;
 #[cfg(test)]
@@ -61,18 +61,19 @@ mod queue;
 mod replicas;
 mod spares;
 mod spread;
-mod subscription;
+pub(crate) mod subscription;
 #[cfg(test)]
 pub(crate) mod tests;
 mod volumes;
 
+use mesos_driver::internal::LocationInternal;
 use std::{
     collections::BTreeSet,
     sync::{Arc, LazyLock},
     time::Duration,
 };
 
-use libprocess::collections::Collect;
+use libprocess::internal::collections::Collect;
 use mesos_driver::placement::{Constraint, Location, Needs, Placed};
 use mesos_protocol::{
     executor::ExecutorInfo,
@@ -84,9 +85,8 @@ use mesos_protocol::{
 use serde::{Deserialize, Serialize};
 
 pub use self::group::TaskGroup;
-#[doc(hidden)]
-pub use self::subscription::{RoleChange, Subscription, Work};
-pub use self::{avoided::Avoid, pool::AgentOffers};
+pub use self::pool::AgentOffers;
+pub(crate) use self::subscription::{RoleChange, Subscription};
 pub use self::{
     forecast::{Forecast, Prospect},
     order::Precedence,
@@ -233,14 +233,12 @@ impl Demand {
     }
 
     /// Constraints that apply only to agents that have their field. They must not count tasks, as `UNIQUE` does.
-    #[doc(hidden)]
-    pub fn lenient_constraints(self, constraints: impl IntoIterator<Item = Constraint>) -> Demand {
+    pub(crate) fn lenient_constraints(self, constraints: impl IntoIterator<Item = Constraint>) -> Demand {
         Demand { lenient_constraints: constraints.into_iter().collect(), ..self }
     }
 
     /// Lets the demands that give this `name` launch at most `limit` tasks on one offer. The rest of it is offered again.
-    #[doc(hidden)]
-    pub fn max_per_offer(self, name: &str, limit: u32) -> Demand {
+    pub(crate) fn max_per_offer(self, name: &str, limit: u32) -> Demand {
         Demand { per_offer: Some((name.to_owned(), limit)), ..self }
     }
 
@@ -322,8 +320,7 @@ impl Demand {
     }
 
     /// Whether its constraints allow a first task at this location.
-    #[doc(hidden)]
-    pub fn allows(&self, location: &Location) -> bool {
+    pub(crate) fn allows(&self, location: &Location) -> bool {
         self.violated_at(location, &Placed::default()).is_none()
     }
 

@@ -18,6 +18,8 @@
 //! assert!(preview.diff.iter().any(|line| line.starts_with('+') && line.ends_with(r#""cpus": 2"#)));
 //! ```
 
+pub(crate) mod instances;
+
 use libprocess::time::millis;
 use mesos_driver::placement::{Constraint, Needs};
 use mesos_protocol::{container::ContainerKind, ids::AgentId, resources::Name, roles::Role};
@@ -25,6 +27,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use similar::TextDiff;
 
+pub(crate) use self::instances::{Instance, Size};
 use crate::offers::Demand;
 
 const MAX_DIFF_LINES: usize = 2000;
@@ -137,50 +140,5 @@ impl Rollout {
             surges: false,
             instances: Vec::new(),
         }
-    }
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[doc(hidden)]
-pub struct Instance {
-    pub name: String,
-    pub agent: AgentId,
-    pub effect: Effect,
-    /// What it gives back. `None` if it keeps running or keeps a reservation.
-    pub frees: Option<Size>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-#[doc(hidden)]
-pub enum Effect {
-    Keep,
-    Restart,
-    Stop,
-}
-
-/// The resources of one instance.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[doc(hidden)]
-pub struct Size {
-    pub cpus: f64,
-    pub mem: f64,
-    pub disk: f64,
-    pub gpus: f64,
-    /// 0 stands for any port.
-    pub ports: Vec<u16>,
-}
-
-impl Size {
-    /// The resources of one task of a demand.
-    pub fn of(Demand { needs, .. }: &Demand) -> Size {
-        let [cpus, mem, disk, gpus] =
-            [Name::CPUS, Name::MEM, Name::DISK, Name::GPUS].map(|name| needs.amount(&name).as_f64());
-        Size { cpus, mem, disk, gpus, ports: needs.host_ports().to_vec() }
-    }
-
-    /// The resources in the form that is matched with offers.
-    pub fn needs(&self) -> Needs {
-        Needs::new(self.cpus, self.mem, self.disk).scalar(Name::GPUS, self.gpus).ports(self.ports.iter().copied())
     }
 }

@@ -135,7 +135,7 @@ mod launches;
 mod membership;
 mod plan;
 mod policy;
-mod replica;
+pub(crate) mod replica;
 mod rollout;
 mod run;
 mod site;
@@ -292,8 +292,7 @@ impl Replicas {
     }
 
     /// What the records of the replicas and of their tasks count towards the store's capacity.
-    #[doc(hidden)]
-    pub fn stored_size(&self, step: &Step) -> usize {
+    pub(crate) fn stored_size(&self, step: &Step) -> usize {
         let tasks = self.replicas.values().flat_map(Replica::runs).map(|run| format!("{}{}", tasks::KEY_PREFIX, run.task));
         let own = [PREFIX, ROLLOUT_PREFIX].map(|prefix| format!("{prefix}{}", self.group));
         tasks.chain(own).map(|key| step.stored_size(&key)).sum()

@@ -1,6 +1,6 @@
 //! Requests to a task's agent, for frameworks that show sandboxes to their users.
 
-mod tail;
+pub(crate) mod tail;
 
 use std::net::SocketAddr;
 
@@ -12,8 +12,6 @@ use libprocess::{
 use serde_json::Value;
 
 pub use self::tail::directory;
-#[doc(hidden)]
-pub use self::tail::{Excerpt, File, LastLines};
 use crate::http::ApiError;
 
 /// The size of a file. `path` is one of the agent's virtual paths.
@@ -31,15 +29,13 @@ pub async fn read(node: &Node, agent: SocketAddr, path: &str, offset: u64, lengt
 }
 
 /// Sends a request whose response is JSON.
-#[doc(hidden)]
-pub async fn json(node: Node, agent: SocketAddr, request: Request) -> Result<Value, ApiError> {
+pub(crate) async fn json(node: Node, agent: SocketAddr, request: Request) -> Result<Value, ApiError> {
     let response = check(agent, node.fetch(agent, request, secs(10)).await)?;
     serde_json::from_slice(&response.body).map_err(|error| ApiError::new(502, format!("the agent sent no JSON: {error}")))
 }
 
 /// Sends a request whose response may be streamed.
-#[doc(hidden)]
-pub async fn stream(node: Node, agent: SocketAddr, request: Request) -> Result<Response, ApiError> {
+pub(crate) async fn stream(node: Node, agent: SocketAddr, request: Request) -> Result<Response, ApiError> {
     check(agent, node.fetch_stream(agent, request, secs(10)).await)
 }
 

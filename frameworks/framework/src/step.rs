@@ -3,13 +3,10 @@
 use std::{collections::BTreeMap, fmt::Display, time::Duration};
 
 use libprocess::{
-    collections::{Collect, LookupMap},
+    internal::collections::{Collect, LookupMap},
     time::mins,
 };
-use mesos_driver::{
-    access::{Approver, Capacity},
-    state::Write,
-};
+use mesos_driver::{access::Approver, internal::Capacity, state::Write};
 use mesos_protocol::{
     ids::{AgentId, ExecutorId, FrameworkId, TaskId},
     messages::state::{MAX_NAME_BYTES, MAX_NAMESPACE_BYTES},
@@ -290,8 +287,7 @@ impl Step {
     }
 
     /// Like [`kill`](Self::kill), with this grace period. If the library has to repeat the kill, it uses the task's own.
-    #[doc(hidden)]
-    pub fn kill_within(&mut self, id: &TaskId, grace: Duration) {
+    pub(crate) fn kill_within(&mut self, id: &TaskId, grace: Duration) {
         if let Some(task) = self.tasks.get(id) {
             self.record(Task { is_killing: true, ..task.clone() });
             self.effects.push(Effect::KillWithin(id.clone(), grace));
@@ -299,16 +295,14 @@ impl Step {
     }
 
     /// Makes [`kill`](Self::kill) only mark a task, so that the framework can first take it out of a load balancer.
-    #[doc(hidden)]
-    pub fn hold_kill(&mut self, id: &TaskId) {
+    pub(crate) fn hold_kill(&mut self, id: &TaskId) {
         if let Some(task) = self.tasks.get(id).filter(|task| !task.is_kill_held) {
             self.record(Task { is_kill_held: true, ..task.clone() });
         }
     }
 
     /// Ends a [hold](Self::hold_kill), and kills the task if it is marked.
-    #[doc(hidden)]
-    pub fn release_kill(&mut self, id: &TaskId) {
+    pub(crate) fn release_kill(&mut self, id: &TaskId) {
         let Some(task) = self.tasks.get(id).filter(|task| task.is_kill_held).cloned() else { return };
         if task.is_killing {
             self.effects.push(Effect::Kill(id.clone()));
@@ -338,8 +332,7 @@ impl Step {
     }
 
     /// Asks the master for a task's state, which arrives as a status update.
-    #[doc(hidden)]
-    pub fn reconcile(&mut self, id: &TaskId) {
+    pub(crate) fn reconcile(&mut self, id: &TaskId) {
         if let Some(task) = self.task(id) {
             self.effects.push(Effect::Reconcile(id.clone(), task.agent.clone()));
         }

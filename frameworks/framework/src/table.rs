@@ -42,8 +42,8 @@ mod batches;
 
 use std::collections::BTreeMap;
 
-use libprocess::collections::Collect;
-use mesos_driver::{json, state::Entry};
+use libprocess::internal::collections::Collect;
+use mesos_driver::state::Entry;
 use mesos_protocol::values::Blob;
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -104,12 +104,15 @@ impl Snapshot {
     /// Like [`get`](Self::get), for types that requests also contain. It shares their deserializer, so there is less to
     /// compile. Members come in the order of their names, and integers have at most 64 bits.
     pub fn model<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, LoadError> {
-        self.0.get(key).map(|value| json::exact_from_slice(value).map_err(|error| LoadError::new(key, error))).transpose()
+        self.0
+            .get(key)
+            .map(|value| mesos_driver::internal::exact_from_slice(value).map_err(|error| LoadError::new(key, error)))
+            .transpose()
     }
 
     /// Like [`list`](Self::list), for the types of [`model`](Self::model).
     pub fn models<T: DeserializeOwned>(&self, prefix: &str) -> Result<BTreeMap<String, T>, LoadError> {
-        self.list_with(prefix, json::exact_from_slice)
+        self.list_with(prefix, mesos_driver::internal::exact_from_slice)
     }
 
     fn list_with<T, E: ToString>(
@@ -132,8 +135,7 @@ impl Snapshot {
 }
 
 /// Refuses state that a later release wrote. `format` was read from `key`.
-#[doc(hidden)]
-pub fn check_format(key: &str, format: u32, supported: u32) -> Result<(), LoadError> {
+pub(crate) fn check_format(key: &str, format: u32, supported: u32) -> Result<(), LoadError> {
     if format > supported {
         return Err(LoadError::new(key, format!("the state has format {format}, but this release reads {supported}")));
     }
@@ -154,8 +156,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     }
 
     /// Like [`load`](Self::load), through [`Snapshot::models`].
-    #[doc(hidden)]
-    pub fn load_models(stored: &Snapshot, prefix: &'static str) -> Result<Table<T>, LoadError> {
+    pub(crate) fn load_models(stored: &Snapshot, prefix: &'static str) -> Result<Table<T>, LoadError> {
         Ok(Table { prefix, rows: stored.models(prefix)? })
     }
 

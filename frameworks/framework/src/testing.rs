@@ -26,6 +26,7 @@
 //! assert_eq!(worker.killed, [task.task_id]);
 //! ```
 
+use mesos_access::internal::ApproverInternal;
 use std::{collections::BTreeMap, iter::from_fn, mem::take, time::Duration};
 
 use libprocess::{
@@ -153,8 +154,7 @@ impl<F: Framework> Harness<F> {
     /// Sends the requests for 0, 1, … until one is refused, to test a limit. Returns its number and the body of the refusal.
     ///
     /// The caller is the user `member`, who belongs to the role with that name and may run tasks as `www`.
-    #[doc(hidden)]
-    pub fn post_until_refused(&mut self, member: &str, mut request: impl FnMut(usize) -> Request) -> (usize, String) {
+    pub(crate) fn post_until_refused(&mut self, member: &str, mut request: impl FnMut(usize) -> Request) -> (usize, String) {
         let approver = Approver::of_member(member);
         let responses = (0..).map(|number| (number, self.request(&request(number), &approver)));
         let (number, refusal) = { responses }.find(|(_, response)| !response.is_success()).expect("the numbers never end");

@@ -40,13 +40,12 @@
 //! ```
 
 mod claims;
-#[doc(hidden)]
-pub mod inventory;
+pub(crate) mod inventory;
 mod lost;
 mod ownership;
 pub mod requests;
 mod reservation;
-mod unknown;
+pub(crate) mod unknown;
 
 pub(crate) use self::{claims::Claims, reservation::data_set_labels};
 pub use self::{

@@ -5,8 +5,9 @@ use std::{collections::BTreeMap, net::SocketAddr};
 use libprocess::{Context, Exit, Node};
 use mesos_driver::access::{Action, Workload};
 use mesos_framework::{
-    Handle, Host, capacity,
+    Handle, Host,
     fetch::Fetched,
+    internal::capacity,
     offers::TaskGroup,
     prelude::*,
     replicas::Home,
@@ -58,7 +59,7 @@ impl Framework for Kubernetes {
             .format(2)
             .uses_volumes()
             .authorises_requests()
-            .needs_locally(mesos_framework::LocalNeeds::OtherSystem)
+            .needs_locally(mesos_framework::internal::LocalNeeds::OtherSystem)
             .without_authors();
 
     fn prepare(config: &mut Config) -> Result<(), String> {

@@ -7,10 +7,12 @@
 
 mod provision;
 
+use mesos_framework::internal::DemandInternal;
+use mesos_framework::internal::StepInternal;
 use std::collections::{BTreeMap, BTreeSet};
 
-use libprocess::collections::{Collect, LookupMap};
-use mesos_framework::{capacity::Agent, prelude::*};
+use libprocess::internal::collections::{Collect, LookupMap};
+use mesos_framework::{internal::capacity::Agent, prelude::*};
 use serde::Deserialize;
 use serde_json::Value;
 

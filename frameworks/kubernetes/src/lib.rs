@@ -18,10 +18,12 @@ mod bridge;
 mod claims;
 mod client;
 mod cluster;
-#[doc(hidden)]
-pub mod commands;
+#[allow(missing_docs, reason = "internal")]
+mod commands;
 mod config;
 mod host;
+#[doc(hidden)]
+pub mod internal;
 mod kubelet;
 mod launch;
 mod mappings;

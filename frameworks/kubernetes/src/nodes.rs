@@ -6,8 +6,8 @@ use std::{
     time::Duration,
 };
 
-use libprocess::collections::Collect;
-use mesos_framework::{capacity::Agent, prelude::*};
+use libprocess::internal::collections::Collect;
+use mesos_framework::{internal::capacity::Agent, prelude::*};
 use mesos_protocol::resources::Name;
 use serde_json::{Value, json};
 

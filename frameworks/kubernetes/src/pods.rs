@@ -3,11 +3,12 @@
 pub(crate) mod refresh;
 pub(crate) mod workloads;
 
+use mesos_framework::internal::StepInternal;
 use std::{collections::BTreeSet, time::Duration};
 
 use mesos_driver::Backoff;
-use mesos_executors::lifecycle::Report;
-use mesos_framework::{capacity::Agent, offers::TaskGroup, prelude::*};
+use mesos_executors::internal::lifecycle::Report;
+use mesos_framework::{internal::capacity::Agent, offers::TaskGroup, prelude::*};
 use serde_json::Value;
 
 use crate::{

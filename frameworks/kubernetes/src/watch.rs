@@ -3,6 +3,7 @@
 //! Only a watch that has made progress and has reached its timeout is resumed. After any other end, etcd may have been restored
 //! from a snapshot. The API server would then accept the old version without an error, so the list starts again.
 
+use mesos_framework::internal::FetchInternal;
 use std::collections::BTreeSet;
 
 use futures_util::StreamExt;

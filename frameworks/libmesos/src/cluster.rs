@@ -54,7 +54,7 @@ fn masters(text: &str) -> Result<String, String> {
 impl Cluster {
     /// Only a scheduler's node uses the ports that the environment names, because a program can have several nodes.
     pub(crate) async fn connect(address: &Address, is_scheduler: bool) -> Result<Cluster, String> {
-        let mut identity = NodeIdentity::from_environment()?;
+        let mut identity = NodeIdentity::from_environment().map_err(|error| error.to_string())?;
         identity.insecure = variable("MESOS_INSECURE")?.unwrap_or(false);
         if let Some(mesos_v1::Credential { principal, secret }) = &address.credential {
             let (principal, secret) = (principal.as_deref().unwrap_or_default(), secret.as_deref().unwrap_or_default());
@@ -65,7 +65,10 @@ impl Cluster {
             // Choosing a login would report a wrong address as a master that cannot be verified.
             Detector::new(master).and_then(|detector| detector.route()).map_err(|error| error.to_string())?;
         }
-        let master = identity.select(master.as_deref())?.ok_or("no cluster is selected; set MESOS_MASTER")?;
+        let master = identity
+            .select(master.as_deref())
+            .map_err(|error| error.to_string())?
+            .ok_or("no cluster is selected; set MESOS_MASTER")?;
 
         let mut builder = Node::builder().minimal();
         let mut port = 0;
@@ -77,7 +80,7 @@ impl Cluster {
         }
         let ip = variable::<IpAddr>("LIBPROCESS_IP")?.filter(|ip| !ip.is_unspecified() || is_scheduler);
         let detector = Detector::new(&master).map_err(|error| error.to_string())?;
-        let node = identity.start(builder, &master, ip, port).await?;
+        let node = identity.start(builder, &master, ip, port).await.map_err(|error| error.to_string())?;
         let cluster = Cluster { node, detector };
         match mesos_driver::join(&cluster.node, Flags::of_master(master)).await {
             Ok(()) => Ok(cluster),

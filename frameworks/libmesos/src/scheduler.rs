@@ -17,7 +17,7 @@ use jni::{Env, objects::JObject};
 use libprocess::{Exit, Node, Pid, Reply, time::secs};
 use mesos_driver::{
     DeferredUpdate, Driver,
-    binding::{self, Subscription},
+    internal::binding::{self, Subscription},
 };
 use mesos_node::until;
 use mesos_protocol::{
@@ -26,10 +26,7 @@ use mesos_protocol::{
     messages::master_scheduler::ToMaster,
     operation::Tracked,
 };
-use mesos_v1::{
-    convert,
-    scheduler::{Call, Event, call::Type},
-};
+use mesos_v1::scheduler::{Call, Event, call::Type};
 use parking_lot::Mutex;
 
 use self::actor::{Framework, Message};
@@ -136,7 +133,7 @@ impl Scheduler {
     async fn subscribe(self: &Arc<Self>, node: &Node, mut subscription: Subscription) -> Exit {
         self.complete(&mut subscription.info);
         match node.spawn::<Framework>("framework", (self.clone(), subscription)).await {
-            Ok(actor) => mesos_driver::exit_reason(node, &actor).await,
+            Ok(actor) => mesos_driver::internal::exit_reason(node, &actor).await,
             Err(error) => error.into(),
         }
     }
@@ -194,7 +191,7 @@ impl Scheduler {
         if status != Status::Running {
             return status;
         }
-        let invalid_tasks = convert::remove_invalid_tasks(&mut call);
+        let invalid_tasks = mesos_v1::internal::remove_invalid_tasks(&mut call);
         remove_invalid_operations(&mut call);
         if call.r#type != Some(Type::Subscribe) {
             self.set_framework_id(&mut call);

@@ -6,6 +6,7 @@
 //! Handlers and edits get only the [visible](Rights::view) part of the catalog. The registry passes each edit to
 //! [`Rights::check_edits`] when it applies it.
 
+use mesos_driver::internal::ApproverInternal;
 use std::{fmt, sync::Arc};
 
 use libprocess::Node;

@@ -20,8 +20,9 @@ use mesos_driver::{
     state::{self, StateError, Write},
 };
 use mesos_framework::{
+    internal::inventory::Ticket,
     table,
-    volumes::{Unknown, inventory::Ticket, requests},
+    volumes::{Unknown, requests},
 };
 use mesos_protocol::ids::TaskId;
 use serde_json::{Value, json};

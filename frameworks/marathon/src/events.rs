@@ -19,7 +19,10 @@ use libprocess::{
     http::{Request, Response, Writer, pipe},
     prelude::*,
 };
-use mesos_driver::access::{Approver, Caller, Slot, Slots};
+use mesos_driver::{
+    access::{Approver, Caller},
+    internal::{Slot, Slots},
+};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 

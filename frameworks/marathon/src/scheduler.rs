@@ -5,6 +5,7 @@ pub(crate) mod maintenance;
 pub(crate) mod offers;
 mod volumes;
 
+use mesos_driver::internal::LeadershipInternal;
 use std::{collections::BTreeSet, sync::Arc};
 
 use libprocess::prelude::*;
@@ -13,9 +14,8 @@ use mesos_driver::{
     leader::{HttpCall, Leadership},
 };
 use mesos_framework::{
-    maintenance::Maintenance,
-    offers::Subscription,
-    volumes::{Unknown, UnknownVolumes, inventory::Listing},
+    internal::{Subscription, inventory::Listing, maintenance::Maintenance},
+    volumes::{Unknown, UnknownVolumes},
 };
 use mesos_protocol::{
     framework::FrameworkInfo,

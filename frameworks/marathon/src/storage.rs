@@ -15,7 +15,7 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::{Exit, collections::Collect};
+use libprocess::{Exit, internal::collections::Collect};
 use mesos_driver::state::{Store, Write};
 use mesos_framework::table::{self, LoadError, Snapshot};
 use serde::{Deserialize, Serialize};
@@ -100,7 +100,7 @@ pub(crate) fn size(definition: &Definition) -> usize {
 pub(crate) async fn load(store: &Store) -> Result<State, Exit> {
     let stored = Snapshot::from_iter(store.list("").await?);
     if let Some(Format { format }) = stored.model(HEAD)? {
-        table::check_format(HEAD, format, FORMAT)?;
+        mesos_framework::internal::check_format(HEAD, format, FORMAT)?;
     }
     let head: Head = stored.model(HEAD)?.unwrap_or_default();
     let (definitions, uncommitted): (Vec<_>, Vec<_>) = stored

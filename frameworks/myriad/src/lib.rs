@@ -10,10 +10,12 @@
 
 mod api;
 mod capacity;
-#[doc(hidden)]
-pub mod commands;
+#[allow(missing_docs, reason = "internal")]
+mod commands;
 mod config;
 mod decommission;
+#[doc(hidden)]
+pub mod internal;
 mod launch;
 mod model;
 mod poll;

@@ -3,6 +3,7 @@
 //! A round starts only when the previous one's changes of capacity have been answered. So a node's report is never older than
 //! a change that this leader made.
 
+use mesos_framework::internal::StepInternal;
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem::take,

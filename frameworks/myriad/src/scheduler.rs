@@ -49,7 +49,7 @@ impl Framework for Myriad {
         .authorises_requests()
         .runs_replicas()
         .ui("YARN", views::MAIN, views::ASSETS)
-        .needs_locally(mesos_framework::LocalNeeds::Ports)
+        .needs_locally(mesos_framework::internal::LocalNeeds::Ports)
         .without_authors();
 
     fn prepare(flags: &mut Config) -> Result<(), String> {

@@ -10,12 +10,13 @@
 
 mod api;
 mod catalogue;
-#[doc(hidden)]
-pub mod commands;
+#[allow(missing_docs, reason = "internal")]
+mod commands;
 mod dcos;
 mod deployment;
 #[doc(hidden)]
-pub mod model;
+pub mod internal;
+mod model;
 mod program;
 mod recovery;
 mod revision;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use libprocess::collections::{Collect, LookupMap};
+use libprocess::internal::collections::{Collect, LookupMap};
 use mesos_framework::{
     http::Answer,
     prelude::*,
@@ -56,7 +56,7 @@ impl Framework for Services {
         .authorises_requests()
         .runs_replicas()
         .ui("Stacks", crate::ui::MAIN, crate::ui::ASSETS)
-        .needs_locally(mesos_framework::LocalNeeds::PortsAndPrograms);
+        .needs_locally(mesos_framework::internal::LocalNeeds::PortsAndPrograms);
 
     fn load((): &(), stored: &Snapshot, step: &mut Step) -> Result<Services, LoadError> {
         let mut services = Services {

@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::collections::{Collect, LookupMap};
+use libprocess::internal::collections::{Collect, LookupMap};
 use mesos_framework::{
     prelude::*,
     replicas::{Autoscaler, Replicas, Run, Site, Target, index_of},

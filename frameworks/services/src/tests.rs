@@ -7,6 +7,7 @@ mod programs;
 mod templates;
 mod uploads;
 
+use mesos_framework::internal::HarnessInternal;
 use std::collections::BTreeMap;
 
 use libprocess::http::Request;

@@ -1,5 +1,6 @@
 //! Passes what has happened on to the history, the webhooks and the owners' mail.
 
+use mesos_framework::internal::HistoryInternal;
 use std::sync::Arc;
 
 use mesos_framework::{

@@ -45,7 +45,10 @@ impl TryFrom<Value> for StoredDeploy {
     type Error = json::Error;
 
     fn try_from(value: Value) -> Result<StoredDeploy, json::Error> {
-        Ok(StoredDeploy { format: json::exact_from_value(&value["format"])?, deploy: json::exact_from_value(&value)? })
+        Ok(StoredDeploy {
+            format: mesos_driver::internal::exact_from_value(&value["format"])?,
+            deploy: mesos_driver::internal::exact_from_value(&value)?,
+        })
     }
 }
 

@@ -7,6 +7,7 @@ mod meanings;
 mod placement;
 mod runs;
 
+use mesos_framework::internal::HarnessInternal;
 use std::collections::BTreeMap;
 
 use mesos_driver::state::Entry;

@@ -1,9 +1,12 @@
 //! Sends events to webhooks, in order and at least once. The events wait in the stored state.
 
 use libprocess::time::mins;
+use mesos_framework::internal::HistoryInternal;
+use mesos_framework::internal::TableInternal;
 use mesos_framework::{
-    fetch::{Fetch, Fetched, check_url},
+    fetch::{Fetch, Fetched},
     history::{History, Retention},
+    internal::check_url,
     prelude::*,
 };
 use serde::{Deserialize, Serialize};

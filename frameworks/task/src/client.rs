@@ -2,16 +2,17 @@
 
 mod named;
 
+use libprocess::internal::NodeInternal;
 use std::{collections::BTreeSet, fmt::Debug, net::SocketAddr, sync::Arc, time::Duration};
 
-use libprocess::{identity::tasks::Candidate, prelude::*};
+use libprocess::{internal::tasks::Candidate, prelude::*};
 use mesos_detector::Detector;
 use mesos_node::{
     identity::NodeIdentity,
     link::{self, JOIN_TIMEOUT, Link, Stage},
     until,
 };
-use mesos_protocol::messages::task_nodes::{ACTOR, Refusal, Request, Response, ToMaster, split_name};
+use mesos_protocol::internal::task_nodes::{ACTOR, Refusal, Request, Response, ToMaster, split_name};
 use parking_lot::Mutex;
 
 pub use self::named::Named;
@@ -70,11 +71,12 @@ impl Client {
             link.confirmed(JOIN_TIMEOUT).await.map_err(failed)?;
             return Ok(Client::of(&node));
         }
-        let mut identity = NodeIdentity::from_environment().map_err(Error::NotDelivered)?;
+        let refused = |error: mesos_node::identity::Error| Error::NotDelivered(error.to_string());
+        let mut identity = NodeIdentity::from_environment().map_err(refused)?;
         identity.insecure = std::env::var("MESOS_INSECURE").is_ok_and(|value| matches!(value.as_str(), "true" | "1"));
-        let masters = identity.select(std::env::var("MESOS_MASTER").ok().as_deref()).map_err(Error::NotDelivered)?;
+        let masters = identity.select(std::env::var("MESOS_MASTER").ok().as_deref()).map_err(refused)?;
         let masters = masters.as_deref().unwrap_or("127.0.0.1:5050");
-        let node = identity.start(Node::builder().minimal(), masters, None, 0).await.map_err(Error::NotDelivered)?;
+        let node = identity.start(Node::builder().minimal(), masters, None, 0).await.map_err(refused)?;
         Client::through_masters(&node, masters)
     }
 
@@ -84,8 +86,7 @@ impl Client {
     }
 
     /// A client on a node that the masters accept, and that has no other purpose.
-    #[doc(hidden)]
-    pub fn through_masters(node: &Node, masters: &str) -> Result<Client, Error> {
+    pub(crate) fn through_masters(node: &Node, masters: &str) -> Result<Client, Error> {
         let detector = Detector::new(masters).map_err(|error| Error::NotDelivered(error.to_string()))?;
         let masters = Arc::new(Masters { detector, leader: Mutex::default(), groups: Mutex::default() });
         let known = masters.clone();

@@ -14,6 +14,8 @@
 //! The default feature `zookeeper` lets a [`Client`] find the masters through a `zk://` URL.
 
 mod client;
+#[doc(hidden)]
+pub mod internal;
 mod load;
 mod program;
 pub mod testing;

@@ -1,16 +1,17 @@
 //! The life cycle of a program that is one node: start, serve, leave and drain.
 
+use libprocess::internal::NodeInternal;
 use std::{env, path::PathBuf, process::ExitCode, time::Duration};
 
 use libprocess::{
+    internal::subscriber as logging,
     keys::ClusterKey,
-    logging::subscriber as logging,
     membership::Seed,
     os::{blocking, signals},
     prelude::*,
 };
 use mesos_node::link::{self, JOIN_TIMEOUT, Link, Stage};
-use mesos_protocol::{messages::task_nodes::READY_FILE, units::parse_duration};
+use mesos_protocol::{internal::task_nodes::READY_FILE, units::parse_duration};
 
 use crate::{client::CACHE_TIME, load};
 

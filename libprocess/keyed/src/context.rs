@@ -1,14 +1,14 @@
 //! What a keyed actor sees of its partition: its history, its key and its reminders.
 
+use libprocess::wire::internal::WireTypeInternal;
 use std::{any::Any, io, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use libprocess::{
     WireType, codec,
-    hosted::{self, Event, History, Write, Written},
+    internal::hosted::{self, Event, History, Write, Written},
     journal::JournalError,
     prelude::*,
-    wire,
 };
 use serde_bytes::ByteBuf;
 
@@ -48,11 +48,11 @@ impl<A: Actor<Message: Wire>> KeyedContext<A::Message> for Context<A> {
         let name = reminder_name(name);
         Box::pin(async move {
             let due = self.clock().since_epoch().saturating_add(delay);
-            let bytes = match wire::relay(None, || codec::encode(&message)) {
+            let bytes = match libprocess::wire::internal::relay(None, || codec::encode(&message)) {
                 (encoded, None) => encoded.map_err(|cause| error(format!("cannot encode the reminder: {cause}")))?,
                 (_, Some(_)) => return Err(error("a reminder cannot hold a Reply; use a message without one")),
             };
-            libprocess::check_round_trip::<A::Message>(&bytes).map_err(error)?;
+            libprocess::internal::check_round_trip::<A::Message>(&bytes).map_err(error)?;
             Storage::of(self)?.remind(name?, due, bytes).await
         })
     }

@@ -7,11 +7,13 @@ mod peers;
 mod placement;
 mod replicas;
 
+use libprocess::internal::NodeInternal;
+use libprocess::wire::internal::WireTypeInternal;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use libprocess::{
     Phase,
-    conditions::{Monitor, MonitorGuard},
+    internal::conditions::{Monitor, MonitorGuard},
     prelude::*,
 };
 use libprocess_raft::StateMachine;

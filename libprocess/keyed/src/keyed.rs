@@ -5,9 +5,9 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use futures_util::{FutureExt, future::BoxFuture};
 use libprocess::{
     Durable, WireType,
-    hosted::{History, Hosted},
+    internal::hosted::{History, Hosted},
     prelude::*,
-    wire::{self, Dropped, EncodedReply, Term},
+    wire::{self, Dropped, Term, internal::EncodedReply},
 };
 use parking_lot::Mutex;
 use serde_json::json;
@@ -167,7 +167,9 @@ impl<A: Actor<Message: Wire>> Factory for Typed<A> {
         term: Option<Term>,
     ) -> Result<(), AskError> {
         wire::dropping_because(Dropped::TakenBack, || {
-            let (decoded, _) = wire::relay(reply, || WireType::decode::<A::Message>(message.version, &message.bytes));
+            let (decoded, _) = libprocess::wire::internal::relay(reply, || {
+                libprocess::wire::internal::decode::<A::Message>(message.version, &message.bytes)
+            });
             let mut message = Some(decoded.map_err(|_| AskError::NotUnderstood)?);
             match term {
                 Some(term) => to.pid().route().ask(None, &mut message, term),

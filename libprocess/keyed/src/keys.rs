@@ -12,10 +12,9 @@ use std::{
 use futures_util::FutureExt;
 use libprocess::{
     Incarnation, WireType, codec,
-    collections::LookupMap,
-    hosted,
+    internal::{collections::LookupMap, hosted},
     prelude::*,
-    wire::{self, AnyRoute, Route, Runtime, Term},
+    wire::{AnyRoute, Route, Runtime, Term},
 };
 use parking_lot::Mutex;
 
@@ -186,7 +185,7 @@ impl<M: Wire> KeyRoute<M> {
         if gateway.usage.lock().exhausted(&self.key).is_some() {
             return Err(AskError::Full);
         }
-        let (encoded, reply) = wire::relay(None, || codec::encode(held));
+        let (encoded, reply) = libprocess::wire::internal::relay(None, || codec::encode(held));
         let bytes = match encoded {
             Ok(bytes) if bytes.len() <= MAX_VALUE_BYTES => bytes,
             Ok(_) | Err(codec::CodecError::TooLarge) => return Err(router::refuse(reply, AskError::TooLarge)),

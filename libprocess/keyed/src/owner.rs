@@ -5,6 +5,7 @@ mod handover;
 mod reminders;
 mod rounds;
 
+use libprocess_raft::internal::ReplicaInternal;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{

@@ -5,6 +5,7 @@
 
 mod routes;
 
+use libprocess::wire::internal::WireTypeInternal;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
@@ -14,12 +15,7 @@ use std::{
 };
 
 use futures_util::{FutureExt, future::BoxFuture};
-use libprocess::{
-    Phase, Spawning, WireType,
-    prelude::*,
-    time::hours,
-    wire::{self, EncodedReply},
-};
+use libprocess::{Phase, Spawning, WireType, prelude::*, time::hours, wire::internal::EncodedReply};
 use serde_bytes::ByteBuf;
 
 use self::routes::{Destination, Routes};
@@ -87,7 +83,7 @@ impl Call {
             return Ok(());
         }
         let transcode = |reply| {
-            wire::relay(reply, || {
+            libprocess::wire::internal::relay(reply, || {
                 let current = wire.transcode(message.version, &message.bytes).ok()?;
                 match wire.down_to(version) {
                     Some(down) => (down.transcode)(&current).ok(),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use compact_str::CompactString;
 use indexmap::IndexMap;
-use libprocess::{WireType, codec, hosted::Event, prelude::*};
+use libprocess::{WireType, codec, internal::hosted::Event, prelude::*};
 use libprocess_raft::StateMachine;
 use serde_bytes::ByteBuf;
 

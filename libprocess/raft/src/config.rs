@@ -92,44 +92,42 @@ impl Config {
     }
 
     /// Never starts an empty group. While no peer holds a group or a seed, the node waits and reports `advice`.
-    #[doc(hidden)]
-    pub fn require_state(mut self, advice: &'static str) -> Self {
+    pub(crate) fn require_state(mut self, advice: &'static str) -> Self {
         self.missing_state = Some(advice);
         self
     }
 
     /// Lists members by names of the form `host:port`, which `resolver` looks up in place of the name server.
-    #[doc(hidden)]
-    pub fn named(mut self, own: String, resolver: impl Fn(&str) -> Option<SocketAddr> + Send + Sync + 'static) -> Self {
+    pub(crate) fn named(
+        mut self,
+        own: String,
+        resolver: impl Fn(&str) -> Option<SocketAddr> + Send + Sync + 'static,
+    ) -> Self {
         self.own_name = Some(own);
         self.resolver = Some(Arc::new(resolver));
         self
     }
 
     /// Runs on the supervisor's thread, which must have no busy actors.
-    #[doc(hidden)]
-    pub fn share_thread(mut self) -> Self {
+    pub(crate) fn share_thread(mut self) -> Self {
         self.thread = Thread::Supervisor;
         self
     }
 
     /// Runs on the thread that receives the node's datagrams. Each command must be quick to apply.
-    #[doc(hidden)]
-    pub fn on_network_thread(mut self) -> Self {
+    pub(crate) fn on_network_thread(mut self) -> Self {
         self.thread = Thread::Network;
         self
     }
 
     /// Skips the check that each proposed command can be decoded, for a type of which that is known.
-    #[doc(hidden)]
-    pub fn trust_commands(mut self) -> Self {
+    pub(crate) fn trust_commands(mut self) -> Self {
         self.checks_commands = false;
         self
     }
 
     /// Makes the leader compare the members' states now and then. Equal states must have equal snapshots.
-    #[doc(hidden)]
-    pub fn compare_states(mut self) -> Self {
+    pub(crate) fn compare_states(mut self) -> Self {
         self.compares_states = true;
         self
     }

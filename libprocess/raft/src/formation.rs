@@ -6,7 +6,11 @@
 use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc};
 
 use futures_util::{FutureExt, future::join_all};
-use libprocess::{Node, backoff, collections::Collect, time::millis};
+use libprocess::{
+    Node,
+    internal::{backoff, collections::Collect},
+    time::millis,
+};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 

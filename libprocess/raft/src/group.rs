@@ -5,6 +5,7 @@ mod driver;
 mod membership;
 mod versions;
 
+use libprocess::internal::NodeInternal;
 use std::{
     collections::BTreeMap,
     convert::Infallible,

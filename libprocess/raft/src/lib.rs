@@ -8,6 +8,8 @@ mod actor;
 mod config;
 mod formation;
 mod group;
+#[doc(hidden)]
+pub mod internal;
 mod machine;
 mod network;
 mod protocol;

@@ -1,5 +1,6 @@
 //! The application's state machine, and its adapter for openraft.
 
+use libprocess::wire::internal::WireTypeInternal;
 use std::{
     any::Any,
     io, mem,
@@ -80,12 +81,12 @@ impl<S: StateMachine> Machine for RwLock<S> {
     }
 
     fn apply(&self, command: &Command) -> Result<Box<dyn Any + Send>, codec::CodecError> {
-        let command = WireType::decode(command.version, &command.bytes)?;
+        let command = libprocess::wire::internal::decode(command.version, &command.bytes)?;
         Ok(Box::new(self.write().apply(command)))
     }
 
     fn check(&self, command: &Command) -> Result<(), String> {
-        libprocess::check_round_trip::<S::Command>(&command.bytes)
+        libprocess::internal::check_round_trip::<S::Command>(&command.bytes)
     }
 
     fn snapshot(&self) -> Result<Vec<u8>, String> {

@@ -2,6 +2,7 @@
 
 mod commits;
 
+use libprocess::internal::NodeInternal;
 use std::{borrow::Cow, collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::{
@@ -11,11 +12,11 @@ use futures_util::{
 };
 use libprocess::{
     Address, AskError, ConnectError, Name, Node, Pid, Reply, Role,
-    conditions::{Condition, Kind},
+    internal::conditions::{Condition, Kind},
     membership::Seed,
     os::names,
     time::secs,
-    wire::layout::Layouts,
+    wire::internal::layout::Layouts,
 };
 use openraft::{
     BasicNode, RaftNetworkFactory, RaftNetworkV2,

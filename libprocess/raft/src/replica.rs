@@ -1,5 +1,6 @@
 //! The application's handle to a replica.
 
+use libprocess::internal::NewChildInternal;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -106,14 +107,12 @@ impl<S: StateMachine> Replica<S> {
     }
 
     /// The error that has stopped the replica for good.
-    #[doc(hidden)]
-    pub fn failure(&self) -> Option<&Exit> {
+    pub(crate) fn failure(&self) -> Option<&Exit> {
         self.handle.shared.failure.get()
     }
 
     /// The term in which this node is leading.
-    #[doc(hidden)]
-    pub fn leading_term(&self) -> Option<u64> {
+    pub(crate) fn leading_term(&self) -> Option<u64> {
         self.handle.shared.status.leading_term()
     }
 

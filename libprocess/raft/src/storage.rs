@@ -24,13 +24,10 @@ use std::{
 
 use libprocess::{
     Node,
-    journal::{
-        self,
-        watermark::{self, Position, Watermark},
-    },
+    internal::watermark::{self, Position, Watermark},
     os::files::Disk,
     time::{millis, secs},
-    wire::layout::Layouts,
+    wire::internal::layout::Layouts,
 };
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -113,7 +110,7 @@ impl Store {
                 if !formed && state.vote.is_some() {
                     return Err(Invalid::Missing.at(&path.join(SNAPSHOT)));
                 }
-                let layouts = journal::layouts::load(&*disk, path).await?;
+                let layouts = libprocess::internal::layouts::load(&*disk, path).await?;
                 let contents = Contents { state, entries, layouts, ..Contents::default() };
                 let watermark = Watermark::open(disk.clone(), path).await?;
                 watermark::check(contents.end(), watermark.position()).map_err(|why| {

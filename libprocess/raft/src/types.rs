@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::collections::Collect;
+use libprocess::internal::collections::Collect;
 use openraft::{
     BasicNode, EntryPayload,
     type_config::alias::{EntryOf, LogIdOf, VoteOf},

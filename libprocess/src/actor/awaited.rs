@@ -7,7 +7,7 @@ use std::{
 
 use libprocess_wire::{
     Address, AnyRoute,
-    waits::{Need, Record},
+    internal::waits::{Need, Record},
 };
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +21,7 @@ use crate::{
 /// What a handler awaits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[doc(hidden)]
+#[allow(missing_docs, reason = "internal")]
 pub enum Kind {
     Reply,
     Capacity,

@@ -1,11 +1,12 @@
 //! Reads a stored event as the current type: unchanged, converted, or not at all.
 
+use libprocess_wire::internal::WireTypeInternal;
 use std::{cell::Cell, collections::BTreeMap};
 
 use libprocess_wire::{
     WireType,
     codec::{self, CodecError},
-    layout::{LayoutError, Layouts},
+    internal::layout::{LayoutError, Layouts},
 };
 
 use super::Durable;
@@ -49,7 +50,7 @@ impl<'a> Reader<'a> {
         }
         if self.wire.accepts(version) {
             self.check(version)?;
-            return Ok(WireType::decode(version, &stored.bytes)?);
+            return Ok(libprocess_wire::internal::decode(version, &stored.bytes)?);
         }
         USED_DEFAULT.set(false);
         let event = A::older(version, &stored.bytes);

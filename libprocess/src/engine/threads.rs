@@ -118,7 +118,6 @@ pub(crate) struct Threads {
 }
 
 /// A thread that runs many minimal nodes, for load generators. It ends when its last clone and its last node are dropped.
-#[doc(hidden)]
 #[derive(Clone)]
 pub struct SharedThread(Arc<StopOnDrop>);
 
@@ -560,7 +559,7 @@ mod tests {
         });
         let making = threads.clone();
         std::thread::spawn(move || made.send(making.own(Placement::Pinned).index));
-        assert_eq!(is_made.recv_timeout(crate::testing::HANG_TIMEOUT), Ok(1), "they wait for each other");
+        assert_eq!(is_made.recv_timeout(crate::internal::HANG_TIMEOUT), Ok(1), "they wait for each other");
         threads.shut_down();
     }
 

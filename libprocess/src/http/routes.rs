@@ -250,8 +250,7 @@ impl Node {
     }
 
     /// Like [`admit_enrolled`](Self::admit_enrolled), for the nodes of this role that hold the cluster key.
-    #[doc(hidden)]
-    pub fn admit_key_holders(&self, path: &str, role: Role) {
+    pub(crate) fn admit_key_holders(&self, path: &str, role: Role) {
         self.core.http().key_holders.write().insert(trimmed(path).to_owned(), role);
     }
 

@@ -20,7 +20,7 @@ use super::{
     routes::{AnonymousAccess, admits},
     *,
 };
-use crate::{prelude::*, testing::HANG_TIMEOUT};
+use crate::{internal::HANG_TIMEOUT, prelude::*};
 
 /// Serves `/echo` and `/echo/deep`; answers with its own path and the rest.
 struct Echo;

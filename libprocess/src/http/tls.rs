@@ -80,8 +80,7 @@ impl Https {
 
 impl Node {
     /// Serves new connections with the certificate and key of `renewed`, if the node serves HTTPS.
-    #[doc(hidden)]
-    pub fn replace_https_certificate(&self, renewed: &Https) {
+    pub(crate) fn replace_https_certificate(&self, renewed: &Https) {
         let config = renewed.config.read().clone();
         if let Some(https) = &self.core.settings().https {
             *https.config.write() = config;

@@ -295,6 +295,7 @@ impl Refresher {
 mod tests {
     use super::*;
     use crate::{SharedThread, http::Request, time::millis};
+    use libprocess_wire::internal::WireTypeInternal;
 
     async fn until(node: &Node, holds: impl Fn() -> bool) {
         let waiting = async {

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::{mailbox::Head, node::NodeCore};
 
 /// The actors of one type. `/inspect/types` responds with `{"types": {TYPE: TypeStats}}`.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "internal")]
 pub struct TypeStats {
     pub count: u64,
     pub mailbox_length: u64,

@@ -220,7 +220,7 @@ impl<M: Debug + Send + 'static> AnySlot for Slot<M> {
 
 impl<M: Debug + Send + 'static> AnyRoute for Slot<M> {
     fn address(&self) -> Address {
-        Address { name: self.head.name.clone(), node: self.head.node.address(), incarnation: None }
+        Address { name: self.head.name.clone(), node: self.head.node.address(), life: None }
     }
 
     fn life(&self) -> Option<Incarnation> {

@@ -221,7 +221,7 @@ impl Actor for Membership {
         let incarnation = u64::try_from(ctx.clock().since_epoch().as_micros()).unwrap_or(0).max(1);
         let record = Record {
             node: node.address(),
-            node_incarnation: node.incarnation(),
+            life: node.incarnation(),
             role: node.role(),
             incarnation,
             state: MemberState::Alive,
@@ -277,7 +277,7 @@ impl Actor for Membership {
         let Relation::Monitor(number) = notice.relation else { return Ok(()) };
         let address = notice.pid.address();
         if address.node == self.view.me {
-            if let Some(node_incarnation) = address.node_incarnation {
+            if let Some(node_incarnation) = address.life {
                 self.local_ended(node_incarnation.counter, ctx);
             }
         } else if self.probes.get(&address.node).is_some_and(|probe| probe.monitor == number) {
@@ -318,7 +318,7 @@ struct EntryAsked {
 }
 
 fn member(record: &Record) -> Member {
-    Member { node: record.node, node_incarnation: record.node_incarnation, role: record.role, state: record.state }
+    Member { node: record.node, life: record.life, role: record.role, state: record.state }
 }
 
 fn claim(owner: &Record, entry: &Entry) -> Claim {
@@ -326,7 +326,7 @@ fn claim(owner: &Record, entry: &Entry) -> Claim {
 }
 
 fn actor(owner: &Record, entry: &Entry) -> Address {
-    let node_incarnation = libprocess_wire::Incarnation { node: owner.node_incarnation, counter: entry.counter };
+    let node_incarnation = libprocess_wire::Incarnation { node: owner.life, counter: entry.counter };
     Address::new(entry.key.actor.clone(), owner.node).with_incarnation(Some(node_incarnation))
 }
 

@@ -116,7 +116,7 @@ impl EntryLog {
         let changes: Vec<(u64, Change)> = beyond.take(CHANGES_MAX).map(|(seq, change)| (*seq, change.clone())).collect();
         let cut = changes.len() == CHANGES_MAX;
         let to = changes.last().map(|(seq, _)| *seq).filter(|_| cut).unwrap_or(self.place.seq);
-        Some(Delta { owner, node_incarnation, epoch: self.place.epoch, from, to, head: self.place.seq, changes })
+        Some(Delta { owner, life: node_incarnation, epoch: self.place.epoch, from, to, head: self.place.seq, changes })
     }
 
     /// Applies a delta to a replica.

@@ -25,7 +25,7 @@ pub(crate) struct Record {
 impl Record {
     /// Whether this record overrides `other`.
     pub(crate) fn beats(&self, other: &Record) -> bool {
-        (self.incarnation, self.state, self.node_incarnation) > (other.incarnation, other.state, other.node_incarnation)
+        (self.incarnation, self.state, self.life) > (other.incarnation, other.state, other.life)
     }
 }
 
@@ -118,6 +118,7 @@ impl Wire for Gossip {
 mod tests {
     use super::*;
     use crate::mutations;
+    use libprocess_wire::internal::WireTypeInternal;
 
     #[test]
     fn mutated_gossip_is_read_or_refused() {

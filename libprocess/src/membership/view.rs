@@ -82,7 +82,7 @@ fn position(node: SocketAddr) -> u64 {
 /// A hash of a summary.
 fn fingerprint(summary: &Summary) -> u64 {
     let Summary { record, place } = summary;
-    let parts = [record.node_incarnation, record.incarnation, record.state as u64, place.epoch, place.seq];
+    let parts = [record.life, record.incarnation, record.state as u64, place.epoch, place.seq];
     parts.iter().fold(position(record.node), |hash, part| mix(hash ^ mix(part.wrapping_add(0x9e37_79b9_7f4a_7c15))))
 }
 
@@ -191,7 +191,7 @@ impl View {
         let forgotten = self.change(&record.node, |known| {
             known.record = record;
             known.since = now;
-            (before.node_incarnation != record.node_incarnation).then(|| {
+            (before.life != record.life).then(|| {
                 known.told = Place::default();
                 std::mem::take(&mut known.entry_log)
             })
@@ -266,7 +266,7 @@ impl View {
     /// Applies a delta to the replica of a node's log. Returns `None` for an unknown incarnation.
     pub(crate) fn take(&mut self, delta: Delta) -> Option<Taken> {
         let owner = delta.owner;
-        if owner == self.me || self.members.get(&owner)?.record.node_incarnation != delta.node_incarnation {
+        if owner == self.me || self.members.get(&owner)?.record.life != delta.life {
             return None;
         }
         self.change(&owner, |known| known.entry_log.take(delta))
@@ -274,14 +274,14 @@ impl View {
 
     /// The changes in a node's log after `place`.
     pub(crate) fn after(&self, owner: &SocketAddr, node_incarnation: NodeIncarnation, place: Place) -> Option<Delta> {
-        let known = self.members.get(owner).filter(|known| known.record.node_incarnation == node_incarnation)?;
+        let known = self.members.get(owner).filter(|known| known.record.life == node_incarnation)?;
         known.entry_log.after(*owner, node_incarnation, place)
     }
 
     /// The next changes in a node's log to send to neighbours, and whether more remain.
     pub(crate) fn untold(&mut self, owner: &SocketAddr) -> Option<(Delta, bool)> {
         let known = self.members.get_mut(owner)?;
-        let delta = known.entry_log.after(*owner, known.record.node_incarnation, known.told)?;
+        let delta = known.entry_log.after(*owner, known.record.life, known.told)?;
         known.told = Place { epoch: delta.epoch, seq: delta.to };
         let more = delta.to < delta.head;
         Some((delta, more))
@@ -354,7 +354,7 @@ impl View {
                     if mine.record.beats(&theirs.record) {
                         records.push(mine.record);
                     }
-                    let same = mine.record.node_incarnation == theirs.record.node_incarnation;
+                    let same = mine.record.life == theirs.record.life;
                     let place = if same { theirs.place } else { Place::default() };
                     if mine.record.state.is_present()
                         && mine.entry_log.place() > place

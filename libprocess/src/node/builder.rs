@@ -106,8 +106,7 @@ impl Builder {
     }
 
     /// Names the flag that sets the port, for the error if the port cannot be bound. Default: `--port`.
-    #[doc(hidden)]
-    pub fn port_flag(mut self, flag: impl Into<String>) -> Self {
+    pub(crate) fn port_flag(mut self, flag: impl Into<String>) -> Self {
         self.port_flag = flag.into();
         self
     }
@@ -121,15 +120,13 @@ impl Builder {
 
     /// Uses a bound UDP socket instead of [`Builder::bind`], for example one of another network namespace. The node then
     /// serves no HTTP.
-    #[doc(hidden)]
-    pub fn socket(mut self, socket: std::net::UdpSocket) -> Self {
+    pub(crate) fn socket(mut self, socket: std::net::UdpSocket) -> Self {
         self.socket = Some(socket);
         self
     }
 
     /// Sets where the TCP sockets come from that watch peers. They must be in the network namespace of [`Builder::socket`].
-    #[doc(hidden)]
-    pub fn probe_sockets(mut self, create: ProbeSockets) -> Self {
+    pub(crate) fn probe_sockets(mut self, create: ProbeSockets) -> Self {
         self.probe_sockets = Some(create);
         self
     }
@@ -180,8 +177,7 @@ impl Builder {
     }
 
     /// Like [`Builder::executor`], for a node that can get a [task certificate](crate::identity::tasks).
-    #[doc(hidden)]
-    pub fn task(mut self, credential: ExecutorCredential) -> Self {
+    pub(crate) fn task(mut self, credential: ExecutorCredential) -> Self {
         self.identity.is_task = true;
         self.role(Role::Executor).executor(credential)
     }
@@ -303,15 +299,14 @@ impl Builder {
     }
 
     /// Sets the number of threads that serve QUIC connections. Default: one, and for a master one more per two cores, up to 8.
-    #[doc(hidden)]
-    pub fn io_threads(mut self, threads: usize) -> Self {
+    #[cfg(test)]
+    pub(crate) fn io_threads(mut self, threads: usize) -> Self {
         self.io_threads = Some(threads);
         self
     }
 
     /// Like [`Builder::minimal`], on a thread that other nodes share.
-    #[doc(hidden)]
-    pub fn shared_thread(mut self, thread: &SharedThread) -> Self {
+    pub(crate) fn shared_thread(mut self, thread: &SharedThread) -> Self {
         self.shared_thread = Some(thread.clone());
         self.minimal()
     }

@@ -1,5 +1,6 @@
 //! A node's shared state, and its interface to the codec and routes.
 
+use libprocess_wire::internal::WireTypeInternal;
 use std::{
     any::{Any, TypeId},
     fmt::Debug,
@@ -119,7 +120,7 @@ impl NodeCore {
         let Parts { role, clock, engine, disk, options, leave } = parts;
         let Options { capacity, slice, when_idle, ends_with_top } = options;
         crate::panics::install_hook();
-        libprocess_wire::waits::set_recorder(crate::actor::awaited::record_for_route);
+        libprocess_wire::internal::waits::set_recorder(crate::actor::awaited::record_for_route);
         libprocess_wire::WireType::set_logger(|warning| tracing::warn!("{warning}"));
         let incarnation = engine.random();
         let simulated = engine.main_worker().trace.is_some();

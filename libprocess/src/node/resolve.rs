@@ -1,6 +1,7 @@
 //! Host names in actors' addresses.
 
 use futures_util::future::BoxFuture;
+use libprocess_wire::internal::AddressErrorInternal;
 use libprocess_wire::{Address, AddressError};
 
 use super::Node;

@@ -427,8 +427,7 @@ impl Node {
     }
 
     /// Does [`Context::drain_at_shutdown`] for every actor that runs now. Call it just before [`Node::shut_down`].
-    #[doc(hidden)]
-    pub fn drain_all_at_shutdown(&self) {
+    pub(crate) fn drain_all_at_shutdown(&self) {
         let slots = self.core.registry.all();
         self.core.ending.drained.lock().extend(slots.iter().map(|slot| (present(&**slot), Arc::downgrade(slot))));
     }

@@ -11,16 +11,14 @@ use std::{
     sync::Arc,
 };
 
-#[doc(hidden)]
-pub mod checked_json;
+pub(crate) mod checked_json;
 mod probe;
 mod real;
-mod replacement;
+pub(crate) mod replacement;
 pub(crate) mod simulated;
 
 pub(crate) use real::RealDisk;
-#[doc(hidden)]
-pub use replacement::{Durability, FileAccess, replace, replace_via};
+pub(crate) use replacement::{Durability, FileAccess, replace, replace_via};
 
 /// The future of a disk operation.
 pub type Io<T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send>>;

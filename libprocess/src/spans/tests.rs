@@ -8,8 +8,9 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::{
+    internal::HANG_TIMEOUT,
     prelude::*,
-    testing::{HANG_TIMEOUT, Sim, seeds, simulate},
+    testing::{Sim, seeds, simulate},
 };
 
 /// A sink that stores its spans.

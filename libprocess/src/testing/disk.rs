@@ -59,8 +59,7 @@ impl DiskFaults {
     ///
     /// # Panics
     /// If the file does not exist.
-    #[doc(hidden)]
-    pub fn damage(&self, path: &Path) -> String {
+    pub(crate) fn damage(&self, path: &Path) -> String {
         self.faults.note("damaged files");
         self.disk.damage(path)
     }

@@ -1,5 +1,6 @@
 //! Routes for remote PIDs, including those that point back to this node.
 
+use libprocess_wire::internal::WireTypeInternal;
 use std::{
     cell::Cell,
     sync::{Arc, OnceLock, Weak},

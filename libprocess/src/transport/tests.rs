@@ -31,9 +31,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     ConnectError,
+    internal::HANG_TIMEOUT,
     keys::{self, ClusterKey, ExecutorCredential},
     prelude::*,
-    testing::{HANG_TIMEOUT, Probe, Sim},
+    testing::{Probe, Sim},
 };
 
 const SOON: Duration = Duration::from_secs(5);

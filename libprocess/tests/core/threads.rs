@@ -2,6 +2,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "the time that a node takes to end is real")]
 
+use libprocess::internal::ClusterKeyInternal;
 use std::{
     sync::{
         atomic::{AtomicUsize, Ordering},
@@ -11,7 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use libprocess::{Overflow, prelude::*, testing::HANG_TIMEOUT, testing::Probe};
+use libprocess::{Overflow, internal::HANG_TIMEOUT, prelude::*, testing::Probe};
 
 use crate::{
     kit::*,

@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use libprocess::{prelude::*, testing::HANG_TIMEOUT};
+use libprocess::{internal::HANG_TIMEOUT, prelude::*};
 
 const ROLE: &str = "LIBPROCESS_TEST_ROLE";
 

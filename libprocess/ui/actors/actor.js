@@ -1,6 +1,6 @@
 // One actor: its mailbox, state, trace, handler times and failures.
 
-import { list } from "../lib/api.js";
+import { PREFIX, list } from "../lib/api.js";
 import { chart, rate, sampled } from "../lib/chart.js";
 import { h } from "../lib/dom.js";
 import { bytes, duration, number, percent, words } from "../lib/format.js";
@@ -37,10 +37,19 @@ function shellAddress(node, id) {
   return /^[\w%./:@-]+$/.test(address) ? address : `'${address}'`;
 }
 
+/** The command or the route that this page's server recommends.
+ * @param {string} name @param {string} node @param {string} id */
+function tool(name, node, id) {
+  const path = new URL("../tools.json", import.meta.url).pathname.slice(PREFIX.length);
+  const text = String(live(path).data?.[name] ?? "");
+  const actor = text.includes("/ACTOR") ? id : shellAddress(node, id);
+  return h("code", text.split("ACTOR").join(actor));
+}
+
 /** @param {string} node @param {Row} data */
 function diagnosis(node, { actor, awaits }) {
   if (actor.suspended) {
-    const command = h("code", `mesos actor resume ${shellAddress(node, actor.id)}`);
+    const command = tool("resume", node, actor.id);
     return notice(
       "bad",
       "This actor is suspended",
@@ -58,7 +67,7 @@ function diagnosis(node, { actor, awaits }) {
         : `Its oldest message has waited for ${millis(actor.oldest_ms)}.`,
       list(awaits).map((phrase) => ` It ${phrase}.`),
       " To find the cause, run ",
-      h("code", `mesos why actor ${shellAddress(node, actor.id)}`),
+      tool("why", node, actor.id),
       ".",
     ),
   );

@@ -120,8 +120,7 @@ pub struct AddressError {
 }
 
 impl AddressError {
-    #[doc(hidden)]
-    pub fn new(text: &str, why: &'static str) -> Self {
+    pub(crate) fn new(text: &str, why: &'static str) -> Self {
         AddressError { text: text.to_owned(), why }
     }
 }

@@ -90,7 +90,7 @@ pub(crate) struct Up {
 }
 
 /// A conversion to an older version.
-#[doc(hidden)]
+#[allow(missing_docs, reason = "internal")]
 pub struct Down {
     pub older: &'static WireType,
     /// Takes the encoding of the current version.
@@ -98,7 +98,6 @@ pub struct Down {
 }
 
 /// Why a value was not converted down. It holds the value, so that a request in it can be failed with the right cause first.
-#[doc(hidden)]
 #[derive(Debug, thiserror::Error)]
 #[error("{cause}")]
 pub struct Unconverted {

@@ -14,12 +14,13 @@
 pub mod address;
 pub mod codec;
 mod compat;
-#[doc(hidden)]
-pub mod condition;
+#[allow(missing_docs, reason = "internal")]
+mod condition;
 mod conversions;
 mod error;
 #[doc(hidden)]
-pub mod layout;
+pub mod internal;
+mod layout;
 pub mod lock;
 #[cfg(test)]
 mod mutations;
@@ -28,19 +29,16 @@ mod pid;
 pub mod primitives;
 mod reply;
 mod scope;
-#[doc(hidden)]
-pub mod units;
-#[doc(hidden)]
-pub mod waits;
+mod units;
+#[allow(missing_docs, reason = "internal")]
+mod waits;
 mod wire_type;
 
 pub use address::{Address, AddressError, Incarnation, Name, NodeIncarnation};
-pub use conversions::{Conversions, Down, Unconverted};
+pub use conversions::Conversions;
 pub use error::{AskError, TellError};
 pub use oneshot::{Answer, Dropped, dropping_because};
 pub use pid::{AnyRoute, Ask, Encode, Far, FarAway, Path, Pid, Protocol, Route, Runtime, Send, Term, TimerKey, Untyped};
-#[doc(hidden)]
-pub use reply::relayed::{EncodedReply, relay};
 pub use reply::{LetGo, Reply, Token, Unwanted};
 pub use scope::{Asked, Exported, Scope, enter_scope, with_scope};
 pub use wire_type::WireType;

@@ -13,7 +13,7 @@
 
 use std::collections::BTreeMap;
 
-use libprocess::collections::Collect;
+use libprocess::internal::collections::Collect;
 use mesos_access::Caller;
 use mesos_protocol::ids::{FrameworkId, UpdateUuid};
 use serde::{Deserialize, Serialize};
@@ -125,6 +125,7 @@ impl Bindings {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use libprocess::internal::ClusterKeyInternal;
 
     fn stamp(id: &str) -> Option<Stamp> {
         Stamp::of(&FrameworkId::new(id).unwrap())

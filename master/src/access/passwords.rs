@@ -1,5 +1,6 @@
 //! Hashes and verifies passwords with Argon2id: 19 MiB, two passes, one at a time.
 
+use libprocess::internal::NodeInternal;
 use std::net::IpAddr;
 use std::sync::Arc;
 

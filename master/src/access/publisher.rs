@@ -1,12 +1,13 @@
 //! Answers the nodes that watch the policy. An edit is sent to each of them once, as the changed users only.
 
+use mesos_access::internal::SecurityInternal;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use libprocess::{
     Reply, Role, Sender,
-    collections::{Collect, LookupMap},
+    internal::collections::{Collect, LookupMap},
 };
 use mesos_access::messages::{Update, Version, Watched, watch_interval};
 use mesos_access::policy::{Policy, User};

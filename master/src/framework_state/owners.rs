@@ -1,6 +1,6 @@
 //! Keeps principals to their own namespaces, and other frameworks out of what a member has written.
 
-use mesos_access::shares::Capacity;
+use mesos_access::internal::shares::Capacity;
 use mesos_protocol::messages::state::{MAX_NAMESPACES, MAX_TOTAL_BYTES, Request, StateError};
 
 use crate::access::log::Entry;

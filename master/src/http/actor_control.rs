@@ -3,6 +3,8 @@
 //! `/operate` needs an operator's certificate. This route serves only the users who can get one with `mesos login`, and
 //! never an anonymous caller.
 
+use libprocess::internal::NodeInternal;
+use libprocess::internal::RequestInternal;
 use std::net::SocketAddr;
 use std::time::Duration;
 

@@ -1,6 +1,7 @@
 //! The operator API's event streams. The actor `events` polls the master and encodes each event once per format. Each
 //! stream has a child actor, which alone waits for its client.
 
+use mesos_access::internal::ApproverInternal;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;

@@ -3,6 +3,7 @@
 //! The master authenticates the caller, and the framework decides what that caller may do. Credentials and cookies pass in
 //! neither direction.
 
+use mesos_access::internal::CallerInternal;
 use std::net::SocketAddr;
 use std::time::Duration;
 

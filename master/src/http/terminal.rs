@@ -5,6 +5,7 @@
 
 mod screen;
 
+use mesos_access::internal::CallerInternal;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -19,7 +20,7 @@ use libprocess::wire::address::escape;
 use mesos_access::acl::Action;
 use mesos_access::security::audit;
 use mesos_access::{Approver, Caller};
-use mesos_http::session;
+use mesos_http::internal::session;
 use mesos_protocol::container::TtyInfo;
 use mesos_protocol::ids::ContainerId;
 use mesos_protocol::task::CommandInfo;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mesos_access::secrets::{HasSecrets, Values, messages as secrets};
+use mesos_access::internal::{HasSecrets, Values, messages as secrets};
 use mesos_protocol::executor::ExecutorInfo;
 use mesos_protocol::ids::{FrameworkId, TaskId};
 use mesos_protocol::messages::executors::{self, Launch};

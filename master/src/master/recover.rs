@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use libprocess::collections::{Collect, LookupMap};
+use libprocess::internal::collections::{Collect, LookupMap};
 use mesos_allocator::Subscription;
 use mesos_protocol::ids::{AgentId, Term};
 

@@ -1,6 +1,9 @@
 //! Resolves the references of a launch. The values go to the agent, and are not kept.
 
-use mesos_access::secrets::{HasSecrets, Place, SecretName, Values};
+use mesos_access::{
+    internal::{HasSecrets, Place, Values},
+    secrets::SecretName,
+};
 use mesos_protocol::container::Secret;
 use mesos_protocol::executor::ExecutorInfo;
 use mesos_protocol::ids::AgentId;

@@ -2,6 +2,7 @@
 
 mod scale;
 
+use libprocess::internal::ClusterKeyInternal;
 use std::collections::{BTreeMap, VecDeque};
 
 use libprocess::Address;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use libprocess::prelude::*;
-use mesos_access::secrets::Values;
-use mesos_access::secrets::messages::{Launch, ToAgent};
+use mesos_access::internal::Values;
+use mesos_access::internal::messages::{Launch, ToAgent};
 use mesos_protocol::ids::AgentId;
 
 use super::{Leader, Message, Outgoing};

@@ -2,6 +2,7 @@
 //!
 //! Any member of a role can subscribe a framework under any name, so the name alone identifies nothing.
 
+use libprocess::internal::NodeInternal;
 use std::collections::BTreeSet;
 
 use libprocess::http::{Request, Response};
@@ -11,7 +12,7 @@ use mesos_access::acl::Action;
 use mesos_access::security::Security;
 use mesos_access::{Approver, Caller};
 use mesos_protocol::ids::FrameworkId;
-use mesos_protocol::labels::FrameworkLabel;
+use mesos_protocol::internal::labels::FrameworkLabel;
 use serde_json::{Value, json};
 
 use crate::http::framework_proxy;

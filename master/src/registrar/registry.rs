@@ -224,6 +224,7 @@ impl Registry {
 
 #[cfg(test)]
 mod tests {
+    use libprocess::internal::ClusterKeyInternal;
     use mesos_protocol::values::{MiB, Ranges};
 
     use super::*;

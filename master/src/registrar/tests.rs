@@ -1,3 +1,4 @@
+use libprocess::internal::ClusterKeyInternal;
 use std::sync::Arc;
 
 use libprocess::testing::{Sim, seeds, simulate};

@@ -3,8 +3,8 @@
 use libprocess::http::{Request, Response};
 use mesos_protocol::ids::FrameworkId;
 use mesos_protocol::messages::master_scheduler::ToMaster;
+use mesos_v1::TaskStatus;
 use mesos_v1::scheduler::{Call, call};
-use mesos_v1::{TaskStatus, convert};
 
 pub(super) struct Decoded {
     /// Missing only in a first SUBSCRIBE.
@@ -26,7 +26,7 @@ pub(super) fn call(request: &Request) -> Result<Decoded, Response> {
         // Schedulers expect TASK_ERROR for an invalid task, and many ignore the response to ACCEPT.
         Err(_) if kind == call::Type::Accept => {
             let mut call: Call = mesos_http::parse(request)?;
-            invalid_tasks = convert::remove_invalid_tasks(&mut call);
+            invalid_tasks = mesos_v1::internal::remove_invalid_tasks(&mut call);
             ToMaster::try_from(call)
         }
         converted => converted,

@@ -2,13 +2,15 @@
 
 use std::net::SocketAddr;
 
-use libprocess::{identity::tasks::TaskClaims, wire::address::escape};
+use libprocess::{internal::tasks::TaskClaims, wire::address::escape};
 use mesos_access::role_of;
 use mesos_protocol::{
     executor::ExecutorInfo,
     ids::TaskId,
-    labels::{FrameworkLabel, TaskLabel, group},
-    messages::task_nodes::{Origin, scheduler_group},
+    internal::{
+        labels::{FrameworkLabel, TaskLabel, group},
+        task_nodes::{Origin, scheduler_group},
+    },
     roles::Role,
     task::TaskInfo,
     values::Labels,

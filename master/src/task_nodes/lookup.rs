@@ -1,16 +1,17 @@
 //! Resolves stable names for programs, and serves `/master/task-nodes` for commands and the web UI.
 
+use libprocess::internal::NodeInternal;
 use std::net::SocketAddr;
 
 use libprocess::{
     Node,
-    collections::Collect,
     http::{Request, Response},
+    internal::collections::Collect,
 };
 use mesos_access::{Approver, security::audit};
 use mesos_protocol::{
     ids::{AgentId, ExecutorId, FrameworkId},
-    messages::task_nodes::{self, AGENT_ROUTE, MASTER_ROUTE, Origin, Refusal, Stage},
+    internal::task_nodes::{self, AGENT_ROUTE, MASTER_ROUTE, Origin, Refusal, Stage},
 };
 use serde_json::json;
 

@@ -1,10 +1,14 @@
 //! Who may talk to the nodes of a role, and which tasks may run a framework.
 
+use mesos_access::internal::SecurityInternal;
 use std::{collections::BTreeSet, time::Duration};
 
-use libprocess::{Node, collections::Collect, identity::JoinToken, time::mins};
+use libprocess::{Node, identity::JoinToken, internal::collections::Collect, time::mins};
 use mesos_access::{Approver, Denied, acl::Action, security::Security};
-use mesos_protocol::{labels::TaskLabel, messages::task_nodes::Token, roles::Role};
+use mesos_protocol::{
+    internal::{labels::TaskLabel, task_nodes::Token},
+    roles::Role,
+};
 
 use super::identity::Identity;
 

@@ -1,17 +1,20 @@
 //! `/master/stuck-actors`: deadlocks, blocked threads, crash loops and conditions, on the nodes that the caller may inspect.
 
+use libprocess::internal::NodeInternal;
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use libprocess::{
     Node,
-    collections::Collect,
-    conditions::Condition,
     http::{Request, Response},
+    internal::{
+        collections::Collect,
+        conditions::Condition,
+        waits::{self, Graph, Report},
+    },
     time::millis,
-    waits::{self, Graph, Report},
 };
 use mesos_access::Approver;
-use mesos_protocol::messages::task_nodes::AGENT_ROUTE;
+use mesos_protocol::internal::task_nodes::AGENT_ROUTE;
 use serde_json::json;
 
 use super::{directory::Directory, rights};

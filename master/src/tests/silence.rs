@@ -2,6 +2,7 @@
 
 mod edges;
 
+use libprocess::internal::ClusterKeyInternal;
 use std::collections::BTreeSet;
 
 use libprocess::testing::{seeds, simulate};

@@ -3,13 +3,14 @@
 //! The leader removes them from the catalogue. Each master then deletes its own unused files that the catalogue does not
 //! list, which include abandoned uploads.
 
+use libprocess::internal::NodeInternal;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use libprocess::time::hours;
 use libprocess_raft::Status;
 use mesos_access::Approver;
-use mesos_protocol::uploads::{FileId, Files, REFERENCES_PREFIX};
+use mesos_protocol::internal::uploads::{FileId, Files, REFERENCES_PREFIX};
 
 use super::catalogue::Edit;
 use super::{Store, api};

@@ -11,7 +11,7 @@ use libprocess::{
     Node,
     http::{Request, Response},
 };
-use mesos_protocol::{labels::TaskLabel, roles::Role};
+use mesos_protocol::{internal::labels::TaskLabel, roles::Role};
 
 use crate::{
     Caller, Workload,
@@ -170,8 +170,7 @@ impl Approver {
     }
 
     /// For tests without a cluster: the user `name`, who is a member of the role with that name, and may run tasks as `www`.
-    #[doc(hidden)]
-    pub fn of_member(name: &str) -> Approver {
+    pub(crate) fn of_member(name: &str) -> Approver {
         let mut user = User::default();
         if let Ok(role) = Role::new(name) {
             user.grant(&Grant::Member { role, run_as: ["www".to_owned()].into() });
@@ -183,8 +182,7 @@ impl Approver {
     }
 
     /// The caller's name, if [shares](crate::shares) limit it.
-    #[doc(hidden)]
-    pub fn limited_user(&self) -> Option<&str> {
+    pub(crate) fn limited_user(&self) -> Option<&str> {
         (!self.serves_all_roles()).then(|| self.principal.as_deref().unwrap_or("an anonymous caller"))
     }
 
@@ -334,8 +332,7 @@ impl Approver {
     }
 
     /// For a framework's API: checks the keys of the labels that a caller wants on its tasks.
-    #[doc(hidden)]
-    pub fn check_labels<'a>(&self, keys: impl Iterator<Item = &'a str>) -> Result<(), Denied> {
+    pub(crate) fn check_labels<'a>(&self, keys: impl Iterator<Item = &'a str>) -> Result<(), Denied> {
         let keys = Vec::from_iter(keys);
         let author = TaskLabel::Author.key();
         if keys.contains(&author) && !self.serves_all_roles() {

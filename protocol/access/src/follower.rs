@@ -5,6 +5,7 @@
 #[cfg(test)]
 mod tests;
 
+use mesos_detector::internal::DetectorInternal;
 use std::{
     io,
     net::SocketAddr,
@@ -13,7 +14,12 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{ConnectError, backoff, http::Credential, os::files::checked_json, prelude::*};
+use libprocess::{
+    ConnectError,
+    http::Credential,
+    internal::{backoff, checked_json},
+    prelude::*,
+};
 use mesos_detector::Detector;
 use serde_json::json;
 
@@ -63,8 +69,7 @@ pub async fn start(node: &Node, detector: Detector, file: Option<PathBuf>) -> Re
 
 /// Moves the node's follower to a new leader. By itself it would wait until the former one is lost, which takes most of a
 /// minute in a large cluster.
-#[doc(hidden)]
-pub fn leader_changed(node: &Node, leader: SocketAddr) {
+pub(crate) fn leader_changed(node: &Node, leader: SocketAddr) {
     if let Some(follower) = node.find::<Message>(ACTOR) {
         let _ = follower.tell(Message::LeaderChanged(leader));
     }

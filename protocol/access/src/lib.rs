@@ -14,13 +14,14 @@ pub mod acl;
 mod approver;
 mod caller;
 pub mod follower;
+#[doc(hidden)]
+pub mod internal;
 pub mod messages;
 pub mod passwords;
 pub mod policy;
 pub mod secrets;
 pub mod security;
-#[doc(hidden)]
-pub mod shares;
+mod shares;
 mod workload;
 
 pub use approver::{Approver, Denied};

@@ -1,13 +1,11 @@
 //! The cluster's users and their grants.
 
-mod user;
+pub(crate) mod user;
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-#[doc(hidden)]
-pub use self::user::is_topic;
 pub use self::user::{Grant, User};
 pub(crate) use self::user::{ROOT, required_grant};
 use crate::acl::Acls;

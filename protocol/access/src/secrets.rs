@@ -3,9 +3,8 @@
 //! The masters store the values. Tasks and executors hold only references, or empty values, wherever they are kept or shown.
 //! The values go to one agent beside a launch, and stay in its memory.
 
-#[doc(hidden)]
-pub mod messages;
-mod places;
+pub(crate) mod messages;
+pub(crate) mod places;
 
 use std::{fmt, str::FromStr};
 
@@ -16,8 +15,7 @@ use mesos_protocol::{
 };
 use serde::{Deserialize, Serialize};
 
-#[doc(hidden)]
-pub use places::{HasSecrets, Place, Values};
+pub(crate) use places::Values;
 
 /// The size limit of a stored secret, in bytes.
 pub const MAX_VALUE_BYTES: usize = 64 << 10;

@@ -7,16 +7,19 @@ mod identify;
 mod rate_limits;
 mod routes;
 
+use libprocess::internal::NodeInternal;
+use libprocess::internal::RequestInternal;
+use libprocess::internal::SenderInternal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::FutureExt;
-use libprocess::conditions::Kind;
 use libprocess::http::{
     Access, Authentication, Authenticator, Credential, Deciding, Gate, Principal, Request, Response, StreamObserver,
 };
+use libprocess::internal::conditions::Kind;
 use libprocess::{Node, Role, Sender};
 use parking_lot::RwLock;
 
@@ -27,10 +30,6 @@ use crate::acl::{Acls, Approver};
 use crate::{Caller, passwords::Logins, policy::Policy};
 
 const SCHEDULER_API: &str = "/master/api/v1/scheduler";
-
-/// Marks the request to `/logging/toggle` that serves SET_LOGGING_LEVEL. Forging it gains only what that call grants.
-#[doc(hidden)]
-pub const SET_LOGGING_LEVEL: &str = ":set-logging-level";
 
 /// Selects the table of routes, and how far the masters' ACLs apply.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -95,20 +94,17 @@ impl Security {
     }
 
     /// Makes requests wait for the first policy, on a node that stores none.
-    #[doc(hidden)]
-    pub fn wait_for_policy(&self) {
+    pub(crate) fn wait_for_policy(&self) {
         self.waits_for_policy.store(true, Ordering::Relaxed);
     }
 
     /// Declares that this master's cluster was created with users.
-    #[doc(hidden)]
-    pub fn require_users(&self) {
+    pub(crate) fn require_users(&self) {
         self.requires_users.store(true, Ordering::Relaxed);
     }
 
     /// Whether [`require_users`](Self::require_users) was called.
-    #[doc(hidden)]
-    pub fn requires_users(&self) -> bool {
+    pub(crate) fn requires_users(&self) -> bool {
         self.requires_users.load(Ordering::Relaxed)
     }
 
@@ -197,8 +193,7 @@ impl Security {
 
     /// Whether a caller that a master relays would bypass this daemon's HTTP credentials. The cluster's users replace those
     /// credentials, and an agent also accepts the master's principals.
-    #[doc(hidden)]
-    pub fn lacks_own_credentials(&self, caller: &Caller) -> bool {
+    pub(crate) fn lacks_own_credentials(&self, caller: &Caller) -> bool {
         if !caller.is_relayed() || self.own_authenticator.is_none() || self.policy().enforced {
             return false;
         }
@@ -293,8 +288,7 @@ impl Gate for Security {
 }
 
 /// Whether a node has a gate, but no policy yet. Until it arrives, an [`Approver`] takes every caller as unrestricted.
-#[doc(hidden)]
-pub fn awaits_policy(node: &Node) -> bool {
+pub(crate) fn awaits_policy(node: &Node) -> bool {
     node.gate::<Security>().is_some_and(|gate| !gate.has_policy())
 }
 

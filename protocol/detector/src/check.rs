@@ -1,5 +1,6 @@
 //! A registered agent's periodic check of its masters.
 
+use libprocess::internal::NodeInternal;
 use std::{net::SocketAddr, time::Duration};
 
 use libprocess::{Node, time::secs};
@@ -25,7 +26,6 @@ pub(crate) fn has_standby(node: &Node) -> bool {
 /// A search is due when the leader has missed a heartbeat; its monitor would take much longer to fire. In a large cluster, the
 /// agent waits for an invitation instead. A search is also due while a master is not connected, because it connects to all of
 /// them, and a new leader can invite only connected agents.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct LeaderCheck {
     /// Bytes from the leader at the last check.

@@ -4,6 +4,8 @@
 
 mod check;
 mod endpoint;
+#[doc(hidden)]
+pub mod internal;
 mod round;
 #[cfg(test)]
 mod tests;
@@ -22,7 +24,6 @@ use futures_util::future::{self, BoxFuture, FutureExt, Shared};
 use libprocess::{AskError, Node, Random, os::blocking, time::millis};
 use parking_lot::Mutex;
 
-pub use check::LeaderCheck;
 use endpoint::Endpoint;
 use round::Round;
 
@@ -172,8 +173,7 @@ impl Detector {
     /// All agents lose their leader together, and its successor invites them at its own pace. This delay gives it a head
     /// start, and keeps the searches to half the rate of the heartbeats. An agent that is still connected to a standby can
     /// expect that invitation, so it waits longer: searches would slow down a failover that is already late.
-    #[doc(hidden)]
-    pub fn search_delay(&self, node: &Node, random: &Random) -> Duration {
+    pub(crate) fn search_delay(&self, node: &Node, random: &Random) -> Duration {
         let interval = self.memory.lock().stretched_interval;
         if interval.is_zero() {
             Duration::ZERO

@@ -3,11 +3,12 @@
 mod call;
 pub mod daemon;
 pub mod files;
+#[doc(hidden)]
+pub mod internal;
 pub mod legacy;
 pub mod model;
 mod records;
-#[doc(hidden)]
-pub mod session;
+mod session;
 
 pub use call::{accepted, accepts, decode, empty, form, invalid, parse, reply, require_method};
 pub use mesos_access::{acl, security};
@@ -15,4 +16,4 @@ pub use records::{RecordStream, StreamError, record};
 
 /// The label that the master adds to a framework of a local user without full access. Agents run the tasks of such a framework
 /// as its user, or not at all.
-pub const RESTRICTED_LABEL: &str = mesos_protocol::labels::FrameworkLabel::RestrictedUser.key();
+pub const RESTRICTED_LABEL: &str = mesos_protocol::internal::labels::FrameworkLabel::RestrictedUser.key();

@@ -1,7 +1,7 @@
 //! How the node of a framework or a client authenticates.
 
 use std::{
-    env,
+    env, io,
     net::{IpAddr, SocketAddr},
     path::PathBuf,
 };
@@ -24,9 +24,25 @@ pub struct NodeIdentity {
     pub login: Option<Login>,
 }
 
-pub fn read_credential(path: &str) -> Result<Credential, String> {
+/// Why a node cannot get its identity.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("cannot read it: {0}")]
+    Unreadable(io::Error),
+    #[error("MESOS_CREDENTIAL is invalid: {0}")]
+    Variable(Box<Error>),
+    /// A credential, a token or a login is malformed or refused.
+    #[error("{0}")]
+    Login(String),
+    #[error(transparent)]
+    Masters(#[from] mesos_detector::Error),
+    #[error(transparent)]
+    Start(#[from] io::Error),
+}
+
+pub fn read_credential(path: &str) -> Result<Credential, Error> {
     let text = std::fs::read_to_string(path.strip_prefix("file://").unwrap_or(path));
-    Credential::from_json(&text.map_err(|error| format!("cannot read it: {error}"))?)
+    Credential::from_json(&text.map_err(Error::Unreadable)?).map_err(Error::Login)
 }
 
 impl NodeIdentity {
@@ -34,13 +50,13 @@ impl NodeIdentity {
     ///
     /// # Errors
     /// A value is invalid.
-    pub fn from_environment() -> Result<NodeIdentity, String> {
+    pub fn from_environment() -> Result<NodeIdentity, Error> {
         let credential = env::var_os("MESOS_CREDENTIAL").map(|path| read_credential(&path.to_string_lossy())).transpose();
         let text = |name| env::var_os(name).map(|value| value.to_string_lossy().into_owned());
         Ok(NodeIdentity {
             cluster_key: env::var_os("MESOS_CLUSTER_KEY").map(PathBuf::from),
             join_token: text("MESOS_JOIN_TOKEN"),
-            credential: credential.map_err(|why| format!("MESOS_CREDENTIAL is invalid: {why}"))?,
+            credential: credential.map_err(|error| Error::Variable(Box::new(error)))?,
             context: text("MESOS_CONTEXT"),
             ..NodeIdentity::default()
         })
@@ -50,7 +66,7 @@ impl NodeIdentity {
     ///
     /// # Errors
     /// As for [`Options::select`].
-    pub fn select(&mut self, master: Option<&str>) -> Result<Option<String>, String> {
+    pub fn select(&mut self, master: Option<&str>) -> Result<Option<String>, Error> {
         let options = Options {
             master,
             context: self.context.as_deref(),
@@ -58,7 +74,7 @@ impl NodeIdentity {
             credential: self.credential.as_ref(),
             config_root: None,
         };
-        let selection = options.select()?;
+        let selection = options.select().map_err(Error::Login)?;
         self.login = selection.login;
         Ok(selection.masters)
     }
@@ -67,8 +83,8 @@ impl NodeIdentity {
     ///
     /// # Errors
     /// No master resolves, the address cannot be bound, or the login fails.
-    pub async fn start(&self, builder: Builder, masters: &str, ip: Option<IpAddr>, port: u16) -> Result<Node, String> {
-        let master = Detector::new(masters).and_then(|detector| detector.route()).map_err(|error| error.to_string())?;
+    pub async fn start(&self, builder: Builder, masters: &str, ip: Option<IpAddr>, port: u16) -> Result<Node, Error> {
+        let master = Detector::new(masters).and_then(|detector| detector.route())?;
         let ip = ip.unwrap_or_else(|| mesos_detector::local_ip_towards(master));
         let bind = SocketAddr::new(ip, port).to_string();
         let mut builder = builder.bind(bind).role(Role::Framework).insecure(self.insecure).prepare(|node| {
@@ -76,19 +92,19 @@ impl NodeIdentity {
             Ok(())
         });
         if let Some(login) = &self.login {
-            return login.start(builder, masters, Role::Framework).await;
+            return login.start(builder, masters, Role::Framework).await.map_err(Error::Login);
         }
         if let Some(file) = &self.cluster_key {
             builder = builder.cluster_key(file);
         }
         if let Some(token) = &self.join_token {
-            let token = token.parse().map_err(|error| format!("{error}"))?;
+            let token = token.parse().map_err(|error| Error::Login(format!("{error}")))?;
             let masters = masters.to_owned();
             builder = builder.join_token(token).enrol_at(move || crate::masters(&masters));
         }
         if let Some(credential) = &self.credential {
             builder = builder.credential(credential.clone());
         }
-        builder.start().await.map_err(|error| error.to_string())
+        Ok(builder.start().await?)
     }
 }

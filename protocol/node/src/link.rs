@@ -1,12 +1,17 @@
 //! Starts a node inside a container, and links it to its group.
 
+use libprocess::internal::BuilderInternal;
+use libprocess::internal::ExecutorCredentialInternal;
+use libprocess::internal::NodeInternal;
+use libprocess::internal::SenderInternal;
+use libprocess::internal::SupervisorBuilderInternal;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use libprocess::{Builder, identity::tasks::Candidate, keys::ExecutorCredential, prelude::*};
-pub use mesos_protocol::messages::task_nodes::Stage;
+use libprocess::{Builder, internal::tasks::Candidate, keys::ExecutorCredential, prelude::*};
+pub use mesos_protocol::internal::task_nodes::Stage;
 use mesos_protocol::{
     ids::{ContainerId, FrameworkId},
-    messages::task_nodes::{
+    internal::task_nodes::{
         ACTOR, CREDENTIAL_VARIABLE, NAME_VARIABLE, Refusal, Request, Response, check_node_name, scheduler_group,
     },
 };

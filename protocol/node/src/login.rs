@@ -12,7 +12,8 @@ use std::{
 use libprocess::{
     Builder, Node, Role,
     http::Credential,
-    identity::{ClusterAuthority, EnrolmentError, JoinToken},
+    identity::{ClusterAuthority, JoinToken},
+    internal::EnrolmentError,
     keys::ClusterKey,
 };
 use mesos_detector::Detector;

@@ -1,7 +1,7 @@
 //! A task's typed result, which travels in its last status update.
 
 use libprocess::{Wire, codec};
-use mesos_protocol::{labels::StatusLabel, status::TaskStatus};
+use mesos_protocol::{internal::labels::StatusLabel, status::TaskStatus};
 
 /// The agent stores the update, and resends it until the scheduler has committed it.
 const MAX_BYTES: usize = 1 << 20;

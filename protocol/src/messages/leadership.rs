@@ -1,5 +1,7 @@
 //! Leader discovery. Every master, leader or follower, serves it at the actor [`ACTOR`].
 
+pub(crate) mod invitation;
+
 use std::net::SocketAddr;
 
 use libprocess_wire::{Reply, Wire};
@@ -44,33 +46,5 @@ impl Leadership {
     /// Creates a view.
     pub fn new(leading: bool, leader: Option<SocketAddr>, masters: Vec<String>) -> Leadership {
         Leadership { leading, leader, masters }
-    }
-}
-
-/// From a new leader to a connected agent: reregister now. Not retried: the agent also searches when its leader is silent.
-#[doc(hidden)]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Invitation {
-    cluster_id: ClusterId,
-    term: Term,
-}
-
-impl Wire for Invitation {
-    const NAME: &'static str = "mesos.invitation";
-    const VERSION: u16 = 1;
-
-    precompiled_codec!();
-}
-
-impl Invitation {
-    /// An invitation from the leader of this term.
-    pub fn new(cluster_id: ClusterId, term: Term) -> Invitation {
-        Invitation { cluster_id, term }
-    }
-
-    /// Whether the sender has succeeded the leader of `term` in that cluster.
-    pub fn supersedes(&self, cluster_id: &ClusterId, term: Term) -> bool {
-        self.cluster_id == *cluster_id && self.term > term
     }
 }

@@ -57,7 +57,6 @@ pub const MAX_NAME_BYTES: usize = 512;
 
 /// An entry of [`Roster::reaches`] that is no group. It says that the leader lists the nodes of related groups, as
 /// [`Member::RELATED`]. Older leaders do not.
-#[doc(hidden)]
 pub const LISTS_RELATED: &str = "lists-related";
 
 /// A request from a node.

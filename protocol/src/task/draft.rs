@@ -158,8 +158,7 @@ impl TaskDraft {
     }
 
     /// Adds the [labels of a group](crate::labels::group) to the task, and to its executor if it has one.
-    #[doc(hidden)]
-    pub fn group_labels(mut self, labels: &Labels) -> TaskDraft {
+    pub(crate) fn group_labels(mut self, labels: &Labels) -> TaskDraft {
         for label in labels {
             self.labels.insert(label.clone());
             if let Some(executor) = &mut self.executor {

@@ -184,8 +184,7 @@ impl ContainerFlags {
     }
 
     /// Whether both `cgroups/cpu` and `cgroups/mem` are on.
-    #[doc(hidden)]
-    pub fn isolates_cpu_and_memory(&self) -> bool {
+    pub(crate) fn isolates_cpu_and_memory(&self) -> bool {
         isolator::parse(&self.isolation).is_ok_and(|names| names.contains("cgroups/cpu") && names.contains("cgroups/mem"))
     }
 

@@ -21,8 +21,7 @@
 //! orphans. A container's exit is reported only after its last process is gone.
 
 mod acl;
-#[doc(hidden)]
-pub mod actors;
+mod actors;
 mod attach;
 mod cgroup;
 pub mod container;
@@ -38,16 +37,16 @@ mod gc;
 mod gpu;
 mod group_service;
 mod handover;
-#[doc(hidden)]
-pub mod host;
+mod host;
 mod init;
+#[doc(hidden)]
+pub mod internal;
 mod isolator;
 mod item_cgroups;
 pub mod launcher;
 mod lifecycle;
 mod log_limits;
-#[doc(hidden)]
-pub mod log_spool;
+mod log_spool;
 mod machine;
 mod monitor;
 mod mounts;
@@ -88,20 +87,12 @@ pub use control::{
     Usage,
 };
 pub use files::{Chunk, Entry, FileError, READ_MAX};
-#[doc(hidden)]
-pub use final_usage::FinalUsage;
 pub use flags::ContainerFlags;
 pub use launcher::{
     Boxed, Collected, ContainerConfig, Credential, Ended, Ending, LaunchError, Launcher, Machine, Recovered, Run, Sandbox,
     SandboxPath,
 };
-#[doc(hidden)]
-pub use order::Order;
-#[doc(hidden)]
-pub use order::Restrictions;
 pub use process::ProcessLauncher;
-#[doc(hidden)]
-pub use runtime::Outcome;
 pub use spec::{ContainerSpec, ExecutorProgram};
 pub use starter::start_containers;
 pub use supervise::ExecutorMain;

@@ -20,7 +20,7 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::collections::Collect;
+use libprocess::internal::collections::Collect;
 use mesos_protocol::ids::ContainerId;
 use nix::{
     fcntl::{AT_FDCWD, AtFlags},

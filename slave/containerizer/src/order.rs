@@ -30,7 +30,6 @@ pub struct Order {
 }
 
 /// What the cluster's access policy asks of an executor's container.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Restrictions {
     /// Its user must not have uid 0.
@@ -56,9 +55,8 @@ impl Order {
         })
     }
 
-    #[doc(hidden)]
     #[must_use]
-    pub fn restricted(mut self: Box<Order>, restrictions: Restrictions) -> Box<Order> {
+    pub(crate) fn restricted(mut self: Box<Order>, restrictions: Restrictions) -> Box<Order> {
         self.restrictions = restrictions;
         self
     }

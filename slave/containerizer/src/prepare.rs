@@ -1,5 +1,7 @@
 //! Turns the request for a container into what its supervisor needs: sandbox, images, fetched files and isolation.
 
+use mesos_fetcher::internal::FetcherInternal;
+use mesos_images::internal::ProvisionerInternal;
 use std::{
     collections::BTreeMap,
     io,
@@ -9,7 +11,7 @@ use std::{
 };
 
 use libprocess::{
-    collections::Collect,
+    internal::collections::Collect,
     os::{blocking, process::Account},
 };
 use mesos_images::{ImageConfig, Rootfs};
@@ -250,10 +252,10 @@ impl Preparation {
             let download = |progress| {
                 let (work_dir, uri, sandbox, user) = (monitor.work_dir.clone(), uri.clone(), sandbox.clone(), user.clone());
                 let role = monitor.executor_role(&self.plan.layout);
-                let uploads = role.map(|role| mesos_fetcher::UploadAccess { node: transfers.node.clone(), role });
+                let uploads = role.map(|role| mesos_fetcher::internal::UploadAccess { node: transfers.node.clone(), role });
                 async move { work_dir.fetcher.download(&uri, &sandbox, user.as_ref(), uploads.as_ref(), &progress).await }
             };
-            transfers.run(Subject::File, &mesos_fetcher::display_uri(uri), download).await?;
+            transfers.run(Subject::File, &mesos_fetcher::internal::display_uri(uri), download).await?;
         }
         monitor.work_dir.fetcher.count_success(&self.order.spec.uris);
         Ok(())
@@ -384,7 +386,7 @@ impl Preparation {
         environment.extend(self.order.environment().iter().cloned());
         environment.entry("PATH".into()).or_insert_with(|| DEFAULT_PATH.into());
         if let Some(prefix) = &self.installed {
-            mesos_fetcher::programs::activate(prefix, environment);
+            mesos_fetcher::internal::programs::activate(prefix, environment);
         }
         // A session starts with its parent's variables, which describe the parent's user.
         let is_session = layout.kind == Kind::Session;

@@ -10,7 +10,7 @@ use std::{
     os::unix::fs::OpenOptionsExt,
 };
 
-use libprocess::collections::Collect;
+use libprocess::internal::collections::Collect;
 
 use crate::{plan::Layout, record::cannot};
 

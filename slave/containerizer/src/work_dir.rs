@@ -10,10 +10,10 @@ use std::{
 };
 
 use libprocess::{
-    collections::Collect,
+    internal::collections::Collect,
     os::{blocking, folder_lock::FolderLock, process::Account},
 };
-use mesos_fetcher::{Fetcher, programs::Programs};
+use mesos_fetcher::{Fetcher, internal::programs::Programs};
 use mesos_images::Provisioner;
 use mesos_protocol::{container::Image, ids::ContainerId};
 use nix::unistd::{User, geteuid};

@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use libprocess::os::files::{self, Durability, FileAccess, checked_json};
+use libprocess::internal::{Durability, FileAccess, checked_json};
 use nix::fcntl::OFlag;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -58,7 +58,12 @@ pub fn record(root: &Path, list: &Path, includes: fn(&Path) -> bool) -> io::Resu
             files.push((name.to_owned(), crc32_at(&path)?));
         }
     }
-    files::replace(list, &checked_json::encode(&List { version: VERSION, files })?, FileAccess::Private, Durability::Synced)
+    libprocess::internal::replace_file(
+        list,
+        &checked_json::encode(&List { version: VERSION, files })?,
+        FileAccess::Private,
+        Durability::Synced,
+    )
 }
 
 /// Remembers the trees that were intact.

@@ -7,22 +7,21 @@ mod attributes;
 mod cache;
 mod checksum;
 pub mod compression;
-#[doc(hidden)]
-pub mod docker;
+#[allow(missing_docs, reason = "internal")]
+mod docker;
 mod extract;
 mod flags;
 pub mod http;
+mod integrity;
 #[doc(hidden)]
-pub mod integrity;
-#[doc(hidden)]
-pub mod objects;
+pub mod internal;
+#[allow(missing_docs, reason = "internal")]
+mod objects;
 pub mod paths;
-#[doc(hidden)]
-pub mod pipe;
-#[doc(hidden)]
-pub mod programs;
-#[doc(hidden)]
-pub mod progress;
+#[allow(missing_docs, reason = "internal")]
+mod pipe;
+mod programs;
+mod progress;
 mod remove;
 mod single_flight;
 mod source;
@@ -51,13 +50,11 @@ use tokio::sync::Semaphore;
 
 use cache::Cache;
 pub use flags::FetcherFlags;
-#[doc(hidden)]
-pub use progress::Progress;
+pub(crate) use progress::Progress;
 pub use single_flight::SingleFlight;
 use source::Sources;
 use uploads::Stored;
-#[doc(hidden)]
-pub use uploads::UploadAccess;
+pub(crate) use uploads::UploadAccess;
 pub use worker::main;
 use worker::{CacheFile, Request};
 
@@ -108,8 +105,7 @@ impl Fetcher {
     }
 
     /// One step of [`fetch`](Self::fetch).
-    #[doc(hidden)]
-    pub async fn download(
+    pub(crate) async fn download(
         &self,
         uri: &Uri,
         sandbox: &Path,
@@ -127,8 +123,7 @@ impl Fetcher {
     }
 
     /// The last step of [`fetch`](Self::fetch).
-    #[doc(hidden)]
-    pub fn count_success(&self, uris: &[Uri]) {
+    pub(crate) fn count_success(&self, uris: &[Uri]) {
         self.succeeded.fetch_add(u64::from(!uris.is_empty()), Relaxed);
     }
 
@@ -234,8 +229,7 @@ impl Fetcher {
 }
 
 /// A URI without its password and query.
-#[doc(hidden)]
-pub fn display_uri(uri: &Uri) -> String {
+pub(crate) fn display_uri(uri: &Uri) -> String {
     source::redact(&uri.value, &uri.value)
 }
 

@@ -71,8 +71,12 @@ pub async fn run_into(launch: Launch, input: Vec<u8>, stdout: File) -> io::Resul
 }
 
 /// Like [`run_into`], for a process that prints its progress. `stdout` must be readable.
-#[doc(hidden)]
-pub async fn run_reporting(launch: Launch, input: Vec<u8>, stdout: File, progress: &crate::Progress) -> io::Result<()> {
+pub(crate) async fn run_reporting(
+    launch: Launch,
+    input: Vec<u8>,
+    stdout: File,
+    progress: &crate::Progress,
+) -> io::Result<()> {
     progress.follow(stdout.try_clone()?);
     run_into(launch, input, stdout).await
 }
@@ -104,16 +108,14 @@ pub fn find_program(name: &str, directories: &[&Path]) -> PathBuf {
 }
 
 /// A file in memory.
-#[doc(hidden)]
-pub fn memory_file(content: &[u8]) -> io::Result<File> {
+pub(crate) fn memory_file(content: &[u8]) -> io::Result<File> {
     let file = File::from(memfd_create(c"mesos", MFdFlags::MFD_CLOEXEC)?);
     file.write_all_at(content, 0)?;
     Ok(file)
 }
 
 /// The last `limit` bytes of a file.
-#[doc(hidden)]
-pub fn tail(file: &File, limit: u64) -> io::Result<Vec<u8>> {
+pub(crate) fn tail(file: &File, limit: u64) -> io::Result<Vec<u8>> {
     let size = file.metadata()?.len();
     let mut bytes = vec![0; size.min(limit) as usize];
     file.read_exact_at(&mut bytes, size.saturating_sub(limit))?;

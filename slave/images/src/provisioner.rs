@@ -10,7 +10,11 @@ use std::{
 };
 
 use libprocess::os::blocking;
-use mesos_fetcher::{Fetcher, Progress, SingleFlight, context, integrity::Verifier, paths, subprocess};
+use mesos_fetcher::{
+    Fetcher, SingleFlight, context,
+    internal::{Progress, integrity::Verifier},
+    paths, subprocess,
+};
 use mesos_protocol::container::{Image, ImageSource, Secret};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -107,8 +111,7 @@ impl Provisioner {
     }
 
     /// Like [`provision`](Self::provision), with the progress of the pull.
-    #[doc(hidden)]
-    pub async fn provision_reporting(
+    pub(crate) async fn provision_reporting(
         &self,
         container: &str,
         image: &Image,
@@ -244,8 +247,8 @@ impl Provisioner {
             let mut launch = mesos_fetcher::worker(&self.program, "puller");
             let request = Request { log: log.map(|log| subprocess::share(&mut launch, log)), ..request.clone() };
             let input = serde_json::to_vec(&request).map_err(|error| error.to_string())?;
-            let output = subprocess::memory_file(&[]).map_err(|error| error.to_string())?;
-            subprocess::run_reporting(launch, input, output, progress).await.map_err(|error| error.to_string())
+            let output = mesos_fetcher::internal::memory_file(&[]).map_err(|error| error.to_string())?;
+            mesos_fetcher::internal::run_reporting(launch, input, output, progress).await.map_err(|error| error.to_string())
         };
         self.pulls.run((request.key()?, request.use_cache), pull).await.map_err(io::Error::other)
     }

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use mesos_fetcher::{compression::decompress, context, integrity, subprocess};
+use mesos_fetcher::{compression::decompress, context, internal::integrity, subprocess};
 use nix::sys::resource::{Resource, setrlimit};
 use serde::{Deserialize, Serialize};
 
@@ -218,7 +218,7 @@ impl Request {
     }
 
     fn report(&self, line: String) {
-        mesos_fetcher::progress::report(&line);
+        mesos_fetcher::internal::progress::report(&line);
         if let Some(Ok(mut log)) = self.log.as_ref().map(|path| File::options().append(true).open(path)) {
             let _ = log.write_all((line + "\n").as_bytes());
         }

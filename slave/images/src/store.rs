@@ -24,8 +24,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use libprocess::os::files::{self, Durability, FileAccess, checked_json};
-use mesos_fetcher::{context, integrity::Verifier, paths};
+use libprocess::internal::{Durability, FileAccess, checked_json};
+use mesos_fetcher::{context, internal::integrity::Verifier, paths};
 use serde::{Deserialize, Serialize};
 
 use crate::{backend::Backend, config::Settings, digest::Digest, name::Name};
@@ -102,7 +102,7 @@ impl Store {
     pub(crate) fn put_image(&self, key: &Digest, image: &StoredImage) -> io::Result<()> {
         let _lock = self.lock(File::lock_shared)?;
         let path = self.0.join("images").join(key.hex());
-        files::replace(&path, &checked_json::encode(image)?, FileAccess::Private, Durability::Unsynced)
+        libprocess::internal::replace_file(&path, &checked_json::encode(image)?, FileAccess::Private, Durability::Unsynced)
     }
 
     /// Protects `layers` from pruning while the directory `holder` exists.

@@ -7,10 +7,12 @@ use mesos_access::role_of;
 use mesos_protocol::{
     framework::FrameworkInfo,
     ids::ContainerId,
-    labels::{FrameworkLabel, TaskLabel},
+    internal::{
+        labels::{FrameworkLabel, TaskLabel},
+        usage::{Account, MAX_NAME_BYTES},
+    },
     resources::Name,
     roles::Role,
-    usage::{Account, MAX_NAME_BYTES},
 };
 
 use super::Agent;

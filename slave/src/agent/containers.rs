@@ -1,16 +1,18 @@
 //! Launch and termination of executor containers, and the resulting task updates.
 
+use mesos_containerizer::internal::OrderInternal;
 use std::time::Duration;
 
 use libprocess::{Outbox, prelude::*, wire::Answer};
 use mesos_containerizer::{
-    ContainerConfig, Credential, Ended, LaunchError, Order, Restrictions, Sandbox, actors::Command, container::Launched,
+    ContainerConfig, Credential, Ended, LaunchError, Sandbox,
+    container::Launched,
+    internal::{Order, Restrictions, actors::Command},
 };
 use mesos_protocol::{
     executor::{ExecutorInfo, ExecutorKind},
     ids::{ContainerId, ExecutorId, FrameworkId, TaskId},
-    labels::TaskLabel,
-    messages::task_nodes::CREDENTIAL_VARIABLE,
+    internal::{labels::TaskLabel, task_nodes::CREDENTIAL_VARIABLE},
     messages::{executors::RunId, master_agent::ToMaster},
     resources::Resources,
     status::{Reason, TaskState, TaskStatus},

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use libprocess::prelude::*;
-use mesos_fetcher::programs::REQUEST_VARIABLE;
+use mesos_fetcher::internal::programs::REQUEST_VARIABLE;
 use mesos_protocol::{
     ids::ContainerId,
     status::{Reason, TaskState, TaskStatus},

@@ -2,7 +2,7 @@
 //! the APIs and the master get the description without them.
 
 use libprocess::prelude::*;
-use mesos_access::secrets::{
+use mesos_access::internal::{
     Values,
     messages::{Launch, ToAgent},
 };

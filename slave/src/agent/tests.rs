@@ -115,8 +115,8 @@ fn an_executor_that_ends_after_the_final_update_adds_nothing() {
 #[test]
 fn advancing_download_postpones_the_registration_timeout() {
     use mesos_protocol::{
+        internal::uploads::{Content, Download, FileId, Kind, Upload},
         task::{CommandInfo, TaskDraft},
-        uploads::{Content, Download, FileId, Kind, Upload},
     };
 
     simulate(seeds(3), async |sim| {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use libprocess::prelude::*;
-use mesos_protocol::uploads::{ACTOR, Content, Download, DownloadError, URI_PREFIX};
+use mesos_protocol::internal::uploads::{ACTOR, Content, Download, DownloadError, URI_PREFIX};
 
 use super::Agent;
 use crate::state::Phase;

@@ -4,7 +4,7 @@ use libprocess::{
     http::{Request, Response},
     os::blocking,
 };
-use mesos_fetcher::programs::{Query, check};
+use mesos_fetcher::internal::programs::{Query, check};
 use serde_json::json;
 
 use super::Api;

@@ -17,15 +17,14 @@ use std::{
 use libprocess::{prelude::*, testing::Sim};
 use mesos_containerizer::{
     Boxed, Chunk, ContainerConfig, ContainerError, ContainerSpec, Ended, Ending, Entry, ExecutorProgram, FileError,
-    LaunchError, Launcher, Recovered, Run, Sandbox, SandboxPath, Usage, actors::Transfer,
+    LaunchError, Launcher, Recovered, Run, Sandbox, SandboxPath, Usage, internal::actors::Transfer,
 };
 use mesos_executors::{
-    batch,
     command::{Args, Executor},
     driver::{self, Driver, Event},
     group,
+    internal::{batch, thermos},
     runner::{self, Runner, Runners, ScriptedRunner, Started, TaskCommand, Write},
-    thermos,
 };
 use mesos_protocol::ids::{ContainerId, ExecutorId, FrameworkId, TaskId};
 use mesos_protocol::{
@@ -406,7 +405,7 @@ impl Runner for Counting {
     /// Takes five seconds, and stores nothing.
     fn transfer(
         &self,
-        _: mesos_executors::backups::Transfer,
+        _: mesos_executors::internal::backups::Transfer,
         node: Node,
         _: TaskCommand,
     ) -> runner::Boxed<io::Result<String>> {

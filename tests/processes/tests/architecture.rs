@@ -474,72 +474,33 @@ fn commands_of_frameworks_read_typed_replies() {
     assert!(wrong.is_empty(), "give the reply a type; Verbatim keeps its JSON for --json: {wrong:#?}");
 }
 
-/// The name that a line gives to an item, or the types that it re-exports.
-fn declared_names(line: &str) -> Vec<&str> {
-    let words = words(line);
-    if line.starts_with("pub use ") {
-        return words.into_iter().filter(|word| word.starts_with(char::is_uppercase)).collect();
-    }
-    let is_keyword = |word: &str| ["fn", "struct", "enum", "trait", "type", "mod", "const"].contains(&word);
-    match words.windows(2).find(|pair| is_keyword(pair[0]) && !is_keyword(pair[1])) {
-        Some(pair) => vec![pair[1]],
-        None => Vec::new(),
-    }
-}
-
-/// The names that the framework library marks `#[doc(hidden)]`, and those of its other `pub` items.
-fn hidden_and_other_names() -> (BTreeSet<String>, BTreeSet<String>) {
-    let mut hidden = BTreeSet::new();
-    let mut others = BTreeSet::new();
-    for text in sources("frameworks/framework/src").values() {
-        let mut is_hidden = false;
-        for line in text.lines().map(str::trim) {
-            if line == "#[doc(hidden)]" {
-                is_hidden = true;
-            } else if !line.starts_with("#[") && !line.starts_with("//") {
-                let names = declared_names(line).into_iter().map(str::to_owned);
-                if is_hidden {
-                    hidden.extend(names);
-                } else if line.starts_with("pub ") {
-                    others.extend(names);
-                }
-                is_hidden = false;
+/// Only the members of public types and traits cannot move: fields, variants, constants and trait methods.
+#[test]
+fn hidden_items_are_in_internal_modules() {
+    let mut wrong = Vec::new();
+    for (path, text) in
+        ["libprocess", "protocol", "master", "slave", "executors", "frameworks"].into_iter().flat_map(sources)
+    {
+        for rest in text.split("#[doc(hidden)]\n").skip(1) {
+            let item = rest.lines().find(|line| !line.trim().starts_with(['#', '/'])).unwrap_or_default();
+            let can_move = ["pub ", "impl", "    pub fn", "    pub async"].iter().any(|start| item.starts_with(start));
+            if can_move && item != "pub mod internal;" && !path.ends_with("/compat.rs") {
+                wrong.push(format!("{path}: {item}"));
             }
         }
     }
-    (hidden, others)
+    assert!(wrong.is_empty(), "make these pub(crate), and list them in their crate's module `internal`: {wrong:#?}");
 }
 
 /// Chronos and batch show that the library's public API is enough for a framework.
-///
-/// The test compares names, so it misses fields, and methods that share their name with another function.
 #[test]
 fn chronos_and_batch_use_no_hidden_items() {
-    let (hidden, others) = hidden_and_other_names();
-    assert!(hidden.contains("daemon") && others.contains("want"), "{hidden:?}");
-    let mut wrong = BTreeSet::new();
-    for folder in ["frameworks/chronos", "frameworks/batch"] {
-        let mut sources = sources(folder);
-        sources.retain(|path, _| !path.ends_with("/tests.rs"));
-        let is_own = |name: &str| sources.values().any(|text| text.contains(&format!("fn {name}(")));
-        let methods = Vec::from_iter(hidden.difference(&others).filter(|name| !is_own(name.as_str())));
-        for (path, text) in &sources {
-            for rest in text.split("mesos_framework::").skip(1) {
-                let imported = rest.split([';', '(', '`']).next().unwrap_or_default();
-                for name in words(imported) {
-                    if hidden.contains(name) {
-                        wrong.insert(format!("{path}: {name}"));
-                    }
-                }
-            }
-            for name in &methods {
-                if text.contains(&format!(".{name}(")) || text.contains(&format!("::{name}(")) {
-                    wrong.insert(format!("{path}: {name}"));
-                }
-            }
+    for (path, text) in ["frameworks/chronos", "frameworks/batch"].into_iter().flat_map(sources) {
+        for rest in text.split("mesos_framework::").skip(1).filter(|_| !path.ends_with("/tests.rs")) {
+            let imported = rest.split([';', '(', '`']).next().unwrap_or_default();
+            assert!(!words(imported).contains(&"internal"), "{path} uses {imported}; publish it, or use another item");
         }
     }
-    assert!(wrong.is_empty(), "mesos-framework hides these items; publish them, or use others: {wrong:#?}");
 }
 
 /// The packages that a build compiles, each with its version and features.

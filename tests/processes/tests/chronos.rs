@@ -2,6 +2,7 @@
 
 mod notifications;
 
+use mesos_framework::internal::UnknownVolumesInternal;
 use std::{
     fs,
     os::unix::{

@@ -1,5 +1,6 @@
 //! Chronos on a simulated cluster.
 
+use mesos_framework::internal::UnknownVolumesInternal;
 use std::time::Duration;
 
 use libprocess::{

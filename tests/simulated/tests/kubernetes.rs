@@ -3,6 +3,7 @@
 mod api_server;
 mod contract;
 
+use mesos_kubernetes::internal::ConfigInternal;
 use std::sync::Arc;
 
 use libprocess::{

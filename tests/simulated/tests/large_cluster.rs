@@ -1,5 +1,6 @@
 //! Masters that have stretched their agents' heartbeats as far as for tens of thousands of agents.
 
+use libprocess::internal::NodeInternal;
 use std::sync::{
     Arc,
     atomic::{AtomicUsize, Ordering},

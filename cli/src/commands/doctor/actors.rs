@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use futures_util::future::join;
 use libprocess::{
     Node,
-    waits::{Cause, Explanation},
+    internal::waits::{Cause, Explanation},
 };
 
 use super::{Finding, MESSAGE_COLUMN};

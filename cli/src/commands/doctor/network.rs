@@ -10,7 +10,9 @@ use std::{
 };
 
 use jiff::{Timestamp, fmt::rfc2822::DateTimeParser};
-use libprocess::{AskError, Node, Role, collections::Collect, http::Request, keys::ClusterKey, os::blocking, time::secs};
+use libprocess::{
+    AskError, Node, Role, http::Request, internal::collections::Collect, keys::ClusterKey, os::blocking, time::secs,
+};
 use mesos_detector::Detector;
 use mesos_protocol::messages::leadership;
 use serde_json::Value;

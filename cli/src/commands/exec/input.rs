@@ -8,7 +8,7 @@ use std::{
 };
 
 use libprocess::os::{blocking, process::Signal, signals};
-use mesos_http::session::{input, resize, stdin};
+use mesos_http::internal::session::{input, resize, stdin};
 use mesos_v1::agent::ProcessIo;
 use ratatui::crossterm::terminal;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use libprocess::time::{millis, secs};
 use mesos_protocol::{
-    labels::{COOPERATIVE, TaskLabel},
+    internal::labels::{COOPERATIVE, TaskLabel},
     units::parse_duration,
 };
 use serde_json::{Value, json};

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use libprocess::waits::{self, Explanation, Graph, Report};
+use libprocess::internal::waits::{self, Explanation, Graph, Report};
 
 use crate::{
     actor_names::LocateActor,

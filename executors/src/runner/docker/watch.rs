@@ -6,7 +6,7 @@ use libprocess::{
     os::process::{Child, Signal},
     time::{mins, secs},
 };
-use mesos_fetcher::docker::Missing;
+use mesos_fetcher::internal::docker::Missing;
 use serde_json::Value;
 
 use super::{DockerRunner, ENGINE_TIMEOUT, before, is_alive};

@@ -1,5 +1,6 @@
 //! A job's `partitionPolicy`: how long a task on an unreachable agent is kept.
 
+use mesos_framework::internal::StepInternal;
 use std::time::Duration;
 
 use mesos_framework::{prelude::*, replicas::index_of};

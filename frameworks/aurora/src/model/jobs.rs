@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use libprocess::collections::Collect;
+use libprocess::internal::collections::Collect;
 
 use crate::wire::{Double, enums, structs, unions};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use libprocess::collections::Collect;
+use libprocess::{http::Response, internal::collections::Collect};
 use mesos_driver::access::Approver;
 use mesos_framework::{
     offers::Prospect,

@@ -1,13 +1,18 @@
 //! Describes a job's demand, executor and commands in the terms of Mesos.
 
+use mesos_protocol::internal::TaskDraftInternal;
 use std::time::Duration;
 
 use mesos_driver::access::SecretName;
-use mesos_executors::batch::protocol::{self, Directory, Item, Options, Setup, Warning};
+use mesos_executors::internal::batch::protocol::{self, Directory, Item, Options, Setup, Warning};
 use mesos_framework::{container, prelude::*};
 use mesos_protocol::{
-    executor::ExecutorInfo, ids::ExecutorId, labels::TaskLabel, messages::task_nodes::NAME_VARIABLE, resources::Name,
-    task::Uri, values::Labels,
+    executor::ExecutorInfo,
+    ids::ExecutorId,
+    internal::{labels::TaskLabel, task_nodes::NAME_VARIABLE},
+    resources::Name,
+    task::Uri,
+    values::Labels,
 };
 
 use super::{Definition, Job};

@@ -1,6 +1,6 @@
 //! Dependencies, limits on failures, usage and uploads.
 
-use mesos_executors::batch::protocol::{Cause, Details, Usage};
+use mesos_executors::internal::batch::protocol::{Cause, Details, Usage};
 
 use super::*;
 
@@ -54,6 +54,26 @@ fn retry_resumes_a_chain_but_no_cancelled_job() {
 }
 
 #[test]
+fn failed_retry_keeps_the_earlier_success() {
+    let mut rig = Rig::new();
+    rig.submit(json!({ "array": "1-2" }));
+    rig.run(|_| 0);
+    let success = rig.get("1/tasks/2");
+    assert_eq!(rig.post("1/tasks/2/retry"), 200);
+    rig.run(|_| 1);
+    assert_ne!(rig.get("1/tasks/2")["sandbox"], success["sandbox"]);
+    assert_eq!(rig.get("1/previous/tasks/2"), success);
+}
+
+#[test]
+fn stored_previous_runs_open() {
+    let page = r#""previous/1/0": {"bytes":[1,2,0,0,1,0,0,0,2,0,0,0,0,0,0,0]}, "last_job""#;
+    let mut rig = open(&include_str!("../../fixtures/state-3.json").replace(r#""last_job""#, page));
+    let task = rig.get("1/previous/tasks/1");
+    assert_eq!([&task["state"], &task["sandbox"]["host"]], ["succeeded", "a"]);
+}
+
+#[test]
 fn job_stops_at_its_limit_of_failures() {
     let mut rig = Rig::new();
     rig.submit(json!({ "array": "1-100", "max_failures": 2 }));
@@ -78,7 +98,7 @@ fn executors_own_failure_uses_no_retry() {
 #[test]
 fn uploads_and_inputs_are_kept_while_they_are_needed() {
     let mut rig = Rig::new();
-    let references = |rig: &Rig| rig.0.stored().bytes(mesos_protocol::uploads::REFERENCES_PREFIX).count();
+    let references = |rig: &Rig| rig.0.stored().bytes(mesos_protocol::internal::uploads::REFERENCES_PREFIX).count();
     rig.submit(json!({ "uploads": upload(2 << 20), "collect": ["out"] }));
     rig.submit(json!({ "uploads": upload(100), "input_from": [1] }));
     assert_eq!(references(&rig), 2);

@@ -1,5 +1,6 @@
 //! Drives the jobs through the API. They are reloaded from their writes after every step, as after a leader change.
 
+use libprocess::internal::BuilderInternal;
 use std::sync::Mutex;
 
 use mesos_driver::{prelude::*, state::Entry};

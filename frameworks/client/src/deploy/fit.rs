@@ -1,15 +1,18 @@
 //! Estimates whether new instances fit, by placing them on the agents' free resources with the schedulers' own matching.
 
+use mesos_driver::internal::LocationInternal;
+use mesos_framework::internal::DemandInternal;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
 };
 
-use libprocess::collections::Collect;
+use libprocess::internal::collections::Collect;
 use mesos_driver::placement::{Available, Location, Placed};
 use mesos_framework::{
+    internal::{Effect, Size},
     offers::Demand,
-    preview::{Effect, Rollout, Size},
+    preview::Rollout,
 };
 use mesos_protocol::{
     offer::Offer,

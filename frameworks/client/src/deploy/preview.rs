@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use libprocess::http::Request;
-use mesos_framework::preview::{Effect, Preview};
+use mesos_framework::{internal::Effect, preview::Preview};
 use serde_json::{Value, json};
 
 use super::{fit, images};
@@ -25,7 +25,7 @@ pub async fn request(rest: &Rest, path: &str, definition: &Value) -> Result<Prev
         404 | 405 => Failure::new(format!("{}; --dry-run needs a framework of release 0.3.0 or later", failure.why)),
         _ => failure,
     })?;
-    mesos_driver::json::exact_from_value(&reply)
+    mesos_driver::internal::exact_from_value(&reply)
         .map_err(|error| Failure::new(format!("the reply to POST {path} is no plan: {error}")))
 }
 

@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use libprocess::time::secs;
-use mesos_framework::sandbox;
 use serde_json::json;
 
 use super::{OutputFlags, find, locate};
@@ -32,13 +31,14 @@ impl Reader {
     /// Starts before the last `lines`.
     async fn open(cluster: &Remote, task: &str, file: &str, lines: u64) -> Result<Reader, Failure> {
         let (agent, path) = locate(cluster, &find(cluster, task, None).await?, file).await?;
-        let offset = sandbox::File { node: &cluster.node, agent, path: &path }.start_of_last_lines(lines).await?;
+        let offset =
+            mesos_framework::internal::File { node: &cluster.node, agent, path: &path }.start_of_last_lines(lines).await?;
         Ok(Reader { agent, path, offset, pending: Vec::new() })
     }
 
     /// Stops at the file's present size, so that a busy task does not hold up the others.
     async fn copy(&mut self, cluster: &Remote, write: impl Fn(Vec<String>) -> Result<(), Failure>) -> Result<(), Failure> {
-        let size = sandbox::File { node: &cluster.node, agent: self.agent, path: &self.path }.size().await;
+        let size = mesos_framework::internal::File { node: &cluster.node, agent: self.agent, path: &self.path }.size().await;
         if size.as_ref().is_ok_and(|size| *size < self.offset) {
             // The task has truncated the file.
             self.offset = 0;

@@ -4,8 +4,8 @@ use std::{net::SocketAddr, time::Duration};
 
 use libprocess::{
     AskError, Role,
-    conditions::Kind,
     http::{Request, Response},
+    internal::conditions::Kind,
     time::{millis, secs},
 };
 use mesos_detector::Error;

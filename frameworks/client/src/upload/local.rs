@@ -8,7 +8,7 @@ use std::{
 };
 
 use mesos_fetcher::context;
-use mesos_protocol::uploads::{CHUNK_BYTES, Content, Kind, MAX_FILE_BYTES, Upload};
+use mesos_protocol::internal::uploads::{CHUNK_BYTES, Content, Kind, MAX_FILE_BYTES, Upload};
 use sha2::{Digest, Sha256};
 
 /// A file, or a packed directory, with its checksum.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::{Args, Command, FromArgMatches};
-use libprocess::collections::Collect;
+use libprocess::internal::collections::Collect;
 use serde_json::Value;
 
 use super::{

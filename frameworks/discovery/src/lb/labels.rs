@@ -6,7 +6,7 @@ use std::{
     str::FromStr,
 };
 
-use libprocess::collections::Collect;
+use libprocess::internal::collections::Collect;
 use serde_json::Value;
 
 use super::{

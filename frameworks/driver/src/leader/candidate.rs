@@ -1,14 +1,15 @@
 //! The actor that competes for the lease, supervises the leading actor and routes requests to it.
 
+use libprocess::internal::NodeInternal;
 use std::{collections::VecDeque, iter, marker::PhantomData, net::SocketAddr, pin::Pin, sync::Arc, time::Duration};
 
 use libprocess::{
     Actor, Context, Exit, ExitNotice, Inspection, Key, Node, Pid, SpawnError,
-    conditions::{Monitor, MonitorGuard},
     http::Access,
+    internal::conditions::{Monitor, MonitorGuard},
     time::{millis, secs},
 };
-use mesos_access::security::{Security, awaits_policy};
+use mesos_access::{internal::awaits_policy, security::Security};
 use parking_lot::Mutex;
 use serde_json::json;
 

@@ -4,6 +4,7 @@
 //! That is enough for cluster users and callers over QUIC, whom all nodes identify alike. Each node decides by itself about
 //! its `--http_credentials` and about anonymous callers on loopback, so both sides check those here.
 
+use mesos_access::internal::SecurityInternal;
 use std::net::SocketAddr;
 
 use libprocess::{

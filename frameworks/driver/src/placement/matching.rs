@@ -65,8 +65,7 @@ impl Needs {
     }
 
     /// The host ports, with 0 for any.
-    #[doc(hidden)]
-    pub fn host_ports(&self) -> &[u16] {
+    pub(crate) fn host_ports(&self) -> &[u16] {
         &self.ports
     }
 

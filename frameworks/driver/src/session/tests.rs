@@ -1,3 +1,4 @@
+use libprocess::internal::ClusterKeyInternal;
 use mesos_protocol::ids::{ExecutorId, OperationId};
 use mesos_protocol::offer::Offer;
 use mesos_protocol::resources::Resources;

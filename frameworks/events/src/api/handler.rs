@@ -8,7 +8,7 @@ use libprocess::{
 };
 use mesos_access::{
     Approver,
-    shares::{Slot, Slots},
+    internal::shares::{Slot, Slots},
 };
 use serde::de::DeserializeOwned;
 

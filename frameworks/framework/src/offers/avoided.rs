@@ -8,7 +8,6 @@ use mesos_protocol::ids::AgentId;
 use crate::{Step, tasks::shrink};
 
 /// Agents to [avoid](Step::avoid).
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Avoid {
     /// One agent.
@@ -33,8 +32,7 @@ impl Avoided {
 
 impl Step {
     /// Stops or resumes launching on some agents. Their tasks stay. This is not stored, so declare it again after a load.
-    #[doc(hidden)]
-    pub fn avoid(&mut self, agents: Avoid, is_avoided: bool) {
+    pub(crate) fn avoid(&mut self, agents: Avoid, is_avoided: bool) {
         let avoided = &mut self.queue.avoided;
         match (agents, is_avoided) {
             (Avoid::Agent(agent), true) => _ = avoided.agents.insert(agent),

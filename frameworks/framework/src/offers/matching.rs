@@ -1,5 +1,6 @@
 //! Matches the queue against the offers in the pool.
 
+use mesos_driver::internal::LocationInternal;
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem::take,
@@ -8,8 +9,10 @@ use std::{
 };
 
 use libprocess::{
-    backoff,
-    collections::{Collect, LookupMap},
+    internal::{
+        backoff,
+        collections::{Collect, LookupMap},
+    },
     time::{millis, mins, secs},
 };
 use mesos_driver::placement::{Available, Matched, Missing, Needs, Placed};

@@ -20,8 +20,7 @@ impl Step {
     /// make one of an owner's queued tasks fit. The framework has to end them, and the owner then goes first in the queue.
     ///
     /// `free` are recent offers, whose resources count too. The search visits every task.
-    #[doc(hidden)]
-    pub fn preempt_for(
+    pub(crate) fn preempt_for(
         &mut self,
         owner: &str,
         free: impl IntoIterator<Item = Offer>,

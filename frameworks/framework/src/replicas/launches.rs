@@ -151,8 +151,7 @@ impl Replicas {
 
 impl Replica {
     /// Whether its group on every agent has stopped waiting for its launch, because its agent is full.
-    #[doc(hidden)]
-    pub fn is_deferred(&self) -> bool {
+    pub(crate) fn is_deferred(&self) -> bool {
         self.queued.as_ref().is_some_and(|queued| queued.is_deferred)
     }
 

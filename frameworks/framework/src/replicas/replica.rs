@@ -182,8 +182,7 @@ impl Replica {
     }
 
     /// Whether it belongs to the current batch of an update.
-    #[doc(hidden)]
-    pub fn is_updating(&self) -> bool {
+    pub(crate) fn is_updating(&self) -> bool {
         matches!(self.stage(), Stage::Updating { .. })
     }
 
@@ -192,8 +191,7 @@ impl Replica {
     }
 
     /// Whether it has a volume on which a task may have run.
-    #[doc(hidden)]
-    pub fn may_have_data(&self) -> bool {
+    pub(crate) fn may_have_data(&self) -> bool {
         self.home.as_ref().is_some_and(|home| home.has_volume() && home.is_confirmed)
     }
 

@@ -19,7 +19,7 @@ pub fn directory(framework: impl Display, executor: impl Display) -> String {
 
 /// The last lines of a task's stderr, or of its stdout if stderr is empty.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[doc(hidden)]
+#[allow(missing_docs, reason = "internal")]
 pub struct Excerpt {
     pub stream: String,
     pub lines: Vec<String>,
@@ -44,13 +44,14 @@ impl Excerpt {
 }
 
 /// A file on an agent. One that does not exist is empty.
-#[doc(hidden)]
+#[allow(missing_docs, reason = "internal")]
 pub struct File<'a> {
     pub node: &'a Node,
     pub agent: SocketAddr,
     pub path: &'a str,
 }
 
+#[allow(missing_docs, reason = "internal")]
 impl File<'_> {
     /// The offset of the last `count` lines.
     pub async fn start_of_last_lines(&self, count: u64) -> Result<u64, String> {
@@ -71,13 +72,13 @@ impl File<'_> {
 }
 
 /// Searches a part of a file backwards for the start of its last lines.
-#[doc(hidden)]
 pub struct LastLines {
     /// It is empty when the search is over.
     unread: Range<u64>,
     count: u64,
 }
 
+#[allow(missing_docs, reason = "internal")]
 impl LastLines {
     pub fn new(part: Range<u64>, count: u64) -> LastLines {
         // A line break in the last byte starts no line.

@@ -60,7 +60,9 @@ impl Listing {
         let mut next = Some(String::new());
         while let Some(after) = next {
             let path = format!("{path}&after={}", escape(&after));
-            let Some(page) = mesos_driver::read_master_if_served::<Page>(node, &path, READ_TIMEOUT).await? else { break };
+            let Some(page) = mesos_driver::internal::read_master_if_served::<Page>(node, &path, READ_TIMEOUT).await? else {
+                break;
+            };
             for agent in page.agents {
                 listing.add(agent, keys, framework, node.clock().since_epoch());
             }

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{Exit, collections::Collect};
+use libprocess::{Exit, internal::collections::Collect};
 use mesos_protocol::ids::TaskId;
 
 use super::{
@@ -56,29 +56,25 @@ fn group_of(id: &str) -> Option<&str> {
 
 impl Step {
     /// The lost volumes whose ids start with `prefix`, as far as they have been listed or offered.
-    #[doc(hidden)]
-    pub fn lost_volumes(&self, prefix: &str) -> Vec<Unknown> {
+    pub(crate) fn lost_volumes(&self, prefix: &str) -> Vec<Unknown> {
         let mut volumes = self.claims.unknown.list(prefix);
         volumes.retain(|unknown| self.is_lost(unknown));
         volumes
     }
 
     /// Whether an unknown reservation has a volume that no user has given up.
-    #[doc(hidden)]
-    pub fn is_lost(&self, unknown: &Unknown) -> bool {
+    pub(crate) fn is_lost(&self, unknown: &Unknown) -> bool {
         !self.claims.lost.released.contains_key(&unknown.reserved.owner) && !unknown.reserved.volume_ids().is_empty()
     }
 
     /// Asks the master for its list of volumes.
-    #[doc(hidden)]
-    pub fn list_volumes(&mut self) -> Ticket {
+    pub(crate) fn list_volumes(&mut self) -> Ticket {
         self.claims.lost.inventory.request()
     }
 
     /// Whether the current master has listed its volumes, and has done so for `ticket`. If not, the timer with the group's name
     /// is due when it has.
-    #[doc(hidden)]
-    pub fn await_volumes(&mut self, group: &str, ticket: Ticket) -> bool {
+    pub(crate) fn await_volumes(&mut self, group: &str, ticket: Ticket) -> bool {
         let lost = &mut self.claims.lost;
         let is_listed = lost.first_read.is_some_and(|first| lost.inventory.is_complete(first.max(ticket)));
         if !is_listed {
@@ -88,8 +84,7 @@ impl Step {
     }
 
     /// Records that a user has given a volume up, and kills a task that still runs on it.
-    #[doc(hidden)]
-    pub fn release_volume(&mut self, id: &str) {
+    pub(crate) fn release_volume(&mut self, id: &str) {
         self.release_until(id, self.now + requests::LIFETIME);
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use mesos_protocol::{
     container::Volume,
-    labels::ReservationLabel,
+    internal::labels::ReservationLabel,
     prelude::*,
     resources::{DiskInfo, InvalidResource, Reservation},
     values::Labels,
@@ -132,21 +132,18 @@ impl Reserved {
     }
 
     /// The size of all its volumes, in MiB.
-    #[doc(hidden)]
-    pub fn volume_size(&self) -> f64 {
+    pub(crate) fn volume_size(&self) -> f64 {
         let volumes = self.resources.iter().filter(|resource| resource.is_persistent_volume());
         volumes.filter_map(Resource::scalar).map(Scalar::as_f64).sum()
     }
 
     /// The [data set](crate::replicas::Target::data_set) of the replica that made it. Those of release 0.3.0 have none.
-    #[doc(hidden)]
-    pub fn data_set(&self) -> Option<&str> {
+    pub(crate) fn data_set(&self) -> Option<&str> {
         self.label(ReservationLabel::DataSet.key())
     }
 
     /// When a replica with a data set made it, in milliseconds since the Unix epoch.
-    #[doc(hidden)]
-    pub fn created(&self) -> Option<u64> {
+    pub(crate) fn created(&self) -> Option<u64> {
         self.label(ReservationLabel::Created.key())?.parse().ok()
     }
 

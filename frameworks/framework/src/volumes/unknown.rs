@@ -26,8 +26,7 @@ pub struct Unknown {
 
 impl Unknown {
     /// A reservation as an offer shows it.
-    #[doc(hidden)]
-    pub fn offered(reserved: Reserved, offer: &Offer, now: Duration) -> Unknown {
+    pub(crate) fn offered(reserved: Reserved, offer: &Offer, now: Duration) -> Unknown {
         let offer = Offer { resources: reserved.resources.clone(), ..offer.clone() };
         Unknown { reserved, offer, seen: now, tasks: Vec::new() }
     }
@@ -44,8 +43,7 @@ impl UnknownVolumes {
     }
 
     /// Like [`insert`](Self::insert), for a reservation that the master has listed.
-    #[doc(hidden)]
-    pub fn add(&mut self, unknown: Unknown) -> bool {
+    pub(crate) fn add(&mut self, unknown: Unknown) -> bool {
         if self.0.len() >= MAX_LISTED && !self.0.contains_key(&unknown.reserved.owner) {
             return false;
         }

@@ -8,10 +8,8 @@ use std::{fs, net::Ipv4Addr, path::Path};
 use ipnet::Ipv4Net;
 use libprocess::{
     Exit,
-    os::{
-        files::{self, Durability, FileAccess},
-        process::Launch,
-    },
+    internal::{Durability, FileAccess},
+    os::process::Launch,
 };
 use mesos_fetcher::subprocess;
 use serde_json::{Value, json};
@@ -124,7 +122,7 @@ pub(super) fn replace_file(path: &Path, content: &str) -> Result<(), Exit> {
     let write = || {
         let temporary = path.with_extension("new~");
         fs::create_dir_all(path.parent().unwrap_or(path))?;
-        files::replace_via(path, &temporary, content.as_bytes(), FileAccess::Umask, Durability::Unsynced)
+        libprocess::internal::replace_file_via(path, &temporary, content.as_bytes(), FileAccess::Umask, Durability::Unsynced)
     };
     write().map_err(|error| Exit::failed(format!("cannot write {}: {error}", path.display())))
 }

@@ -123,7 +123,7 @@ impl<'a> Log<'a> {
             let size = sandbox::size(node, log.source.agent, &path).await?;
             let offset = match tail_lines {
                 Some(lines) => {
-                    let file = sandbox::File { node, agent: log.source.agent, path: &path };
+                    let file = mesos_framework::internal::File { node, agent: log.source.agent, path: &path };
                     // The file may have grown since its size was read.
                     file.start_of_last_lines(lines).await.map_err(|why| ApiError::new(502, why))?.min(size)
                 }

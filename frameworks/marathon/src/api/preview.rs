@@ -2,8 +2,9 @@
 
 use libprocess::http::Response;
 use mesos_framework::{
+    internal::{Effect, Instance, Size},
     offers::Demand,
-    preview::{Effect, Instance, Preview, Rollout, Size},
+    preview::{Preview, Rollout},
 };
 use mesos_protocol::container::ContainerKind;
 use serde_json::{Value, json};

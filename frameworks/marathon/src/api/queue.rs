@@ -1,5 +1,6 @@
 //! Why instances are not running: `/v2/queue` in Marathon's terms, and `/v2/why` in sentences.
 
+use mesos_driver::internal::LocationInternal;
 use std::{collections::BTreeMap, time::Duration};
 
 use libprocess::http::Response;

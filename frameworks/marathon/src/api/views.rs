@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use libprocess::{collections::Collect, http::Request};
+use libprocess::{http::Request, internal::collections::Collect};
 use serde_json::{Value, json};
 
 use super::Call;

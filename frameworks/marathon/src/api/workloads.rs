@@ -56,7 +56,7 @@ impl Call {
         for definition in self.members(&Id::root()) {
             workloads.push(self.describe(&definition, &self.status(&definition.id).await?));
         }
-        Ok(mesos_framework::list_workloads(workloads, &self.request))
+        Ok(mesos_framework::internal::list_workloads(workloads, &self.request))
     }
 
     fn describe(&self, definition: &Definition, status: &Status) -> WorkloadView {

@@ -12,11 +12,10 @@ use mesos_framework::offers::AgentOffers;
 use mesos_protocol::{
     container::{DiscoveryInfo, DiscoveryPort, Secret, Visibility},
     executor::{ExecutorInfo, ExecutorKind},
-    labels::group,
+    internal::{labels::group, usage::charged_to},
     prelude::*,
     resources::{Name, ResourceLimits},
     task::{KillPolicy, TaskDraft, Uri},
-    usage::charged_to,
     values::Labels,
 };
 

@@ -1,8 +1,9 @@
 //! The volumes of an app's instances, following the protocol of [`mesos_framework::volumes`].
 
+use mesos_framework::internal::ReservedInternal;
 use std::error::Error;
 
-use libprocess::collections::Collect;
+use libprocess::internal::collections::Collect;
 use mesos_driver::placement::{Available, Constraint, Location, Placed};
 use mesos_framework::{
     offers::AgentOffers,

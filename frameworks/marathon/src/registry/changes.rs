@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use libprocess::{Context, Exit, collections::Collect, time::millis};
+use libprocess::{Context, Exit, internal::collections::Collect, time::millis};
 use mesos_driver::state::{self, StateError, Write};
 use mesos_framework::table;
 use serde_json::json;

@@ -3,6 +3,7 @@
 //! A pass takes the pending offers through the queue, one batch of apps at a time. An app that asks again moves to the end of
 //! the queue, so an offer is declined only after every request has seen it.
 
+use mesos_framework::internal::UnknownInternal;
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem::take,
@@ -12,11 +13,12 @@ use std::{
 
 use futures_util::future::join_all;
 use libprocess::{
-    collections::{Collect, LookupMap},
+    internal::collections::{Collect, LookupMap},
     prelude::*,
 };
 use mesos_framework::{
-    offers::{AgentOffers, RoleChange, Work},
+    internal::{RoleChange, Work},
+    offers::AgentOffers,
     volumes::{Reserved, Unknown},
 };
 use mesos_protocol::prelude::{Filters, Offer, OfferId, Operation, Role};

@@ -1,6 +1,8 @@
 //! Requests that change a stack without a new revision.
 
 use mesos_driver::access::Action;
+use mesos_framework::internal::ReplicaInternal;
+use mesos_framework::internal::ReplicasInternal;
 use mesos_framework::prelude::*;
 
 use super::{checks::check_unused, conflict, find, find_to_change, shares};

@@ -1,11 +1,7 @@
 //! The last failed task of a service, with the end of its output.
 
 use mesos_driver::access::Action;
-use mesos_framework::{
-    http::Answer,
-    prelude::*,
-    sandbox::{self, Excerpt},
-};
+use mesos_framework::{http::Answer, internal::Excerpt, prelude::*, sandbox};
 use serde_json::{Value, json};
 
 use super::find;

@@ -1,8 +1,13 @@
 //! The details of a dry run: how the stack file differs, and what happens to each instance.
 
+use mesos_framework::internal::DemandInternal;
+use mesos_framework::internal::ReplicaInternal;
 use std::collections::BTreeSet;
 
-use mesos_framework::preview::{Effect, Instance, Preview, Rollout, Size};
+use mesos_framework::{
+    internal::{Effect, Instance, Size},
+    preview::{Preview, Rollout},
+};
 use mesos_protocol::container::ContainerKind;
 
 use crate::{

@@ -1,5 +1,7 @@
 //! Describes stacks, services and instances.
 
+use mesos_framework::internal::ReplicaInternal;
+use mesos_framework::internal::ReplicasInternal;
 use mesos_framework::{prelude::*, replicas::Replica};
 use wildmatch::WildMatch;
 

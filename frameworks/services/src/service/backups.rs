@@ -7,15 +7,16 @@
 //! | Restore | Describe, Verify, Stop, Load. Stop comes first if an instance is not ready. |
 //!
 //! Stop replaces each task with an *idle* one, which holds the volume but does not run the program. The other stages are
-//! [transfers](mesos_executors::backups) that the instances' executors run. Only Load changes a volume.
+//! [transfers](mesos_executors::internal::backups) that the instances' executors run. Only Load changes a volume.
 
 mod requests;
 mod schedule;
 
+use mesos_framework::internal::ReplicasInternal;
 use std::{collections::BTreeSet, time::Duration};
 
-use libprocess::collections::Collect;
-use mesos_executors::{backups::Manifest, command::requests::Reply};
+use libprocess::internal::collections::Collect;
+use mesos_executors::internal::{backups::Manifest, requests::Reply};
 use mesos_framework::prelude::*;
 use serde::{Deserialize, Serialize};
 

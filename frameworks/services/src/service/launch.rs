@@ -7,7 +7,7 @@ use std::{
 };
 
 use mesos_driver::access::SecretName;
-use mesos_executors::command::requests;
+use mesos_executors::internal::requests;
 use mesos_framework::{
     container::with_image,
     prelude::*,
@@ -16,7 +16,7 @@ use mesos_framework::{
 use mesos_protocol::{
     checks::{CheckInfo, CheckProbe, HealthCheck, HealthProbe, IpProtocol},
     container::{ContainerInfo, ContainerKind, DiscoveryInfo, DiscoveryPort, Visibility},
-    labels::{COOPERATIVE, TaskLabel},
+    internal::labels::{COOPERATIVE, TaskLabel},
     task::Uri,
     values::Labels,
 };

@@ -1,5 +1,7 @@
 //! What an operator should attend to, although the service may be ready.
 
+use mesos_framework::internal::ReplicaInternal;
+use mesos_framework::internal::ReplicasInternal;
 use mesos_framework::prelude::Step;
 
 use super::Service;

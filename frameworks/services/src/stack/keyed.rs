@@ -1,7 +1,7 @@
 //! Expands `keyed: true` into the file, check and hooks that control a node of `mesos_keyed`.
 
 use mesos_framework::replicas::VOLUME_PATH;
-use mesos_protocol::messages::task_nodes::keyed::{self, BACKUP_DATA, BACKUP_REQUEST_FILE, BACKUP_RESULT, SETTINGS_FILE};
+use mesos_protocol::internal::task_nodes::keyed::{self, BACKUP_DATA, BACKUP_REQUEST_FILE, BACKUP_RESULT, SETTINGS_FILE};
 
 use super::{
     Check, Instances, Param, Service, Start, Text, Time, require,

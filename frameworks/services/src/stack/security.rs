@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use libprocess::collections::Collect;
+use libprocess::internal::collections::Collect;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

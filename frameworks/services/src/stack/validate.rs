@@ -1,5 +1,6 @@
 //! Checks a resolved service. Each error starts with the member's name.
 
+use mesos_driver::internal::ConstraintInternal;
 use std::{collections::BTreeSet, time::Duration};
 
 use mesos_driver::{access::SecretName, placement::Constraint};
@@ -162,7 +163,7 @@ impl Service {
                 format!("secrets: the stack's role {role} may not use {name}; put the secret below {role}/")
             })?;
         }
-        let reserved = self.labels.keys().find(|key| key.starts_with(mesos_protocol::labels::PREFIX));
+        let reserved = self.labels.keys().find(|key| key.starts_with(mesos_protocol::internal::labels::PREFIX));
         reserved.map_or(Ok(()), |key| Err(format!("labels: {key:.60} is reserved, as are all that start with mesos.")))
     }
 

@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 
 use mesos_framework::prelude::*;
-pub(super) use mesos_framework::sandbox::{json, stream};
 
 use crate::{entry::TaskRecord, model::conflict};
 

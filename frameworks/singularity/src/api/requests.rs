@@ -1,5 +1,7 @@
 //! `/requests` and `/deploys`.
 
+use mesos_driver::internal::ApproverInternal;
+use mesos_framework::internal::ReplicasInternal;
 use mesos_framework::{prelude::*, table};
 use serde_json::{Value, json};
 

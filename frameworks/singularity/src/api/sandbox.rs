@@ -69,7 +69,10 @@ pub(super) fn download(
         }
         Answer::Now(response)
     };
-    Ok(Answer::later(move |node| agent::stream(node, target.agent, target.request("download")), respond))
+    Ok(Answer::later(
+        move |node| mesos_framework::internal::sandbox_stream(node, target.agent, target.request("download")),
+        respond,
+    ))
 }
 
 pub(super) fn answer(
@@ -96,7 +99,7 @@ pub(super) fn answer(
             .map(|body| if is_read { chunk(&body, call.query("grep")) } else { listing(&body, &root, &relative, &host) });
         Answer::Now(view.map_or_else(refusal, |view| Response::json(&view)))
     };
-    Ok(Answer::later(move |node| agent::json(node, agent, request), respond))
+    Ok(Answer::later(move |node| mesos_framework::internal::sandbox_json(node, agent, request), respond))
 }
 
 /// `grep` is literal text.

@@ -1,5 +1,6 @@
 //! `/tasks`: the active and the pending tasks.
 
+use mesos_framework::internal::StepInternal;
 use mesos_framework::{prelude::*, replicas::group_of};
 use serde_json::{Value, json};
 

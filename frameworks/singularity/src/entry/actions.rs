@@ -1,5 +1,6 @@
 //! What users do to a request. Some actions expire, and are then undone.
 
+use mesos_framework::internal::StepInternal;
 use mesos_framework::prelude::*;
 use serde::{Deserialize, Serialize};
 

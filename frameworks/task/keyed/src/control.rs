@@ -11,7 +11,7 @@ use std::{
 
 use libprocess::prelude::*;
 use libprocess_keyed::Site;
-use mesos_protocol::messages::task_nodes::keyed::{LEFT_FILE, READY_FILE, SETTINGS_FILE, Settings, WAITING_FILE};
+use mesos_protocol::internal::task_nodes::keyed::{LEFT_FILE, READY_FILE, SETTINGS_FILE, Settings, WAITING_FILE};
 
 pub(crate) const POLL_INTERVAL: Duration = secs(1);
 

@@ -4,7 +4,7 @@ use std::{env, path::PathBuf, process::ExitCode};
 
 use libprocess::prelude::*;
 use libprocess_keyed::{Site, SiteConfig};
-use mesos_protocol::messages::task_nodes::keyed::{DIRECTORY, SETTINGS_FILE};
+use mesos_protocol::internal::task_nodes::keyed::{DIRECTORY, SETTINGS_FILE};
 
 use crate::{
     backups,

@@ -2,10 +2,7 @@
 
 use std::{collections::BTreeSet, io, path::PathBuf};
 
-use libprocess::{
-    os::files::{Disk, checked_json},
-    prelude::*,
-};
+use libprocess::{internal::checked_json, os::files::Disk, prelude::*};
 
 use super::{Host, Overview};
 use crate::{backup, formats::Formats, keyed::KeyedType};

@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use libprocess::collections::Collect;
+use libprocess::internal::collections::Collect;
 
 use super::peers::Peers;
 use crate::{

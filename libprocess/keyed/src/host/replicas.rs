@@ -1,5 +1,6 @@
 //! Forms partitions, and starts and deletes this node's replicas as their leaders ask.
 
+use libprocess_raft::internal::ConfigInternal;
 use std::{path::PathBuf, time::Duration};
 
 use futures_util::future::{AbortHandle, abortable};

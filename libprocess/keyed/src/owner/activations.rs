@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use libprocess::{hosted::Hosted, prelude::*, wire::Term};
+use libprocess::{internal::hosted::Hosted, prelude::*, wire::Term};
 
 use super::{Answer, Message, Owner, Request, reminders::Firing};
 use crate::{context::Storage, protocol::actor_name};

@@ -4,7 +4,7 @@
 
 use std::{mem, sync::Arc, time::Duration};
 
-use libprocess::{hosted::Hosted, prelude::*};
+use libprocess::{internal::hosted::Hosted, prelude::*};
 
 use super::{Message, Owner, PendingWrite};
 use crate::state::{Change, Reminder, ReminderId};

@@ -1,6 +1,6 @@
 //! The events of one key in one allocation. Each is its version (u16), its length (u32) and its bytes.
 
-use libprocess::{hosted::Event, prelude::*};
+use libprocess::{internal::hosted::Event, prelude::*};
 use serde_bytes::ByteBuf;
 
 const HEADER_BYTES: usize = 6;

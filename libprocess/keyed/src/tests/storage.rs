@@ -1,5 +1,6 @@
 //! Lost replicas, backups, changed programs and the stored format.
 
+use libprocess::internal::DiskFaultsInternal;
 use std::{
     fs,
     path::{Path, PathBuf},

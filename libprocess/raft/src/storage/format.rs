@@ -2,7 +2,7 @@
 
 use std::{io, path::Path};
 
-use libprocess::{codec, wire::layout::LayoutError};
+use libprocess::{codec, wire::internal::layout::LayoutError};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::database::HardState;

@@ -1,13 +1,13 @@
 //! The layouts of the stored commands and snapshots. A layout is on disk before the first data that was written with it.
 
+use libprocess::wire::internal::WireTypeInternal;
 use std::{collections::BTreeSet, io};
 
 use libprocess::{
     WireType,
-    collections::Collect,
-    journal::layouts,
+    internal::{collections::Collect, layouts},
     time::millis,
-    wire::layout::{LayoutError, Layouts},
+    wire::internal::layout::{LayoutError, Layouts},
 };
 
 use super::Store;

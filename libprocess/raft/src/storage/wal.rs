@@ -13,7 +13,7 @@ use std::{
 };
 
 use libprocess::{
-    journal::batches,
+    internal::batches,
     os::files::{Disk, Io, RandomAccess},
 };
 

@@ -1,6 +1,7 @@
 //! Unhealthy members, and members whose states differ.
 
-use libprocess::conditions::{Condition, Kind, Monitor, TICK};
+use libprocess::internal::NodeInternal;
+use libprocess::internal::conditions::{Condition, Kind, Monitor, TICK};
 
 use super::*;
 

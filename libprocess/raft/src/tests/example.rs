@@ -1,5 +1,6 @@
 //! The `counter` example as three processes.
 
+use libprocess::internal::ClusterKeyInternal;
 use std::{
     io::{BufRead, BufReader},
     net::{TcpListener, UdpSocket},
@@ -7,7 +8,7 @@ use std::{
     sync::mpsc,
 };
 
-use libprocess::testing::HANG_TIMEOUT;
+use libprocess::internal::HANG_TIMEOUT;
 
 struct Process(Child);
 

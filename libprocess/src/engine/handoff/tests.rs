@@ -6,8 +6,8 @@ use std::sync::{
 use super::*;
 use crate::{
     engine::{ClockSource, Runnable},
+    internal::HANG_TIMEOUT,
     prelude::*,
-    testing::HANG_TIMEOUT,
 };
 
 /// A run queue entry that advances the clock, and may hand off to other entries.

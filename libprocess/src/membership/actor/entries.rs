@@ -11,7 +11,7 @@ impl Membership {
         ctx: &mut Context<Self>,
     ) {
         let was = before.filter(|before| before.state.is_present());
-        if let (Some(was), true) = (was, before.is_some_and(|before| before.node_incarnation != after.node_incarnation)) {
+        if let (Some(was), true) = (was, before.is_some_and(|before| before.life != after.life)) {
             let entries = forgotten.iter().flat_map(EntryLog::entries).cloned().collect();
             self.entries_of(&was, entries, Vec::new(), ctx);
         } else if let (Some(was), false) = (was, after.state.is_present()) {
@@ -22,7 +22,7 @@ impl Membership {
             let entries = self.entries(&after.node);
             self.entries_of(&after, Vec::new(), entries, ctx);
         }
-        let told = |record: &Record| (record.node_incarnation, record.state, record.role);
+        let told = |record: &Record| (record.life, record.state, record.role);
         if before.as_ref().map(told) != Some(told(&after)) && (was.is_some() || after.state.is_present()) {
             self.with_directory(|directory| directory.member(member(&after)));
             self.watches.publish(&Topic::Members, &Update::Member(member(&after)));
@@ -98,7 +98,7 @@ impl Membership {
         let Some((first, beaten)) = core.directory.claims(name, self.view.me) else { return };
         for claim in beaten {
             let key = EntryKey { kind: Kind::Name, key: name.clone(), actor: claim.actor.name.clone() };
-            let counter = claim.actor.node_incarnation.map_or(0, |node_incarnation| node_incarnation.counter);
+            let counter = claim.actor.life.map_or(0, |node_incarnation| node_incarnation.counter);
             let lost = self.locals.get_mut(&counter).and_then(|local| local.lost.remove(name));
             tracing::info!(%name, loser = %claim.actor, holder = %first.actor, "name conflict; the older holder wins");
             self.take_out(&key, ctx);
@@ -145,8 +145,7 @@ impl Membership {
         if kind == Kind::Name
             && let Some(core) = self.core.upgrade()
             && let Some(holder) = core.directory.holder(&key)
-            && (holder.node != own.node
-                || holder.node_incarnation.is_none_or(|node_incarnation| node_incarnation.counter != counter))
+            && (holder.node != own.node || holder.life.is_none_or(|node_incarnation| node_incarnation.counter != counter))
         {
             return Err(Refused::Held(holder));
         }

@@ -26,7 +26,7 @@ impl Membership {
             Gossip::Reached { target } => self.answered(&target),
             Gossip::Update { records, deltas } => self.on_news(node, records, deltas, ctx),
             Gossip::Compare { after, until, known } => self.on_compare(node, (after, until), &known, ctx),
-            Gossip::Pull { owner, node_incarnation, place } => {
+            Gossip::Pull { owner, life: node_incarnation, place } => {
                 if let Some(delta) = self.view.after(&owner, node_incarnation, place) {
                     self.send(node, Gossip::Update { records: Vec::new(), deltas: vec![delta] });
                 }
@@ -110,20 +110,16 @@ impl Membership {
             self.send(node, Gossip::Update { records: part.to_vec(), deltas: Vec::new() });
         }
         for (record, place) in places {
-            if let Some(delta) = self.view.after(&record.node, record.node_incarnation, place) {
+            if let Some(delta) = self.view.after(&record.node, record.life, place) {
                 self.send(node, Gossip::Update { records: Vec::new(), deltas: vec![delta] });
             }
         }
         for summary in known {
             self.merge(summary.record, ctx);
-            let mine = self
-                .view
-                .get(&summary.record.node)
-                .filter(|known| known.record.node_incarnation == summary.record.node_incarnation);
+            let mine = self.view.get(&summary.record.node).filter(|known| known.record.life == summary.record.life);
             if let Some(mine) = mine.filter(|mine| mine.entry_log.place() < summary.place) {
-                let (owner, node_incarnation, place) =
-                    (summary.record.node, summary.record.node_incarnation, mine.entry_log.place());
-                self.send(node, Gossip::Pull { owner, node_incarnation, place });
+                let (owner, node_incarnation, place) = (summary.record.node, summary.record.life, mine.entry_log.place());
+                self.send(node, Gossip::Pull { owner, life: node_incarnation, place });
             }
         }
     }
@@ -133,12 +129,12 @@ impl Membership {
             self.merge(record, ctx);
         }
         for delta in deltas {
-            let (owner, node_incarnation) = (delta.owner, delta.node_incarnation);
+            let (owner, node_incarnation) = (delta.owner, delta.life);
             let Some(taken) = self.view.take(delta) else { continue };
             if taken.more
                 && let Some(known) = self.view.get(&owner)
             {
-                self.send(from, Gossip::Pull { owner, node_incarnation, place: known.entry_log.place() });
+                self.send(from, Gossip::Pull { owner, life: node_incarnation, place: known.entry_log.place() });
             }
             if !taken.put.is_empty() || !taken.removed.is_empty() {
                 self.fresh.entry_logs.insert(owner);

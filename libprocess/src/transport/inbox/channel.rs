@@ -1,5 +1,6 @@
 //! An incoming channel: its receiver, port and authenticated sender.
 
+use libprocess_wire::internal::WireTypeInternal;
 use std::{
     collections::VecDeque,
     sync::{
@@ -8,7 +9,7 @@ use std::{
     },
 };
 
-use libprocess_wire::{AskError, Incarnation, Name, layout::LayoutError};
+use libprocess_wire::{AskError, Incarnation, Name, internal::layout::LayoutError};
 use parking_lot::Mutex;
 
 use super::{super::credit::Account, delivery::Item, layouts::PeerLayout};

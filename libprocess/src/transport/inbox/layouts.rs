@@ -1,10 +1,11 @@
 //! The layouts that a peer has declared, and whether this node's types can read them.
 
+use libprocess_wire::internal::WireTypeInternal;
 use std::{net::SocketAddr, sync::Arc};
 
 use libprocess_wire::{
     WireType,
-    layout::{Layout, LayoutError},
+    internal::layout::{Layout, LayoutError},
 };
 use parking_lot::Mutex;
 

@@ -1,5 +1,6 @@
 //! Sends and handles remote monitor, link and connect requests.
 
+use libprocess_wire::internal::WireTypeInternal;
 use std::sync::Arc;
 
 use libprocess_wire::{Address, AskError, Incarnation, Reply};

@@ -7,6 +7,7 @@
 //! Meanwhile all later messages and exit notices to the peer are held too, which keeps them in order. The result is valid
 //! until the association ends, as it does when the peer is restarted with another program.
 
+use libprocess_wire::internal::WireTypeInternal;
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::{

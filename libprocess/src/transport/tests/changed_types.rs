@@ -1,5 +1,6 @@
 //! Nodes whose programs define a message or its reply differently.
 
+use libprocess_wire::internal::WireTypeInternal;
 use std::fmt::Debug;
 
 use super::{super::frame, *};

@@ -153,8 +153,7 @@ impl Allocator {
     ///
     /// # Errors
     /// [`Error::AgentUnknown`].
-    #[doc(hidden)]
-    pub fn exclude_agent(&mut self, id: &AgentId, excluded: bool) -> Result<(), Error> {
+    pub(crate) fn exclude_agent(&mut self, id: &AgentId, excluded: bool) -> Result<(), Error> {
         let slot = self.agent_slot(id)?;
         self.ledger.agents[slot].excluded = excluded;
         Ok(())

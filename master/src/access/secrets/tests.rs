@@ -1,3 +1,4 @@
+use libprocess::internal::ClusterKeyInternal;
 use libprocess::keys::{ClusterKey, RotationStep};
 use libprocess_raft::StateMachine;
 use mesos_access::secrets::{MAX_VALUE_BYTES, SecretName};

@@ -5,7 +5,7 @@ use std::{
     fmt,
 };
 
-use libprocess::collections::Collect;
+use libprocess::internal::collections::Collect;
 use mesos_protocol::roles::Role;
 use serde::{Deserialize, Serialize};
 

@@ -2,8 +2,9 @@
 
 use libprocess::http::Request;
 
-use super::{Daemon, SET_LOGGING_LEVEL, Security};
+use super::{Daemon, Security};
 use crate::acl::{Action, Approver, Denied};
+use crate::internal::SET_LOGGING_LEVEL;
 use crate::policy::Grant;
 
 /// On every node, they show nothing that a rule can hide. `/inspect/watch` checks each path that it reads.

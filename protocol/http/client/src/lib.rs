@@ -2,8 +2,9 @@
 //!
 //! This is a crate of its own, so that an actor program does not compile reqwest, nor a framework the agent's fetcher.
 
+#![doc(hidden)]
+
 /// Whether a client's requests go through a proxy.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub enum Proxy {
     /// Never, as for servers inside the cluster.
@@ -13,7 +14,6 @@ pub enum Proxy {
 }
 
 /// Starts an asynchronous client.
-#[doc(hidden)]
 pub fn builder(proxy: Proxy) -> reqwest::ClientBuilder {
     // Without a provider, reqwest panics.
     install_tls_provider();
@@ -25,13 +25,11 @@ pub fn builder(proxy: Proxy) -> reqwest::ClientBuilder {
 }
 
 /// Starts a blocking client for HTTP/1.
-#[doc(hidden)]
 pub fn blocking_builder(proxy: Proxy) -> reqwest::blocking::ClientBuilder {
     builder(proxy).http1_only().into()
 }
 
 /// Makes ring the default provider of rustls, unless the process has one already.
-#[doc(hidden)]
 pub fn install_tls_provider() {
     let _ = rustls::crypto::ring::default_provider().install_default();
 }

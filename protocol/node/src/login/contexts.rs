@@ -11,7 +11,7 @@ use std::{
 use libprocess::{
     Role,
     identity::{ClusterAuthority, JoinToken},
-    os::files::{self, Durability, FileAccess},
+    internal::{Durability, FileAccess},
 };
 use mesos_detector::Detector;
 use serde::{Deserialize, Serialize};
@@ -107,7 +107,6 @@ impl Context {
     }
 
     /// A warning, if the login ends within three days of `now`.
-    #[doc(hidden)]
     pub fn expiry_warning(&self, now: Duration) -> Option<String> {
         let hours = self.tokens.as_ref()?.operator.expires().checked_sub(now)?.as_secs().div_ceil(3600);
         (hours <= 72).then(|| self.needs_login(&format!("ends within {hours} h")))
@@ -215,7 +214,13 @@ impl Contexts {
 
     fn write(&self, path: &Path) -> io::Result<()> {
         let text = serde_json::to_string_pretty(self)? + "\n";
-        files::replace_via(path, &path.with_extension("new"), text.as_bytes(), FileAccess::Private, Durability::Synced)
+        libprocess::internal::replace_file_via(
+            path,
+            &path.with_extension("new"),
+            text.as_bytes(),
+            FileAccess::Private,
+            Durability::Synced,
+        )
     }
 
     /// All contexts, ordered by name.

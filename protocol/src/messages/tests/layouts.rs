@@ -1,6 +1,7 @@
 //! Every protocol can be traced, so that no daemon logs a warning about it.
 
 use libprocess_wire::WireType;
+use libprocess_wire::internal::WireTypeInternal;
 
 use crate::{
     messages::{

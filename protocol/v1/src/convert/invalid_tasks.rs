@@ -9,7 +9,6 @@ use crate::task_status::{Reason, Source};
 use crate::{Error, Message as _, TaskState, TaskStatus};
 
 /// Takes the tasks that cannot be converted out of an ACCEPT, and returns a TASK_ERROR for each.
-#[doc(hidden)]
 pub fn remove_invalid_tasks(call: &mut Call) -> Vec<TaskStatus> {
     let mut statuses = Vec::new();
     if let Some(accept) = &mut call.accept {

@@ -21,22 +21,18 @@ mod constraints;
 mod container;
 mod executor;
 mod framework;
-mod invalid_tasks;
+pub(crate) mod invalid_tasks;
 mod names;
 mod operation;
 mod resources;
 mod scheduler;
 mod task;
-mod values;
+pub(crate) mod values;
 mod volume;
 
 pub use executor::{Speaker, executor_call, to_agent, to_executor};
-#[doc(hidden)]
-pub use invalid_tasks::remove_invalid_tasks;
 pub use resources::{ReservationFormat, single_reservations};
 pub use scheduler::{Audience, call, event, to_scheduler};
-#[doc(hidden)]
-pub use values::parse_domain;
 
 #[cfg(test)]
 mod tests;

@@ -203,7 +203,6 @@ impl TryFrom<crate::DomainInfo> for Domain {
 ///
 /// # Errors
 /// Says what is expected.
-#[doc(hidden)]
 pub fn parse_domain(text: &str) -> Result<Domain, String> {
     const EXPECTED: &str = r#"expected REGION/ZONE, or {"fault_domain":{"region":{"name":"eu"},"zone":{"name":"a"}}}"#;
     let text = text.trim();

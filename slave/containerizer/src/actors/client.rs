@@ -66,7 +66,6 @@ impl Client {
     }
 
     /// The progress, while a container's program is being installed.
-    #[doc(hidden)]
     pub fn installation(&self, id: &ContainerId) -> Option<String> {
         self.table.get(id).ok()?.instance.installation()
     }

@@ -3,7 +3,7 @@
 use std::{io, sync::Arc, time::Duration};
 
 use libprocess::prelude::*;
-pub use mesos_fetcher::Progress;
+pub use mesos_fetcher::internal::Progress;
 use mesos_protocol::ids::ContainerId;
 use serde_json::json;
 

@@ -17,7 +17,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::os::files::{self, Durability, FileAccess, checked_json};
+use libprocess::internal::{Durability, FileAccess, checked_json};
 use mesos_protocol::roles::Role;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -151,7 +151,13 @@ impl Store {
         let new = self.root.join("holder.new");
         let holder = Holder { version: VERSION, path: path.to_owned(), program: key.map(str::to_owned) };
         let bytes = checked_json::encode(&holder)?;
-        files::replace_via(&self.holder_file(path), &new, &bytes, FileAccess::Umask, Durability::Synced)?;
+        libprocess::internal::replace_file_via(
+            &self.holder_file(path),
+            &new,
+            &bytes,
+            FileAccess::Umask,
+            Durability::Synced,
+        )?;
         if let Some(key) = key {
             paths::remove(&self.directory(key).with_extension(UNUSED))?;
         }

@@ -3,6 +3,7 @@
 mod restarts;
 mod settings;
 
+use libprocess::internal::ClusterKeyInternal;
 use mesos_conformance::{
     docker::Engine,
     image::{Image, Tar},

@@ -1,5 +1,6 @@
 //! Checks, task groups and custom executors on real processes.
 
+use libprocess::internal::ClusterKeyInternal;
 use std::{os::unix::process::CommandExt, path::Path};
 
 use mesos_conformance::{mock_server::MockServer, skip};

@@ -1,5 +1,6 @@
 //! Images without a Docker daemon. Each test has a network namespace of its own.
 
+use libprocess::internal::ClusterKeyInternal;
 use std::collections::BTreeSet;
 
 use mesos_conformance::{

@@ -1,5 +1,6 @@
 //! The operator's commands against real daemons.
 
+use libprocess::internal::ClusterKeyInternal;
 use mesos_protocol::{
     container::Volume,
     resources::{DiskInfo, Reservation},

@@ -1,6 +1,7 @@
 //! The Thermos executor.
 
-use mesos_executors::thermos::{self, Assignment};
+use libprocess::internal::ClusterKeyInternal;
+use mesos_executors::internal::thermos::{self, Assignment};
 use mesos_protocol::task::KillPolicy;
 use serde_json::{Value, json};
 

@@ -1,5 +1,6 @@
 //! The part of the Kubernetes API that the bridge calls, in memory. `tests/systems/kubernetes` uses the real server.
 
+use mesos_framework::internal::DescriptorInternal;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard},
@@ -7,7 +8,10 @@ use std::{
 
 use futures_util::{StreamExt, future::BoxFuture, stream};
 use libprocess::{Reply, http::Request};
-use mesos_framework::fetch::{Fetch, Opened, Service};
+use mesos_framework::{
+    fetch::Fetch,
+    internal::{Opened, Service},
+};
 use serde_json::{Value, json};
 
 const PAGE_SIZE: usize = 2;

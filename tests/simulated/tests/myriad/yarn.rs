@@ -6,7 +6,10 @@ use std::{
 };
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream};
-use mesos_framework::fetch::{Fetch, Opened, Service};
+use mesos_framework::{
+    fetch::Fetch,
+    internal::{Opened, Service},
+};
 use serde_json::{Value, json};
 
 const CONTAINER_MEM: i64 = 256;

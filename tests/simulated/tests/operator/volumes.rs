@@ -1,5 +1,6 @@
 //! Reservations, persistent volumes and operation feedback.
 
+use libprocess::internal::DiskFaultsInternal;
 use std::{cell::Cell, path::Path};
 
 use mesos_protocol::{

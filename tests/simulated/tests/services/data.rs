@@ -1,6 +1,7 @@
 //! Growing volumes, guarded options and backups. A step of a backup takes 5 s here.
 
 use super::{stateful::database, *};
+use mesos_framework::internal::DemandInternal;
 
 impl Rig {
     async fn until_backup(&self, number: usize, progress: Value) -> Value {

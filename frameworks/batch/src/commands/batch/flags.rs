@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
-use libprocess::collections::Collect;
+use libprocess::internal::collections::Collect;
 use mesos_access::secrets::SecretName;
 use mesos_client::{
     failure::Failure,

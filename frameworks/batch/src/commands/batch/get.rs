@@ -10,14 +10,14 @@ use std::{
 };
 
 use clap::Args;
-use libprocess::{collections::LookupMap, time::secs};
+use libprocess::{internal::collections::LookupMap, time::secs};
 use mesos_client::{
     failure::Failure,
     output::{self, complain},
     remote::FAILOVER_TIMEOUT,
     table::printable,
 };
-use mesos_executors::batch::collected::{
+use mesos_executors::internal::batch::collected::{
     Collision, Download, DownloadError, OMISSIONS_INDEX, Omissions, Run, Target, UNMATCHED_INDEX,
 };
 use serde::Serialize;

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::collections::Collect;
+use libprocess::internal::collections::Collect;
 use mesos_protocol::units::parse_duration;
 
 use super::flags::parse_job;

@@ -11,7 +11,6 @@ use crate::{
 /// replica begin. [`Policy::max_failures`](crate::replicas::Policy::max_failures) counts the replicas that have
 /// [failed](Replicas::has_failed). Each update needs a [`Target::version`](crate::replicas::Target::version) of its own,
 /// and gives the replicas' versions in [`Target::versions`](crate::replicas::Target::versions).
-#[doc(hidden)]
 #[non_exhaustive]
 pub struct Order<'a> {
     /// The replicas that the update changes.
@@ -33,8 +32,7 @@ impl<'a> Order<'a> {
 
 impl Replicas {
     /// Whether a replica has failed in the current [ordered](Order) update. It keeps its new version, and goes on restarting.
-    #[doc(hidden)]
-    pub fn has_failed(&self, index: u32) -> bool {
+    pub(crate) fn has_failed(&self, index: u32) -> bool {
         self.rollout.failed.contains(&index)
     }
 

@@ -1,7 +1,7 @@
 //! Sends a stack or a package to the scheduler, and reports what that changes.
 
 use clap::Args;
-use libprocess::collections::Collect;
+use libprocess::internal::collections::Collect;
 use mesos_client::{deploy::preview, failure::Failure, output, table::printable};
 use serde_json::{Value, json};
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use clap::Args;
-use libprocess::collections::Collect;
+use libprocess::internal::collections::Collect;
 use mesos_client::{deploy::MIN_UPTIME, failure::Failure, logs::excerpt, rest::Wait, table::printable};
 use mesos_protocol::units::{display_duration, parse_duration};
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use libprocess::collections::Collect;
-use mesos_executors::{
+use libprocess::internal::collections::Collect;
+use mesos_executors::internal::{
     backups::{Action, FORMAT, Manifest, Transfer},
-    command::requests::Request,
+    requests::Request,
 };
 use mesos_framework::{
     prelude::{Step, secs},

@@ -1,5 +1,6 @@
 //! Task groups in nested containers.
 
+use libprocess::internal::ClusterKeyInternal;
 use mesos_protocol::{
     checks::{HealthCheck, HealthProbe},
     executor::{ExecutorInfo, ExecutorKind},

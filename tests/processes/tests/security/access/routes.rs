@@ -4,6 +4,7 @@ mod aurora;
 mod policy;
 mod table;
 
+use libprocess::internal::BuilderInternal;
 use mesos_conformance::{http, workspace};
 
 use self::table::Rule;

@@ -1,5 +1,6 @@
 //! What an enrolled node cannot do.
 
+use libprocess::internal::ClusterKeyInternal;
 use std::fmt::Debug;
 
 use libprocess::{Actor, Address, AskError, ConnectError, Context, Exit, Pid, Reply, Wire, http::Request, testing::Probe};

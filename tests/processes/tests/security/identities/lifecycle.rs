@@ -1,6 +1,7 @@
 //! Renewal, revocation and key rotation.
 
-use libprocess::{AskError, conditions::Kind, http::Request};
+use libprocess::internal::NodeInternal;
+use libprocess::{AskError, http::Request, internal::conditions::Kind};
 
 use super::*;
 

@@ -2,8 +2,8 @@
 
 use std::{cell::Cell, net::SocketAddr, time::Duration};
 
-use libprocess::{http::Request, time::millis};
-use mesos_executors::batch::{
+use libprocess::time::millis;
+use mesos_executors::internal::batch::{
     collected::{Download, DownloadError, Entry, ITEM_DIRECTORIES, OMISSIONS_INDEX, Part, Source, Target, is_executors_own},
     inputs::ReadError,
 };
@@ -75,13 +75,9 @@ impl<'a> AgentFiles<'a> {
     }
 
     async fn list(&self, directory: &str) -> Result<Option<Vec<Listed>>, DownloadError> {
-        let browse = async |agent, path: &str| {
-            let mut request = Request::get("/files/browse");
-            request.query.insert("path".into(), path.into());
-            match sandbox::json(self.client.node().clone(), agent, request).await {
-                Err(error) if error.status() == 404 => Ok(None),
-                listing => Ok(mesos_driver::json::exact_from_value(&listing?)?),
-            }
+        let browse = async |agent, path: &str| match mesos_client::tail::browse(self.client.node(), agent, path).await {
+            Err(error) if error.status() == 404 => Ok(None),
+            listing => Ok(mesos_driver::internal::exact_from_value(&listing?)?),
         };
         self.request(directory, browse).await.map_err(DownloadError::Source)
     }

@@ -1,0 +1,33 @@
+//! What only the other crates of this workspace may use. It can change in any release.
+
+use libprocess::{Actor, Exit, Node};
+
+use crate::driver::{Driver, Event};
+pub use crate::entry::preload;
+
+pub mod requests {
+    pub use crate::command::requests::*;
+}
+
+pub mod backups {
+    pub use crate::backups::*;
+}
+
+pub mod batch {
+    pub use crate::batch::*;
+}
+
+pub mod lifecycle {
+    pub use crate::lifecycle::*;
+}
+
+pub mod thermos {
+    pub use crate::thermos::*;
+}
+
+pub async fn run_over_http<E: Actor<Message: From<Event>>>(
+    node: &Node,
+    args: impl FnOnce(Driver) -> E::Args,
+) -> Result<(), Exit> {
+    crate::driver::run_over_http::<E>(node, args).await
+}

@@ -1,0 +1,23 @@
+//! What only the other crates of this workspace may use. It can change in any release.
+
+use std::net::SocketAddr;
+
+use libprocess::{Exit, wire::expose_methods};
+
+use crate::{StateMachine, config::Config, replica::Replica};
+
+expose_methods! {
+    pub trait ConfigInternal for Config {
+        fn require_state(self, advice: &'static str) -> Self;
+        fn named(self, own: String, resolver: impl Fn(&str) -> Option<SocketAddr> + Send + Sync + 'static) -> Self;
+        fn share_thread(self) -> Self;
+        fn on_network_thread(self) -> Self;
+        fn trust_commands(self) -> Self;
+        fn compare_states(self) -> Self;
+    }
+
+    pub trait ReplicaInternal for Replica<S> where [S: StateMachine] {
+        fn failure(&self) -> Option<&Exit>;
+        fn leading_term(&self) -> Option<u64>;
+    }
+}

@@ -1,0 +1,148 @@
+//! What only the other crates of this workspace may use. It can change in any release.
+
+use std::{io, net::SocketAddr, path::Path, time::Duration};
+
+use libprocess_wire::expose_methods;
+
+use crate::{
+    Sender,
+    actor::{Actor, Exit},
+    conditions::Conditions,
+    http::{Request, Response, tls::Https},
+    identity::tasks::Candidate,
+    keys::{ClusterKey, ExecutorCredential},
+    membership::ClusterError,
+    node::{Node, builder::Builder, exits::Exits, role::Role},
+    supervisor::{NewChild, SupervisorBuilder},
+    testing::disk::DiskFaults,
+    transport::{quic::ProbeSockets, tls::certificate::TaskClaims},
+};
+pub use crate::{
+    durable::round_trip::check as check_round_trip,
+    engine::threads::SharedThread,
+    identity::enrolment::EnrolmentError,
+    inspect::types::TypeStats,
+    os::files::replacement::{Durability, FileAccess, replace as replace_file, replace_via as replace_file_via},
+    panics::quietly as without_panic_messages,
+};
+
+pub mod tasks {
+    pub use crate::identity::tasks::*;
+}
+
+pub mod waits {
+    pub use crate::inspect::waits::*;
+}
+
+pub mod batches {
+    pub use crate::journal::batches::*;
+}
+
+pub mod layouts {
+    pub use crate::journal::layouts::*;
+}
+
+pub mod watermark {
+    pub use crate::journal::watermark::*;
+}
+
+pub mod advice {
+    pub use crate::advice::*;
+}
+
+pub mod backoff {
+    pub use crate::backoff::*;
+}
+
+pub mod collections {
+    pub use crate::collections::*;
+}
+
+pub mod conditions {
+    pub use crate::conditions::*;
+}
+
+pub mod hosted {
+    pub use crate::hosted::*;
+}
+
+pub mod subscriber {
+    pub use crate::logging::subscriber::*;
+}
+
+pub mod checked_json {
+    pub use crate::os::files::checked_json::*;
+}
+
+pub fn lasting_executor_credential(node: &Node, executor: &str) -> io::Result<ExecutorCredential> {
+    crate::keys::lasting_executor_credential(node, executor)
+}
+
+/// How long our tests on the real clock wait for a condition. Only a hang reaches it, even on a slow and busy machine.
+pub const HANG_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(240);
+
+expose_methods! {
+    pub trait SenderInternal for Sender {
+        fn is_login(&self) -> bool;
+        fn task_claims(&self) -> Option<&TaskClaims>;
+    }
+
+    pub trait NodeInternal for Node {
+        fn conditions(&self) -> Conditions<'_>;
+        fn admit_key_holders(&self, path: &str, role: Role);
+        fn replace_https_certificate(&self, renewed: &Https);
+        fn filter_peers(&self, filter: impl Fn(Candidate<'_>) -> Result<(), String> + Send + Sync + 'static);
+        fn recheck_peers(&self);
+        fn trust_tasks(&self);
+        fn task_key(&self) -> Option<[u8; 32]>;
+        fn issue_task_certificate(&self, holder: &str, claims: &TaskClaims, key: [u8; 32], lifetime: Duration) -> io::Result<Option<Vec<u8>>>;
+        fn use_task_certificate(&self, issued: &[u8]) -> io::Result<Duration>;
+        fn inspectable_daemons(&self) -> Vec<SocketAddr>;
+        fn relay_inspection(&self, to: SocketAddr, view: &str, request: Request) -> impl Future<Output = Response> + Send;
+        fn remove_member(&self, member: SocketAddr) -> impl Future<Output = Result<(), ClusterError>> + Send;
+        fn peer_role(&self, peer: std::net::SocketAddr) -> Option<crate::Role>;
+        fn redial_if_silent(&self, peer: std::net::SocketAddr);
+        fn is_connected(&self, peer: std::net::SocketAddr) -> bool;
+        fn announced_heartbeats(&self) -> Vec<(std::net::SocketAddr, Duration)>;
+        fn limit_heartbeats(&self, per_second: usize);
+        fn drain_all_at_shutdown(&self);
+    }
+
+    pub trait RequestInternal for Request {
+        fn is_from_login(&self) -> bool;
+        fn for_administrator(self, caller: &Self) -> Self;
+    }
+
+    pub trait ClusterKeyInternal for ClusterKey {
+        fn id(&self) -> io::Result<String>;
+    }
+
+    pub trait ExecutorCredentialInternal for ExecutorCredential {
+        fn to_text(&self) -> io::Result<String>;
+        fn from_text(text: &str) -> io::Result<Self>;
+    }
+
+    pub trait BuilderInternal for Builder {
+        fn port_flag(self, flag: impl Into<String>) -> Self;
+        fn socket(self, socket: std::net::UdpSocket) -> Self;
+        fn probe_sockets(self, create: ProbeSockets) -> Self;
+        fn task(self, credential: ExecutorCredential) -> Self;
+        fn shared_thread(self, thread: &SharedThread) -> Self;
+    }
+
+    pub trait ExitsInternal for Exits {
+        fn last_reason(&self, name: &str) -> Option<Exit>;
+    }
+
+    pub trait SupervisorBuilderInternal for SupervisorBuilder {
+        fn on_runtime_thread(self) -> Self;
+    }
+
+    pub trait NewChildInternal for NewChild<A> where [A: Actor] {
+        fn on_network_thread(self) -> Self;
+    }
+
+    pub trait DiskFaultsInternal for DiskFaults {
+        fn damage(&self, path: &Path) -> String;
+    }
+}

@@ -1,0 +1,53 @@
+//! What only the other crates of this workspace may use. It can change in any release.
+
+use std::net::SocketAddr;
+
+use libprocess::{Node, http::Request, wire::expose_methods};
+
+use crate::{
+    Caller,
+    approver::{Approver, Denied},
+    security::Security,
+};
+pub use crate::{
+    policy::user::is_topic,
+    secrets::places::{HasSecrets, Place, Values},
+};
+
+pub mod shares {
+    pub use crate::shares::*;
+}
+
+pub mod messages {
+    pub use crate::secrets::messages::*;
+}
+
+pub fn leader_changed(node: &Node, leader: SocketAddr) {
+    crate::follower::leader_changed(node, leader)
+}
+
+/// Marks the request to `/logging/toggle` that serves SET_LOGGING_LEVEL. Forging it gains only what that call grants.
+pub const SET_LOGGING_LEVEL: &str = ":set-logging-level";
+
+pub fn awaits_policy(node: &Node) -> bool {
+    crate::security::awaits_policy(node)
+}
+
+expose_methods! {
+    pub trait ApproverInternal for Approver {
+        fn of_member(name: &str) -> Self;
+        fn limited_user(&self) -> Option<&str>;
+        fn check_labels<'a>(&self, keys: impl Iterator<Item = &'a str>) -> Result<(), Denied>;
+    }
+
+    pub trait CallerInternal for Caller {
+        fn relay(original: &Request, request: Request) -> Request;
+    }
+
+    pub trait SecurityInternal for Security {
+        fn wait_for_policy(&self);
+        fn require_users(&self);
+        fn requires_users(&self) -> bool;
+        fn lacks_own_credentials(&self, caller: &Caller) -> bool;
+    }
+}

@@ -1,0 +1,5 @@
+//! What only the other crates of this workspace may use. It can change in any release.
+
+pub mod session {
+    pub use crate::session::*;
+}

@@ -1,0 +1,13 @@
+//! What only the other crates of this workspace may use. It can change in any release.
+
+use libprocess::wire::expose_methods;
+
+use crate::Config;
+pub use crate::flags::Planted;
+
+expose_methods! {
+    pub trait ConfigInternal for Config {
+        fn check_log_archive(&self) -> Result<(), String>;
+        fn check_lending(&self) -> Result<(), &'static str>;
+    }
+}
