@@ -5,7 +5,6 @@ mod driver;
 mod membership;
 mod versions;
 
-use libprocess::internal::NodeInternal;
 use std::{
     collections::BTreeMap,
     convert::Infallible,
@@ -18,6 +17,7 @@ use std::{
 };
 
 use futures_util::FutureExt;
+use libprocess::internal::NodeInternal;
 use libprocess::time::secs;
 use openraft::{
     ReadPolicy, Snapshot,

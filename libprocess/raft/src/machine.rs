@@ -1,6 +1,5 @@
 //! The application's state machine, and its adapter for openraft.
 
-use libprocess::wire::internal::WireTypeInternal;
 use std::{
     any::Any,
     io, mem,
@@ -12,6 +11,7 @@ use std::{
 };
 
 use futures_util::{Stream, TryStreamExt};
+use libprocess::wire::internal::WireTypeInternal;
 use libprocess::{Reply, Wire, WireType, codec, time::millis};
 use openraft::{
     RaftSnapshotBuilder, Snapshot,

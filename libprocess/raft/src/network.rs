@@ -2,7 +2,6 @@
 
 mod commits;
 
-use libprocess::internal::NodeInternal;
 use std::{borrow::Cow, collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::{
@@ -12,7 +11,10 @@ use futures_util::{
 };
 use libprocess::{
     Address, AskError, ConnectError, Name, Node, Pid, Reply, Role,
-    internal::conditions::{Condition, Kind},
+    internal::{
+        NodeInternal,
+        conditions::{Condition, Kind},
+    },
     membership::Seed,
     os::names,
     time::secs,
@@ -210,7 +212,7 @@ impl Network {
         let (address, mut bytes, mut extent) = (from.to_string(), Vec::new(), None);
         while extent.is_none_or(|(_, size)| (bytes.len() as u64) < size) {
             let offset = bytes.len() as u64;
-            let chunk = self.ask(&address, self.timeout + secs(1), |reply| Rpc::Download { offset, reply }).await??;
+            let chunk = self.ask(&address, self.timeout + secs(20), |reply| Rpc::Download { offset, reply }).await??;
             if *extent.get_or_insert(chunk.extent) != chunk.extent || chunk.bytes.is_empty() {
                 return Err(Rejection::unavailable("the snapshot changed during the download"));
             }
@@ -259,11 +261,11 @@ fn unexpected(response: &Response) -> Unreachable<Types> {
 }
 
 impl Peer {
-    /// Sends a request that moves `bytes`. The timeout allows for 1 MB/s.
+    /// Sends a request that moves `bytes`. The timeout allows for 25 KB/s, because large messages yield to others.
     async fn call(&self, request: Request, bytes: u64) -> Result<Response, Unreachable<Types>> {
         let Peer { network, group, id, address, .. } = self;
         let address = &network.addresses.lock().get(id).unwrap_or(address).clone();
-        let within = network.timeout + Duration::from_micros(bytes);
+        let within = network.timeout + Duration::from_micros(40 * bytes);
         let result =
             network.ask(address, within, |reply| Rpc::Raft { group: *group, to: *id, request, reply }).await.flatten();
         match &result {

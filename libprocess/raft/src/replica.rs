@@ -1,10 +1,9 @@
 //! The application's handle to a replica.
 
-use libprocess::internal::NewChildInternal;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use libprocess::{Exit, Node, Pid, SpawnError, Supervisor, Wire, codec};
+use libprocess::{Exit, Node, Pid, SpawnError, Supervisor, Wire, codec, internal::NewChildInternal};
 use parking_lot::RwLock;
 use tokio::sync::{Semaphore, oneshot};
 

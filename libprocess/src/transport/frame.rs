@@ -30,8 +30,11 @@ use crate::actor::{Exit, message_context::CONTEXT_MAX};
 ///
 /// 2: messages may carry a deadline and the trace they belong to. 3: callers can cancel requests, and executors renew their
 /// certificates. 4: senders return unused credit. 5: masters choose their agents' heartbeat interval. 6: senders declare the
-/// layouts of their messages.
-pub(crate) const VERSIONS: (u16, u16) = (1, 6);
+/// layouts of their messages. 7: receivers acknowledge large messages and fragments at once.
+pub(crate) const VERSIONS: (u16, u16) = (1, 7);
+
+/// The first version in which a sender can keep few bytes of large messages in flight.
+pub(crate) const PACES: u16 = 7;
 
 /// The first version with message contexts.
 pub(crate) const CARRIES: u16 = 2;

@@ -1,15 +1,17 @@
 //! Limits the bytes of large messages in flight, which bounds head-of-line blocking.
 //!
 //! Data handed to QUIC cannot be overtaken, so large messages are sent only as the peer reports reading earlier ones. The
-//! limit is kept somewhat above the measured bandwidth-delay product.
+//! limit is kept somewhat above the measured bandwidth-delay product. On a slow link, [`Pace`] lowers it further.
 
 use std::{collections::VecDeque, time::Duration};
+
+use super::{frame::PART_MAX, pace::Pace};
 
 /// The minimum window: twice the peer's acknowledgement interval.
 const LEAST: usize = 2 * super::inbox::ACKNOWLEDGED_EVERY;
 
 /// The maximum window: QUIC's limit for one stream.
-const MOST: usize = 1280 << 10;
+pub(super) const MOST: usize = 1280 << 10;
 
 /// The minimum interval for measuring the peer's read rate.
 const MEASURED: Duration = Duration::from_millis(1);
@@ -23,11 +25,13 @@ pub(crate) struct InFlight {
     /// The start of the current measurement, and the bytes acknowledged since.
     since: Duration,
     read: usize,
+    /// `None` if the peer acknowledges too rarely.
+    pace: Option<Pace>,
 }
 
 impl Default for InFlight {
     fn default() -> Self {
-        InFlight { pieces: VecDeque::new(), bytes: 0, window: LEAST, since: Duration::ZERO, read: 0 }
+        InFlight { pieces: VecDeque::new(), bytes: 0, window: LEAST, since: Duration::ZERO, read: 0, pace: None }
     }
 }
 
@@ -35,7 +39,22 @@ impl InFlight {
     /// Whether another piece may be sent.
     #[inline]
     pub(crate) fn has_capacity(&self) -> bool {
-        self.bytes < self.window
+        self.bytes < self.window && self.pace.as_ref().is_none_or(|pace| self.bytes < pace.window())
+    }
+
+    pub(crate) fn part_size(&self) -> usize {
+        self.pace.as_ref().map_or(PART_MAX, |pace| (pace.window() / 8).clamp(4 << 10, PART_MAX))
+    }
+
+    pub(crate) fn pace(&mut self) {
+        self.pace = Some(Pace::default());
+    }
+
+    /// Notes that nothing waits to be sent.
+    pub(crate) fn pause(&mut self, now: Duration) {
+        if let Some(pace) = self.pace.as_mut().filter(|_| self.bytes == 0) {
+            pace.pause(now);
+        }
     }
 
     /// Records a sent piece. `end` is the number of the frame after it.
@@ -45,10 +64,14 @@ impl InFlight {
     }
 
     /// Handles an acknowledgement of all frames before `below`. `rtt` gives the link's round-trip time.
-    pub(crate) fn read(&mut self, below: u64, now: Duration, rtt: impl FnOnce() -> Duration) {
+    pub(crate) fn read(&mut self, below: u64, now: Duration, rtt: impl Fn() -> Duration) {
+        let before = self.bytes;
         while let Some((_, bytes)) = self.pieces.pop_front_if(|(end, _)| *end <= below) {
             self.bytes -= bytes;
             self.read += bytes;
+        }
+        if let Some(pace) = self.pace.as_mut().filter(|_| self.bytes < before) {
+            pace.on_acknowledged(before - self.bytes, now, rtt());
         }
         let time = now.saturating_sub(self.since);
         if time < MEASURED {

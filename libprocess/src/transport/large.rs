@@ -6,7 +6,8 @@
 //!   reply over 32 KiB ────▶ stream of its own ──a part of 64 KiB at each turn──▶ bulk lane
 //! ```
 //!
-//! A fragment is sent when no small messages are waiting and [`super::in_flight`] allows it.
+//! A fragment is sent when no small messages are waiting and [`super::in_flight`] allows it. On a slow link, that also makes
+//! the fragments smaller.
 //!
 //! A message over 1 MiB starts only when the receiving node admits it. One that exceeds its receiver's credit, because
 //! senders raced for it, waits for more credit.
@@ -15,7 +16,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use libprocess_wire::{Name, NodeIncarnation};
 
-use super::frame::{self, Control, OVERSIZED, PART_MAX, WHOLE_MAX};
+use super::frame::{self, Control, OVERSIZED, WHOLE_MAX};
 
 /// Builds an exit or shutdown frame from the next message's sequence number.
 pub(crate) type After = Box<dyn FnOnce(u64) -> Control + Send>;
@@ -99,6 +100,8 @@ pub(crate) struct Step {
     pub(crate) announcement: Option<Control>,
     /// A receiver whose senders are no longer blocked by two pending oversized messages.
     pub(crate) unblocked: Option<Name>,
+    /// It was a small message behind a large one, which the peer does not acknowledge at once.
+    pub(crate) is_small: bool,
     /// A message was finished.
     pub(crate) finished: bool,
     /// The finished message's channel and size, if it was fragmented.
@@ -267,14 +270,17 @@ impl Streams {
     }
 
     /// Writes one fragment from the next ready stream.
-    pub(crate) fn step(&mut self, out: &mut Vec<u8>) -> Step {
+    pub(crate) fn step(&mut self, out: &mut Vec<u8>, part_size: usize) -> Step {
         let mut step = Step::default();
         let Some(key) = self.next() else { return step };
         let Some(stream) = self.streams.get_mut(&key) else { return step };
         let what = stream.what;
         let Some(entry) = stream.queue.front_mut() else { return step };
+        step.is_small = entry.body.len() <= PASSED_MAX && what.channel().is_some();
         let whole = match what {
-            What::Message { channel } if entry.body.len() <= WHOLE_MAX => {
+            What::Message { channel }
+                if entry.part.is_none() && entry.body.len() <= (2 * part_size).clamp(PASSED_MAX, WHOLE_MAX) =>
+            {
                 frame::put_message(out, channel, entry.number, entry.ask, &entry.msg_context, &entry.body);
                 step.frames = 1;
                 true
@@ -296,7 +302,7 @@ impl Streams {
                     self.begun += entry.body.len();
                     part
                 });
-                let end = entry.body.len().min(entry.at + PART_MAX);
+                let end = entry.body.len().min(entry.at + part_size);
                 frame::put_part(out, part, &entry.body[entry.at..end]);
                 step.frames += 1;
                 entry.at = end;
@@ -352,7 +358,7 @@ impl Streams {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{frame::PART_MAX, *};
 
     fn message(channel: u32, number: u64, bytes: usize) -> Message {
         Message {
@@ -376,7 +382,7 @@ mod tests {
         assert!(streams.holds(1) && !streams.holds(3));
         let (mut out, mut frames) = (Vec::new(), 0);
         while streams.is_ready() {
-            frames += streams.step(&mut out).frames;
+            frames += streams.step(&mut out, PART_MAX).frames;
         }
         let mut decoder = frame::Decoder::default();
         decoder.space().extend_from_slice(&out);
@@ -405,7 +411,7 @@ mod tests {
         streams.admit(1);
         let mut out = Vec::new();
         let last = loop {
-            let step = streams.step(&mut out);
+            let step = streams.step(&mut out, PART_MAX);
             if step.finished {
                 break step;
             }
@@ -426,7 +432,7 @@ mod tests {
         let mut sent = || {
             let mut out = Vec::new();
             while streams.is_ready() {
-                streams.step(&mut out);
+                streams.step(&mut out, PART_MAX);
             }
             let paid = streams.pay(&to).is_some();
             let mut decoder = frame::Decoder::default();
@@ -449,7 +455,7 @@ mod tests {
         (0..count).for_each(|n| drop(streams.put(message(256 * n as u32, 0, OVERSIZED))));
         let (mut out, mut most, mut finished) = (Vec::new(), 0, 0);
         while streams.is_ready() {
-            finished += usize::from(streams.step(&mut out).finished);
+            finished += usize::from(streams.step(&mut out, PART_MAX).finished);
             most = most.max(streams.begun);
             out.clear();
         }
@@ -467,7 +473,7 @@ mod tests {
         let mut out = Vec::new();
         while streams.is_ready() {
             assert!(streams.due().is_empty());
-            streams.step(&mut out);
+            streams.step(&mut out, PART_MAX);
         }
         assert_eq!(streams.due().len(), 2);
     }

@@ -2,11 +2,13 @@
 //!
 //! This replaces openraft's ticks, so that a group of one needs no timer and a leader's exit starts an election at once.
 
-use libprocess::internal::NodeInternal;
 use std::{convert::Infallible, future::pending, io, net::SocketAddr, time::Duration};
 
 use futures_util::FutureExt;
-use libprocess::{internal::backoff, time::millis};
+use libprocess::{
+    internal::{NodeInternal, backoff},
+    time::millis,
+};
 use openraft::{errors::Fatal, raft::TransferLeaderRequest, rt::WatchReceiver};
 
 use super::{Contact, Group};

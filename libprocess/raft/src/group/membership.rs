@@ -1,11 +1,10 @@
 //! Membership changes and leadership transfer, on the leader.
 
-use libprocess::internal::NodeInternal;
 use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use libprocess::{
-    internal::{backoff, conditions::Kind},
+    internal::{NodeInternal, backoff, conditions::Kind},
     membership::Seed,
     time::{millis, mins},
 };

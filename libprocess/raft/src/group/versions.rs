@@ -1,9 +1,9 @@
 //! A group whose members run different programs: the leader converts commands down, and followers check their layouts.
 
-use libprocess::wire::internal::WireTypeInternal;
 use std::{collections::BTreeSet, convert::Infallible, future::pending, net::SocketAddr, sync::Arc};
 
 use futures_util::future::join_all;
+use libprocess::wire::internal::WireTypeInternal;
 use libprocess::{Incarnation, internal::collections::Collect, wire::internal::layout::Layouts};
 
 use super::Group;

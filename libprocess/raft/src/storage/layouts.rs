@@ -1,8 +1,8 @@
 //! The layouts of the stored commands and snapshots. A layout is on disk before the first data that was written with it.
 
-use libprocess::wire::internal::WireTypeInternal;
 use std::{collections::BTreeSet, io};
 
+use libprocess::wire::internal::WireTypeInternal;
 use libprocess::{
     WireType,
     internal::{collections::Collect, layouts},

@@ -1,6 +1,5 @@
 //! The `counter` example as three processes.
 
-use libprocess::internal::ClusterKeyInternal;
 use std::{
     io::{BufRead, BufReader},
     net::{TcpListener, UdpSocket},

@@ -1,6 +1,5 @@
 //! An incoming channel: its receiver, port and authenticated sender.
 
-use libprocess_wire::internal::WireTypeInternal;
 use std::{
     collections::VecDeque,
     sync::{
@@ -9,7 +8,10 @@ use std::{
     },
 };
 
-use libprocess_wire::{AskError, Incarnation, Name, internal::layout::LayoutError};
+use libprocess_wire::{
+    AskError, Incarnation, Name,
+    internal::{WireTypeInternal, layout::LayoutError},
+};
 use parking_lot::Mutex;
 
 use super::{super::credit::Account, delivery::Item, layouts::PeerLayout};

@@ -47,6 +47,11 @@ impl Deduplicator {
         Ok(true)
     }
 
+    /// For a frame that counts against the sender's [limit](crate::transport::in_flight).
+    pub(super) fn acknowledge_at_once(&mut self) {
+        self.unsaid += ACKNOWLEDGED_EVERY;
+    }
+
     /// Whether an acknowledgement is due. If so, resets the byte count.
     pub(super) fn is_due(&mut self) -> bool {
         let due = self.unsaid >= ACKNOWLEDGED_EVERY;

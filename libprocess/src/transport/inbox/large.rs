@@ -126,6 +126,7 @@ impl Reading {
         part: u32,
         body: &[u8],
     ) -> Result<(), Unexpected> {
+        self.counting.acknowledge_at_once();
         if !self.counting.is_new(body.len())? {
             return Ok(());
         }

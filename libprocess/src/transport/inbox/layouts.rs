@@ -1,11 +1,13 @@
 //! The layouts that a peer has declared, and whether this node's types can read them.
 
-use libprocess_wire::internal::WireTypeInternal;
 use std::{net::SocketAddr, sync::Arc};
 
 use libprocess_wire::{
     WireType,
-    internal::layout::{Layout, LayoutError},
+    internal::{
+        WireTypeInternal,
+        layout::{Layout, LayoutError},
+    },
 };
 use parking_lot::Mutex;
 

@@ -237,6 +237,9 @@ impl Reading {
         (ask, msg_context): (u64, Option<MessageContext>),
         body: &[u8],
     ) -> Result<(), Unexpected> {
+        if body.len() > crate::transport::large::PASSED_MAX {
+            self.counting.acknowledge_at_once();
+        }
         if !self.counting.is_new(body.len() + MESSAGE_COST)? {
             peer.inbox.doubled.fetch_add(1, Ordering::Relaxed);
             return Ok(());

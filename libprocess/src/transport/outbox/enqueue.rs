@@ -207,6 +207,9 @@ impl Out {
 
     /// Converts the queued frames to the version that the association's first link negotiated.
     pub(super) fn agreed(&mut self, now: Duration) {
+        if self.version >= frame::PACES {
+            self.ahead.pace();
+        }
         let (mut bulk, mut streams) = (std::mem::take(&mut self.bulk), std::mem::take(&mut self.streams));
         let anew = |before: &[u8]| match MessageContext::decode(before, Duration::ZERO) {
             Some((msg_context, taken)) => (self.msg_context(&msg_context, || now), taken),
@@ -261,10 +264,12 @@ impl Out {
     /// Writes the next fragment, and returns the number of bytes written.
     fn cut_one(&mut self) -> usize {
         let before = self.bulk.len();
-        let step = self.streams.step(&mut self.bulk);
+        let step = self.streams.step(&mut self.bulk, self.ahead.part_size());
         let written = self.bulk.len() - before;
         self.number += step.frames;
-        self.ahead.put(self.number, written);
+        if !step.is_small {
+            self.ahead.put(self.number, written);
+        }
         self.cut_up.extend(step.cut_up.map(|message| (self.number, message)));
         self.say(step.announcement);
         if let Some(to) = step.unblocked {

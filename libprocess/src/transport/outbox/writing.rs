@@ -103,13 +103,16 @@ impl Outbox {
     }
 
     /// Handles an acknowledgement of the messages and control frames below these numbers. `rtt` gives the round-trip time.
-    pub(crate) fn acknowledged(&self, (bulk, control): (u64, u64), now: Duration, rtt: impl FnOnce() -> Duration) {
+    pub(crate) fn acknowledged(&self, (bulk, control): (u64, u64), now: Duration, rtt: impl Fn() -> Duration) {
         let mut writing = self.writing.lock();
         writing.bulk.acknowledged(bulk);
         writing.control.acknowledged(control);
         self.control_kept.store(writing.control.bytes(), Ordering::Relaxed);
         let mut out = self.out.lock();
         out.ahead.read(bulk, now, rtt);
+        if !out.streams.is_ready() {
+            out.ahead.pause(now);
+        }
         while out.cut_up.pop_front_if(|(end, _)| *end <= bulk).is_some() {}
         let first = writing.bulk.first();
         out.retired.retain(|retired| retired.until > first);
