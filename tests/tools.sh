@@ -248,6 +248,11 @@ cluster_test() { # DIRECTORY/NAME, Python interpreter (default: python3)
         "${isolated[@]}" "${2:-python3}" -B -P -c "$start" "tests/$1.py"
 }
 
+# What tests/catalogue/public_site.py runs.
+need_public_site() {
+    need_debian nsenter=util-linux curl=curl openssl=openssl nft=nftables nginx=nginx-light
+}
+
 # Installs PyPI packages into an environment of their own, and puts its programs on PATH.
 need_pypi() { # name, PACKAGE==VERSION...
     local prefix=$target/tools/$1

@@ -101,7 +101,7 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
             let cli = workload::deploy::command_for(&file)?;
             carry(cli.command, &cli.config, as_json)
         }
-        Command::List(args) => on(&args.remote, async |cluster| workload::list::print(cluster, &args, as_json).await),
+        Command::List(args) => workload::list::run(&args, as_json),
         Command::Status { name: Some(name), remote } => {
             on(&remote, async |cluster| workload::details::status(cluster, &name, as_json).await)
         }

@@ -1,7 +1,5 @@
 //! `mesos master` and `mesos agent`: a node with its actors, until a signal comes or restarts do not help any more.
 
-use mesos_master::internal::ConfigInternal as _;
-use mesos_slave::internal::ConfigInternal as _;
 use std::{fs, path::Path, pin::Pin, sync::Arc};
 
 use libprocess::{
@@ -9,7 +7,9 @@ use libprocess::{
     os::{blocking, folder_lock::FolderLock, signals},
 };
 use mesos_containerizer::ProcessLauncher;
+use mesos_master::internal::ConfigInternal as _;
 use mesos_protocol::resources::{DiskSourceKind, Resources};
+use mesos_slave::internal::ConfigInternal as _;
 
 use crate::{
     args::{AgentArgs, MasterArgs, ShownFlags},

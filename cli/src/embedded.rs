@@ -1,7 +1,6 @@
 //! A cluster inside this process: a master and agents as nodes of their own that talk over QUIC on loopback; executors are
 //! processes. All of it ends with this process. Its files are removed, unless it was given a work directory.
 
-use mesos_master::internal::ConfigInternal;
 use std::{
     collections::BTreeMap, fs, net::SocketAddr, os::unix::fs::PermissionsExt, path::PathBuf, sync::Arc, time::Duration,
 };
@@ -10,6 +9,7 @@ use libprocess::{Node, Role, keys::ClusterKey, time::secs};
 use mesos_containerizer::{ContainerFlags, ProcessLauncher};
 use mesos_daemon::LoopbackFlags;
 use mesos_master::RegistryKind;
+use mesos_master::internal::ConfigInternal;
 use mesos_protocol::attributes::{Attribute, Attributes};
 use tempfile::TempDir;
 

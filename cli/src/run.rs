@@ -16,9 +16,6 @@ mod progress;
 pub(crate) mod secrets;
 mod verdict;
 
-use libprocess::internal::BuilderInternal;
-use mesos_driver::internal::NeedsInternal;
-use mesos_framework::internal::FetchInternal;
 use std::{
     net::{Ipv4Addr, SocketAddr},
     path::PathBuf,

@@ -1,7 +1,5 @@
 //! The process of a built-in executor.
 
-use libprocess::internal::BuilderInternal;
-use libprocess::wire::internal::WireTypeInternal;
 use std::{
     net::SocketAddr,
     path::PathBuf,
@@ -9,8 +7,10 @@ use std::{
     time::Duration,
 };
 
+use libprocess::wire::internal::WireTypeInternal;
 use libprocess::{
     Address, Exit, Node, Role, WireType,
+    internal::BuilderInternal,
     keys::ExecutorCredential,
     os::process::{Signal, become_subreaper, forbid_dumping, kill_descendants, me},
 };

@@ -10,7 +10,7 @@
 
 mod admission;
 pub(crate) mod enrolment;
-mod login;
+pub(crate) mod login;
 mod refresh;
 mod store;
 pub(crate) mod tasks;
@@ -58,13 +58,16 @@ pub(crate) struct Options {
     pub(crate) directory: Option<PathBuf>,
     /// The node is an executor's that can get a task certificate.
     pub(crate) is_task: bool,
+    /// The node accepts a virtual address.
+    pub(crate) is_client: bool,
 }
 
 /// The credentials of a bound node, and whom it admits.
 pub(crate) struct Identity {
     core: Weak<NodeCore>,
     role: Role,
-    address: SocketAddr,
+    /// The first enrolment may replace it.
+    pub(crate) address: Mutex<SocketAddr>,
     /// The lifetime of the certificates that this node signs.
     valid: Duration,
     options: Options,
@@ -76,13 +79,14 @@ pub(crate) struct Identity {
     /// Changes with the authorities and the revocations.
     version: AtomicU64,
     check_password: OnceLock<login::CheckPassword>,
-    quic: OnceLock<Arc<Quic>>,
+    pub(crate) quic: OnceLock<Arc<Quic>>,
     network: OnceLock<Weak<Network>>,
 }
 
 impl Identity {
     pub(crate) fn new(
         core: &Arc<NodeCore>,
+        address: SocketAddr,
         trust: Trust,
         stored: Option<Stored>,
         options: Options,
@@ -93,7 +97,7 @@ impl Identity {
         Arc::new(Identity {
             core: Arc::downgrade(core),
             role: core.role,
-            address: core.address(),
+            address: Mutex::new(address),
             valid,
             options: Options { directory: options.directory.filter(|_| stored.is_some()), ..options },
             secret: stored.as_ref().map(|stored| stored.secret).or_else(generated),
@@ -119,7 +123,7 @@ impl Identity {
     pub(crate) fn configure(&self, trust: &Trust) -> io::Result<tls::Configs> {
         let core = self.core()?;
         let now = core.clock.since_epoch();
-        let (configs, issuer) = tls::configs(trust, self.secret.as_ref(), self.role, self.address, now, self.valid)?;
+        let (configs, issuer) = tls::configs(trust, self.secret.as_ref(), self.role, *self.address.lock(), now, self.valid)?;
         *core.issuer.lock() = Some(Arc::new(issuer));
         match &self.secret {
             Some(secret) if self.options.is_task => configs.for_task(self.task_grant.lock().as_ref(), secret),

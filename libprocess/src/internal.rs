@@ -20,10 +20,16 @@ use crate::{
 pub use crate::{
     durable::round_trip::check as check_round_trip,
     engine::threads::SharedThread,
+    http::{gateway::Gateway, relay::RelayUrl},
     identity::enrolment::EnrolmentError,
+    identity::login::MasterAddress,
     inspect::types::TypeStats,
     os::files::replacement::{Durability, FileAccess, replace as replace_file, replace_via as replace_file_via},
     panics::quietly as without_panic_messages,
+    transport::{
+        quic::relayed::ClientPath,
+        virtual_address::{RELAYING_MASTER, is_virtual},
+    },
 };
 
 pub mod tasks {
@@ -105,10 +111,14 @@ expose_methods! {
         fn is_connected(&self, peer: std::net::SocketAddr) -> bool;
         fn announced_heartbeats(&self) -> Vec<(std::net::SocketAddr, Duration)>;
         fn limit_heartbeats(&self, per_second: usize);
+        fn set_gateway(&self, gateway: impl Gateway);
+        fn relay_masters(&self) -> impl Future<Output = io::Result<Vec<SocketAddr>>> + Send;
+        fn is_relayed(&self, peer: SocketAddr) -> bool;
         fn drain_all_at_shutdown(&self);
     }
 
     pub trait RequestInternal for Request {
+        fn is_proxied(&self) -> bool;
         fn is_from_login(&self) -> bool;
         fn for_administrator(self, caller: &Self) -> Self;
     }
@@ -123,6 +133,7 @@ expose_methods! {
     }
 
     pub trait BuilderInternal for Builder {
+        fn client(self, path: ClientPath) -> Self;
         fn port_flag(self, flag: impl Into<String>) -> Self;
         fn socket(self, socket: std::net::UdpSocket) -> Self;
         fn probe_sockets(self, create: ProbeSockets) -> Self;

@@ -23,6 +23,7 @@ pub(crate) mod network;
 pub(crate) mod notify;
 mod outbox;
 mod oversized;
+mod pace;
 mod path;
 pub(crate) mod peer;
 mod process_watch;
@@ -34,8 +35,9 @@ pub(crate) mod renewal;
 mod retransmit;
 mod session;
 pub(crate) mod sim;
-mod socket;
+pub(crate) mod socket;
 pub(crate) mod tls;
+pub(crate) mod virtual_address;
 
 use std::{future::Future, net::SocketAddr, pin::Pin, sync::Arc};
 

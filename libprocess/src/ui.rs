@@ -102,16 +102,17 @@ impl Ui {
     }
 
     fn respond(&self, node: &Node, root: &str, request: &Request) -> Response {
+        let peers = || if request.is_proxied() { Vec::new() } else { (self.peers)(node) };
         let mut policy = POLICY.to_owned();
         let mut response = match request.rest.trim_start_matches('/') {
             _ if !matches!(request.method.as_str(), "GET" | "HEAD") => Response::error(405, "this endpoint requires GET"),
             "" => {
                 // A policy cannot name IPv6 addresses.
                 let is_host = |peer: &String| peer.chars().all(|c| c.is_ascii_alphanumeric() || ".-:".contains(c));
-                policy.extend((self.peers)(node).into_iter().filter(is_host).map(|peer| format!(" {peer}")));
+                policy.extend(peers().into_iter().filter(is_host).map(|peer| format!(" {peer}")));
                 Response::bytes("text/html; charset=utf-8", PAGE.replace("{root}", root).replace("{main}", self.main).into())
             }
-            "peers.json" => Response::json(&(self.peers)(node)),
+            "peers.json" => Response::json(&peers()),
             "tools.json" => {
                 let [resume, why] = [Tool::Resume, Tool::Why].map(|tool| tool("ACTOR").to_string().replace('`', ""));
                 Response::json(&serde_json::json!({ "resume": resume, "why": why }))

@@ -1,6 +1,5 @@
 //! Forking without exec. This needs a single-threaded process, so the program is its own test harness.
 
-use libprocess::internal::ClusterKeyInternal;
 use std::{
     fs::{self, File},
     io::{Read, Write},
@@ -8,6 +7,7 @@ use std::{
     path::Path,
 };
 
+use libprocess::internal::ClusterKeyInternal;
 use libprocess::os::process::{Children, Copied, EndedChild, Launch, Output, Signal, become_subreaper, look_up, signal};
 
 /// The tests, by name.

@@ -1,6 +1,5 @@
 //! Shutdown of a real server process by signals.
 
-use libprocess::internal::ClusterKeyInternal;
 use std::{
     io::{BufRead, BufReader},
     os::unix::process::CommandExt,
@@ -11,7 +10,7 @@ use std::{
 use libprocess::{
     AskError, Node, Role,
     http::{Request, Response},
-    internal::HANG_TIMEOUT,
+    internal::{ClusterKeyInternal, HANG_TIMEOUT},
     os::{
         blocking,
         process::{Signal, look_up, signal},

@@ -17,11 +17,10 @@ use futures_util::future::BoxFuture;
 use libprocess::http::{Access, Request, Response};
 use libprocess::internal::NodeInternal;
 use libprocess::prelude::*;
-use mesos_access::internal::SecurityInternal;
 use mesos_access::internal::shares::{Slot, Slots};
 use mesos_access::policy::Policy;
 use mesos_access::security::Security;
-use mesos_access::{Approver, messages};
+use mesos_access::{Approver, internal::SecurityInternal, messages};
 use serde_json::json;
 
 use crate::http::redirect;

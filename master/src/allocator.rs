@@ -9,14 +9,13 @@
 mod facts;
 pub(crate) mod whitelist;
 
-use mesos_allocator::internal::AllocatorInternal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use libprocess::prelude::*;
 use libprocess::{internal::collections::Collect, metrics::Timer};
-use mesos_allocator::{Allocated, Draws, InverseOffer, Options, Victim};
+use mesos_allocator::{Allocated, Draws, InverseOffer, Options, Victim, internal::AllocatorInternal};
 use mesos_protocol::resources::{ResourceQuantities, Resources};
 use mesos_protocol::roles::Role;
 use serde_json::json;

@@ -1,7 +1,5 @@
 //! The actor `conditions`: watches this master's disk and central actors, and exchanges clocks and conditions with the others.
 
-use libprocess::internal::NodeInternal;
-use libprocess_raft::internal::ReplicaInternal;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::pin::pin;
@@ -10,10 +8,12 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, select};
 use libprocess::ConnectError;
+use libprocess::internal::NodeInternal;
 use libprocess::internal::conditions::{Condition, Kind, MAX_CLOCK_SKEW, Monitor, TICK};
 use libprocess::keys::ClusterKey;
 use libprocess::prelude::*;
 use libprocess_raft::Member;
+use libprocess_raft::internal::ReplicaInternal;
 use mesos_protocol::internal::conditions::{ACTOR, GetTime};
 use mesos_protocol::messages::{leadership, state};
 use parking_lot::Mutex;

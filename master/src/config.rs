@@ -4,13 +4,13 @@ mod backups;
 mod policy;
 mod uploads;
 
-use libprocess_raft::internal::ConfigInternal;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use libprocess::Role;
 use libprocess::time::{millis, mins, secs};
+use libprocess_raft::internal::ConfigInternal;
 use mesos_detector::zookeeper::Url;
 use mesos_protocol::messages::MASTER_PORT;
 use mesos_protocol::units::parse_duration;
@@ -37,6 +37,9 @@ pub struct Config {
 
     #[command(flatten)]
     pub(crate) uploads: uploads::UploadFlags,
+
+    #[command(flatten)]
+    pub(crate) gateway: crate::gateway::GatewayFlags,
 
     /// All masters of the group, including this one, separated by commas. The list forms the group; afterwards, change it
     /// with `mesos masters add` and `mesos masters remove`.
@@ -73,6 +76,7 @@ impl From<Flags> for Config {
             policy: PolicyFlags::default(),
             backups: BackupFlags::default(),
             uploads: uploads::UploadFlags::default(),
+            gateway: Default::default(),
             masters: None,
             zk: None,
             zk_session_timeout: None,

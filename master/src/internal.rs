@@ -3,7 +3,7 @@
 use libprocess::wire::expose_methods;
 
 use crate::config::Config;
-pub use crate::{flags::Planted, work_dir::holds_state};
+pub use crate::{flags::Planted, gateway::GatewayFlags, work_dir::holds_state};
 
 expose_methods! {
     pub trait ConfigInternal for Config {

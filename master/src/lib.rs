@@ -54,6 +54,7 @@ mod config;
 mod fencing;
 mod flags;
 mod framework_state;
+mod gateway;
 mod http;
 mod identities;
 #[doc(hidden)]
@@ -76,9 +77,9 @@ mod view;
 mod work_dir;
 mod zookeeper;
 
+use libprocess::internal::NodeInternal;
 use libprocess::prelude::*;
-use libprocess_raft::internal::ConfigInternal;
-use libprocess_raft::{Replica, StateMachine};
+use libprocess_raft::{Replica, StateMachine, internal::ConfigInternal};
 use mesos_access::internal::SecurityInternal;
 
 pub use access::secrets::keep_retired_key;
@@ -186,6 +187,7 @@ async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Re
     if !node.cluster_key_ids().is_empty() {
         control.child::<identities::Server>("identities", replica.clone()).start().await.map_err(start_failure)?;
     }
+    node.set_gateway(gateway::MasterGateway { flags: config.gateway.clone(), replica: replica.clone() });
     http::paths::add_aliases(node);
     http::ui::serve_pages(node, replica.clone());
     mesos_http::daemon::serve_version(node);

@@ -19,13 +19,12 @@ mod secrets;
 mod throttle;
 mod uploads;
 
-use libprocess::internal::NodeInternal;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use libprocess::http::{Access, Request, Response};
 use libprocess::prelude::*;
-use libprocess::{CapacityNotice, Phase};
+use libprocess::{CapacityNotice, Phase, internal::NodeInternal};
 use mesos_protocol::ids::{AgentId, FrameworkId, UpdateUuid};
 use mesos_protocol::{
     internal::conditions,

@@ -10,13 +10,12 @@ mod rights;
 mod stuck;
 mod targets;
 
-use libprocess::internal::NodeInternal;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use libprocess::{
     http::{self, Access},
     identity::Revocations,
-    internal::tasks::node_id,
+    internal::{NodeInternal, tasks::node_id},
     prelude::*,
 };
 use mesos_access::{Approver, internal::shares::Slots, policy::Policy, security::Security};
@@ -32,6 +31,7 @@ use self::{
 };
 use crate::{
     config::PolicyFlags,
+    gateway::{IsNode, is_connected_daemon},
     master_actor,
     replicated::Replica,
     view::{self, View},
@@ -57,6 +57,7 @@ type Responder = Reply<Result<Response, Refusal>>;
 #[derive(Debug)]
 enum Message {
     Remote(Sender, ToMaster),
+    IsNode(IsNode),
     Http(http::Request, Reply<http::Response>),
     FindStuck(http::Request, Reply<http::Response>),
     /// The task list, from after these requests arrived.
@@ -131,6 +132,7 @@ impl Actor for Server {
 
     async fn start(args: Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.port(Message::Remote);
+        ctx.port_for(&[Role::Master], |_, request| Message::IsNode(request));
         let help = "the actor nodes of tasks: ?name=; /<id>/inspect/<view> and /<id>/operate/<action> reach one of them; \
                     /targets and /<id>/metrics are for Prometheus";
         ctx.route(MASTER_ROUTE, Access::Read, help, Message::Http);
@@ -153,6 +155,12 @@ impl Actor for Server {
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match message {
+            Message::IsNode(IsNode(address, reply)) => {
+                let is_node =
+                    is_connected_daemon(&self.node, address) || !self.directory.named(&address.to_string()).is_empty();
+                let is_certain = is_node || ctx.clock().now() >= self.complete_from;
+                reply.send(is_certain.then_some(is_node));
+            }
             Message::Remote(agent, ToMaster::Relayed { caller, request, reply }) => {
                 self.on_relayed(Relayed { agent, caller, request, reply });
             }

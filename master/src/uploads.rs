@@ -15,12 +15,12 @@ mod directory;
 mod expiry;
 mod replication;
 
-use libprocess::internal::NodeInternal;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use libprocess::http::{Request, Response};
+use libprocess::internal::NodeInternal;
 use libprocess::internal::conditions::{Condition, Kind};
 use libprocess::prelude::*;
 use mesos_access::Approver;
@@ -104,7 +104,8 @@ impl Actor for Server {
         ctx.after(MAINTENANCE_INTERVAL, REPAIR, Message::RepairDue);
         Ok(Server {
             store,
-            requests: Slots::new("upload requests in progress", MAX_RUNNING),
+            // A client has four chunks in flight.
+            requests: Slots::new("upload requests in progress", 4 * MAX_RUNNING),
             downloads: Slots::new("downloads in progress", MAX_RUNNING),
             peer_requests: Slots::new("requests of other masters in progress", MAX_RUNNING),
             led_term: None,

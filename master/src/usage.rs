@@ -9,11 +9,11 @@ mod records;
 #[cfg(test)]
 mod tests;
 
-use libprocess::internal::NodeInternal;
 use std::{collections::VecDeque, time::Duration};
 
 use libprocess::{
     http::{Access, Request, Response},
+    internal::NodeInternal,
     prelude::*,
 };
 use mesos_access::Approver;

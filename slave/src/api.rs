@@ -14,7 +14,6 @@ mod operator;
 mod programs;
 mod sandbox_access;
 
-use libprocess::internal::NodeInternal;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
@@ -26,6 +25,7 @@ use std::{
 use futures_util::future::{Either, select};
 use libprocess::{
     http::{Access, Request, Response},
+    internal::NodeInternal,
     prelude::*,
 };
 use mesos_containerizer::{Boxed, internal::host::Host};

@@ -2,12 +2,14 @@
 //!
 //! It has a thread of its own and sends its own messages, so it can report that the agent is stuck.
 
-use libprocess::internal::NodeInternal;
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use libprocess::{
     ConnectError,
-    internal::conditions::{Condition, MAX_CLOCK_SKEW, Monitor, TICK},
+    internal::{
+        NodeInternal,
+        conditions::{Condition, MAX_CLOCK_SKEW, Monitor, TICK},
+    },
     prelude::*,
     time::hours,
 };

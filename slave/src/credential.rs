@@ -1,7 +1,10 @@
 //! The credential that authenticates an executor to its agent.
 
-use libprocess::internal::ExecutorCredentialInternal;
-use libprocess::{Node, Sender, internal::lasting_executor_credential, keys::executor_credential};
+use libprocess::{
+    Node, Sender,
+    internal::{ExecutorCredentialInternal, lasting_executor_credential},
+    keys::executor_credential,
+};
 use mesos_containerizer::Credential;
 use mesos_protocol::ids::{ContainerId, ExecutorId};
 

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::ArgAction;
+use mesos_detector::internal::DetectorInternal;
 use mesos_protocol::attributes::Attributes;
 use mesos_protocol::flags;
 use mesos_protocol::roles::Role;
@@ -96,7 +97,10 @@ impl Flags {
     pub fn check(&self) -> Result<(String, PathBuf), String> {
         let master = self.master.clone().filter(|master| !master.is_empty());
         let master = master.ok_or("an agent needs a master to register with: set --master=HOST:PORT")?;
-        let master = mesos_detector::Detector::new(&master).map_err(|error| format!("--master: {error}"))?.spec();
+        let master = mesos_detector::Detector::new(&master)
+            .and_then(DetectorInternal::without_urls)
+            .map_err(|error| format!("--master: {error}"))?
+            .spec();
         let work_dir = self.work_dir.clone().filter(|work_dir| !work_dir.as_os_str().is_empty());
         let work_dir =
             work_dir.ok_or("an agent needs a directory for its sandboxes: set --work_dir, for instance /var/lib/mesos")?;

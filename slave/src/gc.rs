@@ -1,8 +1,8 @@
 //! Runs sandbox garbage collection at an interval.
 
-use libprocess::internal::NodeInternal;
 use std::{sync::Arc, time::Duration};
 
+use libprocess::internal::NodeInternal;
 use libprocess::prelude::*;
 use mesos_containerizer::{Collected, internal::host::Sandboxes};
 

@@ -59,10 +59,10 @@ mod status_updates;
 mod task_nodes;
 mod usage;
 
-use libprocess::internal::NodeInternal;
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
+use libprocess::internal::NodeInternal;
 use libprocess::prelude::*;
 use mesos_containerizer::{
     Launcher, Machine,

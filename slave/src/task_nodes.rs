@@ -3,12 +3,11 @@
 //! It tells the master which container a request comes from, and when a node has ended. It stores nothing, because the nodes
 //! repeat their requests after a restart.
 
-use libprocess::internal::NodeInternal;
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use libprocess::{
     http::{self, Access},
-    internal::tasks::node_id,
+    internal::{NodeInternal, tasks::node_id},
     prelude::*,
 };
 use mesos_protocol::{

@@ -1,14 +1,12 @@
 //! `mesos lb` and `mesos dns`.
 
-use libprocess::internal::BuilderInternal;
-use mesos_discovery::internal::ConfigInternal;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use clap::Args;
-use libprocess::{Role, os::blocking};
+use libprocess::{Role, internal::BuilderInternal, os::blocking};
 use mesos_daemon::{LogFlags, LoopbackFlags, run_until_stopped};
 use mesos_detector::local_ip_towards;
-use mesos_discovery::{dns, lb};
+use mesos_discovery::{dns, internal::ConfigInternal, lb};
 
 use crate::{
     config::{Loaded, Source},

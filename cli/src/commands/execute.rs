@@ -2,7 +2,6 @@
 
 mod flags;
 
-use mesos_framework::internal::UnknownVolumesInternal;
 use std::{sync::mpsc, time::Duration};
 
 use mesos_driver::{Flags, prelude::*};

@@ -3,7 +3,6 @@
 pub(crate) mod daemon_flags;
 pub(crate) mod framework_flags;
 
-use libprocess::internal::BuilderInternal;
 use std::{
     collections::BTreeMap,
     env, fs,
@@ -16,6 +15,7 @@ use futures_util::future::try_join_all;
 use libprocess::{
     Node, Pid, Role,
     http::Request,
+    internal::BuilderInternal,
     keys::ClusterKey,
     os::{blocking, folder_lock::FolderLock},
     run_all_until_signal,

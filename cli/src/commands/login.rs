@@ -17,12 +17,14 @@ use crate::{failure::Failure, node_flags::KeyFlags, output, password, remote::Re
 pub(crate) const EXAMPLES: &str = "\
 Examples:
   mesos login m1 --user ada
+  mesos login https://cluster.example.org --user ada
   mesos login m1,m2,m3 --context prod --user ci --password-file password --fingerprint sha256:...
   mesos login                 renew the current context's login";
 
 #[derive(Args, Debug)]
 pub(crate) struct LoginArgs {
-    /// The masters, separated by commas, any one of them, or a zk:// URL [default: the context's, or else this host's].
+    /// The masters, separated by commas, any one of them, or an https:// or zk:// URL [default: the context's, or else
+    /// this host's].
     #[arg(env = "MESOS_MASTER", value_name = "ADDRESS")]
     address: Option<String>,
     /// The user to log in as [default: the context's, or else the local user].
@@ -55,7 +57,8 @@ pub(super) fn run(args: &LoginArgs, as_json: bool) -> Result<(), Failure> {
         (None, None) => contexts.current(),
     };
     let masters = addresses(args, previous)?;
-    let name = args.context.clone().unwrap_or_else(|| previous.map_or(&masters[0], |context| &context.name).clone());
+    let host = masters[0].rsplit('/').next().unwrap_or_default();
+    let name = args.context.clone().unwrap_or_else(|| previous.map_or(host, |context| &context.name).to_owned());
     login::check_name(&name).map_err(Failure::new)?;
     let user = match (&args.user, previous) {
         (Some(user), _) => user.clone(),
@@ -110,7 +113,7 @@ fn local_user() -> Result<String, Failure> {
 
 /// Decides whether to trust the authority that a master claims. `known` is that of an earlier login at this address.
 fn verify(master: &Master, expected: Option<&str>, known: Option<Trusted>) -> Result<Trusted, Failure> {
-    let (address, fingerprint) = (master.address, master.authority.fingerprint());
+    let (address, fingerprint) = (&master.address, master.authority.fingerprint());
     let accepted = Trusted { authority: master.authority, source: "the accepted fingerprint".to_owned() };
     match (expected, known) {
         (Some(expected), _) if expected == fingerprint => return Ok(accepted),
@@ -148,11 +151,7 @@ fn verify(master: &Master, expected: Option<&str>, known: Option<Trusted>) -> Re
 async fn complete(context: &mut Context, as_json: bool) -> Result<(), Failure> {
     let cluster =
         RemoteFlags::without_contexts(context.masters.join(","), KeyFlags::of_context(context.clone())).connect().await?;
-    for member in cluster.members() {
-        if !context.masters.contains(&member) {
-            context.masters.push(member);
-        }
-    }
+    context.follow(cluster.members());
     match cluster.get_optional("/master/https-ca").await {
         Ok(response) => context.https_ca = response.map(|response| String::from_utf8_lossy(&response.body).into_owned()),
         Err(failure) => complain(&format!("warning: cannot get the HTTPS authority: {}", failure.why), as_json),

@@ -12,7 +12,6 @@ use clap::Subcommand;
 use libprocess::{
     http::Request,
     internal::{Durability, FileAccess},
-    os::files,
 };
 use mesos_master::{BackupSummary, RecoverySummary};
 use serde_json::json;

@@ -1,6 +1,5 @@
 //! `mesos-resolve`: prints the address of the leading master.
 
-use mesos_framework::internal::FetchInternal;
 use std::{path::Path, pin::pin, time::Duration};
 
 use clap::Args;

@@ -1,12 +1,12 @@
 //! Marathon and Chronos, which keep the flags of the original programs.
 
-use libprocess::internal::BuilderInternal;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Command};
 use libprocess::{
     Builder, Exit, Node, Pid,
     http::{Credential, Https},
+    internal::BuilderInternal,
 };
 use mesos_daemon::{DaemonFlags, TlsFlags, secrets::read_text};
 

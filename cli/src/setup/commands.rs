@@ -27,12 +27,20 @@ pub(crate) fn print_join_commands(args: &JoinCommandsArgs, as_json: bool) -> Res
             "this host has no master from `mesos cluster init` or `join`; run the command on one, or use `mesos cluster token`",
         ));
     };
-    print(&ClusterKey::load(Path::new(key)).map_err(Failure::new)?, masters, None, args.ttl, as_json)
+    print(
+        &ClusterKey::load(Path::new(key)).map_err(Failure::new)?,
+        masters,
+        configured.get("public_url").cloned(),
+        None,
+        args.ttl,
+        as_json,
+    )
 }
 
 pub(super) fn print(
     key: &ClusterKey,
     masters: &str,
+    public_url: Option<String>,
     user: Option<&str>,
     ttl: Option<Duration>,
     as_json: bool,
@@ -56,7 +64,8 @@ pub(super) fn print(
         return output::line(json!({ "masters": masters, "fingerprint": fingerprint, "tokens": tokens }).to_string());
     }
     // A shell would read the brackets of an IPv6 address as a pattern.
-    let address = if masters.contains('[') { format!("'{masters}'") } else { masters.to_owned() };
+    let address = public_url.as_deref().unwrap_or(masters);
+    let address = if address.contains('[') { format!("'{address}'") } else { address.to_owned() };
     let user = user.map(|name| format!(" --user {name}")).unwrap_or_default();
     output::line(format!("{text}To log in:\n\n  mesos login {address}{user} --fingerprint {fingerprint}\n"))
 }

@@ -1,6 +1,5 @@
 //! One daemon's configuration on this host: what is there already, and what `init` and `join` write.
 
-use libprocess::internal::ExecutorCredentialInternal;
 use std::{
     collections::BTreeMap,
     ffi::OsString,
@@ -14,6 +13,7 @@ use mesos_daemon::{
     files,
     issuer::{CLUSTER_AUTHORITY, dns_name},
 };
+use mesos_master::internal::GatewayFlags;
 
 use super::{
     Daemon,
@@ -46,6 +46,8 @@ pub(super) struct HostFlags {
     #[arg(long = "no-start")]
     pub(super) no_start: bool,
     #[command(flatten)]
+    gateway: GatewayFlags,
+    #[command(flatten)]
     config: ConfigFlags,
 }
 
@@ -59,6 +61,7 @@ impl HostFlags {
             work_dir: self.work_dir.as_ref().map(|directory| directory.join(framework.name)),
             with: Vec::new(),
             no_start: self.no_start,
+            gateway: GatewayFlags::default(),
             config: self.config.clone(),
         }
     }
@@ -103,6 +106,7 @@ pub(super) struct Host {
     pub(super) address: SocketAddr,
     pub(super) hostname: Option<String>,
     pub(super) work_dir: PathBuf,
+    gateway: GatewayFlags,
     configured: BTreeMap<String, String>,
 }
 
@@ -127,7 +131,11 @@ impl Host {
         hostname.as_deref().map_or(Ok(()), authority::check_hostname)?;
         let work_dir = flags.work_dir.clone().or_else(|| configured.get(names.work_dir).map(PathBuf::from));
         let work_dir = work_dir.unwrap_or_else(|| Path::new("/var/lib/mesos").join(daemon.name()));
-        let host = Host { daemon, root, address, hostname, work_dir, configured };
+        let gateway = flags.gateway.clone();
+        if daemon != Daemon::Master && (gateway.public_url.is_some() || !gateway.trusted_proxies.is_empty()) {
+            return Err("--public_url and --trusted_proxies are for masters; leave them out".to_owned());
+        }
+        let host = Host { daemon, root, address, hostname, work_dir, gateway, configured };
         host.check_state()?;
         Ok(host)
     }
@@ -165,6 +173,10 @@ impl Host {
     /// The list of masters, once the daemon is set up.
     pub(super) fn masters(&self) -> Option<String> {
         crate::config::values::read_value(&self.masters_file()).ok()
+    }
+
+    pub(super) fn public_url(&self) -> Option<String> {
+        self.gateway.public_url.as_ref().map(ToString::to_string).or_else(|| self.configured.get("public_url").cloned())
     }
 
     fn masters_file(&self) -> PathBuf {
@@ -218,6 +230,15 @@ impl Host {
         files::replace_key(&self.authority_file(), &authority.to_pem())?;
         self.set("cluster-key", self.key_file().display())?;
         self.set("https_authority", self.authority_file().display())?;
+        if let Some(url) = &self.gateway.public_url {
+            self.set("public_url", url)?;
+        }
+        if !self.gateway.trusted_proxies.is_empty() {
+            self.set(
+                "trusted_proxies",
+                Vec::from_iter(self.gateway.trusted_proxies.iter().map(ToString::to_string)).join(","),
+            )?;
+        }
         // The packages set it to 1, which a group of three would refuse.
         files::remove(&self.setting_file("quorum"))?;
         self.configure_with_keys(key, authority)

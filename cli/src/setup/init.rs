@@ -83,7 +83,7 @@ pub(crate) fn run(args: &InitArgs, as_json: bool) -> Result<(), Failure> {
     }
     frameworks::configure(&frameworks, &host)?;
     let user = administrator.map(|(name, _)| name);
-    commands::print(&key, &host.masters().unwrap_or(own), user, None, as_json)?;
+    commands::print(&key, &host.masters().unwrap_or(own), host.public_url(), user, None, as_json)?;
     eprintln!("HTTPS clients verify the cluster with {}", host.ca_file().display());
     start(&host, &frameworks, args.host.no_start, as_json).map_err(Failure::new)
 }
@@ -97,8 +97,10 @@ fn check_state(host: &Host, wants_new_cluster: bool) -> Result<(), Failure> {
     {
         return Err(Failure::new(format!("{shown} holds a cluster's state; move it away, or leave out --new-cluster")));
     }
+    let name = host.hostname.as_ref().map(|name| format!("{name}:{}", host.address.port()));
+    let is_only_master = masters == host.address.to_string() || Some(masters) == name;
     // A master writes this file as soon as it holds a group.
-    if !wants_new_cluster && masters == host.address.to_string() && !work_dir.join("registry").exists() {
+    if !wants_new_cluster && is_only_master && !work_dir.join("registry").exists() {
         return Err(Failure::new(format!(
             "this host has the cluster's only master, and {shown} holds no state; mount its disk, run `mesos registry restore \
              FILE`, or add --new-cluster to give up the users, secrets and workloads"

@@ -1,7 +1,6 @@
 //! The actor `issuer`, on every master that has an HTTPS authority. It signs the daemons' HTTPS certificates, and hands the
 //! cluster key to new masters. Both work over QUIC only, where the caller's certificate authenticates its principal and address.
 
-use libprocess::internal::ExecutorCredentialInternal;
 use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use clap::Args;

@@ -97,7 +97,11 @@ async fn find_leader(node: &Node, detector: &Detector) -> Result<SocketAddr, Str
 async fn configure(host: &Host, token: &HostToken, node: &Node, detector: &Detector) -> Result<(), String> {
     let leader = find_leader(node, detector).await?;
     // The group may have changed since the token was created.
-    let masters = detector.members().join(",");
+    let masters = if host.daemon == Daemon::Master {
+        detector.members().join(",")
+    } else {
+        mesos_daemon::usable_masters(detector.members(), &token.masters, leader)
+    };
     if host.daemon == Daemon::Master {
         let keys = issuer::request_master_keys(node, leader).await?;
         let key = ClusterKey::from_text(&keys.cluster_key).ok_or("the master sent a malformed cluster key")?;

@@ -1,6 +1,5 @@
 //! `mesos top --by type`: the actors of each type, summed over all nodes.
 
-use mesos_framework::internal::UnknownVolumesInternal;
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use libprocess::internal::TypeStats;

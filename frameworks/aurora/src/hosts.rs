@@ -1,10 +1,13 @@
 //! The hosts that an operator has taken out of use through the API, and the tasks on each host.
 
-use mesos_framework::internal::StepInternal;
 use std::collections::BTreeSet;
 
 use libprocess::internal::collections::{Collect, LookupMap};
-use mesos_framework::{internal::Avoid, prelude::*, replicas::group_of};
+use mesos_framework::{
+    internal::{Avoid, StepInternal},
+    prelude::*,
+    replicas::group_of,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{

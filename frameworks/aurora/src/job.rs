@@ -8,7 +8,6 @@ pub(crate) mod sla;
 mod tasks;
 pub(crate) mod update;
 
-use mesos_framework::internal::ReplicasInternal;
 use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet},
@@ -19,6 +18,7 @@ use std::{
 use libprocess::internal::collections::Collect;
 use mesos_driver::access::Workload;
 use mesos_framework::{
+    internal::ReplicasInternal,
     prelude::*,
     replicas::{Order, Policy, Replicas, Target},
 };

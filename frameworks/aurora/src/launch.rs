@@ -1,13 +1,12 @@
 //! Turns a task's configuration into a demand for resources, and into a Mesos task.
 
-use mesos_protocol::internal::TaskDraftInternal;
 use std::collections::BTreeMap;
 
 use mesos_executors::internal::thermos::{self, Assignment, Description};
 use mesos_framework::{container, prelude::*};
 use mesos_protocol::{
     container::{ContainerInfo, ContainerKind, DiscoveryInfo, DiscoveryPort, DockerNetwork, Visibility},
-    internal::labels::group,
+    internal::{TaskDraftInternal, labels::group},
     resources::Name,
     task::Uri,
     values::Labels,

@@ -1,6 +1,5 @@
 //! Frees resources for pending tasks, by tier and priority. The library finds the agent and the victims among those allowed here.
 
-use mesos_framework::internal::StepInternal;
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -8,6 +7,7 @@ use std::{
 
 use libprocess::internal::collections::Collect;
 use mesos_framework::{
+    internal::StepInternal,
     prelude::*,
     replicas::{group_of, index_of},
 };

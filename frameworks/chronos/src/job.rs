@@ -1,9 +1,8 @@
 //! The state machine of one job: a run is queued, launched, retried and finished.
 
-use mesos_driver::internal::LocationInternal;
 use std::collections::BTreeMap;
 
-use mesos_driver::{placement::Location, prelude::*};
+use mesos_driver::{internal::LocationInternal, placement::Location, prelude::*};
 use mesos_framework::{Step, offers::Member, tasks};
 use mesos_protocol::task::TaskDraft;
 use serde::{Deserialize, Serialize};

@@ -13,7 +13,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     future::{Future, poll_fn},
     net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicBool},
     task::Poll,
     time::Duration,
 };
@@ -22,6 +22,7 @@ use clap::Args;
 use libprocess::{
     AskError, Node,
     http::{Reader, Request, Response},
+    internal::RELAYING_MASTER,
     os::blocking,
     time::{millis, secs},
 };
@@ -53,8 +54,8 @@ const DEFAULT_MASTER: &str = "127.0.0.1:5050";
 /// Which cluster is meant.
 #[derive(Args, Clone, Debug)]
 pub struct RemoteFlags {
-    /// The masters, separated by commas, any one of them, or a zk:// URL [default: the context's, this host's cluster, or
-    /// 127.0.0.1:5050].
+    /// The masters, separated by commas, any one of them, or an https:// or zk:// URL [default: the context's, this host's
+    /// cluster, or 127.0.0.1:5050].
     #[arg(long, env = "MESOS_MASTER", value_name = "HOST:PORT")]
     pub master: Option<String>,
     /// The context of `mesos login` to use, or `none` [default: the one that has --master, or else the current one].
@@ -188,6 +189,7 @@ pub struct Remote {
     /// The last known leader.
     leader: Arc<Mutex<SocketAddr>>,
     key: KeyFlags,
+    has_updated_context: Arc<AtomicBool>,
     /// One node was named in place of a master.
     pub is_node: bool,
     /// See [`RemoteFlags::only_tasks`].
@@ -206,13 +208,14 @@ impl Remote {
             detector,
             leader: Arc::new(Mutex::new(master)),
             key,
+            has_updated_context: Arc::default(),
             is_node: false,
             only_tasks: None,
             task_nodes: Arc::default(),
         })
     }
 
-    fn leader(&self) -> MutexGuard<'_, SocketAddr> {
+    pub(crate) fn leader(&self) -> MutexGuard<'_, SocketAddr> {
         self.leader.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -240,6 +243,7 @@ impl Remote {
     }
 
     async fn fetch_any_status(&self, at: SocketAddr, request: Request) -> Result<Response, Failure> {
+        let at = if at == RELAYING_MASTER { *self.leader() } else { at };
         let (to, request) = self.route(at, request);
         let is_relayed = to != at;
         let timeout =

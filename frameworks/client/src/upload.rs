@@ -8,7 +8,7 @@ mod local;
 use std::{os::unix::fs::FileExt, path::PathBuf, pin::pin, time::Duration};
 
 use clap::Args;
-use futures_util::future::select;
+use futures_util::{StreamExt, TryStreamExt, future::select, stream};
 use libprocess::{
     http::{Request, Response},
     os::blocking,
@@ -33,7 +33,9 @@ const BEGIN: &str = "/master/uploads/begin";
 /// Long enough for a chunk on a slow link, and for the leader to verify the largest file.
 const REQUEST_TIMEOUT: Duration = mins(2);
 const REPLICATION_TIMEOUT: Duration = mins(15);
-const ATTEMPTS: u32 = 5;
+const ATTEMPTS: u32 = 8;
+/// Enough to fill a long link.
+const CHUNKS_IN_FLIGHT: usize = 4;
 const RETRY_DELAY: Duration = millis(250);
 
 #[derive(Args, Clone, Debug)]
@@ -106,9 +108,15 @@ pub async fn send(cluster: &Remote, role: &Role, local: &[LocalFile]) -> Result<
     }
     let mut attempts = 1;
     loop {
-        let leader = cluster.require_leader().await?;
-        let mut attempt = Attempt { cluster, leader, files: &files, line: StatusLine::on_terminal() };
-        match attempt.run(local).await {
+        let outcome = match cluster.require_leader().await {
+            Ok(leader) => {
+                let mut attempt = Attempt { cluster, leader, files: &files, line: StatusLine::on_terminal() };
+                attempt.run(local).await
+            }
+            Err(failure) if attempts == 1 => return Err(failure),
+            Err(failure) => Err(Error::Temporary(failure.why)),
+        };
+        match outcome {
             Ok(retention) => return Ok(Sent { files, retention }),
             Err(Error::Temporary(_)) if attempts < ATTEMPTS => cluster.node.sleep(RETRY_DELAY * attempts).await,
             Err(Error::Temporary(why) | Error::Final(why)) => {
@@ -158,16 +166,36 @@ impl Attempt<'_> {
         let content = &file.upload.content;
         let name = printable(&file.upload.name);
         let path = format!("/master/uploads/append?role={}&file={content}", escaped(self.files.role.as_str()));
-        while offset < content.size() {
-            let amount = mesos_fetcher::internal::progress::megabytes(offset, Some(content.size()));
-            self.show(&format!("{} {amount}, uploading {name}", bar(offset, content.size())));
-            let mut body = vec![0; (content.size() - offset).min(CHUNK_BYTES as u64) as usize];
-            if let Err(error) = file.bytes.read_exact_at(&mut body, offset) {
-                return Err(Error::Final(format!("cannot read {name} again: {error}; do not change it during the upload")));
+        let mut line = self.line.take();
+        let send = |start: u64| {
+            let mut body = vec![0; (content.size() - start).min(CHUNK_BYTES as u64) as usize];
+            let end = start + body.len() as u64;
+            let read = file.bytes.read_exact_at(&mut body, start).map_err(|error| {
+                Error::Final(format!("cannot read {name} again: {error}; do not change it during the upload"))
+            });
+            let call =
+                self.call(Request { method: "POST".to_owned(), body, ..Request::get(&format!("{path}&offset={start}")) });
+            async move {
+                read?;
+                Ok::<_, Error>((end, decode::<Received>(&call.await?)?.offset))
             }
-            let request = Request { method: "POST".to_owned(), body, ..Request::get(&format!("{path}&offset={offset}")) };
-            offset = decode::<Received>(&self.call(request).await?)?.offset;
+        };
+        while offset < content.size() {
+            let mut replies =
+                stream::iter((offset..content.size()).step_by(CHUNK_BYTES)).map(send).buffered(CHUNKS_IN_FLIGHT);
+            while let Some((expected, stored)) = replies.try_next().await? {
+                offset = stored;
+                if let Some(line) = &mut line {
+                    let amount = mesos_fetcher::internal::progress::megabytes(offset, Some(content.size()));
+                    line.draw(&format!("{} {amount}, uploading {name}", bar(offset, content.size())));
+                }
+                // Another command sends the same file, or a chunk has overtaken an earlier one.
+                if stored != expected {
+                    break;
+                }
+            }
         }
+        self.line = line;
         Ok(())
     }
 

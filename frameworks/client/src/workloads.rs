@@ -4,7 +4,7 @@ mod change;
 mod names;
 mod tasks;
 
-use libprocess::http::{Request, Response};
+use libprocess::http::Response;
 use mesos_framework::workloads::WorkloadView;
 use serde::{Deserialize, Serialize};
 
@@ -148,8 +148,8 @@ impl<'a> Workloads<'a> {
     async fn read(&self, framework: &Framework, query: &str, limit: usize) -> Result<Option<Page>, Failure> {
         let mut rows = Vec::new();
         loop {
-            let request = Request::get(&format!("{ROUTE}?offset={}&limit={}&{query}", rows.len(), limit.min(PAGE_SIZE)));
-            let Some(page) = Page::of(&framework.send(self.cluster, request).await?)? else { return Ok(None) };
+            let path = format!("{ROUTE}?offset={}&limit={}&{query}", rows.len(), limit.min(PAGE_SIZE));
+            let Some(page) = Page::of(&framework.get(self.cluster, &path).await?)? else { return Ok(None) };
             let is_last = page.rows.len() < PAGE_SIZE;
             rows.extend(page.rows);
             if is_last || rows.len() >= limit {

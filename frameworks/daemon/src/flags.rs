@@ -18,7 +18,7 @@ use libprocess::{
     time::secs,
 };
 use mesos_access::security::Security;
-use mesos_detector::{Detector, local_ip_towards};
+use mesos_detector::{Detector, internal::DetectorInternal, local_ip_towards};
 use mesos_node::daemon::Enrolment;
 use mesos_node::login::Options;
 
@@ -112,7 +112,9 @@ impl DaemonFlags {
     }
 
     fn address(&self) -> Result<SocketAddr, String> {
-        let master = Detector::new(&self.master).and_then(|detector| detector.route()).map_err(|error| error.to_string())?;
+        let master = Detector::new(&self.master)
+            .and_then(|detector| detector.without_urls()?.route())
+            .map_err(|error| error.to_string())?;
         let routed = if master.ip().is_loopback() && master.is_ipv4() {
             Ipv4Addr::LOCALHOST.into()
         } else {

@@ -1,6 +1,5 @@
 //! Starts a node with the cluster key, a join token or a login.
 
-use libprocess::internal::ClusterKeyInternal;
 use std::{
     io::ErrorKind,
     net::SocketAddr,
@@ -9,9 +8,15 @@ use std::{
 };
 
 use clap::Args;
-use libprocess::{Builder, Node, Role, http::Credential, identity::JoinToken, keys::ClusterKey};
+use libprocess::{
+    Builder, Node, Role,
+    http::Credential,
+    identity::JoinToken,
+    internal::{BuilderInternal, ClientPath, ClusterKeyInternal},
+    keys::ClusterKey,
+};
 use mesos_access::security::Security;
-use mesos_detector::local_ip_towards;
+use mesos_detector::{Detector, internal::DetectorInternal, local_ip_towards};
 use mesos_node::daemon::Enrolment;
 use mesos_node::login::{Context, Login, Options};
 
@@ -182,6 +187,16 @@ impl KeyFlags {
     /// Starts an operator node that can reach `there`.
     pub async fn operator(&self, there: SocketAddr) -> Result<Node, String> {
         let bind = SocketAddr::new(local_ip_towards(there), 0);
-        self.start(LoopbackFlags::default().apply(self.builder(bind, Role::Operator)?).threads(1), Role::Operator).await
+        let detector = self.masters.as_deref().and_then(|masters| Detector::new(masters).ok());
+        let path = match detector {
+            // A node on this machine belongs to no remote cluster.
+            Some(detector) if !there.ip().is_loopback() || self.login.is_some() => detector.client_path(),
+            _ => ClientPath::Direct(Vec::new()),
+        };
+        self.start(
+            LoopbackFlags::default().apply(self.builder(bind, Role::Operator)?.client(path)).threads(1),
+            Role::Operator,
+        )
+        .await
     }
 }

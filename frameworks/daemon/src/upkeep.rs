@@ -1,7 +1,6 @@
 //! The actor `upkeep`: keeps the files current that `mesos cluster init` or `join` wrote, which are the list of masters, the
 //! HTTPS certificate and the cluster's authority. On a new master, it also asks the leader to add it to the group.
 
-use libprocess::internal::NodeInternal;
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -12,7 +11,7 @@ use clap::Args;
 use libprocess::{
     Actor, Context, Exit, Key, Node, Role,
     http::{Https, Request},
-    internal::backoff,
+    internal::{NodeInternal, backoff},
     time::{hours, millis, mins, secs},
 };
 use mesos_detector::Detector;
@@ -132,7 +131,9 @@ async fn update_masters(node: &Node, file: PathBuf) -> Result<Option<SocketAddr>
     let detector = Detector::new(&listed).map_err(|error| format!("{}: {error}", file.display()))?;
     let own = node.address().to_string();
     let is_master = node.role() == Role::Master;
-    let is_new_master = is_master && !detector.spec().split(',').any(|master| master == own);
+    let own_name = dns_name(node.flags().get("hostname")).map(|name| format!("{name}:{}", node.address().port()));
+    let is_own = |master: &str| master == own || Some(master) == own_name.as_deref();
+    let is_new_master = is_master && !detector.spec().split(',').any(is_own);
     let leader = match detector.find(node).await {
         Ok(leader) => leader,
         Err(error) if is_new_master => return Err(format!("cannot join the group of masters: {error}")),
@@ -140,18 +141,51 @@ async fn update_masters(node: &Node, file: PathBuf) -> Result<Option<SocketAddr>
         Err(_) => return Ok(None),
     };
     let members = detector.members();
-    if is_master && !members.contains(&own) {
+    if is_master && !members.iter().any(|member| is_own(member)) {
         // A master that was removed stays in its own list, and so does not come back.
         if is_new_master {
             join_group(node, leader).await?;
         }
         return Ok(Some(leader));
     }
-    let members = members.join(",");
+    let name = own_name.filter(|_| is_master && members.contains(&own));
+    let previous = listed.clone();
+    let members = if is_master {
+        members.join(",")
+    } else {
+        offload(node, move || Ok(usable_masters(members, &previous, leader))).await?
+    };
     if !members.is_empty() && members != listed && !listed.starts_with("zk://") {
         offload(node, move || files::write_public(&file, &format!("{members}\n"))).await?;
     }
+    if let Some(name) = name {
+        list_by_name(node, leader, name).await;
+    }
     Ok(Some(leader))
+}
+
+/// Has the group list this master by its host name, so that all nodes find it again at a new address.
+async fn list_by_name(node: &Node, leader: SocketAddr, name: String) {
+    let request = Request::post("/master/masters/move", &json!({ "address": node.address(), "to": name }));
+    let found = offload(node, move || mesos_node::masters(&name)).await.unwrap_or_default();
+    if found.contains(&node.address()) {
+        let request = Request { role: Some(Role::Master), ..request };
+        // The leader checks the name too. After a failure, the next round tries again.
+        let _ = node.fetch(leader, request, ADD_TIMEOUT).await;
+    }
+}
+
+/// The list for an agent or a framework. If this host cannot resolve a member's name, it keeps the addresses that it knows. Blocks
+/// on the resolver.
+pub fn usable_masters(mut members: Vec<String>, previous: &str, leader: SocketAddr) -> String {
+    if members.iter().any(|member| mesos_node::masters(member).is_err()) {
+        for address in previous.split(',').filter_map(|master| master.parse().ok()).chain([leader]) {
+            if !members.contains(&address.to_string()) {
+                members.push(address.to_string());
+            }
+        }
+    }
+    members.join(",")
 }
 
 /// Returns the id of the cluster key that the leader signs with.

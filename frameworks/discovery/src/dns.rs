@@ -6,13 +6,13 @@ mod records;
 pub(crate) mod server;
 pub(crate) mod zone;
 
-use mesos_access::internal::SecurityInternal;
 use std::{
     net::{SocketAddr, TcpListener, UdpSocket},
     sync::Arc,
 };
 
 use libprocess::prelude::*;
+use mesos_access::internal::SecurityInternal;
 use mesos_detector::Detector;
 use tokio::sync::watch;
 

@@ -2,7 +2,6 @@
 //!
 //! Start it twice: `work_queue --master a,b,c`. One instance works and the other waits for the lease. If the first one dies,
 //! the second takes over its framework id and its running tasks.
-use libprocess::internal::ClusterKeyInternal;
 use std::{
     collections::{BTreeMap, VecDeque},
     process::ExitCode,

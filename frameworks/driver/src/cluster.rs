@@ -3,7 +3,6 @@
 //! Receives `Join` when a driver is created, and `Subscribed` and `Left` from drivers. Replies to `Join` with the masters,
 //! the operator's flags, and the id of the framework's previous incarnation.
 
-use mesos_access::internal::SecurityInternal;
 use std::{sync::Arc, time::Duration};
 
 use libprocess::{
@@ -12,6 +11,7 @@ use libprocess::{
     internal::collections::LookupMap,
     time::secs,
 };
+use mesos_access::internal::SecurityInternal;
 use mesos_access::security::Security;
 use mesos_detector::Detector;
 use mesos_protocol::ids::{ClusterId, FrameworkId};

@@ -1,10 +1,9 @@
 //! A program that is one framework: reads its flags, starts a node, runs the framework until it ends.
 
-use libprocess::internal::ExitsInternal;
 use std::{future::poll_fn, pin::pin, process::ExitCode, task::Poll, time::Duration};
 
 use clap::{Args, Command, FromArgMatches, error::ErrorKind};
-use libprocess::{Actor, Exit, Node, Pid, os::blocking, time::secs};
+use libprocess::{Actor, Exit, Node, Pid, internal::ExitsInternal, os::blocking, time::secs};
 
 use crate::{
     Event,

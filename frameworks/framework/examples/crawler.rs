@@ -2,7 +2,6 @@
 //!
 //! The program is both the scheduler and the executor, so it must have the same path on every agent.
 
-use mesos_framework::internal::UnknownVolumesInternal;
 use std::{collections::BTreeSet, process::ExitCode, time::Duration};
 
 use libprocess::{http, prelude::*};

@@ -1,6 +1,5 @@
 //! A copy of the master's list of agents. The host renews it while a group of replicas or the framework watches it.
 
-use mesos_driver::internal::LocationInternal;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
@@ -12,6 +11,7 @@ use libprocess::{
     internal::collections::LookupMap,
     time::{millis, secs},
 };
+use mesos_driver::internal::LocationInternal;
 use mesos_driver::placement::{Available, Location};
 use mesos_protocol::{
     ids::AgentId,

@@ -2,14 +2,13 @@
 //!
 //! So no task is launched, no update acknowledged and no request answered that the next leader would not know about.
 
-use mesos_driver::internal::LeadershipInternal;
 use std::{any::Any, collections::BTreeSet, marker::PhantomData, mem::take, time::Duration};
 
 use libprocess::{Node, Relation, http::Response};
 use mesos_driver::{
     Flags,
     access::Approver,
-    internal::{Slot, Slots},
+    internal::{LeadershipInternal, Slot, Slots},
     leader::{Election, HttpCall, Leadership},
     prelude::*,
 };

@@ -66,7 +66,6 @@ pub(crate) mod subscription;
 pub(crate) mod tests;
 mod volumes;
 
-use mesos_driver::internal::LocationInternal;
 use std::{
     collections::BTreeSet,
     sync::{Arc, LazyLock},
@@ -74,6 +73,7 @@ use std::{
 };
 
 use libprocess::internal::collections::Collect;
+use mesos_driver::internal::LocationInternal;
 use mesos_driver::placement::{Constraint, Location, Needs, Placed};
 use mesos_protocol::{
     executor::ExecutorInfo,

@@ -26,13 +26,13 @@
 //! assert_eq!(worker.killed, [task.task_id]);
 //! ```
 
-use mesos_access::internal::ApproverInternal;
 use std::{collections::BTreeMap, iter::from_fn, mem::take, time::Duration};
 
 use libprocess::{
     http::{Request, Response},
     time::secs,
 };
+use mesos_access::internal::ApproverInternal;
 use mesos_driver::access::Approver;
 use mesos_protocol::{
     ids::{AgentId, ExecutorId, FrameworkId, OfferId, TaskId},

@@ -7,12 +7,13 @@
 
 mod provision;
 
-use mesos_framework::internal::DemandInternal;
-use mesos_framework::internal::StepInternal;
 use std::collections::{BTreeMap, BTreeSet};
 
 use libprocess::internal::collections::{Collect, LookupMap};
-use mesos_framework::{internal::capacity::Agent, prelude::*};
+use mesos_framework::{
+    internal::{DemandInternal, StepInternal, capacity::Agent},
+    prelude::*,
+};
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -3,12 +3,15 @@
 pub(crate) mod refresh;
 pub(crate) mod workloads;
 
-use mesos_framework::internal::StepInternal;
 use std::{collections::BTreeSet, time::Duration};
 
 use mesos_driver::Backoff;
 use mesos_executors::internal::lifecycle::Report;
-use mesos_framework::{internal::capacity::Agent, offers::TaskGroup, prelude::*};
+use mesos_framework::{
+    internal::{StepInternal, capacity::Agent},
+    offers::TaskGroup,
+    prelude::*,
+};
 use serde_json::Value;
 
 use crate::{

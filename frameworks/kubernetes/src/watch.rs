@@ -3,12 +3,12 @@
 //! Only a watch that has made progress and has reached its timeout is resumed. After any other end, etcd may have been restored
 //! from a snapshot. The API server would then accept the old version without an error, so the list starts again.
 
-use mesos_framework::internal::FetchInternal;
 use std::collections::BTreeSet;
 
 use futures_util::StreamExt;
 use libprocess::{Exit, Node, time::secs};
 use mesos_driver::Backoff;
+use mesos_framework::internal::FetchInternal;
 use serde_json::Value;
 
 use crate::client::{self, Client, MAX_OBJECT_BYTES, escape, text};

@@ -6,11 +6,11 @@
 //! Handlers and edits get only the [visible](Rights::view) part of the catalog. The registry passes each edit to
 //! [`Rights::check_edits`] when it applies it.
 
-use mesos_driver::internal::ApproverInternal;
 use std::{fmt, sync::Arc};
 
 use libprocess::Node;
 use mesos_driver::access::{Action, Approver, Caller, Denied, Grant, Workload};
+use mesos_driver::internal::ApproverInternal;
 use mesos_protocol::prelude::Role;
 use serde_json::Value;
 

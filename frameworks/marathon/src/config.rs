@@ -1,11 +1,11 @@
 //! Marathon's flags.
 
-use mesos_framework::internal::DescriptorInternal;
 use std::sync::Arc;
 
 use clap::{ArgAction, Args, value_parser};
 use libprocess::{Node, internal::collections::Collect, os::process::Account};
 use mesos_driver::prelude::*;
+use mesos_framework::internal::DescriptorInternal;
 use mesos_protocol::{flags, framework::FrameworkCapability};
 
 use crate::{

@@ -5,12 +5,12 @@ pub(crate) mod maintenance;
 pub(crate) mod offers;
 mod volumes;
 
-use mesos_driver::internal::LeadershipInternal;
 use std::{collections::BTreeSet, sync::Arc};
 
 use libprocess::prelude::*;
 use mesos_driver::{
     Driver, Event, Update,
+    internal::LeadershipInternal,
     leader::{HttpCall, Leadership},
 };
 use mesos_framework::{

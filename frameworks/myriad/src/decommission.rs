@@ -3,9 +3,9 @@
 //! The kill of a NodeManager's task is held, whether scaling, new flags or the drain of its agent caused it. Meanwhile its
 //! capacity is zero, so it gets no new containers. Unlike YARN's exclude file, this needs no access to the ResourceManager's host.
 
-use mesos_framework::internal::StepInternal;
 use std::cmp::Reverse;
 
+use mesos_framework::internal::StepInternal;
 use mesos_framework::prelude::*;
 
 use crate::{Myriad, poll::FINAL_USAGE, scheduler::run_of, size::Size, yarn};

@@ -3,7 +3,6 @@
 //! A round starts only when the previous one's changes of capacity have been answered. So a node's report is never older than
 //! a change that this leader made.
 
-use mesos_framework::internal::StepInternal;
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem::take,
@@ -12,6 +11,7 @@ use std::{
 
 use mesos_framework::{
     fetch::{Fetch, Fetched},
+    internal::StepInternal,
     prelude::*,
     replicas::index_of,
 };

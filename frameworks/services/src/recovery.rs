@@ -9,15 +9,18 @@
 //! | Has no volume | None, although other instances of a new service have one | It waits for its host, or for `replace`. |
 //! | Has a volume | Exists | It does not start again until a user has adopted one of the two. |
 
-use mesos_framework::internal::ReservedInternal;
-use mesos_framework::internal::StepInternal;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
 use libprocess::internal::collections::{Collect, LookupMap};
-use mesos_framework::{internal::inventory::Ticket, prelude::*, replicas::Replicas, volumes::Unknown};
+use mesos_framework::{
+    internal::{ReservedInternal, StepInternal, inventory::Ticket},
+    prelude::*,
+    replicas::Replicas,
+    volumes::Unknown,
+};
 use mesos_protocol::resources::Name;
 
 use crate::{

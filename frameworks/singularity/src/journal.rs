@@ -1,10 +1,10 @@
 //! Passes what has happened on to the history, the webhooks and the owners' mail.
 
-use mesos_framework::internal::HistoryInternal;
 use std::sync::Arc;
 
 use mesos_framework::{
     history::{History, Retention},
+    internal::HistoryInternal,
     notify::{self, Delivery, Mailer, Notifier},
     prelude::*,
 };

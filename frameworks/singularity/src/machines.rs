@@ -1,11 +1,13 @@
 //! The agents and racks that have been offered, and their states.
 
-use mesos_framework::internal::StepInternal;
 use std::collections::{BTreeMap, BTreeSet};
 
 use libprocess::internal::collections::LookupMap;
 use mesos_driver::placement::Location;
-use mesos_framework::{internal::Avoid, prelude::*};
+use mesos_framework::{
+    internal::{Avoid, StepInternal},
+    prelude::*,
+};
 use mesos_protocol::offer::Offer;
 use serde::{Deserialize, Serialize};
 

@@ -1,12 +1,10 @@
 //! Sends events to webhooks, in order and at least once. The events wait in the stored state.
 
 use libprocess::time::mins;
-use mesos_framework::internal::HistoryInternal;
-use mesos_framework::internal::TableInternal;
 use mesos_framework::{
     fetch::{Fetch, Fetched},
     history::{History, Retention},
-    internal::check_url,
+    internal::{HistoryInternal, TableInternal, check_url},
     prelude::*,
 };
 use serde::{Deserialize, Serialize};

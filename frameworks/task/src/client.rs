@@ -2,10 +2,12 @@
 
 mod named;
 
-use libprocess::internal::NodeInternal;
 use std::{collections::BTreeSet, fmt::Debug, net::SocketAddr, sync::Arc, time::Duration};
 
-use libprocess::{internal::tasks::Candidate, prelude::*};
+use libprocess::{
+    internal::{NodeInternal, tasks::Candidate},
+    prelude::*,
+};
 use mesos_detector::Detector;
 use mesos_node::{
     identity::NodeIdentity,

@@ -1,10 +1,9 @@
 //! The life cycle of a program that is one node: start, serve, leave and drain.
 
-use libprocess::internal::NodeInternal;
 use std::{env, path::PathBuf, process::ExitCode, time::Duration};
 
 use libprocess::{
-    internal::subscriber as logging,
+    internal::{NodeInternal, subscriber as logging},
     keys::ClusterKey,
     membership::Seed,
     os::{blocking, signals},

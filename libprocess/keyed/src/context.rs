@@ -1,9 +1,9 @@
 //! What a keyed actor sees of its partition: its history, its key and its reminders.
 
-use libprocess::wire::internal::WireTypeInternal;
 use std::{any::Any, io, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
+use libprocess::wire::internal::WireTypeInternal;
 use libprocess::{
     WireType, codec,
     internal::hosted::{self, Event, History, Write, Written},

@@ -1,8 +1,8 @@
 //! The versions and layouts of the user's events and messages, which this crate handles as bytes.
 
-use libprocess::wire::internal::WireTypeInternal;
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
+use libprocess::wire::internal::WireTypeInternal;
 use libprocess::{WireType, prelude::*, wire::internal::layout::Layout};
 use serde_bytes::ByteBuf;
 

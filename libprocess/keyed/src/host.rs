@@ -7,13 +7,15 @@ mod peers;
 mod placement;
 mod replicas;
 
-use libprocess::internal::NodeInternal;
-use libprocess::wire::internal::WireTypeInternal;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use libprocess::wire::internal::WireTypeInternal;
 use libprocess::{
     Phase,
-    internal::conditions::{Monitor, MonitorGuard},
+    internal::{
+        NodeInternal,
+        conditions::{Monitor, MonitorGuard},
+    },
     prelude::*,
 };
 use libprocess_raft::StateMachine;

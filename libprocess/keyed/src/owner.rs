@@ -5,7 +5,6 @@ mod handover;
 mod reminders;
 mod rounds;
 
-use libprocess_raft::internal::ReplicaInternal;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
@@ -18,6 +17,7 @@ use std::{
 use hashlink::LinkedHashMap;
 use libprocess::prelude::*;
 use libprocess_raft::Replica;
+use libprocess_raft::internal::ReplicaInternal;
 use serde_bytes::ByteBuf;
 
 use self::{activations::Activation, handover::Handover, rounds::Rounds};

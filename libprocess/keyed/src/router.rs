@@ -5,7 +5,6 @@
 
 mod routes;
 
-use libprocess::wire::internal::WireTypeInternal;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
@@ -15,6 +14,7 @@ use std::{
 };
 
 use futures_util::{FutureExt, future::BoxFuture};
+use libprocess::wire::internal::WireTypeInternal;
 use libprocess::{Phase, Spawning, WireType, prelude::*, time::hours, wire::internal::EncodedReply};
 use serde_bytes::ByteBuf;
 

@@ -1,12 +1,14 @@
 //! Reads a stored event as the current type: unchanged, converted, or not at all.
 
-use libprocess_wire::internal::WireTypeInternal;
 use std::{cell::Cell, collections::BTreeMap};
 
 use libprocess_wire::{
     WireType,
     codec::{self, CodecError},
-    internal::layout::{LayoutError, Layouts},
+    internal::{
+        WireTypeInternal,
+        layout::{LayoutError, Layouts},
+    },
 };
 
 use super::Durable;

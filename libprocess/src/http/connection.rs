@@ -2,6 +2,7 @@
 
 use std::{
     cell::OnceCell,
+    net::SocketAddr,
     os::fd::{AsRawFd, RawFd},
     time::Duration,
 };
@@ -27,6 +28,8 @@ pub(super) struct Connection {
     pub(super) uid: Option<u32>,
     pub(super) socket: Socket,
     pub(super) encrypted: bool,
+    /// The peer's address, and this one.
+    pub(super) ends: (SocketAddr, SocketAddr),
     _permit: Permit,
     /// Set by the first request of an agent's probe: its permit, or `None` if it was declined.
     probe: OnceCell<Option<Permit>>,
@@ -40,7 +43,14 @@ impl Connection {
         let ends = stream.peer_addr().ok().zip(stream.local_addr().ok());
         let same_host = ends.is_some_and(|(peer, local)| peer.ip() == local.ip() || peer.ip().is_loopback());
         let uid = if identify || same_host { client_uid(stream) } else { None };
-        Some(Connection { uid, socket: Socket(stream.as_raw_fd()), encrypted, _permit: permit, probe: OnceCell::new() })
+        Some(Connection {
+            uid,
+            socket: Socket(stream.as_raw_fd()),
+            encrypted,
+            ends: ends?,
+            _permit: permit,
+            probe: OnceCell::new(),
+        })
     }
 
     /// Whether this connection may stay open as an agent's probe.

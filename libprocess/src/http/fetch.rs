@@ -9,7 +9,8 @@ use libprocess_wire::{Address, AskError, Pid, Reply};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ON_BEHALF_OF, PEER_LOGIN, PEER_PRINCIPAL, Principal, Reader, Request, Response, Writer, pipe, routes::AnonymousAccess,
+    ON_BEHALF_OF, PEER_LOGIN, PEER_PRINCIPAL, Principal, Reader, Request, Response, Writer, gateway::Forward, pipe,
+    relay::Claim, routes::AnonymousAccess,
 };
 use crate::{
     Wire,
@@ -75,6 +76,8 @@ pub(crate) struct Fetcher;
 pub(crate) enum Fetched {
     Whole(Sender, Fetch),
     Stream(Sender, FetchStream),
+    Forwarded(Forward),
+    Claimed(Sender, Claim),
     Identity(crate::identity::Poll),
 }
 
@@ -88,6 +91,10 @@ impl Actor for Fetcher {
         ctx.port(Fetched::Whole);
         ctx.port(Fetched::Stream);
         ctx.port(|_, poll| Fetched::Identity(poll));
+        if matches!(ctx.node().role(), Role::Master | Role::Anyone) {
+            ctx.port_for(&[Role::Master], |_, request| Fetched::Forwarded(request));
+            ctx.port_for(&[Role::Operator, Role::Framework], Fetched::Claimed);
+        }
         Ok(Fetcher)
     }
 
@@ -108,21 +115,32 @@ impl Actor for Fetcher {
             }
             Fetched::Stream(sender, fetch) => {
                 let (request, anonymous) = with_identity(&core, fetch.request, &sender);
-                Job::start(worker, async move {
-                    let response = fetch.reply.while_wanted(core.clone().serve(request, anonymous)).await;
-                    let Some(mut response) = response else { return };
-                    let stream = response.stream.take();
-                    if stream.is_some() {
-                        response.headers.insert(IN_PIECES.to_owned(), "1".to_owned());
-                    }
-                    fetch.reply.send(sendable(response, body_max(&core)));
-                    if let Some(reader) = stream {
-                        relay(&Node::from_core(core), &reader, &fetch.pieces).await;
-                    }
-                });
+                Job::start(worker, serve_stream(core, FetchStream { request, ..fetch }, anonymous));
+            }
+            Fetched::Forwarded(Forward { fetch, asker, anonymous }) => {
+                let request = Request { role: None, asker, ..fetch.request };
+                Job::start(worker, serve_stream(core, FetchStream { request, ..fetch }, anonymous));
+            }
+            Fetched::Claimed(sender, Claim(session)) => {
+                if let Err(full) = core.http().relay.admit(session, sender.principal().unwrap_or_default()) {
+                    core.refusals.note(sender.address.unwrap_or(core.address()), &full.to_string());
+                }
             }
         }
         Ok(())
+    }
+}
+
+async fn serve_stream(core: Arc<NodeCore>, fetch: FetchStream, anonymous: AnonymousAccess) {
+    let response = fetch.reply.while_wanted(core.clone().serve(fetch.request, anonymous)).await;
+    let Some(mut response) = response else { return };
+    let stream = response.stream.take();
+    if stream.is_some() {
+        response.headers.insert(IN_PIECES.to_owned(), "1".to_owned());
+    }
+    fetch.reply.send(sendable(response, body_max(&core)));
+    if let Some(reader) = stream {
+        relay(&Node::from_core(core), &reader, &fetch.pieces).await;
     }
 }
 
@@ -331,6 +349,16 @@ impl Node {
         if node == self.address() {
             return within(&self.core, timeout, async { Ok(self.serve(request).await) }).await;
         }
+        let request = self.with_proof(request);
+        self.ask_for_stream(node, |pieces, reply| FetchStream { request, pieces, reply }, timeout).await
+    }
+
+    pub(super) async fn ask_for_stream<M: Wire + std::fmt::Debug>(
+        &self,
+        node: SocketAddr,
+        message: impl FnOnce(Pid<Piece>, Reply<Response>) -> M,
+        timeout: Duration,
+    ) -> Result<Response, AskError> {
         let http = Address::new(FETCHER, node);
         let (writer, reader) = pipe();
         let over = writer.when_over();
@@ -346,8 +374,7 @@ impl Node {
         });
         let port = Address::new(taker.address().name, self.address());
         let pieces = self.pid::<Piece>(&port);
-        let (pid, request) = (self.pid::<FetchStream>(&http), self.with_proof(request));
-        let mut response = self.ask_with_backpressure(&pid, |reply| FetchStream { request, pieces, reply }, timeout).await?;
+        let mut response = self.ask_with_backpressure(&self.pid(&http), |reply| message(pieces, reply), timeout).await?;
         // Without this header the body is inline, and dropping the reader stops the `Taker`.
         if response.headers.remove(IN_PIECES).is_some() {
             response.stream = Some(reader);

@@ -142,7 +142,7 @@ impl Routes {
 }
 
 /// The access granted to an unauthenticated caller.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, serde::Deserialize)]
 pub(crate) enum AnonymousAccess {
     /// Everything except controlling actors. For local callers, and for transport peers on an `--insecure` network.
     All,

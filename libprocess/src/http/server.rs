@@ -32,7 +32,7 @@ use actix_web::{
 use flate2::{Compression, write::GzEncoder};
 use futures_util::{
     FutureExt, StreamExt,
-    future::{Either, select},
+    future::{Either, LocalBoxFuture, pending, select},
     stream,
 };
 use parking_lot::Mutex;
@@ -41,12 +41,13 @@ use super::{
     Https, Reader, Request, Response, Writer,
     bodies::Bodies,
     connection::{Connection, Socket},
-    page, pipe,
+    gateway::{self, FORWARDED_FOR},
+    page, pipe, relay,
     routes::{Admitted, AnonymousAccess, Takes},
-    tls::{PLAINTEXT, Stream},
+    tls::{HANDSHAKE_TIMEOUT, PLAINTEXT, Stream},
 };
 use crate::{
-    node::NodeCore,
+    node::{Node, NodeCore, role::Role},
     os::{blocking, limits},
 };
 
@@ -144,6 +145,7 @@ impl Site {
     fn listen(self, builder: ServerBuilder, listener: TcpListener, tls_only: bool) -> io::Result<ServerBuilder> {
         builder.listen("http", listener, move || {
             let Site { core, bodies, anonymous, identify, https } = self.clone();
+            let node = core.clone();
             let app = App::new().default_service(web::to(move |request: HttpRequest, body: web::Payload| {
                 answer(core.clone(), request, body, anonymous, bodies.clone())
             }));
@@ -158,13 +160,26 @@ impl Site {
                     }
                 })
                 .h1(map_config(app, |()| AppConfig::default()));
-            let accept = move |tcp: TcpStream| {
-                let (peer, stream) = (tcp.peer_addr().ok(), Stream::accept(tcp, https.clone(), tls_only));
-                async move { Ok::<_, DispatchError>((stream.await?, peer)) }
-            };
-            fn_service(accept).and_then(http)
+            fn_service(move |tcp| accept(tcp, node.clone(), https.clone(), tls_only)).and_then(http)
         })
     }
+}
+
+/// Also returns the client's address.
+async fn accept(
+    mut tcp: TcpStream,
+    core: Weak<NodeCore>,
+    https: Option<Https>,
+    tls_only: bool,
+) -> Result<(Stream, Option<SocketAddr>), DispatchError> {
+    let mut client = tcp.peer_addr()?;
+    let gateway = core.upgrade().and_then(|core| core.gateway());
+    if gateway.is_some_and(|gateway| gateway.is_trusted_proxy(client.ip().to_canonical())) {
+        #[allow(clippy::disallowed_methods, reason = "the HTTP server's thread has no node clock")]
+        let stated = actix_rt::time::timeout(HANDSHAKE_TIMEOUT, gateway::read_preamble(&mut tcp)).await;
+        client = stated.map_err(io::Error::from)??.unwrap_or(client);
+    }
+    Ok((Stream::accept(tcp, https, tls_only).await?, Some(client)))
 }
 
 async fn answer(
@@ -183,43 +198,107 @@ async fn answer(
     if request.headers().contains_key(limits::OPTIONAL_PROBE) && !connection.keep_as_probe() {
         return HttpResponse::TooManyRequests().force_close().finish();
     }
-    if asks_for_tunnel(&request) {
-        let why = "this server supports neither WebSocket nor CONNECT; send a plain request without the Upgrade header\n";
-        return HttpResponse::BadRequest().force_close().content_type("text/plain; charset=utf-8").body(why);
-    }
-    let Some(core) = core.upgrade() else {
-        return write(Response::error(503, "the node is shutting down"), &request, connection.socket).await;
-    };
-    let lacks_tls = !connection.encrypted && core.settings().https.as_ref().is_some_and(|https| !https.allows_plaintext);
-    let head = read(&request).map(|mut head| {
-        head.headers.extend(lacks_tls.then(|| (PLAINTEXT.to_owned(), String::new())));
-        head
-    });
-    let admitted = match head {
-        // Guard against DNS rebinding: a web page whose host name resolves here must not get a local caller's access.
-        Ok(request)
-            if anonymous == AnonymousAccess::All
-                && request.headers.get("host").is_some_and(|host| !names_this_machine(host)) =>
-        {
-            core.route_and_admit(request, AnonymousAccess::Nothing).await
-        }
-        Ok(mut request) => {
-            request.headers.extend(connection.uid.map(|uid| (super::SOCKET_OWNER.to_owned(), uid.to_string())));
-            if let Some(policy) = core.settings().local_users.as_ref().filter(|_| anonymous == AnonymousAccess::All)
-                && let Some(user) = policy.restrict(connection.uid).await
-            {
-                user.attach(&mut request);
+    let mut outdated = pending().boxed_local();
+    let response = match (core.upgrade(), read(&request)) {
+        (None, _) => Response::error(503, "the node is shutting down"),
+        (_, Err(refused)) => refused,
+        (Some(core), Ok(mut head)) => {
+            let stated = request.peer_addr().unwrap_or(connection.ends.0);
+            let anonymous = identify(&core, &mut head, connection, stated, anonymous).await;
+            if asks_for_tunnel(&request) {
+                return open_relay(core, &request, &head, connection.socket, body).unwrap_or_else(|why| {
+                    HttpResponse::BadRequest()
+                        .force_close()
+                        .content_type("text/plain; charset=utf-8")
+                        .body(format!("{why}\n"))
+                });
             }
-            core.route_and_admit(request, anonymous).await
+            serve(core, head, anonymous, body, &bodies, &mut outdated).await.unwrap_or_else(|refused| refused)
         }
-        Err(refused) => Err(refused),
-    };
-    let response = match admitted {
-        Ok(admitted) => respond(&core, admitted, body, &bodies).await,
-        Err(refused) => refused,
     };
     let accepted = request.headers().get(ACCEPT).and_then(|kinds| kinds.to_str().ok()).unwrap_or_default();
-    write(page::shown(request.path(), accepted, response), &request, connection.socket).await
+    write(page::shown(request.path(), accepted, response), &request, connection.socket, outdated).await
+}
+
+/// Completes when a streamed response must end.
+type Outdated = LocalBoxFuture<'static, ()>;
+
+/// Adds what the connection tells of the caller, and returns the access that it has without credentials.
+async fn identify(
+    core: &NodeCore,
+    request: &mut Request,
+    connection: &Connection,
+    stated: SocketAddr,
+    anonymous: AnonymousAccess,
+) -> AnonymousAccess {
+    if !connection.encrypted && core.settings().https.as_ref().is_some_and(|https| !https.allows_plaintext) {
+        request.headers.insert(PLAINTEXT.to_owned(), String::new());
+    }
+    let is_from_proxy = gateway::note_proxy(core, request, connection.ends, stated);
+    if anonymous == AnonymousAccess::All {
+        // The check of the name is against DNS rebinding, in which a web page's host name resolves here.
+        if is_from_proxy || request.headers.get("host").is_some_and(|host| !names_this_machine(host)) {
+            return AnonymousAccess::Nothing;
+        }
+        if let Some(policy) = &core.settings().local_users
+            && let Some(user) = policy.restrict(connection.uid).await
+        {
+            user.attach(request);
+        }
+    }
+    if let Some(uid) = connection.uid
+        && !is_from_proxy
+    {
+        request.headers.insert(super::SOCKET_OWNER.to_owned(), uid.to_string());
+    }
+    anonymous
+}
+
+/// A proxied caller could not follow a redirect, so a follower gets the leader's response for it.
+async fn serve(
+    core: Arc<NodeCore>,
+    head: Request,
+    anonymous: AnonymousAccess,
+    mut body: web::Payload,
+    bodies: &Bodies,
+    outdated: &mut Outdated,
+) -> Result<Response, Response> {
+    let proxied = head.is_proxied().then(|| head.clone());
+    let admitted = core.route_and_admit(head, anonymous).await?;
+    if let Some(head) = proxied
+        && let Some(gateway) = core.gateway().filter(|gateway| gateway.needs_leader(&admitted.request.path))
+    {
+        let node = Node::from_core(core.clone());
+        let leader = gateway.leader();
+        *outdated = gateway::leader_changed(node.clone(), leader).boxed_local();
+        if let Some(leader) = leader.filter(|leader| *leader != core.address()) {
+            let (body, _reservation) = bodies.take_in(&core, &mut body).await?;
+            return Ok(gateway::forward(node, leader, Request { body, ..head }, anonymous).await);
+        }
+    }
+    Ok(respond(&core, admitted, body, bodies).await)
+}
+
+fn open_relay(
+    core: Arc<NodeCore>,
+    request: &HttpRequest,
+    head: &Request,
+    socket: Socket,
+    body: web::Payload,
+) -> io::Result<HttpResponse> {
+    let client = head.asker.as_ref().and_then(|asker| asker.parse::<SocketAddr>().ok());
+    let Some((gateway, client)) = core.gateway().zip(client).filter(|_| head.path == relay::PATH) else {
+        return Err(io::Error::other(
+            "this endpoint supports neither WebSocket nor CONNECT; send a plain request without the Upgrade header",
+        ));
+    };
+    // Without a key, whoever reaches a node controls it.
+    if core.role != Role::Master || head.headers.contains_key("origin") || core.http().guards.objection(head).is_some() {
+        return Err(io::Error::other(
+            "the relay is closed to web pages, with --insecure, and if a firewall rule disables it",
+        ));
+    }
+    relay::server::accept(Node::from_core(core), gateway, request, (socket, client.ip()), body)
 }
 
 /// actix takes the rest of such a connection as the request's body, whatever `Connection` and `Content-Length` say. A route
@@ -270,7 +349,11 @@ async fn hand_over(mut body: web::Payload, writer: Writer) {
 fn read(request: &HttpRequest) -> Result<Request, Response> {
     let Request { query, mut headers, .. } = Request::get(&request.uri().to_string());
     for (name, value) in request.headers() {
-        if let Ok(value) = value.to_str() {
+        if name == FORWARDED_FOR {
+            // A proxy may add a line of its own, or append to one that is not text.
+            let value = String::from_utf8_lossy(value.as_bytes());
+            headers.entry(FORWARDED_FOR.to_owned()).and_modify(|chain| *chain += ",").or_default().push_str(&value);
+        } else if let Ok(value) = value.to_str() {
             headers.insert(name.as_str().to_owned(), value.to_owned());
         }
     }
@@ -285,8 +368,7 @@ fn read(request: &HttpRequest) -> Result<Request, Response> {
     let path = libprocess_wire::address::unescape(request.path())
         .map_err(|_| Response::error(400, "the path is not percent-encoded UTF-8"))?;
     let method = request.method().to_string();
-    let asker = request.peer_addr().map(|address| address.to_string());
-    Ok(Request { method, path, query, headers, asker, ..Request::default() })
+    Ok(Request { method, path, query, headers, ..Request::default() })
 }
 
 /// True for `localhost` and IP literals. Any other name could be used for DNS rebinding.
@@ -296,7 +378,7 @@ fn names_this_machine(host: &str) -> bool {
     name.eq_ignore_ascii_case("localhost") || is_address()
 }
 
-async fn write(response: Response, request: &HttpRequest, socket: Socket) -> HttpResponse {
+async fn write(response: Response, request: &HttpRequest, socket: Socket, outdated: Outdated) -> HttpResponse {
     let compress = response.body.len() >= COMPRESSED_FROM
         && response.status != 206
         && !response.headers.keys().any(|name| name.eq_ignore_ascii_case("content-encoding"))
@@ -308,6 +390,10 @@ async fn write(response: Response, request: &HttpRequest, socket: Socket) -> Htt
     for (name, value) in response.headers.into_iter().filter(|(name, _)| name != "content-length") {
         builder.insert_header((name, value));
     }
+    if response.stream.is_some() {
+        // nginx would hold the stream back.
+        builder.insert_header(("x-accel-buffering", "no"));
+    }
     match (response.stream, length) {
         (None, _) if compress => {
             let body = web::Bytes::from(response.body);
@@ -318,8 +404,8 @@ async fn write(response: Response, request: &HttpRequest, socket: Socket) -> Htt
             }
         }
         (None, _) => builder.body(response.body),
-        (Some(reader), Some(length)) => builder.no_chunking(length).streaming(pieces(reader, socket)),
-        (Some(reader), None) => builder.streaming(pieces(reader, socket)),
+        (Some(reader), Some(length)) => builder.no_chunking(length).streaming(pieces(reader, socket, outdated)),
+        (Some(reader), None) => builder.streaming(pieces(reader, socket, outdated)),
     }
 }
 
@@ -339,14 +425,18 @@ async fn gzip(body: web::Bytes) -> io::Result<Vec<u8>> {
 }
 
 /// A streamed response body. A failure aborts the connection, so that the client notices the truncation.
-fn pieces(reader: Reader, socket: Socket) -> impl stream::Stream<Item = Result<web::Bytes, io::Error>> + 'static {
-    stream::unfold(reader, move |reader| async move {
-        let next = match select(pin!(reader.read()), pin!(socket.closed())).await {
+fn pieces(
+    reader: Reader,
+    socket: Socket,
+    outdated: Outdated,
+) -> impl stream::Stream<Item = Result<web::Bytes, io::Error>> + 'static {
+    stream::unfold((reader, outdated), move |(reader, mut outdated)| async move {
+        let next = match select(pin!(reader.read()), select(pin!(socket.closed()), &mut outdated)).await {
             Either::Left((next, _)) => next,
-            Either::Right(_) => Err("the client closed the connection".into()),
+            Either::Right(_) => Err("the client closed the connection, or the leader has changed".into()),
         };
         match next {
-            Ok(Some(piece)) => Some((Ok(piece.into()), reader)),
+            Ok(Some(piece)) => Some((Ok(piece.into()), (reader, outdated))),
             Ok(None) => None,
             // actix would log a failed body as an error, but every page that is closed ends a stream in this way.
             Err(why) => {

@@ -9,7 +9,10 @@ use std::{
 use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
 
-use super::{Gate, Guards, Settings, availability::Availability, limit::Turns, routes::Routes, server::Handle};
+use super::{
+    Gate, Guards, Settings, availability::Availability, gateway::Gateway, limit::Turns, relay::sessions::Sessions,
+    routes::Routes, server::Handle,
+};
 use crate::{
     inspect::{IncarnationSizes, control::Acts},
     node::{Extension, NodeCore},
@@ -28,6 +31,8 @@ pub(crate) struct State {
     pub(crate) flags: OnceLock<BTreeMap<String, String>>,
     pub(crate) guards: Guards,
     pub(crate) gate: OnceLock<Arc<dyn Gate>>,
+    pub(crate) gateway: RwLock<Option<Arc<dyn Gateway>>>,
+    pub(crate) relay: Sessions,
     /// Set once, while the node is built.
     pub(crate) settings: OnceLock<Settings>,
     pub(crate) server: OnceLock<Handle>,
@@ -45,6 +50,8 @@ impl Extension for State {
 
     fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
+            // It refers to the node.
+            self.gateway.write().take();
             if let Some(server) = self.server.get() {
                 server.stop().await;
             }

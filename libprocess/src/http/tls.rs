@@ -22,7 +22,7 @@ use crate::Node;
 /// The first byte of a TLS handshake. No HTTP method starts with it.
 const HANDSHAKE_RECORD: u8 = 0x16;
 
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Marks a plain request to a node that requires TLS. HTTP clients cannot send this header name.
 pub(super) const PLAINTEXT: &str = ":plaintext";
@@ -97,6 +97,8 @@ pub(super) enum Stream {
 impl Stream {
     /// Completes the handshake if the client starts one, or if `tls_only` demands one.
     pub(super) async fn accept(tcp: TcpStream, https: Option<Https>, tls_only: bool) -> io::Result<Stream> {
+        // Nagle's algorithm would delay the last TLS record of a response, and relayed datagrams.
+        tcp.set_nodelay(true)?;
         let Some(https) = https else { return Ok(Stream::Plain(tcp)) };
         let handshake = async move {
             let mut first = [0];
@@ -104,8 +106,6 @@ impl Stream {
             if first[0] != HANDSHAKE_RECORD && !tls_only {
                 return Ok(Stream::Plain(tcp));
             }
-            // A response is several TLS records, and Nagle's algorithm would delay the last.
-            tcp.set_nodelay(true)?;
             let config = https.config.read().clone();
             TlsAcceptor::from(config).accept(tcp).await.map(|tls| Stream::Tls(Box::new(tls)))
         };

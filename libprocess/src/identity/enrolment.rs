@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::Identity;
 use crate::{
     advice::Tool,
+    http::relay::sessions::Full,
     node::role::Role,
     os::blocking,
     transport::{
@@ -18,6 +19,7 @@ use crate::{
             certificate::Certificate,
             enrolment::{Grant, Holder, PublicKey},
         },
+        virtual_address::{self, RELAYING_MASTER, is_virtual},
     },
 };
 
@@ -31,12 +33,19 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 struct Request {
     address: SocketAddr,
     key: PublicKey,
+    /// The node takes a virtual address if it does not send from `address`.
+    #[serde(default)]
+    is_client: bool,
 }
 
 /// No master has issued a starting node's certificate. It travels inside an [`io::Error`].
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct EnrolmentError(String);
+#[error("{why}")]
+pub struct EnrolmentError {
+    why: String,
+    /// The node needs another token. Otherwise a later attempt may succeed.
+    pub is_refusal: bool,
+}
 
 fn denied(why: impl Into<String>) -> Broken {
     Broken { why: why.into(), denied: true }
@@ -56,13 +65,20 @@ impl Identity {
         let cluster_key = self.cluster_key().filter(|_| self.role == Role::Master).ok_or("this node is not a master")?;
         let granted = Certificate::parse(credential).and_then(|parsed| parsed.granted_role().zip(parsed.claims));
         let (role, claims) = granted.ok_or("only a join token or an enrolled node can request a certificate")?;
-        let Request { address, key } = serde_json::from_slice(request).map_err(|_| "malformed enrolment request")?;
+        let Request { mut address, key, is_client } =
+            serde_json::from_slice(request).map_err(|_| "malformed enrolment request")?;
         self.admission.lock().check(&claims, address)?;
+        let core = self.core().map_err(|error| error.to_string())?;
+        let session = core.http().relay.find(from);
+        let is_own_address = from == address && session.is_none();
         match claims.address {
             Some(ip) if ip != address.ip() => {
                 return Err(format!("the token is for {ip}, but the node advertises {address}"));
             }
-            None if from != address => {
+            None if !is_own_address && is_client && matches!(role, Role::Operator | Role::Framework) => {
+                address = virtual_address::of_key(&key.0)
+            }
+            None if !is_own_address => {
                 let ip = address.ip();
                 return Err(format!(
                     "the node advertises {address} but sends from {from}; create a token with --address {ip}"
@@ -70,7 +86,9 @@ impl Identity {
             }
             _ => {}
         }
-        let core = self.core().map_err(|error| error.to_string())?;
+        if let Some((id, _)) = session {
+            core.http().relay.admit(id, &claims.principal).map_err(|full| full.to_string())?;
+        }
         let grant =
             Grant::issue(&cluster_key, &Holder::Node(role, address), &claims, &key, core.clock.since_epoch(), self.valid);
         core.metrics.counter("transport/certificates_issued").increment();
@@ -85,7 +103,7 @@ impl Identity {
             return Ok(());
         }
         let core = self.core()?;
-        let (now, name) = (core.clock.since_epoch(), format!("{} {}", self.role, self.address));
+        let (now, name) = (core.clock.since_epoch(), format!("{} {}", self.role, self.address.lock()));
         let usable = self.grant().is_some_and(|(_, stored)| now < stored.expires && stored.common_name == name);
         if usable && !self.has_newer_token(now) {
             return Ok(());
@@ -99,7 +117,10 @@ impl Identity {
                     return Ok(());
                 }
                 Err(error) if !error.denied && core.clock.now() < deadline => core.sleep(RETRY_DELAY).await,
-                Err(error) => return Err(io::Error::other(EnrolmentError(error.why))),
+                Err(Broken { why, denied }) => {
+                    let is_refusal = denied && [Full::OfUser, Full::OfAll].iter().all(|full| full.to_string() != why);
+                    return Err(io::Error::other(EnrolmentError { why, is_refusal }));
+                }
             }
         }
     }
@@ -124,11 +145,20 @@ impl Identity {
         let mut refusal = None;
         for (credential, secret) in credentials.into_iter().flatten() {
             let masters = match master {
+                // The master may be reachable only through the relay.
+                Some(master) if is_virtual(*self.address.lock()) => [vec![master], self.find_masters().await?].concat(),
                 Some(master) => vec![master],
                 None => self.find_masters().await?,
             };
             match self.request(&masters, &credential, &secret).await {
-                Ok(grant) => return self.present(Some(Trust::Enrolled(Some(grant)))).map_err(failed),
+                Ok(grant) => {
+                    let certified = Certificate::parse(&grant.certificate)
+                        .and_then(|parsed| parsed.common_name.split_once(' ')?.1.parse().ok());
+                    if let Some(address) = certified {
+                        *self.address.lock() = address;
+                    }
+                    return self.present(Some(Trust::Enrolled(Some(grant)))).map_err(failed);
+                }
                 Err(error) if error.denied => refusal = refusal.or(Some(error)),
                 Err(error) => return Err(error),
             }
@@ -158,7 +188,10 @@ impl Identity {
     async fn request(&self, masters: &[SocketAddr], credential: &Grant, secret: &[u8; 32]) -> Result<Grant, Broken> {
         let failed = |error: io::Error| denied(error.to_string());
         let (quic, own) = self.quic.get().zip(self.secret).ok_or_else(|| denied("the node is not enrolled"))?;
-        let request = Request { address: self.address, key: PublicKey::of_node(&own).map_err(failed)? };
+        let address = *self.address.lock();
+        // A running node cannot change its id.
+        let is_client = self.options.is_client && (is_virtual(address) || self.network.get().is_none());
+        let request = Request { address, key: PublicKey::of_node(&own).map_err(failed)?, is_client };
         let request = serde_json::to_vec(&request).map_err(|error| failed(error.into()))?;
         let tls = credential.client(secret).map_err(failed)?;
         let mut replies = FuturesUnordered::new();
@@ -170,6 +203,10 @@ impl Identity {
         while let Some((master, reply)) = replies.next().await {
             match reply {
                 Ok(grant) => return Ok(grant),
+                Err(error) if master == RELAYING_MASTER && error.denied => return Err(error),
+                Err(error) if master == RELAYING_MASTER => failure = error,
+                // In the client's network, the masters' addresses may belong to other hosts.
+                Err(_) if masters.contains(&RELAYING_MASTER) => {}
                 Err(error) if error.denied => failure = denied(format!("cannot enrol at {master}: {error}")),
                 Err(_) if failure.denied => {}
                 Err(error) => {

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{Identity, JoinToken, check_principal};
 use crate::{
-    http::{Credential, Deciding},
+    http::{Credential, Deciding, relay::RelayUrl},
     keys::ClusterKey,
     node::{Node, role::Role},
     os::blocking,
@@ -75,7 +75,7 @@ impl ClusterAuthority {
     /// # Errors
     /// No master of this release answers at the address.
     pub async fn fetch(master: SocketAddr) -> Result<ClusterAuthority, LoginError> {
-        ask(master, None, &Request::Authority).await.map(ClusterAuthority)
+        MasterAddress::Direct(master).authority().await
     }
 
     /// `sha256:` and the digest of the public key.
@@ -89,19 +89,55 @@ impl ClusterAuthority {
     /// # Errors
     /// The master is unreachable, cannot be verified, or refuses the password.
     pub async fn log_in(&self, master: SocketAddr, credential: &Credential, role: Role) -> Result<JoinToken, LoginError> {
+        MasterAddress::Direct(master).log_in(self, credential, role).await
+    }
+}
+
+/// Where a client without a node finds a master.
+#[derive(Clone, Debug)]
+pub enum MasterAddress {
+    /// By UDP.
+    Direct(SocketAddr),
+    /// Whichever master answers there.
+    Relayed(RelayUrl),
+}
+
+impl fmt::Display for MasterAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            MasterAddress::Direct(address) => address.fmt(f),
+            MasterAddress::Relayed(url) => url.fmt(f),
+        }
+    }
+}
+
+impl MasterAddress {
+    /// See [`ClusterAuthority::fetch`].
+    pub async fn authority(&self) -> Result<ClusterAuthority, LoginError> {
+        ask(self, None, &Request::Authority).await.map(ClusterAuthority)
+    }
+
+    /// See [`ClusterAuthority::log_in`].
+    pub async fn log_in(
+        &self,
+        authority: &ClusterAuthority,
+        credential: &Credential,
+        role: Role,
+    ) -> Result<JoinToken, LoginError> {
         let request = Request::Login { name: credential.principal().into(), password: credential.secret().into(), role };
-        let token: String = ask(master, Some(self.0), &request).await?;
-        JoinToken::decode(&token).ok_or_else(|| LoginError::Unavailable(format!("{master} sent a malformed token")))
+        let token: String = ask(self, Some(authority.0), &request).await?;
+        JoinToken::decode(&token).ok_or_else(|| LoginError::Unavailable(format!("{self} sent a malformed token")))
     }
 }
 
 async fn ask<T: DeserializeOwned>(
-    master: SocketAddr,
+    master: &MasterAddress,
     authority: Option<PublicKey>,
     request: &Request,
 ) -> Result<T, LoginError> {
     let describe = |cause: &dyn fmt::Display| format!("cannot log in at {master}: {cause}");
     let request = serde_json::to_vec(request).map_err(|error| LoginError::Refused(describe(&error)))?;
+    let master = master.clone();
     match blocking::run(move || Ok(ask_anonymously(master, authority.as_ref(), &request))).await {
         Ok(Ok(reply)) => {
             serde_json::from_slice(&reply).map_err(|_| LoginError::Unavailable(describe(&"malformed reply")))?
@@ -138,7 +174,8 @@ impl Identity {
                 serde_json::to_vec(&authority.ok_or_else(|| LoginError::Refused("this node has no cluster key".into())))
             }
             Ok(Request::Login { name, password, role }) => {
-                let token = self.log_in(&name, &password, role, from.ip()).await;
+                let session = self.core().ok().and_then(|core| core.http().relay.find(from));
+                let token = self.log_in(&name, &password, role, session.map_or(from.ip(), |(_, client)| client)).await;
                 serde_json::to_vec(&token.map(|token| token.to_string()))
             }
             Err(_) => serde_json::to_vec(&Err::<(), _>(LoginError::Refused("malformed login request".into()))),

@@ -294,7 +294,7 @@ impl Refresher {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{SharedThread, http::Request, time::millis};
+    use crate::{http::Request, internal::SharedThread, time::millis};
     use libprocess_wire::internal::WireTypeInternal;
 
     async fn until(node: &Node, holds: impl Fn() -> bool) {

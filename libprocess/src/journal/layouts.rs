@@ -3,7 +3,6 @@
 //! Invariant: a layout is on disk before the first record written with it. Reading adds no layout, so the records of
 //! an earlier release are never given the layout of a program that only opened them. Earlier releases ignore the file.
 
-use libprocess_wire::internal::WireTypeInternal;
 use std::{
     io,
     path::{Path, PathBuf},
@@ -12,7 +11,10 @@ use std::{
 
 use libprocess_wire::{
     WireType,
-    internal::layout::{LayoutError, Layouts},
+    internal::{
+        WireTypeInternal,
+        layout::{LayoutError, Layouts},
+    },
 };
 
 use crate::os::files::Disk;

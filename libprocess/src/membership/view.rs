@@ -381,7 +381,7 @@ mod tests {
 
     fn record(n: u16, incarnation: u64, state: MemberState) -> Record {
         let node = SocketAddr::from(([10, 0, (n >> 8) as u8, n as u8], 5050));
-        Record { node, node_incarnation: u64::from(n) + 1, role: Role::Anyone, incarnation, state }
+        Record { node, life: u64::from(n) + 1, role: Role::Anyone, incarnation, state }
     }
 
     fn view(me: u16, all: u16) -> View {

@@ -16,10 +16,10 @@ use crate::{
     membership::Seed,
     node::{Node, NodeCore, Options, Parts, role::Role},
     transport::{
-        bind::{Bound, adopt, bind},
+        bind::{Bound, adopt, anywhere, bind},
         interval::IntervalRole,
         network::{Network, Settings},
-        quic::{ProbeSockets, Quic},
+        quic::{ProbeSockets, Quic, Sockets, relayed::ClientPath},
         renewal,
         tls::{self, Trust},
     },
@@ -45,6 +45,7 @@ pub struct Builder {
     port_flag: String,
     socket: Option<std::net::UdpSocket>,
     probe_sockets: Option<ProbeSockets>,
+    client: Option<ClientPath>,
     pub(crate) advertise: Option<SocketAddr>,
     pub(crate) role: Role,
     pub(crate) threads: Option<usize>,
@@ -76,6 +77,7 @@ impl Builder {
             port_flag: "--port".to_owned(),
             socket: None,
             probe_sockets: None,
+            client: None,
             advertise: None,
             role: Role::Anyone,
             threads: None,
@@ -128,6 +130,13 @@ impl Builder {
     /// Sets where the TCP sockets come from that watch peers. They must be in the network namespace of [`Builder::socket`].
     pub(crate) fn probe_sockets(mut self, create: ProbeSockets) -> Self {
         self.probe_sockets = Some(create);
+        self
+    }
+
+    /// Declares that the node opens its connections itself, and so can do without an address of its own.
+    pub(crate) fn client(mut self, path: ClientPath) -> Self {
+        self.identity.is_client = true;
+        self.client = Some(path);
         self
     }
 
@@ -363,6 +372,7 @@ impl Builder {
             }
             let bound = match self.socket.take() {
                 Some(socket) => Some(adopt(socket, self.advertise)?),
+                None if matches!(self.client, Some(ClientPath::Public(_))) => Some(anywhere()?),
                 None => self.bind.as_ref().map(|text| bind(text, self.advertise, &self.port_flag)).transpose()?,
             };
             let sockets = match bound {
@@ -382,6 +392,7 @@ impl Builder {
             // Without peer authentication the node has no role, but it still does the work of one.
             let purpose = if role == Role::Anyone { self.role } else { role };
             self.settings.interval_role = IntervalRole::of(purpose);
+            self.settings.is_command = self.client.is_some() && self.role == Role::Operator;
             if purpose == Role::Master {
                 self.io_threads.get_or_insert((1 + cores() / 2).min(IO_THREADS_MAX));
             }
@@ -430,17 +441,18 @@ impl Builder {
         let (listener, anonymous) = match sockets {
             Some((Bound { udp, tcp, local, advertised }, trust, stored)) => {
                 let valid = self.certificate_lifetime;
-                core.locate(advertised);
-                let identity = Identity::new(core, trust.clone(), stored, self.identity, valid);
+                let identity = Identity::new(core, advertised, trust.clone(), stored, self.identity, valid);
                 core.identity.get_or_init(|| identity.clone());
                 let io_threads = self.io_threads.unwrap_or(1);
-                let carrier =
-                    Quic::start(threads, io_threads, purpose, core, udp, self.probe_sockets, identity.configure(&trust)?)
-                        .await?;
+                let sockets = Sockets { udp, probes: self.probe_sockets, client: self.client };
+                let carrier = Quic::start(threads, io_threads, purpose, core, sockets, identity.configure(&trust)?).await?;
                 identity.join(carrier.clone(), self.role != Role::Operator).await?;
-                let network = Network::start(core, carrier, self.settings);
+                let advertised = *identity.address.lock();
+                core.locate(advertised);
+                let network = Network::start(core, carrier.clone(), self.settings);
                 identity.refresh(core, &network);
                 core.bind(advertised, network.clone());
+                carrier.claim_relay(core);
                 let anonymous = match trust {
                     _ if local.ip().is_loopback() => AnonymousAccess::All,
                     Trust::Nobody => AnonymousAccess::Read,

@@ -174,7 +174,7 @@ mod tests {
     }
 
     fn question(cancellations: &Cancellations, n: u8, id: u64) -> Asked {
-        cancellations.asked(Token { node: node(n), incarnation: 7, id })
+        cancellations.asked(Token { node: node(n), life: 7, id })
     }
 
     #[test]

@@ -1,6 +1,5 @@
 //! A node's shared state, and its interface to the codec and routes.
 
-use libprocess_wire::internal::WireTypeInternal;
 use std::{
     any::{Any, TypeId},
     fmt::Debug,
@@ -15,7 +14,7 @@ use std::{
 
 use libprocess_wire::{
     Address, AskError, Asked, Encode, Exported, Far, Incarnation, LetGo, Name, NodeIncarnation, Path, Pid, Protocol, Route,
-    Runtime, Scope, Term, TimerKey, Token, Wire, with_scope,
+    Runtime, Scope, Term, TimerKey, Token, Wire, internal::WireTypeInternal, with_scope,
 };
 
 use super::{Exits, Ports, ShutdownState, sender};

@@ -1,8 +1,7 @@
 //! Host names in actors' addresses.
 
 use futures_util::future::BoxFuture;
-use libprocess_wire::internal::AddressErrorInternal;
-use libprocess_wire::{Address, AddressError};
+use libprocess_wire::{Address, AddressError, internal::AddressErrorInternal};
 
 use super::Node;
 use crate::{membership::Seed, os::names::addresses_of};

@@ -1,9 +1,8 @@
 //! Pins the layout of a type in a file, so that a test fails before an incompatible change is deployed.
 
-use libprocess_wire::internal::WireTypeInternal;
 use std::{fs, path::Path};
 
-use libprocess_wire::{Wire, WireType};
+use libprocess_wire::{Wire, WireType, internal::WireTypeInternal};
 
 use crate::journal::layouts;
 

@@ -47,6 +47,13 @@ pub(crate) fn adopt(udp: UdpSocket, advertise: Option<SocketAddr>) -> io::Result
     Ok(Bound { udp, tcp: None, local, advertised: advertised(local, advertise)? })
 }
 
+/// For a client with a virtual address: UDP only, on whichever addresses its host has from time to time.
+pub(crate) fn anywhere() -> io::Result<Bound> {
+    let udp = datagrams((Ipv6Addr::UNSPECIFIED, 0).into()).or_else(|_| datagrams((Ipv4Addr::UNSPECIFIED, 0).into()))?;
+    let local = udp.local_addr()?;
+    Ok(Bound { udp, tcp: None, local, advertised: super::virtual_address::of_key(&super::tls::random_u64().to_be_bytes()) })
+}
+
 /// Closes the socket behind an open descriptor, and puts one in its place that has no address and receives nothing.
 #[allow(unsafe_code, reason = "the safe wrappers of dup3 need to own the descriptor")]
 pub(super) fn unbind(descriptor: RawFd) -> io::Result<()> {
@@ -106,7 +113,7 @@ fn listen(at: SocketAddr) -> io::Result<TcpListener> {
     Ok(socket.into())
 }
 
-fn datagrams(at: SocketAddr) -> io::Result<UdpSocket> {
+pub(crate) fn datagrams(at: SocketAddr) -> io::Result<UdpSocket> {
     let socket = Socket::new(Domain::for_address(at), Type::DGRAM, Some(Protocol::UDP))?;
     if at.is_ipv6() {
         socket.set_only_v6(false)?;

@@ -132,6 +132,10 @@ pub(crate) trait Link: Send + Sync + 'static {
     fn worker(&self) -> Option<Arc<Worker>> {
         None
     }
+    /// Whether this side sends through a relay.
+    fn is_relayed(&self) -> bool {
+        false
+    }
     /// Appends at least one and at most `most` bytes to `into`.
     fn poll_read(&self, lane: Lane, cx: &mut Context<'_>, into: &mut Vec<u8>, most: usize) -> Poll<Result<(), Broken>>;
     /// Writes a prefix of the non-empty `bytes`, and returns its length. Written bytes can still be lost if the link breaks.

@@ -74,6 +74,8 @@ pub(crate) struct Settings {
     pub(crate) message_max: usize,
     /// The oldest and newest supported frame versions.
     pub(crate) versions: (u16, u16),
+    /// At shutdown, the node does not wait for peers that it is not connected to. It has awaited the replies that it needs.
+    pub(crate) is_command: bool,
 }
 
 impl Default for Settings {
@@ -84,6 +86,7 @@ impl Default for Settings {
             interval_role: IntervalRole::Fixed,
             message_max: libprocess_wire::codec::LIMIT as usize,
             versions: VERSIONS,
+            is_command: false,
         }
     }
 }
@@ -385,7 +388,9 @@ impl Transport for Network {
             let Some((me, core)) = me.upgrade().and_then(|me| me.core().map(|core| (me, core))) else { return };
             me.down.store(true, Ordering::Relaxed);
             let peers = me.all();
-            peers.iter().for_each(|peer| peer.say_bye());
+            for peer in &peers {
+                if me.settings.is_command && !peer.is_linked() { peer.end(&core) } else { peer.say_bye() }
+            }
             part(&core, &peers, |peer| !peer.negotiation.is_holding() && peer.outbox.is_written()).await;
             // Let the peer close the link. Finishing one lane here would also stop it reading the other.
             part(&core, &peers, |_| false).await;

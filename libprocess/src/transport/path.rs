@@ -1,6 +1,5 @@
 //! Routes for remote PIDs, including those that point back to this node.
 
-use libprocess_wire::internal::WireTypeInternal;
 use std::{
     cell::Cell,
     sync::{Arc, OnceLock, Weak},
@@ -9,7 +8,8 @@ use std::{
 };
 
 use libprocess_wire::{
-    Address, AskError, Encode, Incarnation, Name, Path, Protocol, Runtime, Scope, WireType, codec::CodecError, with_scope,
+    Address, AskError, Encode, Incarnation, Name, Path, Protocol, Runtime, Scope, WireType, codec::CodecError,
+    internal::WireTypeInternal, with_scope,
 };
 
 use super::{

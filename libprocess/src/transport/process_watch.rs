@@ -10,6 +10,7 @@ use super::{
     handshake::{Greeted, greet},
     network::Network,
     peer::{Loss, Peer},
+    virtual_address::is_virtual,
 };
 use crate::node::{NodeCore, role::Role};
 
@@ -42,7 +43,11 @@ async fn check(
 }
 
 /// Detects the exit of the peer's process at once: its kernel closes the watch connection, which triggers a liveness check.
-pub(super) async fn watch_over(network: Arc<Network>, peer: Arc<Peer>, number: u64) {
+pub(super) async fn watch_over(network: Arc<Network>, peer: Arc<Peer>, link: Arc<dyn Link>, number: u64) {
+    // No TCP connection reaches these, so heartbeats alone detect their loss.
+    if is_virtual(peer.address) || link.is_relayed() {
+        return;
+    }
     let probe = match (network.core().map(|core| core.role), peer.role()) {
         (Some(Role::Master), Role::Agent) => Probe::MasterToAgent,
         (Some(Role::Agent), Role::Master) => Probe::AgentToMaster,

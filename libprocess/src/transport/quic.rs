@@ -12,6 +12,7 @@ mod ack_delay;
 pub(super) mod config;
 pub(crate) mod enrolment;
 mod listener;
+pub(crate) mod relayed;
 
 use std::{
     future::{Future, poll_fn},
@@ -44,6 +45,7 @@ use tokio::{
 use self::{
     config::{Kind, MTU, QuicConfigs, cannot_configure},
     listener::Listener,
+    relayed::{ClientPath, Relayed},
 };
 use super::{
     Boxed,
@@ -51,9 +53,10 @@ use super::{
     connections::LinkStats,
     socket::CountingSocket,
     tls::{Configs, IdentityReader, SERVER_NAME},
+    virtual_address::is_virtual,
 };
 use crate::{
-    engine::{Worker, threads::Threads},
+    engine::{Job, Worker, threads::Threads},
     node::{NodeCore, role::Role},
     os::limits,
 };
@@ -83,11 +86,19 @@ const PIECES: usize = 16;
 /// Creates an unconnected TCP socket that can reach this address.
 pub(crate) type ProbeSockets = fn(IpAddr) -> io::Result<OwnedFd>;
 
+/// What a node sends through.
+pub(crate) struct Sockets {
+    pub(crate) udp: UdpSocket,
+    pub(crate) probes: Option<ProbeSockets>,
+    pub(crate) client: Option<ClientPath>,
+}
+
 /// QUIC over one socket.
 pub(crate) struct Quic {
     /// The first one runs the endpoint.
     workers: Arc<[Arc<Worker>]>,
     endpoint: Endpoint,
+    relayed: Option<Arc<Relayed>>,
     /// Open for as long as `endpoint` exists.
     descriptor: RawFd,
     probe_sockets: Option<ProbeSockets>,
@@ -104,8 +115,7 @@ impl Quic {
         io_threads: usize,
         role: Role,
         core: &Arc<NodeCore>,
-        socket: UdpSocket,
-        probe_sockets: Option<ProbeSockets>,
+        Sockets { udp: socket, probes: probe_sockets, client }: Sockets,
         configs: Configs,
     ) -> io::Result<Arc<Quic>> {
         let descriptor = socket.as_raw_fd();
@@ -132,16 +142,17 @@ impl Quic {
                 let server = listener.shown.lock().server(Kind::Remote);
                 let endpoint = open(socket, strays, &server);
                 let opened = endpoint.as_ref().ok().cloned();
-                let _ = started.send(endpoint);
+                let _ = started.send((endpoint, client.map_or(Ok(None), Relayed::open)));
                 if let Some(endpoint) = opened {
                     listener.serve(endpoint).await;
                 }
             })
         });
-        let endpoint = endpoint.await.map_err(|_| io::Error::other("cannot start the QUIC thread"))??;
+        let (endpoint, relayed) = endpoint.await.map_err(|_| io::Error::other("cannot start the QUIC thread"))?;
         Ok(Arc::new(Quic {
             workers,
-            endpoint,
+            endpoint: endpoint?,
+            relayed: relayed?,
             descriptor,
             probe_sockets,
             shown,
@@ -149,6 +160,13 @@ impl Quic {
             reader,
             accepted: Arc::new(tokio::sync::Mutex::new(accepted)),
         }))
+    }
+
+    /// To be called once the node can send messages.
+    pub(crate) fn claim_relay(&self, core: &Arc<NodeCore>) {
+        if let Some(relayed) = self.relayed.clone() {
+            Job::start(&self.workers[0], relayed.claim_sessions(Arc::downgrade(core)));
+        }
     }
 
     /// Replaces the TLS configuration for new connections. Existing ones are unaffected.
@@ -162,11 +180,15 @@ impl Quic {
 fn open(socket: UdpSocket, strays: Arc<AtomicU64>, server: &Arc<ServerConfig>) -> io::Result<Endpoint> {
     let runtime = Arc::new(quinn::TokioRuntime);
     let socket = Arc::new(CountingSocket::new(runtime.wrap_udp_socket(socket)?, strays));
+    Endpoint::new_with_abstract_socket(endpoint_config()?, Some((**server).clone()), socket, runtime)
+}
+
+fn endpoint_config() -> io::Result<EndpointConfig> {
     let mut config = EndpointConfig::default();
     config.max_udp_payload_size(MTU.1).map_err(cannot_configure)?;
     // With greasing, half of all packets would lack the fixed bit that distinguishes them from stray datagrams.
     config.grease_quic_bit(false);
-    Endpoint::new_with_abstract_socket(config, Some((**server).clone()), socket, runtime)
+    Ok(config)
 }
 
 /// The identity in the peer's certificate.
@@ -182,7 +204,11 @@ fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
-async fn connect(connecting: quinn::Connecting, reader: IdentityReader) -> Result<Arc<dyn Link>, DialError> {
+async fn connect(
+    connecting: quinn::Connecting,
+    reader: IdentityReader,
+    is_relayed: bool,
+) -> Result<Arc<dyn Link>, DialError> {
     let connection = connecting.await.map_err(dial_error)?;
     let proof = read_identity(&reader, &connection).map_err(|why| {
         connection.close(VarInt::from_u32(1), why.as_bytes());
@@ -197,7 +223,9 @@ async fn connect(connecting: quinn::Connecting, reader: IdentityReader) -> Resul
         lanes.push((send, receive));
     }
     match <[_; 2]>::try_from(lanes) {
-        Ok([control, bulk]) => Ok(QuicLink::over(connection, proof, control, bulk, Weak::new())),
+        Ok([control, bulk]) => {
+            Ok(Arc::new(QuicLink { is_relayed, ..QuicLink::over(connection, proof, control, bulk, Weak::new()) }))
+        }
         Err(_) => unreachable!("one stream was opened per lane"),
     }
 }
@@ -218,10 +246,15 @@ impl Carrier for Quic {
     }
 
     fn dial(&self, node: SocketAddr) -> Boxed<Result<Arc<dyn Link>, DialError>> {
+        if is_virtual(node) {
+            return Box::pin(async {
+                Err(DialError::Unreachable("the client has no address, so it must connect first".to_owned()))
+            });
+        }
         let (endpoint, client) = (self.endpoint.clone(), self.shown.lock().client(node));
         let reader = self.reader.clone();
         let probe_sockets = self.probe_sockets;
-        Box::pin(async move {
+        let direct = Box::pin(async move {
             let connecting = endpoint.connect_with(client, node, SERVER_NAME);
             let connecting = connecting.map_err(|error| DialError::Unreachable(error.to_string()))?;
             let refused = async {
@@ -251,8 +284,12 @@ impl Carrier for Quic {
                 sleep(HANDSHAKE).await;
                 DialError::Unreachable("timed out".to_owned())
             };
-            either(connect(connecting, reader), either(refused, late).map(Err)).await
-        })
+            either(connect(connecting, reader, false), either(refused, late).map(Err)).await
+        });
+        match self.relayed.clone() {
+            Some(relayed) => Box::pin(relayed.dial(direct, node, self.shown.lock().client(node), self.reader.clone())),
+            None => direct,
+        }
     }
 
     fn accept(&self) -> Boxed<Option<Arc<dyn Link>>> {
@@ -277,6 +314,9 @@ impl Carrier for Quic {
     }
 
     fn release_port(&self) {
+        if let Some(relayed) = &self.relayed {
+            relayed.tunnel.close();
+        }
         // quinn closes its socket only with the last handle of the endpoint and of each connection, and any PID may hold one.
         if let Err(error) = super::bind::unbind(self.descriptor) {
             tracing::warn!(%error, "cannot free the node's UDP port");
@@ -284,11 +324,12 @@ impl Carrier for Quic {
     }
 
     fn shut_down(&self) -> Boxed<()> {
-        let endpoint = self.endpoint.clone();
-        Box::pin(async move {
+        let endpoints = [Some(self.endpoint.clone()), self.relayed.as_ref().map(|relayed| relayed.endpoint.clone())];
+        let close = |endpoint: Endpoint| async move {
             endpoint.close(VarInt::from_u32(0), b"the node is shutting down");
             endpoint.wait_idle().await;
-        })
+        };
+        Box::pin(futures_util::future::join_all(endpoints.into_iter().flatten().map(close)).map(drop))
     }
 }
 
@@ -344,6 +385,7 @@ struct QuicLink {
     receive: [Mutex<RecvStream>; 2],
     /// The thread that drives an accepted connection.
     worker: Weak<Worker>,
+    is_relayed: bool,
 }
 
 impl QuicLink {
@@ -353,13 +395,15 @@ impl QuicLink {
         control: (SendStream, RecvStream),
         bulk: (SendStream, RecvStream),
         worker: Weak<Worker>,
-    ) -> Arc<dyn Link> {
+    ) -> QuicLink {
         // Prioritise heartbeats and replies over messages. This fails only on a closed stream, which is detected later.
         let _ = control.0.set_priority(1);
         let (send, receive) = ([control.0, bulk.0].map(Mutex::new), [control.1, bulk.1].map(Mutex::new));
-        Arc::new(QuicLink { connection, proof, send, receive, worker })
+        QuicLink { connection, proof, send, receive, worker, is_relayed: false }
     }
 }
+
+const ABANDONED: &str = "the peer gave up the connection";
 
 /// TLS alerts.
 const EXPIRED: u64 = 45;
@@ -384,6 +428,11 @@ fn broken(error: &ConnectionError) -> Broken {
         (_, Some(EXPIRED)) => denied(super::refusals::CERTIFICATE_DATES),
         (_, Some(_)) => denied("the two nodes belong to different clusters: their cluster keys differ"),
         (ConnectionError::VersionMismatch, _) => denied("unsupported QUIC version"),
+        // A client drops the slower of its direct and its relayed connection.
+        (ConnectionError::ConnectionClosed(frame), _) if frame.error_code == TransportErrorCode::APPLICATION_ERROR => {
+            Broken::new(ABANDONED)
+        }
+        (ConnectionError::ApplicationClosed(close), _) if close.reason.is_empty() => Broken::new(ABANDONED),
         (ConnectionError::ApplicationClosed(close), _) => Broken::new(String::from_utf8_lossy(&close.reason)),
         (ConnectionError::TimedOut, _) => Broken::new("idle timeout"),
         (ConnectionError::Reset, _) => Broken::new("connection reset by peer"),
@@ -416,6 +465,10 @@ impl Link for QuicLink {
 
     fn worker(&self) -> Option<Arc<Worker>> {
         self.worker.upgrade()
+    }
+
+    fn is_relayed(&self) -> bool {
+        self.is_relayed
     }
 
     fn poll_read(&self, lane: Lane, cx: &mut Context<'_>, into: &mut Vec<u8>, most: usize) -> Poll<Result<(), Broken>> {

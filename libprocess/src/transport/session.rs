@@ -57,7 +57,7 @@ impl Session {
             Job::start(worker, write(at.clone())),
             Job::start(worker, read_control(at.clone(), decoder)),
             Job::start(worker, read_bulk(at)),
-            Job::start(worker, watch_over(network.clone(), peer.clone(), number)),
+            Job::start(worker, watch_over(network.clone(), peer.clone(), link.clone(), number)),
         ];
         Session { link, number, since, dialled, counted: None, jobs }
     }

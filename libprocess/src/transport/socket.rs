@@ -46,7 +46,7 @@ impl CountingSocket {
 }
 
 /// Whether the datagram cannot be a packet of QUIC version 1.
-fn is_stray(datagram: &[u8]) -> bool {
+pub(crate) fn is_stray(datagram: &[u8]) -> bool {
     let Some(first) = datagram.first() else { return true };
     let version = datagram.get(1..5);
     let foreign = first & LONG != 0 && version.is_none_or(|version| version != [0, 0, 0, 1] && version != [0, 0, 0, 0]);

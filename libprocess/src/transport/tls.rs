@@ -437,6 +437,13 @@ impl Configs {
 #[derive(Debug)]
 struct KeyVerifier(Arc<CryptoProvider>, Option<String>);
 
+/// For a connection that only carries QUIC.
+pub(crate) fn unverified_client() -> io::Result<rustls::ClientConfig> {
+    let builder = rustls::ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+    let verifier = Arc::new(KeyVerifier(provider(), None));
+    Ok(builder.map_err(io::Error::other)?.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
+}
+
 impl KeyVerifier {
     fn check(
         &self,
@@ -452,16 +459,19 @@ impl KeyVerifier {
     }
 }
 
-/// The signature checks shared by server and client verifiers: TLS 1.3 only, with the certificate's key.
+/// The signature checks shared by server and client verifiers, with the certificate's key. QUIC has TLS 1.3 only.
 macro_rules! any_signature_of_its_key {
     () => {
         fn verify_tls12_signature(
             &self,
-            _message: &[u8],
-            _certificate: &CertificateDer<'_>,
-            _signed: &DigitallySignedStruct,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, TlsError> {
-            Err(TlsError::General("only TLS 1.3 is supported".to_owned()))
+            if self.1.is_some() {
+                return Err(TlsError::General("only TLS 1.3 is supported".to_owned()));
+            }
+            rustls::crypto::verify_tls12_signature(message, certificate, signed, &self.0.signature_verification_algorithms)
         }
 
         fn verify_tls13_signature(

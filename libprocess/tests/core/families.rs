@@ -168,6 +168,6 @@ fn an_actor_that_fails_to_start_after_its_first_child_is_tried_again_when_that_h
             4,
             "the first life and three tries"
         );
-        assert!(top.list().await.unwrap()[0].incarnation.is_some(), "three failures are forgiven");
+        assert!(top.list().await.unwrap()[0].life.is_some(), "three failures are forgiven");
     });
 }

@@ -343,11 +343,11 @@ fn a_group_returns_whichever_of_it_is_stopped_while_it_waits() {
             }
             pids[1].tell(Do::Fail).unwrap();
             sim.clock().advance(secs(1)).await;
-            assert!(top.list().await.unwrap().iter().any(|child| child.incarnation.is_none()), "it waits");
+            assert!(top.list().await.unwrap().iter().any(|child| child.life.is_none()), "it waits");
             assert_eq!(top.stop_child(stopped).await, Ok(true));
             sim.clock().advance(secs(10)).await;
             let children = top.list().await.unwrap();
-            assert!(children.len() == 2 && children.iter().all(|child| child.incarnation.is_some()), "{children:?}");
+            assert!(children.len() == 2 && children.iter().all(|child| child.life.is_some()), "{children:?}");
         }
     });
 }

@@ -2,7 +2,6 @@
 
 #![allow(clippy::disallowed_methods, reason = "the time that a node takes to end is real")]
 
-use libprocess::internal::ClusterKeyInternal;
 use std::{
     sync::{
         atomic::{AtomicUsize, Ordering},
@@ -12,7 +11,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use libprocess::{Overflow, internal::HANG_TIMEOUT, prelude::*, testing::Probe};
+use libprocess::{
+    Overflow,
+    internal::{ClusterKeyInternal, HANG_TIMEOUT},
+    prelude::*,
+    testing::Probe,
+};
 
 use crate::{
     kit::*,

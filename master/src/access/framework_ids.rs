@@ -125,7 +125,6 @@ impl Bindings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use libprocess::internal::ClusterKeyInternal;
 
     fn stamp(id: &str) -> Option<Stamp> {
         Stamp::of(&FrameworkId::new(id).unwrap())

@@ -1,6 +1,5 @@
 //! Hashes and verifies passwords with Argon2id: 19 MiB, two passes, one at a time.
 
-use libprocess::internal::NodeInternal;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -11,7 +10,7 @@ use futures_util::future::{BoxFuture, ready};
 use futures_util::lock::Mutex;
 use libprocess::http::{Credential, Response};
 use libprocess::identity::LoginError;
-use libprocess::{Node, Role, Sender};
+use libprocess::{Node, Role, Sender, internal::NodeInternal};
 use mesos_access::passwords::{Logins, PASSWORD_MAX, Refusal, Verdict};
 use mesos_access::{Approver, Caller, messages};
 use ring::rand::{SecureRandom, SystemRandom};

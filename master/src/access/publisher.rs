@@ -1,6 +1,5 @@
 //! Answers the nodes that watch the policy. An edit is sent to each of them once, as the changed users only.
 
-use mesos_access::internal::SecurityInternal;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +8,7 @@ use libprocess::{
     Reply, Role, Sender,
     internal::collections::{Collect, LookupMap},
 };
+use mesos_access::internal::SecurityInternal;
 use mesos_access::messages::{Update, Version, Watched, watch_interval};
 use mesos_access::policy::{Policy, User};
 use mesos_access::security::Security;

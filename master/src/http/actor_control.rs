@@ -3,13 +3,13 @@
 //! `/operate` needs an operator's certificate. This route serves only the users who can get one with `mesos login`, and
 //! never an anonymous caller.
 
-use libprocess::internal::NodeInternal;
-use libprocess::internal::RequestInternal;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use libprocess::Node;
 use libprocess::http::{Request, Response};
+use libprocess::internal::NodeInternal;
+use libprocess::internal::RequestInternal;
 use mesos_access::Approver;
 use mesos_access::security::audit;
 use serde::Deserialize;

@@ -1,7 +1,6 @@
 //! The operator API's event streams. The actor `events` polls the master and encodes each event once per format. Each
 //! stream has a child actor, which alone waits for its client.
 
-use mesos_access::internal::ApproverInternal;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -11,6 +10,7 @@ use std::time::Duration;
 use libprocess::http::{self, Response, Writer};
 use libprocess::metrics::Gauge;
 use libprocess::prelude::*;
+use mesos_access::internal::ApproverInternal;
 use mesos_http::acl::Approver;
 use mesos_http::model::Detail;
 use mesos_v1::Encoding;

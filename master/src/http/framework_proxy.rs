@@ -1,9 +1,8 @@
-//! `/master/framework/ID/...`: a trusted framework's web UI and API, at the master's address.
+//! `/master/framework/ID/...`: a trusted framework's web UI and API, at the master's address. Its name works for `ID` too.
 //!
 //! The master authenticates the caller, and the framework decides what that caller may do. Credentials and cookies pass in
 //! neither direction.
 
-use mesos_access::internal::CallerInternal;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -11,7 +10,9 @@ use libprocess::Node;
 use libprocess::http::{Request, Response};
 use libprocess::wire::address::escape;
 use mesos_access::Caller;
+use mesos_access::internal::CallerInternal;
 use serde::Deserialize;
+use serde_json::{Value, json};
 
 use super::ui;
 
@@ -68,12 +69,31 @@ pub(super) async fn serve(node: Node, mut request: Request) -> Result<Response, 
 
 async fn find(node: &Node, caller: &Request, id: &str) -> Result<Framework, Response> {
     let listed = ui::read(node, caller, &format!("/master/trusted-frameworks?framework_id={}", escape(id))).await?;
+    let listed = if listed["frameworks"][0].is_null() && listed["disconnected"][0].is_null() {
+        named(node, caller, id).await?
+    } else {
+        listed
+    };
     if listed["disconnected"][0].is_string() {
         return Err(Response::error(503, "the framework is disconnected from the master; retry later"));
     }
     Framework::deserialize(&listed["frameworks"][0]).map_err(|_| {
-        Response::error(404, "the master serves no framework with this id; /master/trusted-frameworks lists their paths")
+        Response::error(
+            404,
+            "the master serves no framework with this id or name; /master/trusted-frameworks lists their paths",
+        )
     })
+}
+
+/// The master's list of trusted frameworks, narrowed to a name.
+async fn named(node: &Node, caller: &Request, name: &str) -> Result<Value, Response> {
+    let listed = ui::read(node, caller, "/master/trusted-frameworks").await?;
+    let all = |key: &str| listed[key].as_array().into_iter().flatten();
+    match Vec::from_iter(all("frameworks").filter(|framework| framework["name"] == name))[..] {
+        [] => Ok(json!({ "disconnected": Vec::from_iter(all("disconnected").filter(|other| *other == name)) })),
+        [only] => Ok(json!({ "frameworks": [only] })),
+        _ => Err(Response::error(409, "several frameworks have this name; use the id from /master/trusted-frameworks")),
+    }
 }
 
 /// A response can hold a task's files, so a browser must not run it as a page of the master.

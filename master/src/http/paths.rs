@@ -62,6 +62,8 @@ pub(crate) fn add_aliases(node: &Node) {
             node.alias_route(&format!("{prefix}{path}.json"), &format!("/master{path}"));
         }
     }
+    // As in DC/OS.
+    node.alias_route("/service", super::framework_proxy::PATH);
     for path in ["/flags", "/health"] {
         node.alias_route(&format!("/master{path}"), path);
     }

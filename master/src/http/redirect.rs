@@ -1,8 +1,9 @@
 //! Responses to requests that this master cannot serve itself.
 
-use std::net::SocketAddr;
+use std::fmt::Display;
 
 use libprocess::http::{Request, Response};
+use libprocess::internal::RequestInternal;
 use libprocess::wire::address::escape;
 use libprocess_raft::Status;
 
@@ -10,6 +11,7 @@ use libprocess_raft::Status;
 pub(crate) fn to_leader_root(status: &Status, request: &Request) -> Response {
     match status.leader {
         _ if !request.rest.is_empty() => unserved(request),
+        Some(_) if request.is_proxied() => redirect(request.headers.get("host").map_or("", String::as_str), ""),
         Some(leader) => redirect(leader, ""),
         None => Response::error(503, "No leader elected"),
     }
@@ -19,6 +21,7 @@ pub(crate) fn to_leader_root(status: &Status, request: &Request) -> Response {
 pub(crate) fn to_leader(status: &Status, request: &Request) -> Response {
     match (status.leader, &status.waiting_for) {
         _ if status.leading => recovering(),
+        (Some(_), _) if request.is_proxied() => Response::error(503, "the leader has just changed; retry"),
         (Some(leader), _) => redirect(leader, &target(request)),
         (None, Some(reason)) => Response::error(503, &format!("No leader elected: {reason}")),
         (None, None) => Response::error(503, "No leader elected; a majority of the masters must be running and connected"),
@@ -38,7 +41,7 @@ fn recovering() -> Response {
 }
 
 /// The location has no scheme, as in Mesos, so the client keeps its own.
-fn redirect(leader: SocketAddr, target: &str) -> Response {
+fn redirect(leader: impl Display, target: &str) -> Response {
     let mut response = Response::error(307, &format!("the leading master is {leader}"));
     response.headers.insert("location".to_owned(), format!("//{leader}{target}"));
     response

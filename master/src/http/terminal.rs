@@ -5,7 +5,6 @@
 
 mod screen;
 
-use mesos_access::internal::CallerInternal;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -19,7 +18,7 @@ use libprocess::http::{Reader, Request, Response, Writer, pipe};
 use libprocess::wire::address::escape;
 use mesos_access::acl::Action;
 use mesos_access::security::audit;
-use mesos_access::{Approver, Caller};
+use mesos_access::{Approver, Caller, internal::CallerInternal};
 use mesos_http::internal::session;
 use mesos_protocol::container::TtyInfo;
 use mesos_protocol::ids::ContainerId;

@@ -2,7 +2,6 @@
 
 mod scale;
 
-use libprocess::internal::ClusterKeyInternal;
 use std::collections::{BTreeMap, VecDeque};
 
 use libprocess::Address;

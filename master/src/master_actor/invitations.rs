@@ -4,10 +4,10 @@
 //! would start a search. Each reregistration releases the next invitation. So frameworks' calls wait behind at most
 //! [`WINDOW`] of them.
 
-use libprocess::internal::NodeInternal;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use libprocess::internal::NodeInternal;
 use libprocess::prelude::*;
 use mesos_protocol::internal::Invitation;
 

@@ -2,12 +2,11 @@
 //!
 //! Any member of a role can subscribe a framework under any name, so the name alone identifies nothing.
 
-use libprocess::internal::NodeInternal;
 use std::collections::BTreeSet;
 
 use libprocess::http::{Request, Response};
 use libprocess::wire::address::escape;
-use libprocess::{Node, Role};
+use libprocess::{Node, Role, internal::NodeInternal};
 use mesos_access::acl::Action;
 use mesos_access::security::Security;
 use mesos_access::{Approver, Caller};

@@ -224,7 +224,6 @@ impl Registry {
 
 #[cfg(test)]
 mod tests {
-    use libprocess::internal::ClusterKeyInternal;
     use mesos_protocol::values::{MiB, Ranges};
 
     use super::*;

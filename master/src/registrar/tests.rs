@@ -1,4 +1,3 @@
-use libprocess::internal::ClusterKeyInternal;
 use std::sync::Arc;
 
 use libprocess::testing::{Sim, seeds, simulate};

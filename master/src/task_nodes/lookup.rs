@@ -1,12 +1,11 @@
 //! Resolves stable names for programs, and serves `/master/task-nodes` for commands and the web UI.
 
-use libprocess::internal::NodeInternal;
 use std::net::SocketAddr;
 
 use libprocess::{
     Node,
     http::{Request, Response},
-    internal::collections::Collect,
+    internal::{NodeInternal, collections::Collect},
 };
 use mesos_access::{Approver, security::audit};
 use mesos_protocol::{

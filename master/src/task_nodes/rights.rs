@@ -1,10 +1,9 @@
 //! Who may talk to the nodes of a role, and which tasks may run a framework.
 
-use mesos_access::internal::SecurityInternal;
 use std::{collections::BTreeSet, time::Duration};
 
 use libprocess::{Node, identity::JoinToken, internal::collections::Collect, time::mins};
-use mesos_access::{Approver, Denied, acl::Action, security::Security};
+use mesos_access::{Approver, Denied, acl::Action, internal::SecurityInternal, security::Security};
 use mesos_protocol::{
     internal::{labels::TaskLabel, task_nodes::Token},
     roles::Role,

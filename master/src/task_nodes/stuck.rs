@@ -1,12 +1,12 @@
 //! `/master/stuck-actors`: deadlocks, blocked threads, crash loops and conditions, on the nodes that the caller may inspect.
 
-use libprocess::internal::NodeInternal;
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use libprocess::{
     Node,
     http::{Request, Response},
     internal::{
+        NodeInternal,
         collections::Collect,
         conditions::Condition,
         waits::{self, Graph, Report},

@@ -1,6 +1,5 @@
 //! Framework ids, and what the policy lets members see and do on the master.
 
-use libprocess::internal::ClusterKeyInternal;
 use std::sync::Arc;
 
 use libprocess::http::{Authentication, Authenticator, Credential, Deciding, Principal, Request, Response};

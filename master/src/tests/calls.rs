@@ -1,6 +1,5 @@
 //! Less common scheduler calls: each takes effect or is rejected with a reason.
 
-use libprocess::internal::ClusterKeyInternal;
 use libprocess::testing::{seeds, simulate};
 use libprocess::time::secs;
 use mesos_protocol::constraints::{Constraint, OfferConstraints, Predicate, Selector};

@@ -1,6 +1,5 @@
 //! Recovery after kills and crashes.
 
-use libprocess::internal::ClusterKeyInternal;
 use libprocess::testing::{seeds, simulate};
 use mesos_protocol::prelude::*;
 use mesos_protocol::resources::Name;

@@ -2,7 +2,6 @@
 
 mod edges;
 
-use libprocess::internal::ClusterKeyInternal;
 use std::collections::BTreeSet;
 
 use libprocess::testing::{seeds, simulate};

@@ -1,9 +1,9 @@
 //! The upload store: transfers, limits, replication and expiry.
 
-use libprocess::internal::NodeInternal;
 use std::path::{Path, PathBuf};
 
 use libprocess::http::{Request, Response};
+use libprocess::internal::NodeInternal;
 use libprocess::prelude::*;
 use libprocess::testing::{Sim, seeds, simulate};
 use mesos_protocol::framework::FrameworkInfo;

@@ -1,6 +1,5 @@
 //! The operator API's reads and event stream, and the legacy read endpoints.
 
-use libprocess::internal::ClusterKeyInternal;
 use std::sync::Arc;
 
 use libprocess::http::{DisabledEndpoints, Reader, Request, Response};

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use futures_util::lock::Mutex as AsyncMutex;
 use libprocess::Node;
 use libprocess::wire::address::{escape, unescape};
 use mesos_protocol::internal::uploads::{CHUNK_BYTES, Content, FileId};
@@ -18,6 +17,7 @@ use mesos_protocol::roles::Role;
 use mesos_protocol::values::Blob;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
+use tokio::sync::Mutex as AsyncMutex;
 
 /// For a percent-encoded role, so that a file's name has at most 255 bytes.
 pub(super) const MAX_ROLE_BYTES: usize = 175;
@@ -39,7 +39,7 @@ pub(super) struct Entry {
     is_verified: AtomicBool,
     /// The CRC-32 of each chunk at the last verification, by its offset.
     chunks: Mutex<BTreeMap<u64, u32>>,
-    /// Held while the file is written, verified or deleted.
+    /// Held while the file is written, verified or deleted. It is fair, which keeps a client's chunks in order.
     changing: AsyncMutex<()>,
     /// Held while the file is copied from another master.
     pub(super) copying: AsyncMutex<()>,

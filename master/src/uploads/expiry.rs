@@ -3,10 +3,10 @@
 //! The leader removes them from the catalogue. Each master then deletes its own unused files that the catalogue does not
 //! list, which include abandoned uploads.
 
-use libprocess::internal::NodeInternal;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use libprocess::internal::NodeInternal;
 use libprocess::time::hours;
 use libprocess_raft::Status;
 use mesos_access::Approver;

@@ -5,7 +5,6 @@
 #[cfg(test)]
 mod tests;
 
-use mesos_detector::internal::DetectorInternal;
 use std::{
     io,
     net::SocketAddr,
@@ -21,6 +20,7 @@ use libprocess::{
     prelude::*,
 };
 use mesos_detector::Detector;
+use mesos_detector::internal::DetectorInternal;
 use serde_json::json;
 
 use crate::{

@@ -7,9 +7,6 @@ mod identify;
 mod rate_limits;
 mod routes;
 
-use libprocess::internal::NodeInternal;
-use libprocess::internal::RequestInternal;
-use libprocess::internal::SenderInternal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,7 +17,10 @@ use libprocess::http::{
     Access, Authentication, Authenticator, Credential, Deciding, Gate, Principal, Request, Response, StreamObserver,
 };
 use libprocess::internal::conditions::Kind;
-use libprocess::{Node, Role, Sender};
+use libprocess::{
+    Node, Role, Sender,
+    internal::{NodeInternal, RequestInternal, SenderInternal},
+};
 use parking_lot::RwLock;
 
 pub use executors::{ExecutorTokens, executor_container};

@@ -1,9 +1,8 @@
 //! A registered agent's periodic check of its masters.
 
-use libprocess::internal::NodeInternal;
 use std::{net::SocketAddr, time::Duration};
 
-use libprocess::{Node, time::secs};
+use libprocess::{Node, internal::NodeInternal, time::secs};
 
 use crate::Detector;
 

@@ -2,7 +2,10 @@
 
 use std::{fmt, net::SocketAddr, str::FromStr};
 
-use libprocess::os::names;
+use libprocess::{
+    internal::{RELAYING_MASTER, RelayUrl},
+    os::names,
+};
 use mesos_protocol::messages::MASTER_PORT;
 
 use crate::{Error, zookeeper};
@@ -11,6 +14,8 @@ use crate::{Error, zookeeper};
 pub(crate) enum Endpoint {
     Address(SocketAddr),
     Host(String, u16),
+    /// Stands for the master that relays for this client.
+    Url(RelayUrl),
     /// Stands for the masters that are published there.
     ZooKeeper(zookeeper::Url),
 }
@@ -25,6 +30,7 @@ impl Endpoint {
                 found.sort_by_key(SocketAddr::is_ipv6);
                 Ok(found)
             }
+            Endpoint::Url(_) => Ok(vec![RELAYING_MASTER]),
             Endpoint::ZooKeeper(url) => zookeeper::masters(url),
         }
     }
@@ -33,7 +39,7 @@ impl Endpoint {
         let host = match self {
             Endpoint::Address(address) => address.ip().to_string(),
             Endpoint::Host(host, _) => host.clone(),
-            Endpoint::ZooKeeper(url) => url.to_string(),
+            Endpoint::Url(_) | Endpoint::ZooKeeper(_) => self.to_string(),
         };
         Error::Unresolved { host, cause: cause.to_string() }
     }
@@ -66,6 +72,10 @@ impl FromStr for Endpoint {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Endpoint, Error> {
+        if text.split_once("://").is_some_and(|(scheme, _)| matches!(&*scheme.to_ascii_lowercase(), "http" | "https")) {
+            // The message omits the URL, which may hold a password.
+            return text.parse().map(Endpoint::Url).map_err(|error| Error::Relay(error.to_string()));
+        }
         Endpoint::host(text, MASTER_PORT)
     }
 }
@@ -75,6 +85,7 @@ impl fmt::Display for Endpoint {
         match self {
             Endpoint::Address(address) => address.fmt(f),
             Endpoint::Host(host, port) => write!(f, "{host}:{port}"),
+            Endpoint::Url(url) => url.fmt(f),
             Endpoint::ZooKeeper(url) => url.fmt(f),
         }
     }

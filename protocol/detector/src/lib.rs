@@ -21,7 +21,12 @@ use std::{
 };
 
 use futures_util::future::{self, BoxFuture, FutureExt, Shared};
-use libprocess::{AskError, Node, Random, os::blocking, time::millis};
+use libprocess::{
+    AskError, Node, Random,
+    internal::{ClientPath, RelayUrl},
+    os::blocking,
+    time::millis,
+};
 use parking_lot::Mutex;
 
 use endpoint::Endpoint;
@@ -90,6 +95,9 @@ pub enum Error {
     /// No master replied, and this one's certificate or the caller's was expired or not yet valid.
     #[error("cannot connect to the master at {0}: {why}", why = WRONG_DATES)]
     WrongDates(SocketAddr),
+    /// An `https://` URL is malformed, or no master relays there.
+    #[error("{0}")]
+    Relay(String),
 }
 
 /// The cause and the fix of a refusal for which [`Node::has_certificate_date_error`] holds.
@@ -130,7 +138,7 @@ struct Memory {
 
 impl Detector {
     /// Parses a comma-separated list of `host` or `host:port`, or a `zk://` URL. The default port is 5050. Names are not
-    /// resolved yet.
+    /// resolved yet. For the node of a command or a client, an entry can also be an `https://` URL.
     ///
     /// # Errors
     /// The list is empty or malformed.
@@ -231,6 +239,32 @@ impl Detector {
             [Endpoint::ZooKeeper(_)] => self.spec(),
             _ => [vec![self.spec()], self.members()].concat().join(","),
         }
+    }
+
+    /// The `https://` URLs in the list.
+    pub(crate) fn urls(&self) -> Vec<RelayUrl> {
+        let url = |endpoint: &Endpoint| if let Endpoint::Url(url) = endpoint { Some(url.clone()) } else { None };
+        self.configured.iter().filter_map(url).collect()
+    }
+
+    /// For a node that others must be able to dial.
+    pub(crate) fn without_urls(self) -> Result<Detector, Error> {
+        match self.urls().first() {
+            Some(url) => {
+                Err(Error::Invalid { text: url.to_string(), cause: "a daemon must reach the masters directly".to_owned() })
+            }
+            None => Ok(self),
+        }
+    }
+
+    /// Blocks like [`addresses`](Self::addresses).
+    pub(crate) fn client_path(&self) -> ClientPath {
+        let urls = self.urls();
+        if !urls.is_empty() {
+            return ClientPath::Public(urls);
+        }
+        let remote = self.addresses().unwrap_or_default().into_iter().filter(|master| !master.ip().is_loopback());
+        ClientPath::Direct(remote.map(RelayUrl::of_master).collect())
     }
 
     fn lookup(&self, endpoint: &Endpoint) -> Lookup {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use libprocess::{Address, AskError, Node, time::millis};
+use libprocess::{Address, AskError, Node, internal::NodeInternal, time::millis};
 use mesos_protocol::messages::leadership::{ACTOR, Leadership, Request};
 
 use crate::{Detector, Endpoint, Error, MAX_LEARNED, ROUND_TIMEOUT};
@@ -71,7 +71,13 @@ impl<'a> Round<'a> {
     fn add(&mut self, endpoint: Endpoint) {
         if self.endpoints.insert(endpoint.clone()) {
             self.pending += 1;
-            self.steps.push(self.detector.lookup(&endpoint).map(|result| Step::Resolved(endpoint, result)).boxed());
+            let lookup = match endpoint {
+                Endpoint::Url(_) => {
+                    self.node.relay_masters().map(|found| found.map_err(|error| Error::Relay(error.to_string()))).boxed()
+                }
+                _ => self.detector.lookup(&endpoint),
+            };
+            self.steps.push(lookup.map(|result| Step::Resolved(endpoint, result)).boxed());
         }
     }
 
@@ -141,7 +147,7 @@ impl<'a> Round<'a> {
     fn most_useful_error(&self) -> Error {
         let best = self.errors.iter().min_by_key(|error| match error {
             Error::NoLeader(_) => 0,
-            Error::Refused(_) | Error::WrongDates(_) => 1,
+            Error::Refused(_) | Error::WrongDates(_) | Error::Relay(_) => 1,
             Error::Unreachable { .. } => 2,
             _ => 3,
         });

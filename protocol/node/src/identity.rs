@@ -6,9 +6,9 @@ use std::{
     path::PathBuf,
 };
 
-use libprocess::{Builder, Node, Role, http::Credential};
+use libprocess::{Builder, Node, Role, http::Credential, internal::BuilderInternal};
 use mesos_access::security::Security;
-use mesos_detector::Detector;
+use mesos_detector::{Detector, internal::DetectorInternal};
 
 use crate::login::{Login, Options};
 
@@ -84,7 +84,11 @@ impl NodeIdentity {
     /// # Errors
     /// No master resolves, the address cannot be bound, or the login fails.
     pub async fn start(&self, builder: Builder, masters: &str, ip: Option<IpAddr>, port: u16) -> Result<Node, Error> {
-        let master = Detector::new(masters).and_then(|detector| detector.route())?;
+        let detector = Detector::new(masters)?;
+        // A program that chooses its address expects connections to it.
+        let has_address = ip.is_some() || port != 0;
+        let master = if has_address { detector.clone().without_urls()?.route()? } else { detector.route()? };
+        let builder = if has_address { builder } else { builder.client(detector.client_path()) };
         let ip = ip.unwrap_or_else(|| mesos_detector::local_ip_towards(master));
         let bind = SocketAddr::new(ip, port).to_string();
         let mut builder = builder.bind(bind).role(Role::Framework).insecure(self.insecure).prepare(|node| {

@@ -2,10 +2,13 @@
 //!
 //! Without its agent or a leader, it keeps what it has and retries.
 
-use libprocess::internal::NodeInternal;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use libprocess::{internal::backoff, membership::Seed, prelude::*};
+use libprocess::{
+    internal::{NodeInternal, backoff},
+    membership::Seed,
+    prelude::*,
+};
 use mesos_protocol::{
     ids::ContainerId,
     internal::task_nodes::{POLL_INTERVAL, Refusal, Request, Response, Roster, Stage, Sync, ToAgent, Version},

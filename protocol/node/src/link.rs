@@ -1,13 +1,16 @@
 //! Starts a node inside a container, and links it to its group.
 
-use libprocess::internal::BuilderInternal;
-use libprocess::internal::ExecutorCredentialInternal;
-use libprocess::internal::NodeInternal;
-use libprocess::internal::SenderInternal;
-use libprocess::internal::SupervisorBuilderInternal;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use libprocess::{Builder, internal::tasks::Candidate, keys::ExecutorCredential, prelude::*};
+use libprocess::{
+    Builder,
+    internal::{
+        BuilderInternal, ExecutorCredentialInternal, NodeInternal, SenderInternal, SupervisorBuilderInternal,
+        tasks::Candidate,
+    },
+    keys::ExecutorCredential,
+    prelude::*,
+};
 pub use mesos_protocol::internal::task_nodes::Stage;
 use mesos_protocol::{
     ids::{ContainerId, FrameworkId},

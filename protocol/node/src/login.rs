@@ -242,6 +242,14 @@ async fn enrol(builder: Builder, masters: &str, token: JoinToken) -> io::Result<
 async fn explain(context: &Context, masters: &str, error: &io::Error) -> String {
     match first_master(masters).await {
         Ok(master) if master.authority != context.authority => context.trusted().mismatch(&master),
+        Ok(_)
+            if error
+                .get_ref()
+                .and_then(|inner| inner.downcast_ref())
+                .is_some_and(|error: &EnrolmentError| !error.is_refusal) =>
+        {
+            error.to_string()
+        }
         Ok(_) => format!("{} ({error})", context.needs_login("was refused")),
         Err(_) => format!("cannot use the context {}: {error}", context.name),
     }

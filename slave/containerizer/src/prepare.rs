@@ -1,7 +1,5 @@
 //! Turns the request for a container into what its supervisor needs: sandbox, images, fetched files and isolation.
 
-use mesos_fetcher::internal::FetcherInternal;
-use mesos_images::internal::ProvisionerInternal;
 use std::{
     collections::BTreeMap,
     io,
@@ -14,7 +12,8 @@ use libprocess::{
     internal::collections::Collect,
     os::{blocking, process::Account},
 };
-use mesos_images::{ImageConfig, Rootfs};
+use mesos_fetcher::internal::FetcherInternal;
+use mesos_images::{ImageConfig, Rootfs, internal::ProvisionerInternal};
 use mesos_protocol::{
     container::{ContainerInfo, ContainerKind, Image, ImageSource},
     task::{CommandInfo, VariableValue},

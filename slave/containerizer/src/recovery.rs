@@ -129,7 +129,6 @@ impl WorkDir {
 
 #[cfg(test)]
 mod tests {
-    use libprocess::internal::ClusterKeyInternal;
     use std::process::{Child, Command, Stdio};
 
     use libprocess::os::process::{ProcessId, look_up};

@@ -1,13 +1,12 @@
 //! Launch and termination of executor containers, and the resulting task updates.
 
-use mesos_containerizer::internal::OrderInternal;
 use std::time::Duration;
 
 use libprocess::{Outbox, prelude::*, wire::Answer};
 use mesos_containerizer::{
     ContainerConfig, Credential, Ended, LaunchError, Sandbox,
     container::Launched,
-    internal::{Order, Restrictions, actors::Command},
+    internal::{Order, OrderInternal, Restrictions, actors::Command},
 };
 use mesos_protocol::{
     executor::{ExecutorInfo, ExecutorKind},

@@ -1,11 +1,11 @@
 //! Registration, reregistration, and restarting as a new agent.
 
-use mesos_detector::internal::DetectorInternal;
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 use libprocess::{Reply, internal::backoff, prelude::*};
 use mesos_access::internal::Values;
 use mesos_containerizer::internal::actors::Command;
+use mesos_detector::internal::DetectorInternal;
 use mesos_detector::internal::LeaderCheck;
 use mesos_protocol::{
     agent::AgentInfo,

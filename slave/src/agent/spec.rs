@@ -97,7 +97,7 @@ pub(super) fn of_container(state: &State, container_id: &ContainerId) -> Option<
 
 #[cfg(test)]
 mod tests {
-    use libprocess::internal::BuilderInternal;
+
     use mesos_protocol::ids::{AgentId, TaskId};
 
     use super::*;

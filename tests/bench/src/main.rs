@@ -85,6 +85,8 @@ enum Suite {
     Spark,
     /// YARN and Kubernetes on Mesos. Needs root, micromamba, and the checkout that it was built from.
     Sharing,
+    /// Commands and uploads on slow links. Needs root, and the checkout that it was built from.
+    Network,
     /// The event service beside Kafka alone. Needs kafka-storage.sh and kafka-server-start.sh on PATH.
     Events,
     /// Three masters with up to 100,000 emulated agents.

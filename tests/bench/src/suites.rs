@@ -13,6 +13,7 @@ mod http;
 mod isolation;
 mod keyed;
 mod machine;
+mod network;
 mod nomad;
 mod platform;
 mod remote;
@@ -91,6 +92,7 @@ pub(crate) fn run(suite: Suite, quick: bool, only: &str) -> Result<Vec<Figure>, 
         Suite::Platform => return platform::figures(quick, only).map_err(|error| error.to_string()),
         Suite::Spark => return spark::figures(quick, only).map_err(|error| error.to_string()),
         Suite::Sharing => return sharing::figures(quick, only).map_err(|error| error.to_string()),
+        Suite::Network => return network::figures(quick, only).map_err(|error| error.to_string()),
         Suite::Events => return events::figures(quick, only).map_err(|error| error.to_string()),
         Suite::Scale => return scale::figures(quick, only).map_err(|error| error.to_string()),
         Suite::Allocator => [allocator::plans(quick), resources::plans(quick)].concat(),

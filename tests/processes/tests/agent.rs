@@ -15,7 +15,6 @@ mod programs;
 mod recovery;
 mod thermos;
 
-use libprocess::internal::ClusterKeyInternal;
 use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf, sync::Arc, time::Duration};
 
 use libprocess::os::blocking;

@@ -251,7 +251,7 @@ const SINGLES: [Single; 5] = [
         why: "ZooKeeper serves discovery only",
     },
     Single {
-        crates: &["actix", "actix-rt", "actix-web", "actix-http", "actix-server", "actix-service"],
+        crates: &["actix", "actix-rt", "actix-web", "actix-http", "actix-codec", "actix-server", "actix-service"],
         manifest: "libprocess",
         sources: &["libprocess/src/engine.rs", "libprocess/src/engine/", "libprocess/src/http.rs", "libprocess/src/http/"],
         why: "the engine hosts actors and the HTTP server serves them; all else knows only the actor trait",

@@ -2,7 +2,6 @@
 
 mod notifications;
 
-use mesos_framework::internal::UnknownVolumesInternal;
 use std::{
     fs,
     os::unix::{

@@ -1,6 +1,5 @@
 //! `mesos run` on an embedded cluster: output, exit status, signals, and nothing left behind.
 
-use libprocess::internal::ClusterKeyInternal;
 use std::io::Read;
 use std::os::unix::process::ExitStatusExt;
 use std::thread;

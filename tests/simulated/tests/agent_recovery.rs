@@ -1,6 +1,5 @@
 //! Agents crash, restart and get partitioned while tasks of a checkpointing framework run.
 
-use libprocess::internal::BuilderInternal;
 use std::{cell::Cell, path::Path, pin::pin};
 
 use futures_util::future::{Either, select};

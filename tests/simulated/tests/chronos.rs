@@ -1,6 +1,5 @@
 //! Chronos on a simulated cluster.
 
-use mesos_framework::internal::UnknownVolumesInternal;
 use std::time::Duration;
 
 use libprocess::{

@@ -7,7 +7,6 @@ mod nodes;
 mod secrets;
 mod thermos;
 
-use libprocess::internal::ClusterKeyInternal;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use libprocess::testing::{Sim, seeds, simulate};

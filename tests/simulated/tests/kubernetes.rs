@@ -3,7 +3,6 @@
 mod api_server;
 mod contract;
 
-use mesos_kubernetes::internal::ConfigInternal;
 use std::sync::Arc;
 
 use libprocess::{
@@ -13,7 +12,7 @@ use libprocess::{
 };
 use mesos_framework::Settings;
 use mesos_kit::Cluster;
-use mesos_kubernetes::{Config, Kubernetes};
+use mesos_kubernetes::{Config, Kubernetes, internal::ConfigInternal};
 use serde_json::{Value, json};
 
 use self::api_server::ApiServer;

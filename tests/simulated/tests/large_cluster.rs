@@ -1,6 +1,5 @@
 //! Masters that have stretched their agents' heartbeats as far as for tens of thousands of agents.
 
-use libprocess::internal::NodeInternal;
 use std::sync::{
     Arc,
     atomic::{AtomicUsize, Ordering},
@@ -8,6 +7,7 @@ use std::sync::{
 
 use libprocess::{
     Address, Node,
+    internal::NodeInternal,
     testing::{Sim, Verdict, seeds, simulate},
     time::secs,
 };

@@ -7,7 +7,6 @@ mod lending;
 mod offers;
 mod volumes;
 
-use libprocess::internal::ClusterKeyInternal;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use libprocess::{

@@ -3,7 +3,6 @@
 //! The contents of messages and the states of actors are users' data, so they are left out. Nodes hide their secret flags.
 //! Free text, such as log lines and exit reasons, is filtered for what looks like a secret.
 
-use mesos_framework::internal::UnknownVolumesInternal;
 use std::{
     io,
     net::SocketAddr,

@@ -11,7 +11,13 @@ use std::{
 
 use jiff::{Timestamp, fmt::rfc2822::DateTimeParser};
 use libprocess::{
-    AskError, Node, Role, http::Request, internal::collections::Collect, keys::ClusterKey, os::blocking, time::secs,
+    AskError, Node, Role,
+    http::Request,
+    internal::collections::Collect,
+    internal::{NodeInternal, RELAYING_MASTER, is_virtual},
+    keys::ClusterKey,
+    os::blocking,
+    time::secs,
 };
 use mesos_detector::Detector;
 use mesos_protocol::messages::leadership;
@@ -23,6 +29,7 @@ use crate::{
     commands::list,
     node_flags::KeyFlags,
     remote::{ANSWER_MAX, all},
+    rest::Trusted,
     table::printable,
 };
 
@@ -95,10 +102,21 @@ impl Prober<'_> {
         let leader = detector.find(self.node).await;
         let members = Detector::new(&detector.members().join(",")).and_then(|members| members.addresses());
         let mut masters = configured.into_iter().chain(members.unwrap_or_default()).collect_set();
+        let mut relay = None;
+        if masters.remove(&RELAYING_MASTER) {
+            let found = self.node.relay_masters().await;
+            masters.extend(found.iter().flatten());
+            relay = Some(match found.as_deref() {
+                Ok([.., master]) => Finding::ok("relay", format!("the master at {master} relays for this host")),
+                _ => Finding::error("relay", found.err().map(|error| error.to_string()).unwrap_or_default()),
+            });
+        }
         // Daemons listen on IPv4 by default, and `localhost` also resolves to ::1.
-        masters.retain(|master| master.is_ipv4() == self.node.address().is_ipv4());
+        let has_ipv4 = masters.iter().any(SocketAddr::is_ipv4);
+        let is_ipv4 = if is_virtual(self.node.address()) { has_ipv4 } else { self.node.address().is_ipv4() };
+        masters.retain(|master| master.is_ipv4() == is_ipv4);
         let probes = all(masters.iter().map(|master| self.master(*master))).await;
-        let mut report = Report { findings: probes.into_iter().flatten().collect(), agents: 0 };
+        let mut report = Report { findings: relay.into_iter().chain(probes.into_iter().flatten()).collect(), agents: 0 };
         // An agent may not inspect the cluster.
         let is_operator = self.node.role() != Role::Agent;
         // A master whose actors are stuck may not reply to the search for the leader.
@@ -111,12 +129,31 @@ impl Prober<'_> {
                 report.findings.push(Finding::ok("leader", format!("{leader} leads")));
                 if is_operator {
                     self.agents(leader, &mut report).await;
+                    report.findings.extend(self.paths(leader).await);
                 }
             }
             Err(error @ mesos_detector::Error::NoLeader(_)) => report.findings.push(Finding::error("leader", error)),
             Err(_) => report.findings.push(Finding::error("leader", "no master answers")),
         }
         report
+    }
+
+    /// Which way the connections to the masters, the checked agents and the schedulers take.
+    async fn paths(&self, leader: SocketAddr) -> Vec<Finding> {
+        let response = self.node.fetch(leader, Request::get("/master/trusted-frameworks"), ANSWER_MAX).await.ok();
+        let trusted: Trusted = response.and_then(|response| serde_json::from_slice(&response.body).ok()).unwrap_or_default();
+        let schedulers = trusted.frameworks.iter().take(MAX_AGENTS);
+        all(schedulers.map(|scheduler| self.node.fetch(scheduler.address, Request::get("/health"), ANSWER_MAX))).await;
+        let connections = self.node.connections();
+        let mut findings = Vec::new();
+        for (is_relayed, path) in [(false, "direct"), (true, "relayed")] {
+            let peers = connections.iter().filter(|one| one.linked && self.node.is_relayed(one.peer) == is_relayed);
+            let peers = Vec::from_iter(peers.map(|one| format!("{} {}", one.role, one.peer)));
+            if !peers.is_empty() {
+                findings.push(Finding::ok("path", format!("{path}: {}", peers.join(", "))));
+            }
+        }
+        findings
     }
 
     async fn master(&self, address: SocketAddr) -> Vec<Finding> {
@@ -164,8 +201,10 @@ impl Prober<'_> {
 
     /// Compares what QUIC and TCP reach on one port.
     async fn probe(&self, role: &str, address: SocketAddr) -> Vec<Finding> {
-        let (quic, tcp) =
-            futures_util::future::join(self.node.fetch(address, Request::get("/ready"), ANSWER_MAX), tcp(address)).await;
+        let probing = tcp(address);
+        let quic = self.node.fetch(address, Request::get("/ready"), ANSWER_MAX).await;
+        let is_relayed = self.node.is_relayed(address);
+        let tcp = if is_relayed { Ok(None) } else { probing.await };
         let (name, port) = (format!("the {role} at {address}"), address.port());
         let skew = tcp.as_ref().ok().copied().flatten();
         let condition = quic.as_ref().ok().filter(|response| response.status == 503).map(|response| {
@@ -173,6 +212,14 @@ impl Prober<'_> {
             Finding::failed("condition", message, "`mesos status` and the daemon's log have the cause and the remedy")
         });
         let connection = match (quic, tcp) {
+            (Ok(_), _) if is_relayed && is_virtual(self.node.address()) => {
+                Finding::ok("network", format!("{name} answers through the relay"))
+            }
+            (Ok(_), _) if is_relayed => Finding::warning(
+                "network",
+                format!("{name} answers through the relay, but not on UDP"),
+                format!("commands work, but a daemon on this host needs UDP port {port} to be open"),
+            ),
             (Ok(_), Ok(_)) => Finding::ok("network", format!("{name} answers on UDP and TCP")),
             (Err(AskError::Refused), _) if self.node.has_certificate_date_error(address) => {
                 Finding::failed("network", format!("{name} refuses this host's certificate"), "correct the clocks")
@@ -210,8 +257,8 @@ impl Prober<'_> {
 }
 
 /// Connects over TCP. Returns the difference between the clocks, if the port speaks plain HTTP.
-async fn tcp(address: SocketAddr) -> io::Result<Option<Duration>> {
-    blocking::run(move || Ok(clock_skew(TcpStream::connect_timeout(&address, ANSWER_MAX)?, address))).await
+fn tcp(address: SocketAddr) -> impl Future<Output = io::Result<Option<Duration>>> {
+    blocking::run(move || Ok(clock_skew(TcpStream::connect_timeout(&address, ANSWER_MAX)?, address)))
 }
 
 fn clock_skew(mut stream: TcpStream, address: SocketAddr) -> Option<Duration> {

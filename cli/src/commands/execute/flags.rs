@@ -1,6 +1,5 @@
 //! The flags of `mesos-execute`, and the tasks that they describe.
 
-use libprocess::internal::BuilderInternal;
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},

@@ -1,6 +1,7 @@
 //! `mesos list`.
 
 use clap::Args;
+use libprocess::os::blocking;
 use serde_json::json;
 
 use crate::{
@@ -31,7 +32,17 @@ pub(crate) struct ListArgs {
     pub(crate) remote: RemoteFlags,
 }
 
-pub(crate) async fn print(cluster: &Remote, args: &ListArgs, as_json: bool) -> Result<(), Failure> {
+pub(crate) fn run(args: &ListArgs, as_json: bool) -> Result<(), Failure> {
+    blocking::wait(async {
+        let cluster = args.remote.connect().await?;
+        let printed = print(&cluster, args, as_json).await;
+        // It has only read, so it need not spend a round trip on a graceful shutdown.
+        cluster.disconnect().await;
+        printed
+    })
+}
+
+async fn print(cluster: &Remote, args: &ListArgs, as_json: bool) -> Result<(), Failure> {
     let workloads = Workloads::open(cluster, args.framework.as_deref()).await?;
     let has_frameworks = !workloads.trusted.frameworks.is_empty();
     if !has_frameworks && let Some(name) = &args.framework {

@@ -1,9 +1,8 @@
 //! A job's `partitionPolicy`: how long a task on an unreachable agent is kept.
 
-use mesos_framework::internal::StepInternal;
 use std::time::Duration;
 
-use mesos_framework::{prelude::*, replicas::index_of};
+use mesos_framework::{internal::StepInternal, prelude::*, replicas::index_of};
 
 use super::{Job, TaskRecord};
 use crate::model::ScheduleStatus;

@@ -1,6 +1,7 @@
 //! Services and ad-hoc jobs.
 
 use super::*;
+use mesos_driver::internal::ApproverInternal;
 
 #[test]
 fn task_keeps_its_id_from_pending_to_running() {

@@ -19,7 +19,7 @@ use std::{
 };
 
 use futures_util::future::{Either, select};
-use libprocess::{Node, os::blocking, time::secs};
+use libprocess::{Node, internal::NodeInternal, os::blocking, time::secs};
 use mesos_client::{
     failure::Failure,
     output::complain,
@@ -96,6 +96,11 @@ impl Run<'_> {
     async fn run(&self, client: &Client, mut submission: Submission, guard: &mut Guard) -> Result<Failure, Failure> {
         let node = client.node();
         let start = async {
+            if node.is_relayed(client.cluster().require_leader().await?) {
+                return Err(Failure::new(
+                    "the agents must connect to mpiexec, and this machine reaches them only through a relay; run the command on a host of the cluster",
+                ));
+            }
             let address = own_address(client.cluster()).await;
             let mpiexec = Mpiexec::start(&self.installation, self.args, address, guard.directory())?;
             for command in mpiexec.daemon_commands(node).await? {
@@ -185,7 +190,7 @@ impl Run<'_> {
 
 /// The address at which agents can reach this machine. It is a loopback address only if the whole cluster is on this machine.
 async fn own_address(cluster: &Remote) -> IpAddr {
-    let towards_master = local_ip_towards(cluster.master);
+    let towards_master = local_ip_towards(cluster.require_leader().await.unwrap_or(cluster.master));
     if !towards_master.is_loopback() {
         return towards_master;
     }

@@ -1,6 +1,5 @@
 //! Describes a job's demand, executor and commands in the terms of Mesos.
 
-use mesos_protocol::internal::TaskDraftInternal;
 use std::time::Duration;
 
 use mesos_driver::access::SecretName;
@@ -9,7 +8,7 @@ use mesos_framework::{container, prelude::*};
 use mesos_protocol::{
     executor::ExecutorInfo,
     ids::ExecutorId,
-    internal::{labels::TaskLabel, task_nodes::NAME_VARIABLE},
+    internal::{TaskDraftInternal, labels::TaskLabel, task_nodes::NAME_VARIABLE},
     resources::Name,
     task::Uri,
     values::Labels,

@@ -1,8 +1,9 @@
 //! Drives the jobs through the API. They are reloaded from their writes after every step, as after a leader change.
 
-use libprocess::internal::BuilderInternal;
+use mesos_framework::internal::HarnessInternal;
 use std::sync::Mutex;
 
+use libprocess::internal::BuilderInternal;
 use mesos_driver::{prelude::*, state::Entry};
 use mesos_framework::testing::Harness;
 use serde_json::{Value, json};

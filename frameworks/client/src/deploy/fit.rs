@@ -1,16 +1,15 @@
 //! Estimates whether new instances fit, by placing them on the agents' free resources with the schedulers' own matching.
 
-use mesos_driver::internal::LocationInternal;
-use mesos_framework::internal::DemandInternal;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
 };
 
 use libprocess::internal::collections::Collect;
+use mesos_driver::internal::LocationInternal;
 use mesos_driver::placement::{Available, Location, Placed};
 use mesos_framework::{
-    internal::{Effect, Size},
+    internal::{DemandInternal, Effect, Size},
     offers::Demand,
     preview::Rollout,
 };

@@ -1,6 +1,6 @@
 //! Finds the leading master for a command, and follows it through elections.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{net::SocketAddr, sync::atomic::Ordering, time::Duration};
 
 use libprocess::{
     AskError, Role,
@@ -9,6 +9,7 @@ use libprocess::{
     time::{millis, secs},
 };
 use mesos_detector::Error;
+use mesos_node::login::{Context, Contexts};
 
 use super::{ANSWER_MAX, Remote};
 use crate::failure::Failure;
@@ -31,8 +32,29 @@ impl Remote {
         loop {
             match self.detector.find(&self.node).await {
                 Err(Error::NoLeader(_)) if self.now() < deadline => self.node.sleep(RETRY_DELAY).await,
-                found => return found.inspect(|leader| *self.leader() = *leader),
+                Err(error) => return Err(error),
+                Ok(leader) => {
+                    *self.leader() = leader;
+                    self.update_context();
+                    return Ok(leader);
+                }
             }
+        }
+    }
+
+    /// Lets the saved login follow the masters as they are added and replaced.
+    fn update_context(&self) {
+        let Some(mut context) = self.key.context().cloned() else { return };
+        let has_changed = context.follow(self.members());
+        if has_changed && !self.has_updated_context.swap(true, Ordering::Relaxed) {
+            // The next command tries again, and the file may be read-only.
+            let _ = Contexts::edit(|contexts| {
+                let stored = contexts.get(&context.name)?.clone();
+                if stored.authority == context.authority {
+                    contexts.insert(Context { masters: context.masters, ..stored });
+                }
+                Ok(())
+            });
         }
     }
 

@@ -37,7 +37,7 @@ pub fn locate(name: &str, remote: &RemoteFlags) -> Result<SocketAddr, Failure> {
 
 /// Like [`locate`], over an open connection. Errors name `flag`, with which the user can give the address instead.
 pub(super) async fn locate_in(name: &str, flag: &str, cluster: &Remote) -> Result<SocketAddr, Failure> {
-    let (clock, master) = (cluster.node.clock(), cluster.master);
+    let (clock, master) = (cluster.node.clock(), *cluster.leader());
     let started = clock.now();
     loop {
         let Found { trusted, disconnected } = find(name, cluster).await?;

@@ -11,6 +11,8 @@ use crate::{
     remote::{ANSWER_MAX, Remote},
 };
 
+const FAR_RTT_SECONDS: f64 = 0.02;
+
 /// The master's list. It is empty for a master of release 0.2.0.
 #[derive(Default, Deserialize)]
 pub struct Trusted {
@@ -28,6 +30,8 @@ pub struct Framework {
     /// Which program it is.
     pub kind: Option<String>,
     pub address: SocketAddr,
+    /// Where the leader serves it.
+    path: Option<String>,
 }
 
 impl Trusted {
@@ -41,6 +45,20 @@ impl Framework {
     /// Whether `word` is its id, its name or its kind.
     pub fn is_called(&self, word: &str) -> bool {
         self.id == word || self.name == word || self.kind.as_deref() == Some(word)
+    }
+
+    /// Far from the cluster, it reads through the leader, which saves the two round trips of a new connection.
+    pub async fn get(&self, cluster: &Remote, path: &str) -> Result<Response, Failure> {
+        let leader = *cluster.leader();
+        let is_far = cluster.node.connections().iter().any(|one| one.peer == leader && one.rtt > Some(FAR_RTT_SECONDS));
+        if let Some(prefix) = self.path.as_ref().filter(|_| is_far && !cluster.is_local())
+            && let request = Request::get(&format!("{}{path}", prefix.trim_end_matches('/')))
+            && let Ok(response) = cluster.node.fetch(leader, request, ANSWER_MAX).await
+            && response.is_success()
+        {
+            return Ok(response);
+        }
+        self.send(cluster, Request::get(path)).await
     }
 
     /// Returns the response whatever its status.

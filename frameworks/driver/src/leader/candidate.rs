@@ -1,12 +1,14 @@
 //! The actor that competes for the lease, supervises the leading actor and routes requests to it.
 
-use libprocess::internal::NodeInternal;
 use std::{collections::VecDeque, iter, marker::PhantomData, net::SocketAddr, pin::Pin, sync::Arc, time::Duration};
 
 use libprocess::{
     Actor, Context, Exit, ExitNotice, Inspection, Key, Node, Pid, SpawnError,
     http::Access,
-    internal::conditions::{Monitor, MonitorGuard},
+    internal::{
+        NodeInternal,
+        conditions::{Monitor, MonitorGuard},
+    },
     time::{millis, secs},
 };
 use mesos_access::{internal::awaits_policy, security::Security};

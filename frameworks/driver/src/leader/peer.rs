@@ -4,7 +4,6 @@
 //! That is enough for cluster users and callers over QUIC, whom all nodes identify alike. Each node decides by itself about
 //! its `--http_credentials` and about anonymous callers on loopback, so both sides check those here.
 
-use mesos_access::internal::SecurityInternal;
 use std::net::SocketAddr;
 
 use libprocess::{
@@ -12,7 +11,7 @@ use libprocess::{
     http::{Request, Response},
     time::secs,
 };
-use mesos_access::{Caller, security::Security};
+use mesos_access::{Caller, internal::SecurityInternal, security::Security};
 use nix::unistd::geteuid;
 use serde::Deserialize;
 

@@ -1,4 +1,3 @@
-use libprocess::internal::ClusterKeyInternal;
 use mesos_protocol::ids::{ExecutorId, OperationId};
 use mesos_protocol::offer::Offer;
 use mesos_protocol::resources::Resources;

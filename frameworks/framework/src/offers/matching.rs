@@ -1,6 +1,5 @@
 //! Matches the queue against the offers in the pool.
 
-use mesos_driver::internal::LocationInternal;
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem::take,
@@ -15,6 +14,7 @@ use libprocess::{
     },
     time::{millis, mins, secs},
 };
+use mesos_driver::internal::LocationInternal;
 use mesos_driver::placement::{Available, Matched, Missing, Needs, Placed};
 use mesos_protocol::{
     executor::ExecutorInfo,

@@ -1,6 +1,5 @@
 //! The queue's order, gangs, held offers and preemption.
 
-use libprocess::internal::BuilderInternal;
 use mesos_protocol::{
     ids::{AgentId, FrameworkId, OfferId},
     offer::Offer,

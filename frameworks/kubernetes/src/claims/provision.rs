@@ -1,8 +1,8 @@
 //! Creates a volume on the agent that the Kubernetes scheduler has chosen for a claim, and then its PersistentVolume.
 
-use mesos_framework::internal::DemandInternal;
 use std::{collections::BTreeMap, time::Duration};
 
+use mesos_framework::internal::DemandInternal;
 use mesos_framework::prelude::*;
 use serde::Deserialize;
 use serde_json::{Value, json};

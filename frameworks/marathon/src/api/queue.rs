@@ -1,9 +1,9 @@
 //! Why instances are not running: `/v2/queue` in Marathon's terms, and `/v2/why` in sentences.
 
-use mesos_driver::internal::LocationInternal;
 use std::{collections::BTreeMap, time::Duration};
 
 use libprocess::http::Response;
+use mesos_driver::internal::LocationInternal;
 use mesos_driver::placement::Location;
 use mesos_protocol::resources::{Amount, Resource};
 use serde::Serialize;

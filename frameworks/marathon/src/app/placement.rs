@@ -1,9 +1,9 @@
 //! Places an app's missing instances on offers, and remembers why offers did not fit.
 
-use mesos_driver::internal::LocationInternal;
 use std::collections::{BTreeMap, BTreeSet};
 
 use libprocess::{Context, Exit, internal::collections::Collect, time::secs};
+use mesos_driver::internal::LocationInternal;
 use mesos_driver::placement::{Missing, Needs, Placed};
 use mesos_framework::{internal::maintenance::Phase, offers::AgentOffers, volumes::Ownership};
 use mesos_protocol::{prelude::*, resources::Name};

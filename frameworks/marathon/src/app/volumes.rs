@@ -1,11 +1,11 @@
 //! The volumes of an app's instances, following the protocol of [`mesos_framework::volumes`].
 
-use mesos_framework::internal::ReservedInternal;
 use std::error::Error;
 
 use libprocess::internal::collections::Collect;
 use mesos_driver::placement::{Available, Constraint, Location, Placed};
 use mesos_framework::{
+    internal::ReservedInternal,
     offers::AgentOffers,
     volumes::{self, LabelKeys, NewVolume, Ownership, Reserved, Unknown},
 };

@@ -1,11 +1,13 @@
 //! Reads the master's list of volumes. A task that no instance owns keeps running if it has a volume.
 
-use mesos_framework::internal::UnknownVolumesInternal;
 use std::collections::BTreeMap;
 
 use libprocess::{internal::collections::Collect, prelude::*};
 use mesos_framework::{
-    internal::inventory::{Inventory, Listing},
+    internal::{
+        UnknownVolumesInternal,
+        inventory::{Inventory, Listing},
+    },
     volumes::{Unknown, requests},
 };
 use mesos_protocol::ids::FrameworkId;

@@ -3,7 +3,6 @@
 //! A pass takes the pending offers through the queue, one batch of apps at a time. An app that asks again moves to the end of
 //! the queue, so an offer is declined only after every request has seen it.
 
-use mesos_framework::internal::UnknownInternal;
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem::take,
@@ -17,7 +16,7 @@ use libprocess::{
     prelude::*,
 };
 use mesos_framework::{
-    internal::{RoleChange, Work},
+    internal::{RoleChange, UnknownInternal, Work},
     offers::AgentOffers,
     volumes::{Reserved, Unknown},
 };

@@ -1,11 +1,9 @@
 //! The details of a dry run: how the stack file differs, and what happens to each instance.
 
-use mesos_framework::internal::DemandInternal;
-use mesos_framework::internal::ReplicaInternal;
 use std::collections::BTreeSet;
 
 use mesos_framework::{
-    internal::{Effect, Instance, Size},
+    internal::{DemandInternal, Effect, Instance, ReplicaInternal, Size},
     preview::{Preview, Rollout},
 };
 use mesos_protocol::container::ContainerKind;

@@ -1,8 +1,10 @@
 //! Describes stacks, services and instances.
 
-use mesos_framework::internal::ReplicaInternal;
-use mesos_framework::internal::ReplicasInternal;
-use mesos_framework::{prelude::*, replicas::Replica};
+use mesos_framework::{
+    internal::{ReplicaInternal, ReplicasInternal},
+    prelude::*,
+    replicas::Replica,
+};
 use wildmatch::WildMatch;
 
 use super::{secrets, visible};

@@ -4,8 +4,12 @@ use futures_util::future::join_all;
 use libprocess::{Node, http::Request, internal::collections::Collect};
 use mesos_driver::internal::LocationInternal;
 use mesos_fetcher::internal::programs::{Query, Verdict};
-use mesos_framework::internal::DemandInternal;
-use mesos_framework::{http::Answer, internal::capacity, offers::Demand, prelude::*};
+use mesos_framework::{
+    http::Answer,
+    internal::{DemandInternal, capacity},
+    offers::Demand,
+    prelude::*,
+};
 use serde_json::json;
 
 use crate::{

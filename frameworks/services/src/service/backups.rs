@@ -12,11 +12,11 @@
 mod requests;
 mod schedule;
 
-use mesos_framework::internal::ReplicasInternal;
 use std::{collections::BTreeSet, time::Duration};
 
 use libprocess::internal::collections::Collect;
 use mesos_executors::internal::{backups::Manifest, requests::Reply};
+use mesos_framework::internal::ReplicasInternal;
 use mesos_framework::prelude::*;
 use serde::{Deserialize, Serialize};
 

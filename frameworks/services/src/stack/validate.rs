@@ -1,9 +1,8 @@
 //! Checks a resolved service. Each error starts with the member's name.
 
-use mesos_driver::internal::ConstraintInternal;
 use std::{collections::BTreeSet, time::Duration};
 
-use mesos_driver::{access::SecretName, placement::Constraint};
+use mesos_driver::{access::SecretName, internal::ConstraintInternal, placement::Constraint};
 use mesos_protocol::roles::Role;
 
 use super::{Autoscale, Check, Instances, Program, Service, Time, suggestion};

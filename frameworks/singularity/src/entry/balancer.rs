@@ -3,12 +3,12 @@
 //! A task that may be in the balancer is killed only after its removal. Without `--load_balancer_uri`, a change is published
 //! for `mesos lb`, and counts as applied after a fixed time.
 
-use mesos_framework::internal::StepInternal;
 use std::collections::{BTreeMap, BTreeSet};
 
 use libprocess::internal::collections::Collect;
 use mesos_framework::{
     fetch::{Fetch, Fetched},
+    internal::StepInternal,
     prelude::*,
 };
 use serde::{Deserialize, Serialize};

@@ -1,9 +1,9 @@
 //! Describes what a task needs and runs, in the terms of Mesos.
 
-use mesos_framework::internal::DemandInternal;
 use std::{collections::BTreeMap, mem::replace};
 
 use mesos_framework::{
+    internal::DemandInternal,
     prelude::*,
     replicas::{Replicas, Site, index_of},
 };

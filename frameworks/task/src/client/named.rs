@@ -1,9 +1,12 @@
 //! An actor behind a stable name: chooses a ready copy for each request.
 
-use libprocess::internal::NodeInternal;
 use std::{fmt::Debug, marker::PhantomData, net::SocketAddr, sync::Arc, time::Duration};
 
-use libprocess::{ConnectError, Name, internal::collections::LookupMap, prelude::*};
+use libprocess::{
+    ConnectError, Name,
+    internal::{NodeInternal, collections::LookupMap},
+    prelude::*,
+};
 use mesos_node::until;
 use mesos_protocol::internal::task_nodes::Refusal;
 use parking_lot::Mutex;

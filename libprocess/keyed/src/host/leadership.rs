@@ -1,10 +1,10 @@
 //! What a host does for the partitions that it leads: it runs their owners, moves their replicas and hands them over.
 
-use libprocess_raft::internal::ReplicaInternal;
 use std::{sync::Arc, time::Duration};
 
 use libprocess::prelude::*;
 use libprocess_raft::Error;
+use libprocess_raft::internal::ReplicaInternal;
 
 use super::{
     Host, Message,

@@ -1,6 +1,5 @@
 //! The instances of a type, including this one. A libprocess group supplies their addresses, and polls supply the rest.
 
-use libprocess::internal::NodeInternal;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
@@ -8,7 +7,10 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{internal::collections::Collect, prelude::*};
+use libprocess::{
+    internal::{NodeInternal, collections::Collect},
+    prelude::*,
+};
 use parking_lot::Mutex;
 
 use super::{Host, Message};

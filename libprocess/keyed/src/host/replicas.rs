@@ -1,11 +1,11 @@
 //! Forms partitions, and starts and deletes this node's replicas as their leaders ask.
 
-use libprocess_raft::internal::ConfigInternal;
 use std::{path::PathBuf, time::Duration};
 
 use futures_util::future::{AbortHandle, abortable};
 use libprocess::prelude::*;
 use libprocess_raft::Replica;
+use libprocess_raft::internal::ConfigInternal;
 
 use super::{
     Host, Message,

@@ -1,10 +1,12 @@
 //! Finds the owner of each partition by polling the instances. Only an instance's word about itself counts.
 
-use libprocess::internal::NodeInternal;
-use libprocess::wire::internal::WireTypeInternal;
 use std::{collections::BTreeMap, iter, net::SocketAddr, time::Duration};
 
-use libprocess::{internal::collections::LookupMap, prelude::*};
+use libprocess::wire::internal::WireTypeInternal;
+use libprocess::{
+    internal::{NodeInternal, collections::LookupMap},
+    prelude::*,
+};
 
 use super::{Args, Message, RETRY_INTERVAL, Router};
 use crate::{

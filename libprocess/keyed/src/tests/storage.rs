@@ -1,11 +1,11 @@
 //! Lost replicas, backups, changed programs and the stored format.
 
-use libprocess::internal::DiskFaultsInternal;
 use std::{
     fs,
     path::{Path, PathBuf},
 };
 
+use libprocess::internal::DiskFaultsInternal;
 use libprocess::testing::pin_layout;
 
 use super::*;

@@ -120,7 +120,7 @@ impl NodeCore {
                     Access::Operate => "only operators may control actors; use the `mesos` command with the cluster's key",
                     _ => {
                         "this endpoint requires authentication; use the `mesos` command with the cluster's key, or connect to \
-                         localhost on this machine (a proxy must send `Host: localhost`)"
+                         localhost on this machine; clients of a proxy need a user and a password"
                     }
                 };
                 Response::error(403, why)

@@ -17,7 +17,7 @@ fn controls() -> Vec<Control> {
         Control::Hello(Hello {
             versions: (1, 1),
             node,
-            incarnation: 7,
+            life: 7,
             to: node,
             link: 8,
             last: 9,
@@ -32,33 +32,33 @@ fn controls() -> Vec<Control> {
             from: from.clone(),
             from_counter: 3,
             to: to.clone(),
-            incarnation: Some(incarnation(2)),
+            life: Some(incarnation(2)),
             protocol: "count".into(),
             version: 1,
             credit: 0,
         },
         Control::Forget { below: 4 },
         Control::Undeliverable { ask: 5, cause: AskError::Refused },
-        Control::Watch { key: 6, name: to.clone(), incarnation: None },
-        Control::Watching { key: 6, incarnation: incarnation(2) },
+        Control::Watch { key: 6, name: to.clone(), life: None },
+        Control::Watching { key: 6, life: incarnation(2) },
         Control::Unwatch { key: 6 },
-        Control::Exited { key: 6, incarnation: Some(incarnation(2)), reason: Exit::Panic("why".into()), after: 100 },
-        Control::Link { to: to.clone(), to_incarnation: None, from: from.clone(), from_incarnation: incarnation(3) },
+        Control::Exited { key: 6, life: Some(incarnation(2)), reason: Exit::Panic("why".into()), after: 100 },
+        Control::Link { to: to.clone(), to_life: None, from: from.clone(), from_life: incarnation(3) },
         Control::LinkEnded {
             to: to.clone(),
-            to_incarnation: None,
+            to_life: None,
             from: from.clone(),
-            from_incarnation: incarnation(3),
+            from_life: incarnation(3),
             reason: Exit::Normal,
             after: 9,
         },
-        Control::Unlink { to: to.clone(), to_incarnation: None, from, from_incarnation: incarnation(3) },
+        Control::Unlink { to: to.clone(), to_life: None, from, from_life: incarnation(3) },
         Control::Heartbeat { number: 1, bulk: 2, control: 3 },
-        Control::Connect { id: 1, name: to, incarnation: None, protocol: "count".into(), version: 1 },
+        Control::Connect { id: 1, name: to, life: None, protocol: "count".into(), version: 1 },
         Control::Connected { id: 1, result: Err(AskError::NoSuchActor) },
         Control::Ack { bulk: 1, control: 2 },
         Control::Large { part: 1, channel: 2, number: 3, ask: 4, bytes: 5, msg_context: vec![6, 7] },
-        Control::LargeAnswer { part: 1, question: 2, incarnation: 3, bytes: 4 },
+        Control::LargeAnswer { part: 1, question: 2, life: 3, bytes: 4 },
         Control::Announce { channel: 1, to: "counter".into(), bytes: 2 },
         Control::Admit { channel: 1 },
         Control::Credit { channel: 1, bytes: 2 },
@@ -200,7 +200,7 @@ fn a_long_reason_is_cut_between_two_characters() {
 
 #[test]
 fn a_name_that_no_actor_can_have_is_neither_written_nor_read() {
-    let watch = |bytes: usize| Control::Watch { key: 1, name: "x".repeat(bytes), incarnation: None };
+    let watch = |bytes: usize| Control::Watch { key: 1, name: "x".repeat(bytes), life: None };
     let mut out = Vec::new();
     assert!(put_control(&mut out, &watch(NAME_MAX)) && !put_control(&mut out, &watch(NAME_MAX + 1)));
     assert_eq!(count(&out), (1, true));

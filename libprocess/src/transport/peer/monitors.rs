@@ -1,9 +1,8 @@
 //! Sends and handles remote monitor, link and connect requests.
 
-use libprocess_wire::internal::WireTypeInternal;
 use std::sync::Arc;
 
-use libprocess_wire::{Address, AskError, Incarnation, Reply};
+use libprocess_wire::{Address, AskError, Incarnation, Reply, internal::WireTypeInternal};
 use parking_lot::MutexGuard;
 
 use super::{

@@ -7,7 +7,6 @@
 //! Meanwhile all later messages and exit notices to the peer are held too, which keeps them in order. The result is valid
 //! until the association ends, as it does when the peer is restarted with another program.
 
-use libprocess_wire::internal::WireTypeInternal;
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::{
@@ -17,7 +16,7 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use libprocess_wire::{Address, AskError, Protocol, Reply, WireType};
+use libprocess_wire::{Address, AskError, Protocol, Reply, WireType, internal::WireTypeInternal};
 use parking_lot::Mutex;
 
 use super::{

@@ -1,9 +1,8 @@
 //! An encoded message that may have to be converted for an older peer.
 
-use libprocess_wire::internal::WireTypeInternal;
 use libprocess_wire::{
     Address, AskError, Name, WireType,
-    internal::{Down, Unconverted},
+    internal::{Down, Unconverted, WireTypeInternal},
     with_scope,
 };
 

@@ -4,7 +4,7 @@ use std::{io, net::SocketAddr, sync::Arc};
 
 use quinn::{
     ClientConfig, ConnectionId, ConnectionIdGenerator, MtuDiscoveryConfig, ServerConfig, TransportConfig, VarInt,
-    congestion::CubicConfig,
+    congestion::{BbrConfig, CubicConfig},
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
 };
 use quinn_proto::RandomConnectionIdGenerator;
@@ -85,6 +85,9 @@ impl Kind {
             let mut congestion = CubicConfig::default();
             congestion.initial_window(10 * u64::from(mtu));
             config.congestion_controller_factory(Arc::new(congestion));
+        } else if role == Role::Operator {
+            // Users' links lose packets without being full, which Cubic takes for congestion.
+            config.congestion_controller_factory(Arc::new(BbrConfig::default()));
         }
         Arc::new(config)
     }

@@ -13,9 +13,10 @@ use quinn::{
 };
 use tokio::time::timeout;
 
-use super::{Quic, broken, canonical, peer_certificate, read_identity};
+use super::{ClientPath, Quic, Relayed, broken, canonical, peer_certificate, read_identity};
 use crate::{
     engine::Job,
+    identity::login::MasterAddress,
     node::{NodeCore, role::Role},
     transport::{
         carrier::Broken,
@@ -23,6 +24,7 @@ use crate::{
             IdentityReader, SERVER_NAME,
             enrolment::{ALPN, PublicKey, login_client},
         },
+        virtual_address::RELAYING_MASTER,
     },
 };
 
@@ -58,28 +60,59 @@ impl Quic {
         request: Vec<u8>,
     ) -> Result<Vec<u8>, Broken> {
         let (endpoint, reader) = (self.endpoint.clone(), self.reader.clone());
+        let relayed = self.relayed.clone();
         let (reply, answer) = Reply::pair();
         Job::start(&self.workers[0], async move {
-            let client = Client { endpoint, reader, tls, refused };
-            reply.send(client.exchange(master, &server_name, &request).await);
+            let exchange = async {
+                let (endpoint, address) = match &relayed {
+                    Some(relayed) if master == RELAYING_MASTER => through(relayed).await?,
+                    _ => (endpoint, master),
+                };
+                let reply = Client { endpoint, reader, tls, refused }.exchange(address, &server_name, &request).await?;
+                if let Some(relayed) = relayed.filter(|_| master != RELAYING_MASTER) {
+                    relayed.note_direct_connection();
+                }
+                Ok(reply)
+            };
+            reply.send(exchange.await);
         });
         answer.await.map_err(other)?
     }
 }
 
-/// Sends a request to a master without a node or a certificate, and blocks until the reply. Without `authority`, the master
-/// is not verified.
-pub(crate) fn ask_anonymously(master: SocketAddr, authority: Option<&PublicKey>, request: &[u8]) -> Result<Vec<u8>, Broken> {
-    let (tls, reader) = login_client(authority).map_err(other)?;
-    let server_name = authority.map_or_else(|| SERVER_NAME.to_owned(), PublicKey::server_name);
-    let local = match master {
+/// The endpoint and the address with which to reach the relaying master.
+async fn through(relayed: &Relayed) -> Result<(Endpoint, SocketAddr), Broken> {
+    Ok((relayed.endpoint.clone(), relayed.tunnel.open().await.map_err(other)?.master))
+}
+
+async fn open_endpoint(master: MasterAddress) -> Result<(Endpoint, SocketAddr), Broken> {
+    let master = match master {
+        MasterAddress::Direct(master) => master,
+        MasterAddress::Relayed(url) => {
+            let relayed = Relayed::open(ClientPath::Public(vec![url])).map_err(other)?;
+            return through(&relayed.expect("it has a URL")).await;
+        }
+    };
+    let own = match master {
         _ if master.ip().is_loopback() => master.ip(),
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
+    Ok((Endpoint::client(SocketAddr::new(own, 0)).map_err(other)?, master))
+}
+
+/// Sends a request to a master without a node or a certificate, and blocks until the reply. Without `authority`, the master
+/// is not verified.
+pub(crate) fn ask_anonymously(
+    master: MasterAddress,
+    authority: Option<&PublicKey>,
+    request: &[u8],
+) -> Result<Vec<u8>, Broken> {
+    let (tls, reader) = login_client(authority).map_err(other)?;
+    let server_name = authority.map_or_else(|| SERVER_NAME.to_owned(), PublicKey::server_name);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(other)?;
     runtime.block_on(async {
-        let endpoint = Endpoint::client(SocketAddr::new(local, 0)).map_err(other)?;
+        let (endpoint, master) = open_endpoint(master).await?;
         let client = Client { endpoint, reader, tls, refused: login_refused };
         let reply = client.exchange(master, &server_name, request).await;
         // Lets the connection's task send the close frame.

@@ -96,7 +96,7 @@ impl Listener {
                 }
             }
             // Both nodes have dialled at once, and the peer keeps the other connection.
-            Ok(Err(why)) if why == crate::transport::handshake::DUPLICATE => {}
+            Ok(Err(why)) if why == crate::transport::handshake::DUPLICATE || why == super::ABANDONED => {}
             Ok(Err(why)) => self.refused(from, &why),
             Err(_) => self.refused(from, "handshake timed out"),
         }
@@ -150,6 +150,6 @@ impl Listener {
             }
         }
         let [Some(control), Some(bulk)] = lanes else { return Err("peer opened too few streams".to_owned()) };
-        Ok(Some(QuicLink::over(connection, proof, control, bulk, worker)))
+        Ok(Some(Arc::new(QuicLink::over(connection, proof, control, bulk, worker))))
     }
 }

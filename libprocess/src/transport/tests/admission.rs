@@ -28,7 +28,7 @@ async fn nodes_of_two_clusters_do_not_talk() {
 async fn greeted(node: &Node, called: SocketAddr, there: &Node) -> Control {
     let (incarnation, to, carrier) = (node.core.incarnation, there.address(), node.core.transport().unwrap().carrier());
     let (versions, purpose) = (VERSIONS, Purpose::Carry);
-    let hello = Hello { versions, node: called, incarnation, to, link: 1, last: 0, association: 1, known: 0, purpose };
+    let hello = Hello { versions, node: called, life: incarnation, to, link: 1, last: 0, association: 1, known: 0, purpose };
     let (reply, answer) = Reply::pair();
     Job::start(&carrier.worker().clone(), async move {
         let link = carrier.dial(to).await.unwrap();
@@ -366,7 +366,7 @@ fn an_executor_asks_in_no_other_name_and_may_pass_on_what_it_was_asked() {
         let forges = async {
             let guarded = executor.connect::<Forged>(at("guarded", &agent)).await.unwrap();
             for id in 0..20 {
-                let reply = Token { node: agent.address(), incarnation: agent.incarnation(), id };
+                let reply = Token { node: agent.address(), life: agent.incarnation(), id };
                 guarded.send(Forged::Echo { text: "forged".into(), reply }).await.unwrap();
             }
         };

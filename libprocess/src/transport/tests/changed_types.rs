@@ -1,7 +1,8 @@
 //! Nodes whose programs define a message or its reply differently.
 
-use libprocess_wire::internal::WireTypeInternal;
 use std::fmt::Debug;
+
+use libprocess_wire::internal::WireTypeInternal;
 
 use super::{super::frame, *};
 use crate::{

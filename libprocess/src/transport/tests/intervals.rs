@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::*;
 use crate::{
-    SharedThread,
+    internal::SharedThread,
     testing::{seeds, simulate},
     transport::{connections::peers, frame::INTERVALS},
 };

@@ -219,7 +219,7 @@ fn ends_that_nobody_waits_for_are_not_kept_however_many_are_told() {
         let there = notebook(&b, &a).await;
         let transport = a.core.transport().unwrap();
         for key in 1_000_000..1_300_000 {
-            transport.say(b.address(), Control::Exited { key, incarnation: None, reason: Exit::Normal, after: u64::MAX });
+            transport.say(b.address(), Control::Exited { key, life: None, reason: Exit::Normal, after: u64::MAX });
         }
         sim.clock().advance(secs(5)).await;
         assert_eq!(notes(&there).await, [0; 0]);

@@ -100,10 +100,10 @@ fn ends_of_actors_that_linked_themselves_from_another_node_fill_no_mailbox_witho
         let links_itself_and_ends = |counter| {
             let (to, from, from_incarnation) =
                 ("notebook".to_owned(), "linked".to_owned(), Incarnation { node: a.core.incarnation, counter });
-            let link = Control::Link { to: to.clone(), to_incarnation: None, from: from.clone(), from_incarnation };
-            let watch = Control::Watch { key: counter, name: to.clone(), incarnation: None };
+            let link = Control::Link { to: to.clone(), to_life: None, from: from.clone(), from_life: from_incarnation };
+            let watch = Control::Watch { key: counter, name: to.clone(), life: None };
             let ended =
-                Control::LinkEnded { to, to_incarnation: None, from, from_incarnation, reason: Exit::Normal, after: 0 };
+                Control::LinkEnded { to, to_life: None, from, from_life: from_incarnation, reason: Exit::Normal, after: 0 };
             for control in [link, watch, Control::Unwatch { key: counter }, ended] {
                 transport.say(b.address(), control);
             }
@@ -129,16 +129,25 @@ fn whoever_links_itself_by_name_to_an_actor_that_is_started_again_just_then_is_l
         let transport = a.core.transport().unwrap();
         let (to, from, from_incarnation) =
             ("notebook".to_owned(), "linked".to_owned(), Incarnation { node: a.core.incarnation, counter: 1000 });
-        transport
-            .say(b.address(), Control::Link { to: to.clone(), to_incarnation: None, from: from.clone(), from_incarnation });
+        transport.say(
+            b.address(),
+            Control::Link { to: to.clone(), to_life: None, from: from.clone(), from_life: from_incarnation },
+        );
         sim.clock().advance(secs(1)).await;
         b.stop(&b.find::<Word>("notebook").unwrap(), secs(1)).await;
         let next = b.spawn::<Notebook>("notebook", ()).await.unwrap();
-        transport.say(b.address(), Control::Watch { key: 1000, name: to.clone(), incarnation: None });
+        transport.say(b.address(), Control::Watch { key: 1000, name: to.clone(), life: None });
         let to_incarnation = next.pin().incarnation();
         transport.say(
             b.address(),
-            Control::LinkEnded { to, to_incarnation, from, from_incarnation, reason: Exit::Killed, after: 0 },
+            Control::LinkEnded {
+                to,
+                to_life: to_incarnation,
+                from,
+                from_life: from_incarnation,
+                reason: Exit::Killed,
+                after: 0,
+            },
         );
         sim.clock().advance(secs(1)).await;
         assert!(b.find::<Word>("notebook").is_none(), "it outlived whoever linked itself to it");

@@ -6,8 +6,8 @@ use futures_util::{StreamExt, future::join_all, stream};
 
 use super::*;
 use crate::{
-    SharedThread,
     engine::{Job, Worker},
+    internal::SharedThread,
     transport::{carrier::DialError, connections::peers, handshake, network::SECONDARY_DIALS_MAX, peer::Peer},
 };
 

@@ -1,4 +1,3 @@
-use libprocess::internal::ClusterKeyInternal;
 use libprocess::keys::{ClusterKey, RotationStep};
 use libprocess_raft::StateMachine;
 use mesos_access::secrets::{MAX_VALUE_BYTES, SecretName};

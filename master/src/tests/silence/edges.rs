@@ -1,7 +1,6 @@
 //! Messages that arrive in an unexpected state, and agents of release 0.1.0.
 
 use libprocess::http::Request;
-use libprocess::internal::ClusterKeyInternal;
 use serde_json::json;
 
 use super::*;

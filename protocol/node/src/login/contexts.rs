@@ -29,7 +29,7 @@ pub const NO_CONTEXT: &str = "none";
 pub struct Context {
     /// Unique in the file.
     pub name: String,
-    /// As `host:port`: the addresses given to `mesos login`, then the members that the cluster reported.
+    /// As `host:port` or a URL: the addresses given to `mesos login`, then the members that the cluster reported.
     pub masters: Vec<String>,
     /// Verifies the masters.
     #[serde(with = "as_text")]
@@ -128,6 +128,27 @@ impl Context {
     pub(super) fn needs_login(&self, cause: &str) -> String {
         let Context { name, user, .. } = self;
         format!("the login of {user} in the context {name} {cause}; run `mesos login --context {name}`")
+    }
+
+    /// Takes over the cluster's current list of masters, and returns whether one was new. What the user has typed stays: the first
+    /// entry, names and URLs.
+    pub fn follow(&mut self, mut members: Vec<String>) -> bool {
+        let is_address = |master: &String| master.parse::<std::net::SocketAddr>().is_ok();
+        if self.masters.iter().any(|master| master.contains("://")) {
+            // Private names would delay each command outside the cluster's network.
+            members.retain(is_address);
+        }
+        let new = Vec::from_iter(members.iter().filter(|member| !self.masters.contains(member)).cloned());
+        if new.is_empty() {
+            return false;
+        }
+        // Names may not resolve here, so they replace no address.
+        if members.iter().all(is_address) {
+            let first = self.masters.first().cloned();
+            self.masters.retain(|master| !is_address(master) || members.contains(master) || Some(master) == first.as_ref());
+        }
+        self.masters.extend(new);
+        true
     }
 
     fn has_any(&self, spellings: &[String]) -> bool {

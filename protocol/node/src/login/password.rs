@@ -1,18 +1,17 @@
 //! Exchanges a password for a token at any master that answers.
 
-use std::{
-    net::SocketAddr,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use libprocess::{
     Role,
     http::Credential,
     identity::{ClusterAuthority, JoinToken, LoginError},
+    internal::MasterAddress,
     os::blocking,
     time::secs,
 };
+use mesos_detector::{Detector, internal::DetectorInternal};
 
 use super::Trusted;
 
@@ -21,22 +20,28 @@ const TIMEOUT: Duration = secs(20);
 const RETRY_DELAY: Duration = secs(1);
 
 /// A master, and the authority that it claims to have.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Master {
     /// Its address.
-    pub address: SocketAddr,
+    pub address: MasterAddress,
     /// Not verified.
     pub authority: ClusterAuthority,
 }
 
 /// Resolves a value of `--master` on another thread.
-async fn resolve(masters: &str) -> Result<Vec<SocketAddr>, String> {
+async fn resolve(masters: &str) -> Result<Vec<MasterAddress>, String> {
+    // Beside a URL, the other entries are private addresses, which may be another cluster's in this network.
+    let urls = Detector::new(masters).map_err(|error| error.to_string())?.urls();
+    if !urls.is_empty() {
+        return Ok(urls.into_iter().map(MasterAddress::Relayed).collect());
+    }
     let masters = masters.to_owned();
-    blocking::run(move || Ok(crate::masters(&masters))).await.map_err(|error| error.to_string())?
+    let addresses = blocking::run(move || Ok(crate::masters(&masters))).await.map_err(|error| error.to_string())??;
+    Ok(addresses.into_iter().map(MasterAddress::Direct).collect())
 }
 
-async fn fetch(address: SocketAddr) -> Result<Master, LoginError> {
-    Ok(Master { address, authority: ClusterAuthority::fetch(address).await? })
+async fn fetch(address: MasterAddress) -> Result<Master, LoginError> {
+    Ok(Master { authority: address.authority().await?, address })
 }
 
 /// The master that answers first.
@@ -57,7 +62,9 @@ pub async fn first_master(masters: &str) -> Result<Master, String> {
 }
 
 fn unreachable(error: &LoginError) -> String {
-    format!("{error}; check the address, and that `mesos master` is running")
+    format!(
+        "{error}; check the address, and that `mesos master` is running; behind a proxy or a tunnel, the address is https://HOST:PORT"
+    )
 }
 
 /// Why no master has issued a token.
@@ -118,7 +125,7 @@ async fn try_each_master(
             }
         };
         // During a key rotation, a master that names the new authority can still be verified with the old one.
-        match trusted.authority.log_in(master.address, credential, role).await {
+        match master.address.log_in(&trusted.authority, credential, role).await {
             Ok(token) => return Ok(token),
             Err(LoginError::Refused(why)) if master.authority != trusted.authority => {
                 return Err(Failed::Refused(format!("{why}; {}", trusted.mismatch(&master))));

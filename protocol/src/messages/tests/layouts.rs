@@ -21,7 +21,7 @@ fn all_protocols_have_a_layout() {
         WireType::of::<Authenticated<master_scheduler::ToMaster>>(),
         WireType::of::<Authenticated<state::Request>>(),
         WireType::of::<executors::ToAgent>(),
-        WireType::of::<leadership::Invitation>(),
+        WireType::of::<crate::internal::Invitation>(),
         WireType::of::<leadership::Request>(),
         WireType::of::<master_agent::ToAgent>(),
         WireType::of::<master_agent::ToMaster>(),

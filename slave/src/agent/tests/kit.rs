@@ -1,6 +1,5 @@
 //! Test fixture: an agent with a mock master, mock executors and a mock launcher on its node, all driven by the test.
 
-use libprocess::internal::ClusterKeyInternal;
 use std::{collections::VecDeque, fmt::Debug, path::PathBuf, sync::Arc, time::Duration};
 
 use libprocess::{

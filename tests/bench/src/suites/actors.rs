@@ -3,12 +3,12 @@
 #[path = "../../../../frameworks/task/examples/ping/actors.rs"]
 mod ping;
 
-use mesos_task::internal::ClientInternal;
 use std::{env, fs, io::Read, net::SocketAddr, path::Path, process::Command, thread::sleep, time::Instant};
 
 use libprocess::{http, keys::ClusterKey, os::blocking::wait, prelude::*};
 use mesos_conformance::ports;
 use mesos_task::Client;
+use mesos_task::internal::ClientInternal;
 use nix::{
     sys::signal::{Signal, kill},
     unistd,

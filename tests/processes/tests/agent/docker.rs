@@ -3,7 +3,6 @@
 mod restarts;
 mod settings;
 
-use libprocess::internal::ClusterKeyInternal;
 use mesos_conformance::{
     docker::Engine,
     image::{Image, Tar},

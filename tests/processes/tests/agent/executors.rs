@@ -1,6 +1,5 @@
 //! Checks, task groups and custom executors on real processes.
 
-use libprocess::internal::ClusterKeyInternal;
 use std::{os::unix::process::CommandExt, path::Path};
 
 use mesos_conformance::{mock_server::MockServer, skip};

@@ -1,6 +1,5 @@
 //! Images without a Docker daemon. Each test has a network namespace of its own.
 
-use libprocess::internal::ClusterKeyInternal;
 use std::collections::BTreeSet;
 
 use mesos_conformance::{

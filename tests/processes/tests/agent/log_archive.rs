@@ -1,6 +1,5 @@
 //! The log archive in a directory. tests/systems/seaweedfs covers S3.
 
-use libprocess::internal::ClusterKeyInternal;
 use mesos_conformance::Ended;
 use mesos_protocol::executor::ExecutorKind;
 

@@ -1,6 +1,5 @@
 //! The operator's commands against real daemons.
 
-use libprocess::internal::ClusterKeyInternal;
 use mesos_protocol::{
     container::Volume,
     resources::{DiskInfo, Reservation},

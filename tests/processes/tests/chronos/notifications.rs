@@ -1,6 +1,5 @@
 //! Mail and webhooks, against servers on loopback.
 
-use mesos_framework::internal::UnknownVolumesInternal;
 use std::{
     io::{BufRead, BufReader, Read, Write},
     net::{TcpListener, TcpStream},

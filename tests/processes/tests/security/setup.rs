@@ -189,7 +189,7 @@ fn secure_cluster_in_eight_commands() {
     let lists_all = || {
         let mut masters = Vec::from_iter(site.read(MASTERS[0], "mesos-master/masters").trim().split(',').map(String::from));
         masters.sort();
-        masters.join(",") == ALL_MASTERS
+        masters.join(",") == "10.70.0.11:5050,10.70.0.12:5050,m1.test:5050"
     };
     assert!(testbed.eventually(TIMEOUT, lists_all));
     [first, marathon, agent].into_iter().for_each(stop);

@@ -1,6 +1,5 @@
 //! The example with one injected bug at a time. The contract must find each, and name it.
 
-use libprocess::internal::ClusterKeyInternal;
 use std::time::Duration;
 
 use libprocess::{Exit, Node, Pid, http::Request, testing::seeds};

@@ -1,6 +1,5 @@
 //! Health checks and general checks.
 
-use mesos_framework::internal::StepInternal;
 use mesos_protocol::checks::{CheckInfo, CheckProbe, CheckStatus, HealthCheck, HealthProbe, IpProtocol::V4};
 
 use super::*;

@@ -1,7 +1,6 @@
 //! A custom executor that is an actor, and the master's accounting for it.
 
 use super::*;
-use libprocess::internal::ClusterKeyInternal;
 
 #[path = "../../../../executors/examples/words.rs"]
 #[allow(dead_code, reason = "its main function is not called")]

@@ -1,7 +1,6 @@
 //! The actor nodes of tasks: groups, stable names and their clients. Simulated nodes have no certificates.
 
 use libprocess::{Address, Node, Reply, Wire};
-use mesos_framework::internal::DescriptorInternal;
 use mesos_node::link::{Link, Stage};
 use mesos_protocol::internal::task_nodes::{ACTOR, Caller, Origin, Refusal, Request, ToMaster};
 use mesos_task::Client;

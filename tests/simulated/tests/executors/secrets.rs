@@ -1,6 +1,5 @@
 //! The agent does not store the values of secrets, and must recover without them.
 
-use libprocess::internal::ClusterKeyInternal;
 use libprocess::testing::Verdict;
 use mesos_kit::filters;
 use mesos_protocol::{

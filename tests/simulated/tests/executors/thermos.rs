@@ -1,6 +1,5 @@
 //! The Thermos executor.
 
-use libprocess::internal::ClusterKeyInternal;
 use mesos_executors::internal::thermos::{self, Assignment};
 use mesos_protocol::task::KillPolicy;
 use serde_json::{Value, json};

@@ -1,6 +1,5 @@
 //! The part of the Kubernetes API that the bridge calls, in memory. `tests/systems/kubernetes` uses the real server.
 
-use mesos_framework::internal::DescriptorInternal;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard},

@@ -1,8 +1,8 @@
 //! Reservations, persistent volumes and operation feedback.
 
-use libprocess::internal::DiskFaultsInternal;
 use std::{cell::Cell, path::Path};
 
+use libprocess::internal::DiskFaultsInternal;
 use mesos_protocol::{
     container::Volume,
     ids::OperationId,

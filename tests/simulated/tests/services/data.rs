@@ -1,7 +1,6 @@
 //! Growing volumes, guarded options and backups. A step of a backup takes 5 s here.
 
 use super::{stateful::database, *};
-use mesos_framework::internal::DemandInternal;
 
 impl Rig {
     async fn until_backup(&self, number: usize, progress: Value) -> Value {

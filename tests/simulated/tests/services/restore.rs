@@ -1,7 +1,6 @@
 //! What a restored backup does not know keeps running, and no instance starts empty beside its data.
 
 use super::{stateful::database, *};
-use mesos_framework::internal::DemandInternal;
 
 /// Three instances whose environment has the stack's id.
 fn identified() -> Value {

@@ -1,7 +1,6 @@
 //! Volumes, members and drains.
 
 use super::*;
-use mesos_framework::internal::DemandInternal;
 
 /// Three instances with volumes, and these further members.
 pub(super) fn database(members: Value) -> Value {

@@ -1,10 +1,10 @@
 //! Starts an update, applies commands and pulses to it, follows the replicas' progress, and ends it.
 
-use mesos_framework::internal::ReplicaInternal;
-use mesos_framework::internal::ReplicasInternal;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use libprocess::internal::collections::Collect;
+use mesos_framework::internal::ReplicaInternal;
+use mesos_framework::internal::ReplicasInternal;
 use mesos_framework::prelude::*;
 
 use super::{Difference, Update};

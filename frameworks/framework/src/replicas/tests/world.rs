@@ -1,6 +1,5 @@
 //! Plays the master, the agents and the operator for a [`Service`], and checks the invariants of its replicas.
 
-use libprocess::internal::BuilderInternal;
 use std::{collections::BTreeMap, mem::take};
 
 use mesos_protocol::{

@@ -1,7 +1,6 @@
 //! An agent without processes. It registers, follows the leader and sends status updates as the real one does.
 //! Unlike that one, it resends updates only after reregistering.
 
-use mesos_detector::internal::DetectorInternal;
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     net::SocketAddr,
@@ -10,6 +9,7 @@ use std::{
 };
 
 use libprocess::prelude::*;
+use mesos_detector::internal::DetectorInternal;
 use mesos_detector::internal::LeaderCheck;
 use mesos_protocol::{
     container::ContainerStatus,

@@ -1,6 +1,5 @@
 //! A process with emulated agents. It reads one [`Load`] per line, and replies to each line with its [`Counts`].
 
-use libprocess::internal::BuilderInternal;
 use std::{
     collections::BTreeMap,
     io::{BufRead, BufReader, Write},
@@ -14,7 +13,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use libprocess::{internal::SharedThread, keys::ClusterKey, metrics::Counter, os::blocking::wait, prelude::*};
+use libprocess::{
+    internal::{BuilderInternal, SharedThread},
+    keys::ClusterKey,
+    metrics::Counter,
+    os::blocking::wait,
+    prelude::*,
+};
 use mesos_access::{follower, security::Security};
 use mesos_detector::Detector;
 use mesos_protocol::framework::FrameworkInfo;

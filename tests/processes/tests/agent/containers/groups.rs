@@ -1,6 +1,5 @@
 //! Task groups in nested containers.
 
-use libprocess::internal::ClusterKeyInternal;
 use mesos_protocol::{
     checks::{HealthCheck, HealthProbe},
     executor::{ExecutorInfo, ExecutorKind},

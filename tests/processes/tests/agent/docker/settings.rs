@@ -1,6 +1,5 @@
 //! Users, persistent volumes, logs and kernel settings of Docker containers.
 
-use libprocess::internal::ClusterKeyInternal;
 use std::os::unix::fs::MetadataExt;
 
 use super::*;

@@ -1,7 +1,6 @@
 //! Agents, frameworks and executors authenticate, and are held to the ACLs and rate limits.
 
 use super::*;
-use libprocess::internal::BuilderInternal;
 
 fn refused(ended: &Ended, cause: &str) {
     assert!(ended.status != 0 && ended.stderr.contains(cause), "{cause}: {}: {}", ended.status, ended.stderr);

@@ -4,7 +4,6 @@ mod aurora;
 mod policy;
 mod table;
 
-use libprocess::internal::BuilderInternal;
 use mesos_conformance::{http, workspace};
 
 use self::table::Rule;

@@ -1,6 +1,5 @@
 //! What an enrolled node cannot do.
 
-use libprocess::internal::ClusterKeyInternal;
 use std::fmt::Debug;
 
 use libprocess::{Actor, Address, AskError, ConnectError, Context, Exit, Pid, Reply, Wire, http::Request, testing::Probe};

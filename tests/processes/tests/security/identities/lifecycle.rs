@@ -1,7 +1,10 @@
 //! Renewal, revocation and key rotation.
 
-use libprocess::internal::NodeInternal;
-use libprocess::{AskError, http::Request, internal::conditions::Kind};
+use libprocess::{
+    AskError,
+    http::Request,
+    internal::{NodeInternal, conditions::Kind},
+};
 
 use super::*;
 

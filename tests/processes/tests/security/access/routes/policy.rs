@@ -1,7 +1,5 @@
 //! Asks every route of every daemon as each kind of caller that the access policy tells apart.
 
-use libprocess::internal::BuilderInternal;
-use mesos_framework::internal::FetchInternal;
 use std::{io::Write, os::unix::fs::OpenOptionsExt, thread};
 
 use super::{super::callers::*, *};

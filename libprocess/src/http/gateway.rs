@@ -1,0 +1,174 @@
+//! Serves clients that reach any one master through a proxy, and no other node.
+
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+
+use ppp::{HeaderResult, PartialResult, v1, v2};
+use serde::{Deserialize, Serialize};
+use tokio::{io::AsyncReadExt, net::TcpStream};
+
+use super::{Deciding, FetchStream, Request, Response, SOCKET_OWNER, routes::AnonymousAccess};
+use crate::{
+    Node, Wire,
+    node::NodeCore,
+    time::{millis, secs},
+};
+
+/// Marks a request that has come through a proxy or a tunnel. HTTP clients cannot send this header name.
+const PROXIED: &str = ":proxied";
+pub(super) const FORWARDED_FOR: &str = "x-forwarded-for";
+const PROXY_HEADERS: [&str; 5] = [FORWARDED_FOR, "forwarded", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
+/// Longer than the leader waits for a route.
+const FORWARD_TIMEOUT: Duration = secs(35);
+const LEADER_CHECK_INTERVAL: Duration = millis(250);
+const PREAMBLE_MAX: usize = 1024;
+
+/// What a master's HTTP server needs to know of its cluster.
+pub trait Gateway: Send + Sync + 'static {
+    /// It may be this master.
+    fn leader(&self) -> Option<SocketAddr>;
+    /// Whether the relay may send to this address, or `None` if that cannot be known now. It must do nothing until it is polled.
+    fn is_node(&self, node: Node, address: SocketAddr) -> Deciding<Option<bool>>;
+    /// Whether a proxied request for this canonical path goes to the leader.
+    fn needs_leader(&self, path: &str) -> bool;
+    /// Whether this peer may state its clients' addresses.
+    fn is_trusted_proxy(&self, peer: IpAddr) -> bool;
+    /// Whether this value of the header `Host` is the one that all masters share.
+    fn is_public_host(&self, host: &str) -> bool;
+}
+
+impl Node {
+    /// Makes this master a relay, which also forwards proxied requests to the leader.
+    pub(crate) fn set_gateway(&self, gateway: impl Gateway) {
+        *self.core.http().gateway.write() = Some(Arc::new(gateway));
+    }
+}
+
+impl NodeCore {
+    pub(super) fn gateway(&self) -> Option<Arc<dyn Gateway>> {
+        self.http().gateway.read().clone()
+    }
+}
+
+impl Request {
+    /// Whether the caller may have no route to any node's own address.
+    pub(crate) fn is_proxied(&self) -> bool {
+        self.headers.contains_key(PROXIED)
+    }
+}
+
+/// Sets the caller's address, and marks a proxied request. Returns whether it is from a proxy that serves other users than its
+/// own. `ends` are the two addresses of the TCP connection, and `stated` is the client's from the PROXY protocol or the same.
+pub(super) fn note_proxy(
+    core: &NodeCore,
+    request: &mut Request,
+    (peer, local): (SocketAddr, SocketAddr),
+    stated: SocketAddr,
+) -> bool {
+    let gateway = core.gateway();
+    let is_trusted = |ip: IpAddr| gateway.as_ref().is_some_and(|gateway| gateway.is_trusted_proxy(ip.to_canonical()));
+    let chain = request.headers.get(FORWARDED_FOR).map_or("", String::as_str);
+    request.asker = Some(first_untrusted(stated, chain, is_trusted).to_string());
+
+    let is_shared = is_trusted(peer.ip()) || PROXY_HEADERS.iter().any(|name| request.headers.contains_key(*name));
+    let is_tunnelled = request.headers.get("host").zip(gateway.as_ref()).is_some_and(|(host, gateway)| {
+        let port = host.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(80);
+        let names_loopback = ["localhost", "127.", "[::1]"].iter().any(|start| host.starts_with(start));
+        let is_other_port = port != local.port() && port != core.address().port();
+        is_other_port || (names_loopback && !core.address().ip().is_loopback()) || gateway.is_public_host(host)
+    });
+    if is_shared || is_tunnelled {
+        request.headers.insert(PROXIED.to_owned(), String::new());
+    }
+    is_shared
+}
+
+/// Each proxy appends the address of its own peer, so the client may have invented all before the last untrusted one.
+fn first_untrusted(peer: SocketAddr, chain: &str, is_trusted: impl Fn(IpAddr) -> bool) -> SocketAddr {
+    let mut client = peer;
+    for hop in chain.rsplit(',').map(str::trim) {
+        match hop.parse().or_else(|_| hop.parse().map(|ip| SocketAddr::new(ip, 0))) {
+            Ok(earlier) if is_trusted(client.ip()) => client = earlier,
+            _ => break,
+        }
+    }
+    client
+}
+
+/// Reads the header of the PROXY protocol, if the connection starts with one, and returns the client's address.
+pub(super) async fn read_preamble(tcp: &mut TcpStream) -> io::Result<Option<SocketAddr>> {
+    let mut start = [0; 5];
+    tcp.peek(&mut start).await?;
+    if ![v1::PROTOCOL_PREFIX.as_bytes(), v2::PROTOCOL_PREFIX].iter().any(|prefix| prefix.starts_with(&start)) {
+        return Ok(None);
+    }
+    // Byte by byte, because what follows belongs to TLS or HTTP.
+    let mut bytes = Vec::new();
+    while bytes.len() < PREAMBLE_MAX {
+        bytes.push(tcp.read_u8().await?);
+        let client: SocketAddr = match HeaderResult::parse(&bytes) {
+            HeaderResult::V1(Ok(v1::Header { addresses: v1::Addresses::Tcp4(ends), .. }))
+            | HeaderResult::V2(Ok(v2::Header { addresses: v2::Addresses::IPv4(ends), .. })) => {
+                (ends.source_address, ends.source_port).into()
+            }
+            HeaderResult::V1(Ok(v1::Header { addresses: v1::Addresses::Tcp6(ends), .. }))
+            | HeaderResult::V2(Ok(v2::Header { addresses: v2::Addresses::IPv6(ends), .. })) => {
+                (ends.source_address, ends.source_port).into()
+            }
+            // A health check has no client.
+            HeaderResult::V1(Ok(_)) | HeaderResult::V2(Ok(_)) => return Ok(None),
+            malformed if bytes.ends_with(b"\n") && malformed.is_complete() => break,
+            _ => continue,
+        };
+        return Ok(Some(client));
+    }
+    Err(io::Error::other("malformed header of the PROXY protocol"))
+}
+
+/// An HTTP request that a follower passes on. The leader authenticates it like one on its own port.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Forward {
+    pub(super) fetch: FetchStream,
+    pub(super) asker: Option<String>,
+    pub(super) anonymous: AnonymousAccess,
+}
+
+impl Wire for Forward {
+    const NAME: &'static str = "libprocess.forward";
+    const VERSION: u16 = 1;
+}
+
+pub(super) async fn forward(node: Node, leader: SocketAddr, mut request: Request, anonymous: AnonymousAccess) -> Response {
+    request.headers.remove(SOCKET_OWNER);
+    let asker = request.asker.clone();
+    let message = |pieces, reply| Forward { fetch: FetchStream { request, pieces, reply }, asker, anonymous };
+    let response = node.ask_for_stream(leader, message, FORWARD_TIMEOUT).await;
+    response.unwrap_or_else(|error| Response::error(502, &format!("the leading master did not respond: {error}")))
+}
+
+/// Completes when a response from `leader` is out of date. Its client should then connect again.
+pub(super) async fn leader_changed(node: Node, leader: Option<SocketAddr>) {
+    while node.core.gateway().is_some_and(|gateway| gateway.leader() == leader) {
+        node.sleep(LEADER_CHECK_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_cannot_choose_their_address() {
+        let is_trusted = |ip: IpAddr| ip.is_loopback();
+        let [proxy, client] = ["127.0.0.1:1", "192.0.2.7:0"].map(|address| address.parse().unwrap());
+        crate::mutations::mutate_text(&["10.0.0.1, 127.0.0.1", "[::1]:9"], |invented| {
+            assert_eq!(first_untrusted(proxy, &format!("{invented}, 192.0.2.7,127.0.0.2"), is_trusted), client);
+            assert_eq!(first_untrusted(client, invented, is_trusted), client);
+            first_untrusted(proxy, invented, is_trusted) != proxy
+        });
+    }
+}
