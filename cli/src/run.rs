@@ -62,6 +62,8 @@ const FAREWELL_MAX: Duration = millis(300);
 
 /// The fail-over time: tasks of a command that is gone end after it.
 const FAILOVER: Duration = secs(10);
+/// The same for a user outside the cluster's network, whose own may be away for a while.
+const REMOTE_FAILOVER: Duration = secs(120);
 
 /// Timeouts for shutting down the command's node: normally, and when a peer is unresponsive.
 const NODE_ENDS_WITHIN: [Duration; 2] = [secs(2), millis(200)];
@@ -306,7 +308,7 @@ async fn on(remote: &Remote, mut args: RunArgs, asked: Asked) -> Result<Outcome,
     let given_up = GivenUp::default();
     let stdout = node.spawn::<Printer>("stdout", (Stream::Out, given_up.clone())).blocking().await;
     let stderr = node.spawn::<Printer>("stderr", (Stream::Err, given_up.clone())).blocking().await;
-    let order = Order {
+    let mut order = Order {
         info: args.info(),
         task,
         needs: args.needs(),
@@ -321,6 +323,9 @@ async fn on(remote: &Remote, mut args: RunArgs, asked: Asked) -> Result<Outcome,
         stderr: stderr.map_err(Failure::new)?,
         outcome: outcomes,
     };
+    if libprocess::internal::is_virtual(node.address()) {
+        order.info.failover_timeout = order.info.failover_timeout.max(REMOTE_FAILOVER);
+    }
     let flags = Flags { user: args.user, ..Flags::of_master(remote.master_list()) };
     let ended =
         uploads.keep_during(remote, mesos_driver::run_with_teardown_timeout::<Run>(node, flags, order, FAREWELL_MAX)).await;

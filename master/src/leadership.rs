@@ -1,11 +1,15 @@
 //! The actor `leadership`: runs the `leader` supervisor while this master is the Raft leader, and tells clients who leads.
 
+use std::net::SocketAddr;
+use std::time::Duration;
+
 use libprocess::Phase;
 use libprocess::http::{Access, Request, Response};
 use libprocess::internal::NewChildInternal;
 use libprocess::metrics::Gauge;
 use libprocess::prelude::*;
 use libprocess_raft::Status;
+use mesos_protocol::internal::ResolveMasters;
 use mesos_protocol::messages::{leadership, state};
 
 use crate::access::agents::EnforcingAgents;
@@ -15,6 +19,8 @@ use crate::replicated::Replica;
 use crate::scheduler_api::SchedulerApi;
 use crate::work_dir::WorkDir;
 use crate::{Flags, allocator, backups, framework_state, master_actor, registrar, start_failure, task_nodes, usage};
+
+const LOOKUP_INTERVAL: Duration = secs(2);
 
 #[derive(Clone)]
 pub(crate) struct Args {
@@ -40,6 +46,8 @@ pub(crate) enum Message {
     /// The children of that supervisor have started, or failed to.
     Started(Pid, Result<(), Exit>),
     ShuttingDown(Reply<()>),
+    Resolve(ResolveMasters),
+    Resolved(Vec<SocketAddr>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -72,6 +80,10 @@ pub(crate) struct Leadership {
     ready: Option<Reply<Result<(), Exit>>>,
     shutting_down: bool,
     elected: Gauge,
+    /// The addresses of the members that are listed by name.
+    resolved: Vec<SocketAddr>,
+    /// `None` during a lookup.
+    next_lookup: Option<Duration>,
 }
 
 impl Actor for Leadership {
@@ -80,6 +92,7 @@ impl Actor for Leadership {
 
     async fn start(args: Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.port(|_, request| Message::Client(request));
+        ctx.port(|_, request| Message::Resolve(request));
         for path in ["/redirect", "/master/redirect"] {
             ctx.route(path, Access::Open, "redirects to the leading master", Message::Redirect);
         }
@@ -90,12 +103,29 @@ impl Actor for Leadership {
         ctx.node().metrics().pull("master/uptime_secs", move || clock.now().as_secs_f64());
         let (status, elected) = (args.replica.status(), ctx.node().metrics().gauge("master/elected"));
         ctx.pipe(std::future::ready(status.clone()), Message::RaftChanged);
-        Ok(Leadership { args, status, tenure: None, ready: None, shutting_down: false, elected })
+        Ok(Leadership {
+            args,
+            status,
+            tenure: None,
+            ready: None,
+            shutting_down: false,
+            elected,
+            resolved: Vec::new(),
+            next_lookup: Some(Duration::ZERO),
+        })
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match message {
-            Message::Client(leadership::Request::Status { reply }) => reply.send(self.view()),
+            Message::Client(leadership::Request::Status { reply }) => {
+                reply.send(self.view());
+                self.resolve_members(ctx);
+            }
+            Message::Resolve(ResolveMasters(reply)) => reply.send(self.resolved.clone()),
+            Message::Resolved(addresses) => {
+                self.resolved = addresses;
+                self.next_lookup = Some(ctx.clock().now() + LOOKUP_INTERVAL);
+            }
             Message::Client(_) => {}
             Message::Redirect(request, reply) => reply.send(redirect::to_leader_root(&self.args.replica.status(), &request)),
             Message::Unrouted(request, reply) => reply.send(match self.view().leading {
@@ -150,6 +180,28 @@ impl Leadership {
         let status = self.args.replica.status();
         let masters = status.members.into_iter().map(|member| member.address).collect();
         leadership::Leadership::new(status.leading && self.stage() == Some(Stage::Leading), status.leader, masters)
+    }
+
+    fn resolve_members(&mut self, ctx: &mut Context<Self>) {
+        let mut named = self.args.replica.status().members;
+        named.retain(|member| member.address.parse::<SocketAddr>().is_err());
+        if named.is_empty() {
+            return self.resolved.clear();
+        }
+        if self.next_lookup.is_none_or(|due| ctx.clock().now() < due) {
+            return;
+        }
+        self.next_lookup = None;
+        let node = ctx.node();
+        let lookup = async move {
+            let mut addresses = Vec::new();
+            for member in named {
+                addresses.extend(crate::access::log::addresses_of(&node, &member.address).await.unwrap_or_default());
+            }
+            addresses.retain(|address| address.is_ipv4() == node.address().is_ipv4() && !address.ip().is_loopback());
+            addresses
+        };
+        ctx.without_deadline(|ctx| ctx.pipe(lookup, Message::Resolved));
     }
 
     async fn on_raft_changed(&mut self, status: Status, ctx: &mut Context<Self>) -> Result<(), Exit> {
@@ -241,7 +293,7 @@ async fn start_leader(
     // Before the allocator, so that the views stay up when it crashes.
     let events = leader.child::<Events>("events", (master.clone(), max_subscribers)).spread();
     let events = events.start().await.map_err(start_failure)?;
-    let restored_at = replica.read(|state| Some(std::time::Duration::from_micros(state.recovery.as_ref()?.time)));
+    let restored_at = replica.read(|state| Some(Duration::from_micros(state.recovery.as_ref()?.time)));
     let domain = policy.domain.clone();
     let filters_gpus = policy.options().filter_gpu_resources;
     let args = http::Args { master: master.clone(), events, flags, domain, filters_gpus, enforcing_agents, restored_at };

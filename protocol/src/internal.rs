@@ -2,7 +2,7 @@
 
 pub use libprocess_wire::expose_methods;
 
-pub use crate::messages::leadership::invitation::Invitation;
+pub use crate::messages::leadership::{addresses::ResolveMasters, invitation::Invitation};
 use crate::{task::draft::TaskDraft, values::Labels};
 
 pub mod labels {

@@ -3,7 +3,6 @@
 import hashlib
 import os
 import re
-import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
@@ -111,6 +110,12 @@ def survive_faults():
     assert "10.0.0.21" in ann.run(f"{CURL} {URL}/state")
     lost.boot()
     lost.run("systemctl start mesos-master")
+    step("the task of `mesos run` outlasts an outage")
+    running = pool.submit(ann.run, "mesos run --cpus 0.1 'echo begun; sleep 30; echo ended' >ran")
+    wait_for("its start", (ann.disk / "home/ran").read_text)
+    ann.router.run("ip link set eth0 down; sleep 22; ip link set eth0 up")
+    running.result()
+    assert ann.run("cat ran") == "begun\nended\n"
     step("a silent command outlasts the proxy's idle timeout")
     assert "awake" in ann.run("mesos exec ping -- sh -c 'sleep 12; echo awake'")
 
@@ -156,8 +161,9 @@ def use_udp():
     work(bob)
     step("a login at a master's own address, with access to the masters only")
     site.allow(bob, "th dport 5050")
-    bob.run("rm -r .config; cat >>/etc/hosts", input=site.agent.run("cat /etc/hosts"))
+    bob.run("rm -r .config")
     log_in(bob, "10.0.0.1")
+    assert "10.0.0.3:5050" in bob.run("mesos context list --json"), "it cannot resolve the masters' names"
     work(bob)
     found = paths(bob)
     assert "master" in found["direct"] and "agent" in found["relayed"], found
@@ -180,9 +186,6 @@ def follow_the_masters():
     network.add("m4", "10.0.0.4").run("cat >/etc/hosts", input=site.agent.run("cat /etc/hosts"))
     network.hosts["m4"].run(f"mesos cluster join {join_token(site.leader().run('mesos cluster join-commands'), 'master')}")
     wait_for("the context", lambda: "10.0.0.4:5050" in bob.run("mesos list; mesos context list --json"))
-    started = time.monotonic()
-    bob.run("mesos agents")
-    step(f"with a dead address in the context, a command took {time.monotonic() - started:.2f} s")
 
 
 with ThreadPoolExecutor() as pool, Network() as network:

@@ -151,7 +151,7 @@ fn verify(master: &Master, expected: Option<&str>, known: Option<Trusted>) -> Re
 async fn complete(context: &mut Context, as_json: bool) -> Result<(), Failure> {
     let cluster =
         RemoteFlags::without_contexts(context.masters.join(","), KeyFlags::of_context(context.clone())).connect().await?;
-    context.follow(cluster.members());
+    cluster.add_masters_to(context);
     match cluster.get_optional("/master/https-ca").await {
         Ok(response) => context.https_ca = response.map(|response| String::from_utf8_lossy(&response.body).into_owned()),
         Err(failure) => complain(&format!("warning: cannot get the HTTPS authority: {}", failure.why), as_json),

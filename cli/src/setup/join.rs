@@ -10,7 +10,7 @@ use mesos_daemon::{
     LoopbackFlags, files,
     issuer::{self, HostCertificate},
 };
-use mesos_detector::{Detector, local_ip_towards};
+use mesos_detector::{Detector, internal::DetectorInternal, local_ip_towards};
 
 use super::{
     Daemon,
@@ -100,7 +100,7 @@ async fn configure(host: &Host, token: &HostToken, node: &Node, detector: &Detec
     let masters = if host.daemon == Daemon::Master {
         detector.members().join(",")
     } else {
-        mesos_daemon::usable_masters(detector.members(), &token.masters, leader)
+        detector.members_with_addresses().join(",")
     };
     if host.daemon == Daemon::Master {
         let keys = issuer::request_master_keys(node, leader).await?;

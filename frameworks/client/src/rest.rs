@@ -244,6 +244,11 @@ pub fn json_of(response: &Response) -> Result<Value, Failure> {
 
 /// Resolves the value of the flag `name` to at least one address.
 fn resolve(name: &str, instances: &str, default_port: u16) -> Result<Vec<SocketAddr>, Failure> {
+    if instances.trim_start().starts_with("https://") {
+        return Err(Failure::new(format!(
+            "--{name} takes HOST:PORT; for a cluster's URL, leave it out and run `mesos login https://HOST`"
+        )));
+    }
     let one = |instance: &str| {
         let host = instance.trim().trim_start_matches("http://").trim_end_matches('/');
         let has_port = host.contains(':') && !host.ends_with(']');

@@ -174,7 +174,7 @@ impl KeyFlags {
             Some((login, masters)) => login.start(builder, masters, role).await.map_err(|error| error.to_string()),
             None => builder.start().await.map_err(|error| match error.kind() {
                 ErrorKind::PermissionDenied if role == Role::Operator && !self.options().has_identity => {
-                    format!("{error}; with a user's password, run `mesos login ADDRESS` instead")
+                    format!("no saved login has this address; run `mesos login ADDRESS`, or see `mesos context list`. Without a user: {error}")
                 }
                 ErrorKind::PermissionDenied if role == Role::Framework && !self.options().has_identity => {
                     format!("{error}; to run it as a user, run `mesos login ADDRESS` and set --credential")

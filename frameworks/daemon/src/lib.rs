@@ -34,7 +34,7 @@ pub use self::{
     local_users::LoopbackFlags,
     logging::{CommonFlags, INFO_FILTER, LogFlags},
     tls::TlsFlags,
-    upkeep::{UpkeepFlags, usable_masters},
+    upkeep::UpkeepFlags,
 };
 
 /// The path at which every framework lists its launch queue and tasks.

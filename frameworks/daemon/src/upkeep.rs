@@ -14,7 +14,7 @@ use libprocess::{
     internal::{NodeInternal, backoff},
     time::{hours, millis, mins, secs},
 };
-use mesos_detector::Detector;
+use mesos_detector::{Detector, internal::DetectorInternal};
 use serde_json::json;
 
 use super::{
@@ -149,12 +149,7 @@ async fn update_masters(node: &Node, file: PathBuf) -> Result<Option<SocketAddr>
         return Ok(Some(leader));
     }
     let name = own_name.filter(|_| is_master && members.contains(&own));
-    let previous = listed.clone();
-    let members = if is_master {
-        members.join(",")
-    } else {
-        offload(node, move || Ok(usable_masters(members, &previous, leader))).await?
-    };
+    let members = if is_master { members } else { detector.members_with_addresses() }.join(",");
     if !members.is_empty() && members != listed && !listed.starts_with("zk://") {
         offload(node, move || files::write_public(&file, &format!("{members}\n"))).await?;
     }
@@ -173,19 +168,6 @@ async fn list_by_name(node: &Node, leader: SocketAddr, name: String) {
         // The leader checks the name too. After a failure, the next round tries again.
         let _ = node.fetch(leader, request, ADD_TIMEOUT).await;
     }
-}
-
-/// The list for an agent or a framework. If this host cannot resolve a member's name, it keeps the addresses that it knows. Blocks
-/// on the resolver.
-pub fn usable_masters(mut members: Vec<String>, previous: &str, leader: SocketAddr) -> String {
-    if members.iter().any(|member| mesos_node::masters(member).is_err()) {
-        for address in previous.split(',').filter_map(|master| master.parse().ok()).chain([leader]) {
-            if !members.contains(&address.to_string()) {
-                members.push(address.to_string());
-            }
-        }
-    }
-    members.join(",")
 }
 
 /// Returns the id of the cluster key that the leader signs with.

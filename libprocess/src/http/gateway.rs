@@ -13,7 +13,7 @@ use tokio::{io::AsyncReadExt, net::TcpStream};
 
 use super::{Deciding, FetchStream, Request, Response, SOCKET_OWNER, routes::AnonymousAccess};
 use crate::{
-    Node, Wire,
+    AskError, Node, Wire,
     node::NodeCore,
     time::{millis, secs},
 };
@@ -142,12 +142,26 @@ impl Wire for Forward {
     const VERSION: u16 = 1;
 }
 
-pub(super) async fn forward(node: Node, leader: SocketAddr, mut request: Request, anonymous: AnonymousAccess) -> Response {
-    request.headers.remove(SOCKET_OWNER);
-    let asker = request.asker.clone();
-    let message = |pieces, reply| Forward { fetch: FetchStream { request, pieces, reply }, asker, anonymous };
-    let response = node.ask_for_stream(leader, message, FORWARD_TIMEOUT).await;
-    response.unwrap_or_else(|error| Response::error(502, &format!("the leading master did not respond: {error}")))
+pub(super) async fn forward(
+    node: Node,
+    leader: SocketAddr,
+    mut head: Request,
+    body: Vec<u8>,
+    anonymous: AnonymousAccess,
+) -> Response {
+    head.headers.remove(SOCKET_OWNER);
+    let request = Request { body: body.clone(), ..head.clone() };
+    let message =
+        |pieces, reply| Forward { fetch: FetchStream { request, pieces, reply }, asker: head.asker.clone(), anonymous };
+    match node.ask_for_stream(leader, message, FORWARD_TIMEOUT).await {
+        Ok(response) => response,
+        // With a leader of release 0.4.0, the caller gets its redirect as before.
+        Err(AskError::NotUnderstood) => {
+            head.headers.remove(PROXIED);
+            node.core.clone().serve(Request { body, ..head }, anonymous).await
+        }
+        Err(error) => Response::error(502, &format!("the leading master did not respond: {error}")),
+    }
 }
 
 /// Completes when a response from `leader` is out of date. Its client should then connect again.

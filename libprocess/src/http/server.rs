@@ -273,7 +273,7 @@ async fn serve(
         *outdated = gateway::leader_changed(node.clone(), leader).boxed_local();
         if let Some(leader) = leader.filter(|leader| *leader != core.address()) {
             let (body, _reservation) = bodies.take_in(&core, &mut body).await?;
-            return Ok(gateway::forward(node, leader, Request { body, ..head }, anonymous).await);
+            return Ok(gateway::forward(node, leader, head, body, anonymous).await);
         }
     }
     Ok(respond(&core, admitted, body, bodies).await)

@@ -48,7 +48,7 @@ impl Endpoint {
     pub(crate) fn host(text: &str, default_port: u16) -> Result<Endpoint, Error> {
         let invalid = |cause: String| Error::Invalid { text: text.to_owned(), cause };
         if let Some((scheme, _)) = text.split_once("://") {
-            return Err(invalid(format!("{scheme}:// is not supported")));
+            return Err(invalid(format!("{scheme}:// is not supported, and a proxy's URL starts with https://")));
         }
         let text = text.strip_prefix("master@").unwrap_or(text);
         if let Ok(ip) = text.trim_matches(['[', ']']).parse() {

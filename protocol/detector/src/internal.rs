@@ -13,6 +13,7 @@ pub use crate::check::LeaderCheck;
 
 expose_methods! {
     pub trait DetectorInternal for Detector {
+        fn members_with_addresses(&self) -> Vec<String>;
         fn urls(&self) -> Vec<RelayUrl>;
         fn without_urls(self) -> Result<Self, crate::Error>;
         fn client_path(&self) -> ClientPath;

@@ -128,6 +128,8 @@ type Lookup = BoxFuture<'static, Result<Vec<SocketAddr>, Error>>;
 #[derive(Debug, Default)]
 struct Memory {
     learned: Vec<Endpoint>,
+    /// What their names resolve to on the leader.
+    resolved: Vec<SocketAddr>,
     /// Rounds share a running lookup, so that a hanging resolver blocks one thread per name.
     lookups: BTreeMap<Endpoint, Shared<Lookup>>,
     /// Rotates the choice among several standalone masters.
@@ -237,8 +239,15 @@ impl Detector {
     pub fn spec_with_members(&self) -> String {
         match &*self.configured {
             [Endpoint::ZooKeeper(_)] => self.spec(),
-            _ => [vec![self.spec()], self.members()].concat().join(","),
+            _ => [vec![self.spec()], self.members_with_addresses()].concat().join(","),
         }
+    }
+
+    /// The list to store on a host that may be unable to resolve the members' names.
+    pub(crate) fn members_with_addresses(&self) -> Vec<String> {
+        let mut members = self.members();
+        members.extend(self.memory.lock().resolved.iter().map(SocketAddr::to_string));
+        members
     }
 
     /// The `https://` URLs in the list.

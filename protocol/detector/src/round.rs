@@ -3,8 +3,11 @@
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use libprocess::{Address, AskError, Node, internal::NodeInternal, time::millis};
-use mesos_protocol::messages::leadership::{ACTOR, Leadership, Request};
+use libprocess::{Address, AskError, Node, Role, internal::NodeInternal, time::millis};
+use mesos_protocol::{
+    internal::ResolveMasters,
+    messages::leadership::{ACTOR, Leadership, Request},
+};
 
 use crate::{Detector, Endpoint, Error, MAX_LEARNED, ROUND_TIMEOUT};
 
@@ -52,12 +55,17 @@ impl<'a> Round<'a> {
     pub(crate) async fn run(mut self) -> Result<SocketAddr, Error> {
         let learned = self.detector.memory.lock().learned.clone();
         self.detector.configured.iter().cloned().chain(learned).for_each(|endpoint| self.add(endpoint));
+        let resolved = self.detector.memory.lock().resolved.clone();
+        for address in resolved {
+            self.add(Endpoint::Address(address));
+        }
         self.after(ROUND_TIMEOUT, Step::Timeout);
         while self.pending > 0 {
             match self.steps.next().await {
                 Some(Step::Resolved(endpoint, result)) => self.on_resolved(&endpoint, result),
                 Some(Step::Replied(master, Ok(view))) if view.leading => {
                     self.detector.learn(&members(&view), true);
+                    learn_addresses(self.detector, self.node, master, &members(&view)).await;
                     return Ok(master);
                 }
                 Some(Step::Replied(master, reply)) => self.on_not_leading(master, reply),
@@ -152,6 +160,21 @@ impl<'a> Round<'a> {
             _ => 3,
         });
         best.cloned().unwrap_or_else(|| self.unreachable(AskError::TimedOut))
+    }
+}
+
+/// Asks the leader for the addresses of the members that it lists by name, because this host may be unable to resolve them.
+async fn learn_addresses(detector: &Detector, node: &Node, leader: SocketAddr, members: &[Endpoint]) {
+    let has_names = members.iter().any(|member| matches!(member, Endpoint::Host(..)));
+    let knows_all = !detector.urls().is_empty() || members.iter().all(|member| detector.configured.contains(member));
+    // A command saves that round trip if it can.
+    if !has_names || (knows_all && node.role() == Role::Operator) {
+        return;
+    }
+    // A leader of release 0.4.0 does not understand it.
+    if let Ok(mut addresses) = node.pid(&Address::new(ACTOR, leader)).ask(ResolveMasters, ROUND_TIMEOUT / 4).await {
+        addresses.truncate(MAX_LEARNED);
+        detector.memory.lock().resolved = addresses;
     }
 }
 

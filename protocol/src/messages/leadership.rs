@@ -1,5 +1,6 @@
 //! Leader discovery. Every master, leader or follower, serves it at the actor [`ACTOR`].
 
+pub(crate) mod addresses;
 pub(crate) mod invitation;
 
 use std::net::SocketAddr;

@@ -64,7 +64,7 @@ pub(super) async fn check(masters: &str, key: &KeyFlags, agent_dir: Option<&Path
     };
     let node = match started {
         Ok(node) => node,
-        Err(why) => return failed(Finding::error("key", why)),
+        Err(why) => return failed(Finding::error(if addresses.contains(&RELAYING_MASTER) { "relay" } else { "key" }, why)),
     };
     let report = Prober { node: &node, key }.cluster(&detector, addresses).await;
     // The second call skips the wait for unreachable peers.

@@ -47,7 +47,9 @@ pub(crate) fn run(flags: &Flags, as_json: bool) -> Result<(), Failure> {
     let delegated = on(&args.remote, async |cluster| {
         let target = Target::find(cluster, &args.task, args.framework.as_deref()).await?;
         match own_command(&target) {
-            Some(_) if flags.previous => Err(Failure::new("name an earlier batch job by its number from `mesos list`")),
+            Some(_) if flags.previous => Err(Failure::new(
+                "name an earlier batch job by its number from `mesos list`; for a retried task, use `mesos batch logs --previous`",
+            )),
             None if flags.previous && (target.task.is_some() || target.workload.is_some()) => {
                 let task = previous_task(cluster, &target).await?;
                 print_task(cluster, args, &task.id, &task.framework_id, as_json).await.map(|()| None)

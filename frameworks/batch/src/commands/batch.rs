@@ -190,9 +190,9 @@ pub(super) fn run(mut command: BatchCommand, as_json: bool) -> Result<(), Failur
 
 async fn remove(client: &Client, id: JobId) -> Result<(), Failure> {
     let job = client.job(id).await?;
-    let count = job.counts.succeeded;
-    let question = format!("The output and the files of {count} tasks can no longer be read afterwards. Remove job {id}?");
-    if job.state.has_ended() && count > 0 && !output::confirm(&question, false) {
+    let has_results = job.counts.succeeded > 0 || client.has_previous_runs(id).await;
+    let question = format!("The output and the files of its tasks can no longer be read afterwards. Remove job {id}?");
+    if job.state.has_ended() && has_results && !output::confirm(&question, false) {
         return Err(Failure::new(format!("job {id} was not removed")));
     }
     client.remove(id).await

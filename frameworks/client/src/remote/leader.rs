@@ -8,7 +8,7 @@ use libprocess::{
     internal::conditions::Kind,
     time::{millis, secs},
 };
-use mesos_detector::Error;
+use mesos_detector::{Error, internal::DetectorInternal};
 use mesos_node::login::{Context, Contexts};
 
 use super::{ANSWER_MAX, Remote};
@@ -42,10 +42,15 @@ impl Remote {
         }
     }
 
+    /// Returns whether one of them was new.
+    pub fn add_masters_to(&self, context: &mut Context) -> bool {
+        context.follow(self.detector.members_with_addresses())
+    }
+
     /// Lets the saved login follow the masters as they are added and replaced.
     fn update_context(&self) {
         let Some(mut context) = self.key.context().cloned() else { return };
-        let has_changed = context.follow(self.members());
+        let has_changed = self.add_masters_to(&mut context);
         if has_changed && !self.has_updated_context.swap(true, Ordering::Relaxed) {
             // The next command tries again, and the file may be read-only.
             let _ = Contexts::edit(|contexts| {

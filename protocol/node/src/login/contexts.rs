@@ -142,11 +142,8 @@ impl Context {
         if new.is_empty() {
             return false;
         }
-        // Names may not resolve here, so they replace no address.
-        if members.iter().all(is_address) {
-            let first = self.masters.first().cloned();
-            self.masters.retain(|master| !is_address(master) || members.contains(master) || Some(master) == first.as_ref());
-        }
+        let first = self.masters.first().cloned();
+        self.masters.retain(|master| !is_address(master) || members.contains(master) || Some(master) == first.as_ref());
         self.masters.extend(new);
         true
     }

@@ -55,13 +55,16 @@ pub async fn first_master(masters: &str) -> Result<Master, String> {
         match reply {
             Ok(master) => return Ok(master),
             Err(LoginError::Refused(why)) => failure = Some(why),
-            Err(error) => failure = failure.or_else(|| Some(unreachable(&error))),
+            Err(error) => failure = failure.or_else(|| Some(unreachable(masters, &error))),
         }
     }
     Err(failure.unwrap_or_else(|| "no master was found".to_owned()))
 }
 
-fn unreachable(error: &LoginError) -> String {
+fn unreachable(masters: &str, error: &LoginError) -> String {
+    if masters.starts_with("http") && masters.contains("://") {
+        return format!("{error}; check the URL, and that its host name resolves");
+    }
     format!(
         "{error}; check the address, and that `mesos master` is running; behind a proxy or a tunnel, the address is https://HOST:PORT"
     )
@@ -120,7 +123,7 @@ async fn try_each_master(
                 continue;
             }
             Err(error) => {
-                failure = Failed::Unreachable(unreachable(&error));
+                failure = Failed::Unreachable(unreachable(masters, &error));
                 continue;
             }
         };

@@ -167,6 +167,15 @@ fn secure_cluster_in_eight_commands() {
     site.https(&put, "10.70.0.11:8080/v2/apps/web?force=true", "deploymentId");
     site.https(&admin, "10.70.0.11:8080/v2/apps/web/tasks", "TASK_RUNNING");
 
+    // Any master serves a user who can reach no other.
+    for host in MASTERS {
+        let curl = format!("curl -sSk --noproxy '*' {admin} -H X-Forwarded-For:192.0.2.1 https://{host}:5050/slaves");
+        assert!(shell(testbed, &curl).contains("a1.test"));
+    }
+    site.run(AGENTS[1], &["login", "https://10.70.0.12:5050", "--user=admin", "--password-file=password", "--context=url"]);
+    assert!(site.run(AGENTS[1], &["agents"]).contains("a1.test"));
+    site.run(AGENTS[1], &["context", "remove", "url"]);
+
     // Only masters have the keys, and the package's key is replaced but kept.
     let (key, authority) = (site.read(MASTERS[0], "mesos/cluster-key"), site.read(MASTERS[0], "mesos/https-authority"));
     for host in MASTERS {

@@ -81,6 +81,11 @@ impl Client {
         self.run.set("/previous");
     }
 
+    /// Whether a task was retried after a success.
+    pub(super) async fn has_previous_runs(&self, id: JobId) -> bool {
+        self.get::<TaskPage>(&format!("/{id}/previous/tasks?limit=1")).await.is_ok()
+    }
+
     /// Creates a job, and uploads its input. The role and the user have the same defaults as in `mesos run`.
     pub(crate) async fn submit(&self, submission: &Submission) -> Result<JobView, Failure> {
         submission.validate()?;

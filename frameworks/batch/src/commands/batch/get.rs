@@ -87,6 +87,8 @@ pub(super) fn run(args: &GetArgs, as_json: bool) -> Result<(), Failure> {
         let job = client.job(*id).await?;
         if args.destination.previous {
             client.select_previous_run();
+        } else if job.state != JobState::Succeeded && client.has_previous_runs(*id).await {
+            complain("warning: some tasks had succeeded before their retry; add --previous to get those files", as_json);
         }
         let copied = Collector::new(client, &job, &args.destination)?.finish().await?;
         Ok((job, copied))
