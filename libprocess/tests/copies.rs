@@ -7,7 +7,6 @@ use std::{
     path::Path,
 };
 
-use libprocess::internal::ClusterKeyInternal;
 use libprocess::os::process::{Children, Copied, EndedChild, Launch, Output, Signal, become_subreaper, look_up, signal};
 
 /// The tests, by name.

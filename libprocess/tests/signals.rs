@@ -10,7 +10,7 @@ use std::{
 use libprocess::{
     AskError, Node, Role,
     http::{Request, Response},
-    internal::{ClusterKeyInternal, HANG_TIMEOUT},
+    internal::HANG_TIMEOUT,
     os::{
         blocking,
         process::{Signal, look_up, signal},

@@ -20,7 +20,11 @@ ROUTER = """
 flush ruleset
 table ip router {
     chain nat { type nat hook postrouting priority 100; oif eth0 masquerade; }
-    chain filter { type filter hook forward priority 0; policy drop; iif eth0 ct state established accept; iif lan %s accept; }
+    chain filter {
+        type filter hook forward priority 0; policy drop
+        iif eth0 ct state established accept
+        iif lan %s accept
+    }
 }
 """
 

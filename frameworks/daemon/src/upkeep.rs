@@ -148,12 +148,12 @@ async fn update_masters(node: &Node, file: PathBuf) -> Result<Option<SocketAddr>
         }
         return Ok(Some(leader));
     }
-    let name = own_name.filter(|_| is_master && members.contains(&own));
+    let is_listed_by_address = is_master && members.contains(&own);
     let members = if is_master { members } else { detector.members_with_addresses() }.join(",");
     if !members.is_empty() && members != listed && !listed.starts_with("zk://") {
         offload(node, move || files::write_public(&file, &format!("{members}\n"))).await?;
     }
-    if let Some(name) = name {
+    if is_listed_by_address && let Some(name) = own_name {
         list_by_name(node, leader, name).await;
     }
     Ok(Some(leader))

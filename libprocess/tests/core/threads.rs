@@ -11,12 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use libprocess::{
-    Overflow,
-    internal::{ClusterKeyInternal, HANG_TIMEOUT},
-    prelude::*,
-    testing::Probe,
-};
+use libprocess::{Overflow, internal::HANG_TIMEOUT, prelude::*, testing::Probe};
 
 use crate::{
     kit::*,

@@ -43,7 +43,8 @@ async fn group(sim: &Sim) -> (Vec<Node>, Elected, Node) {
 fn parses_lists() {
     let parsed = Detector::new("a, b:1,,10.0.0.1,::1,[::2],[::3]:7,master@10.0.0.2:9").unwrap();
     assert_eq!(parsed.to_string(), "a:5050,b:1,10.0.0.1:5050,[::1]:5050,[::2]:5050,[::3]:7,10.0.0.2:9");
-    for wrong in ["", " , ", "a:", ":5050", "a:0", "a:70000", "a,b:http", "zk://a:2181", "http://a:5050"] {
+    assert_eq!(Detector::new("https://A:443/, http://b:5050").unwrap().to_string(), "https://a,http://b:5050");
+    for wrong in ["", " , ", "a:", ":5050", "a:0", "a:70000", "a,b:http", "zk://a:2181", "ftp://a:5050", "https://a/path"] {
         assert!(Detector::new(wrong).unwrap_err().to_string().contains("HOST:PORT"), "{wrong}");
     }
 }

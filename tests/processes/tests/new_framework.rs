@@ -112,7 +112,7 @@ fn libraries_are_upgraded_unless_edited() {
 #[test]
 fn bad_input_is_refused_and_creates_nothing() {
     let testbed = Testbed::default();
-    fs::create_dir_all(testbed.path("crates/taken")).unwrap();
+    fs::create_dir_all(testbed.path("crates/taken/src")).unwrap();
     let refused = |words: &[&str], cause: &str| {
         let ended = new_framework(&testbed, words);
         assert!(ended.status != 0 && ended.stderr.contains(cause), "{words:?}: {}", ended.stderr);
@@ -129,7 +129,11 @@ fn bad_input_is_refused_and_creates_nothing() {
     refused(&["render", "--git", "host:mesos"], "start it with https://");
     refused(&["render", "--git", "file:///missing"], "cannot clone");
     assert_eq!(fs::read_dir(testbed.path("crates")).unwrap().count(), 1);
-    assert_eq!(fs::read_dir(testbed.path("crates/taken")).unwrap().count(), 0);
+    assert_eq!(fs::read_dir(testbed.path("crates/taken")).unwrap().count(), 1);
+
+    fs::create_dir_all(testbed.path("crates/cloned/.git")).unwrap();
+    assert_eq!(new_framework(&testbed, &["cloned"]).status, 0);
+    assert!(testbed.path("crates/cloned/Cargo.toml").exists());
 }
 
 /// Doc tests cannot run the guide's tests, since the library does not depend on the simulated cluster.

@@ -3,7 +3,6 @@
 use mesos_framework::internal::HarnessInternal;
 use std::sync::Mutex;
 
-use libprocess::internal::BuilderInternal;
 use mesos_driver::{prelude::*, state::Entry};
 use mesos_framework::testing::Harness;
 use serde_json::{Value, json};

@@ -51,7 +51,9 @@ impl Framework {
     pub async fn get(&self, cluster: &Remote, path: &str) -> Result<Response, Failure> {
         let leader = *cluster.leader();
         let is_far = cluster.node.connections().iter().any(|one| one.peer == leader && one.rtt > Some(FAR_RTT_SECONDS));
-        if let Some(prefix) = self.path.as_ref().filter(|_| is_far && !cluster.is_local())
+        if is_far
+            && !cluster.is_local()
+            && let Some(prefix) = &self.path
             && let request = Request::get(&format!("{}{path}", prefix.trim_end_matches('/')))
             && let Ok(response) = cluster.node.fetch(leader, request, ANSWER_MAX).await
             && response.is_success()

@@ -54,7 +54,9 @@ impl FromStr for RelayUrl {
         let uses_tls = scheme == "https";
         let host = authority.host().to_owned();
         let port = if *authority == *host { default_port(uses_tls) } else { authority.port_u16().ok_or_else(invalid)? };
-        if host.is_empty() || authority.as_str().contains(['@', ',']) {
+        let is_name = !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
+        let is_address = format!("{host}:1").parse::<SocketAddr>().is_ok();
+        if !(is_name || is_address) || authority.as_str().contains('@') {
             return Err(invalid());
         }
         let is_local = host == "localhost" || unbracketed(&host).parse().is_ok_and(|ip: IpAddr| ip.is_loopback());

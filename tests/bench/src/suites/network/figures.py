@@ -15,7 +15,8 @@ ROUND_TRIP_MS = 80
 SCALE = 0.1 if os.environ.get("NETWORK_QUICK") == "true" else 1
 # Stores what curl sends.
 SINK = """server {
-    listen 443 ssl; server_name sink.test; ssl_certificate /etc/nginx/cluster.pem; ssl_certificate_key /etc/nginx/cluster.key;
+    listen 443 ssl; server_name sink.test;
+    ssl_certificate /etc/nginx/cluster.pem; ssl_certificate_key /etc/nginx/cluster.key;
     client_max_body_size 0; dav_methods PUT; root /var/lib/nginx/body;
 }"""
 
