@@ -278,10 +278,10 @@ impl Journal {
         self.writing = Some(waiting);
         self.batches += 1;
         let (disk, file, end) = (self.disk.clone(), self.head.file.clone(), self.head.offset);
-        let (path, capacity_to) = (folder::path(&self.place.folder, self.head.segment), self.place.segment_max);
+        let (path, preallocate_to) = (folder::path(&self.place.folder, self.head.segment), self.place.segment_max);
         let layouts = self.layouts.take_unsaved(&self.place.folder);
         if let Some(on_stall) = self.place.on_stall.clone() {
-            let write = retry::Write { disk, path, preallocate: capacity_to, bytes, end, layouts };
+            let write = retry::Write { disk, path, preallocate: preallocate_to, bytes, end, layouts };
             return ctx.pipe(write.run(file, ctx.node(), on_stall), Message::Written);
         }
         let written = async move {
@@ -290,7 +290,7 @@ impl Journal {
             }
             let file = match file {
                 Some(file) => file,
-                None => disk.open_append(&path, capacity_to).await?,
+                None => disk.open_append(&path, preallocate_to).await?,
             };
             #[cfg(test)]
             if planted::CONFIRMS_UNSYNCED.get() {

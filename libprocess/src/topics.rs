@@ -243,7 +243,7 @@ impl<M: Wire + Clone + Debug, W: Debug + Send + 'static> Subscriber<M> for NewSu
 
     fn line(self: Box<Self>, number: u64) -> Box<dyn Line<M>> {
         let NewSubscriber { to, map, slow, counts } = *self;
-        let out = Outbox::new(slow.bound(), move |capacity| Asked::CapacityNotice(number, capacity)).to(to);
+        let out = Outbox::new(slow.bound(), move |notice| Asked::CapacityNotice(number, notice)).to(to);
         Box::new(Queue { out, map, slow, counts })
     }
 }
@@ -254,7 +254,7 @@ trait Line<M: 'static>: Send {
     fn post(&mut self, message: &M, ctx: &mut Context<Hub<M>>) -> bool
     where
         M: Wire + Clone + Debug;
-    fn go_on(&mut self, capacity: CapacityNotice, ctx: &mut Context<Hub<M>>)
+    fn go_on(&mut self, notice: CapacityNotice, ctx: &mut Context<Hub<M>>)
     where
         M: Wire + Clone + Debug;
     /// Number of buffered messages.
@@ -297,8 +297,8 @@ impl<M: Wire + Clone + Debug, W: Debug + Send + 'static> Line<M> for Queue<M, W>
         true
     }
 
-    fn go_on(&mut self, capacity: CapacityNotice, ctx: &mut Context<Hub<M>>) {
-        self.out.resume(capacity, ctx);
+    fn go_on(&mut self, notice: CapacityNotice, ctx: &mut Context<Hub<M>>) {
+        self.out.resume(notice, ctx);
     }
 
     fn waiting(&mut self) -> usize {
@@ -345,7 +345,7 @@ impl<M: Wire + Clone + Debug> Actor for Hub<M> {
         match message {
             Asked::Published(message) => self.on_published(&message, ctx),
             Asked::Subscribe { subscriber, reply } => return self.on_subscribe(subscriber, reply, ctx).await,
-            Asked::CapacityNotice(number, capacity) => self.on_capacity(number, capacity, ctx),
+            Asked::CapacityNotice(number, notice) => self.on_capacity(number, notice, ctx),
         }
         self.leave_if_idle(ctx).await
     }
@@ -416,9 +416,9 @@ impl<M: Wire + Clone + Debug> Hub<M> {
         Ok(())
     }
 
-    fn on_capacity(&mut self, number: u64, capacity: CapacityNotice, ctx: &mut Context<Self>) {
+    fn on_capacity(&mut self, number: u64, notice: CapacityNotice, ctx: &mut Context<Self>) {
         if let Some(entry) = self.subscribers.get_mut(&number) {
-            entry.line.go_on(capacity, ctx);
+            entry.line.go_on(notice, ctx);
             self.remove_if_done(number, ctx);
         }
     }

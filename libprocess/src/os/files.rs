@@ -47,7 +47,7 @@ pub trait Disk: Send + Sync + 'static {
     fn write_again(&self, path: &Path, bytes: Vec<u8>) -> Io<()>;
     /// Opens a file for appending, and creates it durably if it is missing. Up to a length of `room_to`, the file may be
     /// preallocated with zeros, which readers must tell from content and [`Disk::write_again`] removes.
-    fn open_append(&self, path: &Path, space_to: u64) -> Io<Arc<dyn Appender>>;
+    fn open_append(&self, path: &Path, preallocate_to: u64) -> Io<Arc<dyn Appender>>;
     /// All bytes of a file.
     fn read(&self, path: &Path) -> Io<Vec<u8>>;
     /// Up to `most` bytes from `offset`; fewer at the end of the file.

@@ -61,9 +61,9 @@ pub fn addresses_of(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
 }
 
 fn ask(socket: *const libc::sockaddr, size: usize, name: &mut [u8]) -> i32 {
-    let (size, buffer) = (size as libc::socklen_t, name.len() as libc::socklen_t);
-    // SAFETY: the address is valid for `size` bytes, the buffer for `buffer`; both live for the call.
-    unsafe { libc::getnameinfo(socket, size, name.as_mut_ptr().cast(), buffer, std::ptr::null_mut(), 0, libc::NI_NAMEREQD) }
+    let (size, length) = (size as libc::socklen_t, name.len() as libc::socklen_t);
+    // SAFETY: the address is valid for `size` bytes, the buffer for `length`; both live for the call.
+    unsafe { libc::getnameinfo(socket, size, name.as_mut_ptr().cast(), length, std::ptr::null_mut(), 0, libc::NI_NAMEREQD) }
 }
 
 #[cfg(test)]

@@ -109,11 +109,11 @@ impl Refusals {
         if logged.len() >= CAUSES_MAX {
             logged.retain(|_, last| now.saturating_sub(*last) < PAUSE);
         }
-        let capacity = logged.len() < CAUSES_MAX;
-        if capacity {
+        let has_capacity = logged.len() < CAUSES_MAX;
+        if has_capacity {
             logged.insert(cause.to_owned(), now);
         }
-        capacity
+        has_capacity
     }
 }
 

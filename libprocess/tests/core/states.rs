@@ -8,7 +8,7 @@ use libprocess::{
 use crate::kit::{Journal, NODE};
 
 /// A door that is locked until it knows its code; then it opens for a while.
-struct Port {
+struct Door {
     journal: Journal,
     code: Option<u32>,
 }
@@ -30,13 +30,13 @@ enum Message {
     Fail,
 }
 
-impl Actor for Port {
+impl Actor for Door {
     type Args = Journal;
     type Message = Message;
 
     async fn start(journal: Journal, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.enter_state("without code");
-        Ok(Port { journal, code: None })
+        Ok(Door { journal, code: None })
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
@@ -77,41 +77,41 @@ impl Actor for Port {
     }
 }
 
-async fn port(sim: &Sim, capacity: usize) -> (Node, Journal, Pid<Message>) {
+async fn door(sim: &Sim, capacity: usize) -> (Node, Journal, Pid<Message>) {
     let journal = Journal::default();
     let node = sim.node(NODE).start().await;
     let top = node.supervisor("top").start().await.unwrap();
-    let port = top.child::<Port>("door", journal.clone()).capacity(capacity).start().await.unwrap();
-    (node, journal, port)
+    let door = top.child::<Door>("door", journal.clone()).capacity(capacity).start().await.unwrap();
+    (node, journal, door)
 }
 
 #[test]
 fn what_was_put_aside_comes_in_order_before_what_waits() {
     simulate(seeds(50), async |sim| {
-        let (node, journal, port) = port(&sim, 100).await;
-        (0..5).for_each(|n| port.tell(Message::Knock(n)).unwrap());
+        let (node, journal, door) = door(&sim, 100).await;
+        (0..5).for_each(|n| door.tell(Message::Knock(n)).unwrap());
         sim.settle().await;
         assert!(journal.lines().is_empty());
-        node.suspend(&port, true);
-        port.tell(Message::Code(7)).unwrap();
-        (5..8).for_each(|n| port.tell(Message::Knock(n)).unwrap());
-        node.suspend(&port, false);
+        node.suspend(&door, true);
+        door.tell(Message::Code(7)).unwrap();
+        (5..8).for_each(|n| door.tell(Message::Knock(n)).unwrap());
+        node.suspend(&door, false);
         sim.settle().await;
         assert_eq!(journal.lines(), (0..8).map(|n| format!("knock {n}")).collect::<Vec<_>>());
-        assert_eq!(port.ask(Message::Ask, secs(1)).await, Ok(Some("locked")));
+        assert_eq!(door.ask(Message::Ask, secs(1)).await, Ok(Some("locked")));
     });
 }
 
 #[test]
 fn as_many_messages_can_be_put_aside_as_the_mailbox_holds() {
     simulate(seeds(20), async |sim| {
-        let (_node, journal, port) = port(&sim, 3).await;
+        let (_node, journal, door) = door(&sim, 3).await;
         for n in 0..5 {
-            port.send(Message::Knock(n)).await.unwrap();
+            door.send(Message::Knock(n)).await.unwrap();
         }
         sim.settle().await;
         assert_eq!(journal.take(), ["no room for 3", "no room for 4"]);
-        port.send(Message::Code(7)).await.unwrap();
+        door.send(Message::Code(7)).await.unwrap();
         sim.settle().await;
         assert_eq!(journal.take(), ["knock 0", "knock 1", "knock 2"]);
     });
@@ -120,10 +120,10 @@ fn as_many_messages_can_be_put_aside_as_the_mailbox_holds() {
 #[test]
 fn a_question_that_was_put_aside_is_not_handled_when_its_asker_has_given_up() {
     simulate(seeds(20), async |sim| {
-        let (_node, journal, port) = port(&sim, 10).await;
-        let waits = port.ask(Message::AskCode, mins(1));
-        assert_eq!(port.ask(Message::AskCode, secs(1)).await, Err(AskError::TimedOut));
-        port.tell(Message::Code(7)).unwrap();
+        let (_node, journal, door) = door(&sim, 10).await;
+        let waits = door.ask(Message::AskCode, mins(1));
+        assert_eq!(door.ask(Message::AskCode, secs(1)).await, Err(AskError::TimedOut));
+        door.tell(Message::Code(7)).unwrap();
         assert_eq!(waits.await, Ok(7));
         assert_eq!(journal.lines(), ["tells its code"]);
     });
@@ -132,11 +132,11 @@ fn a_question_that_was_put_aside_is_not_handled_when_its_asker_has_given_up() {
 #[test]
 fn what_was_put_aside_dies_with_its_incarnation() {
     simulate(seeds(20), async |sim| {
-        let (node, journal, port) = port(&sim, 10).await;
-        (0..3).for_each(|n| port.tell(Message::Knock(n)).unwrap());
-        port.tell(Message::Fail).unwrap();
+        let (node, journal, door) = door(&sim, 10).await;
+        (0..3).for_each(|n| door.tell(Message::Knock(n)).unwrap());
+        door.tell(Message::Fail).unwrap();
         sim.settle().await;
-        port.tell(Message::Code(7)).unwrap();
+        door.tell(Message::Code(7)).unwrap();
         sim.settle().await;
         assert!(journal.lines().is_empty(), "nothing of it reaches the next life");
         assert_eq!(node.dead_letters().total(), 3);
@@ -146,19 +146,19 @@ fn what_was_put_aside_dies_with_its_incarnation() {
 #[test]
 fn a_state_time_out_comes_in_that_state_only() {
     simulate(seeds(30), async |sim| {
-        let (_node, journal, port) = port(&sim, 10).await;
-        port.tell(Message::Open(10)).unwrap();
+        let (_node, journal, door) = door(&sim, 10).await;
+        door.tell(Message::Open(10)).unwrap();
         sim.clock().advance(secs(9)).await;
-        port.tell(Message::Knock(1)).unwrap();
+        door.tell(Message::Knock(1)).unwrap();
         sim.clock().advance(secs(1)).await;
         assert_eq!(journal.take(), ["state time-out at 10s"], "messages in between change nothing");
-        port.tell(Message::Open(10)).unwrap();
+        door.tell(Message::Open(10)).unwrap();
         sim.clock().advance(secs(5)).await;
-        port.tell(Message::Close).unwrap();
+        door.tell(Message::Close).unwrap();
         sim.clock().advance(mins(1)).await;
-        port.tell(Message::Open(10)).unwrap();
+        door.tell(Message::Open(10)).unwrap();
         sim.clock().advance(secs(5)).await;
-        port.tell(Message::Open(10)).unwrap();
+        door.tell(Message::Open(10)).unwrap();
         sim.clock().advance(secs(9)).await;
         assert!(journal.lines().is_empty(), "it was left and entered again");
         sim.clock().advance(secs(1)).await;
@@ -169,18 +169,18 @@ fn a_state_time_out_comes_in_that_state_only() {
 #[test]
 fn an_event_time_out_comes_only_if_nothing_else_does() {
     simulate(seeds(30), async |sim| {
-        let (_node, journal, port) = port(&sim, 10).await;
-        port.tell(Message::WaitForEvent(5)).unwrap();
+        let (_node, journal, door) = door(&sim, 10).await;
+        door.tell(Message::WaitForEvent(5)).unwrap();
         sim.clock().advance(secs(5)).await;
         assert_eq!(journal.take(), ["event time-out at 5s"]);
-        port.tell(Message::WaitForEvent(5)).unwrap();
+        door.tell(Message::WaitForEvent(5)).unwrap();
         sim.clock().advance(secs(4)).await;
-        port.tell(Message::Knock(1)).unwrap();
+        door.tell(Message::Knock(1)).unwrap();
         sim.clock().advance(mins(1)).await;
         assert!(journal.lines().is_empty());
-        port.tell(Message::WaitForEvent(5)).unwrap();
+        door.tell(Message::WaitForEvent(5)).unwrap();
         sim.clock().advance(secs(4)).await;
-        port.tell(Message::WaitForEvent(5)).unwrap();
+        door.tell(Message::WaitForEvent(5)).unwrap();
         sim.clock().advance(secs(5)).await;
         assert_eq!(journal.take(), ["event time-out at 78s"]);
     });
@@ -189,11 +189,11 @@ fn an_event_time_out_comes_only_if_nothing_else_does() {
 #[test]
 fn an_event_time_out_comes_though_somebody_looks_at_the_actor_meanwhile() {
     simulate(seeds(20), async |sim| {
-        let (node, journal, port) = port(&sim, 10).await;
-        port.tell(Message::WaitForEvent(5)).unwrap();
+        let (node, journal, door) = door(&sim, 10).await;
+        door.tell(Message::WaitForEvent(5)).unwrap();
         for _ in 0..3 {
             sim.clock().advance(secs(1)).await;
-            assert!(node.inspect(&port, secs(1)).await.is_ok());
+            assert!(node.inspect(&door, secs(1)).await.is_ok());
         }
         sim.clock().advance(secs(2)).await;
         assert_eq!(journal.take(), ["event time-out at 5s"]);
@@ -203,16 +203,16 @@ fn an_event_time_out_comes_though_somebody_looks_at_the_actor_meanwhile() {
 #[test]
 fn named_time_outs_and_those_of_states_never_reach_a_new_incarnation() {
     simulate(seeds(50), async |sim| {
-        let (_node, journal, port) = port(&sim, 10).await;
-        port.tell(Message::Code(7)).unwrap();
-        port.tell(Message::Open(3)).unwrap();
-        port.tell(Message::WaitForEvent(3)).unwrap();
-        port.tell(Message::Named(3, "bell", 1)).unwrap();
+        let (_node, journal, door) = door(&sim, 10).await;
+        door.tell(Message::Code(7)).unwrap();
+        door.tell(Message::Open(3)).unwrap();
+        door.tell(Message::WaitForEvent(3)).unwrap();
+        door.tell(Message::Named(3, "bell", 1)).unwrap();
         sim.clock().advance(sim.random().duration(secs(2))).await;
-        port.tell(Message::Fail).unwrap();
+        door.tell(Message::Fail).unwrap();
         sim.settle().await;
-        port.tell(Message::Code(7)).unwrap();
-        port.tell(Message::Named(9, "bell", 2)).unwrap();
+        door.tell(Message::Code(7)).unwrap();
+        door.tell(Message::Named(9, "bell", 2)).unwrap();
         sim.clock().advance(mins(1)).await;
         assert_eq!(journal.lines(), ["knock 2"]);
     });

@@ -115,7 +115,7 @@ impl Disk for RealDisk {
         })
     }
 
-    fn open_append(&self, path: &Path, space_to: u64) -> Io<Arc<dyn Appender>> {
+    fn open_append(&self, path: &Path, preallocate_to: u64) -> Io<Arc<dyn Appender>> {
         let disk = self.clone();
         self.on(path, "opened", move |path| {
             let is_new = !path.exists();
@@ -125,7 +125,7 @@ impl Disk for RealDisk {
                 sync_folder_of(path)?;
             }
             let end = file.metadata()?.len();
-            let file = Arc::new(Mutex::new(Open { file, end, space: end, space_to }));
+            let file = Arc::new(Mutex::new(Open { file, end, space: end, preallocate_to }));
             Ok(Arc::new(RealAppender { disk, path: path.into(), file }) as Arc<dyn Appender>)
         })
     }
@@ -250,7 +250,7 @@ impl RandomAccess for RealFile {
 }
 
 /// The file size from which appends are preallocated. A sync that need not update the file's length does half the work.
-const SPACE_FROM: u64 = 64 << 10;
+const PREALLOCATE_FROM: u64 = 64 << 10;
 
 /// Bytes preallocated at a time.
 const SPACE: u64 = 1 << 20;
@@ -262,7 +262,7 @@ struct Open {
     /// The file's length: there are zeros from `end` on.
     space: u64,
     /// The limit of preallocation, which leaves disk space for other files.
-    space_to: u64,
+    preallocate_to: u64,
 }
 
 impl Open {
@@ -277,14 +277,14 @@ impl Open {
         let end = self.append(bytes)?;
         self.file.sync_data()?;
         // Preallocate last, so that the data neither waits for the zeros nor loses disk space to them.
-        if self.space == end && (SPACE_FROM..self.space_to).contains(&end) {
-            self.make_space();
+        if self.space == end && (PREALLOCATE_FROM..self.preallocate_to).contains(&end) {
+            self.preallocate();
         }
         Ok(end)
     }
 
-    fn make_space(&mut self) {
-        let space = SPACE.min(self.space_to - self.end) as usize;
+    fn preallocate(&mut self) {
+        let space = SPACE.min(self.preallocate_to - self.end) as usize;
         // Ignore errors: preallocation is only an optimisation, and may be partial on a nearly full disk.
         let _ = self.file.write_all_at(&vec![0; space], self.end);
         self.space = self.file.metadata().map_or(self.end, |data| data.len());

@@ -66,9 +66,9 @@ impl Stored {
 
     /// Preallocates space for a large file that has none left, as the real disk does after a sync. Limited by the length
     /// `room_to` and the free space.
-    fn make_space(&mut self, space_to: u64, free: u64) {
+    fn preallocate(&mut self, preallocate_to: u64, free: u64) {
         if self.space == 0 && self.bytes.len() >= SPACE {
-            let most = space_to.saturating_sub(self.bytes.len() as u64).min(free);
+            let most = preallocate_to.saturating_sub(self.bytes.len() as u64).min(free);
             self.space = SPACE.min(usize::try_from(most).unwrap_or(SPACE));
         }
     }
@@ -437,14 +437,15 @@ impl Disk for SimDisk {
         })
     }
 
-    fn open_append(&self, path: &Path, space_to: u64) -> Io<Arc<dyn Appender>> {
+    fn open_append(&self, path: &Path, preallocate_to: u64) -> Io<Arc<dyn Appender>> {
         self.call(path, "opened", move |disk, state, path| {
             disk.admit(state, path, 0)?;
             let stored = state.files.entry(path.to_owned()).or_default();
             // Append at the end of the file, after any preallocated zeros.
             stored.bytes = stored.content();
             stored.space = 0;
-            let file = SimAppender { disk: disk.clone(), path: path.to_owned(), incarnation: state.incarnation, space_to };
+            let file =
+                SimAppender { disk: disk.clone(), path: path.to_owned(), incarnation: state.incarnation, preallocate_to };
             Ok(Arc::new(file) as Arc<dyn Appender>)
         })
     }
@@ -548,7 +549,7 @@ struct SimAppender {
     disk: SimDisk,
     path: PathBuf,
     incarnation: u64,
-    space_to: u64,
+    preallocate_to: u64,
 }
 
 impl SimAppender {
@@ -576,11 +577,11 @@ impl SimAppender {
         self.disk.sync_file(&self.path).map_err(|error| told(&self.path, "synced", error))
     }
 
-    fn make_space(&self) {
+    fn preallocate(&self) {
         let mut state = self.disk.state.lock();
         let free = state.free();
         if let Some(stored) = state.files.get_mut(&self.path) {
-            stored.make_space(self.space_to, free);
+            stored.preallocate(self.preallocate_to, free);
         }
     }
 }
@@ -596,7 +597,7 @@ impl Appender for SimAppender {
         self.disk.begin(async move {
             let end = file.add(bytes).await?;
             file.flush().await?;
-            file.make_space();
+            file.preallocate();
             Ok(end)
         })
     }
