@@ -7,7 +7,7 @@ use mesos_protocol::ids::AgentId;
 
 use crate::{Step, tasks::shrink};
 
-/// Agents to [avoid](Step::avoid).
+/// Agents to avoid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Avoid {
     /// One agent.

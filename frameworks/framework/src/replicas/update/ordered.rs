@@ -9,7 +9,7 @@ use crate::{
 ///
 /// Tasks are replaced in place. [`Policy::batch`](crate::replicas::Policy::batch) may differ from call to call, and 0 lets no further
 /// replica begin. [`Policy::max_failures`](crate::replicas::Policy::max_failures) counts the replicas that have
-/// [failed](Replicas::has_failed). Each update needs a [`Target::version`](crate::replicas::Target::version) of its own,
+/// failed. Each update needs a [`Target::version`](crate::replicas::Target::version) of its own,
 /// and gives the replicas' versions in [`Target::versions`](crate::replicas::Target::versions).
 #[non_exhaustive]
 pub struct Order<'a> {
