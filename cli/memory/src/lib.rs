@@ -2,7 +2,6 @@
 //!
 //! Its interface is internal to `mesos` and `mesos-bench`.
 
-#![doc(hidden)]
 // The allocator's own functions.
 #![allow(unsafe_code)]
 #![warn(clippy::needless_for_each)]
@@ -64,6 +63,7 @@ unsafe impl GlobalAlloc for Allocator {
 }
 
 /// From now on, allocates like a program without this crate.
+#[doc(hidden)]
 pub fn bypass() {
     ALLOCATOR.uses_system.store(true, Relaxed);
 }
