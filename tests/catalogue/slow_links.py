@@ -6,6 +6,13 @@ from cluster import step, wait_for
 from hosts import Network, join_token
 from public_site import PASSWORD, Site, shaped
 
+LOG_BYTES = 1500_000
+ONLY_TCP_TO = """
+table ip only_tcp {
+    chain output { type filter hook output priority 0; policy drop; oif lo accept; ip daddr %s tcp dport 5050 accept; }
+}
+"""
+
 
 def terms():
     scheduler = json.loads(leader.run("mesos frameworks --json"))["frameworks"][0]
@@ -19,6 +26,12 @@ with Network() as network:
     user.run(site.login("admin", leader.ip), input=PASSWORD)
     # The input of a job that is held stays in the replicated state.
     user.run("head -c 1500K /dev/urandom | base64 >lines; mesos batch submit --cpus 999 --each-line lines true")
+    # This user reaches only the leader's TCP port, so the agent's logs cross its link twice.
+    reader = network.add("reader", "10.0.0.101")
+    reader.run("nft -f -", input=ONLY_TCP_TO % leader.ip)
+    reader.run(site.login("admin", f"https://{leader.ip}:5050"), input=PASSWORD)
+    job = f"mesos batch submit --user nobody --name noisy --wait 'head -c {LOG_BYTES} /dev/urandom | base64 -w 100'"
+    user.run(f"{job} >/dev/null")
     before = terms()
     links = [{"mbit": 1}, {"mbit": 100, "round_trip_ms": 80, "loss_percent": 2}]
     for number, link in enumerate(links, start=4):
@@ -29,6 +42,8 @@ with Network() as network:
             step("a backup")
             user.run(f"mesos registry backup backup-{number}")
             assert (user.disk / f"home/backup-{number}").stat().st_size > 1 << 20
+            step("2 MB of logs")
+            assert int(reader.run("mesos logs noisy --stdout | base64 -d | wc -c", timeout=900)) == LOG_BYTES
             step("the state for a new master")
             network.add(f"m{number}", f"10.0.0.{number}").run(f"mesos cluster join {join_token(site.printed, 'master')}")
             followers = number - 1
