@@ -14,6 +14,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The master {{ $labels.instance }} does not respond."
+      - alert: MesosRelayNearlyFull
+        expr: libprocess_relay_programs > 900
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The master {{ $labels.instance }} relays for nearly 1,024 programs. Open UDP to the users, or add masters."
       - alert: MesosHostUnhealthy
         expr: conditions_disk_full + conditions_disk_failing + conditions_disk_stalled + conditions_clock_wrong + conditions_actor_stuck > 0
         for: 1m

@@ -123,7 +123,9 @@ impl Actor for Fetcher {
             }
             Fetched::Claimed(sender, Claim(session)) => {
                 if let Err(full) = core.http().relay.admit(session, sender.principal().unwrap_or_default()) {
-                    core.refusals.note(sender.address.unwrap_or(core.address()), &full.to_string());
+                    let user = sender.principal().unwrap_or("a holder of the cluster key");
+                    let cause = format!("cannot relay for {user}: {full}");
+                    core.refusals.note(sender.address.unwrap_or(core.address()), &cause);
                 }
             }
         }

@@ -45,6 +45,9 @@ impl Node {
     /// Makes this master a relay, which also forwards proxied requests to the leader.
     pub(crate) fn set_gateway(&self, gateway: impl Gateway) {
         *self.core.http().gateway.write() = Some(Arc::new(gateway));
+        let core = Arc::downgrade(&self.core);
+        let programs = move || core.upgrade().map_or(0, |core| core.http().relay.admitted()) as f64;
+        self.core.metrics.pull("libprocess/relay_programs", programs);
     }
 }
 

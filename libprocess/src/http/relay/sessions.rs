@@ -20,7 +20,10 @@ pub(super) const PER_USER_MAX: usize = 128;
 pub(crate) enum Full {
     #[error("this master relays for {PER_USER_MAX} programs of this user already; end some of them")]
     OfUser,
-    #[error("this master relays for {ADMITTED_MAX} programs already; retry later")]
+    #[error(
+        "this master relays for {ADMITTED_MAX} programs already; retry later, or where UDP reaches the masters, log in at \
+         one's HOST:PORT; an administrator can add masters"
+    )]
     OfAll,
 }
 
@@ -63,6 +66,10 @@ impl Sessions {
     /// The session that sends from this address, and the address of its client.
     pub(crate) fn find(&self, socket: SocketAddr) -> Option<(u64, IpAddr)> {
         self.0.lock().iter().find(|session| session.socket == socket).map(|session| (session.id, session.client))
+    }
+
+    pub(crate) fn admitted(&self) -> usize {
+        self.0.lock().iter().filter(|session| session.user.is_some()).count()
     }
 
     /// `user` is empty for a holder of the cluster key.
