@@ -8,12 +8,17 @@ use std::{
 
 use futures_util::{FutureExt, future::BoxFuture};
 use libprocess_wire::{Answer, AskError, Pid, Reply, Route, Term};
+use serde::{Deserialize, Serialize};
 
 use crate::{
-    Actor, Context, Exit, Spawn, SpawnError,
-    actor::{lifecycle::KeptMailbox, message_context, spawn::typed},
+    Actor, Context, Exit, Inspection, Spawn, SpawnError,
+    actor::{
+        lifecycle::KeptMailbox,
+        message_context::{self, MessageContext, TraceContext},
+        spawn::typed,
+    },
     journal::JournalError,
-    mailbox::{AnySlot, Head, Mark},
+    mailbox::{AnySlot, Control, Head, Mark},
     node::current_slot,
 };
 
@@ -109,6 +114,15 @@ impl Hosted {
         reached
     }
 
+    /// The actor's [`Actor::inspect`], once it has started.
+    pub fn inspect(&self) -> Answer<Inspection> {
+        let (reply, inspection) = Reply::pair();
+        if let Err(Control::Inspect(reply)) = self.slot.control(self.counter, Control::Inspect(reply)) {
+            reply.refuse(AskError::NoSuchActor);
+        }
+        inspection
+    }
+
     /// Counts a restart after a failure in the figures of the actor's type.
     pub fn count_restart(&self) {
         let head = self.slot.head();
@@ -133,4 +147,29 @@ pub fn current_tag() -> u32 {
 /// Whether the caller is a hosted actor, or one of its futures.
 pub fn is_running() -> bool {
     current_slot().is_some_and(|(_, slot)| history_of(slot.head()).is_some())
+}
+
+/// A span of a sampled trace, for a message that is delivered later. It is stored.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct ParentSpan {
+    trace: u128,
+    span: u64,
+}
+
+/// The span of the message that this thread is handling.
+pub fn current_span() -> Option<ParentSpan> {
+    let TraceContext { trace, span, flags } = message_context::current()?.trace?;
+    (flags & 1 == 1).then_some(ParentSpan { trace, span })
+}
+
+/// The messages that `send` sends continue the trace of `parent`, or none.
+pub fn with_span<R>(parent: Option<ParentSpan>, send: impl FnOnce() -> R) -> R {
+    let trace = parent.map(|ParentSpan { trace, span }| TraceContext { trace, span, flags: 1 });
+    let current = message_context::current().unwrap_or_default();
+    if current.trace == trace { send() } else { message_context::with_context(MessageContext { trace, ..current }, send) }
+}
+
+/// From now on, the actor passes traces on without spans of its own, so that they show only the user's handlers.
+pub fn hide_spans<A: Actor>(ctx: &Context<A>) {
+    ctx.slot.head.family.lock().relations.get_or_insert_default().hides_spans = true;
 }

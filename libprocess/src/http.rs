@@ -16,6 +16,8 @@ pub(crate) mod routes;
 
 mod availability;
 mod bodies;
+#[allow(missing_docs, reason = "internal")]
+pub(crate) mod calls;
 mod client;
 mod connection;
 mod credential;

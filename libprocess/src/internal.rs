@@ -8,7 +8,7 @@ use crate::{
     Sender,
     actor::{Actor, Exit},
     conditions::Conditions,
-    http::{Request, Response, tls::Https},
+    http::{Jwt, Principal, Request, Response, tls::Https},
     identity::tasks::Candidate,
     keys::{ClusterKey, ExecutorCredential},
     membership::ClusterError,
@@ -58,6 +58,10 @@ pub mod advice {
 
 pub mod backoff {
     pub use crate::backoff::*;
+}
+
+pub mod calls {
+    pub use crate::http::calls::*;
 }
 
 pub mod collections {
@@ -122,6 +126,10 @@ expose_methods! {
         fn is_proxied(&self) -> bool;
         fn is_from_login(&self) -> bool;
         fn for_administrator(self, caller: &Self) -> Self;
+    }
+
+    pub trait JwtInternal for Jwt {
+        fn verify(&self, token: &str) -> Result<Principal, &'static str>;
     }
 
     pub trait ClusterKeyInternal for ClusterKey {

@@ -76,6 +76,8 @@ pub(crate) struct Relations {
     pub(crate) awaited: bool,
     /// The actor serves HTTP endpoints.
     pub(crate) serves: bool,
+    /// See [`hide_spans`](crate::hosted::hide_spans).
+    pub(crate) hides_spans: bool,
     /// A supervisor's strategy, for display.
     pub(crate) strategy: Option<Strategy>,
     /// Handler timings, allocated only when needed.

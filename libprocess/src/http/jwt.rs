@@ -43,7 +43,7 @@ impl Jwt {
     }
 
     /// Returns the token's principal, or why it is invalid. The signature is verified before any claim is read.
-    fn verify(&self, token: &str) -> Result<Principal, &'static str> {
+    pub(crate) fn verify(&self, token: &str) -> Result<Principal, &'static str> {
         if token.len() > TOKEN_MAX {
             return Err("the token is too long");
         }

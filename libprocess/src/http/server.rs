@@ -40,6 +40,7 @@ use parking_lot::Mutex;
 use super::{
     Https, Reader, Request, Response, Writer,
     bodies::Bodies,
+    calls::IDEMPOTENCY_KEY,
     connection::{Connection, Socket},
     gateway::{self, FORWARDED_FOR},
     page, pipe, relay,
@@ -355,6 +356,11 @@ fn read(request: &HttpRequest) -> Result<Request, Response> {
             headers.entry(FORWARDED_FOR.to_owned()).and_modify(|chain| *chain += ",").or_default().push_str(&value);
         } else if let Ok(value) = value.to_str() {
             headers.insert(name.as_str().to_owned(), value.to_owned());
+        } else if name == IDEMPOTENCY_KEY {
+            // Without it, a repeated call would take effect again.
+            let key = str::from_utf8(value.as_bytes());
+            let key = key.map_err(|_| Response::error(400, "the Idempotency-Key is not UTF-8"))?;
+            headers.insert(IDEMPOTENCY_KEY.to_owned(), key.to_owned());
         }
     }
     let host = headers.get("host").map(String::as_str);

@@ -10,8 +10,8 @@ use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
 
 use super::{
-    Gate, Guards, Settings, availability::Availability, gateway::Gateway, limit::Turns, relay::sessions::Sessions,
-    routes::Routes, server::Handle,
+    Gate, Guards, Settings, availability::Availability, calls::Calls, gateway::Gateway, limit::Turns,
+    relay::sessions::Sessions, routes::Routes, server::Handle,
 };
 use crate::{
     inspect::{IncarnationSizes, control::Acts},
@@ -33,6 +33,7 @@ pub(crate) struct State {
     pub(crate) gate: OnceLock<Arc<dyn Gate>>,
     pub(crate) gateway: RwLock<Option<Arc<dyn Gateway>>>,
     pub(crate) relay: Sessions,
+    pub(crate) calls: Calls,
     /// Set once, while the node is built.
     pub(crate) settings: OnceLock<Settings>,
     pub(crate) server: OnceLock<Handle>,
@@ -52,7 +53,7 @@ impl Extension for State {
         Box::pin(async {
             // It refers to the node.
             self.gateway.write().take();
-            if let Some(server) = self.server.get() {
+            for server in [self.server.get(), self.calls.server.get()].into_iter().flatten() {
                 server.stop().await;
             }
         })

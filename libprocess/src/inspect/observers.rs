@@ -149,7 +149,13 @@ impl AnyContext<'_> {
         // Avoid cloning for a message without a span, and locking for one that is only timed.
         let begin = || {
             let spans = core.observers.spans.read();
-            spans.as_ref()?.begin(core, &head.name, || core.variants.name(variant).unwrap_or_default(), from)
+            let is_hidden = || head.family.lock().relations.as_ref().is_some_and(|relations| relations.hides_spans);
+            spans.as_ref().filter(|_| !is_hidden())?.begin(
+                core,
+                &head.name,
+                || core.variants.name(variant).unwrap_or_default(),
+                from,
+            )
         };
         let span = if looks { begin() } else { None };
         if traced.is_none() && span.is_none() && !timed {

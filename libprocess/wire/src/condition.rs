@@ -25,10 +25,12 @@ pub enum Kind {
     StorageLow,
     /// A replica of keyed actors has failed a checksum.
     ReplicaDamaged,
+    /// Keyed actors have stored messages or reminders that they keep failing to handle.
+    MessagesStuck,
 }
 
 impl Kind {
-    pub const ALL: [Kind; 12] = [
+    pub const ALL: [Kind; 13] = [
         Kind::DiskFull,
         Kind::DiskFailing,
         Kind::DiskStalled,
@@ -41,6 +43,7 @@ impl Kind {
         Kind::PeersExpired,
         Kind::StorageLow,
         Kind::ReplicaDamaged,
+        Kind::MessagesStuck,
     ];
 
     /// The name in JSON, flags and metrics.
@@ -58,6 +61,7 @@ impl Kind {
             Kind::PeersExpired => "peers_expired",
             Kind::StorageLow => "storage_low",
             Kind::ReplicaDamaged => "replica_damaged",
+            Kind::MessagesStuck => "messages_stuck",
         }
     }
 
@@ -71,6 +75,7 @@ impl Kind {
                 | Kind::PeersExpired
                 | Kind::StorageLow
                 | Kind::ReplicaDamaged
+                | Kind::MessagesStuck
         )
     }
 }

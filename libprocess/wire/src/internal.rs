@@ -11,7 +11,10 @@ use crate::{
 };
 pub use crate::{
     conversions::{Down, Unconverted},
-    reply::relayed::{EncodedReply, relay},
+    reply::{
+        json::{JsonReply, with_json_reply},
+        relayed::{EncodedReply, relay},
+    },
 };
 
 pub mod condition {

@@ -6,14 +6,17 @@
 mod compare;
 mod explorer;
 mod graph;
+mod interface;
 mod render;
 mod samples;
+mod schema;
 #[cfg(test)]
 mod tests;
 pub(crate) mod tracer;
 
 use std::{collections::BTreeMap, fmt, str::FromStr, sync::Arc};
 
+pub use self::interface::{Interface, Method};
 use crate::{
     WireType,
     address::{escape, unescape},

@@ -1,6 +1,7 @@
 //! [`Reply`]: the return channel of a local or remote request.
 
 mod adapted;
+pub(crate) mod json;
 pub(crate) mod relayed;
 
 use std::{
@@ -15,7 +16,14 @@ use std::{
     time::Duration,
 };
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned, ser::Error as _};
+use serde::{
+    Deserialize, Deserializer, Serialize, Serializer,
+    de::{
+        DeserializeOwned, MapAccess, SeqAccess,
+        value::{MapAccessDeserializer, SeqAccessDeserializer},
+    },
+    ser::Error as _,
+};
 
 use self::adapted::{AdaptedPort, AnyUnwanted};
 use crate::{
@@ -323,12 +331,29 @@ impl<'de, T: Serialize + DeserializeOwned + Send + 'static> serde::de::Visitor<'
     }
 
     fn visit_newtype_struct<D: Deserializer<'de>>(self, deserializer: D) -> Result<Reply<T>, D::Error> {
-        let token = Token::deserialize(deserializer)?;
-        if relayed::is_active() {
-            return relayed::take().map_err(serde::de::Error::custom);
+        deserializer.deserialize_struct("Token", &["node", "life", "id"], self)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, fields: A) -> Result<Reply<T>, A::Error> {
+        Reply::from_token(Token::deserialize(SeqAccessDeserializer::new(fields))?).map_err(serde::de::Error::custom)
+    }
+
+    /// The codec never calls this, so the conversion to JSON is compiled only for the types that are called with JSON.
+    fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<Reply<T>, A::Error> {
+        if json::is_active() {
+            return json::take().map_err(serde::de::Error::custom);
         }
-        let answers = scope::current().map_err(serde::de::Error::custom)?;
-        let asked = answers.asked(token).map_err(serde::de::Error::custom)?;
+        Reply::from_token(Token::deserialize(MapAccessDeserializer::new(fields))?).map_err(serde::de::Error::custom)
+    }
+}
+
+impl<T: Serialize + Send + 'static> Reply<T> {
+    fn from_token(token: Token) -> Result<Reply<T>, &'static str> {
+        if relayed::is_active() {
+            return relayed::take();
+        }
+        let answers = scope::current()?;
+        let asked = answers.asked(token)?;
         let (scope, deadline) = (answers.clone(), answers.deadline());
         let send = move |result: Result<T, AskError>| {
             let bytes = result.and_then(|answer| encode_answer(&answer));

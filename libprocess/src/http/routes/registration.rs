@@ -126,7 +126,7 @@ impl NodeCore {
             reply.send(answer(&request));
             Ok(())
         });
-        self.put_own_route(path, access, help, deliver);
+        self.put_own_route(path, access, help, Takes::Nothing, deliver);
     }
 
     /// The worker for inspection jobs: that of the `http` actor, if it exists.
@@ -142,14 +142,31 @@ impl NodeCore {
         help: &'static str,
         answer: fn(Arc<NodeCore>, Request) -> F,
     ) {
+        self.put_own_route(path, access, help, Takes::Nothing, self.as_job(answer));
+    }
+
+    /// Like [`NodeCore::route_job`], for requests with a body.
+    pub(crate) fn route_job_with_body<F: Future<Output = Response> + Send + 'static>(
+        self: &Arc<Self>,
+        path: &str,
+        access: Access,
+        help: &'static str,
+        answer: fn(Arc<NodeCore>, Request) -> F,
+    ) {
+        self.put_own_route(path, access, help, Takes::Whole, self.as_job(answer));
+    }
+
+    fn as_job<F: Future<Output = Response> + Send + 'static>(
+        self: &Arc<Self>,
+        answer: fn(Arc<NodeCore>, Request) -> F,
+    ) -> Deliver {
         let me = Arc::downgrade(self);
-        let deliver: Deliver = Arc::new(move |request, reply: Reply<Response>| {
+        Arc::new(move |request, reply: Reply<Response>| {
             let core = me.upgrade().ok_or(AskError::NoSuchActor)?;
             let worker = core.inspection_worker();
             Job::start(&worker, async move { reply.send(answer(core, request).await) });
             Ok(())
-        });
-        self.put_own_route(path, access, help, deliver);
+        })
     }
 
     /// Runs a scan of all actors inline, so a blocked worker cannot delay it, or off the actors' threads if there are many.
@@ -184,12 +201,12 @@ impl NodeCore {
             core.scan(reply, move |core| look(core, &request));
             Ok(())
         });
-        self.put_own_route(path, access, help, deliver);
+        self.put_own_route(path, access, help, Takes::Nothing, deliver);
     }
 
-    fn put_own_route(&self, path: &str, access: Access, help: &'static str, deliver: Deliver) {
+    fn put_own_route(&self, path: &str, access: Access, help: &'static str, takes: Takes, deliver: Deliver) {
         let (path, below) = path.strip_suffix('/').map_or((path, false), |path| (path, true));
-        let target = Target { access, help, takes: Takes::Nothing, below, incarnation: None, deliver };
+        let target = Target { access, help, takes, below, incarnation: None, deliver };
         self.http().routes.add(path.to_owned(), target);
     }
 }

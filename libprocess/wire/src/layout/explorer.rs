@@ -66,6 +66,23 @@ pub(super) struct Explorer {
 
 /// Traces the type that `deserialize` reads.
 pub(super) fn explore(samples: Samples, deserialize: &dyn Fn(&mut Explorer) -> Option<Stop>) -> Result<Traced, String> {
+    let (explorer, gap) = reach_all(samples, deserialize)?;
+    Ok(Traced { shape: render::shape(&explorer.graph), gap, defect: explorer.defect })
+}
+
+/// Like [`explore`], but fails unless every part is reached.
+pub(super) fn explore_whole(samples: Samples, deserialize: &dyn Fn(&mut Explorer) -> Option<Stop>) -> Result<Graph, String> {
+    match reach_all(samples, deserialize)? {
+        (explorer, None) => Ok(explorer.graph),
+        (_, Some(gap)) => Err(gap),
+    }
+}
+
+/// Also returns why a part stays unknown, if one does.
+fn reach_all(
+    samples: Samples,
+    deserialize: &dyn Fn(&mut Explorer) -> Option<Stop>,
+) -> Result<(Explorer, Option<String>), String> {
     let mut explorer = Explorer::new(samples);
     let mut target = ROOT;
     let mut gap = None;
@@ -80,7 +97,7 @@ pub(super) fn explore(samples: Samples, deserialize: &dyn Fn(&mut Explorer) -> O
         }
         target += 1;
     }
-    Ok(Traced { shape: render::shape(&explorer.graph), gap, defect: explorer.defect })
+    Ok((explorer, gap))
 }
 
 /// If the type is an enum, finds a variant that is written with a higher position than it is read from. `round_trip` builds a

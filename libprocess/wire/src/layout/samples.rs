@@ -28,12 +28,18 @@ const BYTE_LENGTHS: &[usize] = &[16, 0, 4, 8, 12, 20, 32, 64];
 pub(super) struct Samples {
     texts: Vec<&'static str>,
     counter: u8,
+    /// The type is traced as JSON would read it, and not as the codec does.
+    pub(super) is_human_readable: bool,
 }
 
 impl Samples {
     /// `own_texts` are [`crate::Wire::SAMPLES`].
     pub(super) fn new(own_texts: &'static [&'static str]) -> Samples {
-        Samples { texts: [TEXTS, own_texts].concat(), counter: 0 }
+        Samples { texts: [TEXTS, own_texts].concat(), counter: 0, is_human_readable: false }
+    }
+
+    pub(super) fn for_json(own_texts: &'static [&'static str]) -> Samples {
+        Samples { is_human_readable: true, ..Samples::new(own_texts).with_rare_texts() }
     }
 
     pub(super) fn with_rare_texts(mut self) -> Samples {

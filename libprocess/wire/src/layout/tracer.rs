@@ -10,7 +10,7 @@ use serde::de::{
 };
 
 use super::{
-    Traced,
+    Traced, UNKNOWN,
     explorer::{Explorer, Stop, explore, find_shifted_variant},
     graph::{Form, Names, TypeName},
     samples::Samples,
@@ -110,10 +110,15 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
     serde::forward_to_deserialize_any! { identifier ignored_any }
 
     fn is_human_readable(&self) -> bool {
-        false
+        self.0.samples.is_human_readable
     }
 
-    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Stop> {
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
+        // Such as a decimal number, which takes a text or a number.
+        if self.is_human_readable() {
+            self.0.found(Form::Primitive(UNKNOWN), None)?;
+            return visitor.visit_borrowed_str(self.0.samples.text(self.0.attempt()));
+        }
         Err(self
             .0
             .unreadable("needs a self-describing format, so the codec cannot read it either; use a plain struct or enum"))

@@ -10,7 +10,7 @@ use std::{
 use serde::{Deserialize, Deserializer, de};
 
 use super::{AnyRoute, Pid, Route, Runtime};
-use crate::{Address, AskError, Incarnation, Scope, layout::tracer, scope};
+use crate::{Address, AskError, Incarnation, Scope, layout::tracer, reply::json, scope};
 
 /// Finds the route to an address.
 type Resolve<M> = fn(&dyn Scope, Address) -> Pid<M>;
@@ -29,6 +29,10 @@ impl<'de, M: 'static> de::Visitor<'de> for PidVisitor<M> {
     }
 
     fn visit_newtype_struct<D: Deserializer<'de>>(self, deserializer: D) -> Result<Pid<M>, D::Error> {
+        // The caller could make the actor send to any other, with the node's rights.
+        if deserializer.is_human_readable() && json::is_active() {
+            return Err(de::Error::custom("a message from JSON cannot hold a Pid"));
+        }
         let address = Address::deserialize(deserializer)?;
         let scope = scope::current().map_err(de::Error::custom)?;
         Ok(self.0(&*scope, address))

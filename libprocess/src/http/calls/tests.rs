@@ -1,0 +1,198 @@
+use std::net::IpAddr;
+
+use serde_json::json;
+
+use super::*;
+use crate::{
+    prelude::*,
+    testing::{Sim, seeds, simulate},
+};
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Message {
+    Add { amount: u8, lines: Option<Vec<Line>>, reply: Reply<Result<u64, String>> },
+    Total(Reply<u64>),
+    Echo(Tree, Reply<Tree>),
+    Pair(u8, Reply<(u8, bool)>, bool),
+    Pairs(Reply<BTreeMap<(u8, u8), u8>>),
+    Sleep(Reply<()>),
+    Fail(Reply<()>),
+    Watch(Pid, Reply<()>),
+    Reset,
+}
+
+impl Wire for Message {
+    const NAME: &'static str = "calls.message";
+    const VERSION: u16 = 1;
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Line {
+    host: IpAddr,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Tree(Vec<Tree>);
+
+struct Counter(u64);
+
+impl Actor for Counter {
+    type Args = ();
+    type Message = Message;
+
+    async fn start((): (), _: &mut Context<Self>) -> Result<Self, Exit> {
+        Ok(Counter(0))
+    }
+
+    async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        match message {
+            Message::Add { amount, reply, .. } => {
+                self.0 += u64::from(amount);
+                reply.send(Ok(self.0));
+            }
+            Message::Total(reply) => reply.send(self.0),
+            Message::Echo(tree, reply) => reply.send(tree),
+            Message::Pair(number, reply, flag) => reply.send((number, flag)),
+            Message::Pairs(reply) => reply.send([((1, 2), 3)].into()),
+            Message::Sleep(_reply) => ctx.node().sleep(secs(60)).await,
+            Message::Fail(_reply) => return Err(Exit::failed("on purpose")),
+            Message::Watch(..) | Message::Reset => unreachable!("JSON cannot send it"),
+        }
+        Ok(())
+    }
+}
+
+async fn counter(sim: &Sim) -> Node {
+    let node = sim.node("10.0.0.1:5050").start().await;
+    node.spawn::<Counter>("a/counter", ()).capacity(1).await.unwrap();
+    node.accept_json::<Message>("a/counter").unwrap();
+    node
+}
+
+fn request(message: &str, body: &str) -> Request {
+    Request { method: "POST".into(), body: body.into(), ..Request::get(&format!("/call/a/counter/{message}")) }
+}
+
+async fn call(node: &Node, message: &str, body: &str) -> (u16, Value) {
+    let response = node.serve(request(message, body)).await;
+    (response.status, serde_json::from_slice(&response.body).unwrap())
+}
+
+#[test]
+fn each_form_of_message_is_called() {
+    simulate(seeds(1), async |sim| {
+        let node = counter(&sim).await;
+        for (message, body, reply) in [
+            ("Add", "\u{feff}{\"amount\": 2}\r\n", json!({ "Ok": 2 })),
+            ("Add", r#"{"amount": 3, "lines": [{"host": "::1"}]}"#, json!({ "Ok": 5 })),
+            ("Total", "", json!(5)),
+            ("Total", "{}", json!(5)),
+            ("Echo", "[[], [[]]]", json!([[], [[]]])),
+            ("Pair", "[7, true]", json!([7, true])),
+        ] {
+            assert_eq!(call(&node, message, body).await, (200, reply), "{message} {body}");
+        }
+    });
+}
+
+#[test]
+fn bad_calls_are_explained_and_not_handled() {
+    simulate(seeds(1), async |sim| {
+        let node = counter(&sim).await;
+        let nested = |levels| "[".repeat(levels) + &"]".repeat(levels);
+        assert_eq!(call(&node, "Echo", &nested(decode::MAX_DEPTH)).await.0, 200);
+        for (message, body, status, cause) in [
+            ("Add", "{", 400, "not JSON"),
+            ("Add", "", 400, "missing field `amount`"),
+            ("Add", r#"{"amount": 256}"#, 400, "field `amount`: invalid value"),
+            ("Add", r#"{"amout": 1}"#, 400, "unknown field `amout`"),
+            ("Add", r#"{"amount": 1, "lines": [{"host": "::1", "port": 1}]}"#, 400, "unknown field `port`"),
+            ("Add", r#"{"amount": 1, "lines": [{"host": "x"}]}"#, 400, "field `lines[0].host`: invalid IP"),
+            ("Add", r#"{"amount": 1, "reply": {}}"#, 400, "leave it out"),
+            ("Add?amount=1", "", 400, "unknown parameter"),
+            ("Total?timeout=26", "", 400, "up to 25"),
+            ("Total", "1", 400, "no fields"),
+            ("Pair", "[7]", 400, "array of 2"),
+            ("Echo", "[[1]]", 400, "field `[0][0]`"),
+            ("Echo", &nested(decode::MAX_DEPTH + 1), 400, "32 levels"),
+            ("Echo", &" ".repeat(decode::MAX_BYTES + 1), 413, "limit"),
+            ("17/Total", "", 400, "has no keys"),
+            ("Watch", "", 404, "holds a Pid"),
+            ("Reset", "", 404, "no Reply"),
+            ("add", "", 404, "takes Add, Echo"),
+        ] {
+            let (actual, failure) = call(&node, message, body).await;
+            assert!(actual == status && failure["message"].as_str().unwrap().contains(cause), "{cause}: {actual} {failure}");
+            assert_eq!(failure["may_have_been_handled"], false);
+        }
+        let mut repeatable = request("Total", "");
+        repeatable.headers.insert(IDEMPOTENCY_KEY.into(), "1".into());
+        assert_eq!(node.serve(repeatable).await.status, 400);
+        assert_eq!(call(&node, "Total", "").await, (200, json!(0)));
+    });
+}
+
+#[test]
+fn failures_say_whether_the_call_may_have_been_handled() {
+    simulate(seeds(1), async |sim| {
+        let node = counter(&sim).await;
+        let outcome = async |message| {
+            let (status, failure) = call(&node, message, "").await;
+            (status, failure["may_have_been_handled"].as_bool().unwrap())
+        };
+        assert_eq!(outcome("Pairs").await, (500, true));
+        assert_eq!(outcome("Sleep?timeout=1").await, (504, true));
+        let mut busy = (504, true);
+        for _ in 0..3 {
+            busy = outcome("Total?timeout=1").await;
+        }
+        assert_eq!(busy, (429, false));
+        sim.clock().advance(secs(60)).await;
+        assert_eq!(outcome("Fail").await, (500, true));
+        assert_eq!(outcome("Total").await, (503, false));
+    });
+}
+
+#[test]
+fn other_roles_cannot_call() {
+    simulate(seeds(1), async |sim| {
+        let node = sim.node("10.0.0.1:5050").role(Role::Framework).start().await;
+        node.accept_json::<Message>("a/counter").unwrap();
+        let peer = sim.node("10.0.0.2:5050").role(Role::Framework).start().await;
+        assert_eq!(peer.fetch(node.address(), request("Total", ""), secs(5)).await.unwrap().status, 403);
+    });
+}
+
+#[test]
+fn document_describes_the_json() {
+    simulate(seeds(1), async |sim| {
+        let node = counter(&sim).await;
+        let document: Value = serde_json::from_slice(&node.serve(Request::get("/call/openapi.json")).await.body).unwrap();
+        let paths = document["paths"].as_object().unwrap();
+        assert_eq!(paths.len(), 7, "{paths:?}");
+        assert!(paths["/a/counter/Total"]["post"]["requestBody"].is_null());
+        let add = &paths["/a/counter/Add"]["post"]["requestBody"]["content"]["application/json"]["schema"];
+        assert_eq!(add["required"], json!(["amount"]));
+        assert_eq!(add["properties"]["lines"]["anyOf"][0]["items"]["$ref"], "#/components/schemas/a_counter.Line");
+        let schemas = &document["components"]["schemas"];
+        // The codec has an address as an enum of arrays.
+        assert_eq!(schemas["a_counter.Line"]["properties"]["host"], json!({ "type": "string" }));
+        assert_eq!(schemas["a_counter.Tree"]["items"]["$ref"], "#/components/schemas/a_counter.Tree");
+        assert_eq!(schemas["a_counter.Result"]["oneOf"][1]["required"], json!(["Err"]));
+    });
+}
+
+#[test]
+fn mutated_bodies_are_decoded_or_refused() {
+    let interface = Interface::of::<Message>("counter").unwrap();
+    crate::mutations::mutate_text(&[r#"{"amount": 3, "lines": [{"host": "::1"}]}"#], |text| {
+        let decode = |body| decode::message::<Message>(&interface.methods["Add"], body, Reply::pair().0);
+        match decode::body(text.as_bytes()).and_then(decode) {
+            Ok(message) => matches!(message, Message::Add { .. }),
+            Err(failure) => {
+                assert!(failure.status == 400 && !failure.message.contains("panicked"), "{failure:?}");
+                false
+            }
+        }
+    });
+}
