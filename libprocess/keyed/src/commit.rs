@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use libprocess::{Durable, WireType, codec, journal::JournalError, prelude::*};
+use libprocess::{Durable, WireType, codec, internal::hosted, journal::JournalError, prelude::*};
 
 use crate::{
     config::{MAX_KEY_BYTES, MAX_STORED_REPLY_BYTES},
@@ -11,7 +11,7 @@ use crate::{
     state::{
         Change,
         batch::{Effects, Send as StoredSend},
-        mail::Outgoing,
+        mail::{Outgoing, Stamp},
     },
 };
 
@@ -146,7 +146,8 @@ impl Parts {
             return Err(error(format!("a commit has {count} messages, and the limit is {MAX_SENDS}; send them in steps")));
         }
         let tenure = &storage.tenure;
-        let new_id = || u128::from_be_bytes(tenure.node.random().bytes());
+        let span = hosted::current_span();
+        let new_stamp = || Stamp { id: u128::from_be_bytes(tenure.node.random().bytes()), span };
         let mut effects = Effects::default();
         for StoredMessage { type_name, key, wire, mut bytes } in std::mem::take(&mut self.messages) {
             if key.len() > MAX_KEY_BYTES {
@@ -159,7 +160,7 @@ impl Parts {
             let common = target.overview.lock().common.message;
             let wire = convert(wire, common, std::slice::from_mut(&mut bytes))?;
             let message = Encoded::new(wire.version(), bytes);
-            let outgoing = Outgoing { from: storage.key.clone(), id: new_id(), format: Format::id_of(wire), message };
+            let outgoing = Outgoing { from: storage.key.clone(), stamp: new_stamp(), format: Format::id_of(wire), message };
             effects.sends.push(StoredSend { type_name, key, wire, outgoing });
         }
         for part in std::mem::take(&mut self.reminders) {
@@ -167,7 +168,7 @@ impl Parts {
                 ReminderPart::Set { name, delay, bytes } => {
                     let (change, wire) = storage.reminder(name, delay, bytes)?;
                     effects.reminder_wire = Some(wire);
-                    (change, Some(new_id()))
+                    (change, Some(new_stamp()))
                 }
                 ReminderPart::Cancel { name } => (Change::Cancel { name }, None),
             });

@@ -166,7 +166,8 @@ impl Host {
         self.update_conditions(&ctx.node());
         // These two are shown only with the partitions that they concern.
         let mut conditions = ctx.node().conditions().list();
-        conditions.retain(|condition| !matches!(condition.kind, Kind::StorageLow | Kind::ReplicaDamaged));
+        conditions
+            .retain(|condition| !matches!(condition.kind, Kind::StorageLow | Kind::ReplicaDamaged | Kind::MessagesStuck));
         self.condition = conditions.pop().map(|condition| condition.message);
         self.peers.set_own(self.report(), ctx);
         self.peers.poll(ctx);

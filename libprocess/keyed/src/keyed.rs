@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    net::SocketAddr,
     path::PathBuf,
     sync::{Arc, Weak},
     time::Duration,
@@ -23,8 +24,10 @@ use crate::{
     config::{REPLICAS, check_name},
     formats::{Encoded, Types},
     host::{Host, Overview},
+    json,
     keys::Gateway,
     owner::Owner,
+    protocol::actor_name,
     router::{self, Router},
     site::Started,
     state::v1,
@@ -64,6 +67,12 @@ impl<A: Durable<Message: Wire>> Keyed<A> {
     /// See [`Keys::pid`].
     pub fn pid(&self, key: impl AsRef<str>) -> Pid<A::Message> {
         self.0.pid(key)
+    }
+
+    /// Lets callers with write access send this type's messages as JSON, at `POST /call/TYPE/KEY/VARIANT`. See
+    /// [`Node::accept_json`].
+    pub fn accept_json(&self) -> Result<(), Exit> {
+        json::accept(&self.0)
     }
 
     /// A handle that names only the message type.
@@ -147,6 +156,11 @@ impl KeyedType {
         Some(self.siblings.upgrade()?.lock().get(name)?.keyed.clone())
     }
 
+    /// The node that leads a partition, as far as this one knows.
+    pub(crate) fn leader_of(&self, partition: u32) -> Option<SocketAddr> {
+        self.overview.lock().partitions.get(partition as usize)?.node
+    }
+
     pub(crate) fn directory(&self) -> PathBuf {
         self.site.lock().directory.join(&*self.name)
     }
@@ -200,6 +214,9 @@ pub(crate) trait Factory: Send + Sync {
     ) -> Result<(), AskError>;
     /// Whether the encoding of a request differs from one time to the next.
     fn has_random_order(&self, request: &Encoded) -> bool;
+    fn is_running(&self, node: &Node, type_name: &str, key: &str) -> bool;
+    fn event_as_json(&self, version: u16, bytes: &[u8]) -> String;
+    fn message_as_json(&self, message: &Encoded) -> String;
 }
 
 struct Typed<A: Actor> {
@@ -207,7 +224,7 @@ struct Typed<A: Actor> {
     capacity: usize,
 }
 
-impl<A: Actor<Message: Wire>> Factory for Typed<A> {
+impl<A: Durable<Message: Wire>> Factory for Typed<A> {
     fn spawn(&self, ctx: &mut Context<Owner>, name: String, history: Arc<dyn History>) -> Result<Hosted, SpawnError> {
         let args = self.args.lock().clone();
         Hosted::spawn(ctx.spawn::<A>(name, args).capacity(self.capacity).shutdown(STOP_TIMEOUT), history)
@@ -242,5 +259,17 @@ impl<A: Actor<Message: Wire>> Factory for Typed<A> {
         // A map of two entries has the same order by chance, half of the time.
         let first = encode_again();
         (0..32).any(|_| encode_again() != first)
+    }
+
+    fn is_running(&self, node: &Node, type_name: &str, key: &str) -> bool {
+        node.find::<A::Message>(&actor_name(type_name, key)).is_some()
+    }
+
+    fn event_as_json(&self, version: u16, bytes: &[u8]) -> String {
+        json::stored::<A::Event>(version, bytes)
+    }
+
+    fn message_as_json(&self, message: &Encoded) -> String {
+        json::stored::<A::Message>(message.version, &message.bytes)
     }
 }

@@ -23,7 +23,7 @@ use crate::{
     Site,
     config::{MAX_KEY_BYTES, MAX_VALUE_BYTES, check_name},
     formats::Encoded,
-    protocol::{Envelope, Purpose, actor_name},
+    protocol::{Control, Envelope, Purpose, actor_name},
     router::{self, Call, Extension, Router},
     state::mail::Fingerprint,
 };
@@ -36,7 +36,7 @@ pub(crate) const MAX_CALLS: usize = MAX_WEIGHT / MIN_WEIGHT;
 
 /// Gives the PIDs of a keyed type whose actors take `M`. Cheap to clone.
 pub struct Keys<M> {
-    gateway: Arc<Gateway>,
+    pub(crate) gateway: Arc<Gateway>,
     message: PhantomData<fn(M)>,
 }
 
@@ -102,23 +102,20 @@ impl<M: Wire> Keys<M> {
         request: impl FnOnce(Reply<T>) -> M,
         timeout: Duration,
     ) -> Result<T, CallError> {
-        let once = Some(Once { id: idempotency_key.into(), extension: OnceLock::new() });
-        let route = Arc::new(KeyRoute { keys: self.clone(), key: key.as_ref().into(), once });
-        Pid::from_route(route.clone()).ask(request, timeout).await.map_err(|cause| {
-            let extension = route.once.as_ref().and_then(|once| once.extension.get());
-            extension.and_then(|extension| extension.error.get()).cloned().unwrap_or(CallError::Failed(cause))
-        })
+        let (pid, error) = self.pid_for_call(key.as_ref(), idempotency_key, "");
+        pid.ask(request, timeout).await.map_err(|cause| error().unwrap_or(CallError::Failed(cause)))
     }
 
-    /// Delivers the key's parked message again. False if it has none.
-    pub async fn retry_parked(&self, key: impl AsRef<str>, timeout: Duration) -> Result<bool, AskError> {
-        self.gateway.control(key.as_ref(), Purpose::RetryParked, timeout).await
-    }
-
-    /// Deletes the key's parked message, so that its later ones are delivered. False if it has none. The leader's log records
-    /// the request.
-    pub async fn drop_parked(&self, key: impl AsRef<str>, timeout: Duration) -> Result<bool, AskError> {
-        self.gateway.control(key.as_ref(), Purpose::DropParked, timeout).await
+    /// The PID for one call with an idempotency key, and a function that returns an error which its reply cannot carry.
+    pub(crate) fn pid_for_call(
+        &self,
+        key: &str,
+        idempotency_key: &str,
+        on_behalf_of: &str,
+    ) -> (Pid<M>, impl FnOnce() -> Option<CallError> + use<M>) {
+        let once = Once { id: idempotency_key.into(), on_behalf_of: on_behalf_of.to_owned(), extension: OnceLock::new() };
+        let route = Arc::new(KeyRoute { keys: self.clone(), key: key.into(), once: Some(once) });
+        (Pid::from_route(route.clone()), move || route.once.as_ref()?.extension.get()?.error.get().cloned())
     }
 }
 
@@ -148,8 +145,8 @@ impl std::error::Error for CallError {}
 
 /// The way into a router, which stops when the last handle and call are gone.
 pub(crate) struct Gateway {
-    node: Node,
-    name: Arc<str>,
+    pub(crate) node: Node,
+    pub(crate) name: Arc<str>,
     router: Pid<router::Message>,
     usage: Mutex<Usage>,
 }
@@ -159,7 +156,14 @@ impl Gateway {
         Arc::new(Gateway { node: node.clone(), name: name.into(), router, usage: Mutex::default() })
     }
 
-    async fn control(self: &Arc<Self>, key: &str, purpose: Purpose, timeout: Duration) -> Result<bool, AskError> {
+    /// Returns the encoded reply.
+    pub(crate) async fn control(
+        self: &Arc<Self>,
+        key: &str,
+        control: Control,
+        on_behalf_of: &str,
+        timeout: Duration,
+    ) -> Result<Vec<u8>, AskError> {
         if key.len() > MAX_KEY_BYTES {
             return Err(AskError::TooLarge);
         }
@@ -169,10 +173,11 @@ impl Gateway {
         let key: Arc<str> = key.into();
         let permit = Permit::new(self, &key, MIN_WEIGHT);
         let envelope = Envelope { key, message: Encoded::new(0, Vec::new()), has_reply: true, is_nested: false };
-        let extension = Some(Arc::new(Extension { purpose, error: OnceLock::new() }));
+        let purpose = Purpose::Control(control);
+        let extension = Some(Arc::new(Extension { purpose, on_behalf_of: on_behalf_of.to_owned(), error: OnceLock::new() }));
         let deadline = Some(self.node.clock().now() + timeout);
         let call = |reply| router::Message::Call(Call::new(envelope, Some(reply), deadline, extension, permit));
-        codec::decode(&self.router.ask(call, timeout).await?).map_err(|_| AskError::NotUnderstood)
+        self.router.ask(call, timeout).await
     }
 }
 
@@ -252,6 +257,7 @@ struct KeyRoute<M> {
 /// The idempotency key of a route that serves one call.
 struct Once {
     id: Arc<str>,
+    on_behalf_of: String,
     /// Set when the call is submitted.
     extension: OnceLock<Arc<Extension>>,
 }
@@ -260,7 +266,8 @@ impl Once {
     fn extension(&self, version: u16, bytes: &[u8]) -> Arc<Extension> {
         let fingerprint = Fingerprint::of(version, bytes);
         let purpose = Purpose::Once { id: self.id.clone(), fingerprint };
-        self.extension.get_or_init(|| Arc::new(Extension { purpose, error: OnceLock::new() })).clone()
+        let on_behalf_of = self.on_behalf_of.clone();
+        self.extension.get_or_init(|| Arc::new(Extension { purpose, on_behalf_of, error: OnceLock::new() })).clone()
     }
 }
 

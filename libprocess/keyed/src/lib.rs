@@ -12,14 +12,17 @@
 
 mod awake;
 mod backup;
+mod browse;
 mod budget;
 mod commit;
 mod config;
 mod context;
 mod formats;
 mod host;
+mod http;
 #[doc(hidden)]
 pub mod internal;
+mod json;
 mod keyed;
 mod keys;
 mod metrics;
@@ -32,6 +35,7 @@ mod tags;
 #[cfg(test)]
 mod tests;
 
+pub use browse::{ExportPage, KeyPage, KeySummary};
 pub use commit::{Commit, CommitContext};
 pub use config::{Config, SiteConfig};
 pub use context::KeyedContext;

@@ -2,9 +2,12 @@
 
 mod activations;
 mod commit;
+mod control;
+mod description;
 mod exports;
 mod handover;
 mod inbox;
+mod listing;
 mod mail;
 mod outbox;
 mod receipts;
@@ -12,7 +15,9 @@ mod reminders;
 mod rounds;
 
 use std::{
+    collections::BTreeMap,
     io,
+    ops::Range,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -21,11 +26,15 @@ use std::{
 };
 
 use hashlink::LinkedHashMap;
-use libprocess::{os::files::Io, prelude::*};
+use libprocess::{
+    internal::hosted::{self, ParentSpan},
+    os::files::Io,
+    prelude::*,
+};
 use libprocess_raft::Replica;
 use libprocess_raft::internal::{
     ReplicaInternal,
-    table::{Charge, Pool, Rows},
+    table::{Charge, Pool, Rows, ScanLimit},
 };
 use parking_lot::Mutex;
 use serde_bytes::ByteBuf;
@@ -45,8 +54,8 @@ pub(crate) use self::{handover::Urgency, mail::Backlog, rounds::PendingWrite};
 use crate::{
     budget::{Limit, SMALL_BYTES},
     keyed::KeyedType,
-    protocol::{Deliver, DeliverExtended, Envelope, Ship, ToExporter},
-    state::{State, mail::Incoming, rows::Reminder},
+    protocol::{Deliver, DeliverExtended, Envelope, Scan, Ship, ToExporter},
+    state::{Outcome, State, mail::Incoming, rows::Reminder},
     tags::Tags,
 };
 
@@ -80,8 +89,16 @@ impl Tenure {
 
     /// The values that these rows have now.
     pub(crate) fn read(&self, rows: Vec<Vec<u8>>) -> Io<Vec<Option<Vec<u8>>>> {
-        let reading = self.replica.read(|state| state.table.get(rows));
-        // A replica that has restarted holds an older state until it has replayed its log.
+        self.while_leading(self.replica.read(|state| state.table.get(rows)))
+    }
+
+    /// The first rows that the range has now.
+    fn scan(&self, range: Range<Vec<u8>>, limit: ScanLimit) -> Io<BTreeMap<Vec<u8>, Vec<u8>>> {
+        self.while_leading(self.replica.read(|state| state.table.scan(range, limit)))
+    }
+
+    /// A replica that has restarted holds an older state until it has replayed its log.
+    fn while_leading<T: Send + 'static>(&self, reading: Io<T>) -> Io<T> {
         if self.has_lease() {
             reading
         } else {
@@ -134,9 +151,16 @@ impl Drop for Caller {
     }
 }
 
+/// The message context of a request.
+#[derive(Clone, Copy)]
+struct Origin {
+    deadline: Option<Duration>,
+    span: Option<ParentSpan>,
+}
+
 struct Request {
     envelope: Envelope,
-    deadline: Option<Duration>,
+    origin: Origin,
     caller: Caller,
     /// For a call with an idempotency key.
     tag: Option<u32>,
@@ -188,7 +212,12 @@ pub(crate) enum Message {
         has_more: bool,
     },
     Export(ToExporter),
-    /// A request of a backup or an operator has its reply.
+    Scan(Scan),
+    Inspect(Arc<str>, Reply<Inspection>),
+    Delete(Arc<str>, Reply<Outcome>),
+    /// A [`Control`](crate::protocol::Control) has its reply.
+    Controlled,
+    /// Another request that was served by a future has its reply.
     Served,
     EndHold,
     /// Finishes the actors' work, and then exits with `Exit::Normal`.
@@ -212,6 +241,8 @@ pub(crate) struct Owner {
     /// These two are being read.
     is_loading: bool,
     receipts: Receipts,
+    /// The requests about stored data that are in progress.
+    controls: usize,
     exports: Exports,
     handover: Option<Handover>,
     _counted: Charge,
@@ -226,6 +257,8 @@ impl Actor for Owner {
         ctx.port(|_, request| Message::Export(request));
         ctx.port(|sender, request| Message::DeliverExtended(sender.principal().unwrap_or_default().to_owned(), request));
         ctx.port(|_, ship| Message::Ship(ship));
+        ctx.port(|_, scan| Message::Scan(scan));
+        hosted::hide_spans(ctx);
         ctx.every(TICK_INTERVAL, Key("tick"), || Message::Tick);
         let mut owner = Owner {
             _counted: tenure.keyed.budget.owners.charge(1),
@@ -239,6 +272,7 @@ impl Actor for Owner {
             inbox: Inbox::default(),
             is_loading: false,
             receipts: Receipts::default(),
+            controls: 0,
             exports: Exports::default(),
             handover: None,
         };
@@ -249,8 +283,9 @@ impl Actor for Owner {
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
-        let deadline = ctx.deadline();
-        ctx.without_deadline(|ctx| self.dispatch(message, deadline, ctx))
+        // A round or a shipment serves many callers, so only a request itself keeps their deadline and trace.
+        let origin = Origin { deadline: ctx.deadline(), span: hosted::current_span() };
+        ctx.without_deadline(|ctx| hosted::with_span(None, || self.dispatch(message, origin, ctx)))
     }
 
     async fn exited(&mut self, notice: ExitNotice, ctx: &mut Context<Self>) -> Result<(), Exit> {
@@ -286,10 +321,10 @@ impl Actor for Owner {
 }
 
 impl Owner {
-    fn dispatch(&mut self, message: Message, deadline: Option<Duration>, ctx: &mut Context<Self>) -> Result<(), Exit> {
+    fn dispatch(&mut self, message: Message, origin: Origin, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match message {
             Message::Deliver(Deliver { epoch, envelope, reply }) => {
-                let request = self.admit(envelope, reply, deadline);
+                let request = self.admit(envelope, reply, origin);
                 self.check_lease()?;
                 match (request.filter(|_| epoch == self.tenure.epoch), &mut self.handover) {
                     (Some(request), Some(handover)) => handover.hold(request),
@@ -297,7 +332,7 @@ impl Owner {
                     (None, _) => {}
                 }
             }
-            Message::DeliverExtended(caller, request) => self.accept_extended(&caller, request, deadline, ctx)?,
+            Message::DeliverExtended(caller, request) => self.accept_extended(&caller, request, origin, ctx)?,
             Message::Answered(answer) => {
                 self.unanswered -= 1;
                 self.check_lease()?;
@@ -329,6 +364,10 @@ impl Owner {
             Message::ExpiredRead(result) => self.on_expired_read(result, ctx),
             Message::Expired { has_more } => self.on_expired(has_more, ctx),
             Message::Export(request) => self.serve_export(request, ctx)?,
+            Message::Scan(scan) => self.serve_scan(scan, ctx),
+            Message::Inspect(key, reply) => self.inspect_actor(&key, reply, ctx),
+            Message::Delete(key, reply) => self.delete(&key, reply, ctx),
+            Message::Controlled => self.controls -= 1,
             Message::Served => {}
             Message::EndHold => self.end_hold(ctx)?,
             // A backup would have to copy the partition again.
@@ -351,7 +390,7 @@ impl Owner {
     }
 
     /// Refuses a large request while those use all their memory.
-    fn admit(&self, envelope: Envelope, reply: Reply<ByteBuf>, deadline: Option<Duration>) -> Option<Request> {
+    fn admit(&self, envelope: Envelope, reply: Reply<ByteBuf>, origin: Origin) -> Option<Request> {
         let requests = &self.tenure.keyed.budget.requests;
         let size = envelope.message.bytes.len();
         if size > SMALL_BYTES && requests.is_exceeded() {
@@ -360,7 +399,7 @@ impl Owner {
         }
         let charge = (size > SMALL_BYTES).then(|| requests.charge(size as u64));
         let caller = Caller { reply: Some(reply), is_delivered: false, _charge: charge };
-        Some(Request { envelope, deadline, caller, tag: None })
+        Some(Request { envelope, origin, caller, tag: None })
     }
 
     fn check_lease(&self) -> Result<(), Exit> {

@@ -12,6 +12,7 @@ use libprocess_raft::internal::table::Batch;
 use serde_bytes::ByteBuf;
 
 use crate::{
+    KeyPage,
     formats::{Encoded, Format, Formats, Versions},
     state::mail::{Fingerprint, Incoming},
 };
@@ -63,6 +64,8 @@ pub(crate) struct DeliverExtended {
     pub(crate) epoch: u64,
     pub(crate) envelope: Envelope,
     pub(crate) purpose: Purpose,
+    /// The user whose HTTP request this is. It counts only if the sender has no principal of its own.
+    pub(crate) on_behalf_of: String,
     pub(crate) reply: Reply<Verdict>,
 }
 
@@ -74,13 +77,40 @@ impl Wire for DeliverExtended {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Purpose {
     /// A call with an idempotency key.
-    Once {
-        id: Arc<str>,
-        fingerprint: Fingerprint,
-    },
-    /// These two have no message. Their reply says whether the key had a parked one.
+    Once { id: Arc<str>, fingerprint: Fingerprint },
+    /// It has no message. Its reply is an encoded `Result<_, String>`.
+    Control(Control),
+}
+
+/// A request about a key's stored data.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Control {
+    /// These three reply whether there was anything to change.
     RetryParked,
     DropParked,
+    Delete,
+    /// Replies with the text of a JSON object.
+    Describe {
+        with_state: bool,
+    },
+    /// Replies with a [`KeyPage`] of all partitions, whatever its key.
+    List(KeyRange),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct KeyRange {
+    pub(crate) prefix: String,
+    pub(crate) after: Option<String>,
+    pub(crate) limit: usize,
+}
+
+/// From the owner that serves a [`Control::List`] to each other one.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Scan(pub(crate) KeyRange, pub(crate) Reply<Result<KeyPage, String>>);
+
+impl Wire for Scan {
+    const NAME: &'static str = "libprocess.keyed.scan";
+    const VERSION: u16 = 1;
 }
 
 #[derive(Debug, Serialize, Deserialize)]

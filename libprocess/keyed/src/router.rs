@@ -14,7 +14,13 @@ use std::{
 };
 
 use futures_util::{FutureExt, future::BoxFuture};
-use libprocess::{Phase, Spawning, WireType, prelude::*, time::hours, wire::internal::EncodedReply};
+use libprocess::{
+    Phase, Spawning, WireType,
+    internal::hosted::{self, ParentSpan},
+    prelude::*,
+    time::hours,
+    wire::internal::EncodedReply,
+};
 use serde_bytes::ByteBuf;
 
 use self::routes::{Destination, Routes};
@@ -47,12 +53,14 @@ pub(crate) struct Call {
     reply: Option<EncodedReply>,
     deadline: Option<Duration>,
     extension: Option<Arc<Extension>>,
+    span: Option<ParentSpan>,
     _permit: Permit,
 }
 
 /// Makes a call one that is safe to repeat.
 pub(crate) struct Extension {
     pub(crate) purpose: Purpose,
+    pub(crate) on_behalf_of: String,
     /// An error that the call's reply cannot carry.
     pub(crate) error: OnceLock<CallError>,
 }
@@ -105,7 +113,7 @@ impl Call {
         extension: Option<Arc<Extension>>,
         permit: Permit,
     ) -> Call {
-        Call { envelope, reply, deadline, extension, _permit: permit }
+        Call { envelope, reply, deadline, extension, span: hosted::current_span(), _permit: permit }
     }
 
     fn finish(mut self, result: Result<ByteBuf, AskError>) {
@@ -140,7 +148,8 @@ impl Call {
             let answer = ask_now(&to.owner, |reply| Deliver { epoch: to.epoch, envelope, reply }, timeout)?;
             return Some(self.while_wanted(answer));
         };
-        let request = |reply| DeliverExtended { epoch: to.epoch, envelope, purpose: extension.purpose.clone(), reply };
+        let (purpose, on_behalf_of) = (extension.purpose.clone(), extension.on_behalf_of.clone());
+        let request = |reply| DeliverExtended { epoch: to.epoch, envelope, purpose, on_behalf_of, reply };
         let answer = ask_now(&to.extended, request, timeout)?;
         Some(self.while_wanted(answer.map(move |verdict| extension.open(verdict?))))
     }
@@ -203,6 +212,7 @@ impl Actor for Router {
     type Message = Message;
 
     async fn start(args: Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        hosted::hide_spans(ctx);
         ctx.join_shutdown(Phase::Drain, Message::Drain);
         Ok(Router {
             wire: args.wire,
@@ -216,6 +226,26 @@ impl Actor for Router {
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        // Each call has its own span, and the polls belong to none.
+        hosted::with_span(None, || self.dispatch(message, ctx));
+        Ok(())
+    }
+
+    fn inspect(&self) -> Inspection {
+        Inspection(
+            serde_json::json!({ "calls": self.calls, "open_keys": self.lanes.len(), "stalled_keys": self.stalled.len() }),
+        )
+    }
+}
+
+impl Router {
+    /// Starts the router of a client.
+    pub(crate) fn spawn(node: &Node, args: Args) -> Spawning<Message> {
+        let name = format!("{}.router-{:016x}", args.name, node.random().bits());
+        node.spawn::<Router>(name, args).capacity(CAPACITY).into_future()
+    }
+
+    fn dispatch(&mut self, message: Message, ctx: &mut Context<Self>) {
         let now = ctx.clock().now();
         match message {
             Message::Call(call) => self.accept(call, now, ctx),
@@ -238,21 +268,6 @@ impl Actor for Router {
         if let Some((reply, _)) = self.draining.take_if(|(_, until)| self.lanes.is_empty() || now >= *until) {
             reply.send(());
         }
-        Ok(())
-    }
-
-    fn inspect(&self) -> Inspection {
-        Inspection(
-            serde_json::json!({ "calls": self.calls, "open_keys": self.lanes.len(), "stalled_keys": self.stalled.len() }),
-        )
-    }
-}
-
-impl Router {
-    /// Starts the router of a client.
-    pub(crate) fn spawn(node: &Node, args: Args) -> Spawning<Message> {
-        let name = format!("{}.router-{:016x}", args.name, node.random().bits());
-        node.spawn::<Router>(name, args).capacity(CAPACITY).into_future()
     }
 
     fn accept(&mut self, call: Call, now: Duration, ctx: &mut Context<Self>) {
@@ -296,7 +311,8 @@ impl Router {
                 first.remove().finish(Err(cause));
                 continue;
             }
-            let Some(answer) = first.get().send(to, now) else { return self.stall(key, ctx) };
+            let call = first.get();
+            let Some(answer) = hosted::with_span(call.span, || call.send(to, now)) else { return self.stall(key, ctx) };
             let (number, call) = first.remove_entry();
             lane.sent.insert(number, call);
             lane.sent_to = Some((to.node, to.epoch));

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
-use libprocess::prelude::*;
+use libprocess::{
+    http::{Access, Request, Response},
+    prelude::*,
+};
 use parking_lot::Mutex;
 use serde_json::json;
 
@@ -11,6 +14,7 @@ use crate::{
     budget::Budget,
     config::check_range,
     formats::Versions,
+    http,
     internal::{DataVersions, PARTITIONS},
     keyed::KeyedType,
     keys::Gateway,
@@ -51,13 +55,13 @@ impl Site {
 
     /// The site that was opened on this node.
     pub async fn of(node: &Node) -> Result<Site, Exit> {
-        let Some(actor) = node.find::<Get>(NAME) else {
+        let Some(actor) = node.find::<Message>(NAME) else {
             return Err(Exit::failed(
                 "this node is not set up for keyed actors; start the program with mesos_keyed::main, or call Site::open",
             ));
         };
         let (reply, site) = Reply::pair();
-        actor.send(Get(reply)).await?;
+        actor.send(Message::Get(reply)).await?;
         Ok(site.await?)
     }
 
@@ -123,20 +127,34 @@ impl Site {
 }
 
 #[derive(Debug)]
-struct Get(Reply<Site>);
+enum Message {
+    Get(Reply<Site>),
+    Http(Request, Reply<Response>),
+    Served,
+}
 
 struct SiteActor(Site);
 
 impl Actor for SiteActor {
     type Args = Site;
-    type Message = Get;
+    type Message = Message;
 
-    async fn start(site: Site, _: &mut Context<Self>) -> Result<Self, Exit> {
+    async fn start(site: Site, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        ctx.route(http::READ_ROUTE, Access::Read, http::READ_HELP, Message::Http);
+        ctx.route(http::WRITE_ROUTE, Access::Write, http::WRITE_HELP, Message::Http);
         Ok(SiteActor(site))
     }
 
-    async fn handle(&mut self, Get(reply): Get, _: &mut Context<Self>) -> Result<(), Exit> {
-        reply.send(self.0.clone());
+    async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        match message {
+            Message::Get(reply) => reply.send(self.0.clone()),
+            // The routers' limits bound these.
+            Message::Http(request, reply) => {
+                let response = http::serve(self.0.clone(), request);
+                ctx.pipe(async move { reply.send(response.await.unwrap_or_else(|refusal| refusal)) }, |()| Message::Served);
+            }
+            Message::Served => {}
+        }
         Ok(())
     }
 

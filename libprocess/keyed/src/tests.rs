@@ -3,6 +3,7 @@
 mod account;
 mod actors;
 mod backups;
+mod browsing;
 mod chaos;
 mod commits;
 mod disk;

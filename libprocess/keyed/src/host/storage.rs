@@ -105,5 +105,10 @@ impl Host {
             })
         };
         node.conditions().set(&format!("{name} storage"), damaged.or_else(nearly_full));
+
+        let mut tenures = self.partitions.values().filter_map(Partition::tenure);
+        let stuck = tenures.find_map(|tenure| tenure.backlog.lock().problem.clone());
+        node.conditions()
+            .set(&format!("{name} messages"), stuck.map(|problem| Condition::new(Kind::MessagesStuck, problem)));
     }
 }

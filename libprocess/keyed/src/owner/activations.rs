@@ -2,10 +2,20 @@
 
 use std::{sync::Arc, time::Duration};
 
-use libprocess::{internal::hosted::Hosted, prelude::*, wire::Term};
+use libprocess::{
+    internal::hosted::{Hosted, with_span},
+    prelude::*,
+    wire::Term,
+};
 
-use super::{Answer, Message, Owner, Request, reminders::Firing};
-use crate::{awake::Awake, context::Storage, protocol::actor_name, tags::Tag};
+use super::{Answer, Message, Owner, PendingWrite, Request, reminders::Firing};
+use crate::{
+    awake::Awake,
+    context::Storage,
+    protocol::actor_name,
+    state::{Change, Outcome, batch::Operation},
+    tags::Tag,
+};
 
 /// Busy actors cannot be stopped, so a partition may exceed its share of `max_active` by this many.
 const MAX_EXCESS: usize = 16_384;
@@ -40,6 +50,8 @@ pub(super) struct Activation {
     pub(super) reminder: Option<Firing>,
     /// Of the last answered call with an idempotency key.
     pub(super) last_call: Option<Tag>,
+    /// Requests to delete the key once this incarnation has exited.
+    deletions: Vec<Reply<Outcome>>,
 }
 
 impl Activation {
@@ -125,6 +137,7 @@ impl Owner {
                 restarts_left: 0,
                 reminder: None,
                 last_call: None,
+                deletions: Vec::new(),
             };
             self.actors.insert(key.clone(), activation);
         }
@@ -137,7 +150,7 @@ impl Owner {
 
     pub(super) fn deliver(&mut self, request: Request, ctx: &mut Context<Self>) {
         let keyed = self.tenure.keyed.clone();
-        let Request { envelope, deadline, tag, .. } = &request;
+        let Request { envelope, origin, tag, .. } = &request;
         let is_paused = self.reminders.is_paused(&envelope.key);
         let activation = match self.activate(&envelope.key, ctx) {
             Ok(activation) => activation,
@@ -149,10 +162,10 @@ impl Owner {
         } else if envelope.has_reply {
             let (reply, awaited) = Reply::pair();
             answer = Some(awaited);
-            let term = deadline.map(|ends| Term { asked: activation.last_used, ends });
-            keyed.factory.deliver(&activation.actor, &envelope.message, Some(reply), term, *tag)
+            let term = origin.deadline.map(|ends| Term { asked: activation.last_used, ends });
+            with_span(origin.span, || keyed.factory.deliver(&activation.actor, &envelope.message, Some(reply), term, *tag))
         } else {
-            keyed.factory.deliver(&activation.actor, &envelope.message, None, None, None)
+            with_span(origin.span, || keyed.factory.deliver(&activation.actor, &envelope.message, None, None, None))
         };
         match delivered {
             Ok(()) => {}
@@ -204,6 +217,23 @@ impl Owner {
         }
     }
 
+    /// Stops the key's actor first. Until the deletion is stored, its activation holds new requests back.
+    pub(super) fn delete(&mut self, key: &Arc<str>, reply: Reply<Outcome>, ctx: &mut Context<Self>) {
+        if self.handover.is_some() {
+            return reply.refuse(AskError::NoSuchActor);
+        }
+        let activation = match self.activate(key, ctx) {
+            Ok(activation) => activation,
+            Err(cause) => return reply.refuse(cause),
+        };
+        activation.deletions.retain(Reply::is_wanted);
+        activation.deletions.push(reply);
+        if activation.is_running() {
+            activation.finish(ctx);
+            self.stopping += 1;
+        }
+    }
+
     pub(super) fn on_exit(&mut self, key: Arc<str>, reason: Exit, ctx: &mut Context<Self>) {
         let Some(activation) = self.actors.get_mut(&key) else { return };
         if activation.stage == Stage::Running {
@@ -224,6 +254,13 @@ impl Owner {
     }
 
     fn restart_or_remove(&mut self, key: Arc<str>, ctx: &mut Context<Self>) {
+        if let Some(activation) = self.actors.get_mut(&key)
+            && let Some(reply) = activation.deletions.pop()
+        {
+            let operation = Operation::Change { key, change: Change::Forget, effects: None };
+            let awake = Some(activation.awake.clone());
+            return self.write(PendingWrite { operation, wire: None, awake, reply: Some(reply) }, ctx);
+        }
         let Some(mut activation) = self.actors.remove(&key) else { return };
         self.stopping -= 1;
         let has_failed = !matches!(&activation.stage, Stage::Exited(reason) if reason.is_orderly());

@@ -32,6 +32,14 @@ pub(crate) struct Committed {
     pub(super) tracked: Rows,
 }
 
+/// The row of the events that the operation deletes. An operator can delete a key whose actor has not read them.
+fn forgotten_row(operation: &Operation) -> Option<Vec<u8>> {
+    match operation {
+        Operation::Change { key, change: Change::Forget, .. } => Some(rows::history(key)),
+        _ => None,
+    }
+}
+
 impl Tenure {
     pub(crate) fn is_on_disk(&self) -> bool {
         self.replica.read(|state| state.table.is_on_disk())
@@ -76,7 +84,8 @@ impl Tenure {
         let mut outcomes = Vec::with_capacity(writes.len());
         for Write { operation, awake } in writes {
             let known = awake.as_ref().and_then(|awake| awake.extent());
-            let mut extent = known.unwrap_or_default();
+            let stored = || Some(Extent::of(batch.table.in_memory(&forgotten_row(&operation)?)));
+            let mut extent = known.or_else(stored).unwrap_or_default();
             outcomes.push(batch.apply(operation, &mut extent));
             // An actor can set reminders before it has read its events. If the round fails, the owner exits with its actors.
             if let (Some(awake), Some(_)) = (awake, known) {
@@ -93,6 +102,8 @@ impl Tenure {
     async fn read_rows(&self, writes: &[Write]) -> Result<Table, String> {
         let mut table = Table::default();
         self.read_into(&mut table, writes.iter().flat_map(|write| write.operation.reads()).collect()).await?;
+        let unread = writes.iter().filter(|write| write.awake.as_ref().is_none_or(|awake| awake.extent().is_none()));
+        self.read_into(&mut table, unread.filter_map(|write| forgotten_row(&write.operation)).collect()).await?;
         let mut postponed = BTreeSet::new();
         for write in writes {
             if let Operation::Change { key, change: Change::Fired { serial, retry_at_ms: Some(_), .. }, .. } =

@@ -3,19 +3,20 @@
 //! Failures are counted only in memory. So a new owner tries a parked message again, as after an update that has a fix.
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
 use libprocess::{
-    internal::{collections::LookupMap, hosted::Hosted},
+    internal::hosted::{Hosted, with_span},
     prelude::*,
 };
 
 use super::{Message, Owner, PendingWrite};
 use crate::{
-    protocol::{Ship, actor_name, partition_of},
+    KeySummary,
+    protocol::{KeyRange, Ship, actor_name, partition_of},
     state::{
         Outcome,
         batch::{OUTBOX_LIMIT, Operation},
@@ -38,7 +39,7 @@ const OUTBOX_RESERVE: Count = Count { rows: 3 * OUTBOX_LIMIT.rows, bytes: 3 * OU
 /// A key with messages is ready, delayed, parked or in flight.
 #[derive(Default)]
 pub(super) struct Inbox {
-    queues: LookupMap<Arc<str>, Queue>,
+    queues: BTreeMap<Arc<str>, Queue>,
     ready: VecDeque<Arc<str>>,
     delayed: BTreeSet<(Duration, Arc<str>)>,
     pub(super) parked: BTreeSet<Arc<str>>,
@@ -52,6 +53,15 @@ struct Queue {
     /// Of the first message.
     failures: u32,
     attempt: Option<Attempt>,
+}
+
+/// The stored messages of one key.
+#[derive(Default)]
+pub(super) struct QueueView {
+    pub(super) rows: Vec<Vec<u8>>,
+    /// Of the first message.
+    pub(super) failures: u32,
+    pub(super) is_parked: bool,
 }
 
 /// A message in the actor's mailbox or handler.
@@ -76,11 +86,32 @@ impl Inbox {
 
     pub(super) fn problem(&self, type_name: &str) -> Option<String> {
         let first = actor_name(type_name, self.parked.first()?);
+        let others = if self.parked.len() > 1 {
+            format!(", and {} more keys have one", self.parked.len() - 1)
+        } else {
+            String::new()
+        };
         Some(format!(
-            "{} keys, such as {first:?}, have a parked message, whose handler has failed {MAX_ATTEMPTS} times; see the log, \
-             and then deploy a fix, or call Keys::retry_parked or Keys::drop_parked",
-            self.parked.len()
+            "{first:?} has a parked message, whose handler has failed {MAX_ATTEMPTS} times{others}; see the log, and then \
+             deploy a fix, or use `mesos keys retry` or `mesos keys drop`"
         ))
+    }
+
+    /// The limit of the inbox bounds this.
+    pub(super) fn summaries(&self, range: &KeyRange) -> Vec<KeySummary> {
+        let summarise = |key: &Arc<str>| KeySummary {
+            key: key.to_string(),
+            stored_messages: self.queues[key].serials.len() as u64,
+            is_parked: self.parked.contains(key),
+            ..KeySummary::default()
+        };
+        self.queues.keys().filter(|key| range.contains(key)).map(summarise).collect()
+    }
+
+    pub(super) fn view(&self, key: &str) -> QueueView {
+        let Some(queue) = self.queues.get(key) else { return QueueView::default() };
+        let rows = queue.serials.iter().map(|serial| mail::inbox_row(key, *serial)).collect();
+        QueueView { rows, failures: queue.failures, is_parked: self.parked.contains(key) }
     }
 
     fn first_row(&self, key: &str) -> Option<Vec<u8>> {
@@ -205,12 +236,13 @@ impl Owner {
         }
         let keyed = self.tenure.keyed.clone();
         let row = self.inbox.first_row(key).expect("a key in flight has a message");
-        let tag = self.tenure.tags.add(Cause::Stored { row }, incoming.id);
+        let tag = self.tenure.tags.add(Cause::Stored { row }, incoming.stamp.id);
         let activation = self.activate(key, ctx)?;
         if !activation.is_running() {
             return Err(AskError::NoSuchActor);
         }
-        keyed.factory.deliver(&activation.actor, &incoming.message, None, None, Some(tag.number()))?;
+        let deliver = || keyed.factory.deliver(&activation.actor, &incoming.message, None, None, Some(tag.number()));
+        with_span(incoming.stamp.span, deliver)?;
         watch(key, &tag, &activation.actor, ctx);
         if let Some(queue) = self.inbox.queues.get_mut(key) {
             queue.attempt = Some(Attempt { tag, has_failed: false });
@@ -270,6 +302,7 @@ impl Owner {
             self.delay_stored(key, delay, ctx);
         } else {
             tracing::warn!(?key, "a stored message is parked, because its handler has failed {MAX_ATTEMPTS} times");
+            queue.failures = MAX_ATTEMPTS;
             self.inbox.in_flight -= 1;
             self.inbox.parked.insert(key);
         }

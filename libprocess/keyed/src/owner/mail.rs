@@ -2,16 +2,16 @@
 
 use std::{sync::Arc, time::Duration};
 
-use libprocess::{codec, prelude::*};
+use libprocess::prelude::*;
 use libprocess_raft::internal::table::{RowChange, Rows, ScanLimit, key_after};
 
 use super::{
-    Answer, Caller, Message, Owner, Tenure,
+    Message, Origin, Owner, Tenure,
     receipts::{Attempt, Repeatable},
 };
 use crate::{
     config::MAX_KEY_BYTES,
-    protocol::{DeliverExtended, Purpose, Verdict},
+    protocol::{DeliverExtended, Purpose},
     state::mail::{self, FORMAT, INBOX, OUTBOX},
 };
 
@@ -100,42 +100,34 @@ impl Owner {
         *self.tenure.backlog.lock() = Backlog { parked: self.inbox.parked.len() as u64, problem };
     }
 
-    /// `caller` is the sender's principal.
+    /// `principal` is the sender's, or empty.
     pub(super) fn accept_extended(
         &mut self,
-        caller: &str,
-        DeliverExtended { epoch, envelope, purpose, reply }: DeliverExtended,
-        deadline: Option<Duration>,
+        principal: &str,
+        DeliverExtended { epoch, envelope, purpose, on_behalf_of, reply }: DeliverExtended,
+        origin: Origin,
         ctx: &mut Context<Self>,
     ) -> Result<(), Exit> {
         let reply = Repeatable(Some(reply));
         self.check_lease()?;
-        // A new partition moves to disk within moments.
-        if epoch != self.tenure.epoch || self.is_loading || !self.tenure.is_on_disk() {
+        if epoch != self.tenure.epoch || self.is_loading {
             return Ok(());
         }
-        let (inner, answer) = Reply::pair();
-        let was_parked = match purpose {
-            Purpose::Once { id, .. } if id.len() > MAX_KEY_BYTES => {
-                reply.finish(Err(AskError::TooLarge));
-                return Ok(());
-            }
+        let caller = if principal.is_empty() { &on_behalf_of } else { principal };
+        match purpose {
+            Purpose::Control(control) => self.control(envelope.key, control, caller, reply, ctx),
+            // A new partition moves to disk within moments.
+            Purpose::Once { .. } if !self.tenure.is_on_disk() => {}
+            Purpose::Once { id, .. } if id.len().max(caller.len()) > MAX_KEY_BYTES => reply.finish(Err(AskError::TooLarge)),
             Purpose::Once { id, fingerprint } => {
                 let row = mail::receipt_row(&envelope.key, caller, &id);
-                match self.admit(envelope, inner, deadline) {
+                let (inner, answer) = Reply::pair();
+                match self.admit(envelope, inner, origin) {
                     Some(request) => self.accept_call(row, Attempt { request, answer, reply, fingerprint }, ctx),
                     None => reply.finish(Err(AskError::Full)),
                 }
-                return Ok(());
             }
-            Purpose::RetryParked => self.retry_parked(&envelope.key, ctx),
-            Purpose::DropParked => self.drop_parked(&envelope.key, caller, ctx),
-        };
-        // Like an actor's reply, this one waits for a later round, which also stores a removal.
-        let caller = Caller { reply: Some(inner), is_delivered: true, _charge: None };
-        let result = codec::encode(&was_parked).map_err(|_| AskError::NotUnderstood);
-        self.release(Answer { caller, result, delivered_in: self.rounds.started }, ctx);
-        ctx.pipe(async move { reply.finish(answer.await.map(Verdict::Reply)) }, |()| Message::Served);
+        }
         Ok(())
     }
 }

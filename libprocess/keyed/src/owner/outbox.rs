@@ -45,6 +45,7 @@ struct Entry {
     row: Vec<u8>,
     serial: u64,
     size: usize,
+    from: Arc<str>,
 }
 
 #[derive(Default)]
@@ -62,9 +63,19 @@ impl Outbox {
             self.formats.insert(u32::from_be_bytes(id.try_into().map_err(|_| "a format has no id")?), mail::decode(value)?);
         } else {
             let OutboxKey { serial, type_name, .. } = OutboxKey::decode(row)?;
-            self.unrouted.entry(type_name.into()).or_default().push(Entry { row: row.to_vec(), serial, size: value.len() });
+            let Outgoing { from, .. } = mail::decode(value)?;
+            let entry = Entry { row: row.to_vec(), serial, size: value.len(), from };
+            self.unrouted.entry(type_name.into()).or_default().push(entry);
         }
         Ok(())
+    }
+
+    /// The rows of one key's messages, oldest first. The limit of the outbox bounds the search.
+    pub(super) fn rows_from(&self, key: &str) -> Vec<Vec<u8>> {
+        let entries = self.lanes.values().flat_map(|lane| &lane.entries).chain(self.unrouted.values().flatten());
+        let mut rows = Vec::from_iter(entries.filter(|entry| *entry.from == *key).map(|entry| entry.row.clone()));
+        rows.sort();
+        rows
     }
 
     pub(super) fn problem(&self, now: Duration) -> Option<String> {
@@ -169,17 +180,16 @@ impl Tenure {
     async fn ship(self: Arc<Self>, lane: LaneId, rows: Vec<Vec<u8>>, formats: BTreeMap<u32, Format>) -> Result<u64, String> {
         let (type_name, partition) = lane;
         let target = self.keyed.sibling(&type_name).ok_or("the type has stopped")?;
-        let leader = target.overview.lock().partitions.get(partition as usize).and_then(|view| view.node);
-        let leader = leader.ok_or("it has no leader")?;
+        let leader = target.leader_of(partition).ok_or("it has no leader")?;
 
         let values = self.read(rows.clone()).await.map_err(|error| error.to_string())?;
         let mut used = BTreeMap::new();
         let mut parcels = Vec::new();
         for (row, value) in rows.iter().zip(values) {
             let OutboxKey { serial, key, .. } = OutboxKey::decode(row)?;
-            let Outgoing { from, id, format, message } = mail::decode(&value.unwrap_or_default())?;
+            let Outgoing { from, stamp, format, message } = mail::decode(&value.unwrap_or_default())?;
             used.insert(format, formats.get(&format).ok_or("the format of a message is missing")?);
-            let incoming = Incoming { from: actor_name(&self.keyed.name, &from), id, message };
+            let incoming = Incoming { from: actor_name(&self.keyed.name, &from), stamp, message };
             parcels.push(Parcel { serial, key: key.into(), incoming });
         }
         let formats = used.into_values().cloned().collect();

@@ -70,6 +70,15 @@ impl Repeatable {
         }
     }
 
+    /// Cancels `work` once the router has stopped waiting.
+    pub(super) fn while_wanted<T, F>(&self, work: F) -> impl Future<Output = Result<T, AskError>> + use<T, F>
+    where
+        F: Future<Output = Result<T, AskError>>,
+    {
+        let reply = self.0.as_ref().expect("only `finish` takes the reply");
+        reply.while_wanted(work).map(|result| result.unwrap_or(Err(AskError::TimedOut)))
+    }
+
     fn is_wanted(&self) -> bool {
         self.0.as_ref().is_some_and(Reply::is_wanted)
     }

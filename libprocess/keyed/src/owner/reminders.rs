@@ -9,7 +9,10 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{internal::hosted::Hosted, prelude::*};
+use libprocess::{
+    internal::hosted::{Hosted, with_span},
+    prelude::*,
+};
 use libprocess_raft::internal::table::ScanLimit;
 
 use super::{Message, Owner, PendingWrite};
@@ -207,12 +210,14 @@ impl Owner {
         }
     }
 
-    fn fire(&mut self, Reminder { key, name, serial, message, id, .. }: Reminder, ctx: &mut Context<Self>) {
+    fn fire(&mut self, Reminder { key, name, serial, message, stamp, .. }: Reminder, ctx: &mut Context<Self>) {
         let keyed = self.tenure.keyed.clone();
-        let tag = id.map(|id| self.tenure.tags.add(Cause::Reminder { name: name.clone(), serial }, id));
+        let tag = stamp.map(|stamp| self.tenure.tags.add(Cause::Reminder { name: name.clone(), serial }, stamp.id));
         let Ok(activation) = self.activate(&key, ctx) else { return };
         let firing = Firing { key: key.clone(), name, serial, tag, has_failed: false };
-        match keyed.factory.deliver(&activation.actor, &message, None, None, firing.tag.as_ref().map(Tag::number)) {
+        let deliver =
+            || keyed.factory.deliver(&activation.actor, &message, None, None, firing.tag.as_ref().map(Tag::number));
+        match with_span(stamp.and_then(|stamp| stamp.span), deliver) {
             Ok(()) => activation.reminder = Some(firing.watch(&activation.actor, ctx)),
             Err(AskError::Full | AskError::NoSuchActor) => return,
             Err(cause) => {

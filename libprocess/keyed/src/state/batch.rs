@@ -10,7 +10,7 @@ use libprocess_raft::internal::table::{RowChange, Rows, Table};
 
 use super::{
     Change, Editor, Extent, Outcome, Totals,
-    mail::{self, Count, OutboxKey, Outgoing, Receipt},
+    mail::{self, Count, OutboxKey, Outgoing, Receipt, Stamp},
     rows::{self, encode},
 };
 use crate::{
@@ -47,8 +47,8 @@ pub(crate) enum Operation {
 #[derive(Default)]
 pub(crate) struct Effects {
     pub(crate) sends: Vec<Send>,
-    /// Each is a `Remind` with a message id, or a `Cancel`.
-    pub(crate) reminders: Vec<(Change, Option<u128>)>,
+    /// Each is a `Remind` with a stamp, or a `Cancel`.
+    pub(crate) reminders: Vec<(Change, Option<Stamp>)>,
     /// The type of those reminders.
     pub(crate) reminder_wire: Option<&'static WireType>,
     /// The message that takes effect with this write.
@@ -173,7 +173,7 @@ impl Batch {
             max_bytes: self.max_bytes,
             table: table.unwrap_or(&self.table),
             rows: &mut self.rows,
-            reminder_id: None,
+            stamp: None,
         }
     }
 
@@ -221,16 +221,16 @@ impl Batch {
     }
 
     /// Each change sees the reminders that the earlier ones have left. The table must not, until all have succeeded.
-    fn apply_changes(&mut self, key: &Arc<str>, changes: Vec<(Change, Option<u128>)>, extent: &mut Extent) -> Outcome {
+    fn apply_changes(&mut self, key: &Arc<str>, changes: Vec<(Change, Option<Stamp>)>, extent: &mut Extent) -> Outcome {
         let index_row = rows::index(key);
         let mut index = Table::default();
         if let Some(value) = self.table.in_memory(&index_row) {
             index.apply(vec![(index_row.clone().into(), RowChange::put(value.to_vec()))]);
         }
         let mut combined = Outcome::Done;
-        for (change, reminder_id) in changes {
+        for (change, stamp) in changes {
             let first_row = self.rows.len();
-            let editor = Editor { reminder_id, ..self.editor(key, extent, Some(&index)) };
+            let editor = Editor { stamp, ..self.editor(key, extent, Some(&index)) };
             match editor.apply(change) {
                 Outcome::Done => {}
                 Outcome::ShouldCompact => combined = Outcome::ShouldCompact,

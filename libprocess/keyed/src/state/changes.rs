@@ -10,6 +10,7 @@ use serde_bytes::ByteBuf;
 
 use super::{
     Extent, Totals, history,
+    mail::Stamp,
     rows::{self, IndexEntry, Reminder},
 };
 use crate::formats::Encoded;
@@ -125,7 +126,7 @@ pub(crate) struct Editor<'a> {
     /// Gets the changed rows.
     pub(crate) rows: &'a mut Rows,
     /// For a reminder that is set in a commit.
-    pub(crate) reminder_id: Option<u128>,
+    pub(crate) stamp: Option<Stamp>,
 }
 
 impl Editor<'_> {
@@ -188,7 +189,7 @@ impl Editor<'_> {
         let had_reminders = !index.is_empty();
         match change {
             Change::Remind { name, due_ms, message } => {
-                let reminder = self.next_reminder(name, due_ms, message, self.reminder_id);
+                let reminder = self.next_reminder(name, due_ms, message, self.stamp);
                 let replaced = match index.iter().find(|entry| entry.name == reminder.name) {
                     Some(old) => reminder_size(self.key, old),
                     None if index.len() >= MAX_REMINDERS => return Ok(Outcome::TooManyReminders),
@@ -208,7 +209,7 @@ impl Editor<'_> {
                     Some(due_ms) => {
                         let row = entry.row_key(self.key);
                         let fired = Reminder::decode(&row, self.table.in_memory(&row).unwrap_or_default())?;
-                        let postponed = self.next_reminder(name, due_ms, fired.message, fired.id);
+                        let postponed = self.next_reminder(name, due_ms, fired.message, fired.stamp);
                         self.set_reminder(&mut index, &postponed);
                     }
                     None => self.remove_reminders(&mut index, |entry| entry.name == name),
@@ -226,8 +227,8 @@ impl Editor<'_> {
         Ok(Outcome::Done)
     }
 
-    fn next_reminder(&self, name: Arc<str>, due_ms: u64, message: Encoded, id: Option<u128>) -> Reminder {
-        Reminder { key: self.key.clone(), name, due_ms, serial: self.totals.last_serial + 1, message, id }
+    fn next_reminder(&self, name: Arc<str>, due_ms: u64, message: Encoded, stamp: Option<Stamp>) -> Reminder {
+        Reminder { key: self.key.clone(), name, due_ms, serial: self.totals.last_serial + 1, message, stamp }
     }
 
     fn set_reminder(&mut self, index: &mut Vec<IndexEntry>, reminder: &Reminder) {

@@ -11,7 +11,7 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use libprocess::{codec, prelude::*};
+use libprocess::{codec, internal::hosted::ParentSpan, prelude::*};
 
 use crate::{formats::Encoded, tags};
 
@@ -55,6 +55,21 @@ pub(crate) fn decode<T: serde::de::DeserializeOwned>(value: &[u8]) -> Result<T, 
     codec::decode(value).map_err(|error| format!("a stored message or reply is damaged: {error}"))
 }
 
+/// What a commit gives each of its messages and reminders.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Stamp {
+    /// Random.
+    pub(crate) id: u128,
+    /// Of the handler that has made the commit.
+    pub(crate) span: Option<ParentSpan>,
+}
+
+impl Stamp {
+    pub(crate) fn id_text(self) -> String {
+        format!("{:032x}", self.id)
+    }
+}
+
 /// The key of an outbox row.
 #[derive(Debug, PartialEq)]
 pub(crate) struct OutboxKey<'a> {
@@ -79,7 +94,7 @@ impl<'a> OutboxKey<'a> {
 pub(crate) struct Outgoing {
     /// The key that has sent it.
     pub(crate) from: Arc<str>,
-    pub(crate) id: u128,
+    pub(crate) stamp: Stamp,
     pub(crate) format: u32,
     pub(crate) message: Encoded,
 }
@@ -111,7 +126,7 @@ pub(crate) fn decode_inbox_row(row: &[u8]) -> Result<(&str, u64), String> {
 pub(crate) struct Incoming {
     /// As `TYPE/KEY`.
     pub(crate) from: String,
-    pub(crate) id: u128,
+    pub(crate) stamp: Stamp,
     pub(crate) message: Encoded,
 }
 

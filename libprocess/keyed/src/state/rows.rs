@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `h` KEY | The key's [history](super::history) |
 //! | `i` KEY | An [`IndexEntry`] for each of its reminders |
-//! | `d` DUE SERIAL KEY | A reminder's name, message and id. The numbers are big-endian, so the rows are in the order of their times. |
+//! | `d` DUE SERIAL KEY | A reminder's name, message and stamp. The numbers are big-endian, so the rows are in the order of their times. |
 
 use std::{ops::Range, sync::Arc};
 
@@ -93,7 +93,7 @@ pub(crate) struct Reminder {
     pub(crate) serial: u64,
     pub(crate) message: Encoded,
     /// Only one that was set in a commit has it.
-    pub(crate) id: Option<u128>,
+    pub(crate) stamp: Option<mail::Stamp>,
 }
 
 impl Reminder {
@@ -101,12 +101,12 @@ impl Reminder {
         let key = actor_key(row)?.into();
         let number = |at: usize| row.get(at..)?.first_chunk().copied().map(u64::from_be_bytes);
         let (due_ms, serial) = number(1).zip(number(9)).ok_or("a reminder has an invalid key")?;
-        let (name, message, id) = decode(value)?;
-        Ok(Reminder { key, name, due_ms, serial, message, id })
+        let (name, message, stamp) = decode(value)?;
+        Ok(Reminder { key, name, due_ms, serial, message, stamp })
     }
 
     pub(super) fn row(&self) -> (ByteBuf, RowChange) {
-        (due(self.due_ms, self.serial, &self.key).into(), encode(&(&self.name, &self.message, self.id)))
+        (due(self.due_ms, self.serial, &self.key).into(), encode(&(&self.name, &self.message, self.stamp)))
     }
 
     pub(super) fn index_entry(&self) -> IndexEntry {
@@ -153,7 +153,7 @@ mod tests {
         #[test]
         fn reminder_round_trips(key in ".{0,8}", name in ".{0,8}", due_ms: u64, serial: u64, bytes: Vec<u8>) {
             let message = Encoded::new(3, bytes.clone());
-            let (row, value) = Reminder { key: key.as_str().into(), name: name.as_str().into(), due_ms, serial, message, id: None }.row();
+            let (row, value) = Reminder { key: key.as_str().into(), name: name.as_str().into(), due_ms, serial, message, stamp: None }.row();
             let read = Reminder::decode(&row, value.bytes()).unwrap();
             prop_assert_eq!((&*read.key, &*read.name, read.due_ms, read.serial), (&*key, &*name, due_ms, serial));
             prop_assert_eq!(read.message.bytes.as_slice(), bytes);

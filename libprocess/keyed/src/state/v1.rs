@@ -39,8 +39,7 @@ pub(super) fn write(state: &mut super::State, changes: Vec<(Arc<str>, Change)>, 
         let mut extent = Extent::of(table.in_memory(&rows::history(&key)));
         let mut rows = Rows::new();
         outcomes.push(
-            Editor { key: &key, extent: &mut extent, totals, max_bytes, table, rows: &mut rows, reminder_id: None }
-                .apply(change),
+            Editor { key: &key, extent: &mut extent, totals, max_bytes, table, rows: &mut rows, stamp: None }.apply(change),
         );
         table.apply(rows);
     }
@@ -123,7 +122,7 @@ impl State {
         }
         let mut indexes: BTreeMap<Arc<str>, Vec<IndexEntry>> = BTreeMap::new();
         for (ReminderId { key, name }, Reminder { due_ms, serial, message }) in reminders.all {
-            let reminder = rows::Reminder { key, name, due_ms, serial, message, id: None };
+            let reminder = rows::Reminder { key, name, due_ms, serial, message, stamp: None };
             let entry = reminder.index_entry();
             totals.add_reminder(&reminder.key, &entry);
             rows.push(reminder.row());

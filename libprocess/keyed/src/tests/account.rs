@@ -165,6 +165,10 @@ impl<E: Event> Actor for Account<E> {
         }
         Ok(())
     }
+
+    fn inspect(&self) -> Inspection {
+        Inspection::of(&self.balance)
+    }
 }
 
 impl<E: Event> Account<E> {

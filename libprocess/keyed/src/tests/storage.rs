@@ -164,6 +164,7 @@ fn layouts_are_unchanged() {
     pin_layout::<protocol::ToHost>(&file);
     pin_layout::<protocol::DeliverExtended>(&file);
     pin_layout::<protocol::Ship>(&file);
+    pin_layout::<protocol::Scan>(&file);
     pin_layout::<state::mail::Outgoing>(&file);
     pin_layout::<state::mail::Incoming>(&file);
     pin_layout::<state::mail::Receipt>(&file);

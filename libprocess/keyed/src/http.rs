@@ -1,0 +1,88 @@
+//! The routes through which commands and the web UI see and change the keys' data. Any instance serves all keys.
+//!
+//! A key is a parameter, because a path cannot hold every text.
+
+use std::time::Duration;
+
+use libprocess::{
+    http::{Request, Response},
+    prelude::*,
+};
+use serde_json::json;
+
+use crate::{
+    Site,
+    browse::{Browser, MAX_PAGE_KEYS},
+    protocol::Control,
+};
+
+pub(crate) const READ_ROUTE: &str = "/inspect/keys";
+pub(crate) const READ_HELP: &str = "the keyed types; /<type>?prefix=&after=&limit= lists keys, /<type>/export?prefix=&after= their data, /<type>?key=&state= shows one";
+pub(crate) const WRITE_ROUTE: &str = "/operate/keys";
+pub(crate) const WRITE_HELP: &str =
+    "POST /<type>/<delete, retry or drop>?key=: deletes a key, or settles its parked message";
+
+/// A relaying agent waits for 7 s.
+const TIMEOUT: Duration = secs(5);
+
+pub(crate) async fn serve(site: Site, request: Request) -> Result<Response, Response> {
+    let rest = request.rest.trim_start_matches('/');
+    let (name, action) = rest.split_once('/').unwrap_or((rest, ""));
+    let is_write = request.path.starts_with(WRITE_ROUTE);
+    let method = if is_write { "POST" } else { "GET" };
+    if request.method != method {
+        return Err(Response::error(405, &format!("this endpoint requires {method}")));
+    }
+    let names = Vec::from_iter(site.started.lock().keys().cloned());
+    if name.is_empty() && !is_write {
+        return Ok(Response::json(&json!({ "types": names })));
+    }
+    let unknown =
+        || Response::error(404, &format!("there is no keyed type {name:.100?}; the types are {}", names.join(", ")));
+    let gateway = site.started.lock().get(name).ok_or_else(unknown)?.gateway.clone();
+    let principal = request.principal.as_ref().and_then(|principal| principal.value.as_deref());
+    let on_behalf_of = principal.or(request.peer_principal()).unwrap_or_default().to_owned();
+    let browser = Browser { gateway, on_behalf_of, timeout: TIMEOUT };
+
+    let parameter = |name: &str| request.query.get(name).map(String::as_str);
+    let prefix = parameter("prefix").unwrap_or_default();
+    let change = async |key, control| Ok(Response::json(&json!({ "found": browser.ask::<bool>(key, control).await? })));
+    let result: Result<Response, Exit> = match (is_write, action, parameter("key")) {
+        (false, "", None) => {
+            allow_only(&request, &["prefix", "after", "limit"])?;
+            let limit = parameter("limit").map_or(Ok(MAX_PAGE_KEYS), parse_limit)?;
+            browser.list(prefix, parameter("after"), limit).await.map(|page| Response::json(&page))
+        }
+        (false, "export", None) => {
+            allow_only(&request, &["prefix", "after"])?;
+            browser.export(prefix, parameter("after")).await.map(|page| Response::json(&page))
+        }
+        (false, "", Some(key)) => {
+            allow_only(&request, &["key", "state"])?;
+            let with_state = parameter("state").map_or(Ok(true), str::parse);
+            let with_state = with_state.map_err(|_| Response::error(400, "`state` must be true or false"))?;
+            let text = browser.ask::<String>(key, Control::Describe { with_state }).await;
+            text.map(|text| Response::bytes("application/json", text.into_bytes()))
+        }
+        (true, "delete", Some(key)) => change(key, Control::Delete).await,
+        (true, "retry", Some(key)) => change(key, Control::RetryParked).await,
+        (true, "drop", Some(key)) => change(key, Control::DropParked).await,
+        _ => return Err(Response::error(400, if is_write { WRITE_HELP } else { READ_HELP })),
+    };
+    result.map_err(|error| match error {
+        Exit::Failed(cause) => Response::error(500, &cause),
+        error => Response::error(500, &error.to_string()),
+    })
+}
+
+fn allow_only(request: &Request, names: &[&str]) -> Result<(), Response> {
+    match request.query.keys().find(|name| !names.contains(&name.as_str())) {
+        Some(unknown) => Err(Response::error(400, &format!("unknown parameter {unknown:.100?}; use {}", names.join(", ")))),
+        None => Ok(()),
+    }
+}
+
+fn parse_limit(text: &str) -> Result<usize, Response> {
+    let limit = text.parse().ok().filter(|limit| (1..=MAX_PAGE_KEYS).contains(limit));
+    limit.ok_or_else(|| Response::error(400, &format!("`limit` must be between 1 and {MAX_PAGE_KEYS}")))
+}

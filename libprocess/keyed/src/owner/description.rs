@@ -1,0 +1,138 @@
+//! Shows all data of one key as JSON. It is built as text, since a tree of many small events would take much more memory.
+
+use std::{sync::Arc, time::Duration};
+
+use libprocess::prelude::*;
+use serde_json::{Value, json};
+
+use super::{Message, Owner, Tenure, inbox::QueueView};
+use crate::{
+    protocol::actor_name,
+    state::{
+        events_of,
+        mail::{self, Incoming, OutboxKey, Outgoing},
+        rows::{self, IndexEntry, Reminder},
+    },
+};
+
+const STATE_TIMEOUT: Duration = secs(2);
+
+/// Adds a member whose value is JSON text to an object that has others.
+fn with_member(object: String, name: &str, value: &str) -> String {
+    format!("{},\"{name}\":{value}}}", object.strip_suffix('}').unwrap_or(&object))
+}
+
+fn array(elements: Vec<String>) -> String {
+    format!("[{}]", elements.join(","))
+}
+
+impl Owner {
+    pub(super) fn describe(
+        &self,
+        key: Arc<str>,
+        with_state: bool,
+        ctx: &Context<Self>,
+    ) -> impl Future<Output = Result<String, String>> + use<> {
+        let tenure = self.tenure.clone();
+        let owner = ctx.me().pin();
+        let was_awake = self.actors.contains_key(&key);
+        let queue = self.inbox.view(&key);
+        let outbox_rows = self.outbox.rows_from(&key);
+        async move {
+            let events = tenure.describe_events(&key).await?;
+            let mut head = json!({ "key": key });
+            if with_state {
+                // Waking a key without events could create some.
+                let state = if was_awake || !events.is_empty() { state_of(&key, &owner).await } else { Ok(Value::Null) };
+                head["was_awake"] = was_awake.into();
+                head["state_error"] = json!(state.as_ref().err());
+                head["state"] = state.unwrap_or_default();
+            }
+            let mut text = with_member(head.to_string(), "events", &array(events));
+            text = with_member(text, "reminders", &array(tenure.describe_reminders(&key).await?));
+            text = with_member(text, "inbox", &array(tenure.describe_inbox(queue).await?));
+            Ok(with_member(text, "outbox", &array(tenure.describe_outbox(outbox_rows).await?)))
+        }
+    }
+
+    /// Wakes the actor if it sleeps.
+    pub(super) fn inspect_actor(&mut self, key: &Arc<str>, reply: Reply<Inspection>, ctx: &mut Context<Self>) {
+        if self.handover.is_some() {
+            return reply.refuse(AskError::NoSuchActor);
+        }
+        let inspection = match self.activate(key, ctx) {
+            Ok(activation) => reply.while_wanted(activation.actor.inspect()),
+            Err(cause) => return reply.refuse(cause),
+        };
+        let forward = async move {
+            match inspection.await {
+                Some(Ok(inspection)) => reply.send(inspection),
+                _ => reply.refuse(AskError::HandlerFailed),
+            }
+        };
+        ctx.pipe(forward, |()| Message::Served);
+    }
+}
+
+async fn state_of(key: &Arc<str>, owner: &Pid<Message>) -> Result<Value, &'static str> {
+    match owner.ask(|reply| Message::Inspect(key.clone(), reply), STATE_TIMEOUT).await {
+        Ok(Inspection(state)) => Ok(state),
+        Err(AskError::TimedOut) => Err("the actor is busy in a handler"),
+        Err(_) => Err("the actor is stopping, or cannot start; see the program's log"),
+    }
+}
+
+impl Tenure {
+    /// The rows that still exist, with their values.
+    async fn read_existing(&self, rows: Vec<Vec<u8>>) -> Result<Vec<(Vec<u8>, Vec<u8>)>, String> {
+        let values = self.read(rows.clone()).await.map_err(|error| format!("cannot read the key: {error}"))?;
+        Ok(rows.into_iter().zip(values).filter_map(|(row, value)| Some((row, value?))).collect())
+    }
+
+    async fn describe_events(&self, key: &str) -> Result<Vec<String>, String> {
+        let Some((_, history)) = self.read_existing(vec![rows::history(key)]).await?.pop() else { return Ok(Vec::new()) };
+        let events = events_of(&history).ok_or("the key's events are damaged; restore a backup")?;
+        Ok(events.iter().map(|(version, bytes)| self.keyed.factory.event_as_json(*version, bytes)).collect())
+    }
+
+    async fn describe_reminders(&self, key: &str) -> Result<Vec<String>, String> {
+        let index = self.read_existing(vec![rows::index(key)]).await?.pop().map(|(_, value)| value);
+        let rows = IndexEntry::decode_all(index.as_deref())?.iter().map(|entry| entry.row_key(key)).collect();
+        let mut described = Vec::new();
+        for (row, value) in self.read_existing(rows).await? {
+            let Reminder { name, due_ms, message, .. } = Reminder::decode(&row, &value)?;
+            let head = json!({ "name": name, "due_ms": due_ms });
+            described.push(with_member(head.to_string(), "message", &self.keyed.factory.message_as_json(&message)));
+        }
+        Ok(described)
+    }
+
+    async fn describe_inbox(&self, queue: QueueView) -> Result<Vec<String>, String> {
+        let first_row = queue.rows.first().cloned();
+        let mut described = Vec::new();
+        for (row, value) in self.read_existing(queue.rows).await? {
+            let Incoming { from, stamp, message } = mail::decode(&value)?;
+            let is_first = Some(row) == first_row;
+            let failures = if is_first { queue.failures } else { 0 };
+            let is_parked = is_first && queue.is_parked;
+            let head = json!({ "from": from, "id": stamp.id_text(), "failures": failures, "is_parked": is_parked });
+            described.push(with_member(head.to_string(), "message", &self.keyed.factory.message_as_json(&message)));
+        }
+        Ok(described)
+    }
+
+    async fn describe_outbox(&self, rows: Vec<Vec<u8>>) -> Result<Vec<String>, String> {
+        let mut described = Vec::new();
+        for (row, value) in self.read_existing(rows).await? {
+            let OutboxKey { type_name, key, .. } = OutboxKey::decode(&row)?;
+            let Outgoing { stamp, message, .. } = mail::decode(&value)?;
+            let head = json!({ "to": actor_name(type_name, key), "id": stamp.id_text() });
+            let message = match self.keyed.sibling(type_name) {
+                Some(target) => target.factory.message_as_json(&message),
+                None => crate::json::undecoded(&message.bytes, "this program does not start the receiver's type"),
+            };
+            described.push(with_member(head.to_string(), "message", &message));
+        }
+        Ok(described)
+    }
+}
