@@ -48,6 +48,12 @@ const ROUTES: &[(&str, Access, &str, Handler)] = &[
         "POST {\"password\", \"current\"?, \"name\"?}: sets a password",
         auth::password,
     ),
+    (
+        "/master/auth/token",
+        Access::Write,
+        "POST {\"name\", \"lifetime_seconds\", \"user\"?}: a token that can only call the actors of one stack",
+        auth::call_token,
+    ),
     ("/master/secrets", Access::Read, "the names of the secrets", secrets::api::list),
     ("/master/secrets/put", Access::Write, "POST {\"name\", \"value\" in base64}: stores a secret", secrets::api::put),
     ("/master/secrets/remove", Access::Write, "POST {\"name\"}: removes a secret", secrets::api::remove),

@@ -3,6 +3,7 @@
 //! An agent vouches only for the container that a request comes from. The group and the role come from the master's own task
 //! list. Nothing is stored, because every node registers again with a new leader.
 
+mod calls;
 mod directory;
 mod identity;
 mod lookup;
@@ -20,8 +21,8 @@ use libprocess::{
 };
 use mesos_access::{Approver, internal::shares::Slots, policy::Policy, security::Security};
 use mesos_protocol::internal::task_nodes::{
-    ACTOR, Caller, MASTER_ROUTE, MAX_NODES_PER_EXECUTOR, Member, POLL_INTERVAL, Refusal, Request, Response, Settings, Sync,
-    ToMaster, Version, check_node_name,
+    ACTOR, Caller, MASTER_CALL_ROUTE, MASTER_ROUTE, MAX_NODES_PER_EXECUTOR, Member, POLL_INTERVAL, Refusal, Request,
+    Response, Settings, Sync, ToMaster, Version, check_node_name,
 };
 
 pub(crate) use self::identity::check_labels;
@@ -51,6 +52,8 @@ const WARM_UP_TIME: Duration = secs(15);
 /// Requests that wait for the task list.
 const MAX_UNCHECKED: usize = 10_000;
 const MAX_INSPECTIONS: usize = 1024;
+/// Each may have 1 MiB.
+const MAX_CALLS: usize = 256;
 
 type Responder = Reply<Result<Response, Refusal>>;
 
@@ -60,6 +63,7 @@ enum Message {
     IsNode(IsNode),
     Http(http::Request, Reply<http::Response>),
     FindStuck(http::Request, Reply<http::Response>),
+    Call(http::Request, Reply<http::Response>),
     /// The task list, from after these requests arrived.
     Viewed(Result<View, AskError>, Vec<Relayed>),
     SweepDue,
@@ -110,6 +114,7 @@ struct Server {
     policy: Arc<Policy>,
     shared: Shared,
     inspections: Slots,
+    calls: Slots,
 }
 
 pub(crate) async fn start(
@@ -137,6 +142,8 @@ impl Actor for Server {
                     /targets and /<id>/metrics are for Prometheus";
         ctx.route(MASTER_ROUTE, Access::Read, help, Message::Http);
         ctx.route(stuck::ROUTE, Access::Read, "deadlocks, blocked threads and crash loops: ?limit=", Message::FindStuck);
+        let help = "POST /<stack>/<actor>[/<key>]/<message> calls an actor with JSON; /<stack>/openapi.json describes them";
+        ctx.route(MASTER_CALL_ROUTE, Access::Write, help, Message::Call);
         Ok(Server {
             args,
             node: ctx.node(),
@@ -150,6 +157,7 @@ impl Actor for Server {
             policy: Arc::default(),
             shared: Shared::default(),
             inspections: Slots::new("inspections in progress", MAX_INSPECTIONS),
+            calls: Slots::new("calls in progress", MAX_CALLS),
         })
     }
 
@@ -172,6 +180,7 @@ impl Actor for Server {
             Message::Remote(client, ToMaster::Lookup(name, reply)) => reply.send(self.resolve_for(&client, &name)),
             Message::Http(request, reply) => self.on_http(request, reply),
             Message::FindStuck(request, reply) => self.on_find_stuck(request, reply),
+            Message::Call(request, reply) => self.on_call(request, reply),
             Message::Viewed(view, requests) => self.on_viewed(view, requests, ctx),
             Message::SweepDue => {}
         }
@@ -267,6 +276,9 @@ impl Server {
                 let may_reach =
                     |other: &Identity| other.claims.group == own.group || own.reaches.contains(&other.claims.group);
                 reply.send(self.resolve(&name, may_reach));
+            }
+            Request::CheckCallToken(token) => {
+                reply.send(self.check_call_token(&token.0, &identity).map_err(Refusal::Denied))
             }
             Request::Token => {
                 // A lone master may have changed its address since it wrote the list.

@@ -7,14 +7,18 @@ use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use libprocess::{
     http::{self, Access},
-    internal::{NodeInternal, tasks::node_id},
+    internal::{
+        NodeInternal,
+        calls::{self, Failure},
+        tasks::node_id,
+    },
     prelude::*,
 };
 use mesos_protocol::{
     ids::ContainerId,
     internal::task_nodes::{
-        ACTOR, AGENT_ROUTE, Caller, MAX_NAME_BYTES, MAX_NODES_PER_TASK, Origin, POLL_INTERVAL, Refusal, Request, Sync,
-        ToAgent, ToMaster, check_node_name,
+        ACTOR, AGENT_CALL_ROUTE, AGENT_ROUTE, Caller, MAX_NAME_BYTES, MAX_NODES_PER_TASK, Origin, POLL_INTERVAL, Refusal,
+        Request, Sync, ToAgent, ToMaster, check_node_name,
     },
 };
 
@@ -26,6 +30,11 @@ const MAX_REQUESTS: usize = 4 * MAX_NODES_PER_TASK;
 /// How long a node that was lost may take to return, while its container lives.
 const RETURN_TIMEOUT: Duration = secs(5);
 
+const NOT_CONNECTED: &str = "the node is not connected to its agent";
+
+/// A node responds to a call within its timeout.
+const CALL_GRACE: Duration = secs(1);
+
 #[derive(Debug)]
 pub(crate) enum Message {
     Request(Sender, ToAgent),
@@ -36,6 +45,7 @@ pub(crate) enum Message {
     /// The node with this id has not returned.
     NotReturned(String),
     Inspect(http::Request, Reply<http::Response>),
+    Call(http::Request, Reply<http::Response>),
 }
 
 /// What the agent knows about the container of a request.
@@ -78,6 +88,7 @@ impl Actor for Relay {
         ctx.trap_exits();
         ctx.port_for(&[Role::Executor], Message::Request);
         ctx.route(AGENT_ROUTE, Access::Open, "for masters, over QUIC: an endpoint of a task's actor node", Message::Inspect);
+        ctx.route(AGENT_CALL_ROUTE, Access::Open, "for masters, over QUIC: a call of a task's actor", Message::Call);
         Ok(Relay { agent, nodes: BTreeMap::new(), requests: BTreeMap::new() })
     }
 
@@ -92,6 +103,7 @@ impl Actor for Relay {
             Message::ContainerEnded(container_id) => self.remove(|_, node| node.container_id == container_id, ctx),
             Message::NotReturned(lost) => self.remove(|id, node| *id == lost && node.speaker.is_none(), ctx),
             Message::Inspect(request, reply) => self.relay_inspection(request, reply, &ctx.node()),
+            Message::Call(request, reply) => self.relay_call(request, reply, &ctx.node()),
         }
         Ok(())
     }
@@ -199,16 +211,35 @@ impl Relay {
         }
     }
 
-    /// The master has authorised the caller, and limits the requests in progress.
-    fn relay_inspection(&self, request: http::Request, reply: Reply<http::Response>, node: &Node) {
+    /// The node that a master's request names, and the rest of the path. The master has authorised the caller, and limits the
+    /// requests in progress.
+    fn target<'a>(&self, request: &'a http::Request) -> Result<(Option<SocketAddr>, &'a str), http::Response> {
         // Without peer authentication, a master has the role `Anyone`.
         if !matches!(request.role, Some(Role::Master | Role::Anyone)) {
             let status = if request.role.is_some() { 403 } else { 404 };
-            return reply.send(http::Response::error(status, "only masters may use this endpoint; use /master/task-nodes"));
+            return Err(http::Response::error(status, "only masters may use this endpoint; use /master/task-nodes"));
         }
         let (id, path) = request.rest.trim_start_matches('/').split_once('/').unwrap_or_default();
-        let Some(address) = self.nodes.get(id).filter(|node| node.speaker.is_some()).map(|node| node.address) else {
-            return reply.send(http::Response::error(502, "the node is not connected to its agent"));
+        Ok((self.nodes.get(id).filter(|node| node.speaker.is_some()).map(|node| node.address), path))
+    }
+
+    fn relay_call(&self, request: http::Request, reply: Reply<http::Response>, node: &Node) {
+        let (address, path) = match self.target(&request) {
+            Ok((Some(address), path)) => (address, format!("{}/{path}", calls::ROUTE)),
+            Ok((None, _)) => return reply.send(Failure::not_handled(503, format!("{NOT_CONNECTED}; retry later")).into()),
+            Err(refusal) => return reply.send(refusal),
+        };
+        let relay = node.clone();
+        node.spawn_future(async move {
+            reply.send(calls::relay(&relay, address, path, &request, CALL_GRACE).await.unwrap_or_else(Into::into));
+        });
+    }
+
+    fn relay_inspection(&self, request: http::Request, reply: Reply<http::Response>, node: &Node) {
+        let (address, path) = match self.target(&request) {
+            Ok((Some(address), path)) => (address, path),
+            Ok((None, _)) => return reply.send(http::Response::error(502, NOT_CONNECTED)),
+            Err(refusal) => return reply.send(refusal),
         };
         let view = path.trim_start_matches("inspect/").to_owned();
         let inner = http::Request {

@@ -13,6 +13,7 @@
 //!
 //! The default feature `zookeeper` lets a [`Client`] find the masters through a `zk://` URL.
 
+mod call_port;
 mod client;
 #[doc(hidden)]
 pub mod internal;

@@ -12,7 +12,7 @@ use libprocess::{
 use mesos_node::link::{self, JOIN_TIMEOUT, Link, Stage};
 use mesos_protocol::{internal::task_nodes::READY_FILE, units::parse_duration};
 
-use crate::{client::CACHE_TIME, load};
+use crate::{call_port, client::CACHE_TIME, load};
 
 const DEFAULT_LOG_FILTER: &str = "info,libprocess=warn,actix_server=warn";
 
@@ -131,6 +131,7 @@ pub async fn serve(node: &Node) -> Result<(), Exit> {
 
 async fn mark_ready(node: &Node) -> Result<(), Exit> {
     let Some(link) = Link::of(node) else { return Ok(()) };
+    call_port::open(node, &link)?;
     link.announce(Stage::Ready, node).await?;
     // An update stops an old copy once this one is ready, so clients must be able to find this one first. If no leader
     // confirms that, no update proceeds either.

@@ -3,7 +3,8 @@
 //! Actors register routes under `/master`. Every other spelling is an alias, so one firewall rule covers them all, and a
 //! follower redirects them all through its `/master` route.
 
-use libprocess::Node;
+use libprocess::{Node, internal::calls};
+use mesos_protocol::internal::task_nodes::MASTER_CALL_ROUTE;
 
 pub(crate) const API: &str = "/master/api/v1";
 pub(crate) const KILL: &str = "/master/kill";
@@ -62,6 +63,7 @@ pub(crate) fn add_aliases(node: &Node) {
             node.alias_route(&format!("{prefix}{path}.json"), &format!("/master{path}"));
         }
     }
+    node.alias_route(calls::ROUTE, MASTER_CALL_ROUTE);
     // As in DC/OS.
     node.alias_route("/service", super::framework_proxy::PATH);
     for path in ["/flags", "/health"] {
@@ -76,7 +78,7 @@ pub(crate) fn add_aliases(node: &Node) {
 pub(super) fn is_known(path: &str) -> bool {
     let known = |path: &str| WITH_SUFFIX.contains(&path) || OTHERS.contains(&path) || path.starts_with("/quota/");
     let for_ui = |path: &str| {
-        ["/actors", "/agent/", "/framework/", "/stuck-actors", "/task-nodes", "/terminal", "/ui/"]
+        ["/actors", "/agent/", "/call/", "/framework/", "/stuck-actors", "/task-nodes", "/terminal", "/ui/"]
             .iter()
             .any(|start| path.starts_with(start))
     };

@@ -109,7 +109,8 @@ pub(super) async fn relay(node: Node, agent: SocketAddr, mut request: Request) -
         [_, "operate", action] => {
             mesos_http::require_method(&request, &["POST"])?;
             node.require_write(&mut request).await?;
-            audit(&request, "controlling an actor", &rest);
+            let key = request.query.get("key").map(|key| format!(" {key:?}")).unwrap_or_default();
+            audit(&request, "controlling an actor", format_args!("{rest}{key}"));
             action
         }
         _ => {

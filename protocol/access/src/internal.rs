@@ -14,6 +14,10 @@ pub use crate::{
     secrets::places::{HasSecrets, Place, Values},
 };
 
+pub mod call_tokens {
+    pub use crate::call_tokens::*;
+}
+
 pub mod shares {
     pub use crate::shares::*;
 }

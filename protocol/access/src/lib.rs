@@ -12,6 +12,8 @@
 
 pub mod acl;
 mod approver;
+#[allow(missing_docs, reason = "internal")]
+mod call_tokens;
 mod caller;
 pub mod follower;
 #[doc(hidden)]

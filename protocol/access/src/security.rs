@@ -273,7 +273,7 @@ impl Gate for Security {
     }
 
     fn identify_caller(&self, node: &Node, request: &Request) -> Option<Deciding<Result<Principal, Response>>> {
-        identify::under_policy(self, node, request)
+        identify::by_call_token(node, request).or_else(|| identify::under_policy(self, node, request))
     }
 
     fn observe_streams(&self, request: &Request) -> Option<StreamObserver> {

@@ -43,6 +43,15 @@ pub const MASTER_ROUTE: &str = "/master/task-nodes";
 /// The agent's route through which the leader reaches an endpoint of a node: `/<id>/<path>`.
 pub const AGENT_ROUTE: &str = "/task-nodes";
 
+/// The leader's route for calls with JSON: `/<stable name>/<path>`.
+pub const MASTER_CALL_ROUTE: &str = "/master/call";
+
+/// Like [`AGENT_ROUTE`], for a call. An agent of 0.4.0 would pass it on there without its body and its idempotency key.
+pub const AGENT_CALL_ROUTE: &str = "/task-calls";
+
+/// The variable with the port on which a node takes calls with JSON. A service has it if it names a port `call`.
+pub const CALL_PORT_VARIABLE: &str = "PORT_CALL";
+
 /// The leader replies to a [`Sync`] after about this time, even if nothing has changed.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(20);
 
@@ -140,6 +149,8 @@ pub enum Request {
     Lookup(String),
     /// Returns a [`Response::Token`], for a task that runs a framework.
     Token,
+    /// Returns a [`Response::Caller`] if this call token, which may be empty, admits its bearer to the node.
+    CheckCallToken(Token),
 }
 
 /// Registers a node, and watches its group.
@@ -203,9 +214,16 @@ pub enum Response {
         /// A short-lived join token, or why the task gets none.
         token: Result<Token, String>,
     },
+    /// The bearer of a call token.
+    Caller {
+        /// Empty in a cluster without users.
+        principal: String,
+        /// When the token expires, since the Unix epoch.
+        expires: Duration,
+    },
 }
 
-/// The text of a join token, which mailbox listings must not show.
+/// The text of a token, which mailbox listings must not show.
 #[derive(PartialEq, Serialize, Deserialize)]
 pub struct Token(pub String);
 

@@ -8,7 +8,7 @@ use libprocess::prelude::*;
 pub(crate) async fn start(node: &Node) -> Result<(), Exit> {
     let supervisor = node.supervisor("top").start().await?;
     supervisor.child::<Counter>("counter", ()).start().await?;
-    Ok(())
+    node.accept_json::<Request>("counter") // for `mesos call` and HTTP
 }
 
 /// What other copies and clients send to a counter.

@@ -1,4 +1,4 @@
-//! Authenticates HTTP callers while the cluster has users.
+//! Authenticates HTTP callers while the cluster has users, and the bearers of call tokens.
 
 use std::{
     future::ready,
@@ -9,10 +9,12 @@ use futures_util::FutureExt;
 use libprocess::{
     Node,
     http::{Authentication, Deciding, Principal, Request, Response},
+    internal::calls::Failure,
 };
+use mesos_protocol::internal::task_nodes::MASTER_CALL_ROUTE;
 
 use super::{SCHEDULER_API, Security};
-use crate::{messages, passwords::Refusal};
+use crate::{call_tokens, messages, passwords::Refusal};
 
 /// One realm for all daemons, because they take the same passwords.
 const CHALLENGE: &str = r#"Basic realm="mesos""#;
@@ -21,6 +23,16 @@ fn unauthorized(why: &str) -> Response {
     let mut response = Response::error(401, why);
     response.headers.insert("www-authenticate".to_owned(), CHALLENGE.to_owned());
     response
+}
+
+/// A call token counts only for calls, whose handler checks its scope.
+pub(super) fn by_call_token(node: &Node, request: &Request) -> Option<Deciding<Result<Principal, Response>>> {
+    let token = call_tokens::bearer(request)?;
+    let principal = match request.path.strip_prefix(MASTER_CALL_ROUTE) {
+        Some(rest) if rest.starts_with('/') => call_tokens::verify(node, token),
+        _ => Err("this token is only for calls, at /call/STACK/".to_owned()),
+    };
+    Some(ready(principal.map_err(|why| Failure::not_handled(401, why).into())).boxed())
 }
 
 pub(super) fn under_policy(

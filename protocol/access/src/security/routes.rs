@@ -24,6 +24,8 @@ const SELF_CHECKED: &[&str] = &[
     "/files/read",
     "/master/api/v1",
     "/master/api/v1/scheduler",
+    "/master/auth/token",
+    "/master/call",
     "/master/create-volumes",
     "/master/destroy-volumes",
     "/master/drain",
