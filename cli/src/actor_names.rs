@@ -46,6 +46,37 @@ impl LocateActor for Remote {
     }
 }
 
+/// The nodes that the start of a name selects.
+pub(crate) struct Nodes {
+    /// Their stable name or address. `None` for a node that belongs to no task.
+    pub(crate) name: Option<String>,
+    pub(crate) addresses: Vec<SocketAddr>,
+}
+
+/// Splits `[ROLE:]NODES[/REST]`. If the command has named its node in another way, all of it is the rest.
+pub(crate) async fn split_nodes<'a>(cluster: &Remote, name: &'a str) -> Result<(Nodes, &'a str), Failure> {
+    if cluster.is_node {
+        return Ok((Nodes { name: None, addresses: vec![cluster.master] }, name));
+    }
+    let find = async |name: &str| {
+        let addresses = cluster.task_nodes_named(name).await?.iter().map(|node| node.address).collect();
+        Ok::<_, Failure>(Nodes { name: Some(name.to_owned()), addresses })
+    };
+    if let Some(nodes) = &cluster.only_tasks {
+        return Ok((find(nodes).await?, name));
+    }
+    // A role may have slashes, and a key may have a colon.
+    let (first, rest) = name.split_once('/').unwrap_or((name, ""));
+    match find(first).await {
+        Ok(nodes) => Ok((nodes, rest)),
+        Err(unknown) if name.contains(':') => {
+            let (with_role, rest) = split_name(name).unwrap_or((name, ""));
+            Ok((find(with_role).await.map_err(|_| unknown)?, rest))
+        }
+        Err(unknown) => Err(unknown),
+    }
+}
+
 fn mailbox_path(actor: &str) -> String {
     format!("/inspect/mailbox/{}", escaped(actor))
 }
@@ -76,7 +107,7 @@ async fn running_key(cluster: &Remote, name: &str, nodes: Vec<TaskNode>, actor: 
     if actor.ends_with('/') || actor.split('/').any(|segment| segment == "..") {
         return Err(Failure::new(printable(&format!(
             "{actor} cannot be inspected by name, because it ends with a slash or has the segment `..`; \
-             `mesos top {name} --json` shows its queue"
+             `mesos top {name} --json` shows its queue, and `mesos keys show` its data"
         ))));
     }
     let path = mailbox_path(actor);

@@ -216,6 +216,12 @@ pub(crate) enum Command {
     }))]
     #[command(mut_arg("node", |flag| flag.help("Query this node and its cluster members instead of a stack")))]
     Partitions(NodesArgs),
+    /// Call an actor with JSON, or list the messages that a stack takes.
+    #[command(after_help = crate::commands::call::EXAMPLES)]
+    Call(crate::commands::call::CallArgs),
+    /// List, show, export and delete the data of keyed actors.
+    #[command(subcommand)]
+    Keys(crate::commands::keys::KeysCommand),
     /// Control an actor. Its node logs each action.
     #[command(subcommand)]
     Actor(ActorCommand),

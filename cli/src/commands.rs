@@ -4,6 +4,7 @@ pub(crate) mod access;
 pub(crate) mod accounting;
 pub(crate) mod actor;
 mod agents;
+pub(crate) mod call;
 pub(crate) mod cluster;
 mod completion;
 mod config;
@@ -17,6 +18,7 @@ pub(crate) mod execute;
 mod exits;
 mod frameworks;
 mod journal;
+pub(crate) mod keys;
 mod kill;
 pub(crate) mod local;
 pub(crate) mod login;
@@ -133,6 +135,8 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
         Command::Exits(args) => on(&args.nodes.remote(), async |cluster| exits::show(cluster, &args, as_json).await),
         Command::Connections(args) => on(&args.remote(), async |cluster| connections::show(cluster, as_json).await),
         Command::Partitions(args) => on(&args.remote(), async |cluster| partitions::show(cluster, as_json).await),
+        Command::Call(args) => call::run(&args, as_json),
+        Command::Keys(command) => keys::run(command, as_json),
         Command::Actor(command) => {
             on(&command.target().remote(), async |cluster| actor::run(cluster, &command, as_json).await)
         }

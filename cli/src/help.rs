@@ -17,7 +17,7 @@ const GROUPS: [(&str, &str); 10] = [
     ("Cluster", "cluster masters registry doctor config drain maintenance"),
     ("Resources", "roles usage quota weights reserve volumes"),
     ("Access", "login logout context user grant revoke auth secret"),
-    ("Actors", "tree top mailbox state trace exits connections deadletters actor partitions journal"),
+    ("Actors", "call keys tree top mailbox state trace exits connections deadletters actor partitions journal"),
     ("From Apache Mesos", "execute resolve ps cat tail"),
     ("Other", "new completion version"),
 ];

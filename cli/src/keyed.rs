@@ -1,5 +1,7 @@
 //! Reads the state of the actor `keyed`, in which every instance of a program with keyed actors reports all partitions.
 
+pub(crate) mod data;
+
 use std::net::SocketAddr;
 
 use futures_util::{StreamExt, stream::FuturesUnordered};

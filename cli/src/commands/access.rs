@@ -32,7 +32,7 @@ pub(crate) enum Command {
     /// Take a grant from a user. With --run-as, the user stays a member of the role.
     #[command(after_help = "Examples:\n  mesos revoke ada viewer\n  mesos revoke bob member --role eng")]
     Revoke(grants::GrantArgs),
-    /// Show who you are to the cluster, and what you may do.
+    /// Show who you are to the cluster, and what you may do, or get a token for calls.
     #[command(subcommand)]
     Auth(auth::Command),
 }

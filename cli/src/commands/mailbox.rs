@@ -1,24 +1,35 @@
-//! `mesos mailbox`: inspects an actor's queued messages.
+//! `mesos mailbox`: inspects an actor's queued messages, and a keyed actor's stored ones.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::{handles, list, text};
+use super::{handles, keys, list, text};
 use crate::{
     actor_names::LocateActor,
     args::ActorArgs,
     failure::Failure,
+    keyed::data::stored_data,
     output,
     remote::{Remote, escaped},
     table::{self, Table},
 };
 
 pub(super) async fn show(cluster: &Remote, args: &ActorArgs, as_json: bool) -> Result<(), Failure> {
-    let (node, name) = cluster.locate_actor(&args.actor).await?;
-    let answer = cluster.json(node, &format!("/inspect/mailbox/{}", escaped(&name))).await?;
+    let stored = stored_data(cluster, &args.actor).await;
+    let mut answer = match cluster.locate_actor(&args.actor).await {
+        Ok((node, name)) => cluster.json(node, &format!("/inspect/mailbox/{}", escaped(&name))).await?,
+        Err(failure) if stored.is_none() => return Err(failure),
+        Err(failure) => json!({ "actor": null, "note": failure.why }),
+    };
     if as_json {
+        for part in ["inbox", "outbox", "reminders"] {
+            if let Some(stored) = &stored {
+                answer[part] = stored[part].clone();
+            }
+        }
         return output::json(&answer);
     }
-    output::line(describe(&answer, table::colours()))
+    output::line(answer["note"].as_str().map_or_else(|| describe(&answer, table::colours()), table::printable))?;
+    stored.map_or(Ok(()), |stored| keys::show_stored(cluster, &stored))
 }
 
 fn describe(answer: &Value, colours: bool) -> String {
@@ -59,7 +70,6 @@ fn times(answer: &Value) -> Table {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn whoever_is_stuck_says_with_what_and_for_how_long() {

@@ -1,8 +1,10 @@
 //! `mesos auth`.
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand, builder::PossibleValuesParser};
 use mesos_access::acl::Action;
-use mesos_protocol::roles::Role;
+use mesos_protocol::{roles::Role, units::parse_duration};
 use serde_json::{Value, json};
 
 use super::Listing;
@@ -32,6 +34,25 @@ pub(crate) enum Command {
     #[command(after_help = "The exit status is 0 for yes, 1 for no, and 2 if there is no answer.\n\nExamples:\n  \
         mesos auth can-i run nobody --role eng\n  mesos auth can-i update_quotas eng --as bob")]
     CanI(CanIArgs),
+    /// Print a token that can only call the actors of one stack, over HTTP with JSON.
+    #[command(after_help = "A new password of its user revokes it, and so does removing the user.\n\nExamples:\n  \
+        mesos auth token shop\n  mesos auth token shop --as storefront --lifetime 365days")]
+    Token(TokenArgs),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct TokenArgs {
+    /// The stack, or one of its services as in shop.node.
+    #[arg(value_name = "STACK")]
+    name: String,
+    /// How long it is valid.
+    #[arg(long, value_name = "DURATION", default_value = "30days", value_parser = parse_duration)]
+    lifetime: Duration,
+    /// Give it the rights of another user. Only administrators may.
+    #[arg(long = "as", value_name = "NAME")]
+    subject: Option<String>,
+    #[command(flatten)]
+    remote: RemoteFlags,
 }
 
 #[derive(Args, Debug)]
@@ -63,6 +84,11 @@ pub(super) fn run(command: Command, as_json: bool) -> Result<(), Failure> {
             if as_json { output::json(&json!(identity)) } else { output::line(describe(&identity)) }
         }),
         Command::CanI(args) => can_i(&args, as_json),
+        Command::Token(args) => on(&args.remote, async |cluster| {
+            let request = json!({ "name": args.name, "lifetime_seconds": args.lifetime.as_secs(), "user": args.subject });
+            let issued = cluster.post("/master/auth/token", &request).await?;
+            if as_json { output::json(&issued) } else { output::line(text(&issued, "token")) }
+        }),
     }
 }
 

@@ -3,17 +3,28 @@
 use std::net::SocketAddr;
 
 use libprocess::internal::waits::{self, Explanation, Graph, Report};
+use serde_json::Value;
 
 use crate::{
     actor_names::LocateActor,
     args::ActorArgs,
+    commands::list,
     failure::Failure,
+    keyed::data::stored_data,
     output,
     remote::{Remote, escaped},
-    table::printable,
+    table::{printable, shorten},
 };
 
 pub(super) async fn explain(cluster: &Remote, args: &ActorArgs, as_json: bool) -> Result<(), Failure> {
+    if let Some(stored) = stored_data(cluster, &args.actor).await
+        && let Some(first) = list(&stored, "inbox").next().filter(|first| first["failures"] != 0)
+    {
+        let (cause, fix) = explain_stored(&args.actor, &stored, first);
+        let lines = [cause.clone(), format!("fix: {fix}")].map(|line| printable(&line));
+        let report = serde_json::json!({ "summary": cause, "fix": fix, "inbox": stored["inbox"] });
+        return if as_json { output::json(&report) } else { output::line(lines.join("\n")) };
+    }
     let (address, name) = cluster.locate_actor(&args.actor).await?;
     // A report omits idle actors, so only this tells whether the actor exists.
     let mailbox = cluster.json(address, &format!("/inspect/mailbox/{}", escaped(&name))).await?;
@@ -27,6 +38,21 @@ pub(super) async fn explain(cluster: &Remote, args: &ActorArgs, as_json: bool) -
     graph.survey(Vec::new(), |node| report_of(cluster, node)).await;
     let explanation = graph.explain(start, &name);
     if as_json { output::json(&serde_json::json!(explanation)) } else { output::line(text(&explanation)) }
+}
+
+/// The cause and the fix, for a key whose `first` stored message has failed.
+fn explain_stored(actor: &str, stored: &Value, first: &Value) -> (String, String) {
+    let is_parked = first["is_parked"] == true;
+    let cause = format!(
+        "{actor} has failed {} times to handle {} from {}; it is {}, and holds up {} more stored messages",
+        first["failures"],
+        shorten(&first["message"].to_string(), 200),
+        first["from"].as_str().unwrap_or_default(),
+        if is_parked { "parked" } else { "tried again" },
+        list(stored, "inbox").count() - 1,
+    );
+    let commands = if is_parked { ", and then deploy a fix, or use `mesos keys retry` or `mesos keys drop`" } else { "" };
+    (cause, format!("find the handler's error with `mesos exits` or `mesos logs`{commands}"))
 }
 
 async fn report_of(cluster: &Remote, node: SocketAddr) -> Result<Report, String> {

@@ -1,4 +1,4 @@
-//! Inspection of the keyed actors of the example `keyed-bank`.
+//! Inspection and calls of the keyed actors of the example `keyed-bank`.
 
 use std::fs;
 
@@ -50,6 +50,8 @@ fn commands_show_partitions_and_find_keys() {
     cluster.expect("partitions", 2, &["STACK"]);
     cluster.expect(&format!("partitions --node {}", cluster.master), 1, &["no keyed actors"]);
 
+    check_calls_and_data(&cluster);
+
     let state: Value = serde_json::from_str(&cluster.expect("partitions bank.node-1 --json", 0, &[])).unwrap();
     assert_eq!(state["instance"], 1);
 
@@ -63,9 +65,34 @@ fn commands_show_partitions_and_find_keys() {
     let is_reported = testbed.eventually(TIMEOUT, || cluster.expect("partitions bank", 0, &[]).contains("no leader"));
     signal_two(Signal::SIGCONT);
     assert!(is_reported);
+}
 
-    // A documented limit: these keys do not fit into a path.
+fn check_calls_and_data(cluster: &Cluster) {
+    cluster.expect("call bank", 0, &["account/KEY", "Transfer", "amount=NUMBER to=TEXT"]);
+    // These keys do not fit into a path.
     for key in ["a/../b", "17/"] {
-        cluster.expect(&format!("mailbox bank/account/{key}"), 1, &["cannot be inspected by name"]);
+        for _ in 0..2 {
+            assert_eq!(
+                cluster.expect(&format!("call bank/account/{key} Deposit amount=5 --idempotency-key 1"), 0, &[]),
+                "5\n"
+            );
+        }
+        cluster.expect(&format!("keys show bank/account {key}"), 0, &[r#"{"balance":5}"#, r#"{"Credited":5}"#]);
+        cluster.expect(&format!("state bank/account/{key}"), 0, &["5"]);
     }
+    cluster.expect("call bank/account/17/ Deposit amount=6 --idempotency-key 1", 1, &["not handled", "another message"]);
+    cluster.expect("call bank/account/17 Deposit amount=many", 1, &["field `amount`"]);
+    cluster.expect("call bank/account/17 Credit", 2, &["takes Balance, Deposit, Transfer"]);
+    cluster.expect("call bank/account/17/ Transfer to=18 amount=2", 0, &["3"]);
+    assert!(cluster.testbed.eventually(TIMEOUT, || cluster.expect("call bank/account/18 Balance", 0, &[]) == "2\n"));
+
+    let listed = |arguments: &str| {
+        let lines = cluster.expect(&format!("keys {arguments}"), 0, &[]);
+        Vec::from_iter(lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["key"].take()))
+    };
+    assert_eq!(listed("list bank/account --prefix 1 --json"), ["17", "17/", "18"]);
+    cluster.expect("keys delete bank/account 17%2F --percent-encoded", 2, &["--destroy-data"]);
+    cluster.expect("keys delete bank/account 17%2F --percent-encoded --destroy-data", 0, &["deleted"]);
+    cluster.expect("keys drop bank/account 17", 1, &["no parked message"]);
+    assert_eq!(listed("export bank/account --prefix 1"), ["17", "18"]);
 }

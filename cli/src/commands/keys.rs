@@ -1,0 +1,245 @@
+//! `mesos keys`: lists, shows, exports and deletes the data of keyed actors.
+
+use clap::{Args, Subcommand};
+use libprocess::wire::address::unescape;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{connections::size, list, on, text};
+use crate::{
+    failure::Failure,
+    keyed::data::{KeyedType, has_data, parse},
+    output,
+    remote::{Remote, RemoteFlags, escaped},
+    table::{self, Table, printable, shorten},
+};
+
+const PAGE_KEYS: usize = 1000;
+const MESSAGE_WIDTH: usize = 80;
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum KeysCommand {
+    /// List the keys that have data, in the order of their bytes. With --json, each is one line.
+    #[command(after_help = "Examples:\n  mesos keys list shop/cart\n  mesos keys list shop/order --prefix 2027- --limit 20")]
+    List {
+        #[command(flatten)]
+        range: RangeArgs,
+        /// Stop after this many keys.
+        #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
+        limit: Option<u64>,
+    },
+    /// Print a key's state, events, reminders and stored messages. A sleeping key is woken for its state.
+    #[command(after_help = "Example:\n  mesos keys show shop/cart 17")]
+    Show(KeyArgs),
+    /// Print the events, reminders and stored messages of all keys, as JSON Lines. Unlike a backup, it is no snapshot.
+    #[command(after_help = "Example:\n  mesos keys export shop/order >orders.jsonl")]
+    Export(RangeArgs),
+    /// Delete a key's events and reminders for good. The request is logged.
+    #[command(after_help = "Example:\n  mesos keys delete shop/cart 17 --destroy-data")]
+    Delete {
+        #[command(flatten)]
+        key: KeyArgs,
+        /// Confirm that the data is to be deleted.
+        #[arg(long, required = true)]
+        destroy_data: bool,
+    },
+    /// Deliver a key's parked message again.
+    #[command(after_help = "Example:\n  mesos keys retry shop/order 9")]
+    Retry(KeyArgs),
+    /// Delete a key's parked message, so that its later ones are delivered. The request is logged.
+    #[command(after_help = "Example:\n  mesos keys drop shop/order 9")]
+    Drop(KeyArgs),
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct TypeArgs {
+    /// The keyed type, as in shop/cart. With --node, only the type's name.
+    #[arg(value_name = "STACK/TYPE")]
+    name: String,
+    /// Ask this node instead of a stack.
+    #[arg(long, value_name = "HOST:PORT")]
+    node: Option<String>,
+    /// Keys and prefixes are percent-encoded, as in a%00b.
+    #[arg(long)]
+    percent_encoded: bool,
+    #[command(flatten)]
+    remote: RemoteFlags,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct RangeArgs {
+    #[command(flatten)]
+    of: TypeArgs,
+    /// Only the keys that start with this text.
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    prefix: Option<String>,
+    /// Only the keys after this one.
+    #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
+    after: Option<String>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct KeyArgs {
+    #[command(flatten)]
+    of: TypeArgs,
+    /// Any text. Put `--` before one that starts with a hyphen.
+    #[arg(value_name = "KEY")]
+    key_text: String,
+}
+
+impl TypeArgs {
+    fn with(&self, act: impl AsyncFnOnce(&Remote, &KeyedType) -> Result<(), Failure>) -> Result<(), Failure> {
+        let remote = RemoteFlags { only_node: self.node.clone(), ..self.remote.clone() };
+        on(&remote, async |cluster| act(cluster, &KeyedType::find(cluster, &self.name).await?).await)
+    }
+
+    fn decode(&self, text: &str) -> Result<String, Failure> {
+        if !self.percent_encoded {
+            return Ok(text.to_owned());
+        }
+        unescape(text).map_err(|_| Failure::new(format!("{text:?} is not percent-encoded UTF-8")).with_code(2))
+    }
+}
+
+pub(super) fn run(command: KeysCommand, as_json: bool) -> Result<(), Failure> {
+    let (action, args, done, missing) = match command {
+        KeysCommand::List { range, limit } => {
+            return range.of.with(async |_, keyed| list_keys(keyed, &range, limit.unwrap_or(u64::MAX), as_json).await);
+        }
+        KeysCommand::Export(range) => return range.of.with(async |_, keyed| export(keyed, &range).await),
+        KeysCommand::Show(args) => return args.of.with(async |cluster, keyed| show(cluster, keyed, &args, as_json).await),
+        KeysCommand::Delete { key, .. } => ("delete", key, "deleted", "has no events or reminders"),
+        KeysCommand::Retry(key) => ("retry", key, "retrying the parked message of", "has no parked message"),
+        KeysCommand::Drop(key) => ("drop", key, "dropped the parked message of", "has no parked message"),
+    };
+    let key = args.of.decode(&args.key_text)?;
+    let actor = printable(&format!("{}/{key}", args.of.name));
+    args.of.with(async |_, keyed| match keyed.change(action, &key).await? {
+        false => Err(Failure::new(format!("{actor} {missing}; `mesos keys list {}` shows the keys", args.of.name))),
+        true if as_json => output::json(&json!({ "key": key, "action": action })),
+        true => output::line(format!("{done} {actor}")),
+    })
+}
+
+#[derive(Deserialize)]
+struct Page {
+    #[serde(default)]
+    keys: Vec<Value>,
+    #[serde(default)]
+    lines: Vec<String>,
+    next: Option<String>,
+}
+
+impl RangeArgs {
+    fn first_after(&self) -> Result<Option<String>, Failure> {
+        self.after.as_deref().map(|key| self.of.decode(key)).transpose()
+    }
+
+    fn query(&self, after: Option<&str>) -> Result<String, Failure> {
+        let prefix = self.of.decode(self.prefix.as_deref().unwrap_or_default())?;
+        let after = after.map(|key| format!("&after={}", escaped(key))).unwrap_or_default();
+        Ok(format!("?prefix={}{after}", escaped(&prefix)))
+    }
+}
+
+async fn list_keys(keyed: &KeyedType<'_>, range: &RangeArgs, mut left: u64, as_json: bool) -> Result<(), Failure> {
+    let mut after = range.first_after()?;
+    // The key comes last, so that the columns of all pages line up.
+    let row = |[size, reminders, messages, state, key]: [&str; 5]| {
+        format!("{size:>8}  {reminders:>9}  {messages:>8}  {state:6}  {key}")
+    };
+    if !as_json {
+        output::line(row(["SIZE", "REMINDERS", "MESSAGES", "STATE", "KEY"]))?;
+    }
+    while left > 0 {
+        let query = format!("{}&limit={}", range.query(after.as_deref())?, left.min(PAGE_KEYS as u64));
+        let page: Page = parse(&keyed.read(&query).await?)?;
+        for summary in &page.keys {
+            let state = match (summary["is_parked"] == true, summary["is_awake"] == true) {
+                (true, _) => "parked",
+                (false, true) => "awake",
+                (false, false) => "asleep",
+            };
+            let key = summary["key"].as_str().unwrap_or_default();
+            let key = if range.of.percent_encoded { escaped(key) } else { printable(key) };
+            let bytes = size(summary["bytes"].as_u64().unwrap_or(0));
+            let line = row([&bytes, &text(summary, "reminders"), &text(summary, "stored_messages"), state, &key]);
+            output::line(if as_json { summary.to_string() } else { line })?;
+        }
+        left = if page.next.is_some() { left.saturating_sub(page.keys.len() as u64) } else { 0 };
+        after = page.next;
+    }
+    Ok(())
+}
+
+async fn export(keyed: &KeyedType<'_>, range: &RangeArgs) -> Result<(), Failure> {
+    let mut after = range.first_after()?;
+    loop {
+        let text =
+            keyed.read(&format!("/export{}", range.query(after.as_deref())?)).await.map_err(|failure| match &after {
+                Some(key) => {
+                    Failure::new(format!("{}; to go on, add --percent-encoded --after {}", failure.why, escaped(key)))
+                }
+                None => failure,
+            })?;
+        let page: Page = parse(&text)?;
+        for line in page.lines {
+            output::line(line)?;
+        }
+        after = page.next;
+        if after.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+async fn show(cluster: &Remote, keyed: &KeyedType<'_>, args: &KeyArgs, as_json: bool) -> Result<(), Failure> {
+    let key = args.of.decode(&args.key_text)?;
+    let raw = keyed.describe(&key, true).await?;
+    let description: Value = parse(&raw)?;
+    if !has_data(&description) && description["was_awake"] != true {
+        let name = &args.of.name;
+        return Err(Failure::new(printable(&format!("{name}/{key} has no data; `mesos keys list {name}` shows the keys"))));
+    }
+    if as_json {
+        // As it is, since a number may have more than 64 bits.
+        return output::line(raw);
+    }
+    let state = match (&description["state_error"], &description["state"]) {
+        (Value::String(cause), _) => format!("unknown, because {cause}"),
+        (_, Value::Null) => "none; implement Actor::inspect to show it".to_owned(),
+        (_, state) => state.to_string(),
+    };
+    output::line(printable(&format!("State: {state}")))?;
+    output::line(format!("Events: {}", list(&description, "events").count()))?;
+    for event in list(&description, "events") {
+        output::line(printable(&format!("  {event}")))?;
+    }
+    show_stored(cluster, &description)
+}
+
+/// Prints the reminders and stored messages in a key's description, if it has any.
+pub(super) fn show_stored(cluster: &Remote, description: &Value) -> Result<(), Failure> {
+    let now = cluster.node.clock().since_epoch().as_secs_f64();
+    let mut table = Table::new(&["STORED", "WHO", "STATUS", "MESSAGE"]);
+    let mut add = |kind: &str, who: String, status: String, entry: &Value| {
+        table.row([kind.to_owned(), who, status, shorten(&entry["message"].to_string(), MESSAGE_WIDTH)]);
+    };
+    for entry in list(description, "inbox") {
+        let status = match entry["failures"].as_u64().unwrap_or(0) {
+            _ if entry["is_parked"] == true => "parked".to_owned(),
+            0 => "waiting".to_owned(),
+            failures => format!("failed {failures} times"),
+        };
+        add("inbox", format!("from {}", text(entry, "from")), status, entry);
+    }
+    for entry in list(description, "outbox") {
+        add("outbox", format!("to {}", text(entry, "to")), "waiting".to_owned(), entry);
+    }
+    for entry in list(description, "reminders") {
+        let left = entry["due_ms"].as_f64().unwrap_or(0.0) / 1000.0 - now;
+        let status = if left > 0.0 { format!("due in {}", table::since(left)) } else { "due".to_owned() };
+        add("reminder", text(entry, "name"), status, entry);
+    }
+    if table.is_empty() { Ok(()) } else { output::line(table.text(table::colours())) }
+}

@@ -1,0 +1,116 @@
+//! Reaches the stored data of a keyed type, through any instance that answers.
+
+use std::{cell::Cell, net::SocketAddr, time::Duration};
+
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use libprocess::{http::Request, time::secs};
+use serde_json::Value;
+
+use crate::{
+    actor_names::split_nodes,
+    commands::{actor::name_of, list},
+    failure::Failure,
+    remote::{Remote, escaped},
+    table::printable,
+};
+
+/// Reads go on through the loss of an instance, and the election after it.
+const READ_ATTEMPTS: u32 = 4;
+const RETRY_DELAY: Duration = secs(1);
+
+pub(crate) struct KeyedType<'a> {
+    cluster: &'a Remote,
+    nodes: Vec<SocketAddr>,
+    instance: Cell<SocketAddr>,
+    name: String,
+}
+
+/// The first node that has keyed types, and their names.
+async fn find_instance(cluster: &Remote, nodes: &[SocketAddr]) -> Result<(SocketAddr, Vec<String>), Failure> {
+    let ask = async |node: &SocketAddr| (*node, cluster.json_if_found(*node, "/inspect/keys").await);
+    let mut replies = FuturesUnordered::from_iter(nodes.iter().map(ask));
+    let mut failure = Failure::new("these nodes have no keyed actors, or their program is older than release 0.5.0");
+    while let Some((node, reply)) = replies.next().await {
+        match reply {
+            Ok(Some(reply)) => {
+                return Ok((node, list(&reply, "types").filter_map(Value::as_str).map(str::to_owned).collect()));
+            }
+            Ok(None) => {}
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
+impl<'a> KeyedType<'a> {
+    /// Finds `STACK/TYPE`, or `TYPE` on the one node that was named.
+    pub(crate) async fn find(cluster: &'a Remote, name: &str) -> Result<KeyedType<'a>, Failure> {
+        let (nodes, type_name) = split_nodes(cluster, name).await?;
+        KeyedType::among(cluster, nodes.addresses, type_name).await
+    }
+
+    async fn among(cluster: &'a Remote, nodes: Vec<SocketAddr>, name: &str) -> Result<KeyedType<'a>, Failure> {
+        let (instance, names) = find_instance(cluster, &nodes).await?;
+        if !names.iter().any(|known| known == name) {
+            let why = format!(
+                "name a keyed type, as in STACK/TYPE, and give a key separately; the types are {}",
+                names.join(", ")
+            );
+            return Err(Failure::new(printable(&why)).with_code(2));
+        }
+        Ok(KeyedType { cluster, nodes, instance: instance.into(), name: name.to_owned() })
+    }
+
+    /// The type and the key of an actor that was typed as for `mesos mailbox`, if it is keyed.
+    pub(crate) async fn of_actor(cluster: &'a Remote, actor: &str) -> Option<(KeyedType<'a>, String)> {
+        let name = name_of(actor, cluster.master).ok().filter(|name| name.contains('/'))?;
+        let (nodes, rest) = split_nodes(cluster, &name).await.ok()?;
+        let (type_name, key) = rest.split_once('/')?;
+        Some((KeyedType::among(cluster, nodes.addresses, type_name).await.ok()?, key.to_owned()))
+    }
+
+    /// Returns the body of `/inspect/keys/TYPE` with this suffix.
+    pub(crate) async fn read(&self, suffix: &str) -> Result<String, Failure> {
+        let path = format!("/inspect/keys/{}{suffix}", escaped(&self.name));
+        let mut attempts = 1;
+        loop {
+            match self.cluster.get(self.instance.get(), &path).await {
+                Ok(response) => return Ok(String::from_utf8_lossy(&response.body).into_owned()),
+                Err(failure) if attempts == READ_ATTEMPTS => return Err(failure),
+                Err(_) => attempts += 1,
+            }
+            self.cluster.node.sleep(RETRY_DELAY).await;
+            if let Ok((instance, _)) = find_instance(self.cluster, &self.nodes).await {
+                self.instance.set(instance);
+            }
+        }
+    }
+
+    /// With its state, a key that has events is woken.
+    pub(crate) async fn describe(&self, key: &str, with_state: bool) -> Result<String, Failure> {
+        self.read(&format!("?key={}&state={with_state}", escaped(key))).await
+    }
+
+    /// False if there was nothing to change.
+    pub(crate) async fn change(&self, action: &str, key: &str) -> Result<bool, Failure> {
+        let path = format!("/operate/keys/{}/{action}?key={}", escaped(&self.name), escaped(key));
+        let request = Request { method: "POST".to_owned(), ..Request::get(&path) };
+        Ok(self.cluster.ask(self.instance.get(), request).await?["found"] == true)
+    }
+}
+
+pub(crate) fn parse<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, Failure> {
+    serde_json::from_str(text).map_err(|error| Failure::new(format!("the instance sent invalid JSON: {error}")))
+}
+
+/// Whether a key's description has anything that is stored.
+pub(crate) fn has_data(description: &Value) -> bool {
+    ["events", "reminders", "inbox", "outbox"].iter().any(|part| list(description, part).next().is_some())
+}
+
+/// The description of a keyed actor that has data, without waking it. Its mailbox can be inspected even if this fails.
+pub(crate) async fn stored_data(cluster: &Remote, actor: &str) -> Option<Value> {
+    let (keyed, key) = KeyedType::of_actor(cluster, actor).await?;
+    let path = format!("/inspect/keys/{}?key={}&state=false", escaped(&keyed.name), escaped(&key));
+    cluster.json(keyed.instance.get(), &path).await.ok().filter(has_data)
+}
