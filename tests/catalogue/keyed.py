@@ -1,4 +1,4 @@
-"""The bank of `mesos new actors --keyed` runs on three of five agents, while two clients make transfers through every fault.
+"""The stack of `mesos new actors --keyed` runs on three of five agents, while two clients make transfers through every fault.
 
 The clients and the checker of their history are in tests/bank. KEYED_ACCOUNTS sets another number of accounts, from 32.
 """
@@ -158,8 +158,8 @@ def deploy():
     step("deploy the generated stack")
     laptop.run(f"mesos new actors bank --keyed --source '{ROOT}' && mkdir -p bank/target/release")
     assert int(laptop.run("cat bank/src/main.rs bank/src/account.rs | wc -l")) < 100
-    # The crate's sources are those of the example, so this stands in for `cargo build --release`.
-    laptop.run(f"strip -o {BANK} '{PROGRAM.parent}/examples/keyed-bank' && cp {BANK} client")
+    # The clients need an account that records the numbers of its bookings, as that of release 0.4.0 does.
+    laptop.run(f"strip -o {BANK} '{PROGRAM.parent}/examples/released_keyed_bank' && cp {BANK} client")
     laptop.refuses("mesos run --mem 128 --upload client ./client", "`keyed: true`")
     site.mesos("service", "up", "bank/bank.yaml", "--wait")
     laptop.run("./client bank/account deposit ann 100")

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from cluster import MASTER, PROGRAM, ROOT, Cluster, Failed, run, step, wait_for
 
 OLD = ROOT / "target/0.4.0/keyed-bank"
-NEW = PROGRAM.parent / "examples/keyed-bank"
+NEW = PROGRAM.parent / "examples/released_keyed_bank"
 ACCOUNTS = 2000
 
 

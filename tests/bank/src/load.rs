@@ -1,10 +1,10 @@
-//! Calls the accounts of the example `bank`, and prints each call as a line of JSON.
+//! Calls the accounts of release 0.4.0's example `bank`, and prints each call as a line of JSON.
 //!
 //! `bank-load NAME ACCOUNTS open` deposits into every account, and `read` reads every balance. `transfer FIRST_NUMBER` makes
 //! transfers until the file `stop` exists. A failed request is repeated, so one call spans all its attempts.
 
 #[expect(dead_code, reason = "only the messages are needed")]
-#[path = "../../../frameworks/task/keyed/examples/bank/account.rs"]
+#[path = "../../examples/0.4.0/keyed/bank/account.rs"]
 mod account;
 
 use std::{error::Error, path::Path, time::Duration};

@@ -17,7 +17,9 @@ mod program;
 mod revisions;
 pub mod testing;
 
-pub use libprocess_keyed::{CallError, Commit, CommitContext, Config, Keyed, KeyedContext, Keys, Site};
+pub use libprocess_keyed::{
+    CallError, Commit, CommitContext, Config, ExportPage, KeyPage, KeySummary, Keyed, KeyedContext, Keys, Site,
+};
 pub use mesos_task::{Client, Error};
 
 pub use self::{

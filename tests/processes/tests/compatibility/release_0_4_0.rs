@@ -106,7 +106,7 @@ fn assert_usage(usage: &Value) {
     assert_eq!(cpu_seconds, [29.0, 6.0]);
 }
 
-/// Three instances of the example `keyed-bank`, which has the types of the program that wrote `keyed.tar.gz`.
+/// Three instances of the example `released_keyed_bank`, which has the types of the program that wrote `keyed.tar.gz`.
 struct Bank {
     cluster: Local,
     program: PathBuf,
@@ -116,8 +116,8 @@ impl Bank {
     fn start(from_volumes: bool) -> Bank {
         let cluster = Local::start(3, &["--with=services", "--services_port=0", "--resources=cpus:4;mem:2048;disk:1024"]);
         let testbed = &cluster.testbed;
-        let program = Path::new(&testbed.mesos()).with_file_name("examples/keyed-bank");
-        assert!(program.exists(), "run `cargo build --workspace --example keyed-bank` first");
+        let program = Path::new(&testbed.mesos()).with_file_name("examples/released_keyed_bank");
+        assert!(program.exists(), "run `cargo build --workspace --example released_keyed_bank` first");
         unpack("0.4.0/keyed.tar.gz", testbed);
         let mut command = format!("exec {program:?}");
         if from_volumes {

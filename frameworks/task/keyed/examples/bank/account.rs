@@ -1,23 +1,20 @@
-use std::{collections::VecDeque, time::Duration};
-
 use libprocess::{Durable, prelude::*};
-use mesos_keyed::{Keyed, KeyedContext};
+use mesos_keyed::{Commit, CommitContext, Keyed};
 
 pub(crate) async fn start(node: &Node) -> Result<(), Exit> {
-    Keyed::<Account>::start(node, "account").await?;
-    Ok(())
+    Keyed::<Account>::start(node, "account").await?.accept_json()
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Message {
-    /// Deposits, or withdraws a negative amount, once for each number. Replies with the new balance, or `None` to refuse.
-    Book { number: u64, amount: i64, reply: Reply<Option<u64>> },
-    /// Books after a delay, even if the account's host is lost meanwhile.
-    BookLater { number: u64, amount: i64, delay: Duration, reply: Reply<()> },
-    /// The reminder that `BookLater` sets.
-    Due { number: u64, amount: i64 },
+    /// Replies with the new balance.
+    Deposit { amount: u32, reply: Reply<u64> },
+    /// Replies with the new balance, or with `None` if it is too low.
+    Transfer { to: String, amount: u32, reply: Reply<Option<u64>> },
     /// A new account has 0.
     Balance(Reply<u64>),
+    /// The second half of a transfer. It has no `Reply`, so JSON cannot send it.
+    Credit(u32),
 }
 
 impl Wire for Message {
@@ -25,11 +22,10 @@ impl Wire for Message {
     const VERSION: u16 = 1;
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Event {
-    pub(crate) number: u64,
-    pub(crate) is_accepted: bool,
-    pub(crate) balance: u64,
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Event {
+    Credited(u64),
+    Debited(u64),
 }
 
 impl Wire for Event {
@@ -37,19 +33,23 @@ impl Wire for Event {
     const VERSION: u16 = 1;
 }
 
-/// The last 1,000 bookings of one key, newest first.
-struct Account(VecDeque<Event>);
+#[derive(Default, Serialize)]
+struct Account {
+    balance: u64,
+}
 
 impl Durable for Account {
     type Event = Event;
 
     fn apply(&mut self, event: &Event) {
-        self.0.push_front(event.clone());
-        self.0.truncate(1000);
+        match event {
+            Event::Credited(amount) => self.balance += amount,
+            Event::Debited(amount) => self.balance -= amount,
+        }
     }
 
     fn compact(&self) -> Option<Vec<Event>> {
-        Some(self.0.iter().rev().cloned().collect())
+        Some(vec![Event::Credited(self.balance)])
     }
 }
 
@@ -58,28 +58,32 @@ impl Actor for Account {
     type Message = Message;
 
     async fn start((): (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.recover(Account(VecDeque::new())).await
+        ctx.recover(Account::default()).await
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
-        let balance = self.0.front().map_or(0, |last| last.balance);
-        let mut book = async |number, amount| -> Result<Option<u64>, Exit> {
-            if let Some(earlier) = self.0.iter().find(|event| event.number == number) {
-                return Ok(earlier.is_accepted.then_some(earlier.balance));
+        let commit = match message {
+            Message::Deposit { amount, reply } => {
+                Commit::new().event(Event::Credited(amount.into())).reply(reply, self.balance + u64::from(amount))
             }
-            let after = balance.checked_add_signed(amount);
-            ctx.persist(self, Event { number, is_accepted: after.is_some(), balance: after.unwrap_or(balance) }).await?;
-            Ok(after)
+            Message::Transfer { to, amount, reply } => match self.balance.checked_sub(amount.into()) {
+                Some(rest) => Commit::new()
+                    .event(Event::Debited(amount.into()))
+                    .send("account", to, Message::Credit(amount))
+                    .reply(reply, Some(rest)),
+                // The refusal is stored too, so that a repeated call cannot succeed later.
+                None => Commit::new().reply(reply, None),
+            },
+            Message::Credit(amount) => Commit::new().event(Event::Credited(amount.into())),
+            Message::Balance(reply) => {
+                reply.send(self.balance);
+                return Ok(());
+            }
         };
-        match message {
-            Message::Book { number, amount, reply } => reply.send(book(number, amount).await?),
-            Message::BookLater { number, amount, delay, reply } => {
-                ctx.remind(&number.to_string(), delay, Message::Due { number, amount }).await?;
-                reply.send(());
-            }
-            Message::Due { number, amount } => _ = book(number, amount).await?,
-            Message::Balance(reply) => reply.send(balance),
-        }
-        Ok(())
+        Ok(ctx.commit(self, commit).await?)
+    }
+
+    fn inspect(&self) -> Inspection {
+        Inspection::of(self)
     }
 }

@@ -1,21 +1,19 @@
 //! A client for your own machine. It uses the login of the `mesos` command.
 
-use std::{error::Error, process::ExitCode, str::FromStr};
+use std::{error::Error, process::ExitCode, time::Duration};
 
 use libprocess::{os::blocking, prelude::*};
-use mesos_keyed::{Client, Keys};
+use mesos_keyed::Client;
 
 use crate::account::Message;
 
 const USAGE: &str = "the arguments are STACK/account, and one of:
   balance ACCOUNT
-  deposit ACCOUNT AMOUNT
-  deposit-later ACCOUNT AMOUNT SECONDS
-  transfer FROM TO AMOUNT [NUMBER]";
+  deposit ACCOUNT AMOUNT [REFERENCE]
+  transfer FROM TO AMOUNT [REFERENCE]";
 
-const RETRIES: u32 = 5;
-
-type Outcome<T> = Result<T, Box<dyn Error>>;
+/// A call is repeated for this long if its host is lost.
+const TIMEOUT: Duration = secs(30);
 
 pub(crate) fn main() -> ExitCode {
     let arguments = Vec::from_iter(std::env::args().skip(1));
@@ -28,65 +26,36 @@ pub(crate) fn main() -> ExitCode {
     }
 }
 
-async fn run(arguments: &[&str]) -> Outcome<()> {
+async fn run(arguments: &[&str]) -> Result<(), Box<dyn Error>> {
     let [name, command, key, rest @ ..] = arguments else { return Err(USAGE.into()) };
     if arguments.iter().any(|argument| argument.len() > 128) {
         return Err("an account's name may have up to 128 bytes".into());
     }
     let client = Client::connect().await?;
     let accounts = mesos_keyed::connect::<Message>(&client, name).await?;
-    let number = client.node().random().bits();
-    match (*command, rest) {
-        ("balance", []) => {}
-        ("deposit", [amount]) => book(&accounts, key, number, parse::<u32>(amount)?.into()).await?,
-        ("deposit-later", [amount, seconds]) => {
-            let amount = parse::<u32>(amount)?.into();
-            let delay = secs(parse(seconds)?);
-            ask(&accounts, key, |reply| Message::BookLater { number, amount, delay, reply }).await?;
+    let random = format!("{:x}", client.node().random().bits());
+    // The reference is the call's idempotency key: a command that is repeated with it takes effect once.
+    let (reference, outcome) = match (*command, rest) {
+        ("balance", []) => (random.as_str(), accounts.call(key, &random, Message::Balance, TIMEOUT).await.map(Some)),
+        ("deposit", [amount, given @ ..]) if given.len() <= 1 => {
+            let reference = given.first().copied().unwrap_or(&random);
+            let amount = parse(amount)?;
+            (reference, accounts.call(key, reference, |reply| Message::Deposit { amount, reply }, TIMEOUT).await.map(Some))
         }
-        ("transfer", [to, amount]) => {
-            println!("transfer number {number}");
-            transfer(&accounts, number, key, to, parse(amount)?).await?;
+        ("transfer", [to, amount, given @ ..]) if given.len() <= 1 => {
+            let reference = given.first().copied().unwrap_or(&random);
+            let amount = parse(amount)?;
+            let transfer = |reply| Message::Transfer { to: to.to_string(), amount, reply };
+            (reference, accounts.call(key, reference, transfer, TIMEOUT).await)
         }
-        ("transfer", [to, amount, number]) => transfer(&accounts, parse(number)?, key, to, parse(amount)?).await?,
         _ => return Err(USAGE.into()),
-    }
-    println!("{key} has {}", ask(&accounts, key, Message::Balance).await?);
+    };
+    let balance = outcome.map_err(|error| format!("{error}; the call's reference is {reference}"))?;
+    println!("{key} has {}", balance.ok_or(format!("the balance of {key} is too low"))?);
     client.node().shut_down(secs(1)).await;
     Ok(())
 }
 
-fn parse<T: FromStr>(text: &str) -> Result<T, String> {
+fn parse(text: &str) -> Result<u32, String> {
     text.parse().map_err(|_| format!("{text:?} is not a whole number, or is negative or too large"))
-}
-
-/// Withdraws, and then deposits. To complete an interrupted transfer, repeat it with the same number.
-pub(crate) async fn transfer(accounts: &Keys<Message>, number: u64, from: &str, to: &str, amount: u32) -> Outcome<()> {
-    if from == to {
-        return Err("a transfer needs two different accounts".into());
-    }
-    book(accounts, from, number, -i64::from(amount)).await?;
-    book(accounts, to, number, amount.into()).await
-}
-
-pub(crate) async fn book(accounts: &Keys<Message>, key: &str, number: u64, amount: i64) -> Outcome<()> {
-    match ask(accounts, key, |reply| Message::Book { number, amount, reply }).await? {
-        Some(_) => Ok(()),
-        None => Err(format!("the balance of {key} does not allow a booking of {amount}").into()),
-    }
-}
-
-/// A failed request may have been handled. Repeating it is safe only because an account books each number once.
-pub(crate) async fn ask<T: Send + 'static>(
-    accounts: &Keys<Message>,
-    key: &str,
-    request: impl Fn(Reply<T>) -> Message,
-) -> Result<T, AskError> {
-    let mut retries = 0;
-    loop {
-        match accounts.pid(key).ask(&request, secs(5)).await {
-            Err(AskError::ConnectionLost | AskError::TimedOut) if retries < RETRIES => retries += 1,
-            outcome => return outcome,
-        }
-    }
 }

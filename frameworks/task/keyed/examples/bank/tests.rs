@@ -1,23 +1,25 @@
 //! Three instances in the simulator. Each seed gives another order of events, and a failure prints its seed.
 
+use std::cell::Cell;
+
 use libprocess::{
     prelude::*,
-    testing::{Sim, pin_layout, seeds, simulate},
+    testing::{pin_layout, seeds, simulate},
 };
-use mesos_keyed::{Keys, testing};
+use mesos_keyed::{Keys, testing::Program};
 
-use crate::{
-    account::{Event, Message, start},
-    client::{ask, book, transfer},
-};
+use crate::account::{Event, Message, start};
 
-/// A bank in which ann has 100.
-async fn bank(sim: &Sim) -> (Vec<Node>, Keys<Message>) {
-    let nodes = testing::group(sim, 3, start).await;
-    let client = sim.node("10.0.0.100:4000").start().await;
-    let accounts = Keys::connect(&client, "account", Vec::from_iter(nodes.iter().map(Node::address))).await.unwrap();
-    book(&accounts, "ann", 0, 100).await.unwrap();
-    (nodes, accounts)
+async fn deposit(accounts: &Keys<Message>, reference: &str, key: &str, amount: u32) -> u64 {
+    accounts.call(key, reference, |reply| Message::Deposit { amount, reply }, mins(1)).await.unwrap()
+}
+
+async fn transfer(accounts: &Keys<Message>, reference: &str, from: &str, to: &str, amount: u32) -> Option<u64> {
+    accounts.call(from, reference, |reply| Message::Transfer { to: to.into(), amount, reply }, mins(1)).await.unwrap()
+}
+
+async fn balance(accounts: &Keys<Message>, key: &str) -> u64 {
+    accounts.call(key, "balance", Message::Balance, mins(1)).await.unwrap()
 }
 
 /// Fails if a type changes so that running instances or stored events would be refused. Commit the files.
@@ -29,32 +31,28 @@ fn types_stay_compatible() {
 
 #[test]
 fn refused_transfer_stays_refused() {
-    simulate(seeds(3), async |sim| {
-        let (_nodes, accounts) = bank(&sim).await;
-        assert!(transfer(&accounts, 1, "ann", "bob", 150).await.is_err());
-        book(&accounts, "ann", 2, 100).await.unwrap();
-        assert!(transfer(&accounts, 1, "ann", "bob", 150).await.is_err());
-        assert_eq!(ask(&accounts, "ann", Message::Balance).await, Ok(200));
+    simulate(seeds(3).quick(1), async |sim| {
+        let program = Program::start(&sim, start).await;
+        let accounts = program.keys("account").await;
+        assert_eq!(transfer(&accounts, "rent", "ann", "bob", 150).await, None);
+        assert_eq!(deposit(&accounts, "salary", "ann", 200).await, 200);
+        assert_eq!(transfer(&accounts, "rent", "ann", "bob", 150).await, None);
     });
 }
 
 #[test]
-fn transfers_and_reminders_survive_any_crash() {
-    for victim in 0..3 {
-        simulate(seeds(2), async move |sim| {
-            let (nodes, accounts) = bank(&sim).await;
-            transfer(&accounts, 1, "ann", "bob", 30).await.unwrap();
-            ask(&accounts, "bob", |reply| Message::BookLater { number: 2, amount: 5, delay: secs(10), reply })
-                .await
-                .unwrap();
-
-            sim.crash(&nodes[victim]);
-            sim.clock().advance(secs(15)).await;
-            assert_eq!(ask(&accounts, "bob", Message::Balance).await, Ok(35));
-
-            transfer(&accounts, 1, "ann", "bob", 30).await.unwrap();
-            assert_eq!(ask(&accounts, "ann", Message::Balance).await, Ok(70));
-            assert_eq!(ask(&accounts, "bob", Message::Balance).await, Ok(35));
-        });
-    }
+fn transfers_take_effect_once_through_faults() {
+    simulate(seeds(3).quick(1).once(), async |sim| {
+        let program = Program::start(&sim, start).await;
+        let accounts = program.keys("account").await;
+        deposit(&accounts, "opening", "ann", 10_000).await;
+        let transfers = Cell::new(0);
+        let pay = async || {
+            transfers.set(transfers.get() + 1);
+            transfer(&accounts, &transfers.get().to_string(), "ann", "bob", 1).await.unwrap();
+        };
+        program.with_faults(pay).await;
+        assert_eq!(balance(&accounts, "bob").await, transfers.get());
+        assert_eq!(balance(&accounts, "ann").await, 10_000 - transfers.get());
+    });
 }
