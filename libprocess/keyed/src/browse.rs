@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, stream};
 use libprocess::{codec, prelude::*};
 use serde::de::DeserializeOwned;
 
@@ -17,6 +17,8 @@ pub(crate) const MAX_PAGE_KEYS: usize = 1000;
 const EXPORT_KEYS: usize = 200;
 /// A page of an export ends with the key whose events reach this size.
 const EXPORT_BYTES: u64 = 1 << 20;
+/// It also ends after this time, so that busy instances make pages shorter, and not fail.
+const EXPORT_TIME: Duration = secs(2);
 const EXPORT_CONCURRENCY: usize = 8;
 
 /// Some keys, in the order of their bytes.
@@ -162,6 +164,8 @@ impl Browser {
     }
 
     pub(crate) async fn export(&self, prefix: &str, after: Option<&str>) -> Result<ExportPage, Exit> {
+        let clock = self.gateway.node.clock();
+        let deadline = clock.now() + EXPORT_TIME;
         let mut page = self.list(prefix, after, EXPORT_KEYS).await?;
         let mut bytes = 0;
         let last = page.keys.iter().position(|summary| {
@@ -171,7 +175,15 @@ impl Browser {
         page.truncate(last.map_or(EXPORT_KEYS, |last| last + 1));
         let describe =
             |summary: KeySummary| async move { self.ask(&summary.key, Control::Describe { with_state: false }).await };
-        let lines = stream::iter(page.keys).map(describe).buffered(EXPORT_CONCURRENCY).try_collect().await?;
+        let mut descriptions = stream::iter(page.keys.clone()).map(describe).buffered(EXPORT_CONCURRENCY);
+        let mut lines = Vec::new();
+        while let Some(line) = descriptions.next().await {
+            lines.push(line?);
+            if clock.now() >= deadline {
+                break;
+            }
+        }
+        page.truncate(lines.len());
         Ok(ExportPage { lines, next: page.next })
     }
 }
