@@ -13,6 +13,7 @@ use serde_json::json;
 use crate::{
     Site,
     browse::{Browser, MAX_PAGE_KEYS},
+    config::MAX_KEY_BYTES,
     protocol::Control,
 };
 
@@ -44,6 +45,9 @@ pub(crate) async fn serve(site: Site, request: Request) -> Result<Response, Resp
     let on_behalf_of = principal.or(request.peer_principal()).unwrap_or_default().to_owned();
     let browser = Browser { gateway, on_behalf_of, timeout: TIMEOUT };
 
+    if let Some((name, _)) = request.query.iter().find(|(_, text)| text.len() > MAX_KEY_BYTES) {
+        return Err(Response::error(400, &format!("`{name:.100}` is longer than a key can be, {MAX_KEY_BYTES} bytes")));
+    }
     let parameter = |name: &str| request.query.get(name).map(String::as_str);
     let prefix = parameter("prefix").unwrap_or_default();
     let change = async |key, control| Ok(Response::json(&json!({ "found": browser.ask::<bool>(key, control).await? })));
