@@ -12,6 +12,15 @@ impl Counter {
         ctx.set("total", total);
         Ok(total)
     }
+
+    /// Adds 1 here, and to the key `to` with a one-way call.
+    #[handler]
+    async fn transfer(&self, ctx: ObjectContext<'_>, to: String) -> Result<u64, TerminalError> {
+        let total = ctx.get::<u64>("total").await?.unwrap_or(0) + 1;
+        ctx.set("total", total);
+        ctx.object_client::<CounterClient>(to).add(1).send();
+        Ok(total)
+    }
 }
 
 #[tokio::main]

@@ -1,5 +1,6 @@
 //! Keyed actors on three nodes: their speed beside Restate's virtual objects, and the cost of many keys.
 
+mod application;
 mod cluster;
 mod load;
 mod node;
@@ -27,6 +28,7 @@ const FEW_KEYS: usize = 10_000;
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 const SPEED: &str = "keyed_speed";
+const APPLICATION: &str = "keyed_application";
 const GROWTH: &str = "keyed_growth";
 const COLD: &str = "keyed_cold";
 const MEMORY: &str = "keyed_memory";
@@ -42,7 +44,12 @@ pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
     let many_keys = if quick { 50_000 } else { 1_000_000 };
     let mut figures = Vec::new();
     if "keyed_rate".starts_with(only) || "keyed_latency".starts_with(only) {
-        figures.extend(speed(quick)?);
+        let goals = [("keyed_rate", "/s", Goal::TimesPeer(15.0)), ("keyed_latency", "ms", Goal::WithinPeer(0.2))];
+        figures.extend(beside_restate(quick, [SPEED, restate::ROUND], goals)?);
+    }
+    if "keyed_http".starts_with(only) || "keyed_transfer".starts_with(only) {
+        let goals = [("keyed_http", "/s", Goal::TimesPeer(8.0)), ("keyed_transfer", "/s", Goal::TimesPeer(8.0))];
+        figures.extend(beside_restate(quick, [APPLICATION, restate::APPLICATION_ROUND], goals)?);
     }
     if "keyed_growth_awake".starts_with(only) {
         let [few, many, awake] = run_round(GROWTH, many_keys)?;
@@ -64,23 +71,28 @@ pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
     Ok(figures)
 }
 
-fn speed(quick: bool) -> Outcome<[Figure; 2]> {
+/// Alternates our round with Restate's. Each gives two figures, which have these names, units and goals.
+fn beside_restate(
+    quick: bool,
+    [our_round, their_round]: [&str; 2],
+    goals: [(&str, &'static str, Goal); 2],
+) -> Outcome<Vec<Figure>> {
     let rounds = if quick { 1 } else { 3 };
     let seconds = if quick { 2 } else { 10 };
     let has_restate = restate::prepare()?;
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     for _ in 0..rounds {
-        ours.push(run_round(SPEED, seconds)?);
+        ours.push(run_round(our_round, seconds)?);
         if has_restate {
-            theirs.push(exactly(isolation::run(restate::ROUND, seconds)?)?);
+            theirs.push(exactly(isolation::run(their_round, seconds)?)?);
         }
     }
-    let figure = |name, unit, part: usize, goal| {
+    let figure = |(part, (name, unit, goal)): (usize, _)| {
         let of = |rounds: &[[f64; 2]]| median(rounds.iter().map(|numbers| numbers[part]).collect());
         let figure = Figure::new(name, of(&ours), unit);
         if has_restate { figure.beside("Restate", of(&theirs)).goal(goal) } else { figure }
     };
-    Ok([figure("keyed_rate", "/s", 0, Goal::TimesPeer(15.0)), figure("keyed_latency", "ms", 1, Goal::WithinPeer(0.2))])
+    Ok(goals.into_iter().enumerate().map(figure).collect())
 }
 
 fn run_round<const N: usize>(name: &str, size: u64) -> Outcome<[f64; N]> {
@@ -94,6 +106,8 @@ fn exactly<const N: usize>(numbers: Vec<f64>) -> Outcome<[f64; N]> {
 pub(super) async fn round(words: &[String], size: u64) -> Option<Outcome<Vec<f64>>> {
     Some(match words.first()?.as_str() {
         SPEED => our_speed(secs(size)).await,
+        APPLICATION => our_application(secs(size)).await,
+        restate::APPLICATION_ROUND => restate::application(secs(size)).await,
         GROWTH => growth(size as usize).await,
         COLD => cold(size as usize / COLD_KEY_BYTES).await,
         MEMORY => memory(size as usize).await,
@@ -106,6 +120,10 @@ pub(super) async fn round(words: &[String], size: u64) -> Option<Outcome<Vec<f64
 
 async fn our_speed(duration: Duration) -> Outcome<Vec<f64>> {
     load::speed(&Cluster::start(Variant::default()).await?, duration).await
+}
+
+async fn our_application(duration: Duration) -> Outcome<Vec<f64>> {
+    application::rates(&Cluster::start(Variant::default()).await?, duration).await
 }
 
 /// The nodes' microseconds of CPU per call: with few keys, with many, and with many of which few are called.

@@ -5,12 +5,14 @@ use std::{net::SocketAddr, process::Command};
 use libprocess::{http::Request, keys::ClusterKey, os::blocking::wait, prelude::*};
 use libprocess_keyed::Keys;
 use mesos_conformance::ports;
+use mesos_http_client::Proxy;
 use serde_json::Value;
 
 use super::{
     CALL_TIMEOUT, NODES,
+    application::{Handler, Server},
     load::Counters,
-    node::{self, Add, Settings, Variant},
+    node::{self, Message, Settings, Variant},
 };
 use crate::suites::{
     durable,
@@ -18,7 +20,9 @@ use crate::suites::{
 };
 
 pub(super) struct Cluster {
-    counters: Keys<Add>,
+    counters: Keys<Message>,
+    addresses: Vec<SocketAddr>,
+    http: reqwest::Client,
     _client: Node,
     processes: Vec<Process>,
     _directory: tempfile::TempDir,
@@ -47,8 +51,9 @@ impl Cluster {
         wait_for_all(&client, &addresses, "the partitions to form", |state| {
             state["waiting_for"].is_null() && state["is_on_disk"] == true
         })?;
-        let counters = Keys::connect(&client, node::TYPE_NAME, addresses).await.map_err(|exit| exit.to_string())?;
-        Ok(Cluster { counters, _client: client, processes, _directory: directory })
+        let counters = Keys::connect(&client, node::TYPE_NAME, addresses.clone()).await.map_err(|exit| exit.to_string())?;
+        let http = mesos_http_client::builder(Proxy::None).timeout(CALL_TIMEOUT).build()?;
+        Ok(Cluster { counters, addresses, http, _client: client, processes, _directory: directory })
     }
 
     pub(super) fn cpu_seconds(&self) -> Outcome<f64> {
@@ -78,6 +83,17 @@ fn wait_for_all(client: &Node, addresses: &[SocketAddr], what: &str, condition: 
 
 impl Counters for Cluster {
     async fn increment(&self, key: usize) -> Outcome<u64> {
-        Ok(self.counters.pid(key.to_string()).ask(|reply| Add(1, reply), CALL_TIMEOUT).await?)
+        Ok(self.counters.pid(key.to_string()).ask(|reply| Message::Add(1, reply), CALL_TIMEOUT).await?)
+    }
+}
+
+impl Server for Cluster {
+    fn request(&self, key: usize, handler: Handler) -> reqwest::RequestBuilder {
+        let message = match handler {
+            Handler::Add => "AddOnce",
+            Handler::Transfer => "Transfer",
+        };
+        let address = self.addresses[key % self.addresses.len()];
+        self.http.post(format!("http://{address}/call/{}/{key}/{message}", node::TYPE_NAME))
     }
 }

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, path::PathBuf};
 
 use libprocess::{Durable, prelude::*};
-use libprocess_keyed::{Config, Keyed, Site, SiteConfig};
+use libprocess_keyed::{Commit, CommitContext, Config, Keyed, Site, SiteConfig};
 use serde_bytes::ByteBuf;
 
 use super::{NODES, Outcome, PARTITIONS};
@@ -46,15 +46,21 @@ pub(super) async fn serve(arguments: &[String]) -> Outcome<Vec<f64>> {
     let _site = Site::open(&node, site).await.map_err(|exit| exit.to_string())?;
     let config = Config::new().partitions(PARTITIONS.into());
     let started = Keyed::<Counter>::start_with(&node, TYPE_NAME, settings.variant.padding, config).await;
-    let _counters = started.map_err(|exit| exit.to_string())?;
+    started.and_then(|counters| counters.accept_json()).map_err(|exit| exit.to_string())?;
     std::future::pending().await
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Add(pub(super) u64, pub(super) Reply<u64>);
+pub(super) enum Message {
+    Add(u64, Reply<u64>),
+    /// Stores the reply too.
+    AddOnce(u64, Reply<u64>),
+    Transfer(String, Reply<u64>),
+    Credit,
+}
 
-impl Wire for Add {
-    const NAME: &'static str = "bench.keyed.add";
+impl Wire for Message {
+    const NAME: &'static str = "bench.keyed.message";
     const VERSION: u16 = 1;
 }
 
@@ -85,16 +91,27 @@ impl Durable for Counter {
 
 impl Actor for Counter {
     type Args = usize;
-    type Message = Add;
+    type Message = Message;
 
     async fn start(padding: usize, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.recover(Counter { total: 0, padding }).await
     }
 
-    async fn handle(&mut self, Add(amount, reply): Add, ctx: &mut Context<Self>) -> Result<(), Exit> {
+    async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         let padding = if self.total == 0 { self.padding } else { 0 };
-        ctx.persist(self, Added(amount, vec![0; padding].into())).await?;
-        reply.send(self.total);
-        Ok(())
+        let added = |amount| Added(amount, vec![0; padding].into());
+        let commit = match message {
+            Message::Add(amount, reply) => {
+                ctx.persist(self, added(amount)).await?;
+                reply.send(self.total);
+                return Ok(());
+            }
+            Message::AddOnce(amount, reply) => Commit::new().event(added(amount)).reply(reply, self.total + amount),
+            Message::Transfer(to, reply) => {
+                Commit::new().event(added(1)).send(TYPE_NAME, to, Message::Credit).reply(reply, self.total + 1)
+            }
+            Message::Credit => Commit::new().event(added(1)),
+        };
+        Ok(ctx.commit(self, commit).await?)
     }
 }

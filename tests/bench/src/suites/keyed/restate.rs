@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 
 use super::{
     CALL_TIMEOUT, NODES, PARTITIONS,
+    application::{self, Handler, Server},
     load::{self, Counters},
 };
 use crate::{
@@ -26,6 +27,7 @@ use crate::{
 };
 
 pub(super) const ROUND: &str = "restate_speed";
+pub(super) const APPLICATION_ROUND: &str = "restate_application";
 
 const SERVER: &str = "restate-server";
 const HANDLER: &str = "restate-counter";
@@ -39,7 +41,7 @@ const ADMIN_PORT: u16 = 9070;
 /// Returns whether Restate is installed, and if so builds the handler, which needs the network.
 pub(super) fn prepare() -> Outcome<bool> {
     if !rounds::is_on_path(SERVER) {
-        eprintln!("keyed_rate, keyed_latency: no comparison, because {SERVER} is not on PATH; see docs/benchmarks.md");
+        eprintln!("keyed: no comparison, because {SERVER} is not on PATH; see docs/benchmarks.md");
         return Ok(false);
     }
     rounds::build(HANDLER)?;
@@ -48,6 +50,10 @@ pub(super) fn prepare() -> Outcome<bool> {
 
 pub(super) async fn speed(duration: Duration) -> Outcome<Vec<f64>> {
     load::speed(&Servers::start().await?, duration).await
+}
+
+pub(super) async fn application(duration: Duration) -> Outcome<Vec<f64>> {
+    application::rates(&Servers::start().await?, duration).await
 }
 
 struct Servers {
@@ -99,6 +105,17 @@ impl Counters for Servers {
     async fn increment(&self, key: usize) -> Outcome<u64> {
         let port = INGRESS_PORT + (key % usize::from(NODES)) as u16;
         Ok(self.post(port, &format!("Counter/{key}/add"), &json!(1)).await?.parse()?)
+    }
+}
+
+impl Server for Servers {
+    fn request(&self, key: usize, handler: Handler) -> reqwest::RequestBuilder {
+        let name = match handler {
+            Handler::Add => "add",
+            Handler::Transfer => "transfer",
+        };
+        let port = INGRESS_PORT + (key % usize::from(NODES)) as u16;
+        self.client.post(format!("http://127.0.0.1:{port}/Counter/{key}/{name}"))
     }
 }
 
