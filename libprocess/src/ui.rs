@@ -30,6 +30,7 @@ const PAGE: &str = include_str!("../ui/index.html");
 
 const COMMON: &[Asset] = ui_assets![
     "actors/actor.js",
+    "actors/call.js",
     "actors/common.js",
     "actors/control.js",
     "actors/graph.js",

@@ -317,7 +317,7 @@ test("install a package from an added repository with its form, and upgrade it",
   await call("DELETE", `${services}/v1/stacks/welcome?destroy_data=true`);
 });
 
-test("a keyed stack shows its partitions, and its actors by key", async ({ cluster, page, services }) => {
+test("a keyed stack shows its partitions, keys and actors, and takes calls", async ({ cluster, page, services, expectedErrors }) => {
   const bank = join(MESOS, "../examples/keyed-bank");
   const node = { command: `exec '${bank}'`, keyed: true, instances: 2, mem: 256, volume: 64 };
   await call("POST", `${services}/v1/stacks`, { name: "bank", source: JSON.stringify({ services: { node } }) });
@@ -327,10 +327,12 @@ test("a keyed stack shows its partitions, and its actors by key", async ({ clust
     await expectReady(page, 1);
     const key = `a/b:c@d%41?#${MARKUP}`;
     const env = { ...cluster.env, MESOS_MASTER: new URL(section).host };
-    await promisify(execFile)(bank, ["bank/account", "deposit", key, "1"], { env });
 
     await page.locator(".tabs").getByText("Partitions").click();
     const partitions = page.locator(".card", { hasText: "Partitions of account" });
+    // The leaders spread soon after the start, and a move puts the partition's actors to sleep.
+    await expect(partitions.locator("td:nth-child(2)", { hasText: "node-0" })).toHaveCount(4, { timeout: 90_000 });
+    await promisify(execFile)(bank, ["bank/account", "deposit", key, "1"], { env });
     await expect(partitions).toContainText("1 key ");
     await expect(partitions.locator(".badge.good")).toHaveCount(16);
     await checkLayout(page, "stack-partitions");
@@ -341,6 +343,38 @@ test("a keyed stack shows its partitions, and its actors by key", async ({ clust
     await follow(page, `bank.${leader.trim()}`);
     await follow(page, `account/${key}`);
     await expect(page.getByText("The mailbox is empty")).toBeVisible();
+    const send = async (message, values, reply) => {
+      await field(page, "Message").selectOption(message);
+      for (const [label, value] of Object.entries(values)) await field(page, label).fill(value);
+      await click(page, "Send");
+      await expect(page.locator("form .notice")).toContainText(reply);
+    };
+    await follow(page, "Call");
+    await send("Balance", {}, /^Reply1$/);
+    await checkLayout(page, "actor-call");
+
+    await page.goto(`${section}#/stacks/bank?tab=keys`);
+    await expect(row(page, key)).toContainText("awake");
+    await checkLayout(page, "stack-keys");
+    await page.getByLabel("Key or prefix").fill("ann");
+    await click(page, "Open key");
+    const state = page.locator(".card", { hasText: "State of" });
+    // The error quotes 2^53 + 1, which a JavaScript number would round.
+    expectedErrors.push(/status of 400/);
+    await send("Deposit", { amount: "9007199254740993" }, /was not handled.*9007199254740993/);
+    await send("Deposit", { amount: "10" }, /^Reply10$/);
+    await send("Transfer", { to: key, amount: "2" }, /^Reply8$/);
+    await expect(state).toContainText('"balance": 8');
+    await checkLayout(page, "stack-key");
+    await confirm(page, "Delete", "Delete key");
+    await expect(state).toContainText("no state yet");
+    await follow(page, "All keys");
+    await follow(page, key);
+    // The transfer's credit is a stored message, which may still be on its way.
+    await eventually(async () => {
+      await click(page, "Refresh");
+      await expect(state).toContainText('"balance": 3', { timeout: 2000 });
+    });
   } finally {
     await call("DELETE", `${services}/v1/stacks/bank?destroy_data=true`);
   }

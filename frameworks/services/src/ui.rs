@@ -22,6 +22,7 @@ pub(crate) const ASSETS: &[Asset] = ui_assets![
     "stacks/common.js",
     "stacks/file.js",
     "stacks/instances.js",
+    "stacks/keys.js",
     "stacks/list.js",
     "stacks/main.js",
     "stacks/options.js",

@@ -5,7 +5,7 @@ import { chart, rate, sampled } from "../lib/chart.js";
 import { h } from "../lib/dom.js";
 import { bytes, duration, number, percent, words } from "../lib/format.js";
 import { live } from "../lib/live.js";
-import { href } from "../lib/router.js";
+import { href, route } from "../lib/router.js";
 import { table } from "../lib/table.js";
 import {
   card,
@@ -23,7 +23,8 @@ import {
   tags,
   time,
 } from "../lib/widgets.js";
-import { STUCK_MS, actorLink, addressOf, exitReason, millis, nodePath, shortKind, stateBadge, stateOf } from "./common.js";
+import { callTab } from "./call.js";
+import { STUCK_MS, actorLink, addressOf, exitReason, millis, nodePath, relayPath, shortKind, stateBadge, stateOf } from "./common.js";
 import { controlButton } from "./control.js";
 import { relations } from "./relations.js";
 import { trace } from "./trace.js";
@@ -166,6 +167,15 @@ export function actorPage(node, id, control) {
   const view = (/** @type {string} */ name) => live(`${nodePath(node)}/${name}/${encodeURIComponent(id)}`);
   const entry = view("mailbox");
   const actor = entry.data?.actor;
+  // Only the master's page has `control`, and the daemons that it shows accept no JSON.
+  /** @type {[string, string, () => import("../lib/dom.js").Child][]} */
+  const calls = relayPath(node) || !control ? [["call", "Call", () => callTab(node, id)]] : [];
+  // The form and its reply stay when the actor goes to sleep or fails.
+  const isCallOnly = !actor && entry.error && calls.length > 0 && route().query.tab === "call";
+  const page = (/** @type {(data: any) => import("../lib/dom.js").Child} */ content) =>
+    isCallOnly
+      ? [notice("warn", "This actor cannot be inspected", h("p", entry.error?.message)), callTab(node, id)]
+      : loaded(entry, content);
   return {
     title: id,
     parents: [
@@ -175,7 +185,7 @@ export function actorPage(node, id, control) {
     status: actor && stateBadge({ state: stateOf(actor) }),
     subtitle: actor && `${shortKind(actor.kind)} on ${addressOf(node)}`,
     actions: actor && control && controlButton(control, node, actor),
-    content: loaded(entry, (data) => [
+    content: page((data) => [
       diagnosis(node, data),
       h(
         "div.stats",
@@ -200,6 +210,7 @@ export function actorPage(node, id, control) {
               ),
             ),
         ],
+        ...calls,
         ["trace", "Trace", () => trace(node, id)],
         ["relations", "Links and monitors", () => relations(node, id)],
         ["times", "Handler times", () => handlerTimes(data.handler_times)],

@@ -30,6 +30,15 @@ export function parseJson(text) {
   }
 }
 
+/** Keeps an integer above 2^53 as an object that `JSON.stringify` writes unchanged. Browsers without `rawJSON` round it.
+ * @param {string} text @returns {any} */
+export function parseExactJson(text) {
+  const { rawJSON } = /** @type {any} */ (JSON);
+  /** @type {(name: string, value: any, context?: any) => any} */
+  const keep = (_, value, context) => (typeof value === "number" && Math.abs(value) >= 2 ** 53 ? rawJSON(context.source) : value);
+  return JSON.parse(text, rawJSON && keep);
+}
+
 /** A list from an API, which may be absent.
  * @param {any} value @returns {Row[]} */
 export const list = (value) => (Array.isArray(value) ? value : []);
@@ -42,8 +51,9 @@ export function withQuery(path, query = {}) {
   return text ? `${path}${path.includes("?") ? "&" : "?"}${text}` : path;
 }
 
-/** @param {string} path @param {RequestInit} init */
-async function send(path, init) {
+/** Like `fetch`, but a failure or an error status throws an `ApiError`.
+ * @param {string} path The browser's path. @param {RequestInit} init */
+export async function send(path, init) {
   const response = await fetch(path, init).catch(() => {
     throw new ApiError(0, "The server is unreachable.");
   });

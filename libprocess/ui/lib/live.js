@@ -1,7 +1,7 @@
 // Live data. All paths that a render asks for share one event stream from /inspect/watch.
 
-import { ApiError, lines, parseJson, prefixed } from "./api.js";
-import { redraw } from "./app.js";
+import { ApiError, lines, messageOf, parseExactJson, parseJson, prefixed, send } from "./api.js";
+import { local, redraw } from "./app.js";
 
 /**
  * @typedef {object} Entry
@@ -37,6 +37,22 @@ export const live = (path) => liveOnOrigin(prefixed(path));
 export function liveOnOrigin(path) {
   wanted.add(path);
   return entries.get(path) ?? {};
+}
+
+/** The response of a GET that is sent once while the page shows it, and again by `reload`.
+ * @param {string} path The browser's path. @param {() => string} [prefix] Goes before the path, and may differ each time. */
+export function snapshot(path, prefix = () => "") {
+  const state = local(`snapshot ${path}`, () => ({ entry: /** @type {Entry} */ ({}), requests: 0 }));
+  const reload = async () => {
+    const own = ++state.requests;
+    const entry = await send(prefix() + path, { cache: "no-store" })
+      .then(async (response) => ({ data: parseExactJson(await response.text()) }))
+      .catch((error) => ({ error: error instanceof ApiError ? error : new ApiError(0, messageOf(error)) }));
+    if (own === state.requests) state.entry = entry;
+    redraw();
+  };
+  if (state.requests === 0) void reload();
+  return { ...state.entry, reload };
 }
 
 /** Makes the stream carry the paths that the last render used. A hidden tab gives up its connection. */

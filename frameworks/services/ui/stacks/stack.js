@@ -23,6 +23,7 @@ import {
   stackPath,
 } from "./common.js";
 import { instanceList } from "./instances.js";
+import { keyBrowser } from "./keys.js";
 import { partitionList } from "./partitions.js";
 import { currentOptions, currentSource, revisionList } from "./revisions.js";
 import { volumeList } from "./volumes.js";
@@ -121,13 +122,17 @@ function actorsTab(stack) {
 }
 
 /** @param {Row} stack @returns {[string, string, () => import("../lib/dom.js").Child][]} */
-function partitionsTab(stack) {
+function keyedTabs(stack) {
   const service = list(stack.services).find(({ keyed }) => keyed);
   if (!service) return [];
   const command = h("code", `mesos partitions ${stack.name}`);
   const section = () => link(onMaster(href(["sections", "services"])), "Stacks on the master");
   const elsewhere = () => h("p", "To see the partitions, open this stack from ", section(), ", or run ", command, ".");
-  return [["partitions", "Partitions", () => (PREFIX ? partitionList(stack, service.name) : elsewhere())]];
+  const keysElsewhere = () => h("p", "To browse the keys, open this stack from ", section(), ".");
+  return [
+    ["partitions", "Partitions", () => (PREFIX ? partitionList(stack, service.name) : elsewhere())],
+    ["keys", "Keys", () => (PREFIX ? keyBrowser(stack, service.name) : keysElsewhere())],
+  ];
 }
 
 /** @param {string} name @returns {import("../lib/shell.js").View} */
@@ -149,7 +154,7 @@ export function stackPage(name) {
       tabs([
         ["instances", "Instances", () => [instanceList(stack), notes(stack)]],
         ...actorsTab(stack),
-        ...partitionsTab(stack),
+        ...keyedTabs(stack),
         ["options", "Options", () => currentOptions(stack)],
         ["volumes", "Volumes", () => volumeList(name)],
         ["revisions", "Revisions", () => revisionList(stack)],
