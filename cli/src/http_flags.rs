@@ -7,7 +7,7 @@ use libprocess::{
     Node, Role,
     http::{AnyOf, Authenticator, Basic, Credential, Jwt},
 };
-use mesos_daemon::secrets::read;
+use mesos_daemon::secrets::{plain_credentials, read};
 use serde::Deserialize;
 
 use crate::failure::Failure;
@@ -44,7 +44,7 @@ pub(crate) struct HttpFlags {
     )]
     authenticators: Vec<Scheme>,
     /// Credentials for HTTP basic authentication and for nodes with --credential, in a file or inline: `{"credentials":
-    /// [{"principal": NAME, "secret": SECRET}]}`.
+    /// [{"principal": NAME, "secret": SECRET}]}`. A file may instead have a line `NAME SECRET` for each.
     #[arg(long = "http_credentials", alias = "credentials", env = "MESOS_HTTP_CREDENTIALS", value_name = "FILE")]
     credentials: Option<PathBuf>,
     /// File with the HS256 key for JWT authentication, at least 32 bytes long.
@@ -180,10 +180,16 @@ fn credentials(bytes: &[u8]) -> Result<BTreeMap<String, String>, String> {
         principal: String,
         secret: String,
     }
-    let all: All = serde_json::from_str(&crate::config::values::decode(bytes)?)
-        .map_err(|error| format!("{error}; write {{\"credentials\": [{{\"principal\": \"ada\", \"secret\": \"...\"}}]}}"))?;
+    let text = crate::config::values::decode(bytes)?;
+    let listed: Vec<(String, String)> = if text.trim_start().starts_with(['{', '[']) {
+        let all: All = serde_json::from_str(&text)
+            .map_err(|error| format!(r#"{error}; write {{"credentials": [{{"principal": "ada", "secret": "..."}}]}}"#))?;
+        all.credentials.into_iter().map(|One { principal, secret }| (principal, secret)).collect()
+    } else {
+        plain_credentials(&text)?.into_iter().map(|(principal, secret)| (principal.into(), secret.into())).collect()
+    };
     let mut admitted = BTreeMap::new();
-    for One { principal, secret } in all.credentials {
+    for (principal, secret) in listed {
         // A name with a colon could not be told from its secret.
         if principal.is_empty() || principal.contains(':') || secret.is_empty() {
             return Err(format!("the principal {principal:?} needs a name without a colon, and a secret"));

@@ -40,8 +40,8 @@ pub struct KeyFlags {
     /// cluster that uses a key.
     #[arg(long, env = "MESOS_INSECURE")]
     insecure: bool,
-    /// The principal and secret to authenticate with, in a file or inline: `{"principal": NAME, "secret": SECRET}`. Masters
-    /// ignore it.
+    /// The principal and secret to authenticate with, in a file or inline: `{"principal": NAME, "secret": SECRET}`. A file
+    /// may instead have the line `NAME SECRET`. Masters ignore it.
     #[arg(long, value_name = "FILE", value_parser = secrets::credential)]
     pub credential: Option<Credential>,
     /// Join token from `mesos cluster token`, or file://PATH, instead of the cluster key. An agent needs it only for its

@@ -24,8 +24,47 @@ pub fn read(file: &Path, flag: &str) -> Result<Vec<u8>, String> {
 
 /// Reads `--credential`.
 pub(super) fn credential(value: &str) -> Result<Credential, String> {
-    match value.starts_with('{') {
-        true => Credential::from_json(value),
-        false => Credential::from_json(&read_text(Path::new(value), "--credential")?),
+    if value.starts_with('{') {
+        return Credential::from_json(value);
+    }
+    credential_in_file(&read_text(Path::new(value), "--credential")?)
+}
+
+fn credential_in_file(text: &str) -> Result<Credential, String> {
+    if text.trim_start().starts_with('{') {
+        return Credential::from_json(text);
+    }
+    match plain_credentials(text)?[..] {
+        [(principal, secret)] => Credential::new(principal, secret),
+        _ => Err("it must have exactly one line, with a principal, a space and a secret".to_owned()),
+    }
+}
+
+/// Parses the plain-text format of Mesos: a principal and its secret on each line. The error does not quote the text.
+pub fn plain_credentials(text: &str) -> Result<Vec<(&str, &str)>, String> {
+    let mut credentials = Vec::new();
+    for (line, number) in text.lines().zip(1..) {
+        match Vec::from_iter(line.split_whitespace())[..] {
+            [] => {}
+            [principal, secret] => credentials.push((principal, secret)),
+            _ => return Err(format!("line {number} is not a credential; write a principal, a space and a secret, or JSON")),
+        }
+    }
+    Ok(credentials)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn credential_file_is_json_or_plain_text() {
+        for text in ["ada s3cret", "\nada\ts3cret\r\n", r#" {"principal": "ada", "secret": "s3cret"}"#] {
+            let credential = credential_in_file(text).unwrap();
+            assert_eq!((credential.principal(), credential.secret()), ("ada", "s3cret"));
+        }
+        for text in ["", "s3cret", "ada s3cret more", "ada s3cret\nbob s3cret"] {
+            assert!(!credential_in_file(text).unwrap_err().contains("s3cret"), "{text}");
+        }
     }
 }
