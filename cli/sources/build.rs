@@ -16,17 +16,19 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 const ROOTS: [&str; 2] = ["frameworks/task/keyed", "tests/kit"];
 /// Doc comments include some of the examples.
 const PARTS_OF_A_LIBRARY: [&str; 5] = ["README.md", "docs", "examples", "src", "ui"];
-const OTHER_FILES: [&str; 11] = [
+const OTHER_FILES: [&str; 13] = [
     ".rustfmt.toml",
     "Cargo.lock",
     "LICENSE",
     "docs/actor-guide.md",
     "docs/keyed-actors.md",
+    "docs/modules.md",
     "docs/writing-a-framework.md",
     "docs/your-actors.md",
     "frameworks/framework/examples/queue.rs",
     "frameworks/task/examples/ping",
     "frameworks/task/keyed/examples/bank",
+    "protocol/module/examples/site",
     "tests/simulated/tests/contract/queue.rs",
 ];
 /// In a directory. This leaves out test data, and what editors and file managers leave behind.

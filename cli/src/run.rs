@@ -32,6 +32,7 @@ use libprocess::{
     time::{millis, secs},
 };
 use mesos_client::values::{parse_cpus, parse_size, parse_variable};
+use mesos_containerizer::internal::ContainerFlagsInternal;
 use mesos_driver::Flags;
 use mesos_protocol::{
     framework::{FrameworkCapability, FrameworkInfo},
@@ -250,6 +251,10 @@ async fn here(mut args: RunArgs, asked: Asked) -> Result<Outcome, Failure> {
         args.daemons.containers.images_mut().enable(image_cache());
         // The user sees the pull, and can interrupt it.
         args.daemons.agent.executor_registration_timeout = secs(24 * 3600);
+    }
+    if let Some(name) = args.daemons.containers.isolator_modules().first() {
+        let why = format!("--isolation: {name:?} is not a built-in isolator; for a module, use `mesos local --modules`");
+        return Err(Failure::new(why).with_code(2));
     }
     let plan = Plan {
         bind: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),

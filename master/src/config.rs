@@ -17,7 +17,7 @@ use mesos_protocol::units::parse_duration;
 
 use crate::{Flags, zookeeper};
 use backups::BackupFlags;
-pub(crate) use policy::PolicyFlags;
+pub(crate) use policy::{AllowedRoles, PolicyFlags};
 
 const MISSING_STATE: &str = "this master has no state, and no master that answers has any; start a master that has its work \
     directory, or stop this one and run `mesos registry restore FILE`, or `mesos cluster init --new-cluster` to give the state up";
@@ -40,6 +40,9 @@ pub struct Config {
 
     #[command(flatten)]
     pub(crate) gateway: crate::gateway::GatewayFlags,
+
+    #[command(flatten)]
+    pub(crate) modules: mesos_module::internal::ModuleFlags,
 
     /// All masters of the group, including this one, separated by commas. The list forms the group; afterwards, change it
     /// with `mesos masters add` and `mesos masters remove`.
@@ -77,6 +80,7 @@ impl From<Flags> for Config {
             backups: BackupFlags::default(),
             uploads: uploads::UploadFlags::default(),
             gateway: Default::default(),
+            modules: Default::default(),
             masters: None,
             zk: None,
             zk_session_timeout: None,
@@ -109,6 +113,11 @@ impl Config {
         self
     }
 
+    /// Runs this simulated program in place of the files in `--modules`.
+    pub(crate) fn simulate_modules(&mut self, program: Option<mesos_module::testing::Program>) {
+        self.modules.simulated = program;
+    }
+
     /// The settings that do not concern the group.
     pub fn flags(&self) -> &Flags {
         &self.flags
@@ -126,6 +135,8 @@ impl Config {
     pub fn check(&self) -> Result<(), String> {
         self.flags.check()?;
         self.backups()?;
+        self.modules.hooks()?;
+        self.policy.check()?;
         let peers = self.peers()?;
         let mut seen = BTreeSet::new();
         if let Some(repeated) = peers.iter().find(|peer| !seen.insert(*peer)) {

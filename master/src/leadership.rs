@@ -31,6 +31,7 @@ pub(crate) struct Args {
     pub(crate) max_subscribers: usize,
     pub(crate) backups: Option<backups::Settings>,
     pub(crate) enforcing_agents: EnforcingAgents,
+    pub(crate) hooks: Option<mesos_module::internal::Hooks>,
 }
 
 #[derive(Debug)]
@@ -266,7 +267,7 @@ fn clear_gauges(node: &Node) {
 async fn start_leader(
     node: Node,
     leader: Supervisor,
-    Args { flags, policy, replica, max_subscribers, backups, enforcing_agents, .. }: Args,
+    Args { flags, policy, replica, max_subscribers, backups, enforcing_agents, hooks, .. }: Args,
 ) -> Result<(), Exit> {
     let planted = flags.planted;
     let args = registrar::Args {
@@ -286,6 +287,7 @@ async fn start_leader(
         registrar,
         replica: replica.clone(),
         enforcing_agents: enforcing_agents.clone(),
+        hooks,
     };
     let master = leader.child::<master_actor::Leader>("master", args).capacity(master_actor::MAILBOX_CAPACITY);
     let master = master.start().await.map_err(start_failure)?;

@@ -11,6 +11,7 @@
 //!  ├─ zookeeper     with --zk: finds the other masters and publishes the leader
 //!  ├─ access        /master/users, /master/auth, /master/secrets; publishes the access policy and checks passwords
 //!  ├─ identities    /master/identities; enforces revocations
+//!  ├─ modules       with --hooks: keeps their programs running
 //!  └─ leadership    leader discovery and redirects
 //!     └─ leader (rest_for_one), only while this master leads
 //!        ├─ registrar   commits registry changes
@@ -29,6 +30,7 @@
 //! |---|---|
 //! | Where are offers rescinded? | `master/offers.rs` |
 //! | What is checked on ACCEPT? | `master/accept.rs`, `validation.rs` |
+//! | How does a launch wait for hooks? | `master/hooks.rs` |
 //! | How do reservations and volumes reach an agent? | `master/reservations.rs`, `master/operations.rs` |
 //! | What does an operator's call do? | `master_actor/operator.rs`, `master/policy.rs` |
 //! | Who may use a framework id, or a state namespace? | `master/ownership.rs`, `framework_state/owners.rs` |
@@ -81,6 +83,7 @@ use libprocess::internal::NodeInternal;
 use libprocess::prelude::*;
 use libprocess_raft::{Replica, StateMachine, internal::ConfigInternal};
 use mesos_access::internal::SecurityInternal;
+use mesos_module::internal::{Hooks, Modules};
 
 pub use access::secrets::keep_retired_key;
 pub use config::Config;
@@ -192,6 +195,7 @@ async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Re
     http::ui::serve_pages(node, replica.clone());
     mesos_http::daemon::serve_version(node);
     let args = leadership::Args {
+        hooks: start_hooks(node, control, &config, replica.clone()).await?,
         max_subscribers: config.max_subscribers(),
         flags,
         policy: config.policy.clone(),
@@ -208,6 +212,21 @@ async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Re
     let (reply, ready) = Reply::pair();
     leadership.send(leadership::Message::AwaitReady(reply)).await?;
     ready.await?
+}
+
+/// Every master runs them, so that they are ready when it takes over.
+async fn start_hooks(
+    node: &Node,
+    control: &Supervisor,
+    config: &Config,
+    replica: replicated::Replica,
+) -> Result<Option<Hooks>, Exit> {
+    let hooks = config.modules.hooks().map_err(Exit::failed)?;
+    let leader = std::sync::Arc::new(move || replica.status().leader);
+    match Modules::new(node, control.supervisor("modules"), &config.modules, &Vec::from_iter(&hooks), leader).await? {
+        Some(modules) => Hooks::start(&modules, hooks).await,
+        None => Ok(None),
+    }
 }
 
 /// Unwraps the actor's own reason.

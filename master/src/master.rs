@@ -16,6 +16,7 @@ mod drain;
 mod executors;
 mod frameworks;
 mod health;
+mod hooks;
 mod launch;
 mod maintenance;
 mod offers;
@@ -111,6 +112,8 @@ pub(crate) enum Effect {
     Executors(AgentId, mesos_protocol::messages::executors::ToAgent),
     /// Launches these tasks on a connected agent, with the values of the secrets that they reference.
     LaunchWithSecrets(AgentId, Vec<TaskKey>, mesos_access::internal::messages::Launch, mesos_access::internal::Values),
+    /// Ask the hooks about the waiting launch with this ticket; then [`Master::on_reviewed`].
+    Review(AgentId, u64),
     /// Send to a connected framework.
     ToFramework(FrameworkId, master_scheduler::ToScheduler),
     /// Send once to an agent that has no outbox.
@@ -214,6 +217,9 @@ pub(crate) struct Master {
     pub(crate) enforcing_agents: EnforcingAgents,
     /// Decrypts secrets. The leader sets it.
     pub(crate) vault: Option<crate::access::secrets::Vault>,
+    pub(crate) reviews: hooks::Reviews,
+    /// `--roles`.
+    pub(crate) allowed_roles: crate::config::AllowedRoles,
     /// Agents with a registry change in flight, and the transition that follows it.
     waiting: BTreeMap<AgentId, Waiting>,
     /// Those among them whose address another agent took meanwhile: they are removed next.

@@ -25,6 +25,7 @@ use std::time::Duration;
 use libprocess::http::{Access, Request, Response};
 use libprocess::prelude::*;
 use libprocess::{CapacityNotice, Phase, internal::NodeInternal};
+use mesos_module::internal::{Hooks, Verdict};
 use mesos_protocol::ids::{AgentId, FrameworkId, UpdateUuid};
 use mesos_protocol::{
     internal::conditions,
@@ -70,6 +71,8 @@ pub(crate) struct Args {
     pub(crate) registrar: Pid<registrar::Message>,
     pub(crate) replica: Replica,
     pub(crate) enforcing_agents: EnforcingAgents,
+    /// `None` without `--hooks`.
+    pub(crate) hooks: Option<Hooks>,
 }
 
 #[derive(Debug)]
@@ -100,6 +103,8 @@ pub(crate) enum Message {
     FrameworkLost(FrameworkId, Address),
     /// Whether an agent has understood the launch of these tasks with secrets.
     SecretsProbed(AgentId, Vec<crate::state::TaskKey>, Result<(), AskError>),
+    /// The hooks have decided on the launch with this ticket.
+    Reviewed(AgentId, u64, Verdict),
     /// An agent's health.
     Conditions(Sender, conditions::Report),
     /// An agent's resources and operations.
@@ -224,6 +229,7 @@ impl Actor for Leader {
         let vault = crate::access::secrets::Vault::new(ctx.node(), args.replica.clone());
         vault.prepare().await;
         master.vault = Some(vault);
+        master.reviews.has_hooks = args.hooks.is_some();
         // Nodes of an embedded cluster have the master role, and a peer that may control the cluster may also act as an
         // agent.
         ctx.port_for(&[Role::Master, Role::Agent], |sender, message| Message::Agent { sender, message });
@@ -289,6 +295,7 @@ impl Actor for Leader {
             Message::Scheduler { sender, message, verified } => self.on_scheduler(&sender, verified, message),
             Message::HttpScheduler(call, reply) => reply.send(self.on_http_scheduler(*call, ctx)),
             Message::SecretsProbed(id, tasks, outcome) => self.on_secrets_probed(&id, tasks, outcome),
+            Message::Reviewed(id, ticket, verdict) => self.master.on_reviewed(&id, ticket, verdict),
             Message::Conditions(sender, conditions::Report { agent_id, conditions, reply }) => {
                 reply.send(self.master.on_conditions(sender.address, &agent_id, conditions));
             }
@@ -451,7 +458,7 @@ impl Leader {
     /// frameworks have not received.
     fn end_drain(&mut self) {
         let written = self.changes.is_empty() && !self.writing;
-        if self.drained.is_some() && written && self.links.agents_have_all() {
+        if self.drained.is_some() && written && self.master.reviews.is_empty() && self.links.agents_have_all() {
             self.drained.take().into_iter().for_each(|done| done.send(()));
         }
     }
@@ -482,6 +489,7 @@ impl Leader {
             Effect::Command(id, command) => self.tell_agent(&id, Outgoing::Operations(command), ctx),
             Effect::Executors(id, message) => self.tell_agent(&id, Outgoing::Executors(message), ctx),
             Effect::LaunchWithSecrets(id, tasks, launch, values) => self.launch_with_secrets(id, tasks, launch, values, ctx),
+            Effect::Review(id, ticket) => self.review(id, ticket, ctx),
             Effect::CommandAt(address, command) => drop(ctx.node().pid(&address).tell(command)),
             Effect::Reply(ticket, outcome) => self.requests.finish(ticket, outcome, ctx),
             Effect::Abort(why) => {
@@ -518,6 +526,12 @@ impl Leader {
             Effect::After(timer, time) => ctx.after(time, ("due", &timer), Message::Due(timer.clone())),
             Effect::Cancel(timer) => ctx.cancel(("due", timer)),
         }
+    }
+
+    fn review(&self, id: AgentId, ticket: u64, ctx: &mut Context<Self>) {
+        let Some((hooks, launch)) = self.args.hooks.as_ref().zip(self.master.reviews.launch(&id, ticket)) else { return };
+        // The review outlasts the HTTP request that may have caused it.
+        ctx.without_deadline(|ctx| ctx.pipe(hooks.review(launch), move |verdict| Message::Reviewed(id, ticket, verdict)));
     }
 
     fn tell_agent(&mut self, id: &AgentId, message: Outgoing, ctx: &mut Context<Self>) {

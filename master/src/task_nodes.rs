@@ -20,6 +20,7 @@ use libprocess::{
     prelude::*,
 };
 use mesos_access::{Approver, internal::shares::Slots, policy::Policy, security::Security};
+use mesos_module::internal::{Problem, Problems};
 use mesos_protocol::internal::task_nodes::{
     ACTOR, Caller, MASTER_CALL_ROUTE, MASTER_ROUTE, MAX_NODES_PER_EXECUTOR, Member, POLL_INTERVAL, Refusal, Request,
     Response, Settings, Sync, ToMaster, Version, check_node_name,
@@ -64,6 +65,7 @@ enum Message {
     Http(http::Request, Reply<http::Response>),
     FindStuck(http::Request, Reply<http::Response>),
     Call(http::Request, Reply<http::Response>),
+    ModuleProblem(Sender, Problem),
     /// The task list, from after these requests arrived.
     Viewed(Result<View, AskError>, Vec<Relayed>),
     SweepDue,
@@ -115,6 +117,7 @@ struct Server {
     shared: Shared,
     inspections: Slots,
     calls: Slots,
+    module_problems: Problems,
 }
 
 pub(crate) async fn start(
@@ -138,6 +141,7 @@ impl Actor for Server {
     async fn start(args: Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.port(Message::Remote);
         ctx.port_for(&[Role::Master], |_, request| Message::IsNode(request));
+        ctx.port_for(&[Role::Master, Role::Agent], Message::ModuleProblem);
         let help = "the actor nodes of tasks: ?name=; /<id>/inspect/<view> and /<id>/operate/<action> reach one of them; \
                     /targets and /<id>/metrics are for Prometheus";
         ctx.route(MASTER_ROUTE, Access::Read, help, Message::Http);
@@ -158,6 +162,7 @@ impl Actor for Server {
             shared: Shared::default(),
             inspections: Slots::new("inspections in progress", MAX_INSPECTIONS),
             calls: Slots::new("calls in progress", MAX_CALLS),
+            module_problems: Problems::default(),
         })
     }
 
@@ -181,6 +186,9 @@ impl Actor for Server {
             Message::Http(request, reply) => self.on_http(request, reply),
             Message::FindStuck(request, reply) => self.on_find_stuck(request, reply),
             Message::Call(request, reply) => self.on_call(request, reply),
+            Message::ModuleProblem(daemon, problem) => {
+                self.module_problems.insert(daemon.address.unwrap_or(self.node.address()), problem, ctx.clock().now());
+            }
             Message::Viewed(view, requests) => self.on_viewed(view, requests, ctx),
             Message::SweepDue => {}
         }
@@ -442,7 +450,10 @@ impl Server {
     fn on_find_stuck(&self, request: http::Request, reply: Reply<http::Response>) {
         let approver = Approver::of(&self.node, &request);
         match stuck::Survey::new(&self.directory, &approver, request) {
-            Ok(survey) => self.start_inspection(&approver, reply, survey.run(self.node.clone())),
+            Ok(survey) => {
+                let modules = self.module_problems.rows(self.node.clock().now());
+                self.start_inspection(&approver, reply, survey.run(self.node.clone(), modules));
+            }
             Err(refusal) => reply.send(refusal),
         }
     }

@@ -21,6 +21,7 @@ mod ending;
 mod executor_api;
 mod executor_runs;
 mod executors;
+mod hooks;
 mod installations;
 mod kill;
 mod launch_queue;
@@ -52,6 +53,7 @@ use mesos_containerizer::{
     internal::{actors, host::Host},
 };
 use mesos_detector::Detector;
+use mesos_module::internal::{Hooks, Verdict};
 use mesos_protocol::{
     agent::AgentInfo,
     ids::{AgentId, ClusterId, ContainerId, Term},
@@ -108,6 +110,8 @@ pub(crate) struct Args {
     pub sampler: Sampler,
     /// `None` if accounting is turned off.
     pub usage: Option<Pid<usage::Message>>,
+    /// `None` without `--hooks`.
+    pub hooks: Option<Hooks>,
     /// Starts containers.
     pub containerizer: Pid<actors::Command>,
     /// The status update manager.
@@ -154,6 +158,8 @@ pub(crate) enum Message {
     Command(Sender, Command),
     /// The operations up to this position, received under this id, are on disk.
     Applied(AgentId, Position, Box<crate::reservations::Reservations>),
+    /// The hooks have decided on the launch with this ticket.
+    Reviewed(u64, Verdict),
     /// Replaces a message that `hold_back` has taken.
     Held,
     /// It is time to register (again).
@@ -235,6 +241,7 @@ pub(crate) struct Agent {
     leader: Option<std::net::SocketAddr>,
     commits: commit::Commits,
     launches: launch_queue::LaunchQueue,
+    reviews: hooks::Reviews,
     master: Outbox<Agent, ToMaster>,
     runs: Outbox<Agent, messages::executors::ToMaster>,
     /// The wait statuses of the latest executor runs, for a master that missed their exit.
@@ -285,6 +292,7 @@ impl Actor for Agent {
             leader: None,
             commits: commit::Commits::default(),
             launches: launch_queue::LaunchQueue::default(),
+            reviews: hooks::Reviews::default(),
             master: Outbox::new(TO_MASTER_MAX, outbox(To::Master)),
             runs: Outbox::new(TO_MASTER_MAX, outbox(To::Runs)),
             exits: Default::default(),
@@ -336,6 +344,7 @@ impl Actor for Agent {
             Message::Found(found) => self.on_found(found, ctx),
             Message::Command(sender, command) => self.on_command(&sender, command, ctx),
             Message::Applied(agent_id, position, next) => self.on_applied(agent_id, position, *next, ctx),
+            Message::Reviewed(ticket, verdict) => self.on_reviewed(ticket, verdict, ctx),
             Message::Held => {}
             Message::Register => self.on_register(ctx),
             Message::Silence => self.disconnect("no ping from the master", ctx),

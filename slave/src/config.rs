@@ -6,8 +6,12 @@ use std::{
 };
 
 use clap::{ArgAction, ValueEnum};
-use mesos_containerizer::ContainerFlags;
-use mesos_protocol::units::parse_duration;
+use mesos_containerizer::{ContainerFlags, internal::ContainerFlagsInternal};
+use mesos_module::internal::{ModuleFlags, ModuleSpec};
+use mesos_protocol::{
+    container::{ContainerInfo, ContainerKind},
+    units::parse_duration,
+};
 
 use crate::{Flags, archive::ArchiveFlags};
 
@@ -37,6 +41,23 @@ pub struct Config {
     pub(crate) api: ApiFlags,
     #[command(flatten)]
     pub(crate) usage: UsageFlags,
+    #[command(flatten)]
+    pub(crate) modules: ModuleFlags,
+    /// The ContainerInfo of executors and command tasks that have none, inline or in a file. Its type must be MESOS.
+    #[arg(long = "default_container_info", env = "MESOS_DEFAULT_CONTAINER_INFO", value_name = "JSON",
+          value_parser = parse_container)]
+    pub(crate) default_container_info: Option<ContainerInfo>,
+}
+
+fn parse_container(text: &str) -> Result<ContainerInfo, String> {
+    let parsed = mesos_v1::json::decode::<mesos_v1::ContainerInfo>(text.as_bytes()).and_then(ContainerInfo::try_from);
+    let container = parsed.map_err(|error| format!(r#"{error}; write {{"type": "MESOS", "volumes": [...]}}"#))?;
+    if container.kind != ContainerKind::Mesos {
+        return Err(
+            "the built-in executors cannot all run in Docker; use the type MESOS, which can have an image".to_owned()
+        );
+    }
+    Ok(container)
 }
 
 #[derive(clap::Args, Clone, Debug)]
@@ -175,6 +196,20 @@ impl Config {
         self.archive.target().map(drop)
     }
 
+    /// The modules that `--hooks` and `--isolation` select.
+    pub(crate) fn hooks_and_isolators(&self) -> Result<(Vec<ModuleSpec>, Vec<ModuleSpec>), String> {
+        Ok((self.modules.hooks()?, self.modules.isolators(&self.containers.isolator_modules())?))
+    }
+
+    pub(crate) fn check_modules(&self) -> Result<(), String> {
+        self.hooks_and_isolators().map(drop)
+    }
+
+    /// Runs this simulated program in place of the files in `--modules`.
+    pub(crate) fn simulate_modules(&mut self, program: Option<mesos_module::testing::Program>) {
+        self.modules.simulated = program;
+    }
+
     /// `--runtime_dir`, for [`ProcessLauncher::recoverable`](mesos_containerizer::ProcessLauncher::recoverable).
     pub fn runtime_dir(&self) -> Option<&Path> {
         self.recovery.runtime_dir.as_deref()
@@ -195,6 +230,8 @@ impl From<Flags> for Config {
             oversubscribed_resources: None,
             lending: defaults(),
             domain: None,
+            modules: ModuleFlags::default(),
+            default_container_info: None,
         }
     }
 }

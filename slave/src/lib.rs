@@ -27,6 +27,7 @@
 //! | How is usage measured and reported? | `usage.rs`, `agent/accounts.rs` |
 //! | How does the master learn of a bad disk or clock? | `conditions.rs` |
 //! | How are logs archived? | `archive.rs` |
+//! | How does a launch wait for hooks? | `agent/hooks.rs` |
 //! | What does the agent offer? | `resources.rs` |
 //! | How are idle resources lent and taken back? | `lending.rs` |
 //! | What does an executor find in its environment? | `environment.rs` |
@@ -49,6 +50,7 @@ mod gc;
 pub mod internal;
 mod lending;
 mod metrics;
+mod modules;
 mod ownership;
 mod reservations;
 mod resources;
@@ -132,6 +134,9 @@ async fn start_actors(node: &Node, config: Config, launcher: Arc<dyn Launcher>) 
         node.set_gate(mesos_access::security::Security::default());
     }
     mesos_access::follower::start(node, detector.clone(), durable.then(|| work_dir.join(POLICY_FILE))).await?;
+    let registration = conditions::Registration::default();
+    // Before the containers, so that the isolators stop after them.
+    let hooks = modules::start(node, &config, &host.actors, &work_dir, registration.clone()).await?;
     // The backoff keeps the restart rate below the intensity, so a shortage of resources never ends the agent.
     let supervisor = node.supervisor("slave").strategy(Strategy::OneForAll).intensity(100, mins(1));
     let supervisor = supervisor.backoff(millis(50)..=secs(10)).start().await?;
@@ -154,7 +159,6 @@ async fn start_actors(node: &Node, config: Config, launcher: Arc<dyn Launcher>) 
         let usage = usage::start(&supervisor, args).await?;
         let (config, boot_id) = (config.clone(), host.system.boot_id());
         let lending = config.lending.clone();
-        let registration = conditions::Registration::default();
         let args = agent::Args {
             config,
             detector,
@@ -169,6 +173,7 @@ async fn start_actors(node: &Node, config: Config, launcher: Arc<dyn Launcher>) 
             archive,
             sampler: sampler.clone(),
             usage,
+            hooks,
         };
         let agent = supervisor.child::<agent::Agent>("agent", args).start().await?;
         // The agent of `mesos run` is the only one, so its task should fail rather than wait for another.
@@ -183,6 +188,7 @@ async fn start_actors(node: &Node, config: Config, launcher: Arc<dyn Launcher>) 
     };
     if let Err(why) = started.await {
         node.stop(&supervisor.pid(), CONTAINERS_END_WITHIN).await;
+        node.stop(&node.untyped(&Address::new(modules::SUPERVISOR, node.address())), CONTAINERS_END_WITHIN).await;
         return Err(why.into());
     }
     if config.recovery.recover == config::Recover::Cleanup {

@@ -508,7 +508,7 @@ impl Executor {
         let protocol = if agent_ip.is_ipv6() { IpProtocol::V6 } else { IpProtocol::V4 };
         let address = IpAddress { protocol, ip: Some(agent_ip.to_string()) };
         status.container_id.get_or_insert_with(|| self.container_id.clone());
-        if status.networks.is_empty() && self.info.container.is_some() {
+        if status.networks.is_empty() {
             status.networks = containers.networks(&self.container_id);
         }
         if status.networks.is_empty() {

@@ -25,6 +25,7 @@ Examples:
 /// Paths in the sources.
 const ACTORS_EXAMPLE: &str = "frameworks/task/examples/ping";
 const KEYED_EXAMPLE: &str = "frameworks/task/keyed/examples/bank";
+const MODULE_EXAMPLE: &str = "protocol/module/examples/site";
 const EXAMPLE: &str = "frameworks/framework/examples/queue.rs";
 const EXAMPLE_TESTS: &str = "tests/simulated/tests/contract/queue.rs";
 
@@ -48,13 +49,16 @@ pub(crate) enum NewCommand {
     /// Create a Rust crate with a highly available job queue and its tests, to build your own framework from.
     #[command(after_help = EXAMPLES)]
     Framework(NewArgs),
+    /// Create a Rust crate with a hook and an isolator for masters and agents, and their tests.
+    #[command(after_help = "Example:\n  mesos new module site && cd site && cargo test")]
+    Module(NewArgs),
     /// Upgrade the Mesos libraries of the crate in this directory to this release, unless they were edited.
     Libraries,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct NewArgs {
-    /// Name of the directory to create, and of the stack or framework. A framework's program is mesos-NAME.
+    /// Name of the directory to create, and of the stack, framework or program. A framework's program is mesos-NAME.
     name: String,
     /// Depend on the libraries in this checkout of Mesos [default: write this program's copy of them into the crate].
     #[arg(long, value_name = "DIR")]
@@ -76,6 +80,10 @@ pub(super) fn run(command: NewCommand, as_json: bool) -> Result<(), Failure> {
         NewCommand::Framework(args) => {
             check_spelling("framework", &args.name, MAX_FRAMEWORK_NAME)?;
             new_crate(&args, &format!("mesos-{}", args.name), framework_files, as_json)
+        }
+        NewCommand::Module(args) => {
+            check_spelling("program", &args.name, MAX_FRAMEWORK_NAME)?;
+            new_crate(&args, &args.name, module_files, as_json)
         }
         NewCommand::Libraries => libraries::upgrade(as_json),
     }
@@ -122,11 +130,16 @@ fn reserved(by: &str, name: &str) -> Failure {
     Failure::new(format!("{by} uses the name {name}; choose another")).with_code(2)
 }
 
-/// The manifest of a program that runs as a task. `library` is the crate with its `main`, in `directory` of the sources.
-fn task_manifest(name: &str, library: &str, directory: &str, sources: &Sources) -> Result<String, Failure> {
+fn check_program_name(name: &str) -> Result<(), Failure> {
     if ["build", "deps", "examples", "incremental"].contains(&name) {
         return Err(reserved("Cargo", name));
     }
+    Ok(())
+}
+
+/// The manifest of a program that runs as a task. `library` is the crate with its `main`, in `directory` of the sources.
+fn task_manifest(name: &str, library: &str, directory: &str, sources: &Sources) -> Result<String, Failure> {
+    check_program_name(name)?;
     if ["null", "true", "false"].contains(&name) {
         return Err(reserved("YAML", name));
     }
@@ -173,6 +186,26 @@ fn keyed_files(name: &str, sources: &Sources) -> Result<Files, Failure> {
             text = text.replace(&format!("bank.{wire_type}"), &format!("{name}.{wire_type}"));
         }
         files.push((format!("src/{file}"), text));
+    }
+    Ok(files)
+}
+
+fn module_files(name: &str, sources: &Sources) -> Result<Files, Failure> {
+    check_program_name(name)?;
+    let manifest = format!(
+        include_str!("new/module/Cargo.toml.in"),
+        name = name,
+        libprocess = sources.dependency("libprocess"),
+        module = sources.dependency("protocol/module"),
+    );
+    let mut files = vec![
+        ("Cargo.toml".to_owned(), manifest),
+        ("README.md".to_owned(), include_str!("new/module/README.md.in").replace("{name}", name)),
+        ("modules.json".to_owned(), include_str!("new/module/modules.json.in").replace("{name}", name)),
+        (".gitignore".to_owned(), "/target\n".to_owned()),
+    ];
+    for file in ["main.rs", "policy.rs", "scratch.rs", "tests.rs"] {
+        files.push((format!("src/{file}"), sources.read(&format!("{MODULE_EXAMPLE}/{file}"))?));
     }
     Ok(files)
 }

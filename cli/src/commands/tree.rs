@@ -89,9 +89,9 @@ async fn other_frameworks(cluster: &Remote, known: &[(SocketAddr, Value)]) -> Ve
     all(nodes.into_iter().map(|node| async move { (node, tree_at(cluster, node, "/inspect/tree").await) })).await
 }
 
-/// The executors of a node that is an agent. They talk only to the agent, which relays the request.
+/// The executors and modules of a daemon. They talk only to that daemon, which relays the request.
 async fn executors(cluster: &Remote, agent: SocketAddr, answer: &Value) -> Vec<(SocketAddr, Value)> {
-    if answer["node"]["role"] != "agent" {
+    if answer["node"]["role"] != "agent" && answer["node"]["role"] != "master" {
         return Vec::new();
     }
     let peers = cluster.json(agent, "/inspect/connections").await.unwrap_or_default();
@@ -114,6 +114,9 @@ fn draw(node: SocketAddr, answer: &Value) -> String {
             let [name, hostname, role, state] =
                 ["name", "hostname", "role", "state"].map(|field| text(&answer["task"], field));
             printable(&format!("{node} ({name} on {hostname}, role {role}, {state})"))
+        }
+        (Some(daemon), _) if list(answer, "tree").any(|actor| actor["id"] == "(module)") => {
+            format!("{node} (module of {daemon})")
         }
         (Some(agent), _) => format!("{node} (executor on {agent})"),
         (None, Some("framework" | "operator")) => format!("{node} (framework)"),

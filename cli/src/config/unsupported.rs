@@ -26,12 +26,14 @@ const KEY: &str = "a credential is verified inside the TLS connection, with HMAC
 const EMBEDDED: &str = "an embedded cluster has no access control or HTTPS; run mesos master and mesos agent";
 const ISOLATION: &str = "this isolation feature is not implemented";
 const ACLS: &str = "the local authorizer is built in; set --acls";
-const MODULES: &str = "modules cannot be loaded";
-const NETWORK: &str = "port and bandwidth isolation and network statistics are not implemented";
+const MODULES: &str = "C++ modules cannot be loaded; docs/modules.md describes our hooks and isolators";
+const NETWORK: &str =
+    "port isolation, network statistics and limits other than --egress_rate_limit_per_container are not implemented";
 
 const BOTH: &[Group] = &[
     group(Refused, EMBEDDED, "acls firewall_rules ssl_cert_file ssl_key_file"),
-    group(Refused, MODULES, "hooks master_detector modules modules_dir"),
+    group(Refused, MODULES, "master_detector"),
+    group(Refused, "list all programs in --modules, as docs/modules.md shows", "modules_dir"),
     group(
         Off,
         "an embedded cluster has no HTTP authentication; run mesos master and mesos agent",
@@ -50,7 +52,6 @@ const BOTH: &[Group] = &[
 
 const MASTER: &[Group] = &[
     group(Refused, EMBEDDED, "rate_limits"),
-    group(Refused, "there is no list of allowed roles; use register_frameworks in --acls", "roles"),
     group(Only(&["local"]), ACLS, "authorizers"),
     group(Refused, MODULES, "master_contender"),
     group(Off, EMBEDDED, "authenticate_agents authenticate_frameworks authenticate_http_frameworks"),
@@ -75,12 +76,11 @@ const AGENT: &[Group] = &[
     group(Only(&["local"]), ACLS, "authorizer"),
     group(Refused, MODULES, "secret_resolver"),
     group(Ignored, MODULES, "disk_profile_adaptor"),
-    group(Ignored, "modules cannot be loaded; --container_log_max_size rotates logs", "container_logger"),
+    group(Ignored, "C++ modules cannot be loaded; --container_log_max_size rotates logs", "container_logger"),
     group(
         Refused,
         ISOLATION,
-        "agent_subsystems cgroups_net_cls_primary_handle cgroups_net_cls_secondary_handles default_container_info \
-         volume_gid_range",
+        "agent_subsystems cgroups_net_cls_primary_handle cgroups_net_cls_secondary_handles volume_gid_range",
     ),
     group(Off, ISOLATION, "xfs_kill_containers"),
     group(Ignored, "processes and threads are always counted", "cgroups_cpu_enable_pids_and_tids_count"),
@@ -95,12 +95,7 @@ const AGENT: &[Group] = &[
     group(Ignored, "a Docker container is removed as soon as it ends", "docker_remove_delay"),
     group(Ignored, "the Docker executor always runs beside the agent", "docker_mesos_image"),
     group(Ignored, "volume drivers work only in Docker containers", "docker_volume_checkpoint_dir docker_volume_chown"),
-    group(
-        Refused,
-        NETWORK,
-        "container_ports_isolated_range egress_rate_limit_per_container egress_* ingress_rate_limit_per_container \
-         ingress_*",
-    ),
+    group(Refused, NETWORK, "container_ports_isolated_range egress_* ingress_rate_limit_per_container ingress_*"),
     group(Off, NETWORK, "enforce_container_ports"),
     group(Ignored, "the state of container networks always persists", "network_cni_root_dir_persist"),
     group(

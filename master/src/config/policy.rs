@@ -1,6 +1,8 @@
 //! Flags for allocation and for the removal of agents.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::ArgAction;
@@ -19,6 +21,10 @@ pub(crate) struct PolicyFlags {
     /// Initial role weights, such as prod=3,dev=1. Ignored once the registry has weights; see `mesos weights`.
     #[arg(long, env = "MESOS_WEIGHTS", value_name = "ROLE=WEIGHT", value_delimiter = ',', value_parser = weight)]
     pub(crate) weights: Vec<(Role, f64)>,
+
+    /// The only roles, besides `*`, that frameworks, weights and quota may have, separated by commas [default: any role].
+    #[arg(long, env = "MESOS_ROLES", value_name = "ROLES", value_delimiter = ',', value_parser = role)]
+    roles: Vec<Role>,
 
     /// File with the host names of the agents to offer, one per line. It is reread every 5 seconds [default: all agents].
     #[arg(long, env = "MESOS_WHITELIST", value_name = "FILE")]
@@ -74,7 +80,35 @@ pub(crate) struct PolicyFlags {
     pub(crate) recovery_agent_removal_limit: Option<f64>,
 }
 
+/// `--roles`. Without any, all roles are allowed.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct AllowedRoles(Arc<BTreeSet<Role>>);
+
+impl AllowedRoles {
+    pub(crate) fn check<'a>(&self, roles: impl IntoIterator<Item = &'a Role>) -> Result<(), String> {
+        if self.0.is_empty() {
+            return Ok(());
+        }
+        match roles.into_iter().find(|role| role.as_str() != "*" && !self.0.contains(*role)) {
+            Some(role) => Err(format!("the role {role} is not in the masters' --roles; add it there, or use another role")),
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) fn listed(&self) -> impl Iterator<Item = &Role> {
+        self.0.iter()
+    }
+}
+
 impl PolicyFlags {
+    pub(crate) fn allowed_roles(&self) -> AllowedRoles {
+        AllowedRoles(Arc::new(self.roles.iter().cloned().collect()))
+    }
+
+    pub(super) fn check(&self) -> Result<(), String> {
+        self.allowed_roles().check(self.weights.iter().map(|(role, _)| role)).map_err(|why| format!("--weights: {why}"))
+    }
+
     pub(crate) fn whitelist(&self) -> Option<PathBuf> {
         let path = self.whitelist.as_deref().filter(|path| !matches!(*path, "" | "*"))?;
         Some(path.strip_prefix("file://").unwrap_or(path).into())
@@ -93,6 +127,10 @@ impl PolicyFlags {
             ..defaults
         }
     }
+}
+
+fn role(text: &str) -> Result<Role, String> {
+    Role::new(text.trim()).map_err(|error| error.to_string())
 }
 
 fn weight(text: &str) -> Result<(Role, f64), String> {

@@ -51,6 +51,7 @@ impl Master {
         constraints: &OfferConstraints,
     ) -> Result<Wants, String> {
         validation::framework(info, &suppressed, self.settings.root_submissions)?;
+        self.allowed_roles.check(&info.roles)?;
         self.authorize_roles(info, authentication).map_err(|denied| denied.to_string())?;
         let declared = std::sync::Arc::new(constraints.clone());
         let constraints = validation::constraints(info, constraints, self.settings.pattern_limits)?;
@@ -121,6 +122,7 @@ impl Master {
             let why = format!("executor {executor_id} cannot be shut down: its agent {agent} is not connected");
             return self.refuse_call(&framework_id, "SHUTDOWN", why);
         }
+        self.kill_waiting_for_executor(agent, &framework_id, &executor_id);
         let term = self.settings.term;
         self.tell_agent(agent, ToAgent::ShutdownExecutor { term, framework_id, executor_id });
     }

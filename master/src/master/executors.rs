@@ -74,20 +74,28 @@ impl Master {
     }
 
     pub(crate) fn on_run_exited(&mut self, from: &Address, id: AgentId, run: RunId, status: i32) {
-        let key = (run.framework_id.clone(), run.executor_id.clone());
-        let known = self.state.agent_at(&id, from).and_then(|agent| agent.executors.get(&key));
-        let Some(resources) = known.filter(|executor| executor.run == run).map(|executor| executor.info.resources.clone())
-        else {
+        if self.state.agent_at(&id, from).is_none() || !self.remove_executor(&id, &run) {
             return self.drop_message("executor exited", &id);
+        }
+        self.on_executor_exited(from, id, &run.framework_id, run.executor_id, status);
+    }
+
+    /// Frees the resources of a run. Returns false if the run is not known.
+    pub(super) fn remove_executor(&mut self, id: &AgentId, run: &RunId) -> bool {
+        let key = (run.framework_id.clone(), run.executor_id.clone());
+        let known = self.state.agents.get(id).and_then(|agent| agent.executors.get(&key));
+        let Some(resources) = known.filter(|executor| executor.run == *run).map(|executor| executor.info.resources.clone())
+        else {
+            return false;
         };
-        if let Some(agent) = self.state.agents.get_mut(&id) {
+        if let Some(agent) = self.state.agents.get_mut(id) {
             agent.executors.remove(&key);
         }
-        self.state.index_holder(&id, &key.0);
+        self.state.index_holder(id, &key.0);
         if !resources.is_empty() {
             self.fact(Fact::Recovered { framework: key.0, agent: id.clone(), resources, filters: None, used: true });
         }
         self.ghost_left(&run.framework_id);
-        self.on_executor_exited(from, id, &run.framework_id, run.executor_id, status);
+        true
     }
 }

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use mesos_access::internal::{HasSecrets, Values, messages as secrets};
+use mesos_module::internal::{Launch, is_same_executor};
 use mesos_protocol::executor::ExecutorInfo;
-use mesos_protocol::ids::{FrameworkId, TaskId};
-use mesos_protocol::messages::executors::{self, Launch};
+use mesos_protocol::ids::{AgentId, FrameworkId, TaskId};
+use mesos_protocol::messages::executors;
 use mesos_protocol::messages::master_agent::ToAgent;
 use mesos_protocol::messages::master_scheduler::ToScheduler;
 use mesos_protocol::resources::Resources;
@@ -116,7 +117,7 @@ impl Master {
             return;
         };
         tracing::debug!("sending the task to its agent");
-        let (term, after_ping) = (self.settings.term, agent.pings);
+        let after_ping = agent.pings;
         for info in &mut tasks {
             // The message carries the executor once.
             info.executor = None;
@@ -134,17 +135,30 @@ impl Master {
             self.metrics.tasks_launched.increment();
         }
         let framework = framework.info.as_ref().clone();
-        let keys = tasks.iter().filter(|_| !values.is_empty()).map(|task| (id.clone(), task.task_id.clone())).collect();
         let launch = match executor {
-            None => {
-                let (framework, task) = (Box::new(framework), Box::new(tasks.remove(0)));
-                secrets::Launch::Command(ToAgent::RunTask { term, after_ping, framework, task })
-            }
+            None => Launch::Command { after_ping, framework: Box::new(framework), task: Box::new(tasks.remove(0)) },
             Some(executor) => {
                 let Some((run, starts_executor)) = self.find_or_add_executor(&agent_id, id, &executor) else { return };
-                let launch = Box::new(Launch { after_ping, framework, run, starts_executor, executor, tasks, is_group });
-                secrets::Launch::Executor(executors::ToAgent::Launch { term, launch })
+                let launch = executors::Launch { after_ping, framework, run, starts_executor, executor, tasks, is_group };
+                Launch::Executor(Box::new(launch))
             }
+        };
+        if self.reviews.has_hooks {
+            self.hold_for_hooks(agent_id, launch, values);
+        } else {
+            self.send_launch(agent_id, id, launch, values);
+        }
+    }
+
+    pub(super) fn send_launch(&mut self, agent_id: AgentId, id: &FrameworkId, launch: Launch, values: Values) {
+        let term = self.settings.term;
+        let keys =
+            launch.tasks().iter().filter(|_| !values.is_empty()).map(|task| (id.clone(), task.task_id.clone())).collect();
+        let launch = match launch {
+            Launch::Command { after_ping, framework, task } => {
+                secrets::Launch::Command(ToAgent::RunTask { term, after_ping, framework, task })
+            }
+            Launch::Executor(launch) => secrets::Launch::Executor(executors::ToAgent::Launch { term, launch }),
         };
         match launch {
             _ if !values.is_empty() => self.effect(Effect::LaunchWithSecrets(agent_id, keys, launch, values)),
@@ -229,7 +243,7 @@ fn new_executor<'a>(
         return Ok(Some(executor));
     };
     // Neither the master nor the agent keeps the values of secrets.
-    match *running.info == *executor.concealed() {
+    match is_same_executor(&running.info, &executor.concealed()) {
         true => Ok(None),
         false => Err(format!(
             "executor {} already runs on this agent with a different ExecutorInfo; repeat that one, or use another id",

@@ -34,6 +34,8 @@ impl Master {
             ownership: Default::default(),
             enforcing_agents: Default::default(),
             vault: None,
+            reviews: Default::default(),
+            allowed_roles: Default::default(),
             waiting: BTreeMap::new(),
             replaced: BTreeSet::new(),
             effects: Vec::new(),

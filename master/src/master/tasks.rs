@@ -156,6 +156,9 @@ impl Master {
         if agent.is_some_and(|agent| *agent != id) || active.task.state.is_terminal() {
             return true;
         }
+        if self.reviews.has_hooks && self.kill_waiting_task(&id, &key) {
+            return true;
+        }
         let Some(known) = self.state.agents.get_mut(&id) else { return true };
         known.kills.insert(key.clone(), kill_policy);
         if known.connected {

@@ -95,6 +95,7 @@ impl Leader {
         let (flags, master) = (&self.args.policy, &mut self.master);
         let agents = master.state.recovered.len() as f64;
         master.ignored_conditions.clone_from(&flags.ignored_agent_conditions);
+        master.allowed_roles = flags.allowed_roles();
         master.removals.interval = flags.agent_removal_rate_limit;
         master.removals.recovery_limit =
             flags.recovery_agent_removal_limit.map(|percent| (agents * percent / 100.0) as usize);
@@ -158,9 +159,9 @@ impl Leader {
                 Err(refusal) => refusal.into(),
             },
             _ => {
-                let quotas = policy.quotas;
+                let (quotas, allowed) = (policy.quotas, self.master.allowed_roles.clone());
                 let read = move |allocator: &Allocator, _, caller: &Approver| {
-                    jsonp(&request, Response::json(&reads::roles(allocator, &quotas, caller)))
+                    jsonp(&request, Response::json(&reads::roles(allocator, &allowed, &quotas, caller)))
                 };
                 return self.requests.query(approver, reply, read);
             }
@@ -173,8 +174,9 @@ impl Leader {
         let (kind, encoding) = (call.r#type.unwrap_or(Type::Unknown), mesos_http::accepted(request).unwrap_or_default());
         let approver = self.master.approver_of(request);
         if kind == Type::GetRoles {
+            let allowed = self.master.allowed_roles.clone();
             return self.requests.query(approver, reply, move |allocator, _, caller| {
-                mesos_http::reply(encoding, &reads::get_roles(allocator, caller))
+                mesos_http::reply(encoding, &reads::get_roles(allocator, &allowed, caller))
             });
         }
         if let Some(response) = reads::response(kind, &self.master.state, &approver) {
@@ -210,6 +212,15 @@ impl Leader {
         ticket: u64,
         ctx: &mut Context<Self>,
     ) -> Result<(), Refusal> {
+        match &action {
+            Action::Edit(Edit::Weights(weights)) => self.master.allowed_roles.check(weights.keys())?,
+            Action::Quotas { quotas, .. } => {
+                // A role that has left the list can still lose its quota.
+                let set = quotas.iter().filter(|(_, quota)| **quota != Default::default());
+                self.master.allowed_roles.check(set.map(|(role, _)| role))?;
+            }
+            _ => {}
+        }
         match action {
             Action::Convert(agent, operation) => {
                 let principal = request.principal.as_ref().and_then(|principal| principal.value.as_deref());

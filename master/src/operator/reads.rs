@@ -21,6 +21,7 @@ use mesos_v1::master::{call, response};
 use serde_json::{Value, json};
 
 use super::Refusal;
+use crate::config::AllowedRoles;
 use crate::registrar::policy::{Drain, Machine, Policy, Quota};
 use crate::state::{Stage, State};
 
@@ -162,10 +163,19 @@ fn weight_of(allocator: &Allocator, role: &Role) -> f64 {
     allocator.weights().get(role.as_str()).copied().unwrap_or(1.0)
 }
 
+/// The roles that are in use, and those of `--roles`.
+fn summaries(allocator: &Allocator, allowed: &AllowedRoles) -> BTreeMap<Role, mesos_allocator::RoleSummary> {
+    let mut summaries = allocator.role_summaries();
+    for role in allowed.listed() {
+        summaries.entry(role.clone()).or_default();
+    }
+    summaries
+}
+
 /// GET_ROLES.
-pub(crate) fn get_roles(allocator: &Allocator, approver: &Approver) -> v1::master::Response {
+pub(crate) fn get_roles(allocator: &Allocator, allowed: &AllowedRoles, approver: &Approver) -> v1::master::Response {
     let roles =
-        allocator.role_summaries().into_iter().filter(|(role, _)| approver.sees_role(role)).map(|(role, mut summary)| {
+        summaries(allocator, allowed).into_iter().filter(|(role, _)| approver.sees_role(role)).map(|(role, mut summary)| {
             summary.allocated.add(&summary.offered);
             v1::Role {
                 name: Some(role.to_string()),
@@ -179,9 +189,14 @@ pub(crate) fn get_roles(allocator: &Allocator, approver: &Approver) -> v1::maste
 }
 
 /// `/roles`.
-pub(crate) fn roles(allocator: &Allocator, quotas: &BTreeMap<Role, Quota>, approver: &Approver) -> Value {
+pub(crate) fn roles(
+    allocator: &Allocator,
+    allowed: &AllowedRoles,
+    quotas: &BTreeMap<Role, Quota>,
+    approver: &Approver,
+) -> Value {
     let roles =
-        allocator.role_summaries().into_iter().filter(|(role, _)| approver.sees_role(role)).map(|(role, summary)| {
+        summaries(allocator, allowed).into_iter().filter(|(role, _)| approver.sees_role(role)).map(|(role, summary)| {
             let (quota, mut held) = (quotas.get(&role).cloned().unwrap_or_default(), summary.allocated.clone());
             held.add(&summary.offered);
             let standard = [Name::CPUS, Name::MEM, Name::DISK, Name::GPUS];

@@ -56,7 +56,8 @@ impl Survey {
         Ok(Survey { request, limit, tasks })
     }
 
-    pub(super) async fn run(self, node: Node) -> Response {
+    /// `modules` are the rows for the daemons' failing modules.
+    pub(super) async fn run(self, node: Node, modules: Vec<serde_json::Value>) -> Response {
         let may_inspect_daemons = node.check_read(&self.request, waits::ROUTE).await.is_ok();
         let daemons = if may_inspect_daemons { node.inspectable_daemons() } else { Vec::new() };
         let first = self.tasks.keys().take(self.limit).chain(daemons.iter().take(self.limit)).copied().collect();
@@ -64,7 +65,7 @@ impl Survey {
         graph.survey(first, |address| self.report_of(address, &daemons, &node)).await;
 
         let mut unreachable = Vec::new();
-        let mut conditions = Vec::new();
+        let mut conditions = if may_inspect_daemons { modules } else { Vec::new() };
         let mut nodes_left_out = 0;
         for address in self.tasks.keys().chain(&daemons) {
             let name = || self.tasks.get(address).map_or_else(|| address.to_string(), |task| task.name.clone());

@@ -13,6 +13,7 @@
 mod client;
 mod container;
 mod containerizer;
+pub(crate) mod isolators;
 pub(crate) mod recovery;
 pub(crate) mod table;
 mod transfers;
@@ -22,6 +23,7 @@ use libprocess::{SupervisorBuilder, prelude::*};
 pub use self::{
     client::Client,
     containerizer::Command,
+    isolators::start_isolators,
     transfers::{Progress, Subject, Transfer, Transfers},
 };
 use self::{containerizer::Containerizer, transfers::Downloader};

@@ -13,7 +13,8 @@ use crate::isolator::{self, capabilities::CapabilitySet, cgroups_devices::Allowe
 /// Configuration of a [`ProcessLauncher`](crate::ProcessLauncher). Parse it with clap.
 #[derive(Args, Clone, Debug)]
 pub struct ContainerFlags {
-    /// Isolators, separated by commas. The default enforces no limits; cgroups/cpu,cgroups/mem does, and needs root.
+    /// Isolators and isolator modules, separated by commas. The default enforces no limits; cgroups/cpu,cgroups/mem does, and
+    /// needs root.
     #[arg(long = "isolation", env = "MESOS_ISOLATION",
           value_name = "LIST", default_value = "posix/cpu,posix/mem", value_parser = parse_isolation)]
     pub(crate) isolation: String,
@@ -181,6 +182,11 @@ impl ContainerFlags {
     /// The image flags, for changing them.
     pub fn images_mut(&mut self) -> &mut mesos_images::ImageFlags {
         &mut self.images
+    }
+
+    /// The names in `--isolation` that must be modules.
+    pub(crate) fn isolator_modules(&self) -> Vec<String> {
+        isolator::modules(&self.isolation)
     }
 
     /// Whether both `cgroups/cpu` and `cgroups/mem` are on.

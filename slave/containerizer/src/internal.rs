@@ -24,6 +24,7 @@ pub mod log_spool {
 expose_methods! {
     pub trait ContainerFlagsInternal for ContainerFlags {
         fn isolates_cpu_and_memory(&self) -> bool;
+        fn isolator_modules(&self) -> Vec<String>;
     }
 
     pub trait OrderInternal for Order {

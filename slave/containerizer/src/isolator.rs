@@ -140,11 +140,20 @@ static ISOLATORS: [(&str, &dyn Isolator); 21] = [
 /// The isolators that can measure a cgroup which they have not set up.
 pub(crate) static MEASURING: [&dyn Isolator; 3] = [&posix::Posix, &cgroups_cpu::Cpu, &cgroups_mem::Memory];
 
-/// Resolves the names of `--isolation` to those in [`ISOLATORS`].
+/// The names in `--isolation` that select modules. Of the built-in ones, all but three have a slash.
+pub(crate) fn modules(list: &str) -> Vec<String> {
+    list.split([',', '\n']).map(str::trim).filter(|name| is_module(name)).map(str::to_owned).collect()
+}
+
+fn is_module(name: &str) -> bool {
+    !name.contains('/') && !["", "process", "environment_secret", "cgroups"].contains(&name)
+}
+
+/// Resolves the other names of `--isolation` to those in [`ISOLATORS`].
 pub(crate) fn parse(list: &str) -> Result<BTreeSet<&'static str>, String> {
     let known = ISOLATORS.iter().map(|(name, _)| *name).filter(|name| !name.is_empty()).collect_set();
     let mut names = BTreeSet::new();
-    for name in list.split([',', '\n']).map(str::trim) {
+    for name in list.split([',', '\n']).map(str::trim).filter(|name| !is_module(name)) {
         match name {
             "" | "posix/cpu" | "posix/mem" | "process" | "environment_secret" | "docker/runtime" | "volume/sandbox_path" => {
             }

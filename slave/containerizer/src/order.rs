@@ -2,9 +2,15 @@
 
 use std::sync::Arc;
 
-use mesos_protocol::{ids::ContainerId, task::CommandInfo};
+use mesos_module::isolator::Container;
+use mesos_protocol::{
+    container::{ContainerInfo, ContainerKind},
+    ids::ContainerId,
+    task::{CommandInfo, Variable, VariableValue},
+};
 
 use crate::{
+    actors::isolators::Additions,
     control::ContainerLaunch,
     launcher::ContainerConfig,
     plan::{Allocation, Kind},
@@ -97,6 +103,37 @@ impl Order {
     /// The agent's variables for an executor.
     pub(crate) fn environment(&self) -> &[(String, String)] {
         self.executor.as_ref().map_or(&[], |config| &config.environment)
+    }
+
+    pub(crate) fn for_isolators(&self) -> Container {
+        let mut container = Container::new(self.id.clone());
+        container.framework_id = self.executor.as_ref().map(|config| config.framework_id.clone());
+        container.user.clone_from(&self.user);
+        container.resources = self.spec.resources.clone();
+        container
+    }
+
+    /// Adds the volumes and variables of isolator modules.
+    pub(crate) fn add(&mut self, additions: Vec<Additions>) {
+        let mut variables = Vec::new();
+        for (volumes, own_variables) in additions {
+            if !volumes.is_empty() {
+                self.spec.container.get_or_insert_with(|| ContainerInfo::new(ContainerKind::Mesos)).volumes.extend(volumes);
+            }
+            variables.extend(own_variables);
+        }
+        // The tasks of a built-in executor inherit these. The agent's own come last, and so take precedence.
+        if let Some(config) = &mut self.executor {
+            config.environment.splice(..0, variables.iter().cloned());
+        }
+        let command = match &mut self.spec.executor {
+            ExecutorProgram::Custom(command) => Some(command),
+            _ => self.spec.command.as_mut(),
+        };
+        if let Some(command) = command {
+            let variables = variables.into_iter().map(|(name, value)| Variable { name, value: VariableValue::Plain(value) });
+            command.environment.splice(..0, variables);
+        }
     }
 
     pub(crate) fn allocation(&self) -> Allocation {

@@ -141,6 +141,14 @@ impl Preparation {
     /// Creates the record and the sandbox. Blocks.
     pub(crate) fn begin(monitor: &Monitor, mut order: Order) -> io::Result<Preparation> {
         let (work_dir, shared) = (&monitor.work_dir, &monitor.work_dir.shared);
+        let started = work_dir.table.isolators();
+        if let Some(name) =
+            shared.flags.isolator_modules().iter().find(|name| started.iter().all(|(known, _)| known != *name))
+        {
+            return refuse(format!(
+                "the isolator {name:?} is neither built in nor in the agent's --modules; correct --isolation"
+            ));
+        }
         let mut info = order.spec.container.take().unwrap_or_else(|| ContainerInfo::new(ContainerKind::Mesos));
         docker::admit(&shared.flags.docker, &info, &order, monitor.parent.as_deref())?;
         let (allocation, parent) = (order.allocation(), monitor.parent_layout());

@@ -108,8 +108,8 @@ impl Agent {
         );
         let is_custom = run.is_some() && info.command.is_some() && labelled_type.is_none();
         // An image has its own library.
-        let has_image =
-            info.container.as_ref().is_some_and(|container| container.image.is_some() || container.docker.is_some());
+        let container = info.container.as_deref().or(self.args.config.default_container_info.as_ref());
+        let has_image = container.is_some_and(|container| container.image.is_some() || container.docker.is_some());
         if is_custom && !has_image {
             environment::add_java_library(&mut environment);
         }
@@ -145,7 +145,10 @@ impl Agent {
 
     /// Starts a container, or attaches to it if the containerizer has it already.
     pub(super) fn launch_container(&mut self, container_id: &ContainerId, ctx: &mut Context<Self>) {
-        let Some(spec) = spec::of_container(&self.state, container_id) else { return };
+        let Some(mut spec) = spec::of_container(&self.state, container_id) else { return };
+        if spec.container.is_none() {
+            spec.container.clone_from(&self.args.config.default_container_info);
+        }
         let Some(executor) = self.state.executor_mut(container_id) else { return };
         let mut config = ContainerConfig::clone(&executor.config);
         if executor.phase() == Phase::Registering && executor.run.is_some() {

@@ -2,6 +2,7 @@
 
 use libprocess::prelude::*;
 use mesos_access::internal::Values;
+use mesos_module::internal::Launch;
 use mesos_protocol::messages::{
     authentication::Authenticated,
     executors::{RunId, ToAgent, ToMaster},
@@ -17,7 +18,7 @@ impl Agent {
         let leads = self.phase == Phase::Running && self.master_behind(sender).is_some();
         match message {
             ToAgent::Launch { term, launch } if leads && term >= self.membership.term => {
-                self.on_launch(*launch, values, ctx)
+                self.review(Launch::Executor(launch), values, ctx);
             }
             ToAgent::Reconcile { term, runs } if leads && term >= self.membership.term => {
                 runs.into_iter().for_each(|run| self.report_if_exited(run, None, ctx));
@@ -27,7 +28,8 @@ impl Agent {
     }
 
     pub(super) fn report_if_exited(&mut self, run: RunId, status: Option<i32>, ctx: &mut Context<Self>) {
-        if let Some(agent_id) = self.membership.agent_id.clone().filter(|_| !self.state.has_run(&run)) {
+        let has_exited = !self.state.has_run(&run) && !self.reviews.will_start(&run);
+        if let Some(agent_id) = self.membership.agent_id.clone().filter(|_| has_exited) {
             if let Some(status) = status {
                 self.exits.push_front((run.clone(), status));
                 self.exits.truncate(EXITS_MAX);

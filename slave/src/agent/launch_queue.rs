@@ -3,13 +3,14 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use libprocess::prelude::*;
+use mesos_containerizer::internal::ContainerFlagsInternal;
 use mesos_protocol::ids::ContainerId;
 
 use super::{Agent, Message};
 
 const STARTING_MAX: usize = 32;
 
-/// Downloads and custom executors can take minutes, and must not hold up other launches for longer than this.
+/// Downloads, modules and custom executors can take minutes, and must not hold up other launches for longer than this.
 const SLOW_LAUNCH: std::time::Duration = secs(2);
 
 #[derive(Default)]
@@ -31,6 +32,8 @@ impl Agent {
             if let Some(executor) = self.state.executor_mut(&container_id)
                 && (executor.is_custom()
                     || executor.info.container.is_some()
+                    || self.args.config.default_container_info.is_some()
+                    || !self.args.config.containers().isolator_modules().is_empty()
                     || executor.info.command.iter().any(|command| !command.uris.is_empty()))
             {
                 ctx.after(SLOW_LAUNCH, ("slow launch", &container_id), Message::SlowLaunch(container_id.clone()));

@@ -7,6 +7,7 @@ use mesos_access::internal::Values;
 use mesos_containerizer::internal::actors::Command;
 use mesos_detector::internal::DetectorInternal;
 use mesos_detector::internal::LeaderCheck;
+use mesos_module::internal::Launch;
 use mesos_protocol::{
     agent::AgentInfo,
     ids::{AgentId, ClusterId, Term},
@@ -71,6 +72,7 @@ impl Agent {
         self.over.clear();
         self.exits.clear();
         self.operations.reset();
+        self.reviews.drop_all();
         self.pings = super::run_task::Pings::default();
         ctx.cancel(SILENCE);
         ctx.cancel(REGISTER);
@@ -239,20 +241,25 @@ impl Agent {
                 tracing::debug!("ignoring a message from the master while unregistered");
             }
             ToAgent::RunTask { after_ping, framework, task, .. } => {
-                self.on_run_task(after_ping, *framework, *task, values, ctx)
+                self.review(Launch::Command { after_ping, framework, task }, values, ctx);
             }
             ToAgent::KillTask { framework_id, task_id, kill_policy, .. } => {
+                self.kill_waiting(|launch| launch.has_task(&framework_id, &task_id), ctx);
                 self.on_kill_task((framework_id, task_id), kill_policy, ctx);
             }
             ToAgent::Acknowledge { framework_id, task_id, uuid, .. } => {
                 self.on_acknowledge((framework_id, task_id), uuid, ctx);
             }
             ToAgent::UpdateFramework { framework, .. } => self.on_update_framework(*framework, ctx),
-            ToAgent::ShutdownFramework { framework_id, .. } => self.on_shutdown_framework(&framework_id, ctx),
+            ToAgent::ShutdownFramework { framework_id, .. } => {
+                self.kill_waiting(|launch| launch.is_of(&framework_id), ctx);
+                self.on_shutdown_framework(&framework_id, ctx);
+            }
             ToAgent::FrameworkMessage { framework_id, executor_id, data, .. } => {
                 self.on_framework_message(&framework_id, &executor_id, data, ctx);
             }
             ToAgent::ShutdownExecutor { framework_id, executor_id, .. } => {
+                self.kill_waiting(|launch| launch.has_executor(&framework_id, &executor_id), ctx);
                 self.on_shutdown_executor(&framework_id, &executor_id, ctx);
             }
         }
@@ -369,7 +376,8 @@ impl Agent {
         self.over.retain(|_, since| answered < *since + super::run_task::LATE_PINGS);
         self.pings.launches.retain(|key, _| self.over.contains_key(key) || self.state.task(key).is_some());
         self.master.waiting().retain(|waiting| !matches!(waiting, ToMaster::Pong { .. }));
-        let tasks = self.state.report().into_iter().chain(self.operations.held_tasks()).collect();
+        let tasks =
+            self.state.report().into_iter().chain(self.operations.held_tasks()).chain(self.reviews.tasks()).collect();
         self.master.post(ToMaster::Pong { agent_id, seq, tasks }, ctx);
         self.report_estimate(ctx);
         if self.phase == Phase::Running {
@@ -393,6 +401,7 @@ impl Agent {
         }
         tracing::warn!(why, "disconnected from the master; tasks keep running");
         self.operations.drop_held();
+        self.reviews.drop_all();
         self.enter(Phase::Disconnected);
         ctx.cancel(SILENCE);
         if let Some((monitor, former)) = self.watched.take() {

@@ -67,7 +67,7 @@ fn invalid(task: &TaskInfo) -> Option<&'static str> {
 }
 
 /// Tasks that were added to the state, and start or fail together.
-struct Admitted {
+pub(super) struct Admitted {
     framework_id: FrameworkId,
     framework: Arc<FrameworkInfo>,
     tasks: Vec<Arc<TaskInfo>>,
@@ -142,7 +142,7 @@ impl Agent {
     }
 
     /// Adds the tasks of a launch to the state. Returns `None` if they were ignored or dropped.
-    fn admit(
+    pub(super) fn admit(
         &mut self,
         after_ping: u64,
         framework: FrameworkInfo,
@@ -195,7 +195,14 @@ impl Agent {
         None
     }
 
-    fn refuse_tasks(&mut self, admitted: &Admitted, state: TaskState, reason: Reason, why: &str, ctx: &mut Context<Self>) {
+    pub(super) fn refuse_tasks(
+        &mut self,
+        admitted: &Admitted,
+        state: TaskState,
+        reason: Reason,
+        why: &str,
+        ctx: &mut Context<Self>,
+    ) {
         for task in &admitted.tasks {
             let key = (admitted.framework_id.clone(), task.task_id.clone());
             let _span = task_span!("launch", self, key);

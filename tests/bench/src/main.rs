@@ -109,6 +109,9 @@ enum Suite {
 
 fn main() -> ExitCode {
     mesos_memory::settle();
+    if let Some(status) = suites::run_hook_if_started() {
+        return status;
+    }
     let arguments = Arguments::parse();
     if let Some(round) = &arguments.round {
         return match suites::round(round) {

@@ -29,6 +29,8 @@ mod tasks;
 mod ui;
 mod v1;
 
+pub(crate) use scale::hook::run_if_started as run_hook_if_started;
+
 use std::collections::BTreeMap;
 
 use crate::{

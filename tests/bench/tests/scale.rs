@@ -25,3 +25,8 @@ fn all_agents_return_after_a_failover() {
 fn members_launch_under_a_policy() {
     assert!(figure("launch_with_policy") > 0.0);
 }
+
+#[test]
+fn tasks_launch_through_a_hook() {
+    assert!(figure("hook_cost") > 0.0);
+}

@@ -5,6 +5,7 @@ use std::time::Duration;
 use libprocess::{prelude::*, testing::Sim};
 use mesos_driver::Flags as DriverFlags;
 use mesos_master::Flags as MasterFlags;
+use mesos_module::testing::Program;
 use mesos_slave::Flags as AgentFlags;
 
 use crate::cluster::{AGENT_PORT, Cluster, MASTER};
@@ -30,6 +31,7 @@ pub(crate) struct Options {
     pub(crate) driver: DriverFlags,
     /// Whether agents and frameworks follow the access policy.
     pub(crate) has_gates: bool,
+    pub(crate) modules: Option<Program>,
 }
 
 impl Options {
@@ -47,6 +49,7 @@ impl Builder {
         let options = Options {
             capacity: None,
             has_gates: false,
+            modules: None,
             master_args: None,
             masters: MASTER.into(),
             master: MasterFlags { work_dir: Some("/var/lib/mesos-master".into()), ..MasterFlags::default() },
@@ -94,6 +97,13 @@ impl Builder {
     /// Starts masters with this command line, in place of their flags.
     pub fn master_args(mut self, line: &str) -> Builder {
         self.options.master_args = Some(line.into());
+        self
+    }
+
+    /// Runs this program in place of the files that `--modules` names, in [`master_args`](Self::master_args) and in
+    /// [`Cluster::restart_agent_with`].
+    pub fn modules(mut self, program: &Program) -> Builder {
+        self.options.modules = Some(program.clone());
         self
     }
 

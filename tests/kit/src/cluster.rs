@@ -5,10 +5,12 @@ use std::{cmp::Ordering, collections::VecDeque, fmt, path::Path, sync::Arc, time
 use libprocess::{http::Request, prelude::*, testing::Sim};
 use mesos_access::security::Security;
 use mesos_driver::Event;
+use mesos_master::internal::ConfigInternal as _;
 use mesos_protocol::{
     framework::FrameworkInfo,
     ids::{AgentId, TaskId},
 };
+use mesos_slave::internal::ConfigInternal as _;
 use parking_lot::Mutex;
 use serde_json::Value;
 
@@ -306,6 +308,7 @@ impl Cluster {
         let mut config: mesos_slave::Config = mesos_protocol::flags::read(flags)?;
         config.flags_mut().master.clone_from(&self.options.agent.master);
         config.flags_mut().work_dir.clone_from(&self.options.agent.work_dir);
+        config.simulate_modules(self.options.modules.clone());
         let agent = &mut self.agents[number];
         agent.node = self.sim.restart(&agent.node).await;
         let started = mesos_slave::start_with(&agent.node, config, Arc::new(agent.machine.clone())).await;
@@ -592,7 +595,8 @@ async fn start_master(node: &Node, options: &Options) {
         Some((line, work_dir)) => mesos_protocol::flags::read(&format!("--work_dir={} {line}", work_dir.display())).unwrap(),
         None => mesos_master::Config::from(options.master.clone()),
     };
-    let config = if options.masters == MASTER { config } else { config.masters(&options.masters) };
+    let mut config = if options.masters == MASTER { config } else { config.masters(&options.masters) };
+    config.simulate_modules(options.modules.clone());
     let started = mesos_master::start_with(node, config).await;
     started.map(drop).unwrap_or_else(|why| panic!("the master did not start: {why}"));
 }

@@ -17,10 +17,11 @@ const EDGES: &[(&str, &[&str])] = &[
     ("protocol/detector", &["protocol", "libprocess"]),
     ("protocol/access", &["protocol/detector", "protocol", "libprocess"]),
     ("protocol/node", &["protocol/access", "protocol/detector", "protocol", "libprocess"]),
+    ("protocol/module", &["protocol/access", "protocol", "libprocess"]),
     ("protocol/http/client", &[]),
     ("protocol/v1", &["protocol"]),
     ("master/allocator", &["protocol"]),
-    ("slave/containerizer", &["slave/fetcher", "slave/images", "protocol", "libprocess"]),
+    ("slave/containerizer", &["slave/fetcher", "slave/images", "protocol/module", "protocol", "libprocess"]),
     ("executors", &["protocol/node", "slave/fetcher", "protocol/v1", "protocol/http/client", "protocol", "libprocess"]),
     (
         "slave",
@@ -29,6 +30,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "slave/images",
             "protocol/access",
             "protocol/http",
+            "protocol/module",
             "slave/containerizer",
             "protocol/detector",
             "protocol/v1",
@@ -42,6 +44,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "protocol/access",
             "protocol/detector",
             "protocol/http",
+            "protocol/module",
             "master/allocator",
             "libprocess/raft",
             "protocol/v1",
@@ -234,6 +237,7 @@ const EVERYTHING: &[&str] = &[
     "cli/memory",
     "cli/sources",
     "protocol/node",
+    "protocol/module",
 ];
 
 /// Libraries that may be named in one place: their crates, the folders whose manifests name them, and the sources.

@@ -3,6 +3,7 @@
 mod checks;
 mod custom;
 mod groups;
+mod modules;
 mod nodes;
 mod secrets;
 mod thermos;

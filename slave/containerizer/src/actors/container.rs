@@ -11,6 +11,7 @@ use mesos_protocol::ids::ContainerId;
 
 use super::{
     Client, Transfers,
+    isolators::{self, Additions},
     table::{Entry, Phase, State},
 };
 use crate::{
@@ -31,6 +32,8 @@ pub(super) enum Call {
     /// Answered when nothing is left of it.
     Wait(Reply<Ended>),
     Destroy,
+    /// Destroys it for exceeding a limit.
+    Limit(Box<Limitation>),
     /// Gives a recovered executor its resources.
     Resume(Allocation),
     Update(Allocation, Reply<Result<(), LaunchError>>),
@@ -45,6 +48,7 @@ impl std::fmt::Debug for Call {
             Call::Started(_) => "Started",
             Call::Wait(_) => "Wait",
             Call::Destroy => "Destroy",
+            Call::Limit(_) => "Limit",
             Call::Resume(_) => "Resume",
             Call::Update(..) => "Update",
             Call::Signal(..) => "Signal",
@@ -68,7 +72,7 @@ impl Call {
                 let outcome = state.and_then(|state| state.outcome.as_ref());
                 reply.send(outcome.map(|outcome| outcome.ended.clone()).unwrap_or_default());
             }
-            Call::Destroy | Call::Resume(_) => {}
+            Call::Destroy | Call::Limit(_) | Call::Resume(_) => {}
             Call::Update(_, reply) => reply.send(Ok(())),
             Call::Signal(_, reply) => reply.send(Err(not_found())),
             Call::Usage(reply) => reply.send(Err(not_found())),
@@ -86,6 +90,7 @@ impl Call {
 #[derive(Debug)]
 pub(super) enum Message {
     Call(Call),
+    Isolated(Result<Vec<Additions>, LaunchError>),
     Prepared(Result<(), LaunchError>),
     Started(Result<Launched, LaunchError>),
     /// These resources were applied or refused, for this number of waiting callers.
@@ -105,6 +110,7 @@ pub(super) struct Args {
 pub(super) struct Container {
     client: Client,
     entry: Entry,
+    transfers: Transfers,
     preparation: Option<AbortHandle>,
     is_updating: bool,
     /// The last result of the slow measurements.
@@ -122,6 +128,7 @@ impl Actor for Container {
         let mut container = Container {
             entry: client.table.get(&transfers.container).map_err(Exit::failed)?,
             client,
+            transfers,
             preparation: None,
             is_updating: false,
             watched: None,
@@ -130,16 +137,21 @@ impl Actor for Container {
             on_exit: Vec::new(),
         };
         container.change(|state| state.incarnations += 1);
-        container.resume(transfers, ctx);
+        container.resume(ctx);
         Ok(container)
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match message {
             Message::Call(call) => self.on_call(call, ctx),
-            Message::Prepared(_) if self.entry.state.destroyed => self.fail(destroyed_while_launching(), ctx),
+            Message::Isolated(_) | Message::Prepared(_) if self.entry.state.destroyed => {
+                self.fail(destroyed_while_launching(), ctx);
+            }
+            Message::Isolated(Ok(additions)) => self.on_isolated(additions, ctx),
             Message::Prepared(Ok(())) => self.start_processes(ctx),
-            Message::Prepared(Err(error)) | Message::Started(Err(error)) => self.fail(error, ctx),
+            Message::Isolated(Err(error)) | Message::Prepared(Err(error)) | Message::Started(Err(error)) => {
+                self.fail(error, ctx);
+            }
             Message::Started(Ok(launched)) => self.on_started(launched, ctx),
             Message::Updated(allocation, callers, result) => self.on_updated(allocation, callers, &result, ctx),
             Message::Watch => {
@@ -177,26 +189,48 @@ impl Container {
     }
 
     /// Begins the launch, or continues where the previous actor stopped.
-    fn resume(&mut self, transfers: Transfers, ctx: &mut Context<Self>) {
+    fn resume(&mut self, ctx: &mut Context<Self>) {
         match self.entry.state.phase {
             Phase::Preparing | Phase::Starting if self.entry.state.incarnations > LAUNCH_ATTEMPTS => {
                 self.fail(LaunchError("the container's actor keeps failing; see the agent's log".into()), ctx);
             }
             Phase::Preparing if self.entry.state.destroyed => self.fail(destroyed_while_launching(), ctx),
-            Phase::Preparing => {
-                let order = self.client.table.take_order(&self.entry.id);
-                let Some(prepared) = self.entry.instance.clone().prepare(order, transfers) else {
-                    return self.start_processes(ctx);
-                };
-                let (prepared, handle) = abortable(prepared);
-                self.preparation = Some(handle);
-                ctx.pipe(prepared, |result| Message::Prepared(result.unwrap_or_else(|_| Err(destroyed_while_launching()))));
-            }
+            Phase::Preparing => self.isolate(ctx),
             Phase::Starting => self.start_processes(ctx),
             Phase::Running => self.follow(ctx),
             Phase::Ending => self.clean_up(ctx),
             Phase::Exited => ctx.node().finish(&ctx.me()),
         }
+    }
+
+    /// The order stays in the table meanwhile, so that the next actor can begin again.
+    fn isolate(&mut self, ctx: &mut Context<Self>) {
+        let isolators = self.client.table.isolators();
+        if isolators.is_empty() || self.entry.state.is_isolated {
+            return self.prepare(ctx);
+        }
+        let Some(container) = self.client.table.with_order(&self.entry.id, |order| order.for_isolators()) else {
+            return self.prepare(ctx);
+        };
+        let (isolated, handle) = abortable(isolators::prepare(isolators, self.entry.serial, container));
+        self.preparation = Some(handle);
+        ctx.pipe(isolated, |result| Message::Isolated(result.unwrap_or_else(|_| Err(destroyed_while_launching()))));
+    }
+
+    fn on_isolated(&mut self, additions: Vec<Additions>, ctx: &mut Context<Self>) {
+        self.client.table.with_order(&self.entry.id, |order| order.add(additions));
+        self.change(|state| state.is_isolated = true);
+        self.prepare(ctx);
+    }
+
+    fn prepare(&mut self, ctx: &mut Context<Self>) {
+        let order = self.client.table.take_order(&self.entry.id);
+        let Some(prepared) = self.entry.instance.clone().prepare(order, self.transfers.clone()) else {
+            return self.start_processes(ctx);
+        };
+        let (prepared, handle) = abortable(prepared);
+        self.preparation = Some(handle);
+        ctx.pipe(prepared, |result| Message::Prepared(result.unwrap_or_else(|_| Err(destroyed_while_launching()))));
     }
 
     fn on_call(&mut self, call: Call, ctx: &mut Context<Self>) {
@@ -207,6 +241,10 @@ impl Container {
             }
             Call::Wait(reply) if phase != Phase::Exited => add_waiter(&mut self.on_exit, reply),
             Call::Destroy if phase < Phase::Ending => self.destroy(),
+            Call::Limit(limitation) if phase == Phase::Running && !self.entry.state.destroyed => {
+                self.change(|state| state.limitation = Some(limitation));
+                self.destroy();
+            }
             Call::Resume(allocation) if self.entry.state.awaits_resources => self.change(|state| {
                 // It may have gained volumes since its launch, which a later update must remove.
                 Arc::make_mut(&mut state.applied).resources.add(&allocation.resources.persistent_volumes());
@@ -354,6 +392,9 @@ impl Container {
 
     fn on_cleaned_up(&mut self, ctx: &mut Context<Self>) {
         self.change(|state| state.phase = Phase::Exited);
+        for (_, isolator) in self.client.table.isolators() {
+            let _ = isolator.tell(isolators::Message::Exited(self.entry.id.clone()));
+        }
         let started = std::mem::take(&mut self.on_start).into_iter().map(Call::Started);
         let waiting = std::mem::take(&mut self.on_exit).into_iter().map(Call::Wait);
         started.chain(waiting).for_each(|call| self.on_call(call, ctx));

@@ -52,6 +52,7 @@ impl Client {
         }
         let mut recovered = self.runtime.clone().sweep(wanted, strict).await?;
         recovered.errors += errors;
+        self.table.set_recovered(recovered.containers.iter().cloned());
         Ok(recovered)
     }
 }

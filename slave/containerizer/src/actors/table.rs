@@ -1,7 +1,7 @@
 //! The table of a work directory's containers. Anybody reads it, but only a container's actor writes that container's state.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     ops::Bound::Excluded,
     sync::{
         Arc,
@@ -13,7 +13,7 @@ use libprocess::{Node, Pid};
 use mesos_protocol::ids::ContainerId;
 use parking_lot::Mutex;
 
-use super::Command;
+use super::{Command, isolators};
 use crate::{
     container::Launched,
     control::{ContainerError, Limitation},
@@ -58,6 +58,8 @@ pub(crate) struct State {
     /// Set from [`Phase::Ending`] on.
     pub(crate) outcome: Option<Box<Outcome>>,
     pub(crate) release_at_exit: bool,
+    /// It has what the isolator modules add.
+    pub(crate) is_isolated: bool,
     /// How many actors it has had.
     pub(crate) incarnations: u32,
 }
@@ -93,6 +95,10 @@ pub(crate) struct Table {
     entries: Mutex<BTreeMap<ContainerId, Row>>,
     serials: AtomicU64,
     actors: Mutex<Option<(Node, Pid<Command>)>>,
+    /// The actors of the isolator modules, with the modules' names.
+    isolators: Mutex<Vec<(String, Pid<isolators::Message>)>>,
+    /// The recovered containers that enter the table only when the agent attaches to them. `None` before recovery.
+    unattached: Mutex<Option<BTreeSet<ContainerId>>>,
 }
 
 impl Table {
@@ -103,6 +109,31 @@ impl Table {
 
     pub(super) fn set_actors(&self, node: Node, containerizer: Pid<Command>) {
         *self.actors.lock() = Some((node, containerizer));
+    }
+
+    pub(crate) fn isolators(&self) -> Vec<(String, Pid<isolators::Message>)> {
+        self.isolators.lock().clone()
+    }
+
+    pub(super) fn set_isolators(&self, isolators: Vec<(String, Pid<isolators::Message>)>) {
+        *self.isolators.lock() = isolators;
+    }
+
+    pub(super) fn set_recovered(&self, found: impl Iterator<Item = ContainerId>) {
+        let unattached = found.filter(|id| !self.contains(id.as_str())).collect();
+        *self.unattached.lock() = Some(unattached);
+    }
+
+    pub(super) fn has_recovered(&self) -> bool {
+        self.unattached.lock().is_some()
+    }
+
+    /// Whether nothing is left of a container. Before recovery, that is not known of any.
+    pub(super) fn is_gone(&self, id: &ContainerId, serial: Option<u64>) -> bool {
+        match self.entries.lock().get(id) {
+            Some((entry, _)) => entry.has_exited() || serial.is_some_and(|serial| serial != entry.serial),
+            None => self.unattached.lock().as_ref().is_some_and(|unattached| !unattached.contains(id)),
+        }
     }
 
     pub(crate) fn get(&self, id: &ContainerId) -> Result<Entry, ContainerError> {
@@ -154,8 +185,9 @@ impl Table {
             }
         };
         let allocation = Arc::new(order.allocation());
-        let state =
-            State { applied: allocation.clone(), allocation, release_at_exit: order.release_at_exit, ..State::default() };
+        let is_isolated = kind == Kind::Session || self.unattached.lock().as_mut().is_some_and(|ids| ids.remove(&id));
+        let release_at_exit = order.release_at_exit;
+        let state = State { applied: allocation.clone(), allocation, release_at_exit, is_isolated, ..State::default() };
         let serial = self.serials.fetch_add(1, Ordering::Relaxed);
         entries.insert(id.clone(), (Entry { id, serial, kind, detached, instance, state: Arc::new(state) }, Some(order)));
         Ok(())
@@ -165,6 +197,11 @@ impl Table {
         let serial = self.serials.fetch_add(1, Ordering::Relaxed);
         let entry = Entry { id: id.clone(), serial, kind, detached: true, instance, state: Arc::new(state) };
         self.entries.lock().entry(id).or_insert((entry, None));
+    }
+
+    /// Returns `None` if the order was taken.
+    pub(super) fn with_order<T>(&self, id: &ContainerId, access: impl FnOnce(&mut Order) -> T) -> Option<T> {
+        self.entries.lock().get_mut(id)?.1.as_deref_mut().map(access)
     }
 
     pub(super) fn take_order(&self, id: &ContainerId) -> Option<Box<Order>> {
@@ -188,6 +225,7 @@ impl Table {
     pub(crate) fn clear(&self) {
         let entries = std::mem::take(&mut *self.entries.lock());
         let actors = self.actors.lock().take();
-        drop((entries, actors));
+        let isolators = std::mem::take(&mut *self.isolators.lock());
+        drop((entries, actors, isolators));
     }
 }

@@ -208,6 +208,9 @@ fn network(Request { flags, info, layout, .. }: &Request, docker: &DockerInfo) -
         }
         _ => return refuse("a USER network needs exactly one entry in network_infos, with the name of a Docker network"),
     };
+    if flags.networks.egress_rate_limit_per_container.is_some() && !["host", "none"].contains(&network) {
+        return refuse("--egress_rate_limit_per_container cannot limit Docker's networks; use the container type MESOS");
+    }
     let mut options = Vec::from_iter(parameter.is_none().then(|| format!("--network={network}")));
     options.extend(info.hostname.iter().map(|hostname| format!("--hostname={hostname}")));
     // Docker adds up repeated options, so the task's own settings would not replace these.

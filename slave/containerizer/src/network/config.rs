@@ -104,7 +104,10 @@ pub(super) fn resolve(flags: &NetworkFlags, wanted: &[NetworkInfo]) -> io::Resul
                 "there is no network {network:?} on this agent, only {known}; add it to --network_cni_config_dir{skipped}"
             ));
         };
-        let plugins = complete(plugins.clone(), info)?;
+        let mut plugins = complete(plugins.clone(), info)?;
+        if let Some(rate) = flags.egress_rate_limit_per_container {
+            chain(&mut plugins, bandwidth(info, rate));
+        }
         let kinds = plugins.iter().flat_map(|plugin| [&plugin["type"], &plugin["ipam"]["type"]]);
         for kind in kinds.filter_map(Value::as_str) {
             plugin::find(&flags.network_cni_plugins_dir, kind)?;
@@ -112,6 +115,20 @@ pub(super) fn resolve(flags: &NetworkFlags, wanted: &[NetworkInfo]) -> io::Resul
         attachments.push(Attachment { network, interface: format!("eth{index}"), plugins });
     }
     Ok(attachments)
+}
+
+/// Appends a plug-in, and raises the version of all if it is too old for that.
+fn chain(plugins: &mut Vec<Value>, plugin: Value) {
+    let version = plugins[0]["cniVersion"].as_str().filter(|version| *version >= "0.3").unwrap_or(CHAINING).to_owned();
+    plugins.push(plugin);
+    plugins.iter_mut().for_each(|plugin| plugin["cniVersion"] = version.as_str().into());
+}
+
+/// The plug-in that limits what a container sends. It shapes the host's end of a veth pair, which the container cannot change.
+fn bandwidth(info: &NetworkInfo, bytes_per_second: u64) -> Value {
+    // The plug-in counts bits. A burst is a tenth of a second, but has space for the largest segment that the kernel builds.
+    let burst = (bytes_per_second / 10).clamp(128 << 10, 256 << 20);
+    json!({ "name": info.name, "type": "bandwidth", "egressRate": bytes_per_second.saturating_mul(8), "egressBurst": burst * 8 })
 }
 
 /// Adds the container's port mappings, addresses and labels.
@@ -127,9 +144,7 @@ fn complete(mut plugins: Vec<Value>, info: &NetworkInfo) -> io::Result<Vec<Value
     }
     let has = |plugin: &Value, capability: &str| plugin["capabilities"][capability] == true;
     if !mappings.is_empty() && !plugins.iter().any(|plugin| has(plugin, "portMappings")) {
-        let version = plugins[0]["cniVersion"].as_str().filter(|version| *version >= "0.3").unwrap_or(CHAINING).to_owned();
-        plugins.push(json!({ "name": info.name, "type": "portmap", "capabilities": { "portMappings": true } }));
-        plugins.iter_mut().for_each(|plugin| plugin["cniVersion"] = version.as_str().into());
+        chain(&mut plugins, json!({ "name": info.name, "type": "portmap", "capabilities": { "portMappings": true } }));
     }
     let ips: Vec<_> = info.ip_addresses.iter().filter_map(|address| address.ip.as_ref()).collect();
     for plugin in &mut plugins {

@@ -3,7 +3,7 @@
 use std::{io, path::PathBuf, time::Duration};
 
 use super::dns::DefaultDns;
-use crate::flags::parse_interval;
+use crate::flags::{parse_interval, parse_size};
 
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct NetworkFlags {
@@ -29,6 +29,11 @@ pub(crate) struct NetworkFlags {
     #[arg(long = "default_container_dns", env = "MESOS_DEFAULT_CONTAINER_DNS",
           value_name = "JSON", value_parser = DefaultDns::parse)]
     default_container_dns: Option<DefaultDns>,
+
+    /// Bytes per second that a container may send into each of its networks, such as 12500KB. The host's network has no limit.
+    #[arg(long = "egress_rate_limit_per_container", env = "MESOS_EGRESS_RATE_LIMIT_PER_CONTAINER",
+          value_name = "SIZE", value_parser = parse_size)]
+    pub(crate) egress_rate_limit_per_container: Option<u64>,
 }
 
 impl NetworkFlags {

@@ -4,6 +4,7 @@
 
 mod agent;
 mod fleet;
+pub(crate) mod hook;
 mod policy;
 mod scheduler;
 mod site;
@@ -49,7 +50,7 @@ struct Sizes {
     separate: [usize; 2],
     frameworks: usize,
     users: usize,
-    /// Pairs of clusters for `launch_with_policy`.
+    /// Pairs of clusters for `launch_with_policy` and `hook_cost`.
     rounds: usize,
     launches_per_s: f64,
     /// The length of a sample.
@@ -121,6 +122,9 @@ pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
     if wanted(&["launch_with_policy"]) {
         figures.push(with_policy(sizes)?);
     }
+    if wanted(&["hook_cost"]) {
+        figures.push(hook_cost(sizes)?);
+    }
     if wanted(&["overload"]) {
         let seconds = Site::start(sizes.agents[1], SHARED_NODES, sizes.frameworks)?.overload()?;
         eprintln!("overload: {seconds:.1} s");
@@ -183,6 +187,23 @@ fn with_policy(sizes: Sizes) -> Outcome<Figure> {
     }
     eprintln!("tasks/s without a policy: {without:.0?}, with: {with:.0?}");
     Ok(Figure::new("launch_with_policy", median(with), "/s").beside("no policy", median(without)).goal(Goal::TimesPeer(0.9)))
+}
+
+/// The launch rate with a hook on the masters that accepts everything. Fresh clusters take turns, as for a policy.
+fn hook_cost(sizes: Sizes) -> Outcome<Figure> {
+    let directory = tempfile::tempdir()?;
+    let flags = hook::install(directory.path())?;
+    let rate = |flags| {
+        let mut site = Site::start_with_flags(sizes.agents[0], SHARED_NODES, sizes.frameworks, flags)?;
+        Outcome::Ok(site.full_speed(sizes.time)?.tasks_per_s)
+    };
+    let (mut without, mut with) = (Vec::new(), Vec::new());
+    for _ in 0..sizes.rounds {
+        without.push(rate(Vec::new())?);
+        with.push(rate(flags.clone())?);
+    }
+    eprintln!("tasks/s without a hook: {without:.0?}, with: {with:.0?}");
+    Ok(Figure::new("hook_cost", median(with), "/s").beside("no hook", median(without)).goal(Goal::TimesPeer(0.8)))
 }
 
 /// Every agent has its own node, and a connection to each master.

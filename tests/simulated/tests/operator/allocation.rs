@@ -237,3 +237,15 @@ fn whitelist_is_reread() {
         assert_eq!(cpus(&db), 4.0);
     });
 }
+
+#[test]
+fn only_listed_roles_get_weights_and_quota() {
+    simulate(seeds(2), async |sim| {
+        let (cluster, _framework) = one_agent(&sim, "--roles=db,idle").await;
+        let roles = cluster.read("/master/roles").await;
+        assert_eq!(Vec::from_iter(roles["roles"].as_array().unwrap().iter().map(|role| &role["name"])), ["db", "idle"]);
+        set_quota(&cluster, json!([quota("idle", "limits", 1.0)]), false, 200).await;
+        assert!(set_quota(&cluster, json!([quota("other", "limits", 1.0)]), false, 400).await.contains("--roles"));
+        call(&cluster, "update_weights", json!({ "weight_infos": [{ "role": "other", "weight": 2 }] }), 400).await;
+    });
+}

@@ -54,17 +54,22 @@ impl Sample {
 impl Site {
     /// Returns once every agent is full of running tasks. The agents are spread over `nodes` nodes.
     pub(super) fn start(agents: usize, nodes: usize, frameworks: usize) -> Outcome<Site> {
-        Site::start_with(agents, nodes, frameworks, None, None)
+        Site::start_with_flags(agents, nodes, frameworks, Vec::new())
+    }
+
+    /// The masters have these further flags.
+    pub(super) fn start_with_flags(agents: usize, nodes: usize, frameworks: usize, flags: Vec<String>) -> Outcome<Site> {
+        Site::start_with(agents, nodes, frameworks, None, None, flags)
     }
 
     /// The agents report usage at this interval.
     pub(super) fn start_reporting(agents: usize, nodes: usize, frameworks: usize, interval: Duration) -> Outcome<Site> {
-        Site::start_with(agents, nodes, frameworks, None, Some(interval))
+        Site::start_with(agents, nodes, frameworks, None, Some(interval), Vec::new())
     }
 
     /// The frameworks have a join token instead of the key, and the agents follow the policy, which has this many users.
     pub(super) fn start_enrolled(agents: usize, nodes: usize, frameworks: usize, users: usize) -> Outcome<Site> {
-        Site::start_with(agents, nodes, frameworks, Some(users), None)
+        Site::start_with(agents, nodes, frameworks, Some(users), None, Vec::new())
     }
 
     fn start_with(
@@ -73,8 +78,9 @@ impl Site {
         frameworks: usize,
         users: Option<usize>,
         usage_interval: Option<Duration>,
+        master_flags: Vec<String>,
     ) -> Outcome<Site> {
-        let cluster = Cluster::start(3)?;
+        let cluster = Cluster::start_with(3, master_flags)?;
         let seen = Arc::<Seen>::default();
         let (leader, detector) = (cluster.settled_leader()?, Detector::new(cluster.list())?);
         let (builder, info) = (Node::builder().bind("127.0.0.1:0").role(Role::Framework), FrameworkInfo::named(""));
