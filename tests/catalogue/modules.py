@@ -1,6 +1,6 @@
-"""The hook and the isolator of `mesos new module`, with Marathon, batch and a v1 HTTP framework, while they are killed at random.
+"""The hook and the isolator of `mesos new module`, with Marathon, batch and a v1 HTTP framework, under random kills.
 
-The daemons also have the flags of common tutorials: --roles, --default_container_info, plain-text credentials and an egress limit.
+The daemons also have the flags of common tutorials: roles, a default container, plain-text credentials and an egress limit.
 """
 
 import json
@@ -62,12 +62,17 @@ class Framework:
         while True:
             event = self.read()
             for offer in event.get("offers", {}).get("offers", []):
-                operations = [] if self.launches.empty() else [self.launches.get()(offer["agent_id"])]
-                self.call("accept", {"offer_ids": [offer["id"]], "operations": operations, "filters": {"refuse_seconds": 0.2}})
+                self.use(offer)
             if status := event.get("update", {}).get("status"):
                 self.statuses[status["task_id"]["value"]] = status
                 if "uuid" in status:
                     self.call("acknowledge", {key: status[key] for key in ("agent_id", "task_id", "uuid")})
+
+    def use(self, offer):
+        amounts = {each["name"]: each["scalar"]["value"] for each in offer["resources"] if "scalar" in each}
+        is_enough = amounts.get("cpus", 0) >= 0.2 and amounts.get("mem", 0) >= 128
+        operations = [self.launches.get()(offer["agent_id"])] if is_enough and not self.launches.empty() else []
+        self.call("accept", {"offer_ids": [offer["id"]], "operations": operations, "filters": {"refuse_seconds": 0.2}})
 
     def launch(self, name, command, is_group=False, **more):
         def operation(agent):
@@ -194,8 +199,9 @@ with cluster:
     image = "127.0.0.1:1/other"
     deploy("foreign", cmd="true", container={"type": "MESOS", "docker": {"image": image}})
     job = cluster.mesos("batch", "submit", "--name=foreign-job", "--cpus=0.1", f"--image={image}", "true").strip()
-    for words in (["foreign"], ["batch", job]):
-        wait_for(f"the reason for {words}", lambda words=words: f"the image {image} is not allowed" in cluster.mesos("why", *words))
+    reason = f"the hook policy refused the task: the image {image} is not allowed"
+    wait_for("the app's reason", lambda: reason in cluster.mesos("why", "foreign"))
+    wait_for("the job's reason", lambda: reason in cluster.mesos("why", "batch", job))
     cluster.mesos("remove", "foreign")
 
     step("the isolator ends a container")
@@ -213,6 +219,14 @@ with cluster:
     expect_scratch(3)
     assert all((directory / "used").exists() for directory in scratch.iterdir())
     assert len(before & set(module_processes())) == 1, "the agent's modules end with it"
+
+    step("frozen modules are replaced")
+    wait_for("three modules", lambda: cluster.mesos("tree").count("(module of ") == 3)
+    frozen = set(module_processes())
+    for process in frozen:
+        os.kill(process, signal.SIGSTOP)
+    wait_for("new processes", lambda: len(set(module_processes()) - frozen) == 3)
+    assert frozen.isdisjoint(module_processes())
 
     step("--roles")
     assert "eng" in cluster.mesos("roles")
@@ -234,6 +248,6 @@ with cluster:
         # A busy machine only makes it slower.
         assert time.monotonic() - began > 2
 
-    step("an agent that stops with its tasks cleans up")
+    step("the agent stops, and its tasks with it")
     agent.signal(signal.SIGTERM)
     expect_scratch(0)

@@ -5,9 +5,10 @@
 use std::{collections::BTreeMap, fmt, path::PathBuf};
 
 use libprocess::prelude::*;
+pub use mesos_protocol::ids::ContainerId;
 use mesos_protocol::{
     container::{Volume, VolumeMode},
-    ids::{ContainerId, FrameworkId},
+    ids::FrameworkId,
     resources::Resources,
 };
 

@@ -47,3 +47,6 @@ pub mod testing;
 pub use mesos_protocol as protocol;
 
 pub use self::program::{Module, main};
+
+#[cfg(test)]
+mod tests;

@@ -33,6 +33,8 @@ pub struct Order {
     /// The caller may never release it. It stays only if it has exceeded a limit.
     pub(crate) release_at_exit: bool,
     pub(crate) restrictions: Restrictions,
+    /// Those of isolator modules. They override the agent's and the image's.
+    pub(crate) variables: Vec<(String, String)>,
 }
 
 /// What the cluster's access policy asks of an executor's container.
@@ -58,6 +60,7 @@ impl Order {
             privileged: false,
             release_at_exit: false,
             restrictions: Restrictions::default(),
+            variables: Vec::new(),
         })
     }
 
@@ -90,6 +93,7 @@ impl Order {
             privileged,
             release_at_exit: false,
             restrictions: Restrictions::default(),
+            variables: Vec::new(),
         })
     }
 
@@ -115,24 +119,20 @@ impl Order {
 
     /// Adds the volumes and variables of isolator modules.
     pub(crate) fn add(&mut self, additions: Vec<Additions>) {
-        let mut variables = Vec::new();
-        for (volumes, own_variables) in additions {
+        for (volumes, variables) in additions {
             if !volumes.is_empty() {
                 self.spec.container.get_or_insert_with(|| ContainerInfo::new(ContainerKind::Mesos)).volumes.extend(volumes);
             }
-            variables.extend(own_variables);
+            self.variables.extend(variables);
         }
-        // The tasks of a built-in executor inherit these. The agent's own come last, and so take precedence.
-        if let Some(config) = &mut self.executor {
-            config.environment.splice(..0, variables.iter().cloned());
-        }
+        // Docker and other launchers read only the command. Its own variables come last, and so take precedence.
         let command = match &mut self.spec.executor {
             ExecutorProgram::Custom(command) => Some(command),
             _ => self.spec.command.as_mut(),
         };
         if let Some(command) = command {
-            let variables = variables.into_iter().map(|(name, value)| Variable { name, value: VariableValue::Plain(value) });
-            command.environment.splice(..0, variables);
+            let variable = |(name, value)| Variable { name, value: VariableValue::Plain(value) };
+            command.environment.splice(..0, self.variables.iter().cloned().map(variable));
         }
     }
 

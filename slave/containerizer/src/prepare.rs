@@ -408,6 +408,7 @@ impl Preparation {
         }
         environment.extend(self.image.environment.iter().filter(|(name, _)| !name.starts_with("MESOS_")).cloned());
         environment.extend(self.devices.variables.clone());
+        environment.extend(self.order.variables.iter().cloned());
         environment.insert(CONTAINER_ID.into(), monitor.id.to_string());
         if has_image || layout.kind != Kind::Executor {
             let sandbox = layout.inner_sandbox.to_string_lossy().into_owned();

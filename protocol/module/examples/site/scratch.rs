@@ -3,7 +3,7 @@
 use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf};
 
 use libprocess::prelude::*;
-use mesos_module::isolator::{Request, Setup};
+use mesos_module::isolator::{ContainerId, Request, Setup};
 
 pub(crate) struct Scratch(PathBuf);
 
@@ -19,21 +19,19 @@ impl Actor for Scratch {
     }
 
     async fn handle(&mut self, request: Request, _: &mut Context<Self>) -> Result<(), Exit> {
+        let directory = |id: &ContainerId| self.0.join(id.as_str());
         match request {
             Request::Prepare(container, reply) => {
-                let directory = self.0.join(container.id.as_str());
-                fs::create_dir_all(&directory)?;
-                fs::set_permissions(&directory, PermissionsExt::from_mode(0o1777))?;
-                reply.send(Ok(Setup::new().mount(directory, "/var/tmp").env("TMPDIR", "/var/tmp")));
+                fs::create_dir_all(directory(&container.id))?;
+                fs::set_permissions(directory(&container.id), PermissionsExt::from_mode(0o1777))?;
+                reply.send(Ok(Setup::new().mount(directory(&container.id), "/var/tmp").env("TMPDIR", "/var/tmp")));
             }
             Request::Check(id, reply) => {
-                let is_full = fs::read_dir(self.0.join(id.as_str())).is_ok_and(|mut files| files.nth(1000).is_some());
+                let is_full = fs::read_dir(directory(&id)).is_ok_and(|mut files| files.nth(1000).is_some());
                 reply.send(is_full.then(|| "/var/tmp has more than 1000 files".to_owned()));
             }
-            Request::CleanUp(id, reply) if !self.0.join(id.as_str()).exists() => reply.send(Ok(())),
-            Request::CleanUp(id, reply) => {
-                reply.send(fs::remove_dir_all(self.0.join(id.as_str())).map_err(|e| e.to_string()))
-            }
+            Request::CleanUp(id, reply) if !directory(&id).exists() => reply.send(Ok(())),
+            Request::CleanUp(id, reply) => reply.send(fs::remove_dir_all(directory(&id)).map_err(|why| why.to_string())),
             _ => {}
         }
         Ok(())

@@ -33,6 +33,8 @@ const FIRST_RESTART_DELAY: Duration = millis(50);
 const MAX_RESTART_DELAY: Duration = secs(5);
 /// A program that has run for this long is restarted after the first delay again.
 const STABLE_AFTER: Duration = secs(2);
+/// After its node is lost, a program has this long to exit, since its status says more.
+const EXIT_DELAY: Duration = secs(1);
 /// A failure needs attention for this long.
 const PROBLEM_LIFETIME: Duration = mins(1);
 
@@ -132,6 +134,8 @@ struct Run {
     id: String,
     started: Duration,
     program: AbortHandle,
+    /// On the supervisor of its node, once it has registered.
+    monitor: Option<u64>,
 }
 
 struct Host<M: 'static> {
@@ -185,6 +189,17 @@ impl<M: Wire + Debug> Actor for Host<M> {
         Ok(())
     }
 
+    /// A frozen program is noticed even while there are no requests.
+    async fn exited(&mut self, notice: ExitNotice, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        if let Some(run) = &self.run
+            && run.monitor.map(Relation::Monitor) == Some(notice.relation)
+        {
+            let why = format!("its node was lost ({}), so its program was killed", notice.reason);
+            ctx.after(EXIT_DELAY, Key("lost"), Message::Ended(run.id.clone(), why));
+        }
+        Ok(())
+    }
+
     fn inspect(&self) -> Inspection {
         Inspection(serde_json::json!({
             "program": self.args.shared.spec.file,
@@ -222,7 +237,7 @@ impl<M: Wire + Debug> Host<M> {
         ctx.pipe(ended, |why| Message::Ended(run, why.unwrap_or_default()));
         let late = format!("its program did not register within {}", display_duration(START_TIMEOUT));
         ctx.after(START_TIMEOUT, START, Message::Ended(id.clone(), late));
-        self.run = Some(Run { id, started: ctx.clock().now(), program });
+        self.run = Some(Run { id, started: ctx.clock().now(), program, monitor: None });
     }
 
     fn on_register(&mut self, sender: &Sender, Register { run, reply }: Register, ctx: &mut Context<Self>) {
@@ -232,6 +247,9 @@ impl<M: Wire + Debug> Host<M> {
             return reply.refuse(AskError::Refused);
         };
         reply.send(());
+        if let Some(run) = &mut self.run {
+            run.monitor = Some(ctx.monitor(&ctx.node().untyped(&Address::new(MODULE_SUPERVISOR, address))));
+        }
         let (node, actor) = (ctx.node(), Address::new(self.args.shared.spec.name.as_str(), address));
         let connected = async move {
             let pid = node.connect::<M>(actor.to_string()).await.map_err(|error| {
