@@ -78,7 +78,8 @@ fn what_is_missing_or_wrong_is_named_with_its_flag() {
         ("--authenticate_http", "", "--http_credentials"),
         ("--authenticate_http --http_authenticators=jwt", "", "--jwt_secret_key"),
         ("--authenticate_http --http_credentials=/nowhere/credentials", "", "/nowhere/credentials cannot be read"),
-        (basic, "ada s3cret", "\"principal\""),
+        (basic, "ada s3cret\nbob", "line 2 is not a credential"),
+        (basic, "{\"ada\": \"s3cret\"}", "\"principal\""),
         (basic, "{\"credentials\": []}", "lists no credentials"),
         (basic, "{\"credentials\": [{\"principal\": \"a:b\", \"secret\": \"x\"}]}", "without a colon"),
     ] {
@@ -92,4 +93,20 @@ fn what_is_missing_or_wrong_is_named_with_its_flag() {
     let why = started.err().unwrap().to_string();
     assert!(why.contains("--jwt_secret_key") && why.contains("5 bytes"), "{why}");
     assert!(flags("").guard(Role::Agent).is_ok_and(|guard| guard.realms.is_empty() && guard.schemes.is_empty()));
+}
+
+#[test]
+fn credential_file_is_json_or_plain_text() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let read = |text: &str| {
+        fs::write(&file, text).unwrap();
+        mesos_protocol::flags::read::<mesos_daemon::KeyFlags>(&format!("--credential={}", file.path().display()))
+    };
+    for text in ["ada s3cret", "\nada\ts3cret\r\n", r#" {"principal": "ada", "secret": "s3cret"}"#] {
+        let credential = read(text).unwrap().credential.unwrap();
+        assert_eq!((credential.principal(), credential.secret()), ("ada", "s3cret"));
+    }
+    for text in ["", "s3cret", "ada s3cret more", "ada s3cret\nbob s3cret"] {
+        assert!(!read(text).unwrap_err().to_string().contains("s3cret"), "{text}");
+    }
 }

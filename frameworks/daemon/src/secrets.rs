@@ -52,19 +52,3 @@ pub fn plain_credentials(text: &str) -> Result<Vec<(&str, &str)>, String> {
     }
     Ok(credentials)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn credential_file_is_json_or_plain_text() {
-        for text in ["ada s3cret", "\nada\ts3cret\r\n", r#" {"principal": "ada", "secret": "s3cret"}"#] {
-            let credential = credential_in_file(text).unwrap();
-            assert_eq!((credential.principal(), credential.secret()), ("ada", "s3cret"));
-        }
-        for text in ["", "s3cret", "ada s3cret more", "ada s3cret\nbob s3cret"] {
-            assert!(!credential_in_file(text).unwrap_err().contains("s3cret"), "{text}");
-        }
-    }
-}

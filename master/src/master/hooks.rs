@@ -18,7 +18,8 @@ use crate::state::TaskKey;
 /// The `after_ping` of an executor whose launch has not been sent.
 const UNSENT: u64 = u64::MAX;
 
-/// The records of a launch's tasks. Nothing replaces them while it waits, so they tell its tasks from later ones with their ids.
+/// The records of a launch's tasks. Nothing replaces them while it waits, so they tell its tasks from later ones with
+/// the same ids.
 type Records = Vec<Arc<Task>>;
 
 #[derive(Default)]

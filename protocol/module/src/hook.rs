@@ -1,4 +1,5 @@
-//! Hooks see each task before it starts, on the master or on the agent. They refuse it, or change its labels and environment.
+//! Hooks see each task before it starts, on the master or on the agent. They refuse it, or change its labels and
+//! environment.
 
 use std::{collections::BTreeMap, fmt};
 

@@ -13,8 +13,8 @@ use crate::isolator::{self, capabilities::CapabilitySet, cgroups_devices::Allowe
 /// Configuration of a [`ProcessLauncher`](crate::ProcessLauncher). Parse it with clap.
 #[derive(Args, Clone, Debug)]
 pub struct ContainerFlags {
-    /// Isolators and isolator modules, separated by commas. The default enforces no limits; cgroups/cpu,cgroups/mem does, and
-    /// needs root.
+    /// Isolators and isolator modules, separated by commas. The default enforces no limits; cgroups/cpu,cgroups/mem does,
+    /// and needs root.
     #[arg(long = "isolation", env = "MESOS_ISOLATION",
           value_name = "LIST", default_value = "posix/cpu,posix/mem", value_parser = parse_isolation)]
     pub(crate) isolation: String,

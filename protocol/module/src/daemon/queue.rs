@@ -72,8 +72,8 @@ impl<T> Queue<T> {
         Some(self.0.remove(index)?.waiting)
     }
 
-    /// If a launch that does not start would have started an executor, the next launch for that executor does so. Returns the
-    /// run if there is no such launch.
+    /// If a launch that does not start would have started an executor, the next launch for that executor does so.
+    /// Returns the run if there is no such launch.
     pub fn pass_on_executor(&mut self, ended: &Waiting<T>) -> Option<RunId> {
         let run = ended.launch.started_run()?;
         for Entry { waiting, .. } in &mut self.0 {

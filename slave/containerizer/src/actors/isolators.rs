@@ -1,7 +1,7 @@
 //! The actor `isolator(NAME)`: sends the requests of one isolator module, and makes sure that it cleans up.
 //!
-//! Before the module hears of a container, an empty file `WORK_DIR/meta/isolated-v1/NAME/CONTAINER_ID` is on disk. It is removed
-//! once the module has cleaned up, so a restarted agent knows what is left to do.
+//! Before the module hears of a container, an empty file `WORK_DIR/meta/isolated-v1/NAME/CONTAINER_ID` is on disk. It is
+//! removed once the module has cleaned up, so a restarted agent knows what is left to do.
 
 use std::{
     collections::BTreeMap,

@@ -124,11 +124,13 @@ fn chain(plugins: &mut Vec<Value>, plugin: Value) {
     plugins.iter_mut().for_each(|plugin| plugin["cniVersion"] = version.as_str().into());
 }
 
-/// The plug-in that limits what a container sends. It shapes the host's end of a veth pair, which the container cannot change.
+/// The plug-in that limits what a container sends. It shapes the host's end of a veth pair, which the container
+/// cannot change.
 fn bandwidth(info: &NetworkInfo, bytes_per_second: u64) -> Value {
     // The plug-in counts bits. A burst is a tenth of a second, but has space for the largest segment that the kernel builds.
     let burst = (bytes_per_second / 10).clamp(128 << 10, 256 << 20);
-    json!({ "name": info.name, "type": "bandwidth", "egressRate": bytes_per_second.saturating_mul(8), "egressBurst": burst * 8 })
+    let rate = bytes_per_second.saturating_mul(8);
+    json!({ "name": info.name, "type": "bandwidth", "egressRate": rate, "egressBurst": burst * 8 })
 }
 
 /// Adds the container's port mappings, addresses and labels.

@@ -30,7 +30,8 @@ pub(crate) struct NetworkFlags {
           value_name = "JSON", value_parser = DefaultDns::parse)]
     default_container_dns: Option<DefaultDns>,
 
-    /// Bytes per second that a container may send into each of its networks, such as 12500KB. The host's network has no limit.
+    /// Bytes per second that a container may send into each of its networks, such as 12500KB. The host's network has
+    /// no limit.
     #[arg(long = "egress_rate_limit_per_container", env = "MESOS_EGRESS_RATE_LIMIT_PER_CONTAINER",
           value_name = "SIZE", value_parser = parse_size)]
     pub(crate) egress_rate_limit_per_container: Option<u64>,
