@@ -105,7 +105,8 @@ def check_access():
     for_another_stack = laptop.run("mesos auth token other").strip()
     for credential in ("", f"-u 'bob:{PASSWORD}'", bearer(of_bob), bearer(for_another_stack), bearer(token[:-2])):
         for url in (THROUGH_MASTER, THROUGH_LB):
-            assert curl(f"{url}/cart/x/Add", credential, add)[0] in (401, 403, 404), (url, credential)
+            status, text = curl(f"{url}/cart/x/Add", credential, add)
+            assert status in (401, 403, 404) and not json.loads(text)["may_have_been_handled"], (url, credential)
     for url in ("https://10.0.0.1:5050/master/tasks", "http://10.0.0.1:9000/inspect/keys/cart"):
         assert curl(url, bearer(token))[0] in (401, 403), url
     for command in ("keys list shop/cart", "keys delete shop/cart x --destroy-data", "call shop/cart/x Checkout"):

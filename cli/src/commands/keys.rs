@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::{connections::size, list, on, text};
 use crate::{
     failure::Failure,
-    keyed::data::{KeyedType, has_data, parse},
+    keyed::data::{KeyedType, Stored, has_data, parse},
     output,
     remote::{Remote, RemoteFlags, escaped},
     table::{self, Table, printable, shorten},
@@ -43,10 +43,10 @@ pub(crate) enum KeysCommand {
         #[arg(long, required = true)]
         destroy_data: bool,
     },
-    /// Deliver a key's parked message again.
+    /// Deliver a key's failing or parked message again now.
     #[command(after_help = "Example:\n  mesos keys retry shop/order 9")]
     Retry(KeyArgs),
-    /// Delete a key's parked message, so that its later ones are delivered. The request is logged.
+    /// Delete a key's failing or parked message, so that its later ones are delivered. The request is logged.
     #[command(after_help = "Example:\n  mesos keys drop shop/order 9")]
     Drop(KeyArgs),
 }
@@ -109,16 +109,23 @@ pub(super) fn run(command: KeysCommand, as_json: bool) -> Result<(), Failure> {
         KeysCommand::Export(range) => return range.of.with(async |_, keyed| export(keyed, &range).await),
         KeysCommand::Show(args) => return args.of.with(async |cluster, keyed| show(cluster, keyed, &args, as_json).await),
         KeysCommand::Delete { key, .. } => ("delete", key, "deleted", "has no events or reminders"),
-        KeysCommand::Retry(key) => ("retry", key, "retrying the parked message of", "has no parked message"),
-        KeysCommand::Drop(key) => ("drop", key, "dropped the parked message of", "has no parked message"),
+        KeysCommand::Retry(key) => {
+            ("retry", key, "retrying the first stored message of", "has no failing or parked message")
+        }
+        KeysCommand::Drop(key) => ("drop", key, "dropped the first stored message of", "has no failing or parked message"),
     };
     let key = args.of.decode(&args.key_text)?;
-    let actor = printable(&format!("{}/{key}", args.of.name));
+    let actor = format!("{}/{}", args.of.name, shown(&key));
     args.of.with(async |_, keyed| match keyed.change(action, &key).await? {
         false => Err(Failure::new(format!("{actor} {missing}; `mesos keys list {}` shows the keys", args.of.name))),
         true if as_json => output::json(&json!({ "key": key, "action": action })),
         true => output::line(format!("{done} {actor}")),
     })
+}
+
+/// Quotes a key that would look like another one.
+fn shown(key: &str) -> String {
+    if key.is_empty() || printable(key) != key || key.trim() != key { format!("{key:?}") } else { key.to_owned() }
 }
 
 #[derive(Deserialize)]
@@ -161,7 +168,7 @@ async fn list_keys(keyed: &KeyedType<'_>, range: &RangeArgs, mut left: u64, as_j
                 (false, false) => "asleep",
             };
             let key = summary["key"].as_str().unwrap_or_default();
-            let key = if range.of.percent_encoded { escaped(key) } else { printable(key) };
+            let key = if range.of.percent_encoded { escaped(key) } else { shown(key) };
             let bytes = size(summary["bytes"].as_u64().unwrap_or(0));
             let line = row([&bytes, &text(summary, "reminders"), &text(summary, "stored_messages"), state, &key]);
             output::line(if as_json { summary.to_string() } else { line })?;
@@ -205,14 +212,16 @@ async fn show(cluster: &Remote, keyed: &KeyedType<'_>, args: &KeyArgs, as_json: 
         // As it is, since a number may have more than 64 bits.
         return output::line(raw);
     }
+    let Stored { events, .. } = Stored::of(&description);
     let state = match (&description["state_error"], &description["state"]) {
         (Value::String(cause), _) => format!("unknown, because {cause}"),
+        (_, Value::Null) if events.is_empty() => "that of a new key".to_owned(),
         (_, Value::Null) => "none; implement Actor::inspect to show it".to_owned(),
         (_, state) => state.to_string(),
     };
     output::line(printable(&format!("State: {state}")))?;
-    output::line(format!("Events: {}", list(&description, "events").count()))?;
-    for event in list(&description, "events") {
+    output::line(format!("Events: {}", events.len()))?;
+    for event in events {
         output::line(printable(&format!("  {event}")))?;
     }
     show_stored(cluster, &description)

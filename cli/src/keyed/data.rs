@@ -4,6 +4,7 @@ use std::{cell::Cell, net::SocketAddr, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use libprocess::{http::Request, time::secs};
+use serde::{Deserialize, de::IgnoredAny};
 use serde_json::Value;
 
 use crate::{
@@ -103,9 +104,24 @@ pub(crate) fn parse<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, Fai
     serde_json::from_str(text).map_err(|error| Failure::new(format!("the instance sent invalid JSON: {error}")))
 }
 
-/// Whether a key's description has anything that is stored.
+/// The lists in a key's description.
+#[derive(Default, Deserialize)]
+pub(crate) struct Stored {
+    pub(crate) events: Vec<Value>,
+    reminders: Vec<IgnoredAny>,
+    inbox: Vec<IgnoredAny>,
+    outbox: Vec<IgnoredAny>,
+}
+
+impl Stored {
+    pub(crate) fn of(description: &Value) -> Stored {
+        Stored::deserialize(description).unwrap_or_default()
+    }
+}
+
 pub(crate) fn has_data(description: &Value) -> bool {
-    ["events", "reminders", "inbox", "outbox"].iter().any(|part| list(description, part).next().is_some())
+    let Stored { events, reminders, inbox, outbox } = Stored::of(description);
+    events.len() + reminders.len() + inbox.len() + outbox.len() > 0
 }
 
 /// The description of a keyed actor that has data, without waking it. Its mailbox can be inspected even if this fails.

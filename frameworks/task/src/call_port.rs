@@ -25,7 +25,7 @@ const MAX_TOKEN_BYTES: usize = 2048;
 
 /// Opens the port, if the task has one and an actor accepts JSON.
 pub(crate) fn open(node: &Node, link: &Link) -> Result<(), Exit> {
-    let Some(text) = env::var(CALL_PORT_VARIABLE).ok().filter(|_| calls::are_accepted(node)) else { return Ok(()) };
+    let (true, Ok(text)) = (calls::are_accepted(node), env::var(CALL_PORT_VARIABLE)) else { return Ok(()) };
     let port: u16 = text.parse().map_err(|_| Exit::failed(format!("{CALL_PORT_VARIABLE} is {text:?}; set it to a port")))?;
     let any: IpAddr = if node.address().is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let tokens =
@@ -73,10 +73,8 @@ impl Authenticator for CallTokens {
             match tokens.principal_of(&token).await {
                 Ok(name) => Authentication::Principal(Principal { value: Some(name), ..Principal::default() }),
                 Err(Refusal::Denied(_)) if token.is_empty() => Authentication::Unauthorized(CHALLENGE.to_owned()),
-                Err(Refusal::Denied(why)) => Authentication::Forbidden(format!("the call was not handled: {why}")),
-                Err(why) => {
-                    Authentication::Failed(format!("the call was not handled, as its token cannot be checked: {why}"))
-                }
+                Err(Refusal::Denied(why)) => Authentication::Forbidden(why),
+                Err(why) => Authentication::Failed(format!("the token cannot be checked: {why}")),
             }
         })
     }

@@ -113,13 +113,13 @@ impl<M: Wire> Keys<M> {
         self.browser(timeout).ask(key.as_ref(), Control::Delete).await
     }
 
-    /// Delivers the key's parked message again. False if it has none.
+    /// Delivers the key's failing or parked message again now. False if it has none.
     pub async fn retry_parked(&self, key: impl AsRef<str>, timeout: Duration) -> Result<bool, Exit> {
         self.browser(timeout).ask(key.as_ref(), Control::RetryParked).await
     }
 
-    /// Deletes the key's parked message, so that its later ones are delivered. False if it has none. The leader's log records
-    /// the request.
+    /// Deletes the key's failing or parked message, so that its later ones are delivered. False if it has none. The leader's
+    /// log records the request.
     pub async fn drop_parked(&self, key: impl AsRef<str>, timeout: Duration) -> Result<bool, Exit> {
         self.browser(timeout).ask(key.as_ref(), Control::DropParked).await
     }

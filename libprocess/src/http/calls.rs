@@ -160,8 +160,24 @@ pub fn listen(node: &Node, address: SocketAddr, authenticator: impl Authenticato
     Ok(())
 }
 
+/// Gives a refusal from before the call's route, such as that of a wrong token, the form that the OpenAPI document states.
+pub(super) fn with_json_error(core: &NodeCore, path: &str, response: Response) -> Response {
+    let is_call = path.strip_prefix(ROUTE).is_some_and(|rest| rest.starts_with('/'));
+    let takes_calls = || core.gateway().is_some() || !core.http().calls.targets.read().is_empty();
+    if !is_call || response.status < 400 || !response.content_type.starts_with("text/plain") || !takes_calls() {
+        return response;
+    }
+    let message = String::from_utf8_lossy(&response.body).trim().to_owned();
+    let failure = Failure { status: response.status, message, may_have_been_handled: response.status >= 500 };
+    Response { headers: response.headers, ..failure.into() }
+}
+
 /// How long the call may take.
 pub fn timeout_of(request: &Request) -> Result<Duration, Failure> {
+    // Every node on a call's way comes here first, and a relay would pass on only the last value.
+    if ["key", "timeout"].iter().any(|parameter| request.query_values(parameter).len() > 1) {
+        return Err(Failure::not_handled(400, "a parameter is given twice"));
+    }
     let Some(text) = request.query.get("timeout") else { return Ok(DEFAULT_TIMEOUT) };
     let timeout = text.parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
     timeout.filter(|timeout| !timeout.is_zero() && *timeout <= MAX_TIMEOUT).ok_or_else(|| {

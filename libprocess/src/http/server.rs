@@ -40,7 +40,7 @@ use parking_lot::Mutex;
 use super::{
     Https, Reader, Request, Response, Writer,
     bodies::Bodies,
-    calls::IDEMPOTENCY_KEY,
+    calls::{self, IDEMPOTENCY_KEY},
     connection::{Connection, Socket},
     gateway::{self, FORWARDED_FOR},
     page, pipe, relay,
@@ -214,7 +214,8 @@ async fn answer(
                         .body(format!("{why}\n"))
                 });
             }
-            serve(core, head, anonymous, body, &bodies, &mut outdated).await.unwrap_or_else(|refused| refused)
+            let served = serve(core.clone(), head, anonymous, body, &bodies, &mut outdated).await;
+            calls::with_json_error(&core, request.path(), served.unwrap_or_else(|refused| refused))
         }
     };
     let accepted = request.headers().get(ACCEPT).and_then(|kinds| kinds.to_str().ok()).unwrap_or_default();

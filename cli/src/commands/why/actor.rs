@@ -51,8 +51,9 @@ fn explain_stored(actor: &str, stored: &Value, first: &Value) -> (String, String
         if is_parked { "parked" } else { "tried again" },
         list(stored, "inbox").count() - 1,
     );
-    let commands = if is_parked { ", and then deploy a fix, or use `mesos keys retry` or `mesos keys drop`" } else { "" };
-    (cause, format!("find the handler's error with `mesos exits` or `mesos logs`{commands}"))
+    let fix = "find the handler's error with `mesos exits` or `mesos logs`, and then deploy a fix, or use `mesos keys retry` \
+               or `mesos keys drop`";
+    (cause, fix.to_owned())
 }
 
 async fn report_of(cluster: &Remote, node: SocketAddr) -> Result<Report, String> {

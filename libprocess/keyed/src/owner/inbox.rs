@@ -31,6 +31,8 @@ const MAX_IN_FLIGHT: usize = 512;
 const MAX_RECEIVING: usize = 64;
 /// It doubles with each failure.
 const FIRST_DELAY: Duration = millis(250);
+/// A message needs attention after this many failures, which take about 8 s.
+const WARN_AFTER: u32 = 6;
 /// These take about nine minutes.
 const MAX_ATTEMPTS: u32 = 12;
 /// Handlers may fill the outbox this far, so that two full partitions can still drain each other.
@@ -85,7 +87,15 @@ impl Inbox {
     }
 
     pub(super) fn problem(&self, type_name: &str) -> Option<String> {
-        let first = actor_name(type_name, self.parked.first()?);
+        let Some(first) = self.parked.first() else {
+            let (_, key) = self.delayed.iter().find(|(_, key)| self.failures(key) >= WARN_AFTER)?;
+            let (actor, failures) = (actor_name(type_name, key), self.failures(key));
+            return Some(format!(
+                "{actor:?} has failed {failures} times to handle a stored message; see the log, and then deploy a fix, or use \
+                 `mesos keys drop`"
+            ));
+        };
+        let first = actor_name(type_name, first);
         let others = if self.parked.len() > 1 {
             format!(", and {} more keys have one", self.parked.len() - 1)
         } else {
@@ -112,6 +122,19 @@ impl Inbox {
         let Some(queue) = self.queues.get(key) else { return QueueView::default() };
         let rows = queue.serials.iter().map(|serial| mail::inbox_row(key, *serial)).collect();
         QueueView { rows, failures: queue.failures, is_parked: self.parked.contains(key) }
+    }
+
+    fn failures(&self, key: &str) -> u32 {
+        self.queues.get(key).map_or(0, |queue| queue.failures)
+    }
+
+    /// Takes a key out of those that are parked, or that wait after a failure. False if it is neither.
+    fn take_failing(&mut self, key: &Arc<str>) -> bool {
+        let waiting = self.delayed.len();
+        if self.failures(key) > 0 {
+            self.delayed.retain(|(_, delayed)| delayed != key);
+        }
+        self.parked.remove(key) || self.delayed.len() < waiting
     }
 
     fn first_row(&self, key: &str) -> Option<Vec<u8>> {
@@ -316,9 +339,9 @@ impl Owner {
         self.inbox.pop(key);
     }
 
-    /// False if the key has no parked message.
+    /// False if the key has no failing or parked message.
     pub(super) fn retry_parked(&mut self, key: &Arc<str>, ctx: &mut Context<Self>) -> bool {
-        if !self.inbox.parked.remove(key) {
+        if !self.inbox.take_failing(key) {
             return false;
         }
         if let Some(queue) = self.inbox.queues.get_mut(key) {
@@ -329,9 +352,9 @@ impl Owner {
         true
     }
 
-    /// False if the key has no parked message.
+    /// False if the key has no failing or parked message.
     pub(super) fn drop_parked(&mut self, key: &Arc<str>, caller: &str, ctx: &mut Context<Self>) -> bool {
-        if !self.inbox.parked.remove(key) {
+        if !self.inbox.take_failing(key) {
             return false;
         }
         tracing::info!(target: "audit", caller, actor = ?actor_name(&self.tenure.keyed.name, key), "drop a parked message");

@@ -80,6 +80,13 @@ fn sleeping_and_parked_keys_are_shown() {
         let summary = keys.list("..", None, secs(5)).await.unwrap().keys.remove(0);
         assert_eq!((summary.stored_messages, summary.is_parked), (2, true));
         assert!(program.node(program.leader_of("../empty/")).conditions().has(Kind::MessagesStuck));
+
+        // The second message fails too, and is given up before it is parked.
+        assert!(keys.drop_parked("../empty/", secs(5)).await.unwrap());
+        program.wait(secs(20)).await;
+        assert_mentions(program.partitions(), "times to handle a stored message");
+        assert!(keys.drop_parked("../empty/", secs(5)).await.unwrap());
+        assert_eq!(describe(&keys, "../empty/").await["inbox"], json!([]));
     });
 }
 

@@ -29,6 +29,12 @@ impl Wire for Message {
 #[derive(Debug, Serialize, Deserialize)]
 struct Line {
     host: IpAddr,
+    outcome: Option<Outcome>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Outcome {
+    Failed { line: u32 },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -111,6 +117,7 @@ fn bad_calls_are_explained_and_not_handled() {
             ("Add", r#"{"amount": 1, "reply": {}}"#, 400, "leave it out"),
             ("Add?amount=1", "", 400, "unknown parameter"),
             ("Total?timeout=26", "", 400, "up to 25"),
+            ("Total?timeout=1&timeout=2", "", 400, "twice"),
             ("Total", "1", 400, "no fields"),
             ("Pair", "[7]", 400, "array of 2"),
             ("Echo", "[[1]]", 400, "field `[0][0]`"),
@@ -177,6 +184,7 @@ fn document_describes_the_json() {
         let schemas = &document["components"]["schemas"];
         // The codec has an address as an enum of arrays.
         assert_eq!(schemas["a_counter.Line"]["properties"]["host"], json!({ "type": "string" }));
+        assert_eq!(schemas["a_counter.Outcome.Failed"]["required"], json!(["line"]));
         assert_eq!(schemas["a_counter.Tree"]["items"]["$ref"], "#/components/schemas/a_counter.Tree");
         assert_eq!(schemas["a_counter.Result"]["oneOf"][1]["required"], json!(["Err"]));
     });

@@ -40,9 +40,13 @@ impl<'a> Schemas<'a> {
     /// A named type becomes a reference to one of the components.
     pub(super) fn of(&mut self, id: usize) -> Value {
         let node = &self.graph.nodes[id];
-        let Some(type_name) = node.name else { return self.define(id) };
+        // A generator of clients may give the object of a variant's fields the same name as the object around it.
+        let is_variant = matches!(node.form, Form::Struct(_)) && node.name.is_none();
+        let Some(type_name) = node.name.map(str::to_owned).or(is_variant.then(|| self.graph.place(id))) else {
+            return self.define(id);
+        };
         if !self.names.contains_key(&node.definition) {
-            let name = self.free_name(type_name);
+            let name = self.free_name(&type_name);
             self.names.insert(node.definition, name.clone());
             let schema = self.define(id);
             self.components.insert(name, schema);

@@ -93,6 +93,6 @@ fn check_calls_and_data(cluster: &Cluster) {
     assert_eq!(listed("list bank/account --prefix 1 --json"), ["17", "17/", "18"]);
     cluster.expect("keys delete bank/account 17%2F --percent-encoded", 2, &["--destroy-data"]);
     cluster.expect("keys delete bank/account 17%2F --percent-encoded --destroy-data", 0, &["deleted"]);
-    cluster.expect("keys drop bank/account 17", 1, &["no parked message"]);
+    cluster.expect("keys drop bank/account 17", 1, &["no failing or parked message"]);
     assert_eq!(listed("export bank/account --prefix 1"), ["17", "18"]);
 }
