@@ -101,9 +101,9 @@ fn failing_message_is_parked_and_holds_up_only_its_key() {
         FAILED_IDS.take();
         call(&keys, "sender", Action::Commit(steps)).await.unwrap();
         await_balance(&program, &keys, "free", 1).await;
-        assert_eq!(keys.drop_parked("dropped", secs(5)).await, Ok(false));
+        assert_eq!(keys.drop_parked("free", secs(5)).await, Ok(false));
         program.wait(mins(10)).await;
-        assert_mentions(problems(&program), "2 keys, such as");
+        assert_mentions(problems(&program), "has a parked message, whose handler has failed 12 times, and 1 more");
 
         // Each message has kept its id. The reminder has failed after 1, 11, 31, 71, 151 and 311 s.
         let mut attempts = Vec::from_iter(FAILED_IDS.take().into_values());
@@ -142,7 +142,7 @@ fn full_boxes_refuse_commits_and_drain() {
             program.wait(millis(100)).await;
         }
         program.wait(secs(11)).await;
-        assert_mentions(problems(&program), "its inbox or its volume is full");
+        assert_mentions(problems(&program), "times to handle a stored message");
         call(&keys, "b", Action::Add(1)).await.unwrap();
         await_balance(&program, &keys, "c", accepted).await;
         call(&keys, "a", commit).await.unwrap();

@@ -15,7 +15,12 @@ fn golden_bytes_are_kept() {
         wants_certificate: true,
         name: Some("0".into()),
     };
-    let requests = [Request::Sync(sync), Request::Lookup("ping.node".into()), Request::Token];
+    let requests = [
+        Request::Sync(sync),
+        Request::Lookup("ping.node".into()),
+        Request::Token,
+        Request::CheckCallToken(Token("t".into())),
+    ];
     variants_are_golden("mesos.task_nodes.request", 1, &requests);
 
     let settings = Settings {
@@ -38,6 +43,7 @@ fn golden_bytes_are_kept() {
         Response::Roster(Box::new(roster)),
         Response::Found { group: "ping".into(), nodes: vec![address] },
         Response::Token { masters: vec!["m1:5050".into()], key_ids: vec!["key".into()], token: Ok(Token("t".into())) },
+        Response::Caller { principal: "ann".into(), expires: SECOND },
     ];
     variants_are_golden("mesos.task_nodes.response", 1, &responses);
 }
