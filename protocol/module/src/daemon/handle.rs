@@ -5,19 +5,24 @@ use std::{fmt::Debug, sync::Arc, time::Duration};
 use libprocess::prelude::*;
 use mesos_protocol::units::display_duration;
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
 use super::{flags::ModuleSpec, host::Message};
 
 /// A request that crashes the module must not do so until its timeout.
 const MAX_ATTEMPTS: u32 = 3;
 
-/// Gives the host time to notice that the program has exited.
+/// Further requests wait in the daemon, in order. These fit in a mailbox of the default size.
+const MAX_IN_FLIGHT: usize = 256;
+
+/// Gives the host time to notice that the program has exited, or a full mailbox time to drain.
 const RETRY_DELAY: Duration = millis(100);
 
 /// What a module's host and its callers share.
 pub(super) struct Shared<M> {
     pub(super) spec: ModuleSpec,
     state: Mutex<State<M>>,
+    in_flight: Semaphore,
 }
 
 struct State<M> {
@@ -29,7 +34,8 @@ struct State<M> {
 
 impl<M: 'static> Shared<M> {
     pub(super) fn new(spec: ModuleSpec) -> Shared<M> {
-        Shared { spec, state: Mutex::new(State { pid: None, failing_since: None }) }
+        let state = Mutex::new(State { pid: None, failing_since: None });
+        Shared { spec, state, in_flight: Semaphore::new(MAX_IN_FLIGHT) }
     }
 
     pub(super) fn pid(&self) -> Option<Pid<M>> {
@@ -71,15 +77,7 @@ impl<M: Wire + Debug> Handle<M> {
 
     /// Waits for the module to run, and repeats the request if the module fails first. The error says why there is no reply.
     pub async fn ask<T: Send + 'static>(&self, deadline: Duration, request: impl Fn(Reply<T>) -> M) -> Result<T, String> {
-        let mut outcome = self.ask_once(deadline, &request).await;
-        for _ in 1..MAX_ATTEMPTS {
-            if matches!(outcome, Ok(_) | Err(AskError::TimedOut)) {
-                break;
-            }
-            self.node.sleep(RETRY_DELAY).await;
-            outcome = self.ask_once(deadline, &request).await;
-        }
-        let why = match outcome {
+        let why = match self.ask_repeatedly(deadline, request).await {
             Ok(reply) => {
                 self.shared.state.lock().failing_since = None;
                 return Ok(reply);
@@ -92,16 +90,46 @@ impl<M: Wire + Debug> Handle<M> {
         Err(why)
     }
 
+    fn time_until(&self, deadline: Duration) -> Duration {
+        deadline.saturating_sub(self.node.clock().now())
+    }
+
+    async fn ask_repeatedly<T: Send + 'static>(
+        &self,
+        deadline: Duration,
+        request: impl Fn(Reply<T>) -> M,
+    ) -> Result<T, AskError> {
+        let _permit = tokio::select! {
+            biased;
+            permit = self.shared.in_flight.acquire() => permit,
+            () = self.node.sleep(self.time_until(deadline)) => return Err(AskError::TimedOut),
+        };
+        let mut failures = 0;
+        loop {
+            match self.ask_once(deadline, &request).await {
+                outcome @ (Ok(_) | Err(AskError::TimedOut)) => return outcome,
+                // The module has not seen the request, so this is no failed attempt.
+                Err(AskError::Full) if self.time_until(deadline) > RETRY_DELAY => {}
+                Err(error) => {
+                    failures += 1;
+                    if failures == MAX_ATTEMPTS {
+                        return Err(error);
+                    }
+                }
+            }
+            self.node.sleep(RETRY_DELAY).await;
+        }
+    }
+
     async fn ask_once<T: Send + 'static>(
         &self,
         deadline: Duration,
         request: impl FnOnce(Reply<T>) -> M,
     ) -> Result<T, AskError> {
-        let time_left = || deadline.saturating_sub(self.node.clock().now());
         let pid = match self.shared.pid() {
             Some(pid) => pid,
-            None => self.host.ask(Message::Locate, time_left()).await?,
+            None => self.host.ask(Message::Locate, self.time_until(deadline)).await?,
         };
-        pid.ask(request, time_left()).await
+        pid.ask(request, self.time_until(deadline)).await
     }
 }

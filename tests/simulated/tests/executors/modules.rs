@@ -43,8 +43,11 @@ impl Actor for Hook {
         Ok(Hook(site, Vec::new()))
     }
 
-    async fn handle(&mut self, request: hook::Request, _: &mut Context<Self>) -> Result<(), Exit> {
+    async fn handle(&mut self, request: hook::Request, ctx: &mut Context<Self>) -> Result<(), Exit> {
         self.0.seen.lock().unwrap().push(request.task.info.clone());
+        if request.task.info.task_id.as_str().starts_with("burst") {
+            ctx.node().sleep(millis(200)).await;
+        }
         match request.task.info.task_id.as_str() {
             "crash" => return Err(Exit::failed("a bug")),
             "hang" => self.1.push(request),
@@ -93,6 +96,7 @@ async fn start_module(module: Module, site: Arc<Site>) -> Result<(), Exit> {
     }
     match module.name() {
         "scratch" => drop(module.actor::<Isolator>(site).start().await?),
+        "narrow" => drop(module.actor::<Hook>(site).capacity(1).start().await?),
         _ => drop(module.actor::<Hook>(site).start().await?),
     }
     Ok(())
@@ -100,7 +104,7 @@ async fn start_module(module: Module, site: Arc<Site>) -> Result<(), Exit> {
 
 /// A timeout of `slow` spans several pings.
 const MODULES: &str = concat!(
-    r#"--modules={"libraries":[{"file":"/site","modules":[{"name":"policy"},{"name":"scratch"},"#,
+    r#"--modules={"libraries":[{"file":"/site","modules":[{"name":"policy"},{"name":"scratch"},{"name":"narrow"},"#,
     r#"{"name":"slow","timeout":"100secs"},{"name":"optional","on_timeout":"pass"}]}]}"#
 );
 
@@ -258,6 +262,17 @@ fn hung_hook_holds_up_only_launches() {
         scene.expect_clean().await;
         assert_eq!(scene.updates("killed").len(), 1);
         assert!(!scene.cluster.ledger().counts().contains_key(&id("killed")));
+    });
+}
+
+#[test]
+fn launches_wait_for_room_in_a_hooks_mailbox() {
+    on_both_daemons("narrow", async |Stage { scene, .. }| {
+        let tasks: Vec<_> = (0..10).map(|index| format!("burst{index}")).collect();
+        scene.launch(tasks.iter().map(|task| command(task, "true").cpus(0.01))).await;
+        for task in &tasks {
+            scene.reaches(task, Finished).await;
+        }
     });
 }
 
