@@ -1,4 +1,4 @@
-"""The stack of `mesos new actors --keyed` runs on three of five agents, while two clients make transfers through every fault.
+"""The stack of `mesos new actors --keyed` runs on three of five agents, while two clients make transfers during faults.
 
 The clients and the checker of their history are in tests/bank. KEYED_ACCOUNTS sets another number of accounts, from 32.
 """

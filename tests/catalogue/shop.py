@@ -1,7 +1,7 @@
 """A member runs the example `shop`, and a generated client makes checkouts through the masters and through `mesos lb`.
 
-Meanwhile instances and the client are killed, the network is cut, a changed message type is rolled out, and a backup is taken.
-SHOP_CHECKOUTS sets the number of checkouts.
+Meanwhile instances and the client are killed, the network is cut, a changed message type is rolled out, and a backup is
+taken. SHOP_CHECKOUTS sets the number of checkouts.
 """
 
 import json
@@ -63,7 +63,8 @@ def set_up():
         master.run(f"mesos user add {user} --role {role} --run-as nobody --password-file -", input=PASSWORD)
         laptop.run(f"{login} --user {user} --password-file -", input=PASSWORD, home=home)
     master.run(f"install -d -o nobody {backups}")
-    master.run("setsid mesos lb --services 10.0.0.1:7080 --group external --haproxy-config $PWD/haproxy.cfg >$DISK/lb.log 2>&1 &")
+    balancer = "mesos lb --services 10.0.0.1:7080 --group external --haproxy-config $PWD/haproxy.cfg"
+    master.run(f"setsid {balancer} >$DISK/lb.log 2>&1 &")
     wait_for("the scheduler", lambda: laptop.run("mesos service list"))
     threading.Thread(target=PaymentServer((Network.SWITCH, 8000), Payments).serve_forever, daemon=True).start()
 
