@@ -1,7 +1,8 @@
 //! Requests to a module, across its restarts.
 
-use std::{fmt::Debug, sync::Arc, time::Duration};
+use std::{fmt::Debug, pin::pin, sync::Arc, time::Duration};
 
+use futures_util::future::{Either, select};
 use libprocess::prelude::*;
 use mesos_protocol::units::display_duration;
 use parking_lot::Mutex;
@@ -99,11 +100,9 @@ impl<M: Wire + Debug> Handle<M> {
         deadline: Duration,
         request: impl Fn(Reply<T>) -> M,
     ) -> Result<T, AskError> {
-        let _permit = tokio::select! {
-            biased;
-            permit = self.shared.in_flight.acquire() => permit,
-            () = self.node.sleep(self.time_until(deadline)) => return Err(AskError::TimedOut),
-        };
+        let permit = pin!(self.shared.in_flight.acquire());
+        let timeout = pin!(self.node.sleep(self.time_until(deadline)));
+        let Either::Left((_permit, _)) = select(permit, timeout).await else { return Err(AskError::TimedOut) };
         let mut failures = 0;
         loop {
             match self.ask_once(deadline, &request).await {
