@@ -100,7 +100,7 @@ fn all_routes_but_views_and_metrics_are_closed() {
                 /api/v1/executor /master/maintenance/schedule /master/maintenance/status /master/quota \
                 /master/roles /master/trusted-frameworks /master/weights /master/why \
                 /inspect/watch /master/agent /master/framework /master/ui /master/ui/sections /master/peer-frameworks \
-                /master/capacity /master/reservations /ready /task-nodes /ui";
+                /master/capacity /master/reservations /ready /task-calls /task-nodes /ui";
     for address in [master, format!("127.0.0.1:{port}")] {
         let help: Value = serde_json::from_str(&http::get(&address, "/help?format=json", TIMEOUT).unwrap().body).unwrap();
         let routes = help.as_array().unwrap();

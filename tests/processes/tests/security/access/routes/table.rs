@@ -75,6 +75,7 @@ const RULES: &[(&str, Rule)] = &[
     ("/master/auth", Authenticated),
     ("/master/auth/password", Authenticated),
     ("/master/masters", Authenticated),
+    ("/master/auth/token", Granted),
     ("/master/trusted-frameworks", Granted),
     ("/master/secrets", Scoped("view_roles")),
     ("/master/secrets/put", Needs("register_frameworks")),
@@ -107,6 +108,7 @@ const RULES: &[(&str, Rule)] = &[
     ("/master/actors", Needs("administer")),
     ("/master/stuck-actors", Scoped("access_sandboxes")),
     ("/master/task-nodes", Scoped("access_sandboxes")),
+    ("/master/call", Scoped("access_sandboxes")),
     ("/master/framework", Granted),
     ("/master/terminal", Needs("launch_nested_container_sessions_as_user")),
     ("/master/terminal/input", Granted),
@@ -138,6 +140,7 @@ const RULES: &[(&str, Rule)] = &[
     // Agents.
     ("/api/v1/executor", Internal),
     ("/task-nodes", Internal),
+    ("/task-calls", Internal),
     ("/state", Listing("view_tasks")),
     ("/slave(1)/state", Listing("view_tasks")),
     ("/containers", Listing("get_endpoints")),
