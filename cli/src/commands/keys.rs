@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::{connections::size, list, on, text};
 use crate::{
     failure::Failure,
-    keyed::data::{KeyedType, Stored, has_data, parse},
+    keyed::data::{KeyedType, Stored, has_data, inbox_length, parse},
     output,
     remote::{Remote, RemoteFlags, escaped},
     table::{self, Table, printable, shorten},
@@ -48,7 +48,13 @@ pub(crate) enum KeysCommand {
     Retry(KeyArgs),
     /// Delete a key's failing or parked message, so that its later ones are delivered. The request is logged.
     #[command(after_help = "Example:\n  mesos keys drop shop/order 9")]
-    Drop(KeyArgs),
+    Drop {
+        #[command(flatten)]
+        key: KeyArgs,
+        /// Delete all messages that are in the key's inbox now, whether they fail or not.
+        #[arg(long)]
+        all: bool,
+    },
 }
 
 #[derive(Args, Debug)]
@@ -112,15 +118,37 @@ pub(super) fn run(command: KeysCommand, as_json: bool) -> Result<(), Failure> {
         KeysCommand::Retry(key) => {
             ("retry", key, "retrying the first stored message of", "has no failing or parked message")
         }
-        KeysCommand::Drop(key) => ("drop", key, "dropped the first stored message of", "has no failing or parked message"),
+        KeysCommand::Drop { key, all: true } => ("drop-all", key, "dropping the inbox of", "has an empty inbox"),
+        KeysCommand::Drop { key, all: false } => {
+            ("drop", key, "dropped the first stored message of", "has no failing or parked message")
+        }
     };
     let key = args.of.decode(&args.key_text)?;
     let actor = format!("{}/{}", args.of.name, shown(&key));
     args.of.with(async |_, keyed| match keyed.change(action, &key).await? {
         false => Err(Failure::new(format!("{actor} {missing}; `mesos keys list {}` shows the keys", args.of.name))),
         true if as_json => output::json(&json!({ "key": key, "action": action })),
-        true => output::line(format!("{done} {actor}")),
+        true => {
+            match action {
+                "delete" => warn_of_inbox(keyed, &key).await,
+                "drop-all" => eprintln!("note: if the key's leader changes before its inbox is empty, repeat this command"),
+                _ => {}
+            }
+            output::line(format!("{done} {actor}"))
+        }
     })
+}
+
+/// The key is deleted even if this cannot tell.
+async fn warn_of_inbox(keyed: &KeyedType<'_>, key: &str) {
+    let Ok(description) = keyed.describe(key, false).await.and_then(|text| parse(&text)) else { return };
+    let count = inbox_length(&description);
+    if count > 0 {
+        eprintln!(
+            "warning: {count} stored messages wait for this key, and may create it again; to prevent that, run \
+             `mesos keys drop --all`, and then delete it again"
+        );
+    }
 }
 
 /// Quotes a key that would look like another one.
@@ -243,7 +271,7 @@ pub(super) fn show_stored(cluster: &Remote, description: &Value) -> Result<(), F
         add("inbox", format!("from {}", text(entry, "from")), status, entry);
     }
     if let Some(length) = description["inbox_length"].as_u64() {
-        add("inbox", "…".to_owned(), format!("{length} in all"), &serde_json::json!({ "message": "not shown" }));
+        add("inbox", "…".to_owned(), format!("{length} in all"), &json!({ "message": "the rest is not shown" }));
     }
     for entry in list(description, "outbox") {
         add("outbox", format!("to {}", text(entry, "to")), "waiting".to_owned(), entry);

@@ -48,6 +48,9 @@ fn describe_type(keyed_type: &Value, colours: bool) -> String {
         size(total("bytes")),
         size_in(keyed_type, "max_partition_bytes"),
     ))];
+    if list(keyed_type, "partitions").any(|partition| partition["leader"].is_null()) {
+        lines.push("the figures of a partition without a leader may be missing or out of date".to_owned());
+    }
     if let Some(reason) = keyed_type["waiting_for"].as_str() {
         lines.push(printable(&format!("not ready: {reason}")));
     }

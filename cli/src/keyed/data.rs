@@ -119,14 +119,26 @@ impl Stored {
     }
 }
 
+/// A description has only the first messages of a long inbox.
+pub(crate) fn inbox_length(description: &Value) -> u64 {
+    description["inbox_length"].as_u64().unwrap_or(list(description, "inbox").count() as u64)
+}
+
 pub(crate) fn has_data(description: &Value) -> bool {
     let Stored { events, reminders, inbox, outbox } = Stored::of(description);
     events.len() + reminders.len() + inbox.len() + outbox.len() > 0
 }
 
-/// The description of a keyed actor that has data, without waking it. Its mailbox can be inspected even if this fails.
+/// The description of a keyed actor that has data or cannot get messages, without waking it. Its mailbox can be inspected even if
+/// this fails.
 pub(crate) async fn stored_data(cluster: &Remote, actor: &str) -> Option<Value> {
     let (keyed, key) = KeyedType::of_actor(cluster, actor).await?;
-    let path = format!("/inspect/keys/{}?key={}&state=false", escaped(&keyed.name), escaped(&key));
-    cluster.json(keyed.instance.get(), &path).await.ok().filter(has_data)
+    let path = format!("/inspect/keys/{}?key={}&state=false&brief=true", escaped(&keyed.name), escaped(&key));
+    match cluster.json(keyed.instance.get(), &path).await {
+        Ok(description) => Some(description).filter(|stored| has_data(stored) || stored["inbox_problem"].is_string()),
+        Err(failure) => {
+            eprintln!("{}", printable(&format!("warning: cannot read the stored messages of {actor}: {}", failure.why)));
+            None
+        }
+    }
 }

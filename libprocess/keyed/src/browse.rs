@@ -99,7 +99,7 @@ impl<M: Wire> Keys<M> {
     /// A JSON object with the key's `state` from [`Actor::inspect`], and its `events`, `reminders`, `inbox` and `outbox`.
     /// A key that has events is woken.
     pub async fn describe(&self, key: impl AsRef<str>, timeout: Duration) -> Result<String, Exit> {
-        self.browser(timeout).ask(key.as_ref(), Control::Describe { with_state: true }).await
+        self.browser(timeout).ask(key.as_ref(), Control::Describe { with_state: true, is_brief: false }).await
     }
 
     /// Like [`Keys::list`], with the keys' data.
@@ -124,7 +124,7 @@ impl<M: Wire> Keys<M> {
         self.browser(timeout).ask(key.as_ref(), Control::DropParked).await
     }
 
-    fn browser(&self, timeout: Duration) -> Browser {
+    pub(crate) fn browser(&self, timeout: Duration) -> Browser {
         Browser { gateway: self.gateway.clone(), on_behalf_of: String::new(), timeout }
     }
 }
@@ -173,8 +173,9 @@ impl Browser {
             bytes >= EXPORT_BYTES
         });
         page.truncate(last.map_or(EXPORT_KEYS, |last| last + 1));
-        let describe =
-            |summary: KeySummary| async move { self.ask(&summary.key, Control::Describe { with_state: false }).await };
+        let describe = |summary: KeySummary| async move {
+            self.ask(&summary.key, Control::Describe { with_state: false, is_brief: false }).await
+        };
         let mut descriptions = stream::iter(page.keys.clone()).map(describe).buffered(EXPORT_CONCURRENCY);
         let mut lines = Vec::new();
         while let Some(line) = descriptions.next().await {

@@ -3,9 +3,9 @@
 //! | Share of the memory | For |
 //! |---|---|
 //! | 1/4 | The caches and queues of the replicas |
-//! | 1/8 | Awake actors |
+//! | 1/8 | Awake actors, with the large writes that they wait for |
 //! | 1/8 | Log entries that are kept for an absent instance |
-//! | 1/16 | Large calls that are not answered yet |
+//! | 1/16 | Large calls that are not answered yet, and calls that wait for their keys to wake |
 //! | 1/32, and as much again | Log entries and their rows, until they are in a table's file |
 //! | 1/64, and a few copies | Large writes that are not committed yet |
 //! | 1/32 | Changes that copies and backups have yet to fetch |
@@ -20,12 +20,18 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use crate::{SiteConfig, protocol::Usage};
 
 const DEFAULT_MEMORY_BYTES: u64 = 1 << 30;
+/// What any node needs: 36 MiB when it is empty, mostly for tables of openraft's statistics, and the copies of one largest key
+/// on its way to the disks. Tests fill much smaller budgets.
+const BASE_MEMORY_BYTES: u64 = if cfg!(test) { 0 } else { 88 << 20 };
 /// The caches of a replica's two databases, and its queues.
 const REPLICA_MEMORY_BYTES: u64 = 5 << 18;
 /// What a replica's write-ahead log and empty files count against the volume.
 pub(crate) const REPLICA_DISK_BYTES: u64 = 1 << 20;
 /// A key may have 4 MiB, and its size is known only after it is read.
-const MAX_READS: usize = 8;
+const MEMORY_BYTES_PER_READ: u64 = 32 << 20;
+const MAX_READS: u64 = 8;
+/// Beyond this many actors that wait for their events, calls start no more.
+const MAX_WAKING: u64 = 512;
 /// Calls and writes up to this size are limited only by their number.
 pub(crate) const SMALL_BYTES: usize = 4 << 10;
 
@@ -34,6 +40,8 @@ pub(crate) struct Budget {
     pub(crate) awake: Arc<Pool>,
     /// The number of partitions that this node owns.
     pub(crate) owners: Arc<Pool>,
+    /// The number of actors that wait for their events.
+    pub(crate) waking: Arc<Pool>,
     pub(crate) requests: Arc<Pool>,
     pub(crate) reads: Semaphore,
     writes: Semaphore,
@@ -65,8 +73,9 @@ impl Budget {
             tables: table::Budget::new(unsaved, retained, memory / 32),
             awake: Pool::new(memory / 8),
             owners: Pool::new(u64::MAX),
+            waking: Pool::new(MAX_WAKING),
             requests: Pool::new(memory / 16),
-            reads: Semaphore::new(MAX_READS),
+            reads: Semaphore::new((memory / MEMORY_BYTES_PER_READ).clamp(1, MAX_READS) as usize),
             writes: Semaphore::new(max_write_bytes),
             max_write_bytes,
             capacity,
@@ -86,7 +95,8 @@ impl Budget {
     /// Whether an owner whose actors count `own` bytes must put some to sleep. It starts early, so that keys that wake need not wait.
     pub(crate) fn should_evict(&self, own: u64) -> bool {
         let target = self.awake.limit / 4 * 3;
-        self.awake.used() > target && own > target / self.owners.used().max(1)
+        // Waiting writes can fill the pool while every owner is within its share.
+        self.awake.is_exceeded() || (self.awake.used() > target && own > target / self.owners.used().max(1))
     }
 
     /// The memory that the runtime accounts for now, without that of the replicas themselves.
@@ -117,19 +127,30 @@ impl Budget {
     pub(crate) fn has_space_for(&self, bytes: u64) -> bool {
         bytes == 0 || self.stored().total + REPLICA_DISK_BYTES + bytes <= self.capacity
     }
-}
 
-/// Refuses more replicas than the node's memory allows for.
-pub(crate) fn check_replicas(config: &SiteConfig, replicas: u64) -> Result<(), Exit> {
-    let needed = 4 * replicas * REPLICA_MEMORY_BYTES;
-    match config.memory_bytes {
-        Some(memory) if memory < needed => Err(Exit::failed(format!(
-            "each instance would have {replicas} replicas, which need {} MiB of memory, and it has {}; raise the service's mem \
-             (without Mesos, memory_bytes), add instances, or use fewer partitions",
-            needed.div_ceil(1 << 20),
-            memory >> 20
-        ))),
-        _ => Ok(()),
+    /// Refuses more replicas than the node's memory or its volume allows for.
+    pub(crate) fn check_replicas(&self, config: &SiteConfig, replicas: u64) -> Result<(), Exit> {
+        let replica_memory = 4 * REPLICA_MEMORY_BYTES;
+        let needed = BASE_MEMORY_BYTES + replicas * replica_memory;
+        if let Some(memory) = config.memory_bytes.filter(|memory| *memory < needed) {
+            return Err(Exit::failed(format!(
+                "each instance would have {replicas} replicas, which need {} MiB of memory, and it has {}; each replica of a type \
+                 that starts later needs {} MiB more; raise the service's mem (without Mesos, memory_bytes), add instances, or use \
+                 fewer partitions",
+                needed.div_ceil(1 << 20),
+                memory >> 20,
+                replica_memory >> 20
+            )));
+        }
+        // The largest replica counts twice.
+        if (replicas + 1) * REPLICA_DISK_BYTES >= self.capacity {
+            return Err(Exit::failed(format!(
+                "each instance would have {replicas} replicas, which fill its volume without any data; raise the service's volume \
+                 (without Mesos, disk_bytes) to {} MiB, plus three times the size of the data",
+                3 * (replicas + 1) * (REPLICA_DISK_BYTES >> 20)
+            )));
+        }
+        Ok(())
     }
 }
 

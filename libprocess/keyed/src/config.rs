@@ -51,7 +51,7 @@ impl SiteConfig {
         self
     }
 
-    /// The memory of the whole process: 1 GiB by default. All keyed types together use at most three quarters of it.
+    /// The memory of the whole process: 1 GiB by default. It must be at least 88 MiB, plus 5 MiB for each replica.
     pub fn memory_bytes(mut self, bytes: u64) -> Self {
         self.memory_bytes = Some(bytes);
         self

@@ -20,6 +20,7 @@ use serde_bytes::ByteBuf;
 
 use crate::{
     awake::Awake,
+    budget::SMALL_BYTES,
     config::{MAX_KEY_BYTES, MAX_VALUE_BYTES},
     formats::Encoded,
     keyed::KeyedType,
@@ -35,6 +36,8 @@ use crate::{
 /// How long a key that wakes waits for others to go to sleep.
 const MEMORY_TIMEOUT: Duration = secs(10);
 const MEMORY_CHECK_INTERVAL: Duration = millis(5);
+/// A key above this size neither wakes nor compacts early while awake actors use all their memory.
+const LARGE_KEY_BYTES: usize = 128 << 10;
 /// How long a commit waits for what a node's start brings: the other types, and a new partition's move to disk.
 const START_TIMEOUT: Duration = secs(10);
 const START_CHECK_INTERVAL: Duration = millis(20);
@@ -170,10 +173,10 @@ impl Storage {
         Ok((Change::Remind { name, due_ms, message: Encoded::new(wire.version(), bytes) }, wire))
     }
 
-    /// False if the condition does not hold in time.
-    async fn await_start(&self, condition: impl Fn() -> bool) -> bool {
+    /// False if the condition does not hold in time, counted from `since`.
+    async fn await_start(&self, since: Duration, condition: impl Fn() -> bool) -> bool {
         let node = &self.tenure.node;
-        let deadline = node.clock().now() + START_TIMEOUT;
+        let deadline = since + START_TIMEOUT;
         while !condition() {
             if node.clock().now() >= deadline {
                 return false;
@@ -185,8 +188,13 @@ impl Storage {
 
     pub(crate) async fn await_type(&self, name: &str) -> Result<Arc<KeyedType>, JournalError> {
         let keyed = &self.tenure.keyed;
-        self.await_start(|| keyed.sibling(name).is_some()).await;
-        keyed.sibling(name).ok_or_else(|| error(format!("this node has no keyed type {name:?}; call Keyed::start for it")))
+        self.await_start(self.tenure.began, || keyed.sibling(name).is_some()).await;
+        keyed.sibling(name).ok_or_else(|| {
+            let cause = format!("this node has no keyed type {name:?}; call Keyed::start for it");
+            // After a wait, the caller has probably timed out, and will not see the error.
+            tracing::warn!("cannot send a stored message: {cause}");
+            error(cause)
+        })
     }
 
     /// The delivery of the current message, if no write has recorded it yet.
@@ -230,12 +238,14 @@ impl Storage {
                 "a write has {size} bytes, and the limit is {MAX_VALUE_BYTES}; split the data over keys"
             )));
         }
-        if effects.is_some() && !self.await_start(|| self.tenure.is_on_disk()).await {
+        if effects.is_some() && !self.await_start(self.tenure.node.clock().now(), || self.tenure.is_on_disk()).await {
             return Err(error(
                 "stored messages need the partition on disk; start all instances, with release 0.5.0 or later",
             ));
         }
         let budget = &self.tenure.keyed.budget;
+        // The actor holds the values and their encoding while it waits.
+        let _charge = (size > SMALL_BYTES).then(|| budget.awake.charge(2 * size as u64));
         let _permit = budget.admit_write(size).await;
         let (reply, outcome) = Reply::pair();
         let operation = Operation::Change { key: self.key.clone(), change, effects };
@@ -251,9 +261,10 @@ impl Storage {
             Outcome::Damaged => Err(damaged()),
             Outcome::OutboxFull => {
                 let text = format!(
-                    "the partition's outbox has {} messages or {} bytes that wait for their receivers; see why with \
+                    "the partition's outbox has reached its limit of {} messages or {} MiB; see why they wait with \
                      `mesos partitions`, and try again later",
-                    OUTBOX_LIMIT.rows, OUTBOX_LIMIT.bytes
+                    OUTBOX_LIMIT.rows,
+                    OUTBOX_LIMIT.bytes >> 20
                 );
                 Err(io::Error::new(io::ErrorKind::QuotaExceeded, text).into())
             }
@@ -265,16 +276,23 @@ impl Storage {
     async fn read_events(&self) -> Result<Vec<Event>, JournalError> {
         let Tenure { keyed, node, .. } = &*self.tenure;
         let deadline = node.clock().now() + MEMORY_TIMEOUT;
+        let _waking = keyed.budget.waking.charge(1);
         let _permit = keyed.budget.reads.acquire().await;
-        while keyed.budget.awake.is_exceeded() {
+        let row = loop {
+            if !keyed.budget.awake.is_exceeded() {
+                let row = self.tenure.read(vec![rows::history(&self.key)]).await?.pop().flatten();
+                // Keys that were read at the same time may have taken the memory.
+                if row.as_ref().is_none_or(|row| row.len() <= LARGE_KEY_BYTES) || !keyed.budget.awake.is_exceeded() {
+                    break row;
+                }
+            }
             if node.clock().now() >= deadline {
                 return Err(error(
                     "busy keys use all the memory for awake keys; raise the service's mem (without Mesos, memory_bytes)",
                 ));
             }
             node.sleep(MEMORY_CHECK_INTERVAL).await;
-        }
-        let row = self.tenure.read(vec![rows::history(&self.key)]).await?.pop().flatten();
+        };
         // After the first read, the owner keeps the extent current.
         if self.awake.extent().is_none() {
             self.awake.set_extent(Extent::of(row.as_deref()));
@@ -312,7 +330,10 @@ impl History for Storage {
                 Write::Replace | Write::Overwrite => Change::Replace { version, events },
                 Write::Forget => Change::Forget,
             };
-            let should_compact = self.commit(change, written_type, effects).await? == Outcome::ShouldCompact;
+            let outcome = self.commit(change, written_type, effects).await?;
+            // A compaction copies the state twice. If it is left out, the next write asks for it again.
+            let is_large = self.awake.extent().is_some_and(|extent| extent.len > LARGE_KEY_BYTES);
+            let should_compact = outcome == Outcome::ShouldCompact && !(is_large && keyed.budget.awake.is_exceeded());
             Ok(Written { should_compact, converted })
         })
     }

@@ -18,10 +18,10 @@ use crate::{
 };
 
 pub(crate) const READ_ROUTE: &str = "/inspect/keys";
-pub(crate) const READ_HELP: &str = "the keyed types; /<type>?prefix=&after=&limit= lists keys, /<type>/export?prefix=&after= their data, /<type>?key=&state= shows one";
+pub(crate) const READ_HELP: &str = "the keyed types; /<type>?prefix=&after=&limit= lists keys, /<type>/export?prefix=&after= their data, /<type>?key=&state=&brief= shows one";
 pub(crate) const WRITE_ROUTE: &str = "/operate/keys";
 pub(crate) const WRITE_HELP: &str =
-    "POST /<type>/<delete, retry or drop>?key=: deletes a key, or settles its parked message";
+    "POST /<type>/<delete, retry, drop or drop-all>?key=: deletes a key, or settles its stored messages";
 
 /// A relaying agent waits for 7 s.
 const TIMEOUT: Duration = secs(5);
@@ -62,15 +62,19 @@ pub(crate) async fn serve(site: Site, request: Request) -> Result<Response, Resp
             browser.export(prefix, parameter("after")).await.map(|page| Response::json(&page))
         }
         (false, "", Some(key)) => {
-            allow_only(&request, &["key", "state"])?;
-            let with_state = parameter("state").map_or(Ok(true), str::parse);
-            let with_state = with_state.map_err(|_| Response::error(400, "`state` must be true or false"))?;
-            let text = browser.ask::<String>(key, Control::Describe { with_state }).await;
+            allow_only(&request, &["key", "state", "brief"])?;
+            let flag = |name, default| {
+                let value = parameter(name).map_or(Ok(default), str::parse);
+                value.map_err(|_| Response::error(400, &format!("`{name}` must be true or false")))
+            };
+            let control = Control::Describe { with_state: flag("state", true)?, is_brief: flag("brief", false)? };
+            let text = browser.ask::<String>(key, control).await;
             text.map(|text| Response::bytes("application/json", text.into_bytes()))
         }
         (true, "delete", Some(key)) => change(key, Control::Delete).await,
         (true, "retry", Some(key)) => change(key, Control::RetryParked).await,
         (true, "drop", Some(key)) => change(key, Control::DropParked).await,
+        (true, "drop-all", Some(key)) => change(key, Control::DropAll).await,
         _ => return Err(Response::error(400, if is_write { WRITE_HELP } else { READ_HELP })),
     };
     result.map_err(|error| match error {

@@ -20,7 +20,7 @@ use serde_json::json;
 
 use crate::{
     Config, Keys, Site, SiteConfig,
-    budget::{self, Budget, Limit, LimitCause},
+    budget::{Budget, Limit, LimitCause},
     config::{REPLICAS, check_name},
     formats::{Encoded, Types},
     host::{Host, Overview},
@@ -93,7 +93,7 @@ fn start<'a>(
         config.validate()?;
         let site = Site::of(node).await?;
         let refused = |cause| Exit::failed(format!("cannot start the keyed type {name}: {cause}"));
-        if let Err(Exit::Failed(cause)) = check_memory(&site, &config) {
+        if let Err(Exit::Failed(cause)) = check_replicas(&site, &config) {
             return Err(refused(cause));
         }
         let keyed = Arc::new(KeyedType {
@@ -131,11 +131,11 @@ fn start<'a>(
 }
 
 /// Checks that the replicas of one more type fit beside those of the others.
-fn check_memory(site: &Site, config: &Config) -> Result<(), Exit> {
+fn check_replicas(site: &Site, config: &Config) -> Result<(), Exit> {
     let others: u32 = site.started.lock().values().map(|started| started.keyed.config.partitions).sum();
-    let site = site.config.lock();
-    let replicas = ((others + config.partitions) * site.instances.min(REPLICAS)).div_ceil(site.instances);
-    budget::check_replicas(&site, replicas.into())
+    let settings = site.config.lock();
+    let replicas = ((others + config.partitions) * settings.instances.min(REPLICAS)).div_ceil(settings.instances);
+    site.budget.check_replicas(&settings, replicas.into())
 }
 
 /// What the actors of one type on a node share.

@@ -3,6 +3,7 @@
 mod activations;
 mod commit;
 mod control;
+mod deferred;
 mod description;
 mod exports;
 mod handover;
@@ -43,6 +44,7 @@ use serde_bytes::ByteBuf;
 use self::{
     activations::Activation,
     commit::Committed,
+    deferred::Deferred,
     exports::Exports,
     handover::Handover,
     inbox::Inbox,
@@ -71,6 +73,7 @@ pub(crate) struct Tenure {
     pub(crate) partition: u32,
     pub(crate) term: u64,
     pub(crate) epoch: u64,
+    pub(crate) began: Duration,
     /// The newest version of events when it began. A partition never returns to an older one.
     pub(crate) stored_version: u16,
     /// The number of running actors.
@@ -129,7 +132,7 @@ pub(crate) struct Caller {
     reply: Option<Reply<ByteBuf>>,
     is_delivered: bool,
     /// For a large message.
-    _charge: Option<Charge>,
+    charge: Option<Charge>,
 }
 
 impl Caller {
@@ -185,6 +188,7 @@ pub(crate) enum Message {
     Deliver(Deliver),
     /// With the principal of its sender.
     DeliverExtended(String, DeliverExtended),
+    WakeDeferred,
     Answered(Answer),
     Write(PendingWrite),
     StartRound,
@@ -198,9 +202,12 @@ pub(crate) enum Message {
     MailLoaded(Result<Box<(Inbox, Rows)>, String>),
     Ship(Ship),
     Shipped(LaneId, Result<u64, String>),
-    Received,
+    Received {
+        is_full: bool,
+    },
     StoredRead(Vec<Arc<str>>, Result<Vec<Incoming>, String>),
     BacklogRead(Arc<str>, Result<Vec<queue::Entry>, String>),
+    PageDropped(Arc<str>),
     StoredHandled {
         key: Arc<str>,
         tag: u64,
@@ -234,6 +241,7 @@ pub(crate) struct Owner {
     actors: LinkedHashMap<Arc<str>, Activation>,
     /// How many of them are stopping, or have exited.
     stopping: usize,
+    deferred: Deferred,
     /// Requests that the actors have and have not answered.
     unanswered: usize,
     rounds: Rounds,
@@ -267,6 +275,7 @@ impl Actor for Owner {
             tenure,
             actors: LinkedHashMap::new(),
             stopping: 0,
+            deferred: Deferred::new(),
             unanswered: 0,
             rounds: Rounds::default(),
             reminders: Reminders::default(),
@@ -315,6 +324,7 @@ impl Actor for Owner {
             "epoch": self.tenure.epoch,
             "actors": self.actors.len(),
             "awake_bytes": self.tenure.awake.used(),
+            "deferred_keys": self.deferred.len(),
             "unanswered": self.unanswered,
             "rounds": self.rounds.started,
             "is_handing_over": self.handover.is_some(),
@@ -335,6 +345,10 @@ impl Owner {
                 }
             }
             Message::DeliverExtended(caller, request) => self.accept_extended(&caller, request, origin, ctx)?,
+            Message::WakeDeferred => {
+                self.check_lease()?;
+                self.wake_deferred(ctx);
+            }
             Message::Answered(answer) => {
                 self.unanswered -= 1;
                 self.check_lease()?;
@@ -351,12 +365,13 @@ impl Owner {
             Message::MailLoaded(result) => self.on_mail_loaded(result, ctx)?,
             Message::Ship(ship) => self.receive(ship, ctx),
             Message::Shipped(lane, result) => self.on_shipped(lane, result, ctx),
-            Message::Received => self.on_received(),
+            Message::Received { is_full } => self.on_received(is_full),
             Message::StoredRead(keys, result) => {
                 self.check_lease()?;
                 self.on_stored_read(keys, result, ctx);
             }
             Message::BacklogRead(key, result) => self.on_backlog_read(key, result, ctx),
+            Message::PageDropped(key) => self.on_page_dropped(key, ctx),
             Message::StoredHandled { key, tag, is_handled } => self.on_stored_handled(key, tag, is_handled, ctx),
             Message::ReceiptsRead(ids, result) => {
                 self.check_lease()?;
@@ -401,7 +416,7 @@ impl Owner {
             return None;
         }
         let charge = (size > SMALL_BYTES).then(|| requests.charge(size as u64));
-        let caller = Caller { reply: Some(reply), is_delivered: false, _charge: charge };
+        let caller = Caller { reply: Some(reply), is_delivered: false, charge };
         Some(Request { envelope, origin, caller, tag: None })
     }
 

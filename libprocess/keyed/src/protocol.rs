@@ -92,9 +92,13 @@ pub(crate) enum Control {
     /// Replies with the text of a JSON object.
     Describe {
         with_state: bool,
+        /// Only the first page of the inbox.
+        is_brief: bool,
     },
     /// Replies with a [`KeyPage`] of all partitions, whatever its key.
     List(KeyRange),
+    /// Replies whether the key has stored messages, which may not all be deleted yet.
+    DropAll,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

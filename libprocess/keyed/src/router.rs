@@ -6,7 +6,7 @@
 mod routes;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     fmt,
     net::SocketAddr,
     sync::{Arc, OnceLock},
@@ -14,6 +14,7 @@ use std::{
 };
 
 use futures_util::{FutureExt, future::BoxFuture};
+use hashlink::LinkedHashSet;
 use libprocess::{
     Phase, Spawning, WireType,
     internal::hosted::{self, ParentSpan},
@@ -34,6 +35,8 @@ use crate::{
 pub(crate) const CAPACITY: usize = 2 * MAX_CALLS;
 
 const RETRY_INTERVAL: Duration = millis(25);
+/// Trying thousands of keys at once would delay the polls until their routes have expired.
+const MAX_RETRIES_AT_ONCE: usize = 1024;
 /// How long a call without a deadline waits for an owner.
 const DELIVERY_TIMEOUT: Duration = mins(1);
 /// How long a node's shutdown waits for open calls.
@@ -198,8 +201,8 @@ pub(crate) struct Router {
     wire: &'static WireType,
     routes: Routes,
     lanes: BTreeMap<Arc<str>, Lane>,
-    /// The lanes to try again at the next `Retry`.
-    stalled: BTreeSet<Arc<str>>,
+    /// The lanes to try again, in that order.
+    stalled: LinkedHashSet<Arc<str>>,
     calls: u64,
     /// `None` while the router does not poll.
     last_call: Option<Duration>,
@@ -218,7 +221,7 @@ impl Actor for Router {
             wire: args.wire,
             routes: Routes::new(args),
             lanes: BTreeMap::new(),
-            stalled: BTreeSet::new(),
+            stalled: LinkedHashSet::new(),
             calls: 0,
             last_call: None,
             draining: None,
@@ -252,15 +255,14 @@ impl Router {
             Message::Answered { key, number, result } => self.on_answer(key, number, result, now, ctx),
             Message::Located { node, asked_at, result } => {
                 self.routes.on_location(node, asked_at, result, ctx);
-                for key in self.stalled.clone() {
-                    self.advance(key, now, ctx);
-                }
+                self.retry(now, ctx);
             }
             Message::Seeds(seeds) => self.routes.on_seeds(seeds, ctx),
             Message::Poll => self.poll(now, ctx),
             Message::Retry => {
-                for key in std::mem::take(&mut self.stalled) {
-                    self.advance(key, now, ctx);
+                self.retry(now, ctx);
+                if !self.stalled.is_empty() {
+                    ctx.after(RETRY_INTERVAL, Key("retry"), Message::Retry);
                 }
             }
             Message::Drain(reply) => self.draining = Some((reply, now + DRAIN_TIMEOUT)),
@@ -328,7 +330,15 @@ impl Router {
         if self.stalled.is_empty() {
             ctx.after(RETRY_INTERVAL, Key("retry"), Message::Retry);
         }
-        self.stalled.insert(key);
+        self.stalled.replace(key);
+    }
+
+    fn retry(&mut self, now: Duration, ctx: &mut Context<Self>) {
+        for _ in 0..self.stalled.len().min(MAX_RETRIES_AT_ONCE) {
+            if let Some(key) = self.stalled.pop_front() {
+                self.advance(key, now, ctx);
+            }
+        }
     }
 
     fn on_answer(

@@ -10,7 +10,7 @@ mod budget;
 mod export;
 
 use std::{
-    collections::{BTreeMap, btree_map::Entry},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     future::ready,
     ops::Range,
     sync::{Arc, OnceLock},
@@ -251,7 +251,14 @@ impl Table {
 
     /// Starts a copy of all rows.
     pub fn export(&self, budget: &Budget) -> Export {
-        self.exports.start(self.stored.clone(), budget)
+        self.exports.start(self.stored.clone(), BTreeSet::new(), budget)
+    }
+
+    /// Starts a copy without the file's values that are deleted or replaced by now. It is whole only with a [`Table::capture`].
+    pub fn export_current(&self, budget: &Budget) -> Export {
+        let unwritten = self.frozen.iter().flat_map(|frozen| frozen.iter()).chain(&self.active);
+        let outdated = unwritten.filter(|(_, change)| change.replaces_value()).map(|(key, _)| key.clone());
+        self.exports.start(self.stored.clone(), outdated.collect(), budget)
     }
 
     /// The rest of a copy of the rows as they are now. `export` must have completed once. It is not affected.

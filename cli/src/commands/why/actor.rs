@@ -10,20 +10,28 @@ use crate::{
     args::ActorArgs,
     commands::list,
     failure::Failure,
-    keyed::data::stored_data,
+    keyed::data::{inbox_length, stored_data},
     output,
     remote::{Remote, escaped},
     table::{printable, shorten},
 };
 
 pub(super) async fn explain(cluster: &Remote, args: &ActorArgs, as_json: bool) -> Result<(), Failure> {
-    if let Some(stored) = stored_data(cluster, &args.actor).await
-        && let Some((cause, fix)) = explain_inbox(&args.actor, &stored).or_else(|| explain_outbox(&args.actor, &stored))
-    {
+    let stored = stored_data(cluster, &args.actor).await.unwrap_or_default();
+    let explanations = [explain_inbox, explain_outbox, explain_full_inbox];
+    if let Some((cause, fix)) = explanations.iter().find_map(|explain| explain(&args.actor, &stored)) {
         let lines = [cause.clone(), format!("fix: {fix}")].map(|line| printable(&line));
         let report =
             serde_json::json!({ "summary": cause, "fix": fix, "inbox": stored["inbox"], "outbox": stored["outbox"] });
         return if as_json { output::json(&report) } else { output::line(lines.join("\n")) };
+    }
+    let (inbox, outbox) = (inbox_length(&stored), list(&stored, "outbox").count());
+    if !as_json && (inbox > 0 || outbox > 0) {
+        output::line(printable(&format!(
+            "{} has {inbox} stored messages in its inbox, and {outbox} in its outbox; `mesos partitions` shows whether \
+             something holds them up",
+            args.actor
+        )))?;
     }
     let (address, name) = cluster.locate_actor(&args.actor).await?;
     // A report omits idle actors, so only this tells whether the actor exists.
@@ -50,10 +58,10 @@ fn explain_inbox(actor: &str, stored: &Value) -> Option<(String, String)> {
         shorten(&first["message"].to_string(), 200),
         first["from"].as_str().unwrap_or_default(),
         if is_parked { "parked" } else { "tried again" },
-        stored["inbox_length"].as_u64().unwrap_or(list(stored, "inbox").count() as u64) - 1,
+        inbox_length(stored) - 1,
     );
     let fix = "find the handler's error with `mesos exits` or `mesos logs`, and then deploy a fix, or use `mesos keys retry` \
-               or `mesos keys drop`";
+               or `mesos keys drop [--all]`";
     Some((cause, fix.to_owned()))
 }
 
@@ -64,6 +72,12 @@ fn explain_outbox(actor: &str, stored: &Value) -> Option<(String, String)> {
     Some((cause, "`mesos partitions` shows the problem of the receiving partition".to_owned()))
 }
 
+/// The same, if the messages of other keys fill its partition's inbox.
+fn explain_full_inbox(actor: &str, stored: &Value) -> Option<(String, String)> {
+    let (cause, fix) = stored["inbox_problem"].as_str().filter(|_| inbox_length(stored) == 0)?.rsplit_once("; ")?;
+    Some((format!("the partition of {actor} takes no stored messages: {cause}"), fix.to_owned()))
+}
+
 async fn report_of(cluster: &Remote, node: SocketAddr) -> Result<Report, String> {
     let report = cluster.json(node, waits::ROUTE).await.map_err(|failure| failure.why)?;
     serde_json::from_value(report).map_err(|error| format!("the report of {node} is invalid: {error}"))
@@ -72,4 +86,32 @@ async fn report_of(cluster: &Remote, node: SocketAddr) -> Result<Report, String>
 pub(crate) fn text(explanation: &Explanation) -> String {
     let lines = explanation.lines().into_iter().chain([format!("fix: {}", explanation.fix)]);
     Vec::from_iter(lines.map(|line| printable(&line))).join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn stored_messages_are_explained_only_when_stuck() {
+        let mut stored = json!({ "inbox": [{ "failures": 0, "from": "cart/1" }], "inbox_length": 9000, "outbox": [{}, {}] });
+        for healthy in [&stored, &Value::Null] {
+            assert_eq!((explain_inbox("a", healthy), explain_outbox("a", healthy)), (None, None));
+        }
+        stored["inbox"][0]["failures"] = 3.into();
+        stored["outbox_problem"] = "it has no leader".into();
+        assert!(explain_inbox("a", &stored).unwrap().0.ends_with("holds up 8999 more stored messages"));
+        assert_eq!(explain_outbox("a", &stored).unwrap().0, "a has 2 messages in its outbox; it has no leader");
+    }
+
+    #[test]
+    fn full_inbox_is_blamed_only_for_other_keys() {
+        let mut stored = json!({ "inbox": [], "inbox_problem": "9 wait for \"x; y\"; send fewer" });
+        let cause = "the partition of a takes no stored messages: 9 wait for \"x; y\"";
+        assert_eq!(explain_full_inbox("a", &stored), Some((cause.to_owned(), "send fewer".to_owned())));
+        stored["inbox_length"] = 9.into();
+        assert_eq!(explain_full_inbox("a", &stored), None);
+    }
 }

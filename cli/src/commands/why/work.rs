@@ -10,7 +10,9 @@ use serde_json::{Value, json};
 use crate::{
     commands::{list, on, text, workload::details},
     failure::Failure,
-    frameworks, output,
+    frameworks,
+    keyed::data::KeyedType,
+    output,
     remote::{Remote, RemoteFlags, escaped},
     rest::{Rest, json_of},
     table::printable,
@@ -79,6 +81,9 @@ async fn explain_workload(cluster: &Remote, name: &str, as_json: bool) -> Result
     match workloads.find_any(name).await? {
         Some(workload) => details::explain(cluster, &workload, as_json).await.map(|()| true),
         None if frameworks::named(name).is_some() || cluster.framework_id(name).await? != name => Ok(false),
+        None if KeyedType::of_actor(cluster, name).await.is_some() => {
+            Err(Failure::new(printable(&format!("{name} is a keyed actor; use `mesos why actor`"))))
+        }
         None => Err(workloads.unknown("why", name, &Vec::from_iter(other_words())).await),
     }
 }

@@ -144,6 +144,7 @@ impl Host {
             partition: number,
             term,
             epoch,
+            began: ctx.clock().now(),
             stored_version,
             active: 0.into(),
             awake: Pool::new(u64::MAX),

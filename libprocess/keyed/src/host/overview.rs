@@ -136,6 +136,8 @@ impl Host {
         let damage = partition.damage.get().map(|path| format!("{path} is damaged"));
         let nearly_full = self.explain_nearly_full(partition);
         let backlog = partition.tenure().and_then(|tenure| tenure.backlog.lock().problem.clone());
+        // Stuck messages may be what fills the volume.
+        let warnings = nearly_full.into_iter().chain(backlog).reduce(|first, second| format!("{first}; and {second}"));
         partition.replica.read(|state| {
             let Summary { formats, totals, .. } = &state.summary;
             Led {
@@ -152,8 +154,7 @@ impl Host {
                     .or(status.disk_full)
                     .or(damage)
                     .or(self.condition.clone())
-                    .or(nearly_full)
-                    .or(backlog),
+                    .or(warnings),
             }
         })
     }

@@ -148,7 +148,7 @@ impl Owner {
         Ok(activation)
     }
 
-    pub(super) fn deliver(&mut self, request: Request, ctx: &mut Context<Self>) {
+    pub(super) fn deliver_now(&mut self, request: Request, ctx: &mut Context<Self>) {
         let keyed = self.tenure.keyed.clone();
         let Request { envelope, origin, tag, .. } = &request;
         let is_paused = self.reminders.is_paused(&envelope.key);

@@ -45,8 +45,12 @@ impl Owner {
                 let was_parked = self.drop_parked(&key, caller, ctx);
                 self.after_next_round(was_parked, ctx)
             }
+            Control::DropAll => {
+                let has_messages = self.drop_all(&key, caller, ctx);
+                self.after_next_round(has_messages, ctx)
+            }
             Control::Delete => tenure.delete(key, caller.to_owned(), ctx.me().pin()).boxed(),
-            Control::Describe { with_state } => self.describe(key, with_state, ctx).map(encode).boxed(),
+            Control::Describe { with_state, is_brief } => self.describe(key, with_state, is_brief, ctx).map(encode).boxed(),
             Control::List(range) => tenure.list(range).map(encode).boxed(),
         };
         self.controls += 1;
@@ -66,10 +70,10 @@ impl Owner {
     }
 
     /// Like an actor's reply, this one waits for a later round, which also stores a removal.
-    fn after_next_round(&mut self, was_parked: bool, ctx: &mut Context<Self>) -> Encoding {
+    fn after_next_round(&mut self, was_found: bool, ctx: &mut Context<Self>) -> Encoding {
         let (reply, answer) = Reply::pair();
-        let caller = Caller { reply: Some(reply), is_delivered: true, _charge: None };
-        self.release(Answer { caller, result: encode(Ok(was_parked)), delivered_in: self.rounds.started }, ctx);
+        let caller = Caller { reply: Some(reply), is_delivered: true, charge: None };
+        self.release(Answer { caller, result: encode(Ok(was_found)), delivered_in: self.rounds.started }, ctx);
         answer.map(|result| result.map(serde_bytes::ByteBuf::into_vec)).boxed()
     }
 }

@@ -6,8 +6,10 @@ use libprocess::prelude::*;
 use libprocess_raft::internal::table::ScanLimit;
 use serde_json::{Value, json};
 
-use super::{Message, Owner, Tenure, inbox::QueueView};
+use super::{Message, Owner, Tenure, inbox::QueueView, queue::PAGE};
 use crate::{
+    budget::SMALL_BYTES,
+    keyed::KeyedType,
     protocol::actor_name,
     state::{
         batch::INBOX_LIMIT,
@@ -18,6 +20,8 @@ use crate::{
 };
 
 const STATE_TIMEOUT: Duration = secs(2);
+/// As many messages as an inbox holds without backlogs.
+const INBOX_SHOWN: ScanLimit = ScanLimit { rows: INBOX_LIMIT.rows as usize, bytes: INBOX_LIMIT.bytes as usize };
 
 /// Adds a member whose value is JSON text to an object that has others.
 fn with_member(object: String, name: &str, value: &str) -> String {
@@ -33,6 +37,7 @@ impl Owner {
         &self,
         key: Arc<str>,
         with_state: bool,
+        is_brief: bool,
         ctx: &Context<Self>,
     ) -> impl Future<Output = Result<String, String>> + use<> {
         let tenure = self.tenure.clone();
@@ -41,12 +46,17 @@ impl Owner {
         let queue = self.inbox.view(&key);
         let outbox_rows = self.outbox.rows_from(&key);
         let outbox_problem = self.outbox.problem_of(&key, ctx.clock().now());
+        let inbox_problem = self.inbox.blockage.clone();
         async move {
             let events = tenure.describe_events(&key).await?;
             let mut head = json!({ "key": key });
             if with_state {
                 // Waking a key without events could create some.
-                let state = if was_awake || !events.is_empty() { state_of(&key, &owner).await } else { Ok(Value::Null) };
+                let state = if was_awake || events.iter().any(|text| !text.is_empty()) {
+                    state_of(&key, &owner).await
+                } else {
+                    Ok(Value::Null)
+                };
                 head["was_awake"] = was_awake.into();
                 head["state_error"] = json!(state.as_ref().err());
                 head["state"] = state.unwrap_or_default();
@@ -54,8 +64,11 @@ impl Owner {
             if let Some(problem) = outbox_problem {
                 head["outbox_problem"] = problem.into();
             }
+            if let Some(problem) = inbox_problem {
+                head["inbox_problem"] = problem.into();
+            }
             let length = queue.len;
-            let (inbox, has_reached_limit) = tenure.describe_inbox(queue).await?;
+            let (inbox, has_reached_limit) = tenure.describe_inbox(queue, if is_brief { PAGE } else { INBOX_SHOWN }).await?;
             if has_reached_limit && length > inbox.len() as u64 {
                 head["inbox_length"] = length.into();
             }
@@ -100,53 +113,64 @@ impl Tenure {
         Ok(rows.into_iter().zip(values).filter_map(|(row, value)| Some((row, value?))).collect())
     }
 
+    /// Megabytes of JSON take too long to make on a thread that runs actors.
+    async fn render(
+        &self,
+        rows: Vec<(Vec<u8>, Vec<u8>)>,
+        describe: impl Fn(&KeyedType, &[u8], &[u8]) -> Result<String, String> + Send + 'static,
+    ) -> Result<Vec<String>, String> {
+        let is_small = rows.iter().map(|(_, value)| value.len()).sum::<usize>() <= SMALL_BYTES;
+        let keyed = self.keyed.clone();
+        let work = move || rows.iter().map(|(row, value)| describe(&keyed, row, value)).collect();
+        if is_small { work() } else { self.node.offload(work).await.map_err(|error| error.to_string())? }
+    }
+
+    /// All events are in one row, so the result has at most one text, in which commas separate them.
     async fn describe_events(&self, key: &str) -> Result<Vec<String>, String> {
-        let Some((_, history)) = self.read_existing(vec![rows::history(key)]).await?.pop() else { return Ok(Vec::new()) };
-        let events = events_of(&history).ok_or("the key's events are damaged; restore a backup")?;
-        Ok(events.iter().map(|(version, bytes)| self.keyed.factory.event_as_json(*version, bytes)).collect())
+        let describe = |keyed: &KeyedType, _: &[u8], history: &[u8]| {
+            let events = events_of(history).ok_or("the key's events are damaged; restore a backup")?;
+            Ok(Vec::from_iter(events.iter().map(|(version, bytes)| keyed.factory.event_as_json(*version, bytes))).join(","))
+        };
+        self.render(self.read_existing(vec![rows::history(key)]).await?, describe).await
     }
 
     async fn describe_reminders(&self, key: &str) -> Result<Vec<String>, String> {
         let index = self.read_existing(vec![rows::index(key)]).await?.pop().map(|(_, value)| value);
         let rows = IndexEntry::decode_all(index.as_deref())?.iter().map(|entry| entry.row_key(key)).collect();
-        let mut described = Vec::new();
-        for (row, value) in self.read_existing(rows).await? {
-            let Reminder { name, due_ms, message, .. } = Reminder::decode(&row, &value)?;
+        let describe = |keyed: &KeyedType, row: &[u8], value: &[u8]| {
+            let Reminder { name, due_ms, message, .. } = Reminder::decode(row, value)?;
             let head = json!({ "name": name, "due_ms": due_ms });
-            described.push(with_member(head.to_string(), "message", &self.keyed.factory.message_as_json(&message)));
-        }
-        Ok(described)
+            Ok(with_member(head.to_string(), "message", &keyed.factory.message_as_json(&message)))
+        };
+        self.render(self.read_existing(rows).await?, describe).await
     }
 
-    /// As many of the first messages as the inbox holds without backlogs, and whether it has stopped at a limit.
-    async fn describe_inbox(&self, queue: QueueView) -> Result<(Vec<String>, bool), String> {
-        let limit = ScanLimit { rows: queue.len.min(INBOX_LIMIT.rows) as usize, bytes: INBOX_LIMIT.bytes as usize };
-        let first_row = queue.rows.start.clone();
-        let mut described = Vec::new();
-        let (rows, has_reached_limit) = self.scan_up_to(queue.rows, limit).await?;
-        for (row, value) in rows {
-            let Incoming { from, stamp, message } = mail::decode(&value)?;
-            let is_first = row == first_row;
+    /// The first messages, and whether they have reached the limit.
+    async fn describe_inbox(&self, queue: QueueView, limit: ScanLimit) -> Result<(Vec<String>, bool), String> {
+        let limit = ScanLimit { rows: limit.rows.min(queue.len as usize), ..limit };
+        let (rows, has_reached_limit) = self.scan_up_to(queue.rows.clone(), limit).await?;
+        let describe = move |keyed: &KeyedType, row: &[u8], value: &[u8]| {
+            let Incoming { from, stamp, message } = mail::decode(value)?;
+            let is_first = row == queue.rows.start;
             let failures = if is_first { queue.failures } else { 0 };
             let is_parked = is_first && queue.is_parked;
             let head = json!({ "from": from, "id": stamp.id_text(), "failures": failures, "is_parked": is_parked });
-            described.push(with_member(head.to_string(), "message", &self.keyed.factory.message_as_json(&message)));
-        }
-        Ok((described, has_reached_limit))
+            Ok(with_member(head.to_string(), "message", &keyed.factory.message_as_json(&message)))
+        };
+        Ok((self.render(Vec::from_iter(rows), describe).await?, has_reached_limit))
     }
 
     async fn describe_outbox(&self, rows: Vec<Vec<u8>>) -> Result<Vec<String>, String> {
-        let mut described = Vec::new();
-        for (row, value) in self.read_existing(rows).await? {
-            let OutboxKey { type_name, key, .. } = OutboxKey::decode(&row)?;
-            let Outgoing { stamp, message, .. } = mail::decode(&value)?;
+        let describe = |keyed: &KeyedType, row: &[u8], value: &[u8]| {
+            let OutboxKey { type_name, key, .. } = OutboxKey::decode(row)?;
+            let Outgoing { stamp, message, .. } = mail::decode(value)?;
             let head = json!({ "to": actor_name(type_name, key), "id": stamp.id_text() });
-            let message = match self.keyed.sibling(type_name) {
+            let message = match keyed.sibling(type_name) {
                 Some(target) => target.factory.message_as_json(&message),
                 None => crate::json::undecoded(&message.bytes, "this program does not start the receiver's type"),
             };
-            described.push(with_member(head.to_string(), "message", &message));
-        }
-        Ok(described)
+            Ok(with_member(head.to_string(), "message", &message))
+        };
+        self.render(self.read_existing(rows).await?, describe).await
     }
 }

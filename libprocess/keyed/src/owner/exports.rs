@@ -57,7 +57,8 @@ impl Owner {
         match request {
             ToExporter::Pull { export: id, is_first, reply } => {
                 if is_first && self.exports.open.len() < MAX_EXPORTS {
-                    let export = self.tenure.replica.read(|state| state.table.export(&self.tenure.keyed.budget.tables));
+                    let export =
+                        self.tenure.replica.read(|state| state.table.export_current(&self.tenure.keyed.budget.tables));
                     self.exports.open.insert(id, (export, now));
                 }
                 match self.exports.get(id, now) {

@@ -2,6 +2,8 @@
 //!
 //! Failures are counted only in memory. So a new owner tries a parked message again, as after an update that has a fix.
 
+mod problems;
+
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     fmt,
@@ -18,11 +20,11 @@ use libprocess_raft::internal::table::ScanLimit;
 
 use super::{
     Message, Owner, PendingWrite,
-    queue::{Entry, Queue},
+    queue::{Entry, PAGE, Queue},
 };
 use crate::{
     KeySummary,
-    protocol::{KeyRange, Ship, actor_name, partition_of},
+    protocol::{KeyRange, Ship, partition_of},
     state::{
         Outcome,
         batch::{OUTBOX_LIMIT, Operation},
@@ -35,11 +37,9 @@ use crate::{
 const MAX_IN_FLIGHT: usize = 512;
 /// The shipments that wait for a round.
 const MAX_RECEIVING: usize = 64;
-const BACKLOG_PAGE: ScanLimit = ScanLimit { rows: 64, bytes: 16 << 10 };
+const DROPPED_PAGE: ScanLimit = ScanLimit { rows: 2048, bytes: 512 << 10 };
 /// It doubles with each failure.
 const FIRST_DELAY: Duration = millis(250);
-/// A message needs attention after this many failures, which take about 8 s.
-const WARN_AFTER: u32 = 6;
 /// These take about nine minutes.
 const MAX_ATTEMPTS: u32 = 12;
 /// Handlers may fill the outbox this far, so that two full partitions can still drain each other.
@@ -56,6 +56,12 @@ pub(crate) struct Inbox {
     pub(super) parked: BTreeSet<Arc<str>>,
     in_flight: usize,
     receiving: usize,
+    /// Since when it has had at least half of its limit.
+    long_since: Option<Duration>,
+    /// It has refused a part of the last shipment.
+    is_full: bool,
+    /// Why it has been full for some time.
+    pub(super) blockage: Option<String>,
 }
 
 #[derive(Default)]
@@ -64,6 +70,16 @@ struct Recipient {
     /// Of the first message.
     failures: u32,
     attempt: Option<Attempt>,
+    /// So many of the first messages are deleted instead of delivered, on an operator's request.
+    to_drop: u64,
+}
+
+impl Recipient {
+    fn pop(&mut self) {
+        self.queue.pop();
+        self.failures = 0;
+        self.to_drop = self.to_drop.saturating_sub(1);
+    }
 }
 
 /// The stored messages of one key.
@@ -104,23 +120,6 @@ impl Inbox {
         Ok(())
     }
 
-    pub(super) fn problem(&self, type_name: &str) -> Option<String> {
-        let Some(first) = self.parked.first() else {
-            let (_, key) = self.delayed.iter().find(|(_, key)| self.failures(key) >= WARN_AFTER)?;
-            let (actor, failures) = (actor_name(type_name, key), self.failures(key));
-            return Some(format!(
-                "{actor:?} has failed {failures} times to handle a stored message; see the log, and then deploy a fix, or use \
-                 `mesos keys drop`"
-            ));
-        };
-        let first = actor_name(type_name, first);
-        let others = if self.parked.len() > 1 { format!(" ({} keys have one)", self.parked.len()) } else { String::new() };
-        Some(format!(
-            "{first:?} has a parked message, whose handler has failed {MAX_ATTEMPTS} times{others}; see the log, and then \
-             deploy a fix, or use `mesos keys retry` or `mesos keys drop`"
-        ))
-    }
-
     /// The limit of the inbox bounds this.
     pub(super) fn summaries(&self, range: &KeyRange) -> Vec<KeySummary> {
         let summarise = |key: &Arc<str>| KeySummary {
@@ -137,19 +136,6 @@ impl Inbox {
         QueueView { rows: queue.rows(key), len: queue.len(), failures: *failures, is_parked: self.parked.contains(key) }
     }
 
-    fn failures(&self, key: &str) -> u32 {
-        self.recipients.get(key).map_or(0, |recipient| recipient.failures)
-    }
-
-    /// Takes a key out of those that are parked, or that wait after a failure. False if it is neither.
-    fn take_failing(&mut self, key: &Arc<str>) -> bool {
-        let waiting = self.delayed.len();
-        if self.failures(key) > 0 {
-            self.delayed.retain(|(_, delayed)| delayed != key);
-        }
-        self.parked.remove(key) || self.delayed.len() < waiting
-    }
-
     fn first_row(&self, key: &str) -> Option<Vec<u8>> {
         self.recipients.get(key)?.queue.first_row(key)
     }
@@ -157,13 +143,21 @@ impl Inbox {
     /// Moves on to the key's next message.
     fn pop(&mut self, key: Arc<str>) {
         let Some(recipient) = self.recipients.get_mut(&key) else { return };
-        recipient.queue.pop();
-        recipient.failures = 0;
+        recipient.pop();
         if recipient.queue.len() == 0 {
             self.recipients.remove(&key);
         } else {
-            self.ready.push_back(key);
+            self.make_ready(key);
         }
+    }
+
+    fn is_dropping(&self, key: &str) -> bool {
+        self.recipients.get(key).is_some_and(|recipient| recipient.to_drop > 0)
+    }
+
+    /// Keys whose messages are dropped come first, because they go on while a full outbox holds the others up.
+    fn make_ready(&mut self, key: Arc<str>) {
+        if self.is_dropping(&key) { self.ready.push_front(key) } else { self.ready.push_back(key) }
     }
 }
 
@@ -195,37 +189,43 @@ impl Owner {
             return reply.send(Err(cause));
         }
         self.inbox.receiving += 1;
+        let last_serial = shipment.parcels.last().map_or(0, |parcel| parcel.serial);
         let outcome = self.write_own(Operation::Receive(shipment), ctx);
         let confirm = async move {
-            reply.send(match outcome.await {
+            let result = match outcome.await {
                 Ok(Outcome::Received(mark)) => Ok(mark),
                 _ => Err("it cannot store them".to_owned()),
-            });
+            };
+            let is_full = result.as_ref().is_ok_and(|mark| *mark < last_serial);
+            reply.send(result);
+            is_full
         };
-        ctx.pipe(confirm, |()| Message::Received);
+        ctx.pipe(confirm, |is_full| Message::Received { is_full });
     }
 
-    pub(super) fn on_received(&mut self) {
+    pub(super) fn on_received(&mut self, is_full: bool) {
+        self.inbox.is_full = is_full;
         self.inbox.receiving -= 1;
     }
 
     pub(super) fn retry_inbox(&mut self, ctx: &mut Context<Self>) {
         let now = ctx.clock().now();
-        while self.inbox.delayed.first().is_some_and(|(at, _)| *at <= now) {
-            self.inbox.ready.extend(self.inbox.delayed.pop_first().map(|(_, key)| key));
+        while self.inbox.delayed.first().is_some_and(|(at, _)| *at <= now)
+            && let Some((_, key)) = self.inbox.delayed.pop_first()
+        {
+            self.inbox.make_ready(key);
         }
         self.advance_inbox(ctx);
     }
 
     /// Reads the first message of each key that is ready.
     pub(super) fn advance_inbox(&mut self, ctx: &mut Context<Self>) {
-        if self.inbox.ready.is_empty()
-            || self.handover.is_some()
-            || self.tenure.replica.read(|state| state.summary.totals.mail.outbox.reaches(OUTBOX_RESERVE))
-        {
+        if self.inbox.ready.is_empty() || self.handover.is_some() {
             return;
         }
-        let count = self.inbox.ready.len().min(MAX_IN_FLIGHT - self.inbox.in_flight);
+        let may_deliver = !self.tenure.replica.read(|state| state.summary.totals.mail.outbox.reaches(OUTBOX_RESERVE));
+        let candidates = self.inbox.ready.iter().take(MAX_IN_FLIGHT - self.inbox.in_flight);
+        let count = candidates.take_while(|key| may_deliver || self.inbox.is_dropping(key)).count();
         if count == 0 {
             return;
         }
@@ -233,6 +233,7 @@ impl Owner {
         let (mut keys, mut rows) = (Vec::new(), Vec::new());
         for key in Vec::from_iter(self.inbox.ready.drain(..count)) {
             match self.inbox.first_row(&key) {
+                Some(_) if self.inbox.is_dropping(&key) => self.drop_page(key, ctx),
                 Some(row) => {
                     keys.push(key);
                     rows.push(row);
@@ -249,9 +250,10 @@ impl Owner {
     }
 
     fn read_backlog(&mut self, key: Arc<str>, ctx: &mut Context<Self>) {
-        let queue = &self.inbox.recipients[&key].queue;
+        let Recipient { queue, to_drop, .. } = &self.inbox.recipients[&key];
+        let page = if *to_drop >= DROPPED_PAGE.rows as u64 { DROPPED_PAGE } else { PAGE };
         // Later rows may be stored that the queue has not counted yet.
-        let limit = ScanLimit { rows: BACKLOG_PAGE.rows.min(queue.backlog_len() as usize), ..BACKLOG_PAGE };
+        let limit = ScanLimit { rows: page.rows.min(queue.backlog_len() as usize), ..page };
         let reading = self.tenure.scan(queue.rows(&key), limit);
         let read = async move {
             let page = reading.await.map_err(|error| error.to_string())?;
@@ -272,7 +274,7 @@ impl Owner {
             recipient.queue.refill(page, &mut self.inbox.backlogs);
         }
         self.inbox.in_flight -= 1;
-        self.inbox.ready.push_back(key);
+        self.inbox.make_ready(key);
         self.advance_inbox(ctx);
     }
 
@@ -368,7 +370,7 @@ impl Owner {
         if is_recorded {
             self.inbox.in_flight -= 1;
             self.inbox.pop(key);
-        } else if has_succeeded {
+        } else if has_succeeded || recipient.to_drop > 0 {
             self.inbox.in_flight -= 1;
             self.remove_stored(key, ctx);
         } else if recipient.failures + 1 < MAX_ATTEMPTS {
@@ -390,29 +392,5 @@ impl Owner {
         let rows = Vec::from_iter(self.inbox.first_row(&key));
         self.write(PendingWrite::own(Operation::Remove(rows)), ctx);
         self.inbox.pop(key);
-    }
-
-    /// False if the key has no failing or parked message.
-    pub(super) fn retry_parked(&mut self, key: &Arc<str>, ctx: &mut Context<Self>) -> bool {
-        if !self.inbox.take_failing(key) {
-            return false;
-        }
-        if let Some(recipient) = self.inbox.recipients.get_mut(key) {
-            recipient.failures = 0;
-        }
-        self.inbox.ready.push_back(key.clone());
-        self.advance_inbox(ctx);
-        true
-    }
-
-    /// False if the key has no failing or parked message.
-    pub(super) fn drop_parked(&mut self, key: &Arc<str>, caller: &str, ctx: &mut Context<Self>) -> bool {
-        if !self.inbox.take_failing(key) {
-            return false;
-        }
-        tracing::info!(target: "audit", caller, actor = ?actor_name(&self.tenure.keyed.name, key), "drop a parked message");
-        self.remove_stored(key.clone(), ctx);
-        self.advance_inbox(ctx);
-        true
     }
 }

@@ -114,8 +114,13 @@ impl Owner {
         self.abandon_calls();
         self.expire_receipts(ctx);
         let name = &self.tenure.keyed.name;
-        let problem = self.inbox.problem(name).or_else(|| self.outbox.problem(ctx.clock().now()));
-        let problem = problem.or_else(|| self.reminders.problem(name));
+        let now = ctx.clock().now();
+        let stored = self.tenure.replica.read(|state| state.summary.totals.mail.inbox);
+        let problem = match (self.inbox.check(name, stored, now), self.outbox.problem(now)) {
+            // Either may be the cause of the other.
+            (Some(inbox), Some(outbox)) => Some(format!("{inbox}; and in the outbox, {outbox}")),
+            (inbox, outbox) => inbox.or(outbox).or_else(|| self.reminders.problem(name)),
+        };
         *self.tenure.backlog.lock() = Backlog { parked: self.inbox.parked.len() as u64, problem };
     }
 

@@ -52,8 +52,9 @@ struct Entry {
 #[derive(Default)]
 struct Lane {
     entries: VecDeque<Entry>,
-    is_shipping: bool,
-    /// Since when it has made no progress, and why. It then tries once for each tick.
+    /// The number of messages in flight.
+    shipping: usize,
+    /// Since when no shipment has arrived whole, and why. After one of which nothing arrives, it waits for the next tick.
     stalled: Option<(Duration, String)>,
 }
 
@@ -161,10 +162,9 @@ impl Owner {
 
     fn ship(&mut self, id: LaneId, ctx: &mut Context<Self>) {
         let Some(lane) = self.outbox.lanes.get_mut(&id) else { return };
-        if lane.is_shipping || self.handover.is_some() {
+        if lane.shipping > 0 || self.handover.is_some() {
             return;
         }
-        lane.is_shipping = true;
         let mut rows = Vec::new();
         let mut bytes = 0;
         for entry in lane.entries.iter().take(MAX_PARCELS) {
@@ -174,6 +174,7 @@ impl Owner {
                 break;
             }
         }
+        lane.shipping = rows.len();
         let shipping = self.tenure.clone().ship(id.clone(), rows, self.outbox.formats.clone());
         ctx.pipe(shipping, move |result| Message::Shipped(id, result));
     }
@@ -181,15 +182,16 @@ impl Owner {
     /// `result` has the last serial that the receiver has.
     pub(super) fn on_shipped(&mut self, id: LaneId, result: Result<u64, String>, ctx: &mut Context<Self>) {
         let Some(lane) = self.outbox.lanes.get_mut(&id) else { return };
-        lane.is_shipping = false;
+        let shipped = std::mem::take(&mut lane.shipping);
         let arrived = result.as_ref().map_or(0, |mark| lane.entries.partition_point(|entry| entry.serial <= *mark));
-        if arrived == 0 {
-            let since = lane.stalled.take().map_or(ctx.clock().now(), |(since, _)| since);
+        let since = lane.stalled.take().map_or(ctx.clock().now(), |(since, _)| since);
+        if arrived < shipped {
             let cause = result.err().unwrap_or_else(|| "its inbox or its volume is full; see its own problem".to_owned());
             lane.stalled = Some((since, cause));
+        }
+        if arrived == 0 {
             return;
         }
-        lane.stalled = None;
         let rows = lane.entries.drain(..arrived).map(|entry| entry.row).collect();
         if lane.entries.is_empty() {
             self.outbox.lanes.remove(&id);

@@ -1,11 +1,15 @@
 //! What an owner keeps in memory about the stored messages of one key.
 //!
-//! The messages behind one that has failed are the key's *backlog*. They are only counted, do not take the inbox's room from
-//! other keys, and are read in pages when their turn comes.
+//! The messages behind the first page, or behind one that has failed, are the key's *backlog*. They are only counted, do not
+//! take the inbox's capacity from other keys, and are read in pages when their turn comes.
 
 use std::{collections::VecDeque, ops::Range};
 
+use libprocess_raft::internal::table::ScanLimit;
+
 use crate::state::mail::{self, Count};
+
+pub(super) const PAGE: ScanLimit = ScanLimit { rows: 64, bytes: 16 << 10 };
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Entry {
@@ -56,12 +60,16 @@ impl Queue {
     }
 
     pub(super) fn push(&mut self, entry: Entry, may_be_held_up: bool, all_backlogs: &mut Count) {
-        if self.backlog.rows > 0 || (may_be_held_up && !self.entries.is_empty()) {
+        if self.backlog.rows > 0 || self.has_full_page() || (may_be_held_up && !self.entries.is_empty()) {
             self.backlog += entry.count();
             *all_backlogs += entry.count();
         } else {
             self.entries.push_back(entry);
         }
+    }
+
+    fn has_full_page(&self) -> bool {
+        self.entries.len() >= PAGE.rows || self.entries.iter().map(|entry| entry.size).sum::<u64>() >= PAGE.bytes as u64
     }
 
     pub(super) fn pop(&mut self) {

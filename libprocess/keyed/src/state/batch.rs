@@ -21,7 +21,7 @@ use crate::{
 
 /// Above this, only the handlers of stored messages may send more.
 pub(crate) const OUTBOX_LIMIT: Count = Count { rows: 4096, bytes: 4 << 20 };
-/// Without the backlogs of keys whose handlers have failed.
+/// Without the backlogs of keys whose handlers fail or are slow.
 pub(crate) const INBOX_LIMIT: Count = Count { rows: 8192, bytes: 4 << 20 };
 /// With them. It bounds the time in which a new owner counts them.
 const INBOX_LIMIT_WITH_BACKLOGS: Count = Count { rows: 1_000_000, bytes: 256 << 20 };
@@ -132,7 +132,7 @@ pub(crate) struct Batch {
     pub(crate) totals: Totals,
     pub(crate) rows: Rows,
     pub(crate) max_bytes: u64,
-    /// The part of the inbox that waits behind messages which have failed.
+    /// The part of the inbox that is in the keys' backlogs.
     pub(crate) backlogs: Count,
     /// Since the Unix epoch.
     pub(crate) now: Duration,
@@ -256,11 +256,8 @@ impl Batch {
         let mark_row = mail::mark_row(&shipment.type_name, shipment.partition);
         let old_mark = self.table.in_memory(&mark_row).map_or(Ok(0), mail::decode)?;
         let mut mark = old_mark;
-        let mut limit = INBOX_LIMIT;
-        limit += self.backlogs;
         for parcel in shipment.parcels.iter().filter(|parcel| parcel.serial > old_mark || ignores_marks()) {
-            let inbox = self.totals.mail.inbox;
-            if inbox.reaches(limit) || inbox.reaches(INBOX_LIMIT_WITH_BACKLOGS) || self.totals.bytes() >= self.max_bytes {
+            if self.is_inbox_full() {
                 break;
             }
             self.totals.last_serial += 1;
@@ -271,6 +268,17 @@ impl Batch {
             self.put(mark_row, encode(&mark))?;
         }
         Ok(Outcome::Received(mark))
+    }
+
+    fn is_inbox_full(&self) -> bool {
+        let inbox = self.totals.mail.inbox;
+        let free = self.max_bytes.saturating_sub(self.totals.bytes());
+        let mut limit = INBOX_LIMIT;
+        // Backlogs must not fill the volume, which would stop the writes of all keys.
+        if inbox.bytes < free {
+            limit += self.backlogs;
+        }
+        free == 0 || inbox.reaches(limit) || inbox.reaches(INBOX_LIMIT_WITH_BACKLOGS)
     }
 
     /// Without the space for it, the receipt stays as it is.

@@ -105,11 +105,13 @@ fn backup_outlasts_the_loss_of_a_leader() {
         join(program.site(writer).back_up(Path::new("/backup")), crash).await.0.unwrap();
 
         let source = program.node(writer);
-        program.disk_bytes.set(Some(8 << 20));
+        program.disk_bytes.set(Some(12 << 20));
         program.wipe(0).await;
         let bytes = source.disk().read(Path::new("/backup/account/backup/0")).await.unwrap();
         put(&program.node(0), "/data/account/backup/0".into(), [bytes.as_slice(), &[0; 4 << 20]].concat()).await;
-        assert_mentions(program.start(0).await, "raise the service's volume");
+        let refusal = program.start(0).await;
+        assert_mentions(&refusal, "backup");
+        assert_mentions(&refusal, "raise the service's volume");
 
         program.disk_bytes.set(None);
         restore(&mut program, &source, 2).await;

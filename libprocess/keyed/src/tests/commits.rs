@@ -9,7 +9,7 @@ use super::{
     backups::{TYPES, restore},
     *,
 };
-use crate::CallError;
+use crate::{CallError, protocol::Control};
 
 fn send(type_name: &str, key: &str, action: Action) -> Step {
     Step::Send(type_name.to_owned(), key.to_owned(), action)
@@ -160,9 +160,59 @@ fn backlog_of_a_failing_key_leaves_room_for_other_keys() {
 }
 
 #[test]
-fn full_boxes_refuse_commits_and_drain() {
+fn slow_key_is_named_and_its_backlog_can_be_dropped() {
+    simulate(seeds(5).quick(1).once(), async |sim| {
+        let (program, keys) = Program::running(&sim, 1, Config::new().partitions(1)).await;
+        let commit = async |steps| call(&keys, "a", Action::Commit(steps)).await.unwrap();
+        commit(vec![
+            send("account", "slow", Action::Sleep(secs(30))),
+            send("account", "failing", Action::AddUnlessEmpty(1)),
+        ])
+        .await;
+        for round in 1..=9 {
+            commit(vec![send("account", "slow", Action::Add(1)); 1000]).await;
+            commit(vec![send("account", "failing", Action::Add(1)), send("account", "free", Action::Add(1))]).await;
+            await_balance(&program, &keys, "free", round).await;
+        }
+        let drop_all = async |key| keys.browser(secs(5)).ask::<bool>(key, Control::DropAll).await.unwrap();
+        assert!(drop_all("failing").await);
+        program.wait(secs(11)).await;
+        assert_mentions(problems(&program), "9001 stored messages wait in the inbox, 9001 of them for");
+        let brief =
+            keys.browser(secs(5)).ask::<String>("slow", Control::Describe { with_state: false, is_brief: true }).await;
+        let brief: serde_json::Value = serde_json::from_str(&brief.unwrap()).unwrap();
+        assert!(brief["inbox"].as_array().unwrap().len() == 64 && brief["inbox_length"] == 9001);
+        assert!(brief["inbox_problem"].is_null());
+        assert!(drop_all("slow").await && !drop_all("free").await);
+        for key in ["slow", "failing"] {
+            commit(vec![send("account", key, Action::Add(-5))]).await;
+            await_balance(&program, &keys, key, -5).await;
+        }
+        program.restart(0).await;
+        program.wait(secs(1)).await;
+        assert_eq!(call(&keys, "slow", Action::Read).await, Ok(-5));
+        assert!(program.total("bytes") < 2000);
+    });
+}
+
+#[test]
+fn unknown_type_is_refused_at_once_after_the_start() {
     simulate(seeds(3).quick(1).once(), async |sim| {
         let (program, keys) = Program::running(&sim, 1, Config::new().partitions(1)).await;
+        program.wait(secs(11)).await;
+        let start = sim.clock().now();
+        assert!(call(&keys, "a", Action::Commit(vec![send("acount", "b", Action::Add(1))])).await.is_err());
+        assert!(sim.clock().now() - start < secs(1));
+    });
+}
+
+#[test]
+fn full_boxes_refuse_commits_and_drain() {
+    simulate(seeds(3).quick(1).once(), async |sim| {
+        let mut program = Program::new(&sim, 1, Config::new().partitions(1));
+        program.max_state_bytes = 13 << 20;
+        program.start_all().await;
+        let keys = program.connect("account").await;
         call(&keys, "a", Action::Commit(vec![send("account", "b", Action::Sleep(secs(25)))])).await.unwrap();
         let large = Action::Commit(vec![Step::Remind("x".repeat(100), Duration::MAX, large_message())]);
         // Its handler sends a message too, while the outbox is full.
@@ -175,12 +225,14 @@ fn full_boxes_refuse_commits_and_drain() {
             program.wait(millis(100)).await;
         }
         program.wait(secs(11)).await;
-        assert_mentions(problems(&program), "its inbox or its volume is full");
+        assert_mentions(keys.describe("a", secs(5)).await, "its inbox or its volume is full");
+        assert_mentions(problems(&program), "account/b");
+        assert_mentions(keys.describe("c", secs(5)).await, "wait in the full inbox");
+        assert_eq!(call(&keys, "other", Action::Pad(500_000)).await, Ok(0));
 
         // The sender has nothing but its outbox.
         let listed = keys.list("a", None, secs(5)).await.unwrap().keys;
         assert!(listed[0].bytes == 0 && listed[0].stored_messages > 0, "{listed:?}");
-        assert!(keys.describe("a", secs(5)).await.unwrap().contains(r#""outbox_problem":"#));
         await_balance(&program, &keys, "c", accepted).await;
         call(&keys, "a", commit).await.unwrap();
     });

@@ -86,6 +86,65 @@ fn state_outgrows_the_memory_and_a_wiped_instance_catches_up() {
 }
 
 #[test]
+fn large_keys_wake_in_turn() {
+    simulate(few_seeds(), async |sim| {
+        let mut program = Program::new(&sim, 1, Config::new().partitions(1));
+        program.memory_bytes = Some(128 * MEBIBYTE);
+        program.start_all().await;
+        program.until_on_disk().await;
+        let keys = program.connect("account").await;
+        let names = ["a", "b", "c", "d"];
+        for key in names {
+            assert_eq!(call(&keys, key, Action::Pad(200_000)).await, Ok(0));
+        }
+        program.restart(0).await;
+        let awake = program.site(0).budget.awake.clone();
+        let _other_actors = awake.charge(awake.limit - 1);
+        let calls = join_all(names.map(|key| call(&keys, key, Action::Sleep(millis(500)))));
+        let watch = async {
+            for _ in 0..50 {
+                assert!(awake.used() < awake.limit + 250_000, "{}", awake.used());
+                program.wait(millis(50)).await;
+            }
+        };
+        assert_eq!(join(calls, watch).await.0, [Ok(0); 4]);
+    });
+}
+
+#[test]
+fn burst_for_sleeping_keys_starts_few_actors_at_once() {
+    simulate(few_seeds(), async |sim| {
+        let (program, keys) = Program::running(&sim, 1, Config::new().partitions(1)).await;
+        let awake = program.site(0).budget.awake.clone();
+        let other_actors = awake.charge(awake.limit + 1);
+        let names = Vec::from_iter((0..1500).map(|number| number.to_string()));
+        let calls =
+            join_all(names.iter().map(|key| join(call(&keys, key, Action::Add(1)), call(&keys, key, Action::Add(2)))));
+        let watch = async {
+            program.wait(secs(2)).await;
+            let active = program.total("active");
+            assert!((512..1000).contains(&active), "{active}");
+            drop(other_actors);
+        };
+        assert_eq!(join(calls, watch).await.0, [(Ok(1), Ok(3)); 1500]);
+    });
+}
+
+#[test]
+fn backup_has_no_deleted_data() {
+    simulate(few_seeds(), async |sim| {
+        let (program, keys) = running_with_memory(&sim, 32 * MEBIBYTE, 1).await;
+        fill_large(&keys, 0..40).await;
+        for number in 1..40 {
+            call(&keys, &number.to_string(), Action::Forget).await.unwrap();
+        }
+        program.site(0).back_up(Path::new("/backup")).await.unwrap();
+        let size = program.node(0).disk().read(Path::new("/backup/account/backup/0")).await.unwrap().len();
+        assert!((30_000..40_000).contains(&size), "{size}");
+    });
+}
+
+#[test]
 fn returning_instance_copies_only_if_the_log_is_gone() {
     simulate(few_seeds(), async |sim| {
         let (program, keys) = running_with_memory(&sim, 16 * MEBIBYTE, 1).await;
@@ -155,6 +214,11 @@ fn replicas_that_cannot_fit_are_refused() {
         program.start(0).await.unwrap();
         let refused = Keyed::<Account<Added>>::start_with(&program.node(0), "loan", (), Config::new().partitions(4)).await;
         assert_mentions(refused.err(), "8 replicas, which need 40 MiB of memory, and it has 32");
+        program.disk_bytes.set(Some(12 * MEBIBYTE));
+        assert_mentions(program.start(1).await, "(without Mesos, disk_bytes) to 15 MiB");
+        program.disk_bytes.set(Some(15 * MEBIBYTE));
+        program.start(2).await.unwrap();
+        program.crash(1);
         program.memory_bytes = Some(512);
         assert_mentions(program.start(1).await, "give it in bytes");
     });

@@ -4,7 +4,7 @@
 //! rows that it has passed.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
     sync::{Arc, Weak},
 };
 
@@ -36,6 +36,8 @@ struct Progress {
     stored: Option<(Base, Image)>,
     /// The next key to read from the file. `None` after the last.
     cursor: Option<Vec<u8>>,
+    /// The rows to leave out, because a change that is not in the file yet replaces them.
+    outdated: BTreeSet<Vec<u8>>,
     /// Changes to send, each with its size.
     queue: VecDeque<(Arc<Buffer>, u64)>,
     /// The next key to send of the first of them.
@@ -67,9 +69,9 @@ impl Shared {
 pub(super) struct Exports(Mutex<Vec<Weak<Shared>>>);
 
 impl Exports {
-    pub(super) fn start(&self, stored: Option<(Base, Image)>, budget: &Budget) -> Export {
+    pub(super) fn start(&self, stored: Option<(Base, Image)>, outdated: BTreeSet<Vec<u8>>, budget: &Budget) -> Export {
         let cursor = stored.is_some().then(|| FIRST_KEY.to_vec());
-        let progress = Mutex::new(Progress { stored, cursor, ..Progress::default() });
+        let progress = Mutex::new(Progress { stored, cursor, outdated, ..Progress::default() });
         let shared = Arc::new(Shared { progress, charge: Some(budget.exports.charge(0)) });
         let mut all = self.0.lock();
         all.retain(|export| export.strong_count() > 0);
@@ -91,6 +93,7 @@ impl Exports {
             }
             let bytes = changes.iter().map(|(key, change)| row_size(key, change) as u64).sum();
             progress.queue.push_back((changes.clone(), bytes));
+            progress.outdated.retain(|key| !changes.get(key).is_some_and(RowChange::replaces_value));
             progress.stored = Some((base.clone(), image.clone()));
             drop(progress);
             export.update_charge();
@@ -135,12 +138,14 @@ impl Export {
         let (base, image) = stored.unzip();
         if let (Some(base), Some(cursor)) = (base, cursor) {
             let page = base.page(cursor, BATCH_BYTES.saturating_sub(bytes)).await.map_err(|error| error.to_string())?;
-            batch.rows.extend(page.rows.into_iter().map(|(key, value)| (key.into(), RowChange::put(value))));
-            let is_last = page.next.is_none();
-            self.0.progress.lock().cursor = page.next;
-            if !is_last {
+            let mut progress = self.0.progress.lock();
+            let current = page.rows.into_iter().filter(|(key, _)| !progress.outdated.contains(key));
+            batch.rows.extend(current.map(|(key, value)| (key.into(), RowChange::put(value))));
+            progress.cursor = page.next;
+            if progress.cursor.is_some() {
                 return Ok((batch, None));
             }
+            progress.outdated.clear();
         }
         batch.is_complete = true;
         Ok((batch, image))

@@ -35,7 +35,7 @@ const MEMORY: &str = "keyed_memory";
 const STALL: &str = "keyed_stall";
 
 /// For `keyed_cold`, whose keys take ten times as much.
-const COLD_MEMORY_BYTES: u64 = 64 << 20;
+const COLD_MEMORY_BYTES: u64 = 128 << 20;
 const COLD_KEY_BYTES: usize = 1000;
 
 pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
