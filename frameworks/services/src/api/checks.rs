@@ -205,9 +205,14 @@ impl Checker<'_> {
             "volume" => before[member].is_null() != after[member].is_null(),
             _ => before[member] != after[member],
         };
+        let advice = if running.spec.service.keyed && spec.service.keyed {
+            "back the stack up, and restore the backup into a new stack"
+        } else {
+            "use another name"
+        };
         match fixed.iter().find(|member| has_changed(member)) {
             Some(member) => Err(conflict(format!(
-                "services.{}.{member}: cannot change from {} while the service has instances or volumes; use another name",
+                "services.{}.{member}: cannot change from {} while the service has instances or volumes; {advice}",
                 spec.name, before[*member]
             ))),
             None => Ok(()),

@@ -141,7 +141,19 @@ fn owned(services: &Services, call: &Call<'_>, id: &str, step: &Step) -> Option<
 pub(super) fn destroy(services: &mut Services, call: &Call<'_>, id: &str, step: &mut Step) -> Result<(), ApiError> {
     let Some((volume, (stack, name, index))) = owned(services, call, id, step).zip(parse(id)) else {
         let unknown = find_unknown(services, call, id, step)?;
-        call.approver.check_workload(&workload(services, &unknown))?;
+        if let Err(denied) = call.approver.check_workload(&workload(services, &unknown)) {
+            // The usual advice would be a grant to run tasks as any user.
+            return Err(match parse(id).filter(|(stack, ..)| !services.stacks.contains_key(*stack)) {
+                Some((stack, ..)) => ApiError::new(
+                    403,
+                    format!(
+                        "you are not authorized to destroy this volume, since its stack is gone and its data may be any user's; \
+                         ask an administrator, or if the stack {stack} was yours, start it again first"
+                    ),
+                ),
+                None => denied.into(),
+            });
+        }
         check_may_destroy(call, &unknown.offer.role, step)?;
         step.destroy_volume(id, &unknown.offer.role);
         // An instance may have been waiting for this decision.

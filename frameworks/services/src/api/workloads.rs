@@ -8,8 +8,9 @@ use mesos_framework::{
 use super::{views, visible};
 use crate::{
     Services,
-    deployment::Deployment,
+    deployment::{Deployment, Phase},
     model::{self, StackState, StackView},
+    service::Service,
 };
 
 pub(crate) fn describe(services: &Services, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {
@@ -55,7 +56,7 @@ fn describe_stack(stack: &Deployment, summary: StackView, step: &Step) -> Worklo
             } else if let Some(queued) = owners.find(|owner| step.wanted(owner) > 0) {
                 view.lacks_offers |= step.why_waiting(&queued).is_none();
                 view.report(Problem::Waiting, reason);
-            } else if state == State::Degraded {
+            } else if state == State::Degraded || (shown.ready == 0 && should_serve_keys(stack, service)) {
                 view.report(Problem::Failing, reason);
             } else {
                 view.reasons.push(reason);
@@ -69,6 +70,11 @@ fn describe_stack(stack: &Deployment, summary: StackView, step: &Step) -> Worklo
         view.keywords.push(shown.name);
     }
     view
+}
+
+/// A keyed service stays available while its instances are replaced, unless that has cost its partitions their majority.
+fn should_serve_keys(stack: &Deployment, service: &Service) -> bool {
+    service.spec.service.keyed && stack.state.phase == Phase::Done && service.state.backups.progress().is_none()
 }
 
 fn describe_instance(instance: model::InstanceView) -> InstanceView {

@@ -33,6 +33,18 @@ impl Service {
         }
     }
 
+    /// Instance 0 holds both the backup and its tables. It checks that too, but only after the old data is erased.
+    pub(crate) fn check_keyed_restore(&self, backup_mebibytes: u64) -> Result<(), String> {
+        let least = backup_mebibytes.saturating_mul(5).div_ceil(2);
+        let volume = self.volume.as_ref().map_or(0.0, Param::get);
+        require(!self.keyed || volume >= least as f64, || {
+            format!(
+                "needs a volume of at least {least} MiB, and about {} MiB to take new writes; raise `volume` in the stack file first",
+                least.saturating_mul(2)
+            )
+        })
+    }
+
     /// The templates that it adds get the node's settings, as JSON text, from `keyed_settings`.
     pub(super) fn expand_keyed(&mut self) -> Result<(), String> {
         self.refuse_replaced_members()?;

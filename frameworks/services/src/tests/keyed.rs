@@ -34,6 +34,13 @@ fn defaults_can_be_overridden() {
 }
 
 #[test]
+fn restore_needs_space_for_the_backup_and_its_tables() {
+    let service = &spec("").service;
+    assert_eq!(service.check_keyed_restore(409), Ok(()));
+    assert!(service.check_keyed_restore(410).unwrap_err().contains("at least 1025 MiB"));
+}
+
+#[test]
 fn conflicts_are_refused() {
     for (source, expected) in [
         (with_members("keyed: true"), "add `volume: 1024`"),
@@ -61,6 +68,7 @@ fn running_service_keeps_its_replicas() {
     rig.up(&keyed("")).unwrap();
     assert!(rig.up(&keyed("").replace("keyed", "stateful")).unwrap_err().contains("web.keyed: cannot change"));
     assert!(rig.up(&keyed("").replace("web", "renamed")).unwrap_err().contains("already has the keyed service web"));
+    assert!(rig.up(&keyed("ports: [call]")).unwrap_err().contains("restore the backup into a new stack"));
     for (instances, status) in [(0, 409), (65, 400), (64, 200)] {
         assert_eq!(rig.0.call("POST", "/v1/stacks/app/services/web/scale", json!({ "instances": instances })).0, status);
     }

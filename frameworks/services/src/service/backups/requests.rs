@@ -147,6 +147,7 @@ impl Service {
             return Err(format!("has the volumes of {count} instances; restore it into a service with as many"));
         }
         let largest = manifest.sizes.iter().max().map_or(0, |bytes| bytes.div_ceil(1 << 20));
+        self.spec.service.check_keyed_restore(largest)?;
         if self.spec.policy.volume.is_some_and(|size| size < largest as f64) {
             return Err(format!("needs at least {largest} MiB; grow the volumes first"));
         }
