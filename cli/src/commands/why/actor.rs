@@ -74,7 +74,10 @@ fn explain_outbox(actor: &str, stored: &Value) -> Option<(String, String)> {
 
 /// The same, if the messages of other keys fill its partition's inbox.
 fn explain_full_inbox(actor: &str, stored: &Value) -> Option<(String, String)> {
-    let (cause, fix) = stored["inbox_problem"].as_str().filter(|_| inbox_length(stored) == 0)?.rsplit_once("; ")?;
+    if inbox_length(stored) > 0 {
+        return None;
+    }
+    let (cause, fix) = stored["inbox_problem"].as_str()?.rsplit_once("; ")?;
     Some((format!("the partition of {actor} takes no stored messages: {cause}"), fix.to_owned()))
 }
 
