@@ -9,7 +9,6 @@ mod example;
 mod files;
 mod formation;
 mod membership;
-mod pacing;
 mod real;
 mod recovery;
 mod single;

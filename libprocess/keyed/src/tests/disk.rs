@@ -55,11 +55,7 @@ fn state_outgrows_the_memory_and_a_wiped_instance_catches_up() {
         let (program, keys) = running_with_memory(&sim, MEMORY, 2).await;
         let work = async {
             fill_large(&keys, 0..250).await;
-            // The crash of a leader may fail calls, so the wiped instance must not be about to become one.
-            program
-                .until("the balance", || program.partitions().iter().all(|each| each["leader"] == each["wanted"][0]))
-                .await;
-            let wiped = (0..3).find(|instance| program.partitions().iter().all(|each| each["leader"] != *instance)).unwrap();
+            let wiped = (0..3).find(|instance| metric(&program.node(*instance), "keyed/leaders") == 0).unwrap();
             program.wipe(wiped).await;
             program.start(wiped).await.unwrap();
             join(program.ready(), fill_large(&keys, 250..400)).await;
