@@ -1,6 +1,6 @@
 //! Requests to other replicas.
 
-mod commits;
+mod pacing;
 mod queueing;
 
 use std::{borrow::Cow, collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
@@ -34,6 +34,7 @@ use openraft::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use self::pacing::Pacing;
 use crate::{
     Config, Member,
     config::Resolver,
@@ -132,10 +133,13 @@ impl Network {
         self.purging_changed.notify_waiters();
     }
 
-    async fn until_abandoned(&self, first_index: Option<u64>) -> Unreachable<Types> {
+    /// A request that has only a commit index also keeps all entries after `previous_index` in flight. It looks like a heartbeat,
+    /// which a member that is far behind must still be able to answer, so only a later purge fails it.
+    async fn until_abandoned(&self, previous_index: Option<u64>, has_entries: bool) -> Unreachable<Types> {
+        let harmless = if has_entries { previous_index } else { previous_index.max(*self.purging.lock()) };
         loop {
             let changed = self.purging_changed.notified();
-            if first_index.is_some() && first_index <= *self.purging.lock() {
+            if *self.purging.lock() > harmless {
                 return Unreachable::new(&Rejection::unavailable("it is too far behind"));
             }
             changed.await;
@@ -287,6 +291,7 @@ impl RaftNetworkFactory<Types> for Arc<Network> {
             id,
             address: node.addr.clone(),
             acknowledged: None,
+            pacing: Arc::default(),
         }
     }
 }
@@ -298,6 +303,7 @@ pub(crate) struct Peer {
     address: String,
     /// The last index that the member has confirmed to this leader.
     acknowledged: Option<u64>,
+    pacing: Arc<Pacing>,
 }
 
 fn unexpected(response: &Response) -> Unreachable<Types> {
@@ -355,12 +361,14 @@ impl RaftNetworkV2<Types> for Peer {
         let (previous, committed) = (rpc.prev_log_id.map(Into::into), rpc.leader_commit.map(Into::into));
         let previous_index = rpc.prev_log_id.map(|previous| previous.index);
         let last_index = entries.last().map(|entry| entry.id.index).or(previous_index);
-        let abandoned = self.network.until_abandoned(entries.first().map(|entry| entry.id.index));
+        let abandoned = self.network.until_abandoned(previous_index, !entries.is_empty());
         let call = self.call(Request::Append { vote: rpc.vote.into(), previous, committed, entries }, bytes);
         let response = race(call, abandoned.map(Err)).await?;
         match response {
             Response::Done => {
                 self.acknowledged = self.acknowledged.max(last_index);
+                let committed_index = self.network.store.contents.lock().state.committed.map(|id| id.index);
+                self.pacing.on_acknowledged(bytes, committed_index >= last_index);
                 Ok(AppendEntriesResponse::Success)
             }
             Response::Partial(last) => Ok(AppendEntriesResponse::PartialSuccess(last.map(Into::into))),
@@ -383,7 +391,8 @@ impl RaftNetworkV2<Types> for Peer {
         input: S,
         option: RPCOption,
     ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>> {
-        stream_append_sequential(self, commits::piggyback(input).boxed(), option)
+        let requests = self.pacing.clone().apply(input).boxed();
+        stream_append_sequential(self, requests, option)
     }
 
     async fn vote(&mut self, rpc: VoteRequest<Types>, _: RPCOption) -> Result<VoteResponse<Types>, RPCError<Types>> {

@@ -9,6 +9,7 @@ mod example;
 mod files;
 mod formation;
 mod membership;
+mod pacing;
 mod real;
 mod recovery;
 mod single;

@@ -54,8 +54,12 @@ fn state_outgrows_the_memory_and_a_wiped_instance_catches_up() {
         const MEMORY: u64 = 10 * MEBIBYTE;
         let (program, keys) = running_with_memory(&sim, MEMORY, 2).await;
         let work = async {
+            // The crash of a leader may fail calls, so the leaders must have settled before the client finds them.
+            program
+                .until("the balance", || program.partitions().iter().all(|each| each["leader"] == each["wanted"][0]))
+                .await;
             fill_large(&keys, 0..250).await;
-            let wiped = (0..3).find(|instance| metric(&program.node(*instance), "keyed/leaders") == 0).unwrap();
+            let wiped = (0..3).find(|instance| program.partitions().iter().all(|each| each["leader"] != *instance)).unwrap();
             program.wipe(wiped).await;
             program.start(wiped).await.unwrap();
             join(program.ready(), fill_large(&keys, 250..400)).await;

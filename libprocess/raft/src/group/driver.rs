@@ -148,8 +148,9 @@ impl Driver<'_> {
     fn compact(&mut self, metrics: &Metrics) {
         let Group { raft, store, growth, shared, network, .. } = self.group;
         let (every, applied) = (shared.config.snapshot_every, metrics.last_applied.map(|id| id.index));
+        let must_purge = store.table_on_disk().is_some_and(|table| table.must_purge());
         if let Some(snapshot) = metrics.snapshot.map(|id| id.index)
-            && (self.compacted != Some(snapshot) || self.next_purge.is_some_and(|at| now() >= at))
+            && (self.compacted != Some(snapshot) || self.next_purge.is_some_and(|at| must_purge || now() >= at))
         {
             let possible = store.purge_point(snapshot, every);
             let last = possible.map(|possible| possible.min(self.oldest_needed(metrics).unwrap_or(possible)));
@@ -168,7 +169,7 @@ impl Driver<'_> {
 
     /// The index after which a leader keeps its log, while the budget allows, so that no member has to copy the table.
     fn oldest_needed(&self, metrics: &Metrics) -> Option<u64> {
-        if self.group.store.table_on_disk()?.config.budget.retained.is_exceeded() {
+        if self.group.store.table_on_disk()?.must_purge() {
             return None;
         }
         let purged = metrics.purged.map_or(0, |purged| purged.index);

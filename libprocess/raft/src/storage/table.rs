@@ -54,6 +54,12 @@ impl TableStore {
     pub(super) fn on_push(&self, bytes: usize) {
         self.unsaved.add(bytes as u64);
     }
+
+    /// Whether the node retains too many entries, and this replica more than its share of them.
+    pub(crate) fn must_purge(&self) -> bool {
+        let budget = &self.config.budget;
+        budget.retained.is_exceeded() && self.retained.get() > budget.retained_share()
+    }
 }
 
 impl Store {
@@ -200,7 +206,7 @@ impl Store {
         let Some(table) = self.table_on_disk() else { return true };
         let budget = &table.config.budget;
         let mut waited = Duration::ZERO;
-        while budget.unsaved.is_exceeded() || table.unsaved.get() > budget.unsaved.limit / 2 {
+        while budget.unsaved.is_exceeded() || table.unsaved.get() > budget.unsaved.limit / 2 || table.must_purge() {
             if waited >= timeout {
                 // The others' entries may be waiting for a majority, and must not stop this group for good.
                 return table.unsaved.get() < 2 * budget.flush_bytes();

@@ -107,9 +107,14 @@ impl Budget {
         self.unsaved.limit / self.replicas.used().max(4) / 2
     }
 
+    /// A replica may retain more than this while the pool has capacity.
+    pub(crate) fn retained_share(&self) -> u64 {
+        self.retained.limit / self.replicas.used().max(4)
+    }
+
     /// What each replica retains, even if no member needs it.
     pub(crate) fn always_retained_bytes(&self) -> u64 {
-        self.retained.limit / self.replicas.used().max(4) / 4
+        self.retained_share() / 4
     }
 
     /// Waits until the rate limit allows for `bytes` that were just transferred.
