@@ -4,6 +4,7 @@
 //! pending with one sync. A node belongs to a group if and only if it has a snapshot.
 
 mod chunks;
+mod copy_writer;
 mod database;
 mod file;
 mod format;
@@ -36,16 +37,17 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 pub use self::table::SeedTable;
-use self::{
-    database::{Changes, HardState, Stored},
-    table::TableStore,
-    wal::LogFiles,
-};
 pub(crate) use self::{
+    copy_writer::CopyWriter,
     format::Invalid,
     layouts::StoredTypes,
     snapshot::{Header, Image},
     table_file::{Base, FIRST_KEY, TableFile},
+};
+use self::{
+    database::{Changes, HardState, Stored},
+    table::TableStore,
+    wal::LogFiles,
 };
 use crate::{
     table::TableConfig,

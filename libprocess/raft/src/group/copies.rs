@@ -12,7 +12,7 @@ use super::Group;
 use crate::{
     protocol::{Pulled, Rejection},
     runtime::{Instant, now, sleep},
-    storage::{FIRST_KEY, Image, TableFile},
+    storage::{CopyWriter, FIRST_KEY, Image, TableFile},
     table::{Batch, Export},
     types::LogId,
 };
@@ -33,7 +33,7 @@ pub(super) type Outgoing = BTreeMap<u64, (Export, Instant)>;
 pub(super) struct Incoming {
     from: SocketAddr,
     id: u64,
-    file: Arc<TableFile>,
+    writer: CopyWriter,
     has_begun: bool,
     /// The snapshot that the file equals.
     image: Option<Image>,
@@ -47,7 +47,7 @@ impl Incoming {
     }
 
     pub(super) fn file(&self) -> Arc<TableFile> {
-        self.file.clone()
+        self.writer.file()
     }
 }
 
@@ -80,7 +80,8 @@ impl Group {
         let second_copy = table.config.budget.second_copy.clone().try_acquire_owned().map_err(|_| Rejection::Joining)?;
         let file = self.store.create_table().await.map_err(Rejection::unavailable)?;
         let id = self.store.node.random().bits();
-        Ok(Incoming { from, id, file, has_begun: false, image: None, last_used: now(), _second_copy: second_copy })
+        let writer = CopyWriter::new(file, table.config.budget.copy_write_bytes());
+        Ok(Incoming { from, id, writer, has_begun: false, image: None, last_used: now(), _second_copy: second_copy })
     }
 
     /// Copies for part of the leader's timeout. Returns the snapshot if the copy is complete, and not older than `last`.
@@ -88,6 +89,7 @@ impl Group {
         let deadline = now() + self.shared.config.election_timeout / 2;
         while now() < deadline {
             if let Some(image) = copy.image.as_ref().filter(|image| image.header.last >= last) {
+                copy.writer.flush().await.map_err(Rejection::unavailable)?;
                 return Ok(Some(image.clone()));
             }
             let Pulled { rows, image } = self.network.pull(copy.from, copy.id, !copy.has_begun).await?;
@@ -96,7 +98,7 @@ impl Group {
             if let Some(table) = &self.store.table {
                 table.config.budget.pace_transfer(&self.store.node, batch.size()).await;
             }
-            copy.file.add(batch.rows).await.map_err(Rejection::unavailable)?;
+            copy.writer.add(batch).await.map_err(Rejection::unavailable)?;
             copy.image = image.map(|bytes| self.verify_image(bytes.into_vec())).transpose()?;
             copy.last_used = now();
         }
@@ -116,7 +118,7 @@ impl Group {
     pub(super) async fn end_copy(&self, copy: Option<Incoming>) {
         let Some(copy) = copy else { return };
         self.network.end_pull(copy.from, copy.id);
-        if let Err(error) = self.store.discard_table(copy.file).await {
+        if let Err(error) = self.store.discard_table(copy.writer.abandon().await).await {
             tracing::warn!("cannot delete an incomplete copy of the state: {error}");
         }
     }

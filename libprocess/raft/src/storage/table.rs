@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{Node, time::millis};
+use libprocess::{Node, os::files::Io, time::millis};
 use parking_lot::Mutex;
 
 use super::{
@@ -219,9 +219,9 @@ impl Store {
 }
 
 impl TableFile {
-    /// Adds the next rows of a copy.
-    pub(crate) async fn add(self: &Arc<Self>, rows: Rows) -> io::Result<Base> {
-        self.write(Arc::new(buffer_of(rows)), None, Layout::Bulk).await
+    /// Starts to add the next rows of a copy.
+    pub(super) fn add(self: &Arc<Self>, rows: Rows) -> Io<Base> {
+        self.write(Arc::new(buffer_of(rows)), None, Layout::Bulk)
     }
 }
 

@@ -14,6 +14,8 @@ use tokio::sync::Semaphore;
 
 /// For all copies and backups that a node receives.
 const TRANSFER_BYTES_PER_SECOND: f64 = (64 << 20) as f64;
+/// A larger transaction would delay the syncs of the logs.
+const MAX_COPY_WRITE_BYTES: u64 = 4 << 20;
 
 /// A sum with a limit. Its users decide what to do at the limit.
 #[derive(Debug)]
@@ -115,6 +117,11 @@ impl Budget {
     /// What each replica retains, even if no member needs it.
     pub(crate) fn always_retained_bytes(&self) -> u64 {
         self.retained_share() / 4
+    }
+
+    /// The size of a transaction in a copy that this node receives. It holds two of them in memory.
+    pub(crate) fn copy_write_bytes(&self) -> usize {
+        (self.exports.limit / 4).min(MAX_COPY_WRITE_BYTES) as usize
     }
 
     /// Waits until the rate limit allows for `bytes` that were just transferred.
