@@ -9,7 +9,7 @@
 //! | 1/32, and as much again | Log entries and their rows, until they are in a table's file |
 //! | 1/64, and a few copies | Large writes that are not committed yet |
 //! | 1/32 | Changes that copies and backups have yet to fetch |
-//! | 1/64 | The rows of a copy that this node receives, until they are in its file |
+//! | 1/32 | The rows of copies that this node receives, until they are in their files |
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -165,6 +165,28 @@ fn returning_instance_copies_only_if_the_log_is_gone() {
 }
 
 #[test]
+fn empty_instance_copies_several_partitions_at_once() {
+    simulate(few_seeds(), async |sim| {
+        let (program, keys) = running_with_memory(&sim, 512 * MEBIBYTE, 3).await;
+        fill_large(&keys, 0..120).await;
+        program.wipe(2).await;
+        program.wait(secs(5)).await;
+        sim.network().delay(millis(50)..=millis(50));
+        program.start(2).await.unwrap();
+        for partition in 0..3 {
+            let directory = Path::new("/data/account").join(partition.to_string());
+            while !program.node(2).disk().exists(&directory.join("table-1")).await.unwrap() {
+                program.wait(millis(20)).await;
+            }
+        }
+        assert!(!program.site(2).started.lock()["account"].keyed.overview.lock().has_moved, "a copy is complete");
+        program.ready().await;
+        program.stop(0).await;
+        assert_large(&keys, 120).await;
+    });
+}
+
+#[test]
 fn full_volume_warns_refuses_and_can_grow() {
     simulate(seeds(1).once(), async |sim| {
         let mut program = Program::new(&sim, 3, Config::new().partitions(1));

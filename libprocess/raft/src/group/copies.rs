@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, convert::Infallible, future::pending, net::SocketAddr, sync::Arc, time::Duration};
 
 use libprocess::time::{hours, millis, mins, secs};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::Group;
 use crate::{
@@ -38,7 +38,9 @@ pub(super) struct Incoming {
     /// The snapshot that the file equals.
     image: Option<Image>,
     last_used: Instant,
-    _second_copy: OwnedSemaphorePermit,
+    _turn: OwnedSemaphorePermit,
+    /// `None` if the replica has no state that the copy replaces.
+    _second_copy: Option<OwnedSemaphorePermit>,
 }
 
 impl Incoming {
@@ -74,14 +76,26 @@ impl Group {
         self.outgoing.lock().remove(&id);
     }
 
-    /// Starts a copy, unless this node is receiving another one.
+    /// Starts a copy, unless this node has no memory or disk space left for another one.
     pub(super) async fn begin_copy(&self, from: SocketAddr) -> Result<Incoming, Rejection> {
         let table = self.store.table.as_ref().ok_or_else(|| Rejection::unavailable("it has no table"))?;
-        let second_copy = table.config.budget.second_copy.clone().try_acquire_owned().map_err(|_| Rejection::Joining)?;
+        let acquire = |permits: &Arc<Semaphore>| permits.clone().try_acquire_owned().map_err(|_| Rejection::Joining);
+        let turn = acquire(&table.config.budget.incoming_copies)?;
+        let has_state = self.store.snapshot_extent().0.is_some();
+        let second_copy = has_state.then(|| acquire(&table.config.budget.second_copy)).transpose()?;
         let file = self.store.create_table().await.map_err(Rejection::unavailable)?;
         let id = self.store.node.random().bits();
-        let writer = CopyWriter::new(file, table.config.budget.copy_write_bytes());
-        Ok(Incoming { from, id, writer, has_begun: false, image: None, last_used: now(), _second_copy: second_copy })
+        let writer = CopyWriter::new(file);
+        Ok(Incoming {
+            from,
+            id,
+            writer,
+            has_begun: false,
+            image: None,
+            last_used: now(),
+            _turn: turn,
+            _second_copy: second_copy,
+        })
     }
 
     /// Copies for part of the leader's timeout. Returns the snapshot if the copy is complete, and not older than `last`.

@@ -7,18 +7,19 @@ use libprocess::os::files::Io;
 use super::{Base, TableFile};
 use crate::table::{Batch, Rows};
 
+const TRANSACTION_BYTES: usize = 1 << 20;
+
 /// After an error, the file lacks rows and must be discarded.
 pub(crate) struct CopyWriter {
     file: Arc<TableFile>,
-    transaction_bytes: usize,
     buffered: Rows,
     buffered_bytes: usize,
     running: Option<Io<Base>>,
 }
 
 impl CopyWriter {
-    pub(crate) fn new(file: Arc<TableFile>, transaction_bytes: usize) -> CopyWriter {
-        CopyWriter { file, transaction_bytes, buffered: Rows::new(), buffered_bytes: 0, running: None }
+    pub(crate) fn new(file: Arc<TableFile>) -> CopyWriter {
+        CopyWriter { file, buffered: Rows::new(), buffered_bytes: 0, running: None }
     }
 
     pub(crate) fn file(&self) -> Arc<TableFile> {
@@ -28,7 +29,7 @@ impl CopyWriter {
     pub(crate) async fn add(&mut self, batch: Batch) -> io::Result<()> {
         self.buffered_bytes += batch.size();
         self.buffered.extend(batch.rows);
-        if self.buffered_bytes >= self.transaction_bytes {
+        if self.buffered_bytes >= TRANSACTION_BYTES {
             self.start_transaction().await?;
         }
         Ok(())

@@ -14,8 +14,9 @@ use tokio::sync::Semaphore;
 
 /// For all copies and backups that a node receives.
 const TRANSFER_BYTES_PER_SECOND: f64 = (64 << 20) as f64;
-/// A larger transaction would delay the syncs of the logs.
-const MAX_COPY_WRITE_BYTES: u64 = 4 << 20;
+/// An incoming copy holds a running transaction, the next one, and a batch in transit.
+const INCOMING_COPY_BYTES: u64 = 3 << 20;
+const MAX_INCOMING_COPIES: u64 = 8;
 
 /// A sum with a limit. Its users decide what to do at the limit.
 #[derive(Debug)]
@@ -84,6 +85,8 @@ pub struct Budget {
     /// The bytes of changes that copies have yet to fetch.
     pub exports: Arc<Pool>,
     pub(crate) replicas: Arc<Pool>,
+    /// One copy mostly waits for the leader's scattered reads, so several run at once. They may use as much memory as `exports`.
+    pub(crate) incoming_copies: Arc<Semaphore>,
     /// A replica holds it while it has a second copy of its state on the disk.
     pub(crate) second_copy: Arc<Semaphore>,
     /// A replica holds it while it verifies its file.
@@ -98,6 +101,9 @@ impl Budget {
             retained: Pool::new(retained),
             exports: Pool::new(exports),
             replicas: Pool::new(u64::MAX),
+            incoming_copies: Arc::new(
+                Semaphore::new((exports / INCOMING_COPY_BYTES).clamp(1, MAX_INCOMING_COPIES) as usize),
+            ),
             second_copy: Arc::new(Semaphore::new(1)),
             scrubbing: Semaphore::new(1),
             next_transfer: Mutex::default(),
@@ -117,11 +123,6 @@ impl Budget {
     /// What each replica retains, even if no member needs it.
     pub(crate) fn always_retained_bytes(&self) -> u64 {
         self.retained_share() / 4
-    }
-
-    /// The size of a transaction in a copy that this node receives. It holds two of them in memory.
-    pub(crate) fn copy_write_bytes(&self) -> usize {
-        (self.exports.limit / 4).min(MAX_COPY_WRITE_BYTES) as usize
     }
 
     /// Waits until the rate limit allows for `bytes` that were just transferred.
