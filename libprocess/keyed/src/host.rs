@@ -58,8 +58,8 @@ pub(crate) struct Host {
     keyed: Arc<KeyedType>,
     instance: u32,
     manifest: Manifest,
-    /// Of the replicas.
-    supervisor: Supervisor,
+    /// Of the replicas. Each starts one child at a time.
+    supervisors: Vec<Supervisor>,
     partitions: BTreeMap<u32, Partition>,
     /// The partitions whose replicas here are too damaged to start.
     damaged: BTreeMap<u32, Damaged>,
@@ -88,7 +88,7 @@ impl Actor for Host {
         let mut host = Host {
             instance: manifest.instance,
             manifest,
-            supervisor: ctx.supervisor(format!("{}.replicas", keyed.name)).start().await?,
+            supervisors: replicas::start_supervisors(&keyed, ctx).await?,
             partitions: BTreeMap::new(),
             damaged: BTreeMap::new(),
             seeds,
@@ -144,7 +144,7 @@ impl Actor for Host {
     }
 
     async fn exited(&mut self, notice: ExitNotice, ctx: &mut Context<Self>) -> Result<(), Exit> {
-        if notice.pid.unpin() == self.supervisor.pid().unpin() {
+        if self.supervisors.iter().any(|supervisor| notice.pid.unpin() == supervisor.pid().unpin()) {
             return Err(Exit::failed(format!("the replicas have stopped: {}", notice.reason)));
         }
         self.on_owner_exit(&notice, ctx);

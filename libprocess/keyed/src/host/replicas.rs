@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::{AbortHandle, abortable};
+use futures_util::future::{AbortHandle, abortable, join_all};
 use libprocess::prelude::*;
 use libprocess_raft::Replica;
 use libprocess_raft::internal::{ConfigInternal, table::TableConfig};
@@ -20,6 +20,7 @@ use super::{
 use crate::{
     budget::Limit,
     config::REPLICAS,
+    keyed::KeyedType,
     protocol::Member,
     state::{Command, State},
 };
@@ -28,6 +29,8 @@ use crate::{
 const SNAPSHOT_EVERY: u64 = if cfg!(test) { 16 } else { 2048 };
 /// A replica is deleted once its healthy partition has done without it for this long.
 const DELETE_AFTER: Duration = secs(3);
+/// After a crash, opening a replica mostly waits for the disk.
+const MAX_OPENING: u32 = 4;
 
 /// A partition that has a replica on this node.
 pub(super) struct Partition {
@@ -48,7 +51,19 @@ pub(super) struct Damaged {
     unwanted_since: Option<Duration>,
 }
 
+pub(super) async fn start_supervisors(keyed: &KeyedType, ctx: &mut Context<Host>) -> Result<Vec<Supervisor>, Exit> {
+    let mut supervisors = Vec::new();
+    for number in 0..keyed.config.partitions.min(MAX_OPENING) {
+        supervisors.push(ctx.supervisor(format!("{}.replicas-{number}", keyed.name)).start().await?);
+    }
+    Ok(supervisors)
+}
+
 impl Host {
+    fn supervisor(&self, partition: u32) -> &Supervisor {
+        &self.supervisors[partition as usize % self.supervisors.len()]
+    }
+
     /// The damaged file of the replica here.
     pub(super) fn damage(&self, number: u32) -> Option<&String> {
         match self.partitions.get(&number) {
@@ -63,21 +78,42 @@ impl Host {
     }
 
     pub(super) async fn open_stored_replicas(&mut self, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        let mut stored = Vec::new();
         for partition in 0..self.keyed.config.partitions {
             if ctx.disk().exists(&self.tombstone(partition)).await? {
                 self.delete_replica(partition, ctx).await?;
             } else if ctx.disk().exists(&self.keyed.replica_directory(partition)).await? {
-                self.start_replica(partition, ctx).await?;
+                stored.push(partition);
+            }
+        }
+        self.start_replicas(&stored, ctx).await
+    }
+
+    async fn start_replicas(&mut self, numbers: &[u32], ctx: &mut Context<Self>) -> Result<(), Exit> {
+        let mut starts = Vec::new();
+        for number in numbers.iter().copied() {
+            let (node, supervisor) = (ctx.node(), self.supervisor(number).clone());
+            let name = format!("{}.raft-{number}", self.keyed.name);
+            let damage = Arc::new(OnceLock::new());
+            let config = self.replica_config(number, &damage);
+            starts.push(async move { (number, Replica::start(&node, &supervisor, &name, config).await, damage) });
+        }
+        for (number, result, damage) in join_all(starts).await {
+            match (result, damage.get()) {
+                (Ok(replica), _) => self.add_partition(number, replica, damage, ctx),
+                (Err(_), Some(path)) if self.keyed.site.lock().instances >= REPLICAS => {
+                    self.damaged.insert(number, Damaged { path: path.clone(), unwanted_since: None });
+                }
+                (Err(error), _) => return Err(error),
             }
         }
         Ok(())
     }
 
-    async fn start_replica(&mut self, number: u32, ctx: &mut Context<Self>) -> Result<(), Exit> {
+    fn replica_config(&self, number: u32, damage: &Arc<OnceLock<String>>) -> libprocess_raft::Config {
         let addresses = self.peers.addresses.clone();
-        let damage = Arc::new(OnceLock::new());
         let budget = self.keyed.budget.tables.clone();
-        let mut config = libprocess_raft::Config::new()
+        let config = libprocess_raft::Config::new()
             .directory(self.keyed.replica_directory(number))
             .table(TableConfig { since_version: Command::VERSION, budget, damage: damage.clone() })
             .discover_peers()
@@ -87,18 +123,19 @@ impl Host {
             .named(member_name(self.instance), move |member| addresses.lock().get(&instance_of(member)?).copied())
             .election_timeout(self.keyed.config.election_timeout)
             .snapshot_every(SNAPSHOT_EVERY);
-        if let Some(seed) = self.seeds.get(&number) {
-            config = config.seed(seed.clone());
+        match self.seeds.get(&number) {
+            Some(seed) => config.seed(seed.clone()),
+            None => config,
         }
-        let name = format!("{}.raft-{number}", self.keyed.name);
-        let replica = match (Replica::start(&ctx.node(), &self.supervisor, &name, config).await, damage.get()) {
-            (Ok(replica), _) => replica,
-            (Err(_), Some(path)) if self.keyed.site.lock().instances >= REPLICAS => {
-                self.damaged.insert(number, Damaged { path: path.clone(), unwanted_since: None });
-                return Ok(());
-            }
-            (Err(error), _) => return Err(error),
-        };
+    }
+
+    fn add_partition(
+        &mut self,
+        number: u32,
+        replica: Replica<State>,
+        damage: Arc<OnceLock<String>>,
+        ctx: &mut Context<Self>,
+    ) {
         let partition = Partition {
             replica,
             limit: Arc::new(Mutex::new(self.keyed.type_limit())),
@@ -112,7 +149,6 @@ impl Host {
         self.partitions.insert(number, partition);
         self.count_stored();
         self.watch_leadership(number, ctx);
-        Ok(())
     }
 
     async fn delete_replica(&mut self, number: u32, ctx: &mut Context<Self>) -> Result<(), Exit> {
@@ -120,7 +156,7 @@ impl Host {
             if let Some(watcher) = partition.watcher {
                 watcher.abort();
             }
-            self.supervisor.stop_child(partition.replica.pid().address().name).await?;
+            self.supervisor(number).stop_child(partition.replica.pid().address().name).await?;
         }
         self.damaged.remove(&number);
         let disk = ctx.disk();
@@ -174,7 +210,7 @@ impl Host {
             (None, Some(damaged)) => (&mut damaged.unwanted_since, false),
             (None, None) => {
                 if is_wanted && !self.is_stopping && self.keyed.budget.has_space_for(led.map_or(0, |led| led.bytes)) {
-                    self.start_replica(number, ctx).await?;
+                    self.start_replicas(&[number], ctx).await?;
                 }
                 return Ok(());
             }
