@@ -98,8 +98,9 @@ pub fn settle() {
 
 /// Returns this thread's unused memory to the OS. By itself the allocator does so only during allocations.
 ///
-/// Also purges the free memory of the whole process. The allocator can stop purging permanently, and this restarts it: see
-/// the note on `soak` in `docs/benchmarks.md`.
+/// Also purges the free memory of the whole process. The allocator can stop purging permanently, and this restarts it. In
+/// `mi_arenas_try_purge` of libmimalloc-sys 0.1.49, a finishing purge can clear the global expiry just after another thread
+/// has set an arena's expiry.
 pub fn give_back() {
     // SAFETY: may be called by any thread at any time.
     unsafe { mi_collect(true) }
