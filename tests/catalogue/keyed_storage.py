@@ -8,6 +8,7 @@ import os
 import shutil
 import signal
 import time
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
@@ -167,7 +168,8 @@ def test():
     backups.mkdir()
     deploy("shop")
     with phase(f"write {RECORDS} records"):
-        assert not [call for call in client("shop", "fill") if call["failures"]]
+        failures = Counter(failure for call in client("shop", "fill") for failure in call["failures"])
+        assert not failures, failures
     wait_for("the totals", lambda: (total("keys"), total("reminders")) == (RECORDS, RECORDS // 5))
     step(f"  {total('bytes') >> 20} MiB of state take {disk_usage(0)} MiB of the volume's {VOLUME}")
     assert disk_usage(0) < VOLUME
