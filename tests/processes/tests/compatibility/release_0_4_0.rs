@@ -1,6 +1,7 @@
 //! Opens the archives that `tests/fixtures/0.4.0/README.md` describes.
 
 use std::fs;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -16,6 +17,13 @@ const KEY: &str = "--cluster-key=key";
 /// 2027-01-01 22:00 UTC, when all files were written and the reminder was due.
 const WRITTEN: Duration = Duration::from_secs(1_798_840_800);
 const USAGE_RETENTION: Duration = Duration::from_hours(53 * 7 * 24);
+
+// A private field can take a released auto trait away.
+const _: () = {
+    const fn require<T: Send + Sync + UnwindSafe + RefUnwindSafe>() {}
+    require::<mesos_master::Config>();
+    require::<mesos_slave::Config>();
+};
 
 /// `None` if this machine's clock is earlier.
 fn fixture_age() -> Option<Duration> {
