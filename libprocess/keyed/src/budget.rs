@@ -21,11 +21,6 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use crate::{SiteConfig, protocol::Usage};
 
 const DEFAULT_MEMORY_BYTES: u64 = 1 << 30;
-/// What any node needs: 36 MiB when it is empty, mostly for tables of openraft's statistics, and the copies of one largest key
-/// on its way to the disks. Tests fill much smaller budgets.
-const BASE_MEMORY_BYTES: u64 = if cfg!(test) { 0 } else { 88 << 20 };
-/// The caches of a replica's two databases, and its queues.
-const REPLICA_MEMORY_BYTES: u64 = 5 << 18;
 /// What a replica's write-ahead log and empty files count against the volume.
 pub(crate) const REPLICA_DISK_BYTES: u64 = 1 << 20;
 /// A key may have 4 MiB, and its size is known only after it is read.
@@ -129,29 +124,9 @@ impl Budget {
         bytes == 0 || self.stored().total + REPLICA_DISK_BYTES + bytes <= self.capacity
     }
 
-    /// Refuses more replicas than the node's memory or its volume allows for.
-    pub(crate) fn check_replicas(&self, config: &SiteConfig, replicas: u64) -> Result<(), Exit> {
-        let replica_memory = 4 * REPLICA_MEMORY_BYTES;
-        let needed = BASE_MEMORY_BYTES + replicas * replica_memory;
-        if let Some(memory) = config.memory_bytes.filter(|memory| *memory < needed) {
-            return Err(Exit::failed(format!(
-                "each instance would have {replicas} replicas, which need {} MiB of memory, and it has {}; each replica of a type \
-                 that starts later needs {} MiB more; raise the service's mem (without Mesos, memory_bytes), add instances, or use \
-                 fewer partitions",
-                needed.div_ceil(1 << 20),
-                memory >> 20,
-                replica_memory >> 20
-            )));
-        }
-        // The largest replica counts twice.
-        if (replicas + 1) * REPLICA_DISK_BYTES >= self.capacity {
-            return Err(Exit::failed(format!(
-                "each instance would have {replicas} replicas, which fill its volume without any data; raise the service's volume \
-                 (without Mesos, disk_bytes) to {} MiB, plus three times the size of the data",
-                3 * (replicas + 1) * (REPLICA_DISK_BYTES >> 20)
-            )));
-        }
-        Ok(())
+    /// Whether so many replicas leave any of the capacity for data. The largest one counts twice.
+    pub(crate) fn has_space_for_replicas(&self, replicas: u64) -> bool {
+        (replicas + 1) * REPLICA_DISK_BYTES < self.capacity
     }
 }
 

@@ -51,7 +51,8 @@ impl SiteConfig {
         self
     }
 
-    /// The memory of the whole process: 1 GiB by default. It must be at least 88 MiB, plus 5 MiB for each replica.
+    /// The memory of the whole process: 1 GiB by default. It should be at least 88 MiB, plus 5 MiB for each replica. With less,
+    /// the node warns that it may run out.
     pub fn memory_bytes(mut self, bytes: u64) -> Self {
         self.memory_bytes = Some(bytes);
         self

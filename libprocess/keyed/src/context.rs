@@ -240,7 +240,8 @@ impl Storage {
         }
         if effects.is_some() && !self.await_start(self.tenure.node.clock().now(), || self.tenure.is_on_disk()).await {
             return Err(error(
-                "stored messages need the partition on disk; start all instances, with release 0.5.0 or later",
+                "stored messages need the partition on disk; start all instances, with release 0.5.0 or later, and with volumes \
+                 that have the capacity for it",
             ));
         }
         let budget = &self.tenure.keyed.budget;

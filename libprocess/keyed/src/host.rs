@@ -32,12 +32,16 @@ use crate::{
     backup,
     formats::Format,
     keyed::KeyedType,
+    needs::Needs,
     protocol::{GetUsage, Location, POLL_INTERVAL, ROUTE_LIFETIME, Report, ToHost, Usage},
     state::State,
 };
 
 /// After its last handover, a stopping node keeps answering until no router has a route to it.
 const LINGER: Duration = ROUTE_LIFETIME.saturating_add(millis(500));
+
+/// A program starts its types one after the other, and the stored replicas of all must fit before any moves to disk.
+const OTHER_TYPES_DELAY: Duration = secs(2);
 
 #[derive(Debug)]
 pub(crate) enum Message {
@@ -68,6 +72,10 @@ pub(crate) struct Host {
     peers: Peers,
     /// For how long some partition has had no leader.
     time_without_leader: Duration,
+    /// Set while this instance's share of the replicas would fill its volume without any data.
+    small_volume: Option<Needs>,
+    /// The earliest time at which partitions may move to disk.
+    stays_in_memory_until: Duration,
     /// One of the node's conditions, which the partitions that it leads show.
     condition: Option<String>,
     _disk_monitor: MonitorGuard,
@@ -94,6 +102,8 @@ impl Actor for Host {
             seeds,
             peers: Peers::new(&keyed),
             time_without_leader: Duration::ZERO,
+            small_volume: None,
+            stays_in_memory_until: Duration::ZERO,
             condition: None,
             _disk_monitor: Monitor::new(ctx.node(), Some(keyed.directory()), &[]).spawn(),
             is_stopping: false,
@@ -101,6 +111,9 @@ impl Actor for Host {
             keyed,
         };
         host.open_stored_replicas(ctx).await?;
+        if !host.partitions.is_empty() {
+            host.stays_in_memory_until = ctx.clock().now() + OTHER_TYPES_DELAY;
+        }
         host.tick(ctx).await?;
         ctx.port(|_, GetUsage(reply)| Message::GetUsage(reply));
         ctx.port(|_, request| Message::Request(request));
@@ -160,6 +173,7 @@ impl Host {
     async fn tick(&mut self, ctx: &mut Context<Self>) -> Result<(), Exit> {
         let now = ctx.clock().now();
         self.count_stored();
+        self.check_needs(&ctx.node());
         for partition in self.partitions.values() {
             self.update_limit(partition);
         }
@@ -172,7 +186,7 @@ impl Host {
         self.peers.set_own(self.report(), ctx);
         self.peers.poll(ctx);
         self.record_leaders();
-        let overview = self.overview();
+        let overview = self.overview(now);
         let lacks_leader = overview.lacks_leader() && !self.manifest.formed.is_empty();
         self.time_without_leader = if lacks_leader { self.time_without_leader + POLL_INTERVAL } else { Duration::ZERO };
         self.update_manifest(&overview, ctx).await?;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use libprocess::wire::expose_methods;
 
 use crate::Site;
+pub use crate::needs::Needs;
 
 /// The version of each kind of stored data, by a name such as "account events".
 pub type DataVersions = BTreeMap<String, u16>;
@@ -16,5 +17,6 @@ expose_methods! {
     pub trait SiteInternal for Site {
         fn readable_versions(&self) -> DataVersions;
         fn stored_versions(&self) -> DataVersions;
+        fn needs(&self, instances: u32) -> Needs;
     }
 }

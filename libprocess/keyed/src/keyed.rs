@@ -21,11 +21,12 @@ use serde_json::json;
 use crate::{
     Config, Keys, Site, SiteConfig,
     budget::{Budget, Limit, LimitCause},
-    config::{REPLICAS, check_name},
+    config::check_name,
     formats::{Encoded, Types},
     host::{Host, Overview},
     json,
     keys::Gateway,
+    needs::Needs,
     owner::Owner,
     protocol::actor_name,
     router::{self, Router},
@@ -92,10 +93,6 @@ fn start<'a>(
         check_name(name)?;
         config.validate()?;
         let site = Site::of(node).await?;
-        let refused = |cause| Exit::failed(format!("cannot start the keyed type {name}: {cause}"));
-        if let Err(Exit::Failed(cause)) = check_replicas(&site, &config) {
-            return Err(refused(cause));
-        }
         let keyed = Arc::new(KeyedType {
             name: name.into(),
             config,
@@ -124,18 +121,10 @@ fn start<'a>(
         site.started.lock().remove(name);
         node.stop(&supervisor.pid(), secs(5)).await;
         Err(match error {
-            SpawnError::Failed(Exit::Failed(cause)) => refused(cause),
+            SpawnError::Failed(Exit::Failed(cause)) => Exit::failed(format!("cannot start the keyed type {name}: {cause}")),
             error => error.into(),
         })
     })
-}
-
-/// Checks that the replicas of one more type fit beside those of the others.
-fn check_replicas(site: &Site, config: &Config) -> Result<(), Exit> {
-    let others: u32 = site.started.lock().values().map(|started| started.keyed.config.partitions).sum();
-    let settings = site.config.lock();
-    let replicas = ((others + config.partitions) * settings.instances.min(REPLICAS)).div_ceil(settings.instances);
-    site.budget.check_replicas(&settings, replicas.into())
 }
 
 /// What the actors of one type on a node share.
@@ -154,6 +143,12 @@ impl KeyedType {
     /// A type that this node has started, which may be this one.
     pub(crate) fn sibling(&self, name: &str) -> Option<Arc<KeyedType>> {
         Some(self.siblings.upgrade()?.lock().get(name)?.keyed.clone())
+    }
+
+    /// Of all types that this node has started. `None` once the node has shut down.
+    pub(crate) fn needs(&self) -> Option<Needs> {
+        let instances = self.site.lock().instances;
+        Some(Needs::of(&self.siblings.upgrade()?.lock(), instances))
     }
 
     /// The node that leads a partition, as far as this one knows.

@@ -26,6 +26,7 @@ mod json;
 mod keyed;
 mod keys;
 mod metrics;
+mod needs;
 mod owner;
 mod protocol;
 mod router;

@@ -19,6 +19,7 @@ use crate::{
     keyed::KeyedType,
     keys::Gateway,
     metrics,
+    needs::Needs,
     state::Command,
 };
 
@@ -98,6 +99,11 @@ impl Site {
     /// To restore it, start instance 0 with a copy of that directory, and all others with empty ones.
     pub async fn back_up(&self, directory: &Path) -> Result<(), Exit> {
         backup::write(&self.node, &self.types(), directory).await
+    }
+
+    /// What each instance should have if there were this many.
+    pub(crate) fn needs(&self, instances: u32) -> Needs {
+        Needs::of(&self.started.lock(), instances)
     }
 
     /// The newest versions that this program reads.

@@ -8,6 +8,7 @@ use libprocess_raft::Status;
 use super::{Host, peers::instance_of, placement, replicas::Partition};
 use crate::{
     formats::Versions,
+    needs::Needs,
     protocol::{Led, Member, Report},
     state::Summary,
 };
@@ -134,7 +135,7 @@ impl Host {
             Some(Member { instance, voter: member.voter, reachable, lag: member.lag })
         });
         let damage = partition.damage.get().map(|path| format!("{path} is damaged"));
-        let nearly_full = self.explain_nearly_full(partition);
+        let nearly_full = self.explain_nearly_full(partition).or_else(|| self.small_volume.map(Needs::explain_volume));
         let backlog = partition.tenure().and_then(|tenure| tenure.backlog.lock().problem.clone());
         // Stuck messages may be what fills the volume.
         let warnings = nearly_full.into_iter().chain(backlog).reduce(|first, second| format!("{first}; and {second}"));
@@ -159,12 +160,11 @@ impl Host {
         })
     }
 
-    pub(super) fn overview(&self) -> Overview {
+    pub(super) fn overview(&self, now: Duration) -> Overview {
         let partitions: Vec<PartitionView> = (0..self.keyed.config.partitions).map(|number| self.view(number)).collect();
         let waiting_for =
             partitions.iter().find_map(|view| Some(format!("partition {}: {}", view.partition, self.obstacle(view)?)));
         let live = self.peers.live().count();
-        let usage = self.keyed.budget.usage();
         Overview {
             waiting_for,
             live,
@@ -174,7 +174,7 @@ impl Host {
             stored: self.manifest.formats.newest(),
             has_moved: self.partitions.values().any(Partition::is_on_disk),
             is_on_disk: self.partitions.values().all(Partition::is_on_disk),
-            may_move_to_disk: usage.used <= usage.capacity && self.peers.are_ready_for_disk() && !is_held_at_v1(),
+            may_move_to_disk: self.is_ready_for_disk(now) && self.peers.are_ready_for_disk() && !is_held_at_v1(),
             outdated_instance: self.peers.outdated_instance(),
             messages: self.count_messages(),
             instance: self.instance,
@@ -237,7 +237,7 @@ impl Host {
         if let Some(path) = self.damage(view.partition) {
             return Some(format!("{path} is damaged, and is copied again once two other replicas are healthy"));
         }
-        if !self.partitions.contains_key(&view.partition) && !self.keyed.budget.has_space_for(view.led.bytes) {
+        if !self.partitions.contains_key(&view.partition) && !self.has_space_for(view.led.bytes) {
             return Some("this instance's volume has no space for its replica; raise the service's volume".to_owned());
         }
         // Without the leader, these two could not hold an election.

@@ -209,7 +209,7 @@ impl Host {
             }
             (None, Some(damaged)) => (&mut damaged.unwanted_since, false),
             (None, None) => {
-                if is_wanted && !self.is_stopping && self.keyed.budget.has_space_for(led.map_or(0, |led| led.bytes)) {
+                if is_wanted && !self.is_stopping && self.has_space_for(led.map_or(0, |led| led.bytes)) {
                     self.start_replicas(&[number], ctx).await?;
                 }
                 return Ok(());

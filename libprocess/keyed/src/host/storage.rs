@@ -1,5 +1,7 @@
 //! The space of this node's replicas: what they use, how far each partition may grow, and what to warn of.
 
+use std::time::Duration;
+
 use libprocess::{
     internal::{
         NodeInternal,
@@ -9,10 +11,14 @@ use libprocess::{
 };
 
 use super::{Host, peers::instance_of, replicas::Partition};
-use crate::budget::{Limit, LimitCause, REPLICA_DISK_BYTES, Stored};
+use crate::{
+    budget::{Limit, LimitCause, REPLICA_DISK_BYTES, Stored},
+    needs::Needs,
+};
 
-/// All types report the volume under one source.
+/// All types report the volume under one source, and the memory under another.
 const VOLUME_SOURCE: &str = "keyed volume";
+const MEMORY_SOURCE: &str = "keyed memory";
 
 /// Four fifths, as for the volumes of other services.
 pub(super) fn is_near(used: u64, limit: u64) -> bool {
@@ -39,6 +45,34 @@ impl Host {
             stored.largest = stored.largest.max(bytes);
         }
         self.keyed.budget.set_stored(&self.keyed.name, stored);
+    }
+
+    /// Compares the memory and the volume with this instance's share of the replicas, which new types and scaling change.
+    pub(super) fn check_needs(&mut self, node: &Node) {
+        let Some(needs) = self.keyed.needs() else { return };
+        self.small_volume = if self.keyed.budget.has_space_for_replicas(needs.replicas) { None } else { Some(needs) };
+
+        let memory_bytes = self.keyed.site.lock().memory_bytes;
+        // This has no kind of its own, because masters and clients of release 0.5.0 reject a report with an unknown kind.
+        let condition = match memory_bytes {
+            Some(bytes) if bytes < needs.memory_bytes => Some(Condition::new(Kind::StorageLow, needs.explain_memory(bytes))),
+            _ => None,
+        };
+        node.conditions().set(MEMORY_SOURCE, condition);
+    }
+
+    /// Whether the replicas here would fit on disk. Until they do, they keep the format and the limits of release 0.4.0.
+    pub(super) fn is_ready_for_disk(&self, now: Duration) -> bool {
+        let usage = self.keyed.budget.usage();
+        usage.used <= usage.capacity && self.small_volume.is_none() && now >= self.stays_in_memory_until
+    }
+
+    /// Whether this instance can take a replica with so much data.
+    pub(super) fn has_space_for(&self, bytes: u64) -> bool {
+        // Partitions that do not fit the capacity stay in memory, and must be able to move to a new instance.
+        let fits_in_memory =
+            !self.partitions.values().any(Partition::is_on_disk) && bytes <= self.keyed.memory_limit().bytes;
+        fits_in_memory || self.keyed.budget.has_space_for(bytes)
     }
 
     /// A partition may grow by what is free on the fullest of its instances. Others grow at the same time, so a volume can
@@ -75,15 +109,19 @@ impl Host {
         is_near(usage.used, usage.capacity)
     }
 
+    fn explain_low_volume(&self) -> Option<String> {
+        if !self.is_volume_low() {
+            return None;
+        }
+        let usage = self.keyed.budget.usage();
+        let advice = Limit { bytes: usage.capacity, cause: LimitCause::Volume(self.instance) }.explain();
+        Some(format!("keyed actors use {} of their {} MiB: {advice}", usage.used >> 20, usage.capacity >> 20))
+    }
+
     pub(super) fn update_conditions(&self, node: &Node) {
         let name = &self.keyed.name;
-        let volume = self.is_volume_low().then(|| {
-            let usage = self.keyed.budget.usage();
-            let advice = Limit { bytes: usage.capacity, cause: LimitCause::Volume(self.instance) }.explain();
-            let message = format!("keyed actors use {} of their {} MiB: {advice}", usage.used >> 20, usage.capacity >> 20);
-            Condition::new(Kind::StorageLow, message)
-        });
-        node.conditions().set(VOLUME_SOURCE, volume);
+        let volume = self.small_volume.map(Needs::explain_volume).or_else(|| self.explain_low_volume());
+        node.conditions().set(VOLUME_SOURCE, volume.map(|message| Condition::new(Kind::StorageLow, message)));
 
         let damaged = (0..self.keyed.config.partitions).find_map(|number| {
             let message = format!(

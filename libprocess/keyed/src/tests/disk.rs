@@ -228,21 +228,89 @@ fn full_volume_warns_refuses_and_can_grow() {
     });
 }
 
+fn warnings(program: &Program, instance: u32) -> Vec<String> {
+    let conditions = program.node(instance).conditions().list();
+    conditions.into_iter().map(|condition| condition.message).collect()
+}
+
 #[test]
-fn replicas_that_cannot_fit_are_refused() {
+fn too_little_memory_warns_and_starts() {
     simulate(seeds(1).once(), async |sim| {
-        let mut program = Program::new(&sim, 3, Config::new().partitions(4));
-        program.memory_bytes = Some(32 * MEBIBYTE);
-        program.start(0).await.unwrap();
-        let refused = Keyed::<Account<Added>>::start_with(&program.node(0), "loan", (), Config::new().partitions(4)).await;
-        assert_mentions(refused.err(), "8 replicas, which need 40 MiB of memory, and it has 32");
-        program.disk_bytes.set(Some(12 * MEBIBYTE));
-        assert_mentions(program.start(1).await, "(without Mesos, disk_bytes) to 15 MiB");
-        program.disk_bytes.set(Some(15 * MEBIBYTE));
-        program.start(2).await.unwrap();
-        program.crash(1);
+        let mut program = Program::new(&sim, 4, two_partitions());
+        program.types = &["account", "loan"];
+        program.memory_bytes = Some(16 * MEBIBYTE);
+        program.start_all().await;
+        let keys = program.connect("loan").await;
+        assert_eq!(call(&keys, "ann", Action::Add(1)).await, Ok(1));
+        assert!(warnings(&program, 0).is_empty());
+
+        let expected = "4 replicas of keyed actors need 20 MiB of memory, and this instance has 16";
+        program.scale(3).await;
+        assert_mentions(warnings(&program, 0), expected);
+        program.restart(0).await;
+        assert_mentions(warnings(&program, 0), expected);
+        assert!(program.node(0).conditions().is_healthy());
+        assert_eq!(call(&keys, "ann", Action::Add(1)).await, Ok(2));
+
+        program.memory_bytes = Some(20 * MEBIBYTE);
+        program.restart(0).await;
+        assert!(warnings(&program, 0).is_empty());
+    });
+}
+
+#[test]
+fn size_in_mebibytes_is_refused() {
+    simulate(seeds(1).once(), async |sim| {
+        let mut program = Program::new(&sim, 1, two_partitions());
         program.memory_bytes = Some(512);
-        assert_mentions(program.start(1).await, "give it in bytes");
+        assert_mentions(program.start(0).await, "give it in bytes");
+    });
+}
+
+#[test]
+fn too_small_volume_keeps_partitions_in_memory() {
+    // With 13 MiB, the four replicas fit, but leave almost nothing for data.
+    for mebibytes in [1, 13] {
+        simulate(seeds(1).once(), async |sim| {
+            let mut program = Program::new(&sim, 3, two_partitions());
+            program.types = &["account", "loan"];
+            program.disk_bytes.set(Some(mebibytes * MEBIBYTE));
+            program.start_all().await;
+            let keys = program.connect("account").await;
+            fill(&keys).await;
+            assert_mentions(warnings(&program, 0), "4 replicas of keyed actors leave no capacity");
+            assert_mentions(&program.partitions()[0]["problem"], "raise the service's volume");
+
+            program.wipe(2).await;
+            program.start(2).await.unwrap();
+            program.ready().await;
+            assert_eq!(program.site(2).replicas(), 4);
+            assert!(table_files(&program.node(0), 0).await.is_empty());
+
+            program.disk_bytes.set(Some(24 * MEBIBYTE));
+            for instance in 0..3 {
+                program.restart(instance).await;
+            }
+            program.until_on_disk().await;
+            assert_filled(&program, &keys).await;
+            assert!(warnings(&program, 0).is_empty());
+        });
+    }
+}
+
+#[test]
+fn first_type_does_not_move_to_disk_before_the_others_count() {
+    simulate(seeds(1).once(), async |sim| {
+        let (program, keys) = in_memory(&sim).await;
+        program.stop(0).await;
+        STAYS_IN_MEMORY.set(false);
+        program.disk_bytes.set(Some(12 * MEBIBYTE));
+        program.start(0).await.unwrap();
+        program.wait(secs(1)).await;
+        Keyed::<Account<Added>>::start_with(&program.node(0), "loan", (), Config::new().partitions(4)).await.unwrap();
+        program.wait(secs(5)).await;
+        assert!(table_files(&program.node(0), 0).await.is_empty());
+        assert_eq!(call(&keys, "new", Action::Add(1)).await, Ok(1));
     });
 }
 
