@@ -50,6 +50,9 @@ pub(crate) fn respond(services: &mut Services, call: &Call<'_>, step: &mut Step)
         ("POST", ["stacks", name, "services", service, action @ ("backup" | "restore" | "cancel")]) => {
             json!(backups::respond(control::find_service(services, call, name, service)?, call, action, step)?)
         }
+        ("GET", ["stacks", name, "services", service, "scale"]) => {
+            json!({ "warnings": control::scale_warnings(services, call, name, service)? })
+        }
         ("POST", ["stacks", name, "services", service, action]) => {
             control::change_service(services, call, name, service, action, step)?;
             services.before_commit(step);

@@ -9,6 +9,7 @@
 //! | `POST /v1/stacks/STACK/rollback` | [`RollbackRequest`] | [`Plan`] |
 //! | `DELETE /v1/stacks/STACK[?destroy_data=true]` | | 202 |
 //! | `POST /v1/stacks/STACK/services/SERVICE/scale` | [`ScaleRequest`] | [`StackView`] |
+//! | `GET /v1/stacks/STACK/services/SERVICE/scale?instances=N` | | `{"warnings": […]}`: what that scale would put at risk |
 //! | `POST /v1/stacks/STACK/services/SERVICE/restart` | [`RestartRequest`] | [`StackView`] |
 //! | `POST /v1/stacks/STACK/services/SERVICE/replace` | [`ReplaceRequest`] | [`StackView`] |
 //! | `GET /v1/stacks/STACK/services/SERVICE/failure` | | The last failed `task`, its `message` and the end of its `output`; or null |

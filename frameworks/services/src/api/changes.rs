@@ -123,6 +123,9 @@ pub(super) fn warnings(stack: &Deployment, next: &Revision, set: &Options, call:
             ));
         }
         let count = stack.count_after(name, next, set);
+        if let Some(service) = stack.services.get(name) {
+            warnings.extend(service.keyed_shortages(&spec.service, count));
+        }
         let has_kept_volumes = stack.is_down() && stack.services.contains_key(name) && spec.service.volume.is_some();
         if has_kept_volumes && spec.service.instances.get() != Instances::Count(count) {
             warnings.push(format!(

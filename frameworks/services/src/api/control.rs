@@ -101,6 +101,22 @@ fn check_index(service: &Service, index: u32) -> Result<u32, ApiError> {
     is_active.then_some(index).ok_or_else(|| ApiError::not_found(unknown()))
 }
 
+/// What scaling to `?instances=` would put at risk.
+pub(super) fn scale_warnings(
+    services: &Services,
+    call: &Call<'_>,
+    stack_name: &str,
+    name: &str,
+) -> Result<Vec<String>, ApiError> {
+    let Some(service) = find(services, call, stack_name)?.services.get(name) else {
+        return Err(ApiError::not_found(format!("the stack {stack_name} has no service {name:.60?}")));
+    };
+    let Some(Ok(instances)) = call.query("instances").map(str::parse) else {
+        return Err(ApiError::bad_request("instances: expected a number, as in ?instances=3"));
+    };
+    Ok(service.keyed_shortages(&service.spec.service, instances))
+}
+
 fn scale(services: &mut Services, call: &Call<'_>, group: &str, step: &mut Step) -> Result<(), ApiError> {
     let ScaleRequest { instances, force } = call.json()?;
     let service = services.service(group).ok_or_else(|| call.no_route())?;

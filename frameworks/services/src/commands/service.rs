@@ -22,6 +22,7 @@ use mesos_client::{
     output,
     remote::escaped,
     rest::read_text,
+    table::printable,
 };
 use serde::Serialize;
 use serde_json::json;
@@ -219,22 +220,24 @@ pub(super) fn run(command: ServiceCommand, as_json: bool) -> Result<(), Failure>
         ServiceCommand::Logs(args) => {
             Client::with(&args.scheduler, async |client| logs::print(client, &args, as_json).await)
         }
-        ServiceCommand::Scale { service, instances, force, change } => {
-            control(&service, "scale", &change, as_json, |index| match index {
+        ServiceCommand::Scale { service, instances, force, change } => Client::with(&change.scheduler, async |client| {
+            confirm_scale(client, &service, instances).await?;
+            let body = |index| match index {
                 None => Ok(ScaleRequest { instances, force }),
                 Some(_) => Err("expected a service, not one of its instances"),
-            })
-        }
-        ServiceCommand::Restart { name, change } => {
-            control(&name, "restart", &change, as_json, |index| Ok(RestartRequest { index }))
-        }
+            };
+            control(client, &service, "scale", &change.wait, as_json, body).await
+        }),
+        ServiceCommand::Restart { name, change } => Client::with(&change.scheduler, async |client| {
+            control(client, &name, "restart", &change.wait, as_json, |index| Ok(RestartRequest { index })).await
+        }),
         ServiceCommand::Replace { instance, destroy_data, force, change } => {
-            control(&instance, "replace", &change, as_json, |index| {
-                Ok(ReplaceRequest {
-                    index: index.ok_or("expected an instance, as in STACK.SERVICE-0")?,
-                    destroy_data,
-                    force,
-                })
+            let body = |index| match index {
+                Some(index) => Ok(ReplaceRequest { index, destroy_data, force }),
+                None => Err("expected an instance, as in STACK.SERVICE-0"),
+            };
+            Client::with(&change.scheduler, async |client| {
+                control(client, &instance, "replace", &change.wait, as_json, body).await
             })
         }
         ServiceCommand::Rollback { stack, to, change } => Client::with(&change.scheduler, async |client| {
@@ -270,23 +273,40 @@ impl StackArgs {
     }
 }
 
+/// Fewer instances of a keyed service each hold more replicas, for which they may be too small.
+async fn confirm_scale(client: &Client, name: &str, instances: u32) -> Result<(), Failure> {
+    let (stack, service, None) = client.find_service(name).await? else { return Ok(()) };
+    if !service.keyed || instances >= service.wanted {
+        return Ok(());
+    }
+    let path = format!("stacks/{stack}/services/{}/scale?instances={instances}", service.name);
+    // A scheduler of release 0.5.0 lacks this route.
+    let warnings: Vec<String> = client.list(&path).await.unwrap_or_default();
+    for warning in &warnings {
+        eprintln!("warning: {}", printable(warning));
+    }
+    if warnings.is_empty() || output::confirm("Scale down anyway?", false) {
+        Ok(())
+    } else {
+        Err(Failure::new(format!("{name} was not scaled")))
+    }
+}
+
 /// Scales, restarts or replaces. `body` gets the index if `name` is that of an instance.
-fn control<T: Serialize>(
+async fn control<T: Serialize>(
+    client: &Client,
     name: &str,
     action: &str,
-    change: &ChangeFlags,
+    wait: &WaitFlags,
     as_json: bool,
     body: impl FnOnce(Option<u32>) -> Result<T, &'static str>,
 ) -> Result<(), Failure> {
-    Client::with(&change.scheduler, async |client| {
-        let (stack, service, index) = client.find_service(name).await?;
-        let body = body(index).map_err(|why| Failure::new(format!("{name}: {why}")))?;
-        let path = format!("stacks/{stack}/services/{}/{action}", service.name);
-        let view: StackView = client.send_once("POST", &path, &body).await?;
-        let view =
-            if change.wait.follows_rollout() { wait::until_ready(client, &stack, None, &change.wait).await? } else { view };
-        if as_json { output::json(&json!(view)) } else { output::line(views::summary(&view)) }
-    })
+    let (stack, service, index) = client.find_service(name).await?;
+    let body = body(index).map_err(|why| Failure::new(format!("{name}: {why}")))?;
+    let path = format!("stacks/{stack}/services/{}/{action}", service.name);
+    let view: StackView = client.send_once("POST", &path, &body).await?;
+    let view = if wait.follows_rollout() { wait::until_ready(client, &stack, None, wait).await? } else { view };
+    if as_json { output::json(&json!(view)) } else { output::line(views::summary(&view)) }
 }
 
 pub(super) fn down(args: &DownArgs, as_json: bool) -> Result<(), Failure> {

@@ -43,6 +43,7 @@ struct Call {
     /// When the CPU time was last read and its value.
     sample: Option<(Duration, f64)>,
     actors: Option<Sample>,
+    needs: Option<keyed::Needs>,
     /// The instance's part of the service's load, in instances.
     load: Option<f64>,
 }
@@ -82,6 +83,11 @@ impl Calls {
             let (last, what) = call.value.as_ref()?.split_once(' ')?;
             (version <= last.parse().ok()?).then_some(what)
         })
+    }
+
+    /// What the keyed instances have reported. They differ only during an update, or while the data changes.
+    pub(crate) fn keyed_needs(&self) -> impl Iterator<Item = &keyed::Needs> {
+        self.calls.values().filter_map(|call| call.needs.as_ref())
     }
 
     /// The failures in a row of a task's hook or load probe, and the last one.
@@ -143,6 +149,7 @@ impl Service {
             let waiting = all.iter().filter(|(_, replica)| replica.is_leaving || !replica.is_ready());
             wanted.extend(waiting.map(|(index, _)| (*index, Purpose::Keyed)));
             wanted.extend(all.keys().map(|index| (*index, Purpose::Outdated)));
+            wanted.extend(all.keys().map(|index| (*index, Purpose::Needs)));
         }
         if self.awaits_updated_hook() && self.has_settled_instances() {
             wanted.extend(ready.clone().take(1).map(|index| (index, Purpose::Updated)));
@@ -243,6 +250,9 @@ impl Service {
         if purpose == Purpose::Outdated {
             script += &format!("cat {} 2>/dev/null", keyed::OUTDATED_FILE);
         }
+        if purpose == Purpose::Needs {
+            script += &format!("cat {} 2>/dev/null || true", keyed::NEEDS_FILE);
+        }
         if purpose == Purpose::Actors {
             let actor = self.spec.service.autoscale.as_ref().and_then(|autoscale| autoscale.actor.clone());
             environment.push((actor_load::TYPE_VARIABLE.to_owned(), actor.unwrap_or_default()));
@@ -293,6 +303,9 @@ impl Service {
             };
             call.value = Some(format!("{line:.width$}")).filter(|line| has_succeeded && !line.is_empty());
         }
+        if purpose == Purpose::Needs {
+            call.needs = serde_json::from_str(&reply.output).ok();
+        }
         let autoscale = self.spec.service.autoscale.as_ref();
         if purpose == Purpose::Actors
             && has_succeeded
@@ -319,6 +332,7 @@ impl Service {
             | Purpose::Disk
             | Purpose::Keyed
             | Purpose::Outdated
+            | Purpose::Needs
             | Purpose::Backup
             | Purpose::Restore => {
                 return false;

@@ -3,8 +3,10 @@
 use mesos_framework::internal::ReplicaInternal;
 use mesos_framework::internal::ReplicasInternal;
 use mesos_framework::prelude::Step;
+use mesos_protocol::internal::task_nodes::keyed::Needs;
 
 use super::Service;
+use crate::stack::{self, Param};
 
 /// The share of a volume from which it is reported.
 const NEARLY_FULL: f64 = 0.8;
@@ -23,6 +25,43 @@ impl Service {
         warnings.extend(self.backup_delay(step).map(|why| format!("a scheduled backup is overdue: {why}")));
         warnings.extend(self.full_agents(step));
         warnings
+    }
+
+    /// Warns beforehand if the instances of a keyed service would lack more memory or volume than they do now.
+    pub(crate) fn keyed_shortages(&self, next: &stack::Service, instances: u32) -> Vec<String> {
+        let volume_of = |service: &stack::Service| service.volume.as_ref().map_or(0.0, Param::get);
+        let current = &self.spec.service;
+        let mem = self.shortage(|needs| &needs.mem, current.mem.get(), next.mem.get(), instances);
+        let volume = self.shortage(|needs| &needs.volume, volume_of(current), volume_of(next), instances);
+
+        let subject = format!("at a scale of {instances}, each instance of {}", self.spec.group());
+        let mut warnings = Vec::new();
+        if let Some(needed) = mem {
+            warnings.push(format!(
+                "{subject} needs {needed} MiB of memory for its replicas, and has {}, so it may run out under load; raise `mem` \
+                 in the stack file",
+                next.mem.get()
+            ));
+        }
+        if let Some(needed) = volume {
+            warnings.push(format!(
+                "{subject} needs a volume of {needed} MiB for its replicas, and has {}, so replicas may fail to move, and writes \
+                 may be refused; raise `volume` in the stack file",
+                volume_of(next)
+            ));
+        }
+        warnings
+    }
+
+    /// The MiB of one resource that each of `instances` needs, if it would lack more of that than it does now.
+    fn shortage(&self, resource: fn(&Needs) -> &Vec<u64>, has: f64, will_have: f64, instances: u32) -> Option<u64> {
+        let needed_with = |instances: u32| {
+            let index = instances.checked_sub(1)? as usize;
+            self.calls.keyed_needs().filter_map(|needs| resource(needs).get(index).copied()).max()
+        };
+        let needed = needed_with(instances)?;
+        let lacking_now = (needed_with(self.state.count)? as f64 - has).max(0.0);
+        (needed as f64 - will_have > lacking_now).then_some(needed)
     }
 
     fn full_agents(&self, step: &Step) -> Option<String> {

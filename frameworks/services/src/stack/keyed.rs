@@ -1,14 +1,13 @@
 //! Expands `keyed: true` into the file, check and hooks that control a node of `mesos_keyed`.
 
 use mesos_framework::replicas::VOLUME_PATH;
+pub(super) use mesos_protocol::internal::task_nodes::keyed::MAX_INSTANCES;
 use mesos_protocol::internal::task_nodes::keyed::{self, BACKUP_DATA, BACKUP_REQUEST_FILE, BACKUP_RESULT, SETTINGS_FILE};
 
 use super::{
     Check, Instances, Param, Service, Start, Text, Time, require,
     resolve::{freshness_check, node_check},
 };
-
-pub(super) const MAX_INSTANCES: u32 = 64;
 
 const DEFAULT_KILL_GRACE: Time = Time::secs(30);
 /// A node shuts down within half of its grace period, and needs up to 8 s of that to hand its partitions over.

@@ -12,7 +12,7 @@ use std::{
 use libprocess::prelude::*;
 use libprocess_keyed::{Site, internal::SiteInternal};
 use mesos_protocol::internal::task_nodes::keyed::{
-    LEFT_FILE, OUTDATED_FILE, READY_FILE, SETTINGS_FILE, Settings, WAITING_FILE,
+    LEFT_FILE, MAX_INSTANCES, NEEDS_FILE, Needs, OUTDATED_FILE, READY_FILE, SETTINGS_FILE, Settings, WAITING_FILE,
 };
 
 use crate::revisions::Revisions;
@@ -39,6 +39,8 @@ pub(crate) struct Control {
     revisions: Revisions,
     /// The content of [`OUTDATED_FILE`].
     outdated: Option<(u64, String)>,
+    /// The content of [`NEEDS_FILE`].
+    needs: Needs,
 }
 
 impl Control {
@@ -52,6 +54,7 @@ impl Control {
             reported: String::new(),
             revisions,
             outdated: None,
+            needs: Needs::default(),
         }
     }
 
@@ -94,7 +97,24 @@ impl Control {
         Ok(())
     }
 
+    /// With this, the scheduler can warn of a change before it makes it.
+    async fn report_needs(&mut self) -> io::Result<()> {
+        let mut needs = Needs::default();
+        for instances in 1..=MAX_INSTANCES {
+            let needed = self.site.needs(instances);
+            needs.mem.push(needed.memory_bytes.div_ceil(1 << 20));
+            needs.volume.push(needed.volume_bytes.div_ceil(1 << 20));
+        }
+        if needs != self.needs {
+            self.node.disk().write_atomic(&self.sandbox.join(NEEDS_FILE), serde_json::to_vec(&needs)?).await?;
+            self.needs = needs;
+        }
+        Ok(())
+    }
+
     async fn report(&mut self) -> io::Result<()> {
+        // This comes first, because the scheduler reads it as soon as the instance is ready.
+        self.report_needs().await?;
         let now = self.node.clock().now();
         let waiting_for = self.site.waiting_for();
         let replicas = self.site.replicas();

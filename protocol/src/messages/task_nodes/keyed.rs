@@ -18,6 +18,9 @@ pub const LEFT_FILE: &str = ".keyed-1.left";
 /// One line, if the programs of earlier revisions cannot read the volume: the last such revision, a space, and what they cannot read.
 pub const OUTDATED_FILE: &str = ".keyed-1.outdated";
 
+/// [`Needs`] as JSON. A program of release 0.5.0 or older does not write it.
+pub const NEEDS_FILE: &str = ".keyed-1.needs";
+
 /// Requests a backup. Its one line names a directory in the sandbox. The node removes this file, and then creates
 /// [`BACKUP_DATA`] and [`BACKUP_RESULT`] in that directory.
 pub const BACKUP_REQUEST_FILE: &str = ".keyed-1.request";
@@ -27,6 +30,9 @@ pub const BACKUP_DATA: &str = "data";
 
 /// Empty after a successful backup. Otherwise it has the error.
 pub const BACKUP_RESULT: &str = "result";
+
+/// The most instances that a keyed service may have.
+pub const MAX_INSTANCES: u32 = 64;
 
 /// The directory of the replicas in the volume.
 pub const DIRECTORY: &str = "keyed";
@@ -46,6 +52,15 @@ pub struct Settings {
     pub resources: Option<Resources>,
     /// A revision of the stack that has this task's program. `None` likewise.
     pub revision: Option<u64>,
+}
+
+/// What each instance should have. The first entries are for a service with one instance, the next ones for two, and so on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Needs {
+    /// The service's `mem`, in MiB.
+    pub mem: Vec<u64>,
+    /// The service's `volume` for the data that it has now, in MiB.
+    pub volume: Vec<u64>,
 }
 
 /// What each instance has.

@@ -67,6 +67,41 @@ fn commands_show_partitions_and_find_keys() {
     assert!(is_reported);
 }
 
+/// Four instances have six replicas each, and three have eight.
+#[test]
+fn scaling_warns_of_small_instances_which_still_start() {
+    let cluster = Cluster::with("services", 4);
+    let testbed = &cluster.testbed;
+    let write_stack = |instances: u32, mem: u32| {
+        let command = format!("exec {:?}", example(testbed, "keyed-bank"));
+        let node = json!({ "command": command, "keyed": true, "instances": instances, "mem": mem, "volume": 26 });
+        fs::write(testbed.path("bank.yaml"), json!({ "name": "bank", "services": { "node": node } }).to_string()).unwrap();
+    };
+    let plan = || cluster.expect("service plan bank.yaml", 0, &[]);
+    write_stack(4, 120);
+    cluster.expect("service up bank.yaml --wait", 0, &[]);
+    cluster.expect("call bank/account/ann Deposit amount=5", 0, &["5"]);
+    assert!(!cluster.expect("status", 0, &[]).contains("of memory"));
+
+    let memory_warning = "each instance of bank.node needs 128 MiB of memory for its replicas, and has 120";
+    write_stack(3, 120);
+    assert!(testbed.eventually(TIMEOUT, || plan().contains(memory_warning)), "{}", plan());
+    write_stack(3, 128);
+    assert!(!plan().contains("of memory"), "{}", plan());
+
+    let scale = format!("{} service scale bank 3", testbed.mesos());
+    let mut on_terminal = testbed.command_at("sh", &["-c", r#"echo n | script -qec "$0" /dev/null"#, &scale]);
+    on_terminal.env("MESOS_MASTER", &cluster.master);
+    let declined = testbed.launch(on_terminal).wait(TIMEOUT);
+    assert!(declined.status == 1 && declined.stdout.contains("Scale down anyway?"), "{declined:?}");
+    cluster.expect("service list", 0, &["4/4"]);
+
+    cluster.expect("service scale bank 3 --wait", 0, &[memory_warning, "needs a volume of"]);
+    cluster.expect("service restart bank.node-0 --wait", 0, &["3/3 ready"]);
+    cluster.expect("status", 0, &["bank.node-0", "8 replicas of keyed actors need 128 MiB of memory"]);
+    cluster.expect("call bank/account/ann Deposit amount=1", 0, &["6"]);
+}
+
 fn check_calls_and_data(cluster: &Cluster) {
     cluster.expect("call bank", 0, &["account/KEY", "Transfer", "amount=NUMBER to=TEXT"]);
     // These keys do not fit into a path.

@@ -29,13 +29,15 @@ pub(crate) enum Purpose {
     Keyed,
     /// Which revisions cannot read a keyed instance's volume.
     Outdated,
+    /// The memory and the volume that a keyed instance needs, for each number of instances.
+    Needs,
     /// The steps of a [backup](crate::service::backups).
     Backup,
     Restore,
 }
 
 impl Purpose {
-    pub(crate) const ALL: [Purpose; 15] = [
+    pub(crate) const ALL: [Purpose; 16] = [
         Purpose::Join,
         Purpose::Leave,
         Purpose::Reload,
@@ -49,6 +51,7 @@ impl Purpose {
         Purpose::Disk,
         Purpose::Keyed,
         Purpose::Outdated,
+        Purpose::Needs,
         Purpose::Backup,
         Purpose::Restore,
     ];
@@ -65,6 +68,7 @@ impl Purpose {
             Purpose::Disk => "volume",
             Purpose::Keyed => "keyed",
             Purpose::Outdated => "keyed.outdated",
+            Purpose::Needs => "keyed.needs",
             Purpose::Role => "role_probe.command",
             Purpose::Load => "autoscale.command",
             Purpose::Actors => "autoscale.actor",
@@ -86,7 +90,13 @@ impl Purpose {
             Purpose::Role => Some(&service.role_probe.as_ref()?.command),
             Purpose::Load => service.autoscale.as_ref()?.command.as_ref(),
             Purpose::Program => spec.program.probe.as_ref(),
-            Purpose::Actors | Purpose::Cpu | Purpose::Ping | Purpose::Disk | Purpose::Keyed | Purpose::Outdated => None,
+            Purpose::Actors
+            | Purpose::Cpu
+            | Purpose::Ping
+            | Purpose::Disk
+            | Purpose::Keyed
+            | Purpose::Outdated
+            | Purpose::Needs => None,
         }
     }
 
@@ -94,7 +104,7 @@ impl Purpose {
     pub(super) fn interval(self, spec: &Spec) -> Option<Duration> {
         match self {
             Purpose::Join | Purpose::Leave | Purpose::Reload | Purpose::Updated | Purpose::Backup | Purpose::Restore => None,
-            Purpose::Disk => Some(secs(30)),
+            Purpose::Disk | Purpose::Needs => Some(secs(30)),
             Purpose::Keyed => Some(secs(2)),
             Purpose::Outdated => Some(secs(5)),
             Purpose::Ping => Some(secs(1)),
