@@ -73,6 +73,8 @@ pub struct Fetch {
     pub timeout: Duration,
     /// The rest of a longer response is not read.
     pub max_bytes: usize,
+    /// Returns a body that breaks off as far as it arrived, instead of an error. Use it where the status alone decides.
+    pub accepts_partial_body: bool,
     /// Accepts any certificate, as health checks do.
     pub is_insecure: bool,
     /// Uses HTTP/2 instead of HTTP/1.1, without an upgrade.
@@ -94,7 +96,7 @@ pub struct Fetched {
     pub status: u16,
     /// The header `Content-Type`, or an empty string.
     pub content_type: String,
-    /// Up to [`Fetch::max_bytes`] of the body, as far as it arrived. Invalid UTF-8 is replaced.
+    /// Up to [`Fetch::max_bytes`] of the body. Invalid UTF-8 is replaced.
     pub body: String,
 }
 
@@ -135,6 +137,7 @@ impl Fetch {
             body: None,
             timeout,
             max_bytes: 8192,
+            accepts_partial_body: false,
             is_insecure: false,
             is_http2: false,
             content_type: "application/json",
@@ -146,10 +149,15 @@ impl Fetch {
     /// Sends the request from one of the framework's own actors. Callbacks use [`Step::fetch`](crate::Step::fetch).
     ///
     /// # Errors
-    /// No response arrived. The message does not contain the URL, which may be a secret.
+    /// No response arrived, or its body broke off. The message does not contain the URL, which may be a secret.
     pub async fn send(self) -> Result<Fetched, String> {
         let max_bytes = self.max_bytes;
-        Ok(self.open().await?.read(max_bytes).await)
+        let accepts_partial_body = self.accepts_partial_body;
+        let mut response = self.open().await?;
+        if accepts_partial_body {
+            response = response.ignore_break();
+        }
+        response.read(max_bytes).await
     }
 
     /// Like [`send`](Self::send), but leaves the body to the caller.
@@ -248,9 +256,49 @@ impl Fetches {
 
 #[cfg(test)]
 mod tests {
-    use std::iter::from_fn;
+    use std::{
+        io::{BufRead, BufReader, Write},
+        iter::from_fn,
+        net::TcpListener,
+    };
+
+    use libprocess::{Node, Reply, os::blocking};
 
     use super::*;
+
+    /// Sends a request to a server that closes the connection after `rest`, which follows the status line.
+    fn fetch_from(rest: &'static str, configure: fn(&mut Fetch)) -> Result<String, String> {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut fetch = Fetch::new("GET", format!("http://{}/", listener.local_addr().unwrap()));
+        fetch.timeout = libprocess::internal::HANG_TIMEOUT;
+        configure(&mut fetch);
+        let server = std::thread::spawn(move || {
+            let (mut socket, _) = listener.accept().unwrap();
+            BufReader::new(&socket).lines().map(Result::unwrap).find(String::is_empty).unwrap();
+            write!(socket, "HTTP/1.1 200 OK\r\n{rest}").unwrap();
+        });
+        let result = blocking::wait(async {
+            let node = Node::builder().threads(1).start().await.unwrap();
+            let (reply, result) = Reply::pair();
+            node.spawn_future(async move { reply.send(fetch.send().await) });
+            result.await.unwrap()
+        });
+        server.join().unwrap();
+        result.map(|response| response.body)
+    }
+
+    #[test]
+    fn body_that_breaks_off_is_an_error() {
+        for broken in ["content-length: 9\r\n\r\n1234", "transfer-encoding: chunked\r\n\r\n4\r\n1234\r\n"] {
+            let error = fetch_from(broken, |_| {}).unwrap_err();
+            assert!(error.starts_with("the response with status 200 broke off after 4 bytes"), "{error}");
+            assert_eq!(fetch_from(broken, |fetch| fetch.max_bytes = 3).unwrap(), "123");
+            assert_eq!(fetch_from(broken, |fetch| fetch.accepts_partial_body = true).unwrap(), "1234");
+        }
+        for whole in ["content-length: 4\r\n\r\n1234", "connection: close\r\n\r\n1234"] {
+            assert_eq!(fetch_from(whole, |_| {}).unwrap(), "1234");
+        }
+    }
 
     #[test]
     fn limits_running_requests_and_repeats_no_key() {

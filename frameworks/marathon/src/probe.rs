@@ -114,6 +114,7 @@ async fn run(Probe { host, port, scheme, path, timeout, .. }: &Probe) -> ProbeRe
     // The prober's own timeout comes first, and names its length.
     fetch.timeout = timeout.saturating_mul(2);
     fetch.max_bytes = MAX_BODY_BYTES;
+    fetch.accepts_partial_body = true;
     fetch.is_insecure = true;
     let Fetched { status, content_type, body, .. } = fetch.send().await?;
     Ok(ProbeResponse { status, content_type, body })

@@ -104,6 +104,7 @@ impl Webhooks {
         self.sending.remove(id);
         let Some(queued) = self.outbox.of(id).next_back() else { return };
         let mut fetch = Fetch::new("POST", &queued.url);
+        fetch.accepts_partial_body = true;
         crate::views::complete(fetch.body.insert(queued.body.clone()));
         step.fetch(format!("{KEY}{id}"), fetch);
         self.sending.insert(id.to_owned(), queued.id.clone());

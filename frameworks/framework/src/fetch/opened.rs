@@ -1,5 +1,7 @@
 //! Streamed responses.
 
+use std::future::ready;
+
 use futures_util::{StreamExt, stream::BoxStream};
 
 use super::Fetched;
@@ -14,13 +16,24 @@ pub struct Opened {
 
 impl Opened {
     /// Reads up to `max_bytes` of the body.
-    pub async fn read(mut self, max_bytes: usize) -> Fetched {
+    ///
+    /// # Errors
+    /// The body breaks off before that.
+    pub async fn read(mut self, max_bytes: usize) -> Result<Fetched, String> {
         let mut body = Vec::new();
         while body.len() < max_bytes
-            && let Some(Ok(chunk)) = self.body.next().await
+            && let Some(chunk) = self.body.next().await
         {
+            let chunk = chunk.map_err(|cause| {
+                format!("the response with status {} broke off after {} bytes: {cause}", self.status, body.len())
+            })?;
             body.extend_from_slice(&chunk[..chunk.len().min(max_bytes - body.len())]);
         }
-        Fetched { status: self.status, content_type: self.content_type, body: String::from_utf8_lossy(&body).into() }
+        Ok(Fetched { status: self.status, content_type: self.content_type, body: String::from_utf8_lossy(&body).into() })
+    }
+
+    /// Makes the body end where it breaks off.
+    pub(super) fn ignore_break(self) -> Opened {
+        Opened { body: self.body.take_while(|chunk| ready(chunk.is_ok())).boxed(), ..self }
     }
 }

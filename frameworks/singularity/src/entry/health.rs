@@ -96,6 +96,7 @@ impl TaskRecord {
         let mut fetch = Fetch::new(method, format!("{scheme}://{address}/{}", check.uri.trim_start_matches('/')));
         fetch.timeout = millis(seconds(check.response_timeout_seconds, 5));
         fetch.max_bytes = MAX_BODY_BYTES;
+        fetch.accepts_partial_body = true;
         fetch.is_insecure = true;
         fetch.is_http2 = matches!(check.protocol, Some(Protocol::Http2 | Protocol::Https2));
         fetch
