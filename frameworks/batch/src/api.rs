@@ -5,7 +5,7 @@ mod views;
 pub(crate) mod workloads;
 
 use mesos_driver::{
-    access::{Action, Caller, SecretName, Workload},
+    access::{Action, Approver, Caller, SecretName, Workload},
     internal::Members,
 };
 use mesos_framework::{
@@ -62,6 +62,11 @@ fn summaries<'a>(batch: &'a Batch, call: &Call<'a>, step: &'a Step) -> impl Iter
 
 pub(crate) fn workload(job: &Job) -> Workload<'_> {
     Workload::new(&job.definition.role, &job.definition.user)
+}
+
+/// The last lines of a task's output are part of its sandbox, which a viewer may not read.
+fn may_read_output(approver: &Approver, job: &Job) -> bool {
+    approver.allows_in(Action::AccessSandboxes, Some(&job.definition.role), &job.definition.user)
 }
 
 fn unknown_job(id: &str) -> ApiError {

@@ -9,10 +9,11 @@ use mesos_framework::{
     prelude::{ApiError, Call, Step},
 };
 
+use super::may_read_output;
 use crate::{
     Batch,
     job::{Job, dependencies},
-    model::{Counts, JobState, JobView, MAX_PAGE, OutputPage, TaskPage, TaskState, TaskView},
+    model::{AvoidedAgent, Counts, JobState, JobView, MAX_PAGE, OutputPage, TaskPage, TaskState, TaskView},
     outputs,
     progress::{Cell, Progress, Status},
 };
@@ -22,9 +23,17 @@ const DEFAULT_PAGE: usize = 100;
 pub(super) fn job(batch: &Batch, approver: &Approver, job: &Job, step: &Step) -> JobView {
     JobView {
         spec: Some(job.spec().clone()),
-        avoided: job.hosts.describe().collect(),
+        avoided: avoided(approver, job).collect(),
         ..summary(batch, approver, job, step)
     }
+}
+
+/// A reason may quote a task's output.
+pub(super) fn avoided(approver: &Approver, job: &Job) -> impl Iterator<Item = AvoidedAgent> {
+    let shows_reasons = may_read_output(approver, job);
+    job.hosts.describe().map(move |agent| {
+        if shows_reasons { agent } else { AvoidedAgent { reason: "the job fails there".to_owned(), ..agent } }
+    })
 }
 
 pub(super) fn summary(batch: &Batch, approver: &Approver, job: &Job, step: &Step) -> JobView {
@@ -97,7 +106,7 @@ pub(super) fn of_tasks(job: &Job, path: &[&str], call: &Call<'_>) -> Result<Resp
     };
     match path {
         ["tasks"] => Ok(Response::json(&page(job, progress, call)?)),
-        ["tasks", index] => Ok(Response::json(&task(job, progress, index)?)),
+        ["tasks", index] => Ok(Response::json(&task(job, progress, index, call.approver)?)),
         ["outputs"] => Ok(Response::json(&outputs(job, progress, call)?)),
         _ => Err(call.no_route()),
     }
@@ -128,17 +137,30 @@ fn page(job: &Job, progress: &Progress, call: &Call<'_>) -> Result<TaskPage, Api
     let running = job.executors.running_positions();
     let cells = progress.cells(from).map(|(position, cell)| (position, cell, state_of(job, position, cell, &running)));
     let mut cells = cells.filter(|(_, _, state)| wanted.is_none_or(|wanted| wanted == *state));
-    let tasks = cells.by_ref().take(limit).map(|(position, cell, state)| view(job, position, cell, state)).collect();
+    let mut tasks =
+        Vec::from_iter(cells.by_ref().take(limit).map(|(position, cell, state)| view(job, position, cell, state)));
+    hide_output(&mut tasks, call.approver, job);
     Ok(TaskPage { tasks, next: cells.next().map(|(position, ..)| position) })
 }
 
-fn task(job: &Job, progress: &Progress, index: &str) -> Result<TaskView, ApiError> {
+fn task(job: &Job, progress: &Progress, index: &str, approver: &Approver) -> Result<TaskView, ApiError> {
     let position = index.parse().ok().and_then(|index| job.spec().position_of(index));
     let (position, cell) = position.and_then(|position| progress.cells(position).next()).ok_or_else(|| {
         let (first, last) = (job.spec().index_at(0), job.spec().index_at(job.spec().total() - 1));
         ApiError::not_found(format!("job {} has no task {index:.40}; its first is {first}, and its last {last}", job.id))
     })?;
-    Ok(view(job, position, cell, state_of(job, position, cell, &job.executors.running_positions())))
+    let mut task = view(job, position, cell, state_of(job, position, cell, &job.executors.running_positions()));
+    hide_output(std::slice::from_mut(&mut task), approver, job);
+    Ok(task)
+}
+
+/// Removes the tasks' last lines, unless the caller may read them.
+fn hide_output(tasks: &mut [TaskView], approver: &Approver, job: &Job) {
+    if !may_read_output(approver, job) {
+        for task in tasks {
+            task.tail = None;
+        }
+    }
 }
 
 fn state_of(job: &Job, position: u32, cell: Cell, running: &BTreeSet<u32>) -> TaskState {

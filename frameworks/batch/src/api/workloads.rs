@@ -1,11 +1,12 @@
 //! Jobs in the form that all frameworks share.
 
+use mesos_driver::access::Approver;
 use mesos_framework::{
     prelude::{ApiError, Call, Step},
     workloads::{ATTENTION_PERIOD, Change, InstanceView, Problem, State, WorkloadView},
 };
 
-use super::{control, find_to_change, remove, summaries};
+use super::{control, find_to_change, may_read_output, remove, summaries, views};
 use crate::{
     Batch,
     job::Job,
@@ -20,7 +21,7 @@ pub(crate) fn describe(batch: &Batch, call: &Call<'_>, step: &Step) -> Vec<Workl
         let newest = jobs.iter().filter(|job| job.name == name).map(|job| job.id).max();
         jobs.retain(|job| job.name != name || Some(job.id) == newest || job.id.to_string() == name);
     }
-    jobs.into_iter().map(|summary| describe_job(&batch.jobs[&summary.id], summary, step)).collect()
+    jobs.into_iter().map(|summary| describe_job(&batch.jobs[&summary.id], summary, call.approver, step)).collect()
 }
 
 pub(crate) fn change(
@@ -61,7 +62,7 @@ fn may_have_results(job: &Job) -> bool {
     job.spec().has_task_directories() || (job.spec().wdir.is_none() && job.progress.count(Status::Succeeded) > 0)
 }
 
-fn describe_job(job: &Job, summary: JobView, step: &Step) -> WorkloadView {
+fn describe_job(job: &Job, summary: JobView, approver: &Approver, step: &Step) -> WorkloadView {
     let JobView { id, name, counts, message, submitter, role, .. } = summary;
     let state = match summary.state {
         JobState::Uploading | JobState::Blocked | JobState::Queued => State::Waiting,
@@ -83,10 +84,15 @@ fn describe_job(job: &Job, summary: JobView, step: &Step) -> WorkloadView {
     if let Some((position, tail)) = job.tails.first_key_value() {
         let index = job.spec().index_at(*position);
         let how = job.progress.cells(*position).next().map(|(_, cell)| cell.failure()).unwrap_or_default();
-        view.reasons.push(format!("task {index} {how}: {}", tail.lines().last().unwrap_or_default()));
+        if may_read_output(approver, job) {
+            view.reasons.push(format!("task {index} {how}: {}", tail.lines().last().unwrap_or_default()));
+        } else {
+            view.reasons.push(format!("task {index} {how}"));
+        }
         view.reasons.push(format!("`mesos batch show {id}` lists the failed tasks"));
     }
-    view.reasons.extend(job.hosts.describe().take(10).map(|agent| format!("it avoids {}: {}", agent.host, agent.reason)));
+    let avoided = views::avoided(approver, job).take(10);
+    view.reasons.extend(avoided.map(|agent| format!("it avoids {}: {}", agent.host, agent.reason)));
     view.lacks_offers =
         summary.state == JobState::Queued && step.wanted(&job.owner) > 0 && step.why_waiting(&job.owner).is_none();
     view.problem = match job.state.ended {

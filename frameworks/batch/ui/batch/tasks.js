@@ -106,7 +106,7 @@ export function taskList(job) {
 export const lastLines = (task) =>
   task.tail
     ? h("pre.code", task.tail)
-    : h("p.padded.muted", task.tail === "" ? "No output." : "The last lines were not kept.");
+    : h("p.padded.muted", task.tail === "" ? "No output." : "The last lines were not kept, or you may not read them.");
 
 /** @param {Row} job */
 export function failures(job) {

@@ -68,3 +68,30 @@ fn batch_jobs_belong_to_roles() {
     expect(&site.run("eve", "batch cancel 2"), 0, "job 2");
     expect(&site.run("bob", "batch remove 1"), 0, "removed");
 }
+
+#[test]
+fn viewer_cannot_read_what_sbatch_exports() {
+    if skip::needs_program("curl").is_none() {
+        return;
+    }
+    let site = Site::new(&[]);
+    let _agent = site.agent();
+    let port = ports::free();
+    let mut scheduler = site.start(KEY, &words(&format!("start batch --port={port}")));
+    scheduler.wait_for("subscribed", TIMEOUT);
+    site.add_user("vera --viewer");
+    let submit = ["sbatch", "--wait", "--export=ALL,PW=hunter2", "--wrap", "echo cannot log in with $PW >&2; false"];
+    expect(&site.start(KEY, &submit).wait(TIMEOUT), 1, "cannot log in with hunter2");
+
+    for line in ["batch show 1", "batch show 1 --json", "batch show 1 1", "status 1", "list --json"] {
+        let ended = site.run("vera", line);
+        assert!(ended.stdout.contains("wrap") || ended.stdout.contains("failed"), "{line}: {ended:?}");
+        assert!(!format!("{ended:?}").contains("hunter2"), "{line}: {ended:?}");
+    }
+    for path in ["1", "1/tasks", "1/tasks/1", "ui"] {
+        let (status, body) =
+            site.http_below(&format!("127.0.0.1:{port}/v1/jobs"), "vera", &format!("GET {path}"), &json!({}));
+        assert!(status == 200 && !body.contains("hunter2"), "{path}: {status} {body}");
+    }
+    expect(&site.run(KEY, "status 1"), 0, "hunter2");
+}

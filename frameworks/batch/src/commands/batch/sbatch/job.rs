@@ -1,7 +1,8 @@
 //! Turns a script and its options into a batch job.
 
 use std::{
-    io,
+    fs::File,
+    io::{self, Read},
     path::{Path, PathBuf},
 };
 
@@ -43,8 +44,16 @@ pub(super) struct SlurmJob {
     pub(super) submission: Submission,
     pub(super) options: Options,
     pub(super) directory: PathBuf,
-    /// What to do if the agents lack the directory.
+    /// What to do if the agents lack the directory. Only the submitter may see it.
     pub(super) advice: String,
+}
+
+/// Who can read a text.
+#[derive(Clone, Copy, PartialEq)]
+enum Readers {
+    Submitter,
+    /// Everybody who may read the job's definition. They must not see the script, or the values of exported variables.
+    Viewers,
 }
 
 impl SlurmJob {
@@ -72,11 +81,12 @@ impl SlurmJob {
         submission.warnings.extend(directives.late_warning());
         let directory =
             std::path::absolute(options.get("chdir").unwrap_or(".")).map_err(|error| format!("--chdir: {error}"))?;
-        let advice = advice(args, &options, &text, &directory);
+        let advice_in_job = advice(args, &options, &text, &directory, Readers::Viewers);
+        let advice = advice(args, &options, &text, &directory, Readers::Submitter);
         let mut job = SlurmJob { submission, options, directory, advice };
         job.apply_options()?;
         job.apply_sizes()?;
-        job.add_settings(args.script.first())
+        job.add_settings(args.script.first(), advice_in_job)
             .map_err(|error| format!("cannot run in {}: {error}", job.directory.display()))?;
         job.add_files(&script::converted(&script).map_or(script, String::into_bytes))?;
         Ok(job)
@@ -146,7 +156,7 @@ impl SlurmJob {
     }
 
     /// `job.sh` reads the variables that start with `MESOS_SBATCH_`.
-    fn add_settings(&mut self, script: Option<&String>) -> io::Result<()> {
+    fn add_settings(&mut self, script: Option<&String>, advice: String) -> io::Result<()> {
         let variables = &mut self.submission.spec.env;
         for (&name, value) in &self.options.0 {
             let prefix = match name {
@@ -164,7 +174,7 @@ impl SlurmJob {
         for (name, value) in [
             ("DIRECTORY", self.directory.display().to_string()),
             ("IDENTITY", hosts::identity(&self.directory)?),
-            ("ADVICE", self.advice.clone()),
+            ("ADVICE", advice),
             ("SUBMIT_DIR", std::env::current_dir()?.display().to_string()),
             ("SCRIPT", script.map(std::path::absolute).transpose()?.unwrap_or_default().display().to_string()),
             ("UMASK", umask.trim().to_owned()),
@@ -178,8 +188,15 @@ impl SlurmJob {
 
     /// The environment is a file, because `sh -c` would drop the exported functions.
     fn add_files(&mut self, script: &[u8]) -> Result<(), String> {
-        let exported = slurm::exported(self.options.get("export").unwrap_or("ALL"), Session::Kept);
+        let export = self.options.get("export").unwrap_or("ALL");
+        let exported = slurm::exported(export, Session::Kept);
         let mut environment = String::new();
+        // Viewers see the file's checksum, with which they could check guesses of a few values. Jobs that name no variable
+        // still share one upload.
+        if !["ALL", "NONE"].iter().any(|word| export.eq_ignore_ascii_case(word)) {
+            let salt = salt().map_err(|error| format!("cannot read /dev/urandom: {error}"))?;
+            environment += &format!("MESOS_SBATCH_SALT={salt:x}\0");
+        }
         for (name, value) in exported.map_err(|why| format!("--export: {why}"))? {
             environment += &format!("{name}={value}\0");
         }
@@ -192,6 +209,12 @@ impl SlurmJob {
         }
         Ok(())
     }
+}
+
+fn salt() -> io::Result<u128> {
+    let mut bytes = [0; 16];
+    File::open("/dev/urandom")?.read_exact(&mut bytes)?;
+    Ok(u128::from_be_bytes(bytes))
 }
 
 /// The command line overrides the script.
@@ -251,12 +274,20 @@ fn check_commands(script: &str) -> Result<(), String> {
 }
 
 /// The command that copies the directory's files both ways.
-fn advice(args: &SbatchArgs, options: &Options, text: &str, directory: &Path) -> String {
+fn advice(args: &SbatchArgs, options: &Options, text: &str, directory: &Path, readers: Readers) -> String {
     const MAX_LISTED: usize = 8;
     let script = args.script.first().map(Path::new);
-    let export = options.get("export").unwrap_or("ALL");
+    let mut export: Vec<&str> = options.get("export").unwrap_or("ALL").split(',').collect();
+    if readers == Readers::Viewers {
+        for word in &mut export {
+            if let Some((name, _value)) = word.split_once('=') {
+                *word = name;
+            }
+        }
+    }
+    let export = export.join(",");
     let mut words =
-        Vec::from(["mesos", "batch", "submit", "--wait", "--collect", "*", "--export", export].map(str::to_owned));
+        Vec::from(["mesos", "batch", "submit", "--wait", "--collect", "*", "--export", &export].map(str::to_owned));
     for name in ["array", "cpus-per-task", "mem", "time"] {
         words.extend(args.options.get(name).into_iter().flat_map(|value| [format!("--{name}"), value.to_owned()]));
     }
@@ -277,10 +308,15 @@ fn advice(args: &SbatchArgs, options: &Options, text: &str, directory: &Path) ->
     if script::calls(text, "srun") || script::calls(text, "module") {
         note += "; first remove srun and module from the script";
     }
+    if !export.eq_ignore_ascii_case("NONE") {
+        note += "; viewers can read the variables that this exports, so pass passwords with --secret-env";
+    }
     words.push("--".to_owned());
-    match script {
-        Some(_) => words.extend(args.script.iter().cloned()),
-        None => words.push(options.get("wrap").unwrap_or("SCRIPT").to_owned()),
+    match (script, options.get("wrap")) {
+        (Some(_), _) => words.extend(args.script.iter().cloned()),
+        (None, Some(command)) if readers == Readers::Submitter => words.push(command.to_owned()),
+        (None, Some(_)) => words.push("COMMAND".to_owned()),
+        (None, None) => words.push("SCRIPT".to_owned()),
     }
     format!("submit from a shared directory, or have the files copied by `{}`{note}", shell_words(&words))
 }

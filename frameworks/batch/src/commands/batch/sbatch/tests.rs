@@ -64,3 +64,19 @@ fn local_directory_keeps_the_job_on_this_host() {
     let mixed = spec("-D /dev/shm", "", vec![host("a", true), host("b", false)]).unwrap();
     assert_eq!(mixed.constraints[0].to_string(), r"hostname:LIKE:(a)(\..*)?");
 }
+
+#[test]
+fn definition_does_not_reveal_exported_values() {
+    for (flags, script) in [
+        ("--export=ALL,PW=hunter2", ""),
+        ("--export=PW=hunter2,A=b=hunter2", ""),
+        ("", "#SBATCH --export=PW=hunter2"),
+        ("--export=A=1 --wrap PW=hunter2", ""),
+    ] {
+        let [first, second] = [(); 2].map(|()| spec(flags, script, Vec::new()).unwrap());
+        assert!(!json!(first).to_string().contains("hunter2"), "{}", json!(first));
+        assert_ne!(first.uploads, second.uploads, "a checksum would confirm a guess");
+    }
+    let [first, second] = [(); 2].map(|()| spec("", "", Vec::new()).unwrap());
+    assert_eq!(first.uploads, second.uploads);
+}
