@@ -11,11 +11,14 @@ use std::{
 use crate::{
     compression, context, paths,
     untar::{self, Destination},
+    uploads::upload_mode,
 };
 
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Format {
     Tar,
+    /// An uploaded directory or private file. Release 0.5.0 packed these with modes such as 444 and 640.
+    Upload,
     Zip,
     Gzip,
 }
@@ -38,6 +41,7 @@ impl Format {
                 let mut target = create(sandbox, &Path::new(name).with_extension(""))?;
                 io::copy(&mut compression::gunzip(BufReader::new(file)), &mut target).map(drop)
             }
+            Format::Upload => untar::unpack_with_modes(&mut BufReader::new(file), &mut Sandbox(sandbox), upload_mode),
             Format::Tar => {
                 let mut tar = compression::decompress(file)?;
                 untar::unpack(&mut tar, &mut Sandbox(sandbox))?;

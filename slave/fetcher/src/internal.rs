@@ -9,7 +9,10 @@ use libprocess::{
 use mesos_protocol::task::Uri;
 
 use crate::Fetcher;
-pub use crate::{progress::Progress, uploads::UploadAccess};
+pub use crate::{
+    progress::Progress,
+    uploads::{UploadAccess, upload_mode},
+};
 
 pub mod docker {
     pub use crate::docker::*;

@@ -57,6 +57,15 @@ pub trait Destination {
 /// # Errors
 /// Names the entry.
 pub fn unpack(tar: &mut dyn Read, destination: &mut impl Destination) -> io::Result<()> {
+    unpack_with_modes(tar, destination, std::convert::identity)
+}
+
+/// `new_mode` turns an entry's mode into that of its file or directory.
+pub(crate) fn unpack_with_modes(
+    tar: &mut dyn Read,
+    destination: &mut impl Destination,
+    new_mode: fn(u32) -> u32,
+) -> io::Result<()> {
     let mut archive = tar::Archive::new(skip_label(tar)?);
     let mut directories = Directories::default();
     for entry in archive.entries()? {
@@ -70,7 +79,7 @@ pub fn unpack(tar: &mut dyn Read, destination: &mut impl Destination) -> io::Res
             None => entry.path()?.into_owned(),
         };
         if let Some(target) = destination.place(&path)? {
-            unpack_to(&mut entry, &pax, target, destination, &mut directories)
+            unpack_to(&mut entry, &pax, target, destination, &mut directories, new_mode)
                 .map_err(context(format!("cannot extract {path:?}")))?;
         }
     }
@@ -96,7 +105,12 @@ fn unpack_to<D: Destination>(
     target: PathBuf,
     destination: &mut D,
     directories: &mut Directories,
+    new_mode: fn(u32) -> u32,
 ) -> io::Result<()> {
+    let new_attributes = |header: &tar::Header| -> io::Result<Attributes> {
+        let stored = attributes(header, pax, D::KEEPS_OWNERS)?;
+        Ok(Attributes { mode: new_mode(stored.mode), ..stored })
+    };
     match entry.header().entry_type() {
         EntryType::Char | EntryType::Block => destination.remove(&target),
         EntryType::Link => {
@@ -113,12 +127,12 @@ fn unpack_to<D: Destination>(
             if !paths::is_dir(&target) {
                 destination.remove(&target)?;
             }
-            directories.create(target, attributes(entry.header(), pax, D::KEEPS_OWNERS)?)
+            directories.create(target, new_attributes(entry.header())?)
         }
         _ => {
             destination.remove(&target)?;
             create(entry, pax, &target)?;
-            attributes(entry.header(), pax, D::KEEPS_OWNERS)?.apply(&target)
+            new_attributes(entry.header())?.apply(&target)
         }
     }
 }

@@ -18,6 +18,21 @@ use crate::{
 const CHUNK_TIMEOUT: Duration = secs(30);
 const RETRY_DELAY: Duration = millis(100);
 
+/// The mode in the sandbox of an uploaded file or directory. Its owner can write to it, and the user's umask makes no
+/// difference, unless it leaves the group and others no permission at all.
+pub fn upload_mode(mode: u32) -> u32 {
+    let usual = if mode & 0o100 == 0 { 0o644 } else { 0o755 };
+    if mode & 0o077 == 0 { usual & 0o700 } else { usual }
+}
+
+/// Whether the commands of Mesos have packed this tar archive. They give its first entry the tar library's fixed time. A
+/// framework may upload other archives, whose modes are its own choice.
+pub(crate) fn is_packed_by_mesos(archive: &File) -> bool {
+    let mut header = tar::Header::new_gnu();
+    archive.read_exact_at(header.as_mut_bytes(), 0).is_ok()
+        && header.mtime().is_ok_and(|time| time == tar::DETERMINISTIC_TIMESTAMP)
+}
+
 /// A container's access to the uploads of its role.
 #[derive(Clone)]
 pub struct UploadAccess {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use libprocess::os::process::{Account, Signal, die_with_parent};
-use mesos_protocol::task::Uri;
+use mesos_protocol::{internal::uploads::URI_PREFIX, task::Uri};
 use nix::unistd::{Gid, Uid, getppid, setgid, setgroups, setuid};
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +17,7 @@ use crate::{
     checksum, context,
     extract::{self, Format},
     source::{Source, Sources},
-    subprocess,
+    subprocess, uploads,
 };
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -76,6 +76,10 @@ fn fetch(Request { uri, sandbox, user, sources, cache }: Request) -> io::Result<
         }
     }
     crate::progress::report(if format.is_some() { "unpacking" } else { "copying" });
+    let format = match format {
+        Some(Format::Tar) if address.starts_with(URI_PREFIX) && uploads::is_packed_by_mesos(&file) => Some(Format::Upload),
+        other => other,
+    };
     match format {
         Some(format) => format.extract(file, name, &sandbox).map_err(context("cannot unpack the archive")),
         None if is_in_sandbox => Ok(()),

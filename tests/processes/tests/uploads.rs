@@ -3,7 +3,7 @@
 use std::fs;
 
 use mesos_conformance::{TIMEOUT, Testbed, clusters::Local, http};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::deploy::shell;
 
@@ -22,6 +22,42 @@ fn files_and_directories_arrive_unchanged() {
     );
     let ended = testbed.run(&[&["run"], &uploads[..], &[&script]].concat(), TIMEOUT);
     assert_eq!((ended.status, ended.stdout.as_str()), (0, "ran\nran\n"), "{ended:?}");
+}
+
+#[test]
+fn owner_can_write_and_only_private_files_stay_private() {
+    let cluster = Local::start(1, &[]);
+    let prepare =
+        "umask 027; mkdir -p site/closed; cd site; touch shared readonly tool key; chmod 444 readonly; chmod 550 tool
+        chmod 400 key; chmod 700 closed; cp -p shared key ..";
+    shell(&cluster.testbed, prepare);
+    let list = "stat -c %n=%a site site/* shared key | xargs";
+    let expected =
+        "site=755 site/closed=700 site/key=600 site/readonly=644 site/shared=644 site/tool=755 shared=644 key=600\n";
+    let run = ["run", "--master", &cluster.master, "--upload=site", "--upload=shared", "--upload=key", list];
+    let ended = cluster.testbed.run(&run, TIMEOUT);
+    assert_eq!(ended.stdout, expected, "{ended:?}");
+
+    // A framework stores an archive and extracts it.
+    let extract = |time: &str| {
+        shell(&cluster.testbed, &format!("tar -cf packed --mtime=@{time} site shared key; sha256sum packed >sum"));
+        cluster.expect("run --upload packed true", 0, &[]);
+        let sum = fs::read_to_string(cluster.testbed.path("sum")).unwrap();
+        let size = cluster.testbed.path("packed").metadata().unwrap().len();
+        let uri = json!({ "value": format!("upload://{}-{size}", &sum[..64]), "extract": true, "output_file": "site.tar" });
+        let task = json!({
+            "name": "t", "task_id": { "value": "t" }, "agent_id": { "value": "" },
+            "resources": [{ "name": "cpus", "type": "SCALAR", "scalar": { "value": 0.1 } }],
+            "command": { "value": format!("{list} >{}", cluster.testbed.path("modes").display()), "uris": [uri] },
+        });
+        fs::write(cluster.testbed.path("task.json"), task.to_string()).unwrap();
+        let execute = format!("execute --task=file://{}", cluster.testbed.path("task.json").display());
+        cluster.expect(&execute, 0, &["TASK_FINISHED"]);
+        fs::read_to_string(cluster.testbed.path("modes")).unwrap()
+    };
+    // Release 0.5.0 packed its archives with this time, and with the files' own modes.
+    assert_eq!(extract("1153704088"), expected);
+    assert!(extract("1000").contains("site/readonly=444 site/shared=640"));
 }
 
 #[test]
@@ -52,8 +88,8 @@ fn cached_file_is_not_given_to_another_role() {
     fs::write(cluster.testbed.path("page"), "hello").unwrap();
     cluster.expect("run --role eng --upload page cat page", 0, &["hello"]);
     let sha256 = stored(&cluster)[0]["sha256"].as_str().unwrap().to_owned();
-    let upload = serde_json::json!({ "value": format!("upload://{sha256}-5"), "cache": true, "output_file": "page" });
-    let task = serde_json::json!({
+    let upload = json!({ "value": format!("upload://{sha256}-5"), "cache": true, "output_file": "page" });
+    let task = json!({
         "name": "t", "task_id": { "value": "t" }, "agent_id": { "value": "" },
         "resources": [{ "name": "cpus", "type": "SCALAR", "scalar": { "value": 0.1 } }],
         "command": { "value": "cat page", "uris": [upload] },

@@ -7,7 +7,7 @@ use std::{
     path::Path,
 };
 
-use mesos_fetcher::context;
+use mesos_fetcher::{context, internal::upload_mode};
 use mesos_protocol::internal::uploads::{CHUNK_BYTES, Content, Kind, MAX_FILE_BYTES, Upload};
 use ring::digest::{Context, SHA256};
 
@@ -19,7 +19,7 @@ pub struct LocalFile {
     pub(super) bytes: File,
     /// For the user, if the sandbox will lack something.
     pub warning: Option<String>,
-    /// The mode of a file that not everybody may read.
+    /// The mode of a file that only its owner may use.
     private_mode: Option<u32>,
 }
 
@@ -31,9 +31,6 @@ pub enum Times {
     /// `make` and the like need them.
     Kept,
 }
-
-/// As after a copy with the usual umask, so that a checksum does not depend on the user's.
-const KEPT_MODE_BITS: u32 = 0o755;
 
 impl LocalFile {
     /// Blocks.
@@ -56,7 +53,7 @@ impl LocalFile {
         }
         let mode = metadata.permissions().mode();
         let kind = if mode & 0o111 != 0 { Kind::Executable } else { Kind::File };
-        let private_mode = (mode & 0o044 != 0o044).then_some(mode & KEPT_MODE_BITS);
+        let private_mode = (mode & 0o077 == 0).then_some(upload_mode(mode));
         Ok(LocalFile { private_mode, ..LocalFile::new(name, kind, File::open(path)?)? })
     }
 
@@ -142,7 +139,7 @@ fn pack(directory: &Path, name: String, times: Times) -> io::Result<LocalFile> {
     while let Some((path, in_archive)) = pending.pop() {
         let failed = || context::<io::Error>(format!("cannot pack {}", path.display()));
         let metadata = fs::symlink_metadata(&path).map_err(failed())?;
-        let mode = metadata.permissions().mode() & KEPT_MODE_BITS;
+        let mode = metadata.permissions().mode();
         let mut header = tar::Header::new_gnu();
         header.set_metadata_in_mode(&metadata, tar::HeaderMode::Deterministic);
         if metadata.is_dir() {
@@ -150,12 +147,12 @@ fn pack(directory: &Path, name: String, times: Times) -> io::Result<LocalFile> {
             let mut names = entries.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
             names.sort();
             pending.extend(names.iter().rev().map(|name| (path.join(name), in_archive.join(name))));
-            header.set_mode(mode | 0o700);
+            header.set_mode(upload_mode(mode | 0o700));
             archive.append_data(&mut header, in_archive, io::empty()).map_err(failed())?;
         } else if metadata.is_file() {
             size += metadata.len();
             check_size(size)?;
-            header.set_mode(mode);
+            header.set_mode(upload_mode(mode));
             if times == Times::Kept {
                 header.set_mtime(metadata.mtime().max(0) as u64);
             }
