@@ -1,7 +1,8 @@
 //! `/master/terminal`: the web UI's terminal into a task.
 //!
 //! The master runs the same session on the agent as `mesos exec -it`, in the caller's name, so the agent decides who may
-//! enter. The response has one JSON line for each state of the screen, and closing it ends the session.
+//! enter. The response has one JSON line for each state of the screen, and closing it ends the session. The line `{}` is a
+//! heartbeat.
 
 mod screen;
 
@@ -39,6 +40,8 @@ const TERMINALS_MAX: usize = 64;
 const TERMINALS_PER_CALLER_MAX: usize = 16;
 const RECORD_MAX: usize = 1 << 20;
 const TIMEOUT: Duration = Duration::from_secs(20);
+/// Proxies close a silent response: nginx by default after 60 s.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Together they limit the rate of output. A faster command waits.
 const FRAME_BYTES: usize = 16 << 10;
@@ -200,7 +203,7 @@ async fn show(node: &Node, registration: &Registration, size: Size, output: &Rea
     write_line(node, writer, json!({ "id": id })).await?;
     let mut screen = Screen::new(size);
     let mut records = record_io::Decoder::new(RECORD_MAX);
-    while let Some(bytes) = read_output(output, &mut records).await? {
+    while let Some(bytes) = with_heartbeats(node, writer, read_output(output, &mut records)).await? {
         for part in bytes.chunks(FRAME_BYTES).map(<[u8]>::to_vec) {
             let size = terminals.open.lock().get(id).map_or(size, |terminal| terminal.size);
             let turn = terminals.emulating.clone().lock_owned().await;
@@ -220,25 +223,89 @@ async fn show(node: &Node, registration: &Registration, size: Size, output: &Rea
     Ok(())
 }
 
+/// Sends heartbeats until `work` completes.
+async fn with_heartbeats<T>(
+    node: &Node,
+    writer: &Writer,
+    work: impl Future<Output = Result<T, String>>,
+) -> Result<T, String> {
+    let mut work = pin!(work);
+    loop {
+        if let Either::Left((result, _)) = select(work.as_mut(), pin!(node.sleep(HEARTBEAT_INTERVAL))).await {
+            return result;
+        }
+        write_line(node, writer, json!({})).await?;
+    }
+}
+
 /// Waits for output, and adds what else has arrived. Returns `None` at its end.
 async fn read_output(output: &Reader, records: &mut record_io::Decoder) -> Result<Option<Vec<u8>>, String> {
     fn lost(why: impl std::fmt::Display) -> String {
         format!("lost the session: {why}")
     }
-    let Some(mut chunk) = output.read().await.map_err(lost)? else { return Ok(None) };
-    while chunk.len() < FRAME_BYTES
-        && let Some(Ok(Some(more))) = output.read().now_or_never()
-    {
-        chunk.extend(more);
-    }
-    records.push(&chunk);
     let mut bytes = Vec::new();
-    while let Some(record) = records.next_record().map_err(lost)? {
-        bytes.extend(pb::decode::<ProcessIo>(record).map_err(lost)?.data.and_then(|data| data.data).unwrap_or_default());
+    // The agent's own heartbeats have no output.
+    while bytes.is_empty() {
+        let Some(mut chunk) = output.read().await.map_err(lost)? else { return Ok(None) };
+        while chunk.len() < FRAME_BYTES
+            && let Some(Ok(Some(more))) = output.read().now_or_never()
+        {
+            chunk.extend(more);
+        }
+        records.push(&chunk);
+        while let Some(record) = records.next_record().map_err(lost)? {
+            bytes.extend(pb::decode::<ProcessIo>(record).map_err(lost)?.data.and_then(|data| data.data).unwrap_or_default());
+        }
     }
     Ok(Some(bytes))
 }
 
 async fn write_line(node: &Node, writer: &Writer, line: Value) -> Result<(), String> {
     body::write(node, writer, format!("{line}\n").as_bytes()).await.map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::join3;
+    use libprocess::testing::{seeds, simulate};
+    use libprocess::time::secs;
+    use mesos_v1::Encoding;
+
+    use super::*;
+
+    #[test]
+    fn silent_terminal_sends_heartbeats() {
+        simulate(seeds(1), async |sim| {
+            let node = sim.node("10.0.0.1:5050").start().await;
+            let registration = Registration { terminals: Terminals::default(), id: "silent".to_owned() };
+            let (from_agent, output) = pipe();
+            let (writer, response) = pipe();
+            let agent = async {
+                // As with --http_heartbeat_interval=2secs.
+                for _ in 0..100 {
+                    node.sleep(secs(2)).await;
+                    from_agent.write(mesos_http::record(Encoding::Protobuf, &ProcessIo::default())).await.unwrap();
+                }
+                from_agent.write(mesos_http::record(Encoding::Protobuf, &session::stdin(b"awake"))).await.unwrap();
+                from_agent.close();
+            };
+            let master = async {
+                show(&node, &registration, Size::try_from((24, 80)).unwrap(), &output, &writer).await.unwrap();
+                writer.close();
+            };
+            let proxy = async {
+                let mut received = Vec::new();
+                let mut last_read = node.clock().now();
+                while let Some(chunk) = response.read().await.unwrap() {
+                    assert!(node.clock().now() - last_read < secs(10), "a proxy would have closed the response");
+                    last_read = node.clock().now();
+                    received.extend(chunk);
+                }
+                String::from_utf8(received).unwrap()
+            };
+            let ((), (), received) = join3(agent, master, proxy).await;
+            let lines: Vec<&str> = received.lines().filter(|line| *line != "{}").collect();
+            assert!(lines.len() == 2 && lines[0].contains("silent") && lines[1].contains("awake"), "{received}");
+        });
+    }
 }
