@@ -79,6 +79,10 @@ impl Gateway for MasterGateway {
         path.starts_with("/master/") || path.starts_with("/inspect/")
     }
 
+    fn is_served_by_followers(&self, path: &str) -> bool {
+        path.trim_end_matches('/') == "/master/redirect" || path.starts_with("/inspect/")
+    }
+
     fn is_trusted_proxy(&self, peer: IpAddr) -> bool {
         self.flags.trusted_proxies.iter().any(|network| network.contains(&peer))
     }

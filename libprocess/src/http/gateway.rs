@@ -20,6 +20,8 @@ use crate::{
 
 /// Marks a request that has come through a proxy or a tunnel. HTTP clients cannot send this header name.
 const PROXIED: &str = ":proxied";
+/// Marks a request that is either from this host, or from a tunnel that ends here, as with `ssh -L 5050:localhost:5050`.
+const MAYBE_TUNNELLED: &str = ":maybe-tunnelled";
 pub(super) const FORWARDED_FOR: &str = "x-forwarded-for";
 const PROXY_HEADERS: [&str; 5] = [FORWARDED_FOR, "forwarded", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
 /// Longer than the leader waits for a route.
@@ -35,6 +37,8 @@ pub trait Gateway: Send + Sync + 'static {
     fn is_node(&self, node: Node, address: SocketAddr) -> Deciding<Option<bool>>;
     /// Whether a proxied request for this canonical path goes to the leader.
     fn needs_leader(&self, path: &str) -> bool;
+    /// Whether a follower has a response of its own for this canonical path, although it needs the leader behind a proxy.
+    fn is_served_by_followers(&self, path: &str) -> bool;
     /// Whether this peer may state its clients' addresses.
     fn is_trusted_proxy(&self, peer: IpAddr) -> bool;
     /// Whether this value of the header `Host` is the one that all masters share.
@@ -62,6 +66,18 @@ impl Request {
     pub(crate) fn is_proxied(&self) -> bool {
         self.headers.contains_key(PROXIED)
     }
+
+    /// Whether a redirect to another master may be useless to the caller.
+    pub(super) fn may_be_proxied(&self) -> bool {
+        self.is_proxied() || self.headers.contains_key(MAYBE_TUNNELLED)
+    }
+}
+
+/// Whether a request that [may be proxied](Request::may_be_proxied) goes to the leader. `path` is its canonical path.
+pub(super) fn is_for_leader(gateway: &dyn Gateway, request: &Request, path: &str) -> bool {
+    // All that a page of the cluster's UI shows and does must be on one master.
+    let is_from_cluster_ui = request.headers.get("referer").is_some_and(|page| !page.contains("/inspect/"));
+    gateway.needs_leader(path) && (request.is_proxied() || is_from_cluster_ui || !gateway.is_served_by_followers(path))
 }
 
 /// Sets the caller's address, and marks a proxied request. Returns whether it is from a proxy that serves other users than its
@@ -78,16 +94,31 @@ pub(super) fn note_proxy(
     request.asker = Some(first_untrusted(stated, chain, is_trusted).to_string());
 
     let is_shared = is_trusted(peer.ip()) || PROXY_HEADERS.iter().any(|name| request.headers.contains_key(*name));
-    let is_tunnelled = request.headers.get("host").zip(gateway.as_ref()).is_some_and(|(host, gateway)| {
-        let port = host.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(80);
-        let names_loopback = ["localhost", "127.", "[::1]"].iter().any(|start| host.starts_with(start));
-        let is_other_port = port != local.port() && port != core.address().port();
-        is_other_port || (names_loopback && !core.address().ip().is_loopback()) || gateway.is_public_host(host)
-    });
-    if is_shared || is_tunnelled {
-        request.headers.insert(PROXIED.to_owned(), String::new());
+    let mark = match (request.headers.get("host"), &gateway) {
+        _ if is_shared => Some(PROXIED),
+        (Some(host), Some(gateway)) if gateway.is_public_host(host) => Some(PROXIED),
+        (Some(host), Some(_)) => tunnel_mark(host, local, core.address()),
+        _ => None,
+    };
+    if let Some(mark) = mark {
+        request.headers.insert(mark.to_owned(), String::new());
     }
     is_shared
+}
+
+/// Compares the address that the client has dialled, which is in `host`, with the one at which the connection has arrived.
+fn tunnel_mark(host: &str, local: SocketAddr, advertised: SocketAddr) -> Option<&'static str> {
+    let port = host.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(80);
+    let names_loopback = ["localhost", "127.", "[::1]"].iter().any(|start| host.starts_with(start));
+    if port != local.port() && port != advertised.port() {
+        Some(PROXIED)
+    } else if !names_loopback || advertised.ip().is_loopback() {
+        None
+    } else if local.ip().to_canonical().is_loopback() {
+        Some(MAYBE_TUNNELLED)
+    } else {
+        Some(PROXIED)
+    }
 }
 
 /// Each proxy appends the address of its own peer, so the client may have invented all before the last untrusted one.
@@ -177,6 +208,20 @@ pub(super) async fn leader_changed(node: Node, leader: Option<SocketAddr>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn host_shows_a_tunnel() {
+        for (host, local, mark) in [
+            ("10.0.0.1:5050", "10.0.0.1:5050", None),
+            ("localhost:5050", "127.0.0.1:5050", Some(MAYBE_TUNNELLED)),
+            ("127.0.0.1:5050", "[::ffff:127.0.0.1]:5050", Some(MAYBE_TUNNELLED)),
+            ("[::1]:5050", "[::1]:5050", Some(MAYBE_TUNNELLED)),
+            ("localhost:5050", "10.0.0.1:5050", Some(PROXIED)),
+            ("localhost:8443", "127.0.0.1:5050", Some(PROXIED)),
+        ] {
+            assert_eq!(tunnel_mark(host, local.parse().unwrap(), ([10, 0, 0, 1], 5050).into()), mark, "{host} at {local}");
+        }
+    }
 
     #[test]
     fn clients_cannot_choose_their_address() {

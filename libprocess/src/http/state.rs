@@ -3,6 +3,7 @@
 use std::{
     any::Any,
     collections::BTreeMap,
+    net::SocketAddr,
     sync::{Arc, OnceLock},
 };
 
@@ -37,6 +38,8 @@ pub(crate) struct State {
     /// Set once, while the node is built.
     pub(crate) settings: OnceLock<Settings>,
     pub(crate) server: OnceLock<Handle>,
+    /// Where the server and the node's UDP socket are bound. The node may advertise another address.
+    pub(crate) listen_address: OnceLock<SocketAddr>,
     /// Rate limiter for metrics snapshots.
     pub(crate) snapshots: Turns,
     pub(crate) acts: Acts,

@@ -150,17 +150,20 @@ fn advertised(local: SocketAddr, advertise: Option<SocketAddr>) -> io::Result<So
 }
 
 /// The address from which this machine reaches others: the source that routing would choose. Nothing is sent.
-fn outward(wildcard: IpAddr) -> Option<IpAddr> {
+pub(crate) fn outward(wildcard: IpAddr) -> Option<IpAddr> {
     // Addresses that are reserved for documentation: no machine has them.
-    let v4 = (IpAddr::from(Ipv4Addr::UNSPECIFIED), IpAddr::from(Ipv4Addr::new(192, 0, 2, 1)));
-    let v6 = (IpAddr::from(Ipv6Addr::UNSPECIFIED), IpAddr::from(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)));
+    let v4 = IpAddr::from(Ipv4Addr::new(192, 0, 2, 1));
+    let v6 = IpAddr::from(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1));
     let tried = if wildcard.is_ipv4() { vec![v4] } else { vec![v6, v4] };
-    tried.into_iter().find_map(|(from, to)| {
-        let socket = UdpSocket::bind(SocketAddr::new(from, 0)).ok()?;
-        socket.connect(SocketAddr::new(to, 9)).ok()?;
-        let ip = socket.local_addr().ok()?.ip();
-        (!ip.is_unspecified() && !ip.is_loopback()).then_some(ip)
-    })
+    tried.into_iter().filter_map(|to| source_for(to).ok()).find(|ip| !ip.is_unspecified() && !ip.is_loopback())
+}
+
+/// The source address of datagrams that a wildcard socket sends to `destination`. Nothing is sent.
+pub(crate) fn source_for(destination: IpAddr) -> io::Result<IpAddr> {
+    let wildcard: IpAddr = if destination.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((wildcard, 0))?;
+    socket.connect((destination, 9))?;
+    Ok(socket.local_addr()?.ip())
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ mod join_tokens;
 mod local_users;
 mod login;
 mod marathon;
+mod proxies;
 mod setup;
 pub(crate) mod strangers;
 mod users;

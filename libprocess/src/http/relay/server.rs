@@ -54,17 +54,17 @@ pub(in crate::http) fn accept(
 ) -> io::Result<HttpResponse> {
     let mut response = ws::handshake(request.head()).map_err(io::Error::other)?;
     let master = node.address();
-    let any: IpAddr = if master.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    // The advertised address may be a router's.
-    let socket = bind::datagrams((master.ip(), 0).into()).or_else(|_| bind::datagrams((any, 0).into()))?;
+    let listen_address = node.core.http().listen_address.get().copied().unwrap_or(master);
+    let (socket, path) = open_socket(listen_address, master.ip())?;
     let socket = UdpSocket::from_std(socket)?;
-    let (id, admission) = node.core.http().relay.open(socket.local_addr()?, client);
+    let (id, admission) = node.core.http().relay.open(path.source, client);
     let (output, mut batches) = mpsc::channel(QUEUE_MAX);
     let welcome = Welcome { session: id, master, leader: gateway.leader() };
     let mut session = Session {
         node,
         gateway,
         socket,
+        local_master: path.destination,
         output,
         admission,
         known: BTreeMap::new(),
@@ -84,6 +84,34 @@ pub(in crate::http) fn accept(
     Ok(HttpResponse::from(response.body(BodyStream::new(batches))).map_into_boxed_body())
 }
 
+/// The addresses of a datagram from a session to its own master.
+struct LocalPath {
+    source: SocketAddr,
+    destination: SocketAddr,
+}
+
+/// The master recognises a session by the source of its datagrams, and counts failed logins against that session's client. So
+/// they must stay on this host: the advertised address may be a router's, which would replace the source.
+fn open_socket(listen_address: SocketAddr, advertised: IpAddr) -> io::Result<(std::net::UdpSocket, LocalPath)> {
+    let listens_everywhere = listen_address.ip().is_unspecified();
+    let own_ip = if listens_everywhere { advertised } else { listen_address.ip() };
+    let (socket, source, destination) = match bind::datagrams((own_ip, 0).into()) {
+        Ok(socket) => (socket, own_ip, own_ip),
+        Err(error) if !listens_everywhere => return Err(error),
+        Err(_) => {
+            let (wildcard, loopback): (IpAddr, IpAddr) = match advertised {
+                IpAddr::V4(_) => (Ipv4Addr::UNSPECIFIED.into(), Ipv4Addr::LOCALHOST.into()),
+                IpAddr::V6(_) => (Ipv6Addr::UNSPECIFIED.into(), Ipv6Addr::LOCALHOST.into()),
+            };
+            // A peer on loopback gets larger packets, which suit the client's link less.
+            let destination = bind::outward(wildcard).filter(|ip| ip.is_ipv4() == wildcard.is_ipv4()).unwrap_or(loopback);
+            (bind::datagrams((wildcard, 0).into())?, bind::source_for(destination)?, destination)
+        }
+    };
+    let source = SocketAddr::new(source.to_canonical(), socket.local_addr()?.port());
+    Ok((socket, LocalPath { source, destination: SocketAddr::new(destination, listen_address.port()) }))
+}
+
 enum Event {
     FromClient(Bytes),
     FromNodes,
@@ -96,6 +124,8 @@ struct Session {
     node: Node,
     gateway: Arc<dyn Gateway>,
     socket: UdpSocket,
+    /// This master's address on its own host. The client knows only the advertised one.
+    local_master: SocketAddr,
     output: mpsc::Sender<Bytes>,
     admission: watch::Receiver<bool>,
     /// The cluster's nodes that the client uses, each with the time of its last check.
@@ -174,19 +204,26 @@ impl Session {
     }
 
     async fn on_datagram(&mut self, to: SocketAddr, datagram: Bytes) {
-        if self.reaches(to) {
+        if to == self.node.address() {
+            let _dropped = self.socket.send_to(&datagram, self.local_master).await;
+            return;
+        }
+        if self.known.contains_key(&to) {
             let _dropped = self.socket.send_to(&datagram, to).await;
         }
-        let is_due =
-            to != self.node.address() && self.known.get(&to).is_none_or(|checked| checked.elapsed() > RECHECK_INTERVAL);
+        let is_due = self.known.get(&to).is_none_or(|checked| checked.elapsed() > RECHECK_INTERVAL);
         if is_due && self.held.len() < LOOKUPS_MAX && !self.held.contains_key(&to) {
             self.held.insert(to, Bytes::copy_from_slice(&datagram));
             self.lookups.push(self.gateway.is_node(self.node.clone(), to).map(move |is_node| (to, is_node)).boxed());
         }
     }
 
-    fn reaches(&self, address: SocketAddr) -> bool {
-        address == self.node.address() || self.known.contains_key(&address)
+    /// The address under which the client knows the sender of a datagram. `None` if the session does not reach that sender.
+    fn node_at(&self, sender: SocketAddr) -> Option<SocketAddr> {
+        if sender == self.local_master {
+            return Some(self.node.address());
+        }
+        self.known.contains_key(&sender).then_some(sender)
     }
 
     async fn on_lookup(&mut self, address: SocketAddr, is_node: Option<bool>) {
@@ -211,8 +248,8 @@ impl Session {
         let mut datagram = [0; MESSAGE_MAX];
         let mut batch = BytesMut::new();
         while batch.len() < BATCH_BYTES
-            && let Ok((length, from)) = self.socket.try_recv_from(&mut datagram)
-            && self.reaches(from)
+            && let Ok((length, sender)) = self.socket.try_recv_from(&mut datagram)
+            && let Some(from) = self.node_at(sender)
         {
             append(codec(), pack(from, &datagram[..length]), &mut batch);
         }

@@ -5,9 +5,9 @@ use tokio::{net::UdpSocket, time::timeout};
 use super::{sessions::*, tunnel::Tunnel, *};
 use crate::{
     Node, Role,
-    http::{Deciding, Request, gateway::Gateway},
-    identity::JoinToken,
-    internal::{ClientPath, HANG_TIMEOUT, RELAYING_MASTER, is_virtual},
+    http::{Credential, Deciding, Request, gateway::Gateway},
+    identity::{ClusterAuthority, JoinToken, LoginError},
+    internal::{ClientPath, HANG_TIMEOUT, MasterAddress, RELAYING_MASTER, is_virtual},
     keys::ClusterKey,
     time::hours,
 };
@@ -26,6 +26,10 @@ impl Gateway for OneNode {
     }
 
     fn needs_leader(&self, _: &str) -> bool {
+        false
+    }
+
+    fn is_served_by_followers(&self, _: &str) -> bool {
         false
     }
 
@@ -86,6 +90,20 @@ async fn client_enrols_without_an_address_of_its_own() {
         assert!(is_virtual(client.address()));
         assert_eq!(client.fetch(address, Request::get("/flags"), HANG_TIMEOUT).await.unwrap().status, 200);
     }
+}
+
+#[tokio::test]
+async fn master_behind_a_router_sees_the_clients_address() {
+    let key = ClusterKey::generate();
+    let builder = Node::builder().bind("127.0.0.2:0").advertise(([127, 0, 0, 9], 9).into());
+    let master = builder.role(Role::Master).key(key.clone()).start().await.unwrap();
+    master.set_gateway(OneNode(RELAYING_MASTER));
+    master.accept_logins(|_, _, source| Box::pin(std::future::ready(Err(LoginError::Refused(source.to_string())))));
+    let relay = MasterAddress::Relayed(RelayUrl::of_master(*master.core.http().listen_address.get().unwrap()));
+    let authority = ClusterAuthority::of_key(&key).unwrap();
+    let refusal = relay.log_in(&authority, &Credential::new("ada", "guess").unwrap(), Role::Operator).await.err();
+    // The session's own datagrams come from 127.0.0.2.
+    assert_eq!(refusal, Some(LoginError::Refused("127.0.0.1".to_owned())));
 }
 
 #[test]

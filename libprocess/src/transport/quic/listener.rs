@@ -103,8 +103,10 @@ impl Listener {
     }
 
     fn refused(&self, from: SocketAddr, why: &str) {
-        if let Some(core) = self.core.upgrade() {
-            core.refusals.note(from, why);
+        let Some(core) = self.core.upgrade() else { return };
+        match core.http().relay.find(canonical(from)) {
+            Some((_, client)) => core.refusals.note(client, why),
+            None => core.refusals.note(from, why),
         }
     }
 
