@@ -3,6 +3,7 @@
 //! The crate needs the Mesos sources to build, so its files come from there too, and always match the library.
 
 mod libraries;
+mod lock;
 mod sources;
 
 use std::{
@@ -120,6 +121,7 @@ fn new_crate(
     files.push(("Cargo.lock".to_owned(), lock));
     files.push((".rustfmt.toml".to_owned(), sources.read(".rustfmt.toml")?));
     create(Path::new(name), &files)?;
+    lock::update(Path::new(name), as_json);
     match as_json {
         true => output::json(&json!({ "directory": name, "program": program })),
         false => output::line(format!("Created the crate {program}. Next: cd {name} && cargo test")),

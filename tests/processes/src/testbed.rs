@@ -88,6 +88,7 @@ impl Testbed {
             .env("CONFORMANCE_ROOM", &self.tag)
             .env("MESOS_CONFIG_ROOT", self.path("etc"))
             .env("NO_COLOR", "1")
+            .env("CARGO_NET_OFFLINE", "true")
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())

@@ -1,7 +1,7 @@
 //! `mesos new framework`, and the guide that shows its files. The cluster tests compile and run the same two source files, and
 //! `tests/new-framework` builds a generated crate.
 
-use std::{fs, os::unix::fs::symlink, process::Command};
+use std::{env, fs, os::unix::fs::symlink, path::Path, process::Command};
 
 use mesos_conformance::{Ended, TIMEOUT, Testbed, workspace};
 use serde_json::Value;
@@ -21,6 +21,22 @@ fn new_framework(testbed: &Testbed, words: &[&str]) -> Ended {
     testbed.launch(command).wait(TIMEOUT)
 }
 
+/// Runs `mesos new` in a directory, with the Cargo and the downloaded crates of this build.
+fn new_with_cargo(testbed: &Testbed, directory: &Path, words: &[&str]) {
+    let mut command = testbed.command(&["new"]);
+    command.args(words).current_dir(directory).env("CARGO", env!("CARGO")).env("HOME", env::var_os("HOME").unwrap());
+    let ended = testbed.launch(command).wait(TIMEOUT);
+    assert!(ended.status == 0 && ended.stderr.is_empty(), "{ended:?}");
+}
+
+/// The output of a command of Cargo that must succeed.
+#[track_caller]
+fn cargo(directory: &Path, words: &[&str]) -> String {
+    let output = Command::new(env!("CARGO")).args(words).current_dir(directory).output().unwrap();
+    assert!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
+}
+
 #[test]
 fn crate_has_the_tested_sources() {
     let testbed = Testbed::default();
@@ -31,7 +47,10 @@ fn crate_has_the_tested_sources() {
     assert!(main.contains(r#"Descriptor::new("render-2""#), "{main}");
     assert_eq!(main.replace("render-2", "queue"), read(EXAMPLE) + "\n#[cfg(test)]\nmod tests;\n");
     assert_eq!(generated("src/tests.rs"), read(EXAMPLE_TESTS));
-    assert_eq!(generated("Cargo.lock"), read("Cargo.lock"));
+    let tested = read("Cargo.lock");
+    let lock = generated("Cargo.lock");
+    assert!(lock.contains("checksum = "), "{lock}");
+    assert!(lock.lines().filter(|line| line.starts_with("checksum = ")).all(|line| tested.contains(line)), "{lock}");
     assert!(generated("README.md").contains("mesos start render-2"));
 }
 
@@ -68,18 +87,44 @@ fn moved_crates_have_their_libraries_and_actors_are_light() {
     for (words, is_light) in
         [(&["actors", "ping"][..], true), (&["actors", "bank", "--keyed"], true), (&["framework", "jobs"], false)]
     {
-        assert_eq!(testbed.run(&[&["new"], words].concat(), TIMEOUT).status, 0);
+        new_with_cargo(&testbed, &testbed.path(""), words);
         let moved = testbed.path(&format!("moved-{}", words[1]));
         fs::rename(testbed.path(words[1]), &moved).unwrap();
-        let output =
-            Command::new(env!("CARGO")).args(["tree", "--offline", "--prefix=none"]).current_dir(&moved).output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        let tree = String::from_utf8(output.stdout).unwrap();
+        let tree = cargo(&moved, &["tree", "--locked", "--offline", "--prefix=none"]);
         assert!(tree.lines().filter(|line| line.contains("(/")).all(|line| line.contains("/moved-")), "{tree}");
         for heavy in ["clap", "mesos-driver", "zookeeper-client"] {
             assert_eq!(tree.contains(heavy), !is_light, "{heavy} in {words:?}");
         }
     }
+}
+
+#[test]
+fn formatting_and_upgrading_keep_a_crate_locked() {
+    let testbed = Testbed::default();
+    new_with_cargo(&testbed, &testbed.path(""), &["module", "site"]);
+    let site = testbed.path("site");
+    fs::write(site.join(".rustfmt.toml"), "hard_tabs = true\n").unwrap();
+    cargo(&site, &["fmt", "--all"]);
+    assert!(fs::read_to_string(site.join("src/policy.rs")).unwrap().contains('\t'));
+
+    // As an earlier release has left it.
+    let lock = fs::read_to_string(site.join("Cargo.lock")).unwrap();
+    let entry = format!("name = \"libprocess\"\nversion = \"{}\"", env!("CARGO_PKG_VERSION"));
+    assert!(lock.contains(&entry), "{lock}");
+    fs::write(site.join("Cargo.lock"), lock.replace(&entry, "name = \"libprocess\"\nversion = \"0.5.0\"")).unwrap();
+    new_with_cargo(&testbed, &site, &["libraries"]);
+    assert_eq!(fs::read_to_string(site.join("Cargo.lock")).unwrap(), lock);
+    cargo(&site, &["tree", "--locked", "--offline"]);
+}
+
+#[test]
+fn crate_is_created_without_cargo() {
+    let testbed = Testbed::default();
+    let mut command = testbed.command(&["new", "actors", "ping"]);
+    command.env("CARGO", testbed.path("missing"));
+    let ended = testbed.launch(command).wait(TIMEOUT);
+    assert!(ended.status == 0 && ended.stderr.contains("run `cargo update --workspace`"), "{ended:?}");
+    assert_eq!(fs::read_to_string(testbed.path("ping/Cargo.lock")).unwrap(), read("Cargo.lock"));
 }
 
 #[test]

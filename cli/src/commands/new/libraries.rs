@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use super::{Files, write_files};
+use super::{Files, lock, write_files};
 use crate::{failure::Failure, output};
 
 /// Not below `vendor`, which `cargo vendor` clears.
@@ -63,6 +63,8 @@ pub(super) fn files(mut wanted: Vec<&str>) -> Files {
     let mut members = BTreeSet::new();
     // Converted line ends would look like edits.
     let mut files = vec![(".gitattributes".to_owned(), "* -text linguist-vendored\n".to_owned())];
+    // `cargo fmt --all` also visits path dependencies. It would edit them, and fail on the test modules that the copy lacks.
+    files.push((".rustfmt.toml".to_owned(), "disable_all_formatting = true\n".to_owned()));
     while let Some(directory) = wanted.pop() {
         if let Some(library) = LIBRARIES.iter().find(|library| library.directory == directory)
             && members.insert(directory)
@@ -110,6 +112,7 @@ pub(super) fn upgrade(as_json: bool) -> Result<(), Failure> {
         )));
     }
     replace(&files(wanted)).map_err(|error| Failure::new(format!("cannot write {DIRECTORY}: {error}")))?;
+    lock::update(Path::new("."), as_json);
     match as_json {
         true => output::json(&json!({ "directory": DIRECTORY, "release": RELEASE })),
         false => output::line(format!("{DIRECTORY} has the libraries of release {RELEASE}. Next: cargo test")),

@@ -79,8 +79,8 @@ impl Sources {
     pub(super) fn describe(&self) -> &'static str {
         match self {
             Sources::Embedded => {
-                "The Mesos sources are in `third_party/mesos`. Commit them, and `Cargo.lock` after the first build. `mesos new libraries`\n\
-                 upgrades them to the release of your `mesos`.\n"
+                "The Mesos sources are in `third_party/mesos`. Commit them and `Cargo.lock`. `mesos new libraries` upgrades them to\n\
+                 the release of your `mesos`.\n"
             }
             Sources::Directory(_) => {
                 "`Cargo.toml` names the directory with the Mesos sources. Change those paths if you move it.\n"
