@@ -351,9 +351,12 @@ impl<M: Debug + Send + 'static> Slot<M> {
     }
 
     /// Records and drops a message whose receiver has exited.
-    pub(crate) fn dead_letter(&self, message: M, from: u64, why: Exit) {
-        self.head.node.dead_letters.note(&self.head.name, from, why, &message);
-        dropping_because(Dropped::NoSuchActor, || drop(message));
+    pub(crate) fn dead_letter(&self, envelope: Envelope<M>, why: &Exit) {
+        dropping_because(envelope.drop_reason(Dropped::NoSuchActor), || {
+            if let Some(message) = envelope.body.into_message() {
+                self.head.node.dead_letters.note(&self.head.name, envelope.from, why.to_owned(), &message);
+            }
+        });
     }
 
     /// Drops a request whose caller has given up.

@@ -185,6 +185,7 @@ impl Connection<'_> {
     ) -> Result<(), Failure> {
         let path = format!("{}/{}/{}", self.base, escaped(operation.actor), escaped(operation.message));
         let mut request = Request { method: "POST".to_owned(), body, ..Request::get(&path) };
+        let may_be_repeat = operation.is_keyed && chosen.is_some();
         let mut idempotency_key = chosen;
         if operation.is_keyed {
             request.query.insert("key".to_owned(), key.to_owned());
@@ -197,12 +198,19 @@ impl Connection<'_> {
         };
         let message = printable(&failure.message);
         Err(match idempotency_key {
+            _ if !failure.may_have_been_handled && may_be_repeat && matches!(failure.status, 429 | 503) => {
+                let caveat = "an earlier one with this idempotency key may have been";
+                Failure::new(format!("this attempt was not handled, but {caveat}: {message}"))
+            }
             _ if !failure.may_have_been_handled => Failure::new(format!("the call was not handled: {message}")),
-            Some(text) if failure.status != 409 => {
-                let advice = format!("to repeat it safely, add --idempotency-key {text:?}");
+            Some(_) if failure.status == 409 => Failure::new(message.to_string()).with_code(MAY_HAVE_BEEN_HANDLED),
+            Some(text) => {
+                let advice = format!(
+                    "to repeat it safely, add --idempotency-key {text:?} before that expires, by default in 24 hours"
+                );
                 Failure::new(format!("the call may have been handled: {message}; {advice}")).with_code(MAY_HAVE_BEEN_HANDLED)
             }
-            _ => Failure::new(format!("the call may have been handled: {message}")).with_code(MAY_HAVE_BEEN_HANDLED),
+            None => Failure::new(format!("the call may have been handled: {message}")).with_code(MAY_HAVE_BEEN_HANDLED),
         })
     }
 

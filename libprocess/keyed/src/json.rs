@@ -18,10 +18,10 @@ pub(crate) fn accept<M: Wire>(keys: &Keys<M>) -> Result<(), Exit> {
         check_lengths(call)?;
         let keys = Keys::<M>::new(gateway.upgrade().ok_or_else(|| Failure::not_handled(503, "the instance is stopping"))?);
         let Some(idempotency_key) = &call.idempotency_key else {
-            return Ok((keys.pid(&call.key), Box::new(|| None) as Diagnosis));
+            return Ok((keys.pid(&call.key), Box::new(not_delivered) as Diagnosis));
         };
         let (pid, error) = keys.pid_for_call(&call.key, idempotency_key, &call.caller);
-        Ok((pid, Box::new(move || error().map(explain))))
+        Ok((pid, Box::new(move |cause| error().map(explain).or_else(|| not_delivered(cause)))))
     })
 }
 
@@ -37,6 +37,11 @@ fn check_lengths(call: &Call) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+/// A router gives these two errors only for a call that no handler has got.
+fn not_delivered(cause: AskError) -> Option<Failure> {
+    matches!(cause, AskError::Full | AskError::NoSuchActor).then(|| Failure::not_sent(cause))
 }
 
 fn explain(error: CallError) -> Failure {

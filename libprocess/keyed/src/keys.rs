@@ -124,17 +124,22 @@ impl<M: Wire> Keys<M> {
 #[non_exhaustive]
 pub enum CallError {
     /// The call has taken effect, but its reply was not stored. [`Commit::reply`](crate::Commit::reply) prevents that.
+    ///
+    /// Do not repeat the call. It never gets a reply, and would take effect again once its idempotency key has expired.
     ReplyLost,
     /// The idempotency key belongs to another message. This one was not handled.
     KeyReused,
-    /// The call may have taken effect. It is safe to repeat with the same idempotency key.
+    /// The call may have taken effect. It is safe to repeat with the same idempotency key, until that expires.
     Failed(AskError),
 }
 
 impl fmt::Display for CallError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            CallError::ReplyLost => f.write_str("the call was applied, but its reply is lost; read the actor's state"),
+            CallError::ReplyLost => f.write_str(
+                "the call was applied, but its reply is lost; do not repeat it, because it would be applied again once its \
+                 idempotency key has expired; read the actor's state instead",
+            ),
             CallError::KeyReused => f.write_str("the idempotency key was used for another message; use a new one"),
             CallError::Failed(cause) => cause.fmt(f),
         }

@@ -139,8 +139,9 @@ impl Caller {
     fn finish(mut self, result: Result<Vec<u8>, AskError>) {
         match (self.reply.take(), result) {
             (Some(reply), Ok(bytes)) => reply.send(bytes.into()),
-            // From the actor, this error does not prove that nothing was handled.
+            // From the actor, these errors do not prove that nothing was handled.
             (Some(reply), Err(AskError::NoSuchActor)) => reply.refuse(AskError::HandlerFailed),
+            (Some(reply), Err(AskError::Full)) if self.is_delivered => reply.refuse(AskError::HandlerFailed),
             (Some(reply), Err(cause)) => reply.refuse(cause),
             (None, _) => {}
         }

@@ -56,6 +56,8 @@ pub(crate) struct Call {
     reply: Option<EncodedReply>,
     deadline: Option<Duration>,
     extension: Option<Arc<Extension>>,
+    /// An earlier owner has had this call, which is safe to repeat, and may have handled it.
+    is_repeat: bool,
     span: Option<ParentSpan>,
     _permit: Permit,
 }
@@ -116,7 +118,7 @@ impl Call {
         extension: Option<Arc<Extension>>,
         permit: Permit,
     ) -> Call {
-        Call { envelope, reply, deadline, extension, span: hosted::current_span(), _permit: permit }
+        Call { envelope, reply, deadline, extension, is_repeat: false, span: hosted::current_span(), _permit: permit }
     }
 
     fn finish(mut self, result: Result<ByteBuf, AskError>) {
@@ -350,14 +352,16 @@ impl Router {
         ctx: &mut Context<Self>,
     ) {
         let Some(lane) = self.lanes.get_mut(&key) else { return };
-        let Some(call) = lane.sent.remove(&number) else { return };
+        let Some(mut call) = lane.sent.remove(&number) else { return };
         if matches!(result, Err(AskError::NoSuchActor | AskError::ConnectionLost)) {
+            call.is_repeat = call.extension.is_some();
             self.routes.invalidate(&key, lane.sent_to);
         }
         match result {
             Err(AskError::NoSuchActor) => drop(lane.queued.insert(number, call)),
             Err(AskError::ConnectionLost) if call.extension.is_some() => drop(lane.queued.insert(number, call)),
-            Err(AskError::Full) if !call.envelope.has_reply => {
+            // For a repeat, `Full` would claim that the call was never handled.
+            Err(AskError::Full) if !call.envelope.has_reply || call.is_repeat => {
                 lane.queued.insert(number, call);
                 return self.stall(key, ctx);
             }
@@ -376,8 +380,9 @@ impl Router {
         let mut abandoned = Vec::new();
         for (key, lane) in &mut self.lanes {
             if lane.sent_to.is_some_and(|(node, _)| self.routes.is_superseded(key, node, now)) {
-                for call in std::mem::take(&mut lane.sent).into_values() {
+                for mut call in std::mem::take(&mut lane.sent).into_values() {
                     if call.extension.is_some() {
+                        call.is_repeat = true;
                         // Under a new number, so that the old owner's answer cannot pass for that of the next.
                         self.calls += 1;
                         lane.queued.insert(self.calls, call);

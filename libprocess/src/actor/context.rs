@@ -336,7 +336,8 @@ impl Rare {
         for key in self.timers.keys() {
             head.worker.disarm(key);
         }
-        dropping_because(Dropped::TakenBack, || self.jobs.iter().for_each(|job| job.cancel()));
+        // A handler has put each reply that a job holds there, so its request has been handled at least in part.
+        dropping_because(Dropped::HandlerFailed, || self.jobs.iter().for_each(|job| job.cancel()));
     }
 }
 

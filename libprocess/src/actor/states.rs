@@ -43,9 +43,7 @@ impl<M: Debug + Send + 'static> Drop for Stash<M> {
     fn drop(&mut self) {
         let Some(slot) = self.slot.upgrade() else { return };
         for kept in self.messages.get_mut().drain(..) {
-            if let Some(message) = kept.body.into_message() {
-                slot.dead_letter(message, kept.from, Exit::NoSuchActor);
-            }
+            slot.dead_letter(kept, &Exit::NoSuchActor);
         }
     }
 }

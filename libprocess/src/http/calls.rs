@@ -56,8 +56,8 @@ pub struct Call {
     timeout: Duration,
 }
 
-/// Finds the cause of an error that [`AskError`] cannot express.
-pub type Diagnosis = Box<dyn FnOnce() -> Option<Failure> + Send>;
+/// Explains the error of a call that was sent, if more is known about it than that it may have been handled.
+pub type Diagnosis = Box<dyn FnOnce(AskError) -> Option<Failure> + Send>;
 
 /// Decodes a message, and puts it into its actor's mailbox.
 type Deliver = dyn Fn(&Node, &Call, &Method, Value, JsonReply) -> Result<Diagnosis, Failure> + Send + Sync;
@@ -102,7 +102,7 @@ impl Node {
     /// `M` has no such variant, or a part of it cannot be described.
     pub fn accept_json<M: Wire + Debug>(&self, name: &str) -> Result<(), Exit> {
         let address = Address::new(name.to_owned(), self.address());
-        add::<M>(self, name, false, move |node, _| Ok((node.pid(&address), Box::new(|| None))))
+        add::<M>(self, name, false, move |node, _| Ok((node.pid(&address), Box::new(|_| None))))
     }
 }
 
@@ -241,7 +241,7 @@ async fn serve(core: Arc<NodeCore>, request: Request) -> Result<Response, Failur
         Ok(Err(cause)) => {
             Err(Failure::maybe_handled(500, format!("the call was handled, but its reply is not JSON: {cause}")))
         }
-        Err(cause) => Err(diagnosis().unwrap_or_else(|| Failure::no_reply(cause))),
+        Err(cause) => Err(diagnosis(cause).unwrap_or_else(|| Failure::no_reply(cause))),
     }
 }
 

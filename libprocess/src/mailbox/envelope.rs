@@ -1,6 +1,6 @@
 //! Mailbox entries.
 
-use libprocess_wire::Reply;
+use libprocess_wire::{Dropped, Reply};
 
 use crate::actor::{
     Exit, ExitNotice,
@@ -70,4 +70,25 @@ pub(crate) struct Envelope<M> {
     pub(crate) from: u64,
     /// Milliseconds of the node's clock, 0 where not sampled.
     pub(crate) sent_ms: u32,
+}
+
+impl<M> Envelope<M> {
+    /// What the caller of a request in this entry learns if the entry is dropped.
+    ///
+    /// `if_new` tells it that the request was not handled, after which it may be repeated. That is not certain for a reply that
+    /// an actor has passed on, to another actor or through a timer or a piped future.
+    pub(crate) fn drop_reason(&self, if_new: Dropped) -> Dropped {
+        let is_new = match &self.body {
+            Body::Message(_) => self.from == 0,
+            Body::WithContext(contextual) => {
+                // The stash forgets senders. A deadline without a request marks the result of a piped future there.
+                let MessageContext { asked, deadline, .. } = contextual.msg_context;
+                asked || (self.from == 0 && deadline.is_none())
+            }
+            Body::Timer(_) | Body::Own(_) => false,
+            // These hold no message.
+            Body::Tick(_) | Body::Exit(_) | Body::Mark(_) => true,
+        };
+        if is_new { if_new } else { Dropped::HandlerFailed }
+    }
 }

@@ -281,14 +281,10 @@ impl<M: Debug + Send + 'static> Route<M> for Slot<M> {
 
 impl<M: Debug + Send + 'static> Slot<M> {
     fn drop_entries(&self, entries: VecDeque<Envelope<M>>, control: Vec<Control>, why: &Exit) {
-        dropping_because(Dropped::NoSuchActor, || {
-            for envelope in entries {
-                if let Some(message) = envelope.body.into_message() {
-                    self.dead_letter(message, envelope.from, why.to_owned());
-                }
-            }
-            drop(control);
-        });
+        for envelope in entries {
+            self.dead_letter(envelope, why);
+        }
+        dropping_because(Dropped::NoSuchActor, || drop(control));
     }
 
     /// Like `ask` or `offer`, with a tag in the message context.

@@ -28,9 +28,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
         let (mut batch, mut senders) = (self.batch.lock(), self.senders.lock());
         if !self.admits(incarnation) {
             drop((batch, senders));
-            if let Some(message) = body.into_message() {
-                self.dead_letter(message, from, Exit::NoSuchActor);
-            }
+            self.dead_letter(Envelope { body, from, sent_ms: 0 }, &Exit::NoSuchActor);
             return Ok(());
         }
         let (displaced, wake) = if self.find_capacity(&mut senders) {
@@ -48,13 +46,13 @@ impl<M: Debug + Send + 'static> Slot<M> {
         if wake {
             self.schedule();
         }
-        if let Some(victim) = displaced
-            && let Some(message) = victim.body.into_message()
-        {
+        let Some(victim) = displaced else { return Ok(()) };
+        let reason = victim.drop_reason(Dropped::Displaced);
+        if let Some(message) = victim.body.into_message() {
             let node = &self.head.node;
             node.displaced.fetch_add(1, Ordering::Relaxed);
             node.dead_letters.note(&self.head.name, victim.from, Exit::failed("its mailbox was full"), &message);
-            dropping_because(Dropped::Displaced, || drop(message));
+            dropping_because(reason, || drop(message));
         }
         Ok(())
     }

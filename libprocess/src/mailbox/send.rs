@@ -335,7 +335,7 @@ impl<M: Debug + Send + 'static> Slot<M> {
         let mut senders = self.senders.lock();
         if !self.admits(incarnation) {
             drop(senders);
-            self.dead_letter(message, from, Exit::NoSuchActor);
+            self.dead_letter(Envelope { body: Body::new(message, msg_context), from, sent_ms: 0 }, &Exit::NoSuchActor);
             return;
         }
         let waiting = senders.queue.len() as u32 + self.head.remaining.load(Ordering::Acquire);

@@ -253,3 +253,57 @@ fn a_panic_of_what_an_actor_waits_for_is_its_own() {
         assert_eq!(sim.clock().now(), secs(1));
     });
 }
+
+/// After `NoSuchActor` or `Full`, callers such as `Named::ask` repeat a request.
+#[test]
+fn handled_request_is_never_reported_as_undelivered() {
+    #[derive(Clone, Copy, Debug)]
+    enum Place {
+        PipedFuture,
+        PipedResult,
+        Timer,
+        OwnMailbox,
+        OtherMailbox,
+    }
+    #[derive(Debug)]
+    enum Work {
+        Begin(Place, Reply<u64>),
+        Continue(Reply<u64>),
+    }
+    /// Puts the reply somewhere, and stops before it gets it back.
+    struct Worker(Pid<Do>);
+    impl Actor for Worker {
+        type Args = Pid<Do>;
+        type Message = Work;
+        async fn start(other: Pid<Do>, _: &mut Context<Self>) -> Result<Self, Exit> {
+            Ok(Worker(other))
+        }
+        async fn handle(&mut self, work: Work, ctx: &mut Context<Self>) -> Result<(), Exit> {
+            match work {
+                Work::Begin(Place::PipedFuture, reply) => ctx.pipe(std::future::pending(), |()| Work::Continue(reply)),
+                Work::Begin(Place::PipedResult, reply) => ctx.pipe(async {}, |()| Work::Continue(reply)),
+                Work::Begin(Place::Timer, reply) => ctx.after(millis(1), Key("continue"), Work::Continue(reply)),
+                Work::Begin(Place::OwnMailbox, reply) => ctx.me().tell(Work::Continue(reply)).unwrap(),
+                Work::Begin(Place::OtherMailbox, reply) => self.0.tell(Do::Answer(reply)).unwrap(),
+                Work::Continue(reply) => reply.send(0),
+            }
+            ctx.node().sleep(secs(1)).await;
+            ctx.exit(Exit::Normal);
+            Ok(())
+        }
+    }
+    for place in [Place::PipedFuture, Place::PipedResult, Place::Timer, Place::OwnMailbox, Place::OtherMailbox] {
+        simulate(seeds(3), async |sim| {
+            let node = sim.node(NODE).start().await;
+            let other = puppet(&node, "other", &Journal::default()).await;
+            let _busy = other.ask(|reply| Do::Hold(mins(5), reply), mins(10));
+            let worker = node.spawn::<Worker>("worker", other.clone()).await.unwrap();
+            let handled = worker.ask(|reply| Work::Begin(place, reply), mins(1));
+            let queued = worker.ask(Work::Continue, mins(1));
+            sim.clock().advance(secs(2)).await;
+            node.kill(&other);
+            assert_eq!(handled.await, Err(AskError::HandlerFailed), "{place:?}");
+            assert_eq!(queued.await, Err(AskError::NoSuchActor), "{place:?}");
+        });
+    }
+}

@@ -11,12 +11,13 @@ import { addressOf, relayPath } from "./common.js";
 /** @typedef {import("../lib/api.js").Row} Row */
 /** @typedef {import("../lib/fields.js").Field & { kind: string, isOptional: boolean }} Input */
 /** @typedef {{ message: string, url: string, isKeyed: boolean, schema?: Row }} Operation */
+/** @typedef {{ body?: string, idempotencyKey: string, mayBeHandled?: boolean }} Attempt */
 
 /**
  * @typedef {object} Draft The form of one message.
  * @property {Row} values As typed, so that no number is rounded.
  * @property {Map<string, string>} errors
- * @property {{ body?: string, idempotencyKey: string }} [attempt] The last call, until it succeeds.
+ * @property {Attempt} [attempt] The last call, until it succeeds.
  * @property {import("../lib/dom.js").Child} [outcome]
  * @property {boolean} [isBusy]
  */
@@ -82,11 +83,17 @@ function bodyOf({ schema }, inputs, draft) {
   return `{${members.join(",")}}`;
 }
 
-/** @param {unknown} error @param {boolean} isKeyed */
-function failure(error, isKeyed) {
-  const isRefusal = error instanceof ApiError && error.status >= 400 && error.status < 500;
-  const mayBeHandled = (error instanceof ApiError ? error.body.may_have_been_handled : undefined) ?? !isRefusal;
+/** @param {unknown} error */
+function mayHaveBeenHandled(error) {
+  if (!(error instanceof ApiError)) return true;
+  const isRefusal = error.status >= 400 && error.status < 500;
+  return error.body.may_have_been_handled ?? !isRefusal;
+}
+
+/** @param {unknown} error @param {boolean} isKeyed @param {Attempt} attempt */
+function failure(error, isKeyed, { mayBeHandled }) {
   const cause = h("p", messageOf(error));
+  if (error instanceof ApiError && error.status === 409) return notice("warn", "The call was applied", cause);
   if (!mayBeHandled) return notice("bad", "The call was not handled", cause);
   const advice = isKeyed ? "If you send it again unchanged, it takes effect once." : "Sending it again may repeat its effect.";
   return notice("warn", "The call may have been handled", [cause, h("p", advice)]);
@@ -98,15 +105,18 @@ async function call({ url, isKeyed }, body, draft) {
     // `randomUUID` exists only with HTTPS or on localhost.
     draft.attempt = { body, idempotencyKey: crypto.getRandomValues(new Uint32Array(4)).join("-") };
   }
+  const { attempt } = draft;
   const headers = new Headers({ "Content-Type": "application/json" });
-  if (isKeyed) headers.set("Idempotency-Key", draft.attempt.idempotencyKey);
+  if (isKeyed) headers.set("Idempotency-Key", attempt.idempotencyKey);
   draft.isBusy = true;
   try {
     const reply = await (await send(url, { method: "POST", headers, body })).text();
     draft.outcome = notice("good", "Reply", h("pre.code", { tabindex: 0 }, reply));
     draft.attempt = undefined;
   } catch (error) {
-    draft.outcome = failure(error, isKeyed);
+    // With the same idempotency key it is the same call, which an earlier attempt may have applied.
+    attempt.mayBeHandled = mayHaveBeenHandled(error) || (isKeyed && attempt.mayBeHandled);
+    draft.outcome = failure(error, isKeyed, attempt);
   }
   draft.isBusy = false;
   redraw();

@@ -79,7 +79,8 @@ pub enum AskError {
     /// The receiver's node is unreachable or lost.
     #[error("the connection to its node is lost")]
     ConnectionLost,
-    /// The actor failed or was killed while it held the request.
+    /// The actor failed or was killed while it held the request, or exited while a piped future did. Also if the actor passed
+    /// the reply on to another one that did not handle it.
     #[error("the actor failed while it handled the message")]
     HandlerFailed,
     /// The actor dropped the request without a reply.

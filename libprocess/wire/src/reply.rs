@@ -101,6 +101,9 @@ impl<T: Send + 'static> Reply<T> {
     }
 
     /// Fails the request with this error.
+    ///
+    /// `NoSuchActor` and `Full` tell the caller that the request had no effect and may be repeated. After an effect, do not pass
+    /// them on from a nested request; use `HandlerFailed`.
     pub fn refuse(self, why: AskError) {
         self.finish(Err(why));
     }

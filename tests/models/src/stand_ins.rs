@@ -31,6 +31,7 @@ pub(crate) mod message_context {
     #[allow(dead_code, reason = "a mailbox only writes it")]
     pub(crate) struct MessageContext {
         pub(crate) deadline: Option<Duration>,
+        pub(crate) asked: bool,
         pub(crate) tag: u32,
     }
 

@@ -191,3 +191,68 @@ fn json_calls_take_effect_once_for_each_user() {
         assert_eq!(add(0, &format!("{}/Add", "k".repeat(129)), "ann", 1).await.0, 400);
     });
 }
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Trouble {
+    /// Writes, and then refuses as if a nested call had met a full mailbox.
+    WriteAndRefuse(Reply<()>),
+    Sleep(Reply<()>),
+}
+
+impl Wire for Trouble {
+    const NAME: &'static str = "test.trouble";
+    const VERSION: u16 = 1;
+}
+
+struct Troubled;
+
+impl Durable for Troubled {
+    type Event = Sum;
+
+    fn apply(&mut self, _: &Sum) {}
+}
+
+impl Actor for Troubled {
+    type Args = ();
+    type Message = Trouble;
+
+    async fn start((): (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        ctx.recover(Troubled).await
+    }
+
+    async fn handle(&mut self, trouble: Trouble, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        match trouble {
+            Trouble::WriteAndRefuse(reply) => {
+                ctx.persist(self, Sum(1)).await?;
+                reply.refuse(AskError::Full);
+            }
+            Trouble::Sleep(_reply) => ctx.node().sleep(mins(1)).await,
+        }
+        Ok(())
+    }
+}
+
+#[test]
+fn json_failures_say_whether_to_repeat() {
+    simulate(few_seeds(), async |sim| {
+        let config = || Config::new().partitions(1).capacity(1);
+        let (program, _) = Program::running(&sim, 1, config()).await;
+        let node = program.node(0);
+        Keyed::<Troubled>::start_with(&node, "troubled", (), config()).await.unwrap().accept_json().unwrap();
+        let call = async |path: &str, id: &str| {
+            let mut request = http::Request::post(&format!("/call/troubled/a/{path}"), &Value::Null);
+            request.headers.insert("idempotency-key".into(), id.into());
+            let (status, failure) = serve(&node, request).await;
+            (status, failure["may_have_been_handled"].as_bool().unwrap(), failure["message"].clone())
+        };
+        assert!(matches!(call("WriteAndRefuse", "1").await, (500, true, _)));
+        let (status, is_handled, message) = call("WriteAndRefuse", "1").await;
+        assert_eq!((status, is_handled), (409, true));
+        assert_mentions(message, "do not repeat it");
+
+        // One call runs, and one fills the mailbox.
+        assert!(matches!(call("Sleep?timeout=1", "2").await, (504, true, _)));
+        assert!(matches!(call("Sleep?timeout=1", "3").await, (504, true, _)));
+        assert!(matches!(call("Sleep?timeout=1", "4").await, (429, false, _)));
+    });
+}

@@ -323,3 +323,22 @@ fn restore_into_other_partitions_keeps_messages_and_their_order() {
         assert_eq!(call(&loans, "sum", Action::Read).await, Ok(sum));
     });
 }
+
+#[test]
+fn repeat_that_meets_a_full_mailbox_does_not_claim_to_be_unhandled() {
+    simulate(few_seeds(), async |sim| {
+        let (program, keys) = Program::running(&sim, 3, Config::new().partitions(1).capacity(1)).await;
+        let sleep = |id| keys.call("a", id, |reply| Request { action: Action::Sleep(secs(3)), reply: Some(reply) }, mins(1));
+        // The first handler has begun when its leader crashes. The new leader then gets more repeats than its mailbox holds.
+        let crash = async {
+            program.wait(secs(1)).await;
+            program.crash(program.leader_of("a"));
+        };
+        let late = async |id, delay| {
+            program.wait(millis(delay)).await;
+            sleep(id).await
+        };
+        let calls = join_all([late("1", 0), late("2", 500), late("3", 1001), late("4", 1002)]);
+        assert_eq!(join(calls, crash).await.0, [Ok(0), Ok(0), Ok(0), Ok(0)]);
+    });
+}

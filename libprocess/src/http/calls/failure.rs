@@ -23,8 +23,8 @@ impl Failure {
         Failure { status, message: message.into(), may_have_been_handled: true }
     }
 
-    /// The message has not left the caller.
-    pub(super) fn not_sent(cause: AskError) -> Failure {
+    /// No handler has got the message.
+    pub fn not_sent(cause: AskError) -> Failure {
         match cause {
             AskError::Full => Failure::not_handled(429, "the actor's mailbox is full; retry later"),
             AskError::NoSuchActor => Failure::not_handled(503, "the actor is not running; retry later"),
@@ -33,9 +33,12 @@ impl Failure {
         }
     }
 
+    /// The mailbox has taken the message. From then on no error proves that it was not handled, since a handler can give any.
     pub(super) fn no_reply(cause: AskError) -> Failure {
         match cause {
-            AskError::Full | AskError::NoSuchActor => Failure::not_sent(cause),
+            AskError::Full | AskError::NoSuchActor => {
+                Failure::maybe_handled(502, format!("the call was accepted, and then failed: {cause}"))
+            }
             AskError::TimedOut => Failure::maybe_handled(504, "the actor did not reply within the timeout"),
             AskError::ConnectionLost => Failure::maybe_handled(502, "the connection to the actor's node is lost"),
             cause => Failure::maybe_handled(500, format!("{cause}; see the program's log")),

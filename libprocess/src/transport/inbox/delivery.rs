@@ -8,7 +8,7 @@ use std::{
     task::Poll,
 };
 
-use libprocess_wire::AskError;
+use libprocess_wire::{AskError, Dropped, dropping_because};
 
 use super::{
     super::peer::Peer,
@@ -127,7 +127,10 @@ pub(super) async fn drain(peer: Arc<Peer>, receiver: Arc<Receiver>) {
                         .put(channel.incarnation, message, channel.from(), msg_context.map(|msg_context| *msg_context))
                         .map(|()| inlet),
                     Err(cause) => {
-                        libprocess_wire::dropping_because(libprocess_wire::Dropped::NoSuchActor, || drop(message));
+                        // Any other message can only hold a reply that its sender has passed on.
+                        let is_request = msg_context.is_some_and(|msg_context| msg_context.asked);
+                        let reason = if is_request { Dropped::NoSuchActor } else { Dropped::HandlerFailed };
+                        dropping_because(reason, || drop(message));
                         Err(cause)
                     }
                 };

@@ -201,7 +201,7 @@ impl Inbox {
             drop(reading);
             release(peer, &channel, admitted);
             failed(peer, core, &channel, ask, bytes, AskError::ConnectionLost);
-            let dropped = libprocess_wire::Dropped::NoSuchActor;
+            let dropped = libprocess_wire::Dropped::HandlerFailed;
             return libprocess_wire::dropping_because(dropped, || drop(decoded));
         };
         let behind = reading.decoding.swap_remove(at).behind;
