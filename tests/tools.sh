@@ -263,3 +263,35 @@ need_pypi() { # name, PACKAGE==VERSION...
     fi
     export PATH=$prefix/bin:$PATH
 }
+
+# Installs npm packages into $target/tools/NAME/node_modules, and puts their programs on PATH.
+need_npm() { # name, PACKAGE@VERSION...
+    local prefix=$target/tools/$1
+    need_node || return
+    if [ "$(cat "$prefix/installed" 2>/dev/null)" != "${*:2}" ]; then
+        rm -rf "$prefix"
+        mkdir -p "$prefix"
+        npm install --prefix "$prefix" --silent --ignore-scripts --no-audit --no-fund --no-update-notifier "${@:2}" || return
+        echo "${*:2}" >"$prefix/installed"
+    fi
+    export PATH=$prefix/node_modules/.bin:$PATH
+}
+
+# Builds a Go program, and puts it on PATH. If the Go on PATH is missing or older than the version, conda-forge's replaces it.
+need_go_program() { # name, PACKAGE@VERSION, least version of Go
+    local prefix=$target/tools/$1 present
+    export GOTOOLCHAIN=local CGO_ENABLED=0
+    present=$(go env GOVERSION 2>/dev/null) || true
+    if ! printf '%s\n' "go$3" "$present" | sort --version-sort --check=quiet; then
+        need_conda go-nocgo "$3" || return
+    fi
+    # Telemetry can only be turned off in the configuration directory, so use one of our own, with the user's other settings.
+    GOENV=$(go env GOENV)
+    export GOENV XDG_CONFIG_HOME=$target/tools/go-config
+    go telemetry off || return
+    if [ "$(cat "$prefix/installed" 2>/dev/null)" != "$2" ]; then
+        GOBIN=$prefix/bin go install "$2" || return
+        echo "$2" >"$prefix/installed"
+    fi
+    export PATH=$prefix/bin:$PATH
+}

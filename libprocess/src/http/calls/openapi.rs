@@ -49,7 +49,8 @@ fn operation(target: &Target, name: &str, method: &Method) -> Value {
     let seconds = json!({ "type": "number", "maximum": MAX_TIMEOUT.as_secs(), "default": DEFAULT_TIMEOUT.as_secs() });
     let mut parameters = vec![json!({ "name": "timeout", "in": "query", "description": "In seconds", "schema": seconds })];
     if target.is_keyed {
-        let description = "A call that is repeated with the same value takes effect once.";
+        let description = "A call that is repeated with the same value takes effect once, until the value expires (by default \
+                           after 24 hours). Do not repeat a call after status 409: it was applied.";
         parameters.push(json!({ "name": "key", "in": "path", "required": true, "schema": text }));
         parameters.push(json!({ "name": "Idempotency-Key", "in": "header", "description": description, "schema": text }));
     }

@@ -17,6 +17,8 @@ enum Message {
     Pairs(Reply<BTreeMap<(u8, u8), u8>>),
     Sleep(Reply<()>),
     Fail(Reply<()>),
+    Refuse(bool, Reply<()>),
+    PipeAndStop(Reply<()>),
     Watch(Pid, Reply<()>),
     Reset,
 }
@@ -62,6 +64,11 @@ impl Actor for Counter {
             Message::Pairs(reply) => reply.send([((1, 2), 3)].into()),
             Message::Sleep(_reply) => ctx.node().sleep(secs(60)).await,
             Message::Fail(_reply) => return Err(Exit::failed("on purpose")),
+            Message::Refuse(is_full, reply) => reply.refuse(if is_full { AskError::Full } else { AskError::NoSuchActor }),
+            Message::PipeAndStop(reply) => {
+                ctx.pipe(std::future::pending(), |()| Message::Sleep(reply));
+                ctx.exit(Exit::Normal);
+            }
             Message::Watch(..) | Message::Reset => unreachable!("JSON cannot send it"),
         }
         Ok(())
@@ -161,6 +168,17 @@ fn failures_say_whether_the_call_may_have_been_handled() {
 }
 
 #[test]
+fn call_that_reached_a_handler_may_have_been_handled() {
+    simulate(seeds(1), async |sim| {
+        let node = counter(&sim).await;
+        for (message, body, expected) in [("Refuse", "true", 502), ("Refuse", "false", 502), ("PipeAndStop", "", 500)] {
+            let (status, failure) = call(&node, message, body).await;
+            assert_eq!((status, &failure["may_have_been_handled"]), (expected, &json!(true)), "{message} {body}");
+        }
+    });
+}
+
+#[test]
 fn other_roles_cannot_call() {
     simulate(seeds(1), async |sim| {
         let node = sim.node("10.0.0.1:5050").role(Role::Framework).start().await;
@@ -176,7 +194,7 @@ fn document_describes_the_json() {
         let node = counter(&sim).await;
         let document: Value = serde_json::from_slice(&node.serve(Request::get("/call/openapi.json")).await.body).unwrap();
         let paths = document["paths"].as_object().unwrap();
-        assert_eq!(paths.len(), 7, "{paths:?}");
+        assert_eq!(paths.len(), 9, "{paths:?}");
         assert!(paths["/a/counter/Total"]["post"]["requestBody"].is_null());
         let add = &paths["/a/counter/Add"]["post"]["requestBody"]["content"]["application/json"]["schema"];
         assert_eq!(add["required"], json!(["amount"]));
@@ -185,9 +203,53 @@ fn document_describes_the_json() {
         // The codec has an address as an enum of arrays.
         assert_eq!(schemas["a_counter.Line"]["properties"]["host"], json!({ "type": "string" }));
         assert_eq!(schemas["a_counter.Outcome.Failed"]["required"], json!(["line"]));
-        assert_eq!(schemas["a_counter.Tree"]["items"]["$ref"], "#/components/schemas/a_counter.Tree");
-        assert_eq!(schemas["a_counter.Result"]["oneOf"][1]["required"], json!(["Err"]));
+        assert_eq!(schemas["a_counter.Tree"], json!({ "type": "array", "items": {} }));
+        assert_eq!(schemas["a_counter.Result"]["oneOf"][1]["$ref"], "#/components/schemas/a_counter.Result.ErrVariant");
+        assert_eq!(schemas["a_counter.Result.ErrVariant"]["required"], json!(["Err"]));
     });
+}
+
+/// `tests/systems/openapi` shows that generators need these forms.
+#[test]
+fn schemas_suit_generators() {
+    #[derive(Debug, Serialize, Deserialize)]
+    struct OutcomeFailed {
+        line: u32,
+        column: u32,
+    }
+    #[derive(Debug, Serialize, Deserialize)]
+    enum Kinds {
+        Done(Reply<Result<(), String>>),
+        Nothing(Reply<()>),
+        Numbers { small: u32, large: u64, real: f64, reply: Reply<Option<Option<u8>>> },
+        Tuples([bool; 2], Reply<(f32, i64)>),
+        Namesakes(Outcome, Reply<(OutcomeFailed, BTreeMap<String, bool>)>),
+    }
+    impl Wire for Kinds {
+        const NAME: &'static str = "calls.kinds";
+        const VERSION: u16 = 1;
+    }
+    let Interface { methods, components, .. } = Interface::of::<Kinds>("a").unwrap();
+    // `Ok(())` is `{"Ok": null}`, and not `"Ok"`.
+    assert_eq!(components["a.Result.OkVariant"]["required"], json!(["Ok"]));
+    assert_eq!(components["a.Result.OkVariant"]["properties"]["Ok"], json!({ "type": ["boolean", "null"], "enum": [null] }));
+    assert_eq!(components["a.Result"]["anyOf"][1]["$ref"], "#/components/schemas/a.Result.OkVariant");
+    assert!(methods["Nothing"].response["type"].is_null());
+
+    let numbers = &methods["Numbers"].request.as_ref().unwrap()["properties"];
+    assert_eq!(["small", "large", "real"].map(|name| numbers[name]["format"].clone()), ["int64", "int64", "double"]);
+    assert_eq!(numbers["large"]["x-go-type"], "uint64");
+    assert_eq!(methods["Numbers"].response["$ref"], "#/components/schemas/a.NumbersReply");
+    assert_eq!(components["a.NumbersReply"]["anyOf"][1]["maximum"], 255);
+    assert_eq!(components["a.NumbersReply"]["anyOf"][2]["type"], "null");
+
+    assert_eq!(methods["Tuples"].request.as_ref().unwrap()["items"], json!({ "type": "boolean" }));
+    assert_eq!(methods["Tuples"].response["prefixItems"][0]["format"], "float");
+    assert_eq!(methods["Tuples"].response["items"]["anyOf"][0]["format"], "int64");
+
+    assert!(components.contains_key("a.Outcome.Failed") && components.contains_key("a.OutcomeFailed2"));
+    assert_eq!(methods["Namesakes"].response["items"], json!({}));
+    assert!(components.values().all(Value::is_object));
 }
 
 #[test]

@@ -27,6 +27,8 @@ pub(super) enum Form {
 
 impl Form {
     pub(super) const UNIT: Form = Form::Primitive("()");
+    /// The content of a variant without data, in a trace for JSON. The codec does not tell `Ok` from `Ok(())`, but JSON does.
+    pub(super) const NO_DATA: Form = Form::Primitive("no data");
 
     fn child_count(self) -> usize {
         match self {

@@ -118,19 +118,24 @@ impl Method {
         if contains(graph, &others, Form::Primitive("Pid")) {
             return Err("it holds a Pid");
         }
+        let name = variant.unwrap_or_default();
         let (reply, request) = match node.form {
             Form::Struct(names) => {
                 let fields = others.iter().map(|field| (names[field - node.children.start], *field));
                 (ReplyPlace::Field(names[position]), Some(schemas.object(fields.collect())))
             }
             Form::Tuple(_) => {
-                let request = if let [only] = others[..] { schemas.of(only) } else { schemas.tuple(others.clone()) };
+                let request = match others[..] {
+                    [only] => schemas.of_whole(only, &format!("{name}Request")),
+                    _ => schemas.tuple(others.clone()),
+                };
                 (ReplyPlace::Element { position, others: others.len() }, Some(request))
             }
             _ => (ReplyPlace::Alone, None),
         };
         let request = request.filter(|_| !others.is_empty());
-        Ok(Method { variant, reply, request, response: schemas.of(graph.nodes[reply_id].children.start) })
+        let response = schemas.of_whole(graph.nodes[reply_id].children.start, &format!("{name}Reply"));
+        Ok(Method { variant, reply, request, response })
     }
 
     /// The whole message for a request's body, with `{}` in the place of the reply. `Null` stands for no body.

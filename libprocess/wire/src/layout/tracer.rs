@@ -263,7 +263,8 @@ impl<'de> VariantAccess<'de> for Tracer<'_> {
     type Error = Stop;
 
     fn unit_variant(self) -> Result<(), Stop> {
-        self.0.found(Form::UNIT, None).map(drop)
+        let form = if self.is_human_readable() { Form::NO_DATA } else { Form::UNIT };
+        self.0.found(form, None).map(drop)
     }
 
     fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, Stop> {
