@@ -160,10 +160,10 @@ def use_other_proxies():
         input="Port 3128\nBasicAuth ann secret\n",
     )
     site.allow(ann, "tcp dport 3128")
-    ann.env["HTTPS_PROXY"] = f"http://ann:secret@{PROXY}:3128"
+    ann.env.update(HTTPS_PROXY="", https_proxy=f"http://ann:secret@{PROXY}:3128")
     log_in(ann)
     work(ann)
-    del ann.env["HTTPS_PROXY"]
+    del ann.env["HTTPS_PROXY"], ann.env["https_proxy"]
 
     step("HAProxy in TCP mode")
     site.allow(ann, ONLY_HTTPS)

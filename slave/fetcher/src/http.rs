@@ -52,7 +52,9 @@ impl Client {
     /// # Errors
     /// There is no reply. The message starts with `what`.
     pub fn send(&self, request: RequestBuilder, what: &str) -> Result<Response, Failure> {
-        request.send().map_err(|error| self.failure(error.without_url(), what))
+        let request = request.build().map_err(|error| self.failure(error.without_url(), what))?;
+        mesos_http_client::check_proxy(request.url()).map_err(|error| context(what)(io::Error::other(error)))?;
+        self.client.execute(request).map_err(|error| self.failure(error.without_url(), what))
     }
 
     /// Copies the body of a reply.

@@ -18,7 +18,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("protocol/access", &["protocol/detector", "protocol", "libprocess"]),
     ("protocol/node", &["protocol/access", "protocol/detector", "protocol", "libprocess"]),
     ("protocol/module", &["protocol/access", "protocol", "libprocess"]),
-    ("protocol/http/client", &[]),
+    ("protocol/http/client", &["libprocess"]),
     ("protocol/v1", &["protocol"]),
     ("master/allocator", &["protocol"]),
     ("slave/containerizer", &["slave/fetcher", "slave/images", "protocol/module", "protocol", "libprocess"]),

@@ -84,6 +84,7 @@ impl Channel {
 }
 
 fn post(url: &Url, credentials: Option<&str>, body: &Value) -> Result<(), Failure> {
+    mesos_http_client::check_proxy(url)?;
     let client =
         mesos_http_client::blocking_builder(Proxy::FromEnvironment).timeout(TIMEOUT).redirect(Policy::none()).build()?;
     let mut request = client.post(url.clone()).json(body);

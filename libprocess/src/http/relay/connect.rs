@@ -11,7 +11,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use futures_util::future::select_ok;
 use http_body_util::Empty;
 use hyper::{Request, StatusCode, Uri, body::Bytes, http::request::Builder};
-use hyper_util::{client::proxy::matcher::Matcher, rt::TokioIo};
+use hyper_util::rt::TokioIo;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
@@ -20,6 +20,7 @@ use tokio_rustls::TlsConnector;
 
 use super::PATH;
 use crate::{
+    http::proxy::ProxySettings,
     os::{blocking, names},
     transport::tls,
 };
@@ -109,20 +110,22 @@ impl RelayUrl {
     }
 
     async fn connect(&self) -> io::Result<Box<dyn Socket>> {
-        let uri = self.to_string().parse().map_err(io::Error::other)?;
-        let Some(proxy) = Matcher::from_env().intercept(&uri).filter(|_| self.uses_proxy) else {
+        let settings = ProxySettings::from_env();
+        let scheme = if self.uses_tls { "https" } else { "http" };
+        let proxy = if self.uses_proxy { settings.for_host(scheme, &self.host).map_err(io::Error::other)? } else { None };
+        let Some(proxy) = proxy else {
             return connect_tcp(&self.host, self.port).await;
         };
         let failed = |why: &dyn fmt::Display| {
-            io::Error::other(format!("the proxy {}: {why}; check HTTPS_PROXY and NO_PROXY", proxy.uri()))
+            io::Error::other(format!("the proxy {}: {why}; check {} and no_proxy", proxy.uri(), proxy.variable))
         };
-        let (Some("http"), Some(host)) = (proxy.uri().scheme_str(), proxy.uri().host()) else {
+        if proxy.uri().scheme_str() != Some("http") {
             return Err(failed(&"only http:// proxies are supported"));
-        };
-        let socket = connect_tcp(host, proxy.uri().port_u16().unwrap_or(80)).await.map_err(|error| failed(&error))?;
+        }
+        let socket = connect_tcp(proxy.host(), proxy.port()).await.map_err(|error| failed(&error))?;
         let target = format!("{}:{}", self.host, self.port);
         let mut request = Request::connect(&target).header("host", &target);
-        if let Some(credentials) = proxy.basic_auth() {
+        if let Some(credentials) = proxy.authorization() {
             request = request.header("proxy-authorization", credentials);
         }
         upgrade(socket, request, StatusCode::OK).await?.map_err(|status| failed(&status))

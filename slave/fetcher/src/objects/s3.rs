@@ -134,6 +134,7 @@ impl S3 {
             Some(client) => client,
             None => Client::new(None, None).map(|client| self.client.get_or_init(|| client))?,
         };
+        mesos_http_client::check_proxy(&url).map_err(io::Error::other)?;
         let mut request = client.request(method.clone(), url.as_str()).timeout(REQUEST_TIMEOUT);
         if let Some(Body { data, checksum }) = body {
             request = request.header(CHECKSUM, checksum).body(data);

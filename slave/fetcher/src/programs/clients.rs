@@ -9,11 +9,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use libprocess::os::{
-    blocking,
-    process::{Account, Launch, Output, Signal, describe_status},
+use libprocess::{
+    internal::proxy::{InvalidProxy, ProxySettings},
+    os::{
+        blocking,
+        process::{Account, Launch, Output, Signal, describe_status},
+    },
 };
-use reqwest::Url;
 
 use super::Request;
 use crate::{context, progress};
@@ -136,7 +138,7 @@ impl Clients<'_> {
             self.run("Maven", tool("java").args(["-XX:-UsePerfData", "-cp", ".", "TrustStore", "ca.der", "ca.jks"]))?;
             options.push("-Djavax.net.ssl.trustStore=ca.jks".to_owned());
         }
-        options.extend(proxy_properties(|name| env::var(name).or_else(|_| env::var(name.to_uppercase())).ok()));
+        options.extend(proxy_properties(&ProxySettings::from_env()).map_err(io::Error::other)?);
         options.extend(env::var("MAVEN_OPTS"));
         let mut maven = tool("mvn")
             .env("JAVA_HOME", java_home(&self.prefix).unwrap_or_default())
@@ -225,22 +227,21 @@ impl Transcript {
 }
 
 /// Java ignores the proxy variables.
-pub(super) fn proxy_properties(variable: impl Fn(&str) -> Option<String>) -> Vec<String> {
+pub(super) fn proxy_properties(settings: &ProxySettings) -> Result<Vec<String>, InvalidProxy> {
     let mut properties = Vec::new();
     for scheme in ["http", "https"] {
-        if let Some(Ok(proxy)) = variable(&format!("{scheme}_proxy")).as_deref().map(Url::parse)
-            && let Some((host, port)) = proxy.host_str().zip(proxy.port_or_known_default())
+        // These properties cannot name a SOCKS proxy.
+        if let Some(proxy) = settings.for_scheme(scheme)?
+            && matches!(proxy.uri().scheme_str(), Some("http" | "https"))
         {
-            properties.push(format!("-D{scheme}.proxyHost={host} -D{scheme}.proxyPort={port}"));
+            properties.push(format!("-D{scheme}.proxyHost={} -D{scheme}.proxyPort={}", proxy.host(), proxy.port()));
         }
     }
     if !properties.is_empty() {
-        let exceptions = variable("no_proxy").unwrap_or_default();
-        let hosts = exceptions.split(',').map(|host| host.trim().trim_start_matches('.')).filter(|host| !host.is_empty());
-        let patterns = Vec::from_iter(hosts.map(|host| format!("{host}|*.{host}"))).join("|");
+        let patterns = Vec::from_iter(settings.exceptions().iter().map(|host| format!("{host}|*.{host}"))).join("|");
         properties.push(format!("-Dhttp.nonProxyHosts={patterns} -Daether.connector.http.useSystemProperties=true"));
     }
-    properties
+    Ok(properties)
 }
 
 fn pom(artifacts: &[String]) -> String {

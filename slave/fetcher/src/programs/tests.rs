@@ -2,6 +2,7 @@
 
 use std::{fs, os::unix::fs::symlink};
 
+use libprocess::internal::proxy::ProxySettings;
 use proptest::prelude::*;
 use tempfile::TempDir;
 
@@ -159,10 +160,12 @@ fn errors_hide_the_address_of_a_mirror() {
 
 #[test]
 fn proxy_variables_become_properties() {
-    let variables = BTreeMap::from([("https_proxy", "http://proxy:3128"), ("no_proxy", "a, .b")]);
-    let properties = proxy_properties(|name| variables.get(name).map(ToString::to_string)).join(" ");
+    let variables = BTreeMap::from([("https_proxy", ""), ("HTTPS_PROXY", r"CORP\ann:a@proxy:3128"), ("no_proxy", "a, .b")]);
+    let settings = ProxySettings::from_variables(|name| variables.get(name).map(ToString::to_string));
+    let properties = proxy_properties(&settings).unwrap().join(" ");
     assert!(properties.starts_with("-Dhttps.proxyHost=proxy -Dhttps.proxyPort=3128 -Dhttp.nonProxyHosts=a|*.a|b|*.b "));
-    assert!(proxy_properties(|_| None).is_empty());
+    assert_eq!(proxy_properties(&ProxySettings::from_variables(|_| None)), Ok(Vec::new()));
+    assert!(proxy_properties(&ProxySettings::from_variables(|_| Some("proxy:port".to_owned()))).is_err());
 }
 
 proptest! {
