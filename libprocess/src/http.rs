@@ -31,6 +31,7 @@ mod limit;
 mod local_users;
 mod page;
 mod pipe;
+pub(crate) mod proxy;
 pub(crate) mod relay;
 pub(crate) mod server;
 mod state;
@@ -182,6 +183,12 @@ const PEER_PRINCIPAL: &str = ":peer-principal";
 /// Marks a QUIC caller whose certificate is from a login. Only the caller itself loses by setting it.
 const PEER_LOGIN: &str = ":peer-login";
 
+/// Carries the date of the token behind a QUIC caller's certificate. The receiving node overwrites what the caller sent.
+const PEER_TOKEN_ISSUED: &str = ":peer-token-issued";
+
+/// Marks a request that came from an HTTP client, and the reads that are made on its behalf.
+const OVER_HTTP: &str = ":over-http";
+
 /// Carries the principal for which a master relays a request.
 const ON_BEHALF_OF: &str = ":on-behalf-of";
 
@@ -243,6 +250,16 @@ impl Request {
     /// Whether the caller has its certificate from a login.
     pub(crate) fn is_from_login(&self) -> bool {
         self.headers.contains_key(PEER_LOGIN)
+    }
+
+    /// For an enrolled caller over QUIC, when its join token or login was issued, in milliseconds since the Unix epoch.
+    pub(crate) fn peer_token_issued(&self) -> Option<u64> {
+        self.headers.get(PEER_TOKEN_ISSUED)?.parse().ok()
+    }
+
+    /// Whether the caller is an HTTP client, and neither a node nor this program.
+    pub(crate) fn is_over_http(&self) -> bool {
+        self.headers.contains_key(OVER_HTTP)
     }
 
     /// Describes the caller's identity and address, for logs.

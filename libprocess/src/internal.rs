@@ -76,6 +76,10 @@ pub mod hosted {
     pub use crate::hosted::*;
 }
 
+pub mod proxy {
+    pub use crate::http::proxy::*;
+}
+
 pub mod subscriber {
     pub use crate::logging::subscriber::*;
 }
@@ -125,6 +129,8 @@ expose_methods! {
     pub trait RequestInternal for Request {
         fn is_proxied(&self) -> bool;
         fn is_from_login(&self) -> bool;
+        fn is_over_http(&self) -> bool;
+        fn peer_token_issued(&self) -> Option<u64>;
         fn for_administrator(self, caller: &Self) -> Self;
     }
 

@@ -3,6 +3,7 @@
 
 pub(crate) mod agents;
 mod auth;
+pub(crate) mod call_tokens;
 pub(crate) mod framework_ids;
 pub(crate) mod log;
 mod passwords;
@@ -13,7 +14,10 @@ mod tests;
 mod user_api;
 pub(crate) mod users;
 
+use std::sync::Arc;
+
 use futures_util::future::BoxFuture;
+use futures_util::lock::Mutex;
 use libprocess::http::{Access, Request, Response};
 use libprocess::internal::NodeInternal;
 use libprocess::prelude::*;
@@ -52,8 +56,10 @@ const ROUTES: &[(&str, Access, &str, Handler)] = &[
         "/master/auth/token",
         Access::Write,
         "POST {\"name\", \"lifetime_seconds\", \"user\"?}: a token that can only call the actors of one stack",
-        auth::call_token,
+        call_tokens::api::issue,
     ),
+    ("/master/auth/tokens", Access::Read, "the caller's valid tokens, or all for an administrator", call_tokens::api::list),
+    ("/master/auth/tokens/revoke", Access::Write, "POST {\"id\"}: revokes a token", call_tokens::api::revoke),
     ("/master/secrets", Access::Read, "the names of the secrets", secrets::api::list),
     ("/master/secrets/put", Access::Write, "POST {\"name\", \"value\" in base64}: stores a secret", secrets::api::put),
     ("/master/secrets/remove", Access::Write, "POST {\"name\"}: removes a secret", secrets::api::remove),
@@ -78,6 +84,7 @@ pub(crate) struct Services {
     replica: Replica,
     passwords: Passwords,
     vault: secrets::Vault,
+    token_writer: Arc<Mutex<call_tokens::Writer>>,
 }
 
 #[derive(Debug)]
@@ -132,7 +139,8 @@ impl Actor for Server {
         ctx.every(secs(1), Key("refresh"), || Message::RefreshDue);
         let publisher = Publisher::new(&Security::of(&node), root_submissions);
         let vault = secrets::Vault::new(node.clone(), replica.clone());
-        let services = Services { node, replica, passwords, vault };
+        let token_writer = Arc::new(Mutex::new(call_tokens::Writer::new(&node, replica.clone())));
+        let services = Services { node, replica, passwords, vault, token_writer };
         Ok(Server {
             services,
             publisher,

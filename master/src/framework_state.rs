@@ -9,7 +9,7 @@
 mod access;
 pub(crate) mod data;
 mod limits;
-mod owners;
+pub(crate) mod owners;
 mod queues;
 mod sessions;
 

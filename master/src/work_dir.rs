@@ -13,6 +13,7 @@ use libprocess::prelude::*;
 use libprocess_raft::StateMachine;
 use mesos_protocol::ids::{ClusterId, Term};
 
+use crate::framework_state::owners::belongs_to_masters;
 use crate::replicated::envelope::Damaged;
 use crate::replicated::{Recovery, Replicated, backup_file};
 
@@ -174,7 +175,7 @@ fn summarise(state: &Replicated) -> Option<BackupSummary> {
         cluster_id: registry.cluster_id.clone(),
         term: registry.term,
         agents: registry.agents.len(),
-        namespaces: state.store.namespaces().filter(|(name, ..)| *name != crate::usage::NAMESPACE).count(),
+        namespaces: state.store.namespaces().filter(|(name, ..)| !belongs_to_masters(name)).count(),
     })
 }
 

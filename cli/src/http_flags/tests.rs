@@ -102,11 +102,12 @@ fn credential_file_is_json_or_plain_text() {
         fs::write(&file, text).unwrap();
         mesos_protocol::flags::read::<mesos_daemon::KeyFlags>(&format!("--credential={}", file.path().display()))
     };
-    for text in ["ada s3cret", "\nada\ts3cret\r\n", r#" {"principal": "ada", "secret": "s3cret"}"#] {
+    let commented = "# operators\n  #bob old\n// see the wiki\n; unused\nada s3cret\n";
+    for text in ["ada s3cret", "\nada\ts3cret\r\n", commented, r#" {"principal": "ada", "secret": "s3cret"}"#] {
         let credential = read(text).unwrap().credential.unwrap();
         assert_eq!((credential.principal(), credential.secret()), ("ada", "s3cret"));
     }
-    for text in ["", "s3cret", "ada s3cret more", "ada s3cret\nbob s3cret"] {
+    for text in ["", "s3cret", "# s3cret", "ada s3cret more", "ada s3cret\nbob s3cret"] {
         assert!(!read(text).unwrap_err().to_string().contains("s3cret"), "{text}");
     }
 }

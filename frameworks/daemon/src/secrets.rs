@@ -6,6 +6,9 @@ use libprocess::http::Credential;
 
 use super::config::values;
 
+/// A line that starts with one of these is a comment. Otherwise a comment of one word would be a password.
+const COMMENT_MARKS: [&str; 3] = ["#", "//", ";"];
+
 /// Reads a text file that holds a secret.
 pub fn read_text(file: &Path, flag: &str) -> Result<String, String> {
     values::decode(&read(file, flag)?).map_err(|why| format!("{flag}: {} cannot be used: {why}", file.display()))
@@ -40,12 +43,14 @@ fn credential_in_file(text: &str) -> Result<Credential, String> {
     }
 }
 
-/// Parses the plain-text format of Mesos: a principal and its secret on each line. The error does not quote the text.
+/// Parses the plain-text format of Mesos: a principal and its secret on each line that is not a comment. The error does not
+/// quote the text.
 pub fn plain_credentials(text: &str) -> Result<Vec<(&str, &str)>, String> {
     let mut credentials = Vec::new();
     for (line, number) in text.lines().zip(1..) {
         match Vec::from_iter(line.split_whitespace())[..] {
             [] => {}
+            [first, ..] if COMMENT_MARKS.iter().any(|mark| first.starts_with(mark)) => {}
             [principal, secret] => credentials.push((principal, secret)),
             _ => return Err(format!("line {number} is not a credential; write a principal, a space and a secret, or JSON")),
         }

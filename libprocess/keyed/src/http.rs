@@ -1,11 +1,14 @@
 //! The routes through which commands and the web UI see and change the keys' data. Any instance serves all keys.
 //!
+//! Only nodes may use them. HTTP clients are refused, because access to `/call` must not include the data of all keys.
+//!
 //! A key is a parameter, because a path cannot hold every text.
 
 use std::time::Duration;
 
 use libprocess::{
     http::{Request, Response},
+    internal::RequestInternal,
     prelude::*,
 };
 use serde_json::json;
@@ -18,10 +21,10 @@ use crate::{
 };
 
 pub(crate) const READ_ROUTE: &str = "/inspect/keys";
-pub(crate) const READ_HELP: &str = "the keyed types; /<type>?prefix=&after=&limit= lists keys, /<type>/export?prefix=&after= their data, /<type>?key=&state=&brief= shows one";
+pub(crate) const READ_HELP: &str = "the keyed types; over QUIC only, /<type>?prefix=&after=&limit= lists keys, /<type>/export?prefix=&after= their data, /<type>?key=&state=&brief= shows one";
 pub(crate) const WRITE_ROUTE: &str = "/operate/keys";
 pub(crate) const WRITE_HELP: &str =
-    "POST /<type>/<delete, retry, drop or drop-all>?key=: deletes a key, or settles its stored messages";
+    "over QUIC only, POST /<type>/<delete, retry, drop or drop-all>?key=: deletes a key, or settles its stored messages";
 
 /// A relaying agent waits for 7 s.
 const TIMEOUT: Duration = secs(5);
@@ -30,6 +33,10 @@ pub(crate) async fn serve(site: Site, request: Request) -> Result<Response, Resp
     let rest = request.rest.trim_start_matches('/');
     let (name, action) = rest.split_once('/').unwrap_or((rest, ""));
     let is_write = request.path.starts_with(WRITE_ROUTE);
+    if request.is_over_http() && (is_write || !name.is_empty()) {
+        let why = "only operators may read and change the data of keys; use `mesos keys` with the cluster's key";
+        return Err(Response::error(403, why));
+    }
     let method = if is_write { "POST" } else { "GET" };
     if request.method != method {
         return Err(Response::error(405, &format!("this endpoint requires {method}")));

@@ -56,6 +56,11 @@ impl Sender {
         self.certificate.as_ref().and_then(|certificate| certificate.claims.as_ref()).is_some_and(|claims| claims.is_login)
     }
 
+    /// When the sending node's join token or login was issued, in milliseconds since the Unix epoch.
+    pub(crate) fn token_issued(&self) -> Option<u64> {
+        Some(self.certificate.as_ref()?.claims.as_ref()?.token_issued)
+    }
+
     /// Identifies an enrolled node's own key. Unlike the principal, it differs between nodes that share a join token.
     pub fn key_id(&self) -> Option<&str> {
         self.principal().and(Some(self.certificate.as_ref()?.key_id.as_str()))

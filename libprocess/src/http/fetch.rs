@@ -151,6 +151,8 @@ fn with_identity(core: &NodeCore, mut request: Request, sender: &Sender) -> (Req
     request.headers.remove(PEER_PRINCIPAL);
     request.headers.extend(sender.principal().map(|principal| (PEER_PRINCIPAL.to_owned(), principal.to_owned())));
     request.headers.extend(sender.is_login().then(|| (PEER_LOGIN.to_owned(), String::new())));
+    request.headers.remove(super::PEER_TOKEN_ISSUED);
+    request.headers.extend(sender.token_issued().map(|time| (super::PEER_TOKEN_ISSUED.to_owned(), time.to_string())));
     // The agent of a task's node relays the requests that a master has authorised, including those that control actors.
     let is_own_agent = core.trusts_tasks() && (core.role, sender.role) == (Role::Executor, Role::Agent);
     let role = Some(if is_own_agent { Role::Operator } else { sender.role });

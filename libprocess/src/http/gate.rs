@@ -19,6 +19,12 @@ pub trait Gate: Any + Send + Sync {
     /// The response for the caller.
     fn authorize(&self, node: &Node, route: &str, access: Access, request: &mut Request) -> Result<(), Response>;
 
+    /// Decides again on an authorised HTTP request, once its body has arrived.
+    #[doc(hidden)]
+    fn reauthorize(&self, _node: &Node, _route: &str, _access: Access, _request: &mut Request) -> Result<(), Response> {
+        Ok(())
+    }
+
     /// Holds a request back until the gate can decide on it, or refuses it.
     #[doc(hidden)]
     fn delay(&self, _node: &Node, _route: &str, _request: &Request) -> Option<Deciding<Result<(), Response>>> {

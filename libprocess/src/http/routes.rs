@@ -71,6 +71,8 @@ pub(crate) struct Routes(RwLock<BTreeMap<String, Target>>);
 /// An authorised request and its handler.
 pub(super) struct Admitted {
     pub(super) request: Request,
+    /// The route's own path.
+    route: String,
     target: Target,
 }
 

@@ -88,7 +88,8 @@ pub(crate) fn start(core: &Arc<NodeCore>, listener: TcpListener, anonymous: Anon
     let identify = anonymous == AnonymousAccess::All && core.settings().local_users.is_some();
     let connections = CONNECTIONS_MAX.min(limits::HTTP.capacity() + limits::HTTP_REFUSALS.capacity());
     let https = core.settings().https.clone();
-    let ip = listener.local_addr()?.ip();
+    let local = listener.local_addr()?;
+    let ip = core.http().listen_address.get_or_init(|| local).ip();
     let second =
         https.as_ref().and_then(|https| https.second_port).map(|port| bind(SocketAddr::new(ip, port))).transpose()?;
     let site = Site { core: Arc::downgrade(core), bodies: Arc::default(), anonymous, identify, https };
@@ -265,10 +266,11 @@ async fn serve(
     bodies: &Bodies,
     outdated: &mut Outdated,
 ) -> Result<Response, Response> {
-    let proxied = head.is_proxied().then(|| head.clone());
+    let proxied = head.may_be_proxied().then(|| head.clone());
     let admitted = core.route_and_admit(head, anonymous).await?;
     if let Some(head) = proxied
-        && let Some(gateway) = core.gateway().filter(|gateway| gateway.needs_leader(&admitted.request.path))
+        && let Some(gateway) = core.gateway()
+        && gateway::is_for_leader(&*gateway, &head, &admitted.request.path)
     {
         let node = Node::from_core(core.clone());
         let leader = gateway.leader();
@@ -326,6 +328,10 @@ async fn respond(core: &Arc<NodeCore>, mut admitted: Admitted, mut body: web::Pa
         Takes::Whole | Takes::PiecesOf(_) => match bodies.take_in(core, &mut body).await {
             Ok((whole, _capacity)) => {
                 admitted.request.body = whole;
+                // The client chooses when its body ends, and may have lost its access by then.
+                if let Err(refusal) = core.readmit(&mut admitted) {
+                    return refusal;
+                }
                 core.respond(admitted).await
             }
             Err(refused) => refused,
@@ -374,6 +380,7 @@ fn read(request: &HttpRequest) -> Result<Request, Response> {
     }
     let path = libprocess_wire::address::unescape(request.path())
         .map_err(|_| Response::error(400, "the path is not percent-encoded UTF-8"))?;
+    headers.insert(super::OVER_HTTP.to_owned(), String::new());
     let method = request.method().to_string();
     Ok(Request { method, path, query, headers, ..Request::default() })
 }

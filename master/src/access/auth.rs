@@ -1,24 +1,38 @@
-//! `/master/auth`: what every authenticated caller may ask about itself, and do with its own password and tokens.
+//! `/master/auth`: what every authenticated caller may ask about itself, and do with its own password.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
 use futures_util::future::BoxFuture;
 use libprocess::http::{Request, Response};
-use libprocess::time::secs;
+use libprocess::internal::RequestInternal;
 use mesos_access::acl::Action;
-use mesos_access::internal::call_tokens::CallToken;
+use mesos_access::internal::check_password_is_current;
 use mesos_access::passwords::Refusal;
-use mesos_access::security::{Security, audit};
+use mesos_access::security::Security;
 use mesos_access::{Approver, Caller};
-use mesos_protocol::internal::task_nodes::MAX_NAME_BYTES;
 use mesos_protocol::roles::Role;
 use serde::Deserialize;
 use serde_json::json;
 
 use super::users::Change;
 use super::{Services, body, user_api};
+use crate::replicated::Replicated;
 
-const MAX_TOKEN_DAYS: u64 = 3650;
+/// Refuses a request whose password or certificate has been revoked since the gate admitted it. A handler that hands out access
+/// needs this, because the gate's policy follows the log with a delay.
+pub(super) fn check_not_revoked(state: &Replicated, request: &Request) -> Result<(), Response> {
+    let caller = Caller::of(request);
+    let Some(name) = caller.name() else { return Ok(()) };
+    let users = &state.access.users;
+    check_password_is_current(request, users.get(name))?;
+    let Some(revoked) = state.identities.revoked.get(name) else { return Ok(()) };
+    let has_old_certificate = request.peer_token_issued().is_some_and(|issued| issued <= *revoked);
+    let is_removed = users.get(name).is_none() && !users.is_empty() && !caller.holds_key();
+    if has_old_certificate || is_removed {
+        return Err(Response::error(401, &format!("the access of {name} has been revoked; log in again")));
+    }
+    Ok(())
+}
 
 pub(super) fn serve(services: Services, request: Request) -> BoxFuture<'static, Result<Response, Response>> {
     Box::pin(async move {
@@ -110,44 +124,4 @@ async fn verify(services: &Services, request: &Request, name: &str, password: &s
         Err(refusal @ Refusal::Throttled { .. }) => Err(Response::error(429, &refusal.to_string())),
         Err(refusal) => Err(Response::error(503, &refusal.to_string())),
     }
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct NewCallToken {
-    /// The stable name of the nodes.
-    name: String,
-    lifetime_seconds: u64,
-    /// The default is the caller.
-    user: Option<String>,
-}
-
-/// The stack need not exist yet, since the user's rights are checked at each call.
-pub(super) fn call_token(services: Services, request: Request) -> BoxFuture<'static, Result<Response, Response>> {
-    Box::pin(async move {
-        let NewCallToken { name, lifetime_seconds, user } = body(&request)?;
-        let node = &services.node;
-        let invalid = |why: &str| Response::error(400, why);
-        if name.is_empty() || name.len() > MAX_NAME_BYTES || name.rsplit(':').next().is_some_and(|last| last.contains('/')) {
-            return Err(invalid("name a stack, as in shop or eng:shop, or one of its services, as in shop.node"));
-        }
-        if !(1..=MAX_TOKEN_DAYS * 86_400).contains(&lifetime_seconds) {
-            return Err(invalid(&format!("a token's lifetime must be between 1 second and {MAX_TOKEN_DAYS} days")));
-        }
-        let caller = Caller::of(&request);
-        if user.is_some() && user.as_deref() != caller.name() {
-            Approver::of(node, &request).check_all(Action::Administer)?;
-        }
-        let principal = user.or(caller.name().map(str::to_owned));
-        let policy = Security::of(node).policy();
-        if policy.enforced && !principal.as_ref().is_some_and(|name| policy.users.contains_key(name)) {
-            return Err(invalid("a token has the rights of a user; name one of `mesos user list` with --as"));
-        }
-        let issued = node.clock().since_epoch();
-        let token = CallToken { principal, name, issued, expires: issued + secs(lifetime_seconds) };
-        let text = token.sign(node).ok_or_else(|| invalid("the cluster runs with --insecure, so calls need no token"))?;
-        let user = token.principal.as_deref().unwrap_or("anyone");
-        audit(&request, "issuing a call token", format_args!("{} as {user}", token.name));
-        Ok(Response::json(&json!({ "token": text, "expires": token.expires.as_secs() })))
-    })
 }

@@ -7,7 +7,7 @@ use argon2::password_hash::{self, SaltString};
 use argon2::{Argon2, PasswordHasher, PasswordVerifier};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
-use futures_util::lock::Mutex;
+use futures_util::lock::{Mutex, MutexGuard};
 use libprocess::http::{Credential, Response};
 use libprocess::identity::LoginError;
 use libprocess::{Node, Role, Sender, internal::NodeInternal};
@@ -26,6 +26,8 @@ pub(super) struct Passwords {
     logins: Logins,
     /// Held while a hash is computed, which bounds the memory and the cores that logins take.
     hashing: Arc<Mutex<()>>,
+    /// See [`Passwords::lock_users`].
+    editing: Arc<Mutex<()>>,
 }
 
 fn hash(password: &str) -> Result<PasswordHash, String> {
@@ -48,7 +50,13 @@ fn verify(password: &str, stored: Option<(PasswordHash, u64)>) -> Verdict {
 
 impl Passwords {
     pub(super) fn new(replica: Replica) -> Passwords {
-        Passwords { replica, logins: Logins::default(), hashing: Arc::default() }
+        Passwords { replica, logins: Logins::default(), hashing: Arc::default(), editing: Arc::default() }
+    }
+
+    /// An edit of a user holds this from taking its time until it is applied. So a password that is accepted was checked
+    /// before the time of its revocation, which then covers the login.
+    pub(super) async fn lock_users(&self) -> MutexGuard<'_, ()> {
+        self.editing.lock().await
     }
 
     async fn compute<T: Send + 'static>(&self, node: &Node, work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
@@ -76,10 +84,20 @@ impl Passwords {
         let Ok(credential) = Credential::new(name, password) else { return ready(Err(Refusal::Wrong)).boxed() };
         let stored = self.replica.read(|state| state.access.users.password(name));
         let password_set = stored.as_ref().map(|(_, set)| *set);
-        self.logins.check(node, &credential, source, password_set, || {
+        let checking = self.logins.check(node, &credential, source, password_set, || {
             let (passwords, node, password) = (self.clone(), node.clone(), password.to_owned());
             async move { passwords.compute(&node, move || verify(&password, stored)).await.map_err(Refusal::Unavailable)? }
                 .boxed()
+        });
+        let (passwords, name) = (self.clone(), name.to_owned());
+        Box::pin(async move {
+            let checked = checking.await?;
+            // The password may have been replaced during the check.
+            let _no_edit = passwords.lock_users().await;
+            match passwords.replica.read(|state| state.access.users.password(&name)) {
+                Some((_, current)) if current == checked => Ok(checked),
+                _ => Err(Refusal::Wrong),
+            }
         })
     }
 

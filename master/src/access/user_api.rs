@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::log::{self, Entry};
 use super::users::{Change, Edit};
-use super::{Services, body};
+use super::{Services, auth, body};
 
 type Served = BoxFuture<'static, Result<Response, Response>>;
 
@@ -98,7 +98,9 @@ pub(super) async fn edit(
     name: String,
     change: Change,
 ) -> Result<Response, Response> {
-    let Services { node, replica, .. } = services;
+    let Services { node, replica, passwords, .. } = services;
+    let _only_edit = passwords.lock_users().await;
+    replica.read(|state| auth::check_not_revoked(state, request))?;
     let edit = Edit { name: name.clone(), time: node.clock().since_epoch().as_millis() as u64, change };
     // Also checked when it is applied. This keeps a refused edit out of the log, where older masters could not read it.
     replica.read(|state| state.access.users.check(&edit, &state.identities)).map_err(|why| Response::error(409, &why))?;

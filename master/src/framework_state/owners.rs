@@ -41,7 +41,7 @@ pub(super) fn decide(
 ) -> Result<Option<Prerequisite>, StateError> {
     let is_empty = || state.store.bytes_of(namespace).is_none() && !has_uncommitted();
     let decision = match (client, state.identities.owners.get(namespace)) {
-        _ if namespace == crate::usage::NAMESPACE => for_usage(client, namespace, request),
+        _ if belongs_to_masters(namespace) => for_masters_records(client, namespace, request),
         (Client::Member(name) | Client::Owner(name), Some(owner)) if name != owner => Err(format!(
             "the namespace {namespace:?} belongs to another principal than {name}; use another namespace or its owner's \
              token, or run `mesos cluster disown`"
@@ -52,12 +52,17 @@ pub(super) fn decide(
     decision.map_err(StateError::Invalid)
 }
 
-/// Only the leader writes the usage. Operators may read and delete it.
-fn for_usage(client: &Client, namespace: &str, request: &Request) -> Decision {
+/// Whether the masters keep their own records in this namespace.
+pub(crate) fn belongs_to_masters(namespace: &str) -> bool {
+    [crate::usage::NAMESPACE, crate::access::call_tokens::NAMESPACE].contains(&namespace)
+}
+
+/// Only the leader writes these records. Operators may read and delete them.
+fn for_masters_records(client: &Client, namespace: &str, request: &Request) -> Decision {
     if matches!(client, Client::Operator) && !puts(request) && !matches!(request, Request::Acquire { .. }) {
         return Ok(None);
     }
-    Err(format!("the namespace {namespace:?} holds the records of `mesos usage`; use another namespace"))
+    Err(format!("the namespace {namespace:?} holds the masters' own records; use another namespace"))
 }
 
 fn for_member(state: &Replicated, name: &str, namespace: &str, request: &Request, is_empty: impl Fn() -> bool) -> Decision {

@@ -14,6 +14,7 @@ use mesos_access::{
 use mesos_protocol::internal::task_nodes::{self, AGENT_CALL_ROUTE, Refusal, split_name};
 
 use super::{Server, identity::Identity, rights};
+use crate::access::call_tokens::is_revoked;
 
 /// The agent gives up a second earlier.
 const GRACE: Duration = secs(2);
@@ -75,13 +76,14 @@ impl Server {
     }
 
     fn check_not_revoked(&self, token: &CallToken) -> Result<(), String> {
-        let revoked = |name: &String| self.args.replica.read(|state| state.identities.revoked.get(name).copied());
-        match token.principal.as_ref().and_then(revoked) {
-            Some(time_ms) if token.issued <= millis(time_ms) => {
-                Err("the token is revoked, as by a new password; get another with `mesos auth token STACK`".to_owned())
-            }
-            _ => Ok(()),
+        if self.args.replica.read(|state| is_revoked(state, token)) {
+            return Err(
+                "the token is revoked, by `mesos auth revoke`, a new password or a restore of the masters; get another \
+                        with `mesos auth token STACK`"
+                    .to_owned(),
+            );
         }
+        Ok(())
     }
 
     pub(super) fn check_call_token(&self, text: &str, identity: &Identity) -> Result<task_nodes::Response, String> {

@@ -1,7 +1,7 @@
 //! Tokens that let their bearer call the actors of one stack with JSON, and do nothing else.
 //!
-//! A token is a JWT under a key that is derived from the cluster key, so nothing is stored. Its user's rights and revocation
-//! are checked at each use.
+//! A token is a JWT under a key that is derived from the cluster key. The masters store only its id. Its user's rights and
+//! revocation are checked at each use.
 
 use std::time::Duration;
 
@@ -13,14 +13,17 @@ use libprocess::{
 use serde_json::{Map, json};
 
 /// It has the version of the format, and tells a call token from those of `--http_authenticators`.
-const PREFIX: &str = "call1.";
+pub const PREFIX: &str = "call1.";
 const KEY_PURPOSE: &str = "mesos/call-tokens";
 const NAME_CLAIM: &str = "mesos_call";
 const ISSUED_CLAIM: &str = "issued_ms";
+const ID_CLAIM: &str = "jti";
 
 /// What a valid token says.
 #[derive(Debug, PartialEq)]
 pub struct CallToken {
+    /// Names the masters' record of it. Tokens of release 0.5.0 have none.
+    pub id: Option<String>,
     /// `None` in a cluster without users.
     pub principal: Option<String>,
     /// The stable name of the nodes that it may call.
@@ -72,13 +75,18 @@ impl CallToken {
             (NAME_CLAIM, json!(self.name)),
             (ISSUED_CLAIM, json!(self.issued.as_millis() as u64)),
         ];
-        format!("{PREFIX}{}", key.sign(&Map::from_iter(claims.map(|(name, value)| (name.to_owned(), value)))))
+        let mut claims = Map::from_iter(claims.map(|(name, value)| (name.to_owned(), value)));
+        if let Some(id) = &self.id {
+            claims.insert(ID_CLAIM.to_owned(), json!(id));
+        }
+        format!("{PREFIX}{}", key.sign(&claims))
     }
 
     /// `None` if the principal was authenticated in another way.
     pub fn of(principal: &Principal) -> Option<CallToken> {
         let number = |claim: &str| principal.claims.get(claim)?.parse().ok();
         Some(CallToken {
+            id: principal.claims.get(ID_CLAIM).cloned(),
             principal: principal.value.clone(),
             name: principal.claims.get(NAME_CLAIM)?.clone(),
             issued: Duration::from_millis(number(ISSUED_CLAIM)?),
@@ -105,6 +113,7 @@ mod tests {
         simulate(seeds(1), async |sim| {
             let [own, other] = [7, 8].map(|byte| Jwt::new("mesos", &[byte; 32], sim.test_node().clock()).unwrap());
             let token = CallToken {
+                id: None,
                 principal: Some("ann".into()),
                 name: "shop".into(),
                 issued: millis(5),

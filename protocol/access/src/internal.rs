@@ -2,11 +2,16 @@
 
 use std::net::SocketAddr;
 
-use libprocess::{Node, http::Request, wire::expose_methods};
+use libprocess::{
+    Node,
+    http::{Request, Response},
+    wire::expose_methods,
+};
 
 use crate::{
     Caller,
     approver::{Approver, Denied},
+    policy::User,
     security::Security,
 };
 pub use crate::{
@@ -35,6 +40,10 @@ pub const SET_LOGGING_LEVEL: &str = ":set-logging-level";
 
 pub fn awaits_policy(node: &Node) -> bool {
     crate::security::awaits_policy(node)
+}
+
+pub fn check_password_is_current(request: &Request, user: Option<&User>) -> Result<(), Response> {
+    crate::security::identify::check_password_is_current(request, user)
 }
 
 expose_methods! {

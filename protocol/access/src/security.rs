@@ -3,7 +3,7 @@
 mod current;
 mod executors;
 mod first_policy;
-mod identify;
+pub(crate) mod identify;
 mod rate_limits;
 mod routes;
 
@@ -247,6 +247,11 @@ impl Gate for Security {
             return Ok(());
         }
         let caller = Caller::of(request);
+        let policy = self.policy();
+        identify::check_password_is_current(
+            request,
+            caller.name().and_then(|name| policy.users.get(name)).map(Arc::as_ref),
+        )?;
         if self.lacks_own_credentials(&caller) {
             return Err(Response::error(
                 403,
@@ -266,6 +271,10 @@ impl Gate for Security {
             tracing::info!(target: "audit", caller = request.describe_caller(), path = ?request.path, "denied");
             or_outdated(self.challenge(denied.into(), request))
         })
+    }
+
+    fn reauthorize(&self, node: &Node, route: &str, access: Access, request: &mut Request) -> Result<(), Response> {
+        self.authorize(node, route, access, request)
     }
 
     fn delay(&self, node: &Node, route: &str, request: &Request) -> Option<Deciding<Result<(), Response>>> {

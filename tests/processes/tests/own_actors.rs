@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use crate::services::Cluster;
 
-fn example(testbed: &Testbed, name: &str) -> PathBuf {
+pub(crate) fn example(testbed: &Testbed, name: &str) -> PathBuf {
     let path = Path::new(&testbed.mesos()).with_file_name(format!("examples/{name}"));
     assert!(path.exists(), "run `cargo build --workspace --example {name}` first");
     path

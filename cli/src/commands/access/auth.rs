@@ -9,11 +9,12 @@ use serde_json::{Value, json};
 
 use super::Listing;
 use crate::{
-    commands::{on, text},
+    commands::{list, on, show, text},
     failure::Failure,
     identity::Identity,
     output,
     remote::{Remote, RemoteFlags, escaped},
+    table::{Table, printable},
 };
 
 const SHORT_NAMES: [(&str, Action); 6] = [
@@ -35,9 +36,22 @@ pub(crate) enum Command {
         mesos auth can-i run nobody --role eng\n  mesos auth can-i update_quotas eng --as bob")]
     CanI(CanIArgs),
     /// Print a token that can only call the actors of one stack, over HTTP with JSON.
-    #[command(after_help = "A new password of its user revokes it, and so does removing the user.\n\nExamples:\n  \
-        mesos auth token shop\n  mesos auth token shop --as storefront --lifetime 365days")]
+    #[command(
+        after_help = "`mesos auth revoke` ends it early. So does a new password of its user, or removing the user.\n\n\
+        Examples:\n  mesos auth token shop\n  mesos auth token shop --as storefront --lifetime 365days"
+    )]
     Token(TokenArgs),
+    /// List your valid tokens. An administrator sees those of all users.
+    #[command(after_help = "Example:\n  mesos auth tokens")]
+    Tokens(RemoteFlags),
+    /// Revoke a token.
+    #[command(after_help = "Examples:\n  mesos auth revoke 5f0c1e9a7b3d2c48\n  mesos auth revoke \"$TOKEN\"")]
+    Revoke {
+        /// Its id from `mesos auth tokens`, or the token itself.
+        id: String,
+        #[command(flatten)]
+        remote: RemoteFlags,
+    },
 }
 
 #[derive(Args, Debug)]
@@ -89,6 +103,33 @@ pub(super) fn run(command: Command, as_json: bool) -> Result<(), Failure> {
             let issued = cluster.post("/master/auth/token", &request).await?;
             if as_json { output::json(&issued) } else { output::line(text(&issued, "token")) }
         }),
+        Command::Tokens(remote) => on(&remote, async |cluster| {
+            let tokens = cluster.json(cluster.master, "/master/auth/tokens").await?;
+            show(as_json, &tokens, || token_table(&tokens), "no tokens")
+        }),
+        Command::Revoke { id, remote } => on(&remote, async |cluster| {
+            let revoked = cluster.post("/master/auth/tokens/revoke", &json!({ "id": id.trim() })).await?;
+            if as_json {
+                return output::json(&revoked);
+            }
+            output::line(format!("revoked {}, for {}", text(&revoked, "id"), printable(&token_scope(&revoked))))
+        }),
+    }
+}
+
+fn token_table(tokens: &Value) -> Table {
+    let mut table = Table::new(&["ID", "STACK", "USER", "ISSUED", "EXPIRES"]);
+    for token in list(tokens, "tokens") {
+        let user = token["user"].as_str().unwrap_or("-").to_owned();
+        table.row([text(token, "id"), token_scope(token), user, text(token, "issued"), text(token, "expires")]);
+    }
+    table
+}
+
+fn token_scope(token: &Value) -> String {
+    match token["name"].as_str() {
+        Some(name) => name.to_owned(),
+        None => format!("(shared by {} tokens)", token["count"]),
     }
 }
 

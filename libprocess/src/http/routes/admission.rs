@@ -77,7 +77,13 @@ impl NodeCore {
             }
         }
         request.rest = rest;
-        Ok(Admitted { request, target })
+        Ok(Admitted { request, route: path, target })
+    }
+
+    /// Lets the gate withdraw an admission that was made before the request's body was read.
+    pub(in crate::http) fn readmit(self: &Arc<Self>, admitted: &mut Admitted) -> Result<(), Response> {
+        let Some(gate) = self.http().gate.get() else { return Ok(()) };
+        gate.reauthorize(&Node::from_core(self.clone()), &admitted.route, admitted.target.access, &mut admitted.request)
     }
 
     /// Authenticates the caller and checks the access level.

@@ -18,9 +18,11 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 /// How long to wait for the exit reason of an actor that did not respond.
 const END_WITHIN: Duration = Duration::from_millis(100);
 
+const HAS_EXITED: &str = "the actor that serves this path has exited; retry later";
+
 impl NodeCore {
     /// Passes an authorised request to its handler.
-    pub(in crate::http) async fn respond(self: &Arc<Self>, Admitted { request, target }: Admitted) -> Response {
+    pub(in crate::http) async fn respond(self: &Arc<Self>, Admitted { request, target, .. }: Admitted) -> Response {
         let path = request.path.clone();
         let matched = path.len().saturating_sub(request.rest.len());
         // Callers over QUIC repeat any request after 503, and a dropped write may have been applied.
@@ -36,13 +38,13 @@ impl NodeCore {
         match self.call_route(request, &target).await.inspect(|response| observe(&response.stream)) {
             Ok(response) if response.status == 404 => self.unavailable(&path, matched).unwrap_or(response),
             Ok(response) => response,
-            Err(AskError::NoSuchActor) if is_daemon => {
-                Response::error(503, "the actor that serves this path has exited; retry later")
-            }
+            Err(AskError::NoSuchActor) if is_daemon => Response::error(503, HAS_EXITED),
             Err(AskError::HandlerFailed | AskError::Unanswered) if is_daemon && may_retry && self.ending.has_begun() => {
                 Response::error(503, "the node is shutting down; retry later")
             }
-            Err(error @ (AskError::HandlerFailed | AskError::Unanswered)) => self.why_failed(&target, error).await,
+            Err(error @ (AskError::HandlerFailed | AskError::Unanswered)) => {
+                self.why_failed(&target, error, is_daemon && may_retry).await
+            }
             Err(error) => failed(error),
         }
     }
@@ -82,17 +84,19 @@ impl NodeCore {
     }
 
     /// The error response when an actor did not reply. Includes its exit reason if it exited.
-    async fn why_failed(self: &Arc<Self>, target: &Target, error: AskError) -> Response {
+    async fn why_failed(self: &Arc<Self>, target: &Target, error: AskError, may_retry: bool) -> Response {
         let Some((counter, slot)) = &target.incarnation else { return failed(error) };
         let (watcher, ended) = Watcher::outside();
         let watched = slot.upgrade().is_some_and(|slot| watch(&slot, *counter, watcher).is_ok());
         let reason = match watched {
-            true => within(self, END_WITHIN, ended).await.ok().filter(|reason| !reason.is_orderly()),
+            true => within(self, END_WITHIN, ended).await.ok(),
             false => None,
         };
+        let has_exited = !watched || reason.is_some();
         // If the incarnation could not be watched, its exit reason is already recorded.
-        match reason.or_else(|| self.exits.reason(*counter)) {
+        match reason.filter(|reason| !reason.is_orderly()).or_else(|| self.exits.reason(*counter)) {
             Some(reason) => Response::error(500, &reason.to_string()),
+            None if has_exited && may_retry => Response::error(503, HAS_EXITED),
             None => failed(error),
         }
     }

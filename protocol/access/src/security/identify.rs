@@ -14,15 +14,29 @@ use libprocess::{
 use mesos_protocol::internal::task_nodes::MASTER_CALL_ROUTE;
 
 use super::{SCHEDULER_API, Security};
-use crate::{call_tokens, messages, passwords::Refusal};
+use crate::{call_tokens, messages, passwords::Refusal, policy::User};
 
 /// One realm for all daemons, because they take the same passwords.
 const CHALLENGE: &str = r#"Basic realm="mesos""#;
+
+/// When the password that authenticated a principal was set.
+const PASSWORD_SET_CLAIM: &str = "mesos_password_set";
 
 fn unauthorized(why: &str) -> Response {
     let mut response = Response::error(401, why);
     response.headers.insert("www-authenticate".to_owned(), CHALLENGE.to_owned());
     response
+}
+
+/// Refuses a request whose password has been replaced since it was checked. `user` is the caller's user as it is now.
+pub(crate) fn check_password_is_current(request: &Request, user: Option<&User>) -> Result<(), Response> {
+    let claim = request.principal.as_ref().and_then(|principal| principal.claims.get(PASSWORD_SET_CLAIM));
+    let Some(checked) = claim.and_then(|time| time.parse::<u64>().ok()) else { return Ok(()) };
+    // The leader checks passwords, so this node may not know of the newest one yet.
+    match user.and_then(|user| user.password_set) {
+        Some(current) if current > checked => Err(unauthorized("the password has been changed; use the new one")),
+        _ => Ok(()),
+    }
 }
 
 /// A call token counts only for calls, whose handler checks its scope.
@@ -62,7 +76,9 @@ pub(super) fn under_policy(
     });
     Some(Box::pin(async move {
         match checking.await {
-            Ok(_) => Ok(Principal { value: Some(name), ..Principal::default() }),
+            Ok(set) => {
+                Ok(Principal { value: Some(name), claims: [(PASSWORD_SET_CLAIM.to_owned(), set.to_string())].into() })
+            }
             Err(refusal @ Refusal::Wrong) => Err(unauthorized(&refusal.to_string())),
             Err(refusal @ Refusal::Throttled { seconds }) => {
                 let mut response = Response::error(429, &refusal.to_string());

@@ -25,6 +25,8 @@ const SELF_CHECKED: &[&str] = &[
     "/master/api/v1",
     "/master/api/v1/scheduler",
     "/master/auth/token",
+    "/master/auth/tokens",
+    "/master/auth/tokens/revoke",
     "/master/call",
     "/master/create-volumes",
     "/master/destroy-volumes",

@@ -1,6 +1,7 @@
 //! Authentication, ACLs, rate limits, the firewall and HTTPS, on real daemons.
 
 mod agents;
+mod call_tokens;
 mod callers;
 mod frameworks;
 mod https;
@@ -119,8 +120,11 @@ impl Site {
     }
 
     fn operator(&self, caller: Option<&str>) -> Operator {
-        let builder =
-            Node::builder().bind("127.0.0.1:0").role(Role::Operator).threads(1).cluster_key(self.testbed.path("key"));
+        self.key_holder(Role::Operator, caller)
+    }
+
+    fn key_holder(&self, role: Role, caller: Option<&str>) -> Operator {
+        let builder = Node::builder().bind("127.0.0.1:0").role(role).threads(1).cluster_key(self.testbed.path("key"));
         let builder = caller
             .map(|name| Credential::new(name, "pw").unwrap())
             .into_iter()

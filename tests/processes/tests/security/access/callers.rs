@@ -51,6 +51,13 @@ impl Site {
         ended.stdout.trim().to_owned()
     }
 
+    pub(super) fn call_token(&self, user: &str, stack: &str) -> String {
+        let request = Request::post("/master/auth/token", &json!({ "name": stack, "lifetime_seconds": 3600 }));
+        let (status, body) = self.http(&self.master, None, as_user(user, request));
+        assert_eq!(status, 200, "{body}");
+        serde_json::from_str::<Value>(&body).unwrap()["token"].as_str().unwrap().to_owned()
+    }
+
     /// A node that has enrolled with a join token.
     pub(super) fn enrolled(&self, role: &str, principal: &str) -> Operator {
         let token: JoinToken = self.token(role, principal).parse().unwrap();

@@ -1,5 +1,6 @@
 //! Asks every route that the daemons list, and every call of their APIs, as an anonymous, a denied and an allowed caller.
 
+mod actor_nodes;
 mod aurora;
 mod policy;
 mod table;
@@ -86,6 +87,7 @@ fn samples(route: &str, sandbox: &str) -> Vec<Request> {
         "/master/terminal/input" => vec![post(json!({ "id": "unknown", "size": [24, 80] }))],
         "/master/actors" => vec![post(json!({ "node": "127.0.0.1:1", "actor": "files", "suspended": false }))],
         "/master/kill" => vec![post(json!({ "task_id": "classified-task" }))],
+        "/master/auth/tokens/revoke" => vec![post(json!({ "id": "unknown" }))],
         "/master/secrets/put" => vec![post(secret("other/db"))],
         "/master/secrets/remove" => vec![post(json!({ "name": "other/db" }))],
         "/master/uploads/begin" | "/master/uploads/commit" => vec![post(json!({ "role": "other", "files": [] }))],

@@ -1,4 +1,4 @@
-//! Asks every route of every daemon as each kind of caller that the access policy tells apart.
+//! Asks every route of every daemon and of actor nodes as each kind of caller that the access policy tells apart.
 
 use std::{io::Write, os::unix::fs::OpenOptionsExt, thread};
 
@@ -12,16 +12,19 @@ enum Caller {
     Viewer,
     Removed,
     AgentIdentity,
+    /// The bearer of an administrator's call token.
+    TokenBearer,
     Administrator,
 }
 
-const CALLERS: [(Caller, &str); 7] = [
+const CALLERS: [(Caller, &str); 8] = [
     (Caller::Anonymous, ""),
     (Caller::WithoutGrants, "nil"),
     (Caller::OtherMember, "bob"),
     (Caller::Viewer, "vic"),
     (Caller::Removed, "zed"),
     (Caller::AgentIdentity, "rack"),
+    (Caller::TokenBearer, ""),
     (Caller::Administrator, "ada"),
 ];
 
@@ -50,7 +53,7 @@ impl Outcome {
             (Open, _) => !refused && hides,
             // A node that does not know of the revocation takes the certificate for that of a principal without grants.
             (Authenticated, Removed) if over_quic => hides,
-            (_, Anonymous | Removed | AgentIdentity) => refused && hides,
+            (_, Anonymous | Removed | AgentIdentity | TokenBearer) => refused && hides,
             (Authenticated, _) => !refused && hides,
             (_, WithoutGrants) => refused && hides,
             (Granted, _) => !refused && hides,
@@ -73,6 +76,8 @@ struct Probe<'a> {
     name: &'a str,
     request: &'a Request,
     rule: Rule,
+    /// The `Authorization` header of [`Caller::TokenBearer`].
+    bearer: &'a str,
 }
 
 impl Probe<'_> {
@@ -83,10 +88,12 @@ impl Probe<'_> {
         }
     }
 
-    fn over_http(&self, user: &str) -> Outcome {
+    fn over_http(&self, authorization: Option<&str>) -> Outcome {
+        let mut request = self.request.clone();
+        request.headers.extend(authorization.map(|value| ("authorization".to_owned(), value.to_owned())));
         let (status, body) = match may_stream(self.request, self.rule) {
-            true => (stream_status(self.daemon, authorization(user), &self.request.path), String::new()),
-            false => self.site.http(self.daemon, None, as_user(user, self.request.clone())),
+            true => (stream_status(self.daemon, authorization, &request.path), String::new()),
+            false => self.site.http(self.daemon, None, request),
         };
         Outcome { status: Some(status), body }
     }
@@ -94,8 +101,9 @@ impl Probe<'_> {
     /// Describes the outcomes for one caller that break the rule.
     fn violations(&self, (caller, user): (Caller, &str), node: Option<&Operator>) -> Vec<String> {
         let Probe { kind, name, request: Request { method, path, .. }, rule, .. } = *self;
+        let authorization = if caller == Caller::TokenBearer { Some(self.bearer) } else { authorization(user) };
         // An agent has no password.
-        let http = (caller != Caller::AgentIdentity).then(|| ("HTTP", self.over_http(user)));
+        let http = (caller != Caller::AgentIdentity).then(|| ("HTTP", self.over_http(authorization)));
         let quic = node.map(|node| ("QUIC", self.over_quic(node)));
         let is_framework = ["marathon", "chronos", "batch", "services", "aurora", "singularity", "myriad"].contains(&kind);
         let outcomes = http.into_iter().chain(quic).map(|(transport, outcome)| {
@@ -144,8 +152,8 @@ fn kubernetes_bridge(site: &Site) -> (Program, String) {
 #[test]
 fn every_route_of_every_daemon_obeys_the_policy() {
     let site = Site::new(&["--log_dir=logs", "--weights=classified-role=2"]);
-    let (_agent, agent) =
-        site.agent(&["--log_dir=logs", "--log_archive=.", "--resources=cpus:1;mem:256;cpus(classified-role):1"]);
+    let resources = "--resources=cpus:1;mem:512;disk:1024;cpus(classified-role):1";
+    let (_agent, agent) = site.agent(&["--log_dir=logs", "--log_archive=.", resources]);
     let framework = |name| daemon(&site, &[name, "--http_port=0", "--hostname=127.0.0.1", "--mesos_role=classified-role"]);
     let [(_marathon, marathon), (_chronos, chronos)] = ["marathon", "chronos"].map(framework);
     let (_batch, batch) = daemon(&site, &["start", "batch", "--port=0", "--hostname=127.0.0.1"]);
@@ -170,6 +178,7 @@ fn every_route_of_every_daemon_obeys_the_policy() {
     // Its service has no back end, so allowed calls fail at once.
     let api_flags = ["events", "api", "--port=0", "--name=other", "--backends", &backend, "--payload_key", &"k".repeat(32)];
     let (_events, events) = daemon(&site, &api_flags);
+    let keyed = actor_nodes::Keyed::start(&site);
     let _task = site.task("classified-task", &["--role=classified-role"]);
     let quota = json!({ "quota_configs": [{ "role": "classified-role", "limits": { "cpus": { "value": 9 } } }] });
     let job = json!({ "name": "classified-job", "command": "true", "schedule": "R1/2999-01-01T00:00:00Z/PT1H" });
@@ -180,6 +189,7 @@ fn every_route_of_every_daemon_obeys_the_policy() {
         (&chronos, Request::post("/scheduler/iso8601", &job)),
         (&batch, Request::post("/v1/jobs", &batch_job())),
         (&services, Request::post("/v1/stacks", &stack())),
+        (&services, Request::post("/v1/stacks", &keyed.stack())),
         (
             &singularity,
             Request::post("/singularity/api/requests", &json!({ "id": "classified-request", "requestType": "WORKER" })),
@@ -201,7 +211,7 @@ fn every_route_of_every_daemon_obeys_the_policy() {
     site.add_user("bob", &[member("eng", "root")]);
     let nodes = CALLERS.map(|(caller, name)| match caller {
         // Over QUIC, only holders of the cluster key have no name.
-        Caller::Anonymous => None,
+        Caller::Anonymous | Caller::TokenBearer => None,
         Caller::AgentIdentity => Some(site.enrolled("agent", name)),
         _ => Some(site.enrolled("operator", name)),
     });
@@ -241,7 +251,8 @@ fn every_route_of_every_daemon_obeys_the_policy() {
     }
     let state = json(&agent, "/state");
     let sandbox = state["frameworks"][0]["executors"][0]["directory"].as_str().unwrap();
-    let mut wrong = Vec::new();
+    let bearer = format!("Bearer {}", site.call_token("ada", "classified-stack"));
+    let mut wrong = keyed.violations(&site, &agent);
     for (kind, daemon) in daemons {
         let mut listed = json(daemon, "/help?format=json");
         let own = if kind == "aurora" { aurora::take_requests(&mut listed) } else { Vec::new() };
@@ -256,7 +267,7 @@ fn every_route_of_every_daemon_obeys_the_policy() {
             }
         }
         for (name, rule, request) in probes {
-            let probe = Probe { site: &site, kind, daemon, name: &name, request: &request, rule };
+            let probe = Probe { site: &site, kind, daemon, name: &name, request: &request, rule, bearer: &bearer };
             let mut callers: Vec<_> = CALLERS.into_iter().zip(&nodes).collect();
             // The administrator's requests change things, so they come last.
             let (administrator, node) = callers.pop().unwrap();

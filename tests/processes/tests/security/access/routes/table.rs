@@ -76,6 +76,8 @@ const RULES: &[(&str, Rule)] = &[
     ("/master/auth/password", Authenticated),
     ("/master/masters", Authenticated),
     ("/master/auth/token", Granted),
+    ("/master/auth/tokens", Scoped("administer")),
+    ("/master/auth/tokens/revoke", Granted),
     ("/master/trusted-frameworks", Granted),
     ("/master/secrets", Scoped("view_roles")),
     ("/master/secrets/put", Needs("register_frameworks")),
@@ -269,9 +271,14 @@ const RULES: &[(&str, Rule)] = &[
     ("/events/v1", Needs("administer")),
 ];
 
+/// The routes that only the nodes of users' programs have.
+const ACTOR_NODE_RULES: &[(&str, Rule)] =
+    &[("/call", Needs("access_sandboxes")), ("/inspect/keys", Operates), ("/operate/keys", Operates)];
+
 impl Rule {
     pub(super) fn of(method: &str, name: &str) -> Result<Rule, String> {
-        let find = |wanted: &str| RULES.iter().find(|(name, _)| *name == wanted).map(|(_, rule)| *rule);
+        let find =
+            |wanted: &str| RULES.iter().chain(ACTOR_NODE_RULES).find(|(name, _)| *name == wanted).map(|(_, rule)| *rule);
         find(&format!("{method} {name}")).or_else(|| find(name)).ok_or_else(|| {
             format!("{name} declares no action; add a line such as `({name:?}, Needs(\"administer\")),` to {}", file!())
         })
