@@ -18,21 +18,28 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # The programs need the builder's glibc or a newer one, so these are old on purpose.
-        runner: [ubuntu-22.04, ubuntu-22.04-arm]
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
+    container:
+      # The programs need the builder's glibc or a newer one, so this is old on purpose.
+      image: ubuntu:22.04
+      options: --init
     timeout-minutes: 240
     env:
       RUSTUP_TOOLCHAIN: "1.95"
     steps:
+      - name: Install the tools
+        env:
+          DEBIAN_FRONTEND: noninteractive
+        run: |
+          apt-get update
+          apt-get install --yes --no-install-recommends build-essential ca-certificates curl git rpm
+          curl --proto =https --fail --silent --show-error https://sh.rustup.rs |
+            sh -s -- -y --default-toolchain "$RUSTUP_TOOLCHAIN" --profile minimal
+          echo "$HOME/.cargo/bin" >>"$GITHUB_PATH"
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - name: Install the tools
-        run: |
-          sudo apt-get update
-          sudo apt-get install --yes --no-install-recommends binutils rpm
-          rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - name: Compare the tag with the crates' version
         if: github.ref_type == 'tag'
         run: |

@@ -1,0 +1,27 @@
+# The default tests, and the comparison of the public API with the last release.
+name: Test
+
+on:
+  pull_request:
+  push:
+    branches: [main]
+
+permissions:
+  contents: read
+
+concurrency:
+  group: test-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  tests:
+    uses: ./.github/workflows/run.yml
+    with:
+      command: .ci/run
+      minutes: 90
+
+  semver:
+    uses: ./.github/workflows/run.yml
+    with:
+      command: tests/run semver
+      minutes: 60
