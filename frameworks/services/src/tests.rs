@@ -4,6 +4,7 @@ mod data;
 mod every_agent;
 mod keyed;
 mod programs;
+mod released;
 mod templates;
 mod uploads;
 
