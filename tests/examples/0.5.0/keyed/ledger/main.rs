@@ -1,4 +1,4 @@
-//! Wrote `tests/fixtures/0.5.0/keyed.tar.gz`. It stores every kind of data that release 0.5.0 has. Call it with `mesos call`.
+//! Wrote `tests/fixtures/0.5.0/keyed.tar.xz`. It stores every kind of data that release 0.5.0 has. Call it with `mesos call`.
 
 mod account;
 mod tally;
