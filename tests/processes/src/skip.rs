@@ -34,6 +34,15 @@ pub fn needs_root() -> bool {
     root
 }
 
+/// Whether slow tests run, as under `tests/run --full`; if not, this one is noted as skipped.
+pub fn needs_full_run() -> bool {
+    let is_full = std::env::var_os("MESOS_TEST_FULL").is_some();
+    if !is_full {
+        skip("is slow; set MESOS_TEST_FULL to run it");
+    }
+    is_full
+}
+
 /// Distribution packages come first.
 pub(crate) const SYSTEM_PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin:/usr/local/sbin:/usr/local/bin";
 

@@ -6,15 +6,6 @@ mod upgrade;
 
 use mesos_conformance::{TIMEOUT, Testbed, skip, workspace};
 
-/// Whether slow tests run. If not, the test is noted as skipped.
-fn is_full_run() -> bool {
-    let full = std::env::var_os("MESOS_TEST_FULL").is_some();
-    if !full {
-        skip::skip("takes minutes; set MESOS_TEST_FULL to run it");
-    }
-    full
-}
-
 pub(crate) fn has_programs(names: &[&str]) -> bool {
     names.iter().all(|name| skip::needs_program(name).is_some())
 }

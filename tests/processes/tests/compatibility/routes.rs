@@ -1,4 +1,4 @@
-//! The daemons still serve the released HTTP routes. `tests/fixtures/0.4.0/README.md` describes the list.
+//! The daemons still serve the released HTTP routes. `tests/fixtures/README.md` describes the lists.
 
 use std::fs;
 
@@ -76,7 +76,16 @@ impl<'a> Daemon<'a> {
 
 #[test]
 fn routes_of_0_4_0_are_served() {
-    let list = fs::read_to_string(fixture("0.4.0/routes.txt")).unwrap();
+    assert_served("0.4.0");
+}
+
+#[test]
+fn routes_of_0_5_0_are_served() {
+    assert_served("0.5.0");
+}
+
+fn assert_served(release: &str) {
+    let list = fs::read_to_string(fixture(release).join("routes.txt")).unwrap();
     let testbed = Testbed::default();
     let master_port = ports::free();
     let mut daemons = Vec::new();

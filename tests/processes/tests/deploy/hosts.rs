@@ -7,10 +7,11 @@ use std::{
     time::Duration,
 };
 
+use mesos_conformance::skip::needs_full_run;
 use mesos_conformance::{Program, TIMEOUT, Testbed, docker, http, zookeeper};
 use serde_json::{Value, json};
 
-use super::{has_programs, is_full_run, shell, until};
+use super::{has_programs, shell, until};
 
 pub(crate) const MASTERS: [&str; 3] = ["10.70.0.10", "10.70.0.11", "10.70.0.12"];
 pub(crate) const AGENTS: [&str; 2] = ["10.70.0.20", "10.70.0.21"];
@@ -62,7 +63,7 @@ fn answers(agent: &str) -> bool {
 }
 
 fn survives_each_host(with_zookeeper: bool) {
-    if !(is_full_run()
+    if !(needs_full_run()
         && has_programs(&["busybox", "curl"])
         && (!with_zookeeper || zookeeper::is_installed())
         && docker::isolate())

@@ -1,13 +1,14 @@
 //! The output of `cli/packaging/build`.
 
+use mesos_conformance::skip::needs_full_run;
 use mesos_conformance::{Testbed, docker, image::Image};
 
-use super::{has_programs, is_full_run, shell, until};
+use super::{has_programs, shell, until};
 
 const BUILD: &str = "$REPOSITORY/cli/packaging/build --binary=$MESOS --output=packages";
 
 fn testbed(programs: &[&str]) -> Option<Testbed> {
-    (is_full_run() && has_programs(programs)).then(Testbed::default)
+    (needs_full_run() && has_programs(programs)).then(Testbed::default)
 }
 
 #[test]
@@ -52,7 +53,7 @@ fn deb_rpm_and_tarball_hold_the_same_files() {
 /// The engine can reach no registry, so the base image is busybox with this machine's libraries and Docker client.
 #[test]
 fn images_run_the_compose_file_and_docker_tasks() {
-    if !(is_full_run() && has_programs(&["docker-compose", "curl", "strip"]) && docker::isolate()) {
+    if !(needs_full_run() && has_programs(&["docker-compose", "curl", "strip"]) && docker::isolate()) {
         return;
     }
     let Some(testbed) = &testbed(&[]) else { return };

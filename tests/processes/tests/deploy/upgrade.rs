@@ -2,11 +2,12 @@
 
 use std::{fs, path::PathBuf};
 
+use mesos_conformance::skip::needs_full_run;
 use mesos_conformance::{Program, TIMEOUT, Testbed, ports, workspace};
 use nix::sys::signal::Signal;
 use serde_json::json;
 
-use super::{is_full_run, shell, until};
+use super::{shell, until};
 
 /// Up to three masters, numbered from 0, and two agents, numbered from 3. Each may run the old or the new program.
 struct Site {
@@ -19,7 +20,7 @@ struct Site {
 
 impl Site {
     fn new(release: &str) -> Option<Site> {
-        if !is_full_run() {
+        if !needs_full_run() {
             return None;
         }
         let testbed = Testbed::default();
@@ -148,6 +149,11 @@ fn from_0_4_0() {
     rolling_upgrade("0.4.0");
 }
 
+#[test]
+fn from_0_5_0() {
+    rolling_upgrade("0.5.0");
+}
+
 /// A rolling upgrade: one master at a time, then the agent under its running tasks, then Marathon and Chronos.
 /// Users can be added once no master of 0.2.0 remains.
 fn rolling_upgrade(release: &str) {
@@ -237,6 +243,11 @@ fn frameworks_and_users_of_0_4_0() {
     upgrade_frameworks_and_users("0.4.0");
 }
 
+#[test]
+fn frameworks_and_users_of_0_5_0() {
+    upgrade_frameworks_and_users("0.5.0");
+}
+
 /// Upgrades a cluster that has a user and a secret, under the running tasks of services, batch and Singularity.
 fn upgrade_frameworks_and_users(release: &str) {
     let Some(site) = &Site::new(release) else { return };
@@ -274,9 +285,15 @@ fn upgrade_frameworks_and_users(release: &str) {
         json!({ "requestId": "worker", "id": "one", "resources": resources, "command": site.long_command("worker") });
     singularity("deploys", json!({ "deploy": deploy }));
     until(testbed, "cat web-Bern job worker");
+    let call_token = (release >= "0.5.0").then(|| client("auth token shop --as ada"));
 
     stop(old_master);
     let _new_master = site.daemon(new, 0, &["master"]);
+    if let Some(token) = call_token {
+        // The stack has no actors, which only the bearer of a valid token learns.
+        let curl = format!("curl -sS --noproxy '*' -d {{}} -H 'Authorization: Bearer {}'", token.trim());
+        until(testbed, &format!("{curl} {master}/call/shop/cart/Total | grep 'no actor node'"));
+    }
     site.assert_old_clients_work(master);
     stop(old_agent);
     let _new_agent = agent(new);

@@ -49,6 +49,10 @@ fn killed_scheduler_reruns_nothing() {
 
 #[test]
 fn killed_master_reruns_nothing() {
+    // The default run has the simulated `batch::master_failover_reruns_nothing`.
+    if !mesos_conformance::skip::needs_full_run() {
+        return;
+    }
     let mut group = Group::new(2);
     let mut scheduler = start_scheduler(&group);
     scheduler.wait_for("subscribed", TIMEOUT);

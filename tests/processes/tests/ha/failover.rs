@@ -69,6 +69,10 @@ fn task_survives_the_leader_its_agent_and_all_masters() {
 
 #[test]
 fn leader_is_killed_repeatedly_while_tasks_launch() {
+    // The default run has the simulated `masters::failovers_lose_no_write_and_no_task`.
+    if !mesos_conformance::skip::needs_full_run() {
+        return;
+    }
     let mut group = Group::new(1);
     let mut counter = Counter::start(&group, &group.list, &[]);
     let rounds = if std::env::var_os("MESOS_TEST_FULL").is_some() { 20 } else { 2 };

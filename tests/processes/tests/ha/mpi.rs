@@ -44,5 +44,9 @@ fn mpich_survives_failovers() {
 
 #[test]
 fn open_mpi_survives_failovers() {
+    // The default run has the simulated `contract::batch_gang_keeps_the_contract`, and the test with MPICH.
+    if !mesos_conformance::skip::needs_full_run() {
+        return;
+    }
     survives_failovers("openmpi");
 }

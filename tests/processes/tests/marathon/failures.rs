@@ -6,6 +6,10 @@ const SHORT_LEASE: &str = "--zk_session_timeout=5000";
 
 #[test]
 fn both_leaders_die_during_a_deployment() {
+    // The default run has the simulated `marathon::faults::a_deployment_survives_both_leaders`.
+    if !mesos_conformance::skip::needs_full_run() {
+        return;
+    }
     let mut site = Site::with_masters(3);
     site.add_agent(&[]);
     site.add_marathon(ports::free(), &[SHORT_LEASE]);

@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use super::{super::callers::*, *};
 use crate::own_actors::example;
 
-const STACK: &str = "classified-bank";
+const STACK: &str = "bank";
 const EXPORT: &str = "/inspect/keys/account/export";
 
 /// Whether a caller gets a route, by its path and its rule.
