@@ -1,20 +1,29 @@
-"""A bank of release 0.4.0 is updated in part, rolled back, and updated wholly, under transfers. No call may fail."""
+"""The bank of an earlier release is updated in part, rolled back, and updated wholly, under transfers. No call may fail.
+
+KEYED_RELEASE names that release. The new program is its example, built with today's libraries.
+"""
 
 import json
+import os
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
 from cluster import MASTER, PROGRAM, ROOT, Cluster, Failed, run, step, wait_for
 
-OLD = ROOT / "target/0.4.0/keyed-bank"
-NEW = PROGRAM.parent / "examples/released_keyed_bank"
+RELEASE = os.environ["KEYED_RELEASE"]
+EXAMPLE, LOAD_FLAGS = {
+    "0.4.0": ("released_keyed_bank", []),
+    "0.5.0": ("released_0_5_keyed_bank", ["--release=0.5.0"]),
+}[RELEASE]
+OLD = ROOT / "target" / RELEASE / "keyed-bank"
+NEW = PROGRAM.parent / "examples" / EXAMPLE
 ACCOUNTS = 2000
 
 
 def load(*arguments):
     environment = cluster.environment({"MESOS_MASTER": MASTER})
-    command = [PROGRAM.parent / "bank-load", "bank/account", ACCOUNTS, *arguments]
+    command = [PROGRAM.parent / "bank-load", *LOAD_FLAGS, "bank/account", ACCOUNTS, *arguments]
     output = run(*command, cwd=cluster.directory, env=environment, timeout=1200)
     return [json.loads(line) for line in output.splitlines()]
 
@@ -50,7 +59,7 @@ def replace_instance(index):
     cluster.wait_ready("bank")
 
 
-def update():
+def update_from_0_4_0():
     deploy(2)
     refusal = refused("service", "backup", "bank", "--to", cluster.directory)
     assert "runs release 0.4.0" in refusal, refusal
@@ -69,6 +78,26 @@ def update():
     assert tasks() == before
 
 
+def update_from_0_5_0():
+    """Stored messages, idempotency keys and copies of tables pass between the releases in both directions."""
+    deploy(2)
+    step("back up instances of both releases")
+    cluster.mesos("service", "backup", "bank", "--to", cluster.directory)
+    for index in (2, 0):
+        replace_instance(index)
+    step("roll back")
+    cluster.mesos("service", "rollback", "bank", "--wait")
+
+    deploy(3)
+    replace_instance(1)
+
+
+def balances():
+    return {call["key"]: call["balance"] for call in load("read")}
+
+
+update = {"0.4.0": update_from_0_4_0, "0.5.0": update_from_0_5_0}[RELEASE]
+step(f"upgrade from release {RELEASE}")
 with Cluster(agents=4) as cluster:
     deploy(0)
     opened = load("open")
@@ -87,4 +116,12 @@ with Cluster(agents=4) as cluster:
     for call in opened + calls:
         if call["balance"] is not None:
             expected[call["key"]] += call["amount"]
-    assert {call["key"]: call["balance"] for call in load("read")} == dict(expected)
+            if "to" in call:
+                expected[call["to"]] -= call["amount"]
+    # The last credits may still be on their way as stored messages.
+    wait_for("the expected balances", lambda: balances() == dict(expected), ignore=())
+
+    if RELEASE == "0.5.0":
+        step("repeat the opening deposits, whose idempotency keys the old release has stored")
+        assert [call["balance"] for call in load("open")] == [call["balance"] for call in opened]
+        assert balances() == dict(expected)

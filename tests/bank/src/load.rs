@@ -1,22 +1,26 @@
-//! Calls the accounts of release 0.4.0's example `bank`, and prints each call as a line of JSON.
+//! Calls the accounts of a released example `bank`, and prints each call as a line of JSON.
 //!
 //! `bank-load NAME ACCOUNTS open` deposits into every account, and `read` reads every balance. `transfer FIRST_NUMBER` makes
 //! transfers until the file `stop` exists. A failed request is repeated, so one call spans all its attempts.
+//!
+//! The bank is that of release 0.4.0, unless the first argument is `--release=0.5.0`. In that bank a transfer is one call with an
+//! idempotency key, and its line names the receiver as `to`.
 
 #[expect(dead_code, reason = "only the messages are needed")]
 #[path = "../../examples/0.4.0/keyed/bank/account.rs"]
-mod account;
+mod bank_0_4;
+#[expect(dead_code, reason = "only the messages are needed")]
+#[path = "../../examples/0.5.0/keyed/bank/account.rs"]
+mod bank_0_5;
 
-use std::{error::Error, path::Path, time::Duration};
+use std::{error::Error, fmt::Debug, path::Path, time::Duration};
 
 use futures_util::{StreamExt, stream};
 use libprocess::{os::blocking, prelude::*};
 use mesos_keyed::{Client, Keys};
 use serde_json::json;
 
-use self::account::Message;
-
-const OPENING_BALANCE: i64 = 1000;
+const OPENING_BALANCE: u32 = 1000;
 /// Half of the calls go to these accounts, so that calls on one key overlap.
 const HOT_ACCOUNTS: u64 = 32;
 /// Transfers start at this pace even while earlier ones are stalled.
@@ -25,23 +29,40 @@ const MAX_IN_FLIGHT: usize = 128;
 /// It is longer than an election, so that the client's retries cannot hide a stall.
 const TIMEOUT: Duration = secs(15);
 
+enum Accounts {
+    /// The client books both halves of a transfer.
+    Release04(Keys<bank_0_4::Message>),
+    /// The sender commits the second half as a stored message.
+    Release05(Keys<bank_0_5::Message>),
+}
+
 struct Load {
     node: Node,
-    accounts: Keys<Message>,
+    accounts: Accounts,
     count: u64,
 }
 
 impl Load {
-    async fn call<T: Serialize + Send + 'static>(&self, key: u64, amount: i64, request: impl Fn(Reply<T>) -> Message) -> T {
+    /// Repeats `attempt` until it succeeds, and prints the call.
+    async fn record<T: Serialize, E: Debug>(
+        &self,
+        key: u64,
+        amount: i64,
+        to: Option<u64>,
+        attempt: impl AsyncFn(&str) -> Result<T, E>,
+    ) -> T {
         let now = || self.node.clock().since_epoch().as_micros() as u64;
         let start = now();
         let mut failures = Vec::new();
         loop {
-            match self.accounts.pid(key.to_string()).ask(&request, TIMEOUT).await {
+            match attempt(&key.to_string()).await {
                 Ok(balance) => {
-                    let call = json!({
+                    let mut call = json!({
                         "key": key, "amount": amount, "balance": balance, "start": start, "end": now(), "failures": failures,
                     });
+                    if let Some(to) = to {
+                        call["to"] = to.into();
+                    }
                     println!("{call}");
                     return balance;
                 }
@@ -51,16 +72,30 @@ impl Load {
         }
     }
 
-    async fn book(&self, key: u64, number: u64, amount: i64) -> Option<u64> {
-        self.call(key, amount, |reply| Message::Book { number, amount, reply }).await
+    async fn book(&self, accounts: &Keys<bank_0_4::Message>, key: u64, number: u64, amount: i64) -> Option<u64> {
+        let book = |reply| bank_0_4::Message::Book { number, amount, reply };
+        self.record(key, amount, None, async |key| accounts.pid(key).ask(book, TIMEOUT).await).await
     }
 
     async fn open(&self, key: u64) {
-        self.book(key, 0, OPENING_BALANCE).await;
+        match &self.accounts {
+            Accounts::Release04(accounts) => {
+                self.book(accounts, key, 0, OPENING_BALANCE.into()).await;
+            }
+            Accounts::Release05(accounts) => {
+                let deposit = |reply| bank_0_5::Message::Deposit { amount: OPENING_BALANCE, reply };
+                let attempt = async |key: &str| accounts.call(key, "open", deposit, TIMEOUT).await;
+                self.record(key, OPENING_BALANCE.into(), None, attempt).await;
+            }
+        }
     }
 
     async fn read(&self, key: u64) {
-        self.call(key, 0, Message::Balance).await;
+        let attempt = async |key: &str| match &self.accounts {
+            Accounts::Release04(accounts) => accounts.pid(key).ask(bank_0_4::Message::Balance, TIMEOUT).await,
+            Accounts::Release05(accounts) => accounts.pid(key).ask(bank_0_5::Message::Balance, TIMEOUT).await,
+        };
+        self.record(key, 0, None, attempt).await;
     }
 
     fn random_key(&self) -> u64 {
@@ -71,10 +106,23 @@ impl Load {
     async fn transfer(&self, number: u64) {
         let from = self.random_key();
         let to = self.random_key();
-        let amount = 1 + self.node.random().below(500) as i64;
+        let amount = 1 + self.node.random().below(500) as u32;
+        let debit = -i64::from(amount);
         self.read(to).await;
-        if from != to && self.book(from, number, -amount).await.is_some() {
-            self.book(to, number, amount).await;
+        if from == to {
+            return;
+        }
+        match &self.accounts {
+            Accounts::Release04(accounts) => {
+                if self.book(accounts, from, number, debit).await.is_some() {
+                    self.book(accounts, to, number, amount.into()).await;
+                }
+            }
+            Accounts::Release05(accounts) => {
+                let transfer = |reply| bank_0_5::Message::Transfer { to: to.to_string(), amount, reply };
+                let attempt = async |key: &str| accounts.call(key, &number.to_string(), transfer, TIMEOUT).await;
+                self.record(from, debit, Some(to), attempt).await;
+            }
         }
     }
 
@@ -88,12 +136,18 @@ impl Load {
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    const USAGE: &str = "usage: bank-load NAME ACCOUNTS open|read|transfer FIRST_NUMBER";
+    const USAGE: &str = "usage: bank-load [--release=0.5.0] NAME ACCOUNTS open|read|transfer FIRST_NUMBER";
     let arguments = Vec::from_iter(std::env::args().skip(1));
-    let [name, count, command, rest @ ..] = &arguments[..] else { return Err(USAGE.into()) };
+    let is_release_0_5 = arguments.first().is_some_and(|first| first == "--release=0.5.0");
+    let positional = if is_release_0_5 { &arguments[1..] } else { &arguments[..] };
+    let [name, count, command, rest @ ..] = positional else { return Err(USAGE.into()) };
     blocking::wait(async {
         let client = Client::connect().await?;
-        let accounts = mesos_keyed::connect(&client, name).await?;
+        let accounts = if is_release_0_5 {
+            Accounts::Release05(mesos_keyed::connect(&client, name).await?)
+        } else {
+            Accounts::Release04(mesos_keyed::connect(&client, name).await?)
+        };
         let load = Load { node: client.node().clone(), accounts, count: count.parse()? };
         let keys = stream::iter(0..load.count);
         match (command.as_str(), rest) {
