@@ -1,6 +1,9 @@
 //! Files and programs of earlier releases keep working. The files in `tests/fixtures` must never be regenerated.
 
+mod bank;
+mod keyed_0_5_0;
 mod release_0_4_0;
+mod release_0_5_0;
 mod routes;
 
 use std::fs;

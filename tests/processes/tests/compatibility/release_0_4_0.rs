@@ -2,13 +2,13 @@
 
 use std::fs;
 use std::panic::{RefUnwindSafe, UnwindSafe};
-use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use mesos_conformance::{TIMEOUT, clusters::Local};
+use mesos_conformance::TIMEOUT;
 use serde_json::{Value, json};
 
-use super::{AGENT, MASTER, column, poll, running, unpack, unpack_cluster};
+use super::bank::{Bank, Sample};
+use super::{AGENT, MASTER, column, poll, running, unpack_cluster};
 
 const BATCH: &str = "127.0.0.1:7070";
 const SERVICES: &str = "127.0.0.1:7080";
@@ -114,63 +114,38 @@ fn assert_usage(usage: &Value) {
     assert_eq!(cpu_seconds, [29.0, 6.0]);
 }
 
-/// Three instances of the example `released_keyed_bank`, which has the types of the program that wrote `keyed.tar.gz`.
-struct Bank {
-    cluster: Local,
-    program: PathBuf,
+/// The example has the types of the program that wrote the archive.
+const KEYED: Sample = Sample { archive: "0.4.0/keyed.tar.gz", example: "released_keyed_bank" };
+
+/// Runs the example's client, and returns its output.
+fn call(bank: &Bank, words: &[&str]) -> String {
+    let testbed = &bank.cluster.testbed;
+    let mut client = testbed.command_at(&bank.program, &["bank/account"]);
+    client.args(words).env("MESOS_MASTER", &bank.cluster.master);
+    let ended = testbed.launch(client).wait(TIMEOUT);
+    assert_eq!(ended.status, 0, "{ended:?}");
+    ended.stdout
 }
 
-impl Bank {
-    fn start(from_volumes: bool) -> Bank {
-        let cluster = Local::start(3, &["--with=services", "--services_port=0", "--resources=cpus:4;mem:2048;disk:1024"]);
-        let testbed = &cluster.testbed;
-        let program = Path::new(&testbed.mesos()).with_file_name("examples/released_keyed_bank");
-        assert!(program.exists(), "run `cargo build --workspace --example released_keyed_bank` first");
-        unpack("0.4.0/keyed.tar.gz", testbed);
-        let mut command = format!("exec {program:?}");
-        if from_volumes {
-            let volumes = testbed.path("keyed-sample");
-            command = format!("[ -e data/keyed ] || mv {volumes:?}/node-$SERVICE_INDEX/* data/; {command}");
-        }
-        let node = json!({ "command": command, "keyed": true, "instances": 3, "mem": 256, "volume": 256 });
-        fs::write(testbed.path("bank.yaml"), json!({ "name": "bank", "services": { "node": node } }).to_string()).unwrap();
-        cluster.expect("service up bank.yaml --wait", 0, &[]);
-        Bank { cluster, program }
+fn assert_accounts(bank: &Bank, balance_of_bob: u64) {
+    // Both accounts remember transfer number 1, so repeating it changes nothing.
+    call(bank, &["transfer", "ann", "bob", "30", "1"]);
+    for (account, balance) in [("ann", 70), ("bob", balance_of_bob), ("zoë/x", 7)] {
+        assert_eq!(call(bank, &["balance", account]), format!("{account} has {balance}\n"));
     }
-
-    /// Runs the example's client, and returns its output.
-    fn call(&self, words: &[&str]) -> String {
-        let testbed = &self.cluster.testbed;
-        let mut client = testbed.command_at(&self.program, &["bank/account"]);
-        client.args(words).env("MESOS_MASTER", &self.cluster.master);
-        let ended = testbed.launch(client).wait(TIMEOUT);
-        assert_eq!(ended.status, 0, "{ended:?}");
-        ended.stdout
+    if fixture_age().is_some() {
+        let is_booked = || call(bank, &["balance", "cy"]) == "cy has 5\n";
+        assert!(bank.cluster.testbed.eventually(TIMEOUT, is_booked), "the stored reminder was not delivered");
     }
-
-    fn assert_accounts(&self, balance_of_bob: u64) {
-        // Both accounts remember transfer number 1, so repeating it changes nothing.
-        self.call(&["transfer", "ann", "bob", "30", "1"]);
-        for (account, balance) in [("ann", 70), ("bob", balance_of_bob), ("zoë/x", 7)] {
-            assert_eq!(self.call(&["balance", account]), format!("{account} has {balance}\n"));
-        }
-        if fixture_age().is_some() {
-            let is_booked = || self.call(&["balance", "cy"]) == "cy has 5\n";
-            assert!(self.cluster.testbed.eventually(TIMEOUT, is_booked), "the stored reminder was not delivered");
-        }
-        assert_eq!(self.call(&["deposit", "ann", "1"]), "ann has 71\n");
-    }
+    assert_eq!(call(bank, &["deposit", "ann", "1"]), "ann has 71\n");
 }
 
 #[test]
 fn keyed_volumes_open() {
-    Bank::start(true).assert_accounts(42);
+    assert_accounts(&Bank::from_volumes(&KEYED), 42);
 }
 
 #[test]
 fn keyed_backup_opens() {
-    let bank = Bank::start(false);
-    let backup = bank.cluster.testbed.path("keyed-sample/backup");
-    bank.cluster.expect(&format!("service restore bank --from {} --destroy-data", backup.display()), 0, &[]);
-    bank.assert_accounts(30);
+    assert_accounts(&Bank::from_backup(&KEYED), 30);
 }
