@@ -7,8 +7,8 @@ import { join } from "node:path";
 const BROWSERS = ["/usr/bin/chromium-headless-shell", "/usr/bin/chromium"];
 
 export default defineConfig({
-  // Each worker has its own cluster, and runs one test at a time.
-  workers: 2,
+  // Each worker has its own cluster, and runs one test at a time. The tests often wait, so three share two cores.
+  workers: 3,
   timeout: 120_000,
   expect: { timeout: 30_000 },
   reporter: "list",
