@@ -177,7 +177,7 @@ need_browser() {
 need_test_programs() {
     local wanted=(setsid=util-linux ip=iproute2 su=login pgrep=procps curl=curl haproxy=haproxy chattr=e2fsprogs)
     wanted+=(java=default-jre-headless /usr/share/java/zookeeper.jar=libzookeeper-java)
-    wanted+=(bsdtar=libarchive-tools zip=zip unzip=unzip /usr/share/modules/init/bash=environment-modules)
+    wanted+=(bsdtar=libarchive-tools xz=xz-utils zip=zip unzip=unzip /usr/share/modules/init/bash=environment-modules)
     wanted+=(mpiexec.hydra=mpich /usr/share/doc/libmpich-dev=libmpich-dev)
     wanted+=(mpiexec.openmpi=openmpi-bin /usr/share/doc/libopenmpi-dev=libopenmpi-dev)
     # The container tests need root. Each starts its own Docker engine and registry.

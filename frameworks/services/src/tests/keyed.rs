@@ -94,3 +94,12 @@ fn settings_count_unplaced_instances_and_need_no_restart() {
     assert_ne!(before.files, after.files);
     assert!(spec.follows_members() && spec.service.hooks.reload.is_some());
 }
+
+#[test]
+fn format_1_of_the_needs_is_unchanged() {
+    use mesos_protocol::internal::task_nodes::keyed::Needs;
+    let needs = Needs { mem: vec![208, 208, 208, 178], volume: vec![75, 75, 75, 57] };
+    let fixture = include_str!("../../../../tests/fixtures/keyed-needs-1.json");
+    assert_eq!(serde_json::from_str::<Needs>(fixture).unwrap(), needs);
+    assert_eq!(json!(needs).to_string(), fixture.trim());
+}
