@@ -186,7 +186,7 @@ fn tasks_have_their_users_variables_unless_set() {
         format!("{{name: stack, services: {{one: {{command: {serve}}}}}}}"),
     ] {
         fs::write(cluster.testbed.path("file.yaml"), definition).unwrap();
-        cluster.expect("deploy file.yaml --min-uptime=0secs", 0, &[]);
+        cluster.expect("deploy file.yaml", 0, &[]);
     }
     let mut submit = cluster.command("batch submit --name=array");
     submit.arg(print);
