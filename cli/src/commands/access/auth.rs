@@ -104,10 +104,12 @@ pub(super) fn run(command: Command, as_json: bool) -> Result<(), Failure> {
             if as_json { output::json(&issued) } else { output::line(text(&issued, "token")) }
         }),
         Command::Tokens(remote) => on(&remote, async |cluster| {
-            let tokens = cluster.json(cluster.master, "/master/auth/tokens").await?;
+            let tokens = read_tokens(cluster).await?;
             show(as_json, &tokens, || token_table(&tokens), "no tokens")
         }),
         Command::Revoke { id, remote } => on(&remote, async |cluster| {
+            // An older leader would refuse the POST with a misleading error.
+            read_tokens(cluster).await?;
             let revoked = cluster.post("/master/auth/tokens/revoke", &json!({ "id": id.trim() })).await?;
             if as_json {
                 return output::json(&revoked);
@@ -115,6 +117,13 @@ pub(super) fn run(command: Command, as_json: bool) -> Result<(), Failure> {
             output::line(format!("revoked {}, for {}", text(&revoked, "id"), printable(&token_scope(&revoked))))
         }),
     }
+}
+
+async fn read_tokens(cluster: &Remote) -> Result<Value, Failure> {
+    let tokens = cluster.json_if_found(cluster.master, "/master/auth/tokens").await?;
+    tokens.ok_or_else(|| {
+        Failure::new("the leading master cannot list or revoke tokens; upgrade all masters to 0.6.0 or later")
+    })
 }
 
 fn token_table(tokens: &Value) -> Table {
@@ -129,7 +138,7 @@ fn token_table(tokens: &Value) -> Table {
 fn token_scope(token: &Value) -> String {
     match token["name"].as_str() {
         Some(name) => name.to_owned(),
-        None => format!("(shared by {} tokens)", token["count"]),
+        None => format!("the stacks of {} tokens", token["count"]),
     }
 }
 
