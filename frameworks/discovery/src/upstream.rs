@@ -80,7 +80,8 @@ pub(crate) enum Upstream {
         kind: Kind,
         instances: Vec<Instance>,
         current: Arc<AtomicUsize>,
-        client: Client,
+        /// Only for instances with a URL, because making one reads the system's certificates.
+        client: Option<Client>,
         credentials: Option<(String, String)>,
         /// The load balancer exposes apps without labels too.
         balances_all: bool,
@@ -123,7 +124,10 @@ impl Upstream {
         credentials: Option<(String, String)>,
         balances_all: bool,
     ) -> Result<Upstream, Exit> {
-        let client = mesos_http_client::builder(Proxy::None).http1_only().connect_timeout(secs(3)).build()?;
+        let mut client = None;
+        if instances.iter().any(|instance| matches!(instance, Instance::Http(_))) {
+            client = Some(mesos_http_client::builder(Proxy::None).http1_only().connect_timeout(secs(3)).build()?);
+        }
         Ok(Upstream::Framework { kind, instances, current: Arc::default(), client, credentials, balances_all })
     }
 
@@ -188,6 +192,7 @@ impl Upstream {
                     result = match &instances[index] {
                         Instance::Node(address) => over_quic(node, *address, request.clone()).await,
                         Instance::Http(url) => {
+                            let client = client.as_ref().expect("it is made if an instance has a URL");
                             within(node, TIMEOUT, over_http(client, url, credentials.as_ref(), &request)).await
                         }
                     };

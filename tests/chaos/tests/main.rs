@@ -5,3 +5,4 @@ mod masters;
 mod messages;
 mod planted;
 mod story;
+mod workloads;

@@ -363,23 +363,30 @@ impl Cluster {
     /// What `mesos registry backup` would write.
     ///
     /// # Panics
-    /// If the first master does not lead.
+    /// If no master leads.
     pub async fn backup(&self) -> Vec<u8> {
+        let leader = if self.masters.len() > 1 { self.leader().await } else { None };
         let request = Request { method: "POST".into(), ..with_key("/master/registry/backup") };
-        self.master().serve(request).await.stream.unwrap().read_all(usize::MAX).await.unwrap()
+        self.masters[leader.unwrap_or(0)].serve(request).await.stream.unwrap().read_all(usize::MAX).await.unwrap()
     }
 
-    /// Kills the only master, and starts it again from a backup.
+    /// Kills all masters and wipes their work directories, restores a backup on the first, and starts them again.
     ///
     /// # Panics
     /// If the backup is refused.
     pub async fn restore_master(&mut self, backup: &[u8]) {
-        self.kill_master();
-        self.masters[0] = self.sim.restart(self.master()).await;
         let work_dir = self.options.master.work_dir.clone().unwrap_or_default();
-        self.master().disk().remove(&work_dir).await.unwrap();
+        for master in &self.masters {
+            self.sim.kill(master);
+        }
+        for master in &mut self.masters {
+            *master = self.sim.restart(master).await;
+            master.disk().remove(&work_dir).await.unwrap();
+        }
         mesos_master::restore(self.master(), &work_dir, backup).await.unwrap();
-        start_master(self.master(), &self.options).await;
+        for master in &self.masters {
+            start_master(master, &self.options).await;
+        }
     }
 
     /// Kills an actor of the master's node, wherever it is in its work.

@@ -2,8 +2,13 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
-use mesos_protocol::ids::{ExecutorId, FrameworkId, TaskId};
+use mesos_protocol::{
+    ids::{ExecutorId, FrameworkId, TaskId},
+    task::TaskInfo,
+};
 use parking_lot::Mutex;
+
+use crate::Volumes;
 
 /// A command that began to run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,45 +45,66 @@ pub struct ItemStart {
 
 /// All commands of a cluster. Clones share it.
 #[derive(Clone, Default)]
-pub struct Ledger(Arc<Mutex<Vec<Start>>>, Arc<Mutex<Vec<ItemStart>>>);
+pub struct Ledger {
+    starts: Arc<Mutex<Vec<Start>>>,
+    items: Arc<Mutex<Vec<ItemStart>>>,
+    tasks: Arc<Mutex<BTreeMap<TaskId, Arc<TaskInfo>>>>,
+    volumes: Volumes,
+}
 
 impl Ledger {
     pub(crate) fn began(&self, start: Start) -> usize {
-        let mut starts = self.0.lock();
+        let mut starts = self.starts.lock();
         starts.push(start);
         starts.len() - 1
     }
 
     pub(crate) fn ended(&self, entry: usize, at: Duration) {
-        if let Some(start) = self.0.lock().get_mut(entry) {
+        if let Some(start) = self.starts.lock().get_mut(entry) {
             start.ended.get_or_insert(at);
         }
     }
 
     pub(crate) fn item_began(&self, start: ItemStart) -> usize {
-        let mut items = self.1.lock();
+        let mut items = self.items.lock();
         items.push(start);
         items.len() - 1
     }
 
     pub(crate) fn item_ended(&self, entry: usize, at: Duration) {
-        self.1.lock()[entry].ended = Some(at);
+        self.items.lock()[entry].ended = Some(at);
+    }
+
+    pub(crate) fn describe(&self, task: &TaskInfo) {
+        self.tasks.lock().insert(task.task_id.clone(), Arc::new(task.clone()));
+    }
+
+    /// A command task as its executor got it.
+    #[doc(hidden)]
+    pub fn task(&self, id: &TaskId) -> Option<Arc<TaskInfo>> {
+        self.tasks.lock().get(id).cloned()
+    }
+
+    /// What the persistent volumes hold.
+    #[doc(hidden)]
+    pub fn volumes(&self) -> &Volumes {
+        &self.volumes
     }
 
     /// All items of batch jobs that began, in order. The other methods know neither them nor their slots.
     pub fn items(&self) -> Vec<ItemStart> {
-        self.1.lock().clone()
+        self.items.lock().clone()
     }
 
     /// All commands that began, in order.
     pub fn starts(&self) -> Vec<Start> {
-        self.0.lock().clone()
+        self.starts.lock().clone()
     }
 
     /// How often each task began.
     pub fn counts(&self) -> BTreeMap<TaskId, usize> {
         let mut counts = BTreeMap::new();
-        for start in self.0.lock().iter() {
+        for start in self.starts.lock().iter() {
             *counts.entry(start.task_id.clone()).or_default() += 1;
         }
         counts
@@ -86,6 +112,6 @@ impl Ledger {
 
     /// Commands that run now.
     pub fn running(&self) -> Vec<Start> {
-        self.0.lock().iter().filter(|start| start.ended.is_none()).cloned().collect()
+        self.starts.lock().iter().filter(|start| start.ended.is_none()).cloned().collect()
     }
 }

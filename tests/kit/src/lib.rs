@@ -24,6 +24,7 @@ mod ledger;
 mod machine;
 mod shop;
 mod thermos;
+mod volumes;
 
 pub use builder::Builder;
 pub use cluster::{Agent, Cluster, Running, TaskView};
@@ -32,3 +33,5 @@ pub use journal::{Journal, Seen, offered_too_soon, violations};
 pub use ledger::{ItemStart, Ledger, Start};
 pub use machine::Machine;
 pub use shop::{Order, Shop};
+#[doc(hidden)]
+pub use volumes::Volumes;

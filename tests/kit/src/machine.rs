@@ -39,6 +39,7 @@ use crate::{
     download::Download,
     ledger::{Ledger, Start},
     thermos::ScriptedProcesses,
+    volumes::Volumes,
 };
 
 /// Ports of executors begin here.
@@ -402,16 +403,22 @@ impl Runner for Counting {
         self.scripted.kill()
     }
 
-    /// Takes five seconds, and stores nothing.
+    fn prepare(&self, task: &TaskInfo) {
+        self.ledger.describe(task);
+    }
+
+    /// Takes five seconds, and copies the [records](Volumes) of the task's volume instead of running a script.
     fn transfer(
         &self,
-        _: mesos_executors::internal::backups::Transfer,
+        transfer: mesos_executors::internal::backups::Transfer,
         node: Node,
         _: TaskCommand,
     ) -> runner::Boxed<io::Result<String>> {
+        let volume = self.ledger.task(&self.start.task_id).and_then(|task| Volumes::id_of(&task)).unwrap_or_default();
+        let volumes = self.ledger.volumes().clone();
         Box::pin(async move {
             node.sleep(Duration::from_secs(5)).await;
-            Ok(String::new())
+            volumes.transfer(&volume, transfer)
         })
     }
 

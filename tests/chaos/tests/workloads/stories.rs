@@ -1,0 +1,84 @@
+//! Stories that once went wrong, each shrunk to the steps that it needs.
+
+use libprocess::testing::{seeds, simulate};
+
+use super::{
+    steps::{
+        Absence::*,
+        Agents, Job,
+        Quality::*,
+        Service::{self, Db, Web},
+        Shape,
+        Step::{self, *},
+        Workload::{self, Shop},
+    },
+    tell,
+};
+
+fn check(shape: Shape, steps: &[Step]) {
+    simulate(seeds(5).quick(1).once(), async |sim| tell(&sim, shape, steps).await);
+}
+
+const DEPLOY_ALL: [Step; 4] = [Deploy(Web, Good), Deploy(Service::Api, Good), Deploy(Service::Store, Good), Settle];
+
+fn check_all_workloads(shape: Shape, steps: &[Step]) {
+    check(shape, &[&DEPLOY_ALL, steps].concat());
+}
+
+#[test]
+fn tasks_outlast_the_absence_of_all_agents() {
+    let steps = [Away(Agents::All, Paused), Wait(60), Settle, Away(Agents::All, CutFromMasters), Wait(60)];
+    check_all_workloads(Shape::default(), &steps);
+}
+
+#[test]
+fn instances_without_volumes_outlast_the_absence_of_all_agents() {
+    let shape = Shape { db_has_volume: false, web_is_on_every_agent: true, ..Shape::default() };
+    check(shape, &[Deploy(Web, Good), Settle, Away(Agents::All, CutFromMasters), Wait(90)]);
+}
+
+#[test]
+fn tasks_that_are_newer_than_the_backup_outlast_a_restore() {
+    let crashes = Service::ALL.map(CrashTask);
+    check_all_workloads(Shape::default(), &[&[BackUpMasters][..], &crashes, &[Settle, RestoreMasters, Wait(30)]].concat());
+}
+
+#[test]
+fn second_rollback_skips_the_release_that_the_first_one_left() {
+    for service in [Web, Service::Api] {
+        let deploy = [Deploy(service, Good), Settle];
+        let roll_back = [Rollback(service.workload()), Settle];
+        check(Shape::default(), &[deploy, deploy, roll_back, deploy, roll_back].concat());
+    }
+}
+
+#[test]
+fn failed_update_does_not_fall_back_to_a_rejected_release() {
+    let steps = [Deploy(Web, Good), Settle, Deploy(Web, Good), Settle, Rollback(Shop), Deploy(Web, Crashes)];
+    check(Shape::default(), &steps);
+}
+
+#[test]
+fn dependents_follow_a_replaced_database_but_not_its_scale() {
+    let steps = [Deploy(Web, Good), Settle, Scale(Db, 2), Settle, Replace { index: 0, destroys_data: true }];
+    check(Shape::default(), &steps);
+}
+
+#[test]
+fn replaced_database_leaves_the_balancer_while_it_is_unreachable() {
+    let replace = Replace { index: 0, destroys_data: true };
+    check(Shape::default(), &[Deploy(Web, Good), Settle, Away(Agents::All, CutFromMasters), Wait(60), replace]);
+}
+
+#[test]
+fn child_of_a_removed_job_does_not_start() {
+    let steps = [DeployJob(Job::Build, Crashes), DeployJob(Job::Publish, Good), Wait(70), RemoveJob(Job::Build), Wait(70)];
+    check(Shape::default(), &steps);
+}
+
+#[test]
+fn data_outlasts_a_removal_and_follows_a_restore() {
+    let removals = [Shop, Workload::Store].map(|workload| Remove { workload, destroys_data: false });
+    let steps = [&[BackUpData][..], &removals, &[Settle], &DEPLOY_ALL, &[RestoreData]].concat();
+    check_all_workloads(Shape::default(), &steps);
+}

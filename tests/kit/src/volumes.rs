@@ -1,0 +1,62 @@
+//! [`Volumes`]: what the persistent volumes of a simulated cluster hold, and the backups of that.
+
+use std::{collections::BTreeMap, io, sync::Arc};
+
+use mesos_executors::internal::backups::{Action, Manifest, Transfer};
+use mesos_protocol::task::TaskInfo;
+use parking_lot::Mutex;
+
+/// The records in each volume, by its persistence id. Clones share them.
+#[derive(Clone, Default)]
+pub struct Volumes(Arc<Mutex<Contents>>);
+
+#[derive(Default)]
+struct Contents {
+    volumes: BTreeMap<String, Vec<String>>,
+    /// By the backup's name and the part's number.
+    parts: BTreeMap<(String, u32), Vec<String>>,
+    manifests: BTreeMap<String, Manifest>,
+}
+
+impl Volumes {
+    /// The persistence id of a task's first volume.
+    pub fn id_of(task: &TaskInfo) -> Option<String> {
+        task.resources.iter().find_map(|resource| Some(resource.disk()?.persistence.as_ref()?.id.clone()))
+    }
+
+    /// The records in a volume, oldest first.
+    pub fn read(&self, id: &str) -> Vec<String> {
+        self.0.lock().volumes.get(id).cloned().unwrap_or_default()
+    }
+
+    /// Adds a record, as a client of the volume's task would.
+    pub fn append(&self, id: &str, record: &str) {
+        self.0.lock().volumes.entry(id.to_owned()).or_default().push(record.to_owned());
+    }
+
+    /// Runs a step of a backup or restore for the task that has `volume`. Returns the output for its reply.
+    pub(crate) fn transfer(&self, volume: &str, transfer: Transfer) -> io::Result<String> {
+        let Transfer { backup, action, .. } = transfer;
+        let missing = || io::Error::other("there is no such backup");
+        let mut contents = self.0.lock();
+        match action {
+            Action::Save { part, .. } => {
+                let records = contents.volumes.get(volume).cloned().unwrap_or_default();
+                contents.parts.insert((backup, part), records);
+            }
+            Action::Commit { manifest, .. } => {
+                contents.manifests.insert(backup, manifest);
+            }
+            Action::Describe { .. } => {
+                let named = contents.manifests.values().rfind(|manifest| backup.is_empty() || manifest.name == backup);
+                return Ok(serde_json::to_string(named.ok_or_else(missing)?)?);
+            }
+            Action::Load { part, .. } => {
+                let records = contents.parts.get(&(backup, part)).cloned().ok_or_else(missing)?;
+                contents.volumes.insert(volume.to_owned(), records);
+            }
+            Action::Begin { .. } | Action::Find | Action::Verify { .. } | Action::Cancel => {}
+        }
+        Ok(String::new())
+    }
+}
