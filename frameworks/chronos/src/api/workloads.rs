@@ -8,6 +8,8 @@ use mesos_framework::{
 use super::View;
 use crate::{history::Outcome, job::Job, jobs::Jobs, time::iso};
 
+const MAX_NAMED_CHILDREN: usize = 20;
+
 pub(crate) fn describe(jobs: &Jobs, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {
     let jobs = View::new(jobs, call, step);
     jobs.iter().map(|job| describe_job(jobs, job, step)).collect()
@@ -35,13 +37,32 @@ pub(crate) fn change(
             jobs.put(definition, counters, step)?;
             Ok(format!("run `mesos stop {word}`"))
         }
-        Change::Remove { .. } => {
-            jobs.delete(name, step);
-            Ok("deploy its file again".to_owned())
-        }
+        Change::Remove { .. } => remove(jobs, name, call, step),
         Change::Rollback => Err(change.refuse("a job keeps no versions; run `mesos deploy` with the earlier file")),
         _ => Err(change.refuse(format!("a job runs on its schedule; `mesos job run {word}` starts a run now"))),
     }
+}
+
+/// Chronos's own route lets the children go on without the job. Here they are disabled, since they may need its results.
+fn remove(jobs: &mut Jobs, name: &str, call: &Call<'_>, step: &mut Step) -> Result<String, ApiError> {
+    let children = jobs.children(name);
+    let view = View::new(jobs, call, step);
+    let visible = Vec::from_iter(children.iter().filter(|child| view.find(child).is_ok()).map(String::as_str));
+    let mut named = visible[..visible.len().min(MAX_NAMED_CHILDREN)].join(", ");
+    if let unnamed @ 1.. = children.len() - visible.len().min(MAX_NAMED_CHILDREN) {
+        named = if named.is_empty() { format!("{unnamed} of other roles") } else { format!("{named} and {unnamed} more") };
+    }
+    for child in &children {
+        jobs.change(child, step, |job, change| {
+            job.definition.disabled = true;
+            job.drop_waiting(&format!("its parent {name} was removed"), change);
+        });
+    }
+    jobs.delete(name, step);
+    if children.is_empty() {
+        return Ok("deploy its file again".to_owned());
+    }
+    Ok(format!("deploy its file again, and then those of the jobs that ran after it, which are now disabled: {named}"))
 }
 
 /// Chronos's own name for a job's state, and the shared one.
