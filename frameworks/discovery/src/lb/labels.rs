@@ -364,10 +364,15 @@ impl AppPort<'_> {
 
     fn server(&self, task: &Value, config: &Config, warn: &mut impl FnMut(String)) -> Option<Server> {
         let results = items(&task["healthCheckResults"]);
-        let is_running = task["state"] == "TASK_RUNNING";
+        // The master may be the only one that cannot reach it. HAProxy's own check decides.
+        let is_unreachable = task["state"] == "TASK_UNREACHABLE";
+        let is_running = task["state"] == "TASK_RUNNING" || is_unreachable;
+        let has_failed = |result: &Value| {
+            if is_unreachable { result["consecutiveFailures"] != 0 } else { result["alive"] == false }
+        };
         let is_live = is_running || matches!(text(&task["state"]), "TASK_STAGING" | "TASK_STARTING");
         let is_backup = !is_running || results.len() < items(&self.app["healthChecks"]).len();
-        if !is_live || results.iter().any(|result| result["alive"] == false) || (is_backup && config.health_check) {
+        if !is_live || results.iter().any(has_failed) || (is_backup && config.health_check) {
             return None;
         }
         let definitions = &definitions(self.app)[..=self.index];

@@ -47,6 +47,9 @@ defaults
   timeout http-request 15s
   timeout http-keep-alive 1s";
 
+/// Without a health check, HAProxy opens a connection. Each attempt has one interval, so a dead host is down within 9 s.
+const DEFAULT_CHECK: &str = "inter 2s fastinter 200ms fall 3";
+
 /// A GET that an exiting instance leaves unanswered goes to another one.
 const HTTP_OPTIONS: &str = "  option forwardfor
   retry-on conn-failure empty-response
@@ -203,11 +206,11 @@ impl Service {
         let default = "  server {serverName} {host_ipv4}:{port}{cookieOptions}{healthCheckOptions}{otherOptions}";
         let (template, mut seen) = (self.fill("BACKEND_SERVER_OPTIONS", default), BTreeSet::new());
         // One refused connection marks a server down, so that traffic moves before the next reload.
-        let check = self.check.as_ref().map_or(String::new(), |Check { interval, fall, .. }| {
-            format!(
-                " check inter {interval}s fall {fall} downinter 500ms rise 1 observe layer4 error-limit 1 on-error mark-down"
-            )
-        });
+        let pace = match &self.check {
+            Some(Check { interval, fall, .. }) => format!("inter {interval}s fall {fall}"),
+            None => DEFAULT_CHECK.to_owned(),
+        };
+        let check = format!(" check {pace} downinter 500ms rise 1 observe layer4 error-limit 1 on-error mark-down");
         self.servers.iter().filter(move |server| seen.insert((&server.host, server.port))).map(move |server| {
             let name = format!("{}_{}", server.host, server.port);
             let cookie = format!(" cookie {:08x}", crc32fast::hash(name.as_bytes()));
