@@ -123,6 +123,10 @@ pub trait Framework: Sized + Send + 'static {
         false
     }
 
+    /// Shows all of the framework's tasks, if the masters were restored lately. Those that stay unrecorded are killed.
+    #[doc(hidden)]
+    fn on_restored(&mut self, _tasks: &[crate::volumes::inventory::ActiveTask], _step: &mut Step) {}
+
     /// Describes the workloads that the [caller](Call::approver) may see, for the generic commands and the web UI.
     ///
     /// By default, each owner is a workload while it has demands or tasks, and for an hour after its last task has ended.

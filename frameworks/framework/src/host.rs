@@ -351,9 +351,7 @@ impl<F: Framework> Host<F> {
                 self.updates.push(update);
             }
             Event::Message { agent_id, executor_id, data } => self.instance.on_message(&agent_id, &executor_id, &data),
-            Event::Failure { agent_id: Some(agent), executor_id: None, .. } => {
-                self.instance.apply(|framework, step| framework.on_agent_lost(&agent, step));
-            }
+            Event::Failure { agent_id: Some(agent), executor_id: None, .. } => self.instance.on_agent_lost(&agent),
             _ => {}
         }
         Ok(())

@@ -12,7 +12,7 @@ use mesos_protocol::{
     agent::Unavailability,
     ids::{AgentId, ExecutorId, FrameworkId, TaskId},
     offer::{Filters, Offer},
-    status::{Source, TaskState, TaskStatus},
+    status::{Reason, Source, TaskState, TaskStatus},
 };
 
 use crate::{
@@ -166,10 +166,13 @@ impl<F: Framework> Instance<F> {
         self.awaited_results.remove(&task.id);
         let is_kept = status.state == TaskState::Unreachable
             && !task.is_killing
-            && self.framework.keeps_unreachable(&task, &self.step);
+            && (self.step.keeps_unreachable(&task.owner) || self.framework.keeps_unreachable(&task, &self.step));
         let outcome = if is_kept { Outcome::Pending } else { Outcome::of(status, task.has_started) };
         if outcome.is_final() {
             self.step.forget(&task.id);
+            if status.reason == Some(Reason::Reconciliation) && !task.is_killing {
+                self.step.claims.lost.inventory.on_task_missing();
+            }
         } else if !task.has_started && matches!(status.state, TaskState::Starting | TaskState::Running) {
             task.has_started = true;
             self.step.record(task.clone());
@@ -181,7 +184,16 @@ impl<F: Framework> Instance<F> {
         Some(outcome)
     }
 
+    pub(crate) fn on_agent_lost(&mut self, agent: &AgentId) {
+        self.step.recent_offers.forget(agent);
+        self.step.reconcile_kept_tasks(agent);
+        self.apply(|framework, step| framework.on_agent_lost(agent, step));
+    }
+
     pub(crate) fn on_offers(&mut self, offers: Vec<Offer>) {
+        if F::DESCRIPTOR.runs_replicas {
+            self.step.recent_offers.note(&offers, self.step.now);
+        }
         for agent in self.step.maintenance.note_available(&offers, self.step.now) {
             self.on_maintenance(&agent);
         }
@@ -199,6 +211,11 @@ impl<F: Framework> Instance<F> {
     }
 
     pub(crate) fn on_listing(&mut self, result: Result<Listing, Exit>) {
+        if let Ok(listing) = &result
+            && !listing.tasks.is_empty()
+        {
+            self.apply(|framework, step| framework.on_restored(&listing.tasks, step));
+        }
         self.apply(|_, step| step.on_listing(result));
         // The groups that waited must see the list before the next offer is matched.
         self.advance_to(self.step.now);

@@ -51,6 +51,7 @@ pub use crate::{
         subscription::{RoleChange, Subscription, Work},
     },
     preview::instances::{Effect, Instance, Size},
+    replicas::found::Found,
     sandbox::tail::{Excerpt, File, LastLines},
     ui::SHARED_ASSETS,
     workloads::listing::list_workloads,
@@ -126,6 +127,8 @@ expose_methods! {
         fn is_lost(&self, unknown: &Unknown) -> bool;
         fn list_volumes(&mut self) -> Ticket;
         fn await_volumes(&mut self, group: &str, ticket: Ticket) -> bool;
+        fn has_searched_tasks(&self) -> bool;
+        fn await_tasks(&mut self, group: &str) -> bool;
         fn release_volume(&mut self, id: &str);
     }
 
@@ -135,6 +138,7 @@ expose_methods! {
         fn replace_unknown(&mut self, index: u32, ports: usize, step: &mut Step);
         fn ports_of(unknown: &Unknown, ports: &[u16]) -> Result<Vec<u16>, String>;
         fn disband(&mut self, step: &mut Step);
+        fn take_over(&mut self, index: u32, found: Found<'_>, active: &BTreeSet<TaskId>, step: &mut Step) -> bool;
         fn has_failed(&self, index: u32) -> bool;
     }
 

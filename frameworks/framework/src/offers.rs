@@ -58,6 +58,7 @@ mod plan;
 mod pool;
 mod preemption;
 mod queue;
+pub(crate) mod recent;
 mod replicas;
 mod spares;
 mod spread;

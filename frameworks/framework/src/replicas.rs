@@ -31,6 +31,7 @@
 //!   Outside an update, a second is enough.
 //! - A task's checks include the framework's [approval](Policy::needs_approval). A task without any is `Up` as soon as its
 //!   command runs. One that Mesos kills without our request counts as `Launched` until it ends.
+//! - With [`Policy::keeps_unreachable`], a task is not `Up` while its agent is unreachable, and returns to its state with it.
 //! - A task can end in any state. The replica keeps its membership and stage, and gets a new task, after a back-off if the
 //!   last one has failed.
 //! - A replica that gives up its reservation is `Outside` and `Starting` again. It gives up one without a volume when its
@@ -130,6 +131,7 @@
 
 mod autoscale;
 mod every_agent;
+pub(crate) mod found;
 mod homes;
 mod launches;
 mod membership;
@@ -141,6 +143,7 @@ mod run;
 mod site;
 #[cfg(test)]
 mod tests;
+mod unreachable;
 mod update;
 
 use std::{
@@ -231,6 +234,8 @@ pub struct Replicas {
     rollout: Rollout,
     /// The count of the last target.
     count: u32,
+    /// The same, but on every agent it is the target's limit.
+    limit: u32,
     /// The agent of each index, if the last target was on every agent.
     coverage: Option<Coverage>,
     /// The replicas whose records have to be written.
@@ -251,6 +256,7 @@ impl Replicas {
             replicas: BTreeMap::new(),
             rollout: Rollout::default(),
             count: 0,
+            limit: 0,
             coverage: None,
             edited: BTreeSet::new(),
             alarm: Alarm::default(),
@@ -319,6 +325,12 @@ impl Replicas {
     /// Works towards the target: queues launches, kills tasks, and sets the timer with the group's name.
     pub fn advance(&mut self, target: &Target<'_>, step: &mut Step) {
         self.alarm = Alarm::default();
+        self.limit = target.count;
+        if !target.policy.keeps_unreachable {
+            step.keeping_groups.remove(&self.group);
+        } else if !step.keeping_groups.contains(&self.group) {
+            step.keeping_groups.insert(self.group.clone());
+        }
         if target.follows_agents() {
             return self.advance_on_every_agent(target, step);
         }
@@ -335,6 +347,7 @@ impl Replicas {
         self.is_disrupting = false;
         self.awaits_switch = false;
 
+        self.set_unreachable_aside(step);
         self.reset_waiting(&plan, step);
         self.begin_rollout(&plan, step);
         self.add_replicas(&plan, step);
@@ -358,6 +371,10 @@ impl Replicas {
     pub fn on_task(&mut self, task: &Task, outcome: Outcome, status: &TaskStatus, step: &mut Step) {
         let Some(index) = index_of(&task.owner) else { return };
         let Some(replica) = self.replicas.get_mut(&index) else { return };
+        let is_kept = !outcome.is_final() && step.keeps_unreachable(&task.owner);
+        if (is_kept || status.state != TaskState::Unreachable) && replica.note_reachability(&task.id, status) {
+            self.edited.insert(index);
+        }
         let has_reached_agent = status.source != Some(Source::Master) || status.state == TaskState::Running;
         let is_on_home = replica.run.as_ref().zip(replica.home.as_ref()).is_some_and(|(run, home)| run.site == home.site);
         if has_reached_agent
@@ -439,6 +456,7 @@ impl Replicas {
     /// Kills a replica's task at once. It starts again without back-off.
     pub fn restart(&mut self, index: u32, step: &mut Step) {
         if let Some(replica) = self.replicas.get_mut(&index) {
+            replica.give_up_unreachable(step);
             replica.restart(step);
         }
     }
@@ -455,6 +473,7 @@ impl Replicas {
         step.delete(format!("{ROLLOUT_PREFIX}{}", self.group));
         step.cancel_timer(&self.group);
         step.spreads.remove(&self.group);
+        step.keeping_groups.remove(&self.group);
         step.agents.unwatch(&self.group);
     }
 
@@ -483,7 +502,8 @@ impl Replicas {
         let mut unavailable = Unavailable::default();
         for (_, replica) in self.replicas.range(..self.count) {
             let is_confirmed = !plan.target.policy.confirms || step.now < replica.confirmed_until;
-            if (replica.is_ready() && is_confirmed) || replica.is_deferred() {
+            let has_lost_agent = self.coverage.is_some() && replica.unreachable().is_some();
+            if (replica.is_ready() && is_confirmed) || replica.is_deferred() || has_lost_agent {
                 continue;
             }
             if replica.stage().is_new() {

@@ -1,6 +1,10 @@
 //! The writes and effects of a framework's callbacks.
 
-use std::{collections::BTreeMap, fmt::Display, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Display,
+    time::Duration,
+};
 
 use libprocess::{
     internal::collections::{Collect, LookupMap},
@@ -21,7 +25,7 @@ use crate::{
     fetch::{Fetch, Fetches},
     http::ApiError,
     maintenance::Maintenance,
-    offers::{Demand, Queue, Spread},
+    offers::{Demand, Queue, Spread, recent::RecentOffers},
     table::{self, Batches, Snapshot},
     tasks::{self, Task, Tasks},
     timers::Timers,
@@ -66,6 +70,9 @@ pub struct Step {
     pub(crate) queue: Queue,
     /// For each group of replicas that waits for a place.
     pub(crate) spreads: LookupMap<String, Spread>,
+    /// The groups of replicas that keep their unreachable tasks.
+    pub(crate) keeping_groups: BTreeSet<String>,
+    pub(crate) recent_offers: RecentOffers,
     pub(crate) claims: Claims,
     pub(crate) maintenance: Maintenance,
     pub(crate) agents: AgentList,
@@ -102,6 +109,8 @@ impl Step {
             ended: EndedTasks::default(),
             stores_tasks: true,
             spreads: LookupMap::new(),
+            keeping_groups: BTreeSet::new(),
+            recent_offers: RecentOffers::default(),
             claims: Claims::new(descriptor.name),
             maintenance: Maintenance::new(MAINTENANCE_LEAD),
             agents: AgentList::default(),

@@ -54,7 +54,8 @@ pub enum Outcome {
     Killed,
     /// The launch never reached the agent, so repeating it is safe.
     NeverStarted,
-    /// The task's agent is unreachable or gone. The task may have run, and is killed if it returns.
+    /// The task's agent is unreachable or gone. The task may have run, and is killed if it returns. Replicas can
+    /// [keep](crate::replicas::Policy::keeps_unreachable) an unreachable task instead.
     Lost,
 }
 

@@ -78,8 +78,8 @@ pub(super) struct Slot {
     executors: BTreeSet<ExecutorId>,
     /// What the operations leave should be offered again at once.
     pub(super) wants_rest: bool,
-    /// A gang wants the offers, unless a later demand uses them.
-    is_collected: bool,
+    /// A gang or a waiting replica wants the offers, unless a later demand uses them.
+    pub(super) is_collected: bool,
     pub(super) is_avoided: bool,
     /// The agent has GPUs, and is closed to demands that could run elsewhere.
     is_only_for_every_agent: bool,

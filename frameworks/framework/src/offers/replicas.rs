@@ -1,6 +1,9 @@
 //! Matches the demands of replicas: spreads them over the offers, makes their reservations, and finds those again.
 
-use mesos_driver::placement::{Available, Matched, Missing, Needs};
+use std::time::Duration;
+
+use libprocess::time::secs;
+use mesos_driver::placement::{Available, Location, Matched, Missing, Needs};
 use mesos_protocol::{
     ids::AgentId,
     operation::Operation,
@@ -26,6 +29,8 @@ use crate::{
 const SAMPLE_SIZE: usize = 64;
 /// A prime above any number of offers. Stepping by it visits each offer once, and skips over the neighbours in a rack.
 const STRIDE: u64 = 1_000_003;
+/// How long a replica waits for the offer of a better agent. The master allocates once a second.
+const SPREAD_TIMEOUT: Duration = secs(2);
 
 impl Pass {
     /// Notes the offered reservations that replicas may run on, and handles the others.
@@ -112,6 +117,10 @@ impl Pass {
         take: impl Fn(&mut Available, u64) -> Result<T, Vec<Missing>>,
     ) -> Result<(usize, T), Option<String>> {
         let spread = step.spreads.get_mut(group).ok_or(None)?;
+        let since = waiting.demand.since.unwrap_or_default();
+        if spread.has_unreachable && step.recent_offers.are_agents_returning(since, step.now) {
+            return Err(Some("agents are returning, and may bring its task back".to_owned()));
+        }
         let count = self.slots.len() as u64;
         let mut best: Option<(Vec<u32>, usize, Available, T)> = None;
         let (mut excluded, mut closest) = (None, None::<(Vec<Missing>, usize)>);
@@ -151,9 +160,20 @@ impl Pass {
                 Err(_) => {}
             }
         }
-        let Some((_, index, rest, taken)) = best else {
+        let Some((score, index, rest, taken)) = best else {
             return Err(closest.map(|(missing, index)| describe(&missing, &self.slots[index].offers)).or(excluded));
         };
+        // Offers do not arrive together. Another framework may have the better one right now.
+        let is_better = |(agent, location): (&AgentId, &Location)| {
+            !spread.occupies(agent)
+                && spread.score(agent, location) < score
+                && waiting.demand.violated_at(location, &spread.placed).is_none()
+                && self.slots.binary_search_by_key(&agent, |slot| &slot.offers.offer().agent_id).is_err()
+        };
+        if spread.awaits_free_agents && step.now < since + SPREAD_TIMEOUT && step.recent_offers.agents().any(is_better) {
+            self.slots[index].is_collected = true;
+            return Err(None);
+        }
         let offers = &mut self.slots[index].offers;
         offers.available = rest;
         spread.add(&offers.offer().agent_id, &offers.location);

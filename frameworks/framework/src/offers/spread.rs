@@ -12,6 +12,10 @@ pub(crate) struct Spread {
     fields: Vec<(String, BTreeMap<String, u32>)>,
     agents: BTreeMap<AgentId, u32>,
     is_one_per_agent: bool,
+    /// From the group's policy.
+    pub(crate) awaits_free_agents: bool,
+    /// A replica waits in place of an unreachable task.
+    pub(crate) has_unreachable: bool,
 }
 
 impl Spread {
@@ -21,6 +25,8 @@ impl Spread {
             fields: fields.iter().map(|field| (field.clone(), BTreeMap::new())).collect(),
             agents: BTreeMap::new(),
             is_one_per_agent,
+            awaits_free_agents: false,
+            has_unreachable: false,
         }
     }
 
@@ -38,7 +44,11 @@ impl Spread {
     }
 
     pub(super) fn excludes(&self, agent: &AgentId) -> bool {
-        self.is_one_per_agent && self.agents.contains_key(agent)
+        self.is_one_per_agent && self.occupies(agent)
+    }
+
+    pub(super) fn occupies(&self, agent: &AgentId) -> bool {
+        self.agents.contains_key(agent)
     }
 
     /// The replicas that share each field's value, then those on the agent. Lower is better.

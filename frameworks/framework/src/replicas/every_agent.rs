@@ -17,7 +17,7 @@ use crate::{Step, agents::READ_INTERVAL, maintenance::Phase, offers::Demand};
 enum Standing {
     /// It should have the target's version.
     Wanted,
-    /// Its agent takes no new tasks, so its task of this version is not updated.
+    /// Its agent is unreachable or takes no new tasks, so its task of this version is not updated.
     Frozen(u64),
     /// The target's constraints exclude its agent. Its task of this version serves until the other replicas are in place.
     Excluded(u64),
@@ -78,6 +78,9 @@ impl Coverage {
 
     /// `None` if the replica has to go.
     fn standing_on(&self, agent: &AgentId, replica: &Replica, demand: &Demand, step: &Step) -> Option<Standing> {
+        if let Some(run) = replica.unreachable() {
+            return if self.is_at_limit { None } else { Some(Standing::Frozen(run.version)) };
+        }
         match step.maintenance.phase(agent) {
             Some(Phase::Begun) => return None,
             None if self.eligible.contains(agent) => return Some(Standing::Wanted),
@@ -97,7 +100,9 @@ impl Coverage {
 impl Replicas {
     /// The number of replicas that should run. [On every agent](Target::is_on_every_agent), it follows the agents.
     pub fn wanted(&self) -> u32 {
-        self.coverage.as_ref().map_or(self.count, |coverage| coverage.assignments.len() as u32)
+        let Some(coverage) = &self.coverage else { return self.count };
+        let is_unreachable = |index: &u32| self.replicas.get(index).is_some_and(|replica| replica.unreachable().is_some());
+        coverage.assignments.keys().filter(|index| !is_unreachable(index)).count() as u32
     }
 
     /// The id and host name of the agent that a replica of a group on every agent is meant for.

@@ -15,6 +15,10 @@ impl Replicas {
     /// Records a reservation that was made for `owner`. `ports` are those of the demand.
     pub fn on_reserved(&mut self, owner: &str, mut home: Home, ports: &[u16], step: &mut Step) {
         let Some(replica) = index_of(owner).and_then(|index| self.edit(index)) else { return };
+        if replica.seeks_new_home() {
+            replica.give_up_unreachable(step);
+            replica.give_up_home(VolumeFate::Keep, step);
+        }
         home.site.ports = assign_ports(ports, &home.site.ports);
         step.own(&home.id, &home.role, true);
         replica.home = Some(home);
@@ -85,6 +89,7 @@ impl Replicas {
         for (index, replica) in &mut self.replicas {
             if replica.home.is_some()
                 && !replica.may_have_data()
+                && !replica.seeks_new_home()
                 && let Some(queued) = &replica.queued
                 && self.alarm.check(queued.since + RESERVATION_TIMEOUT, step)
             {

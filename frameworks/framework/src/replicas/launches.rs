@@ -44,6 +44,8 @@ impl Replicas {
             if let Kind::OnReservation(claim) = kind {
                 home.volume = claim.volume.map(Scalar::as_f64);
             }
+            // Its reservation is on offer, so no task runs on it.
+            replica.give_up_unreachable(step);
         }
         let described = describe(self, index, version, &site);
         let replica = self.replicas.get_mut(&index)?;
@@ -86,7 +88,7 @@ impl Replicas {
             let launch_at = target.launches_after.max(step.now + replica.backoff.remaining(step.now));
             let kind = if !is_wanted || replica.run.is_some() || target.waiting.contains(&index) {
                 None
-            } else if policy.is_stateful && replica.home.is_none() {
+            } else if policy.is_stateful && (replica.home.is_none() || replica.seeks_new_home()) {
                 let data_set = target.data_set.map(Into::into);
                 Some(Kind::Reserve { group: self.group.clone(), volume: policy.volume, data_set })
             } else if (is_new && new_ones_wait) || !self.alarm.check(launch_at, step) {
@@ -133,8 +135,10 @@ impl Replicas {
         let policy = target.policy;
         let constraints = (target.demand)(target.version).constraints;
         let mut spread = Spread::new(&constraints, &policy.spread, policy.is_one_per_agent);
+        spread.awaits_free_agents = policy.awaits_free_agents;
         for replica in self.replicas.values() {
-            if let Some(home) = &replica.home {
+            spread.has_unreachable |= replica.run.is_none() && replica.unreachable().is_some();
+            if let Some(home) = replica.home.as_ref().filter(|_| !replica.seeks_new_home()) {
                 spread.add(&home.site.agent, &home.site.location);
             } else if let Some(run) = &replica.run {
                 spread.add(&run.site.agent, &run.site.location);

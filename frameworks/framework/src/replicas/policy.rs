@@ -139,6 +139,12 @@ pub struct Policy {
     pub timeout: Duration,
     /// An update fails when this many tasks of its version have failed.
     pub max_failures: u32,
+    /// A task whose agent is unreachable is [kept](super::Replica::unreachable) until another has replaced it, and continues if
+    /// it returns before that. Its outcome is [`Pending`](crate::tasks::Outcome::Pending) instead of `Lost`.
+    pub keeps_unreachable: bool,
+    /// Before a replica shares an agent with another, it waits a moment for the offers of agents that have none.
+    #[doc(hidden)]
+    pub awaits_free_agents: bool,
 }
 
 impl Default for Policy {
@@ -163,6 +169,8 @@ impl Default for Policy {
             canary_watch: mins(1),
             timeout: mins(10),
             max_failures: 2,
+            keeps_unreachable: false,
+            awaits_free_agents: false,
         }
     }
 }

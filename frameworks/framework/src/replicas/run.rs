@@ -23,6 +23,8 @@ pub(super) enum RunState {
     Up {
         since: Duration,
     },
+    /// Its agent is unreachable, and it is [kept](super::Policy::keeps_unreachable).
+    Unreachable,
     /// It has been killed, and has not ended yet.
     Stopping,
 }
@@ -47,6 +49,9 @@ pub struct Run {
     /// Since when all three have been true.
     up_since: Option<Duration>,
     has_been_up: bool,
+    /// The reports above are then the last ones before that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_unreachable: bool,
     /// It has been killed.
     #[serde(skip)]
     pub is_stopping: bool,
@@ -57,15 +62,31 @@ pub struct Run {
 impl Run {
     pub(super) fn new(info: &TaskInfo, version: u64, configuration: String, site: Site) -> Run {
         Run {
-            task: info.task_id.clone(),
+            is_healthy: info.health_check.is_none(),
+            passes_check: info.check.is_none(),
+            ..Run::without_checks(info.task_id.clone(), version, configuration, site)
+        }
+    }
+
+    /// A task of which only its last status is known.
+    pub(super) fn found(status: &TaskStatus, version: u64, configuration: String, site: Site, now: Duration) -> Run {
+        let mut run = Run::without_checks(status.task_id.clone(), version, configuration, site);
+        run.on_status(status, now);
+        run
+    }
+
+    fn without_checks(task: TaskId, version: u64, configuration: String, site: Site) -> Run {
+        Run {
+            task,
             version,
             configuration,
             site,
             is_running: false,
-            is_healthy: info.health_check.is_none(),
-            passes_check: info.check.is_none(),
+            is_healthy: true,
+            passes_check: true,
             up_since: None,
             has_been_up: false,
+            is_unreachable: false,
             is_stopping: false,
             is_stale: false,
         }
@@ -81,6 +102,7 @@ impl Run {
             return RunState::Stopping;
         }
         match self.up_since {
+            _ if self.is_unreachable => RunState::Unreachable,
             Some(since) => RunState::Up { since },
             None if self.is_running => RunState::Unready,
             None => RunState::Launched,
@@ -90,6 +112,11 @@ impl Run {
     /// Whether it runs, passes its checks and has not been killed.
     pub fn is_up(&self) -> bool {
         matches!(self.state(), RunState::Up { .. })
+    }
+
+    /// Whether it is up, or was up when its agent became unreachable.
+    pub(super) fn may_serve(&self) -> bool {
+        !self.is_stopping && self.up_since.is_some()
     }
 
     /// Whether it has ever been up, whatever its state is now.

@@ -1,7 +1,7 @@
 //! The master's list of a framework's reservations. Unlike offers, it has those that tasks use.
 //!
 //! After a restore, the stored state may lack tasks and volumes. So a framework reads this list before it kills a task that it
-//! does not know, and before it creates a volume.
+//! does not know, and before it creates a volume. Masters that were restored lately also list all of the framework's tasks.
 
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
@@ -13,9 +13,13 @@ use libprocess::{
 use mesos_protocol::{
     agent::Domain,
     attributes::Attributes,
+    checks::CheckStatus,
+    container::DiscoveryInfo,
     ids::{AgentId, FrameworkId, OfferId, TaskId},
     offer::Offer,
     resources::{Resource, Resources},
+    roles::Role,
+    status::{Source, TaskState, TaskStatus},
 };
 use serde::Deserialize;
 
@@ -30,6 +34,8 @@ struct Page {
     agents: Vec<Agent>,
     next: Option<String>,
     awaits_agents: bool,
+    #[serde(default)]
+    is_restored: bool,
 }
 
 #[derive(Deserialize)]
@@ -41,6 +47,61 @@ struct Agent {
     domain: Option<Domain>,
     resources: Resources,
     tasks: BTreeMap<String, Vec<TaskId>>,
+    #[serde(default)]
+    active_tasks: Vec<ListedTask>,
+}
+
+#[derive(Deserialize)]
+struct ListedTask {
+    id: TaskId,
+    name: String,
+    state: TaskState,
+    resources: Resources,
+    discovery: Option<DiscoveryInfo>,
+    healthy: Option<bool>,
+    check_status: Option<CheckStatus>,
+}
+
+/// A task as restored masters list it.
+#[derive(Clone, Debug)]
+pub struct ActiveTask {
+    /// The name that its framework gave it.
+    pub name: String,
+    /// Its state, and the last results of its checks.
+    pub status: TaskStatus,
+    /// Describes its agent, its role and its resources.
+    pub offer: Offer,
+    /// The id of the reservation that it runs on.
+    pub reservation: Option<String>,
+    /// Has its version and ports.
+    pub discovery: Option<DiscoveryInfo>,
+}
+
+impl ActiveTask {
+    /// The version in its discovery information.
+    pub fn version(&self) -> Option<&str> {
+        self.discovery.as_ref()?.version.as_deref()
+    }
+
+    /// The number of the port with this name in its discovery information.
+    pub fn port(&self, name: &str) -> Option<u16> {
+        let port = self.discovery.as_ref()?.ports.iter().find(|port| port.name.as_deref() == Some(name))?;
+        Some(port.number)
+    }
+}
+
+impl Agent {
+    fn offer(&self, framework: &FrameworkId, role: Role, resources: Resources) -> Offer {
+        let id = OfferId::new("listed").expect("the id is valid");
+        Offer {
+            hostname: self.hostname.clone(),
+            address: Some(self.address.to_string()),
+            attributes: self.attributes.clone(),
+            domain: self.domain.clone(),
+            role,
+            ..Offer::of(id, framework.clone(), self.id.clone(), resources)
+        }
+    }
 }
 
 /// The result of one read.
@@ -50,6 +111,10 @@ pub struct Listing {
     pub reservations: Vec<Unknown>,
     /// The master was just restored, and agents are still returning.
     pub is_partial: bool,
+    /// The masters were restored lately.
+    pub is_restored: bool,
+    /// If so, all of the framework's tasks.
+    pub tasks: Vec<ActiveTask>,
 }
 
 impl Listing {
@@ -67,6 +132,7 @@ impl Listing {
                 listing.add(agent, keys, framework, node.clock().since_epoch());
             }
             listing.is_partial |= page.awaits_agents;
+            listing.is_restored |= page.is_restored;
             next = page.next;
         }
         Ok(listing)
@@ -76,17 +142,23 @@ impl Listing {
         for (owner, mut reserved) in keys.offered(&agent.resources) {
             let Some(role) = reserved.resources.iter().find_map(Resource::reserved_for).cloned() else { continue };
             reserved.resources.allocate(&role);
-            let id = OfferId::new("listed").expect("the id is valid");
-            let offer = Offer {
-                hostname: agent.hostname.clone(),
-                address: Some(agent.address.to_string()),
-                attributes: agent.attributes.clone(),
-                domain: agent.domain.clone(),
-                role,
-                ..Offer::of(id, framework.clone(), agent.id.clone(), reserved.resources.clone())
-            };
+            let offer = agent.offer(framework, role, reserved.resources.clone());
             let tasks = agent.tasks.remove(&owner).unwrap_or_default();
             self.reservations.push(Unknown { reserved, offer, seen: now, tasks });
+        }
+        for task in std::mem::take(&mut agent.active_tasks) {
+            let Some(role) = task.resources.iter().find_map(Resource::allocated_to).cloned() else { continue };
+            let mut status = TaskStatus::new(task.id, task.state, Source::Master);
+            status.agent_id = Some(agent.id.clone());
+            status.healthy = task.healthy;
+            status.check_status = task.check_status;
+            self.tasks.push(ActiveTask {
+                name: task.name,
+                status,
+                reservation: keys.offered(&task.resources).into_keys().next(),
+                offer: agent.offer(framework, role, task.resources),
+                discovery: task.discovery,
+            });
         }
     }
 }
@@ -105,6 +177,11 @@ pub struct Inventory {
     is_reading: bool,
     next_start: Duration,
     unknown_tasks: BTreeMap<TaskId, Ticket>,
+    /// The last read came from masters that were restored lately.
+    is_restored: bool,
+    /// The read that would show the tasks that a restore has left unrecorded, until it has ended.
+    search: Option<Ticket>,
+    has_searched: bool,
 }
 
 impl Inventory {
@@ -119,10 +196,40 @@ impl Inventory {
         self.completed >= ticket
     }
 
+    /// Whether the framework should launch nothing yet, because a restore may have left tasks unrecorded.
+    pub fn is_searching_tasks(&self) -> bool {
+        self.search.is_some() || !self.has_searched
+    }
+
+    /// Whether this leader has compared its recorded tasks with the master's. Until then, they may be those of a backup.
+    pub fn has_searched_tasks(&self) -> bool {
+        self.has_searched
+    }
+
+    /// The master does not know a recorded task. After a restore, an unrecorded one may run in its place.
+    pub fn on_task_missing(&mut self) {
+        if self.is_restored {
+            self.search = Some(self.request());
+        }
+    }
+
+    /// Call it with the result of each read, once the framework has seen its tasks.
+    pub fn finish_search(&mut self, listing: Option<&Listing>) {
+        self.is_restored = listing.map_or(self.is_restored, |listing| listing.is_restored);
+        // A read that fails must not hold up the tasks that need no volume.
+        let is_final = listing.is_none_or(|listing| !listing.is_partial);
+        if is_final && self.search.is_some_and(|ticket| ticket <= self.started) {
+            self.search = None;
+            self.has_searched = true;
+        }
+    }
+
     /// Asks for a read from the new master, which reports the unknown tasks again.
     pub fn on_subscribed(&mut self) -> Ticket {
         self.unknown_tasks.clear();
-        self.request()
+        let ticket = self.request();
+        self.search = Some(ticket);
+        ticket
     }
 
     /// Notes a running task that the framework does not know. [`finish`](Self::finish) returns it.

@@ -83,6 +83,22 @@ impl Step {
         is_listed
     }
 
+    /// See [`Inventory::has_searched_tasks`].
+    pub(crate) fn has_searched_tasks(&self) -> bool {
+        self.claims.lost.inventory.has_searched_tasks()
+    }
+
+    /// Whether a group may launch, because no unrecorded task is about to be found. If not, the timer with the group's name is
+    /// due when that has changed.
+    pub(crate) fn await_tasks(&mut self, group: &str) -> bool {
+        let lost = &mut self.claims.lost;
+        let is_searching = lost.inventory.is_searching_tasks();
+        if is_searching {
+            lost.waiting.insert(group.to_owned());
+        }
+        !is_searching
+    }
+
     /// Records that a user has given a volume up, and kills a task that still runs on it.
     pub(crate) fn release_volume(&mut self, id: &str) {
         self.release_until(id, self.now + requests::LIFETIME);
@@ -139,7 +155,15 @@ impl Step {
 
     pub(crate) fn on_listing(&mut self, result: Result<Listing, Exit>) {
         let is_complete = result.as_ref().is_ok_and(|listing| !listing.is_partial);
-        let unknown_tasks = self.claims.lost.inventory.finish(is_complete, self.now);
+        let lost = &mut self.claims.lost;
+        let unknown_tasks = lost.inventory.finish(is_complete, self.now);
+        let was_searching = lost.inventory.is_searching_tasks();
+        lost.inventory.finish_search(result.as_ref().ok());
+        if is_complete || (was_searching && !lost.inventory.is_searching_tasks()) {
+            for group in take(&mut lost.waiting) {
+                self.wake_at(group, self.now);
+            }
+        }
         let listing = match result {
             Ok(listing) => listing,
             Err(error) => return tracing::warn!(%error, "cannot read the master's list of volumes; retrying"),
@@ -150,11 +174,9 @@ impl Step {
         }
         let kept = self.claims.lost.strays.values().flatten().cloned().collect_set();
         for task in unknown_tasks.iter().filter(|task| !kept.contains(*task)) {
-            self.kill(task);
-        }
-        if is_complete {
-            for group in take(&mut self.claims.lost.waiting) {
-                self.wake_at(group, self.now);
+            // The framework may have taken it over.
+            if self.task(task).is_none() {
+                self.kill(task);
             }
         }
     }

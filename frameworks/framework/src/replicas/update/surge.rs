@@ -24,10 +24,11 @@ pub(super) fn replace_task(replica: &mut Replica, step: &mut Step) {
     }
 }
 
-/// Whether the old task is the one that is wanted after all, as in a rollback.
+/// Whether the old task is the one that is wanted after all, as in a rollback, or after its agent has returned.
 pub(super) fn can_restore(replica: &Replica, version: u64, step: &Step) -> bool {
     let Some(old) = &replica.old else { return false };
-    let is_usable = old.state() != RunState::Stopping && step.maintenance.phase(&old.site.agent).is_none();
+    let is_usable = !matches!(old.state(), RunState::Stopping | RunState::Unreachable)
+        && step.maintenance.phase(&old.site.agent).is_none();
     is_usable && old.version == version && !old.is_stale
 }
 
