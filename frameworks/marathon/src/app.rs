@@ -3,6 +3,7 @@
 //! Handlers only change memory and queue [`Effect`]s. `settle` then decides what to launch and kill, and commits all changes
 //! together. The effects run after the commit, so nothing is acknowledged, launched or killed before it is stored.
 
+mod found;
 mod health;
 pub(crate) mod instance;
 pub(crate) mod launch;
@@ -20,7 +21,7 @@ use mesos_driver::{
     state::{self, StateError, Write},
 };
 use mesos_framework::{
-    internal::inventory::Ticket,
+    internal::inventory::{ActiveTask, Ticket},
     table,
     volumes::{Unknown, requests},
 };
@@ -69,6 +70,8 @@ pub(crate) enum Message {
     /// Forgets an instance that does not run, and keeps its volumes. Replies when that is stored.
     Release(String, Reply<()>),
     Update(DeferredUpdate),
+    /// All of the app's tasks, according to masters that were restored lately.
+    Restored(Vec<ActiveTask>),
     /// Kills instances, which are then replaced. `wipe` also destroys their volumes.
     Kill {
         instances: Vec<String>,
@@ -197,6 +200,7 @@ impl Actor for AppActor {
                 self.on_update(&update);
                 self.effects.push(Effect::Acknowledge(update));
             }
+            Message::Restored(tasks) => self.on_restored(&tasks),
             Message::Kill { instances, wipe, reply } => {
                 for instance in &instances {
                     self.retire(instance, wipe);

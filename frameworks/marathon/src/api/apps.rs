@@ -73,6 +73,10 @@ impl Call {
         let requires_all = self.request.headers.contains_key(REQUIRE_ALL);
         if requires_all {
             self.rights.check_sees_everything()?;
+            // After a restore, the stored tasks may have ended long ago. The load balancer keeps its last list meanwhile.
+            if !self.shared.volumes.lock().inventory.has_searched_tasks() {
+                return Err(Error::unavailable("it is comparing its tasks with the master's"));
+            }
         }
         let shows_policy = self.rights.has_users && (requires_all || self.flag("showPolicy", false)?);
         let policy = if shows_policy { r#","policyEnforced":true"# } else { "" };

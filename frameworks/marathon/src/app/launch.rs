@@ -183,7 +183,7 @@ impl Launch<'_> {
                 &self.definition.id.to_string(),
                 self.definition.author.as_deref(),
             ),
-            discovery: Some(Box::new(discovery(app, task, &name))),
+            discovery: Some(Box::new(discovery(app, task, &name, self.definition.generation))),
             name,
             ..TaskDraft::new(command).on(self.agent.offer().agent_id.clone(), task.id.clone())
         }
@@ -232,7 +232,7 @@ fn secret(app: &App, name: &str) -> Secret {
     Secret::Reference { name: app.secrets.get(name).map(|secret| secret.source.clone()).unwrap_or_default(), key: None }
 }
 
-fn discovery(app: &App, task: &Task, name: &str) -> DiscoveryInfo {
+fn discovery(app: &App, task: &Task, name: &str, generation: Time) -> DiscoveryInfo {
     let mut ports = Vec::new();
     for (mapping, port) in app.ports().iter().zip(&task.ports) {
         ports.extend(mapping.protocol.split(',').map(|protocol| DiscoveryPort {
@@ -245,5 +245,6 @@ fn discovery(app: &App, task: &Task, name: &str) -> DiscoveryInfo {
         }));
     }
     let (visibility, name) = (Visibility::Framework, Some(name.to_owned()));
-    DiscoveryInfo { visibility, name, environment: None, location: None, version: None, ports, labels: Labels::none() }
+    let version = Some(generation.to_string());
+    DiscoveryInfo { visibility, name, environment: None, location: None, version, ports, labels: Labels::none() }
 }

@@ -8,10 +8,13 @@ use mesos_driver::placement::{Missing, Needs, Placed};
 use mesos_framework::{internal::maintenance::Phase, offers::AgentOffers, volumes::Ownership};
 use mesos_protocol::{prelude::*, resources::Name};
 
-use super::{AppActor, instance::Instance, launch::Launch};
+use super::{AppActor, Effect, instance::Instance, launch::Launch};
 use crate::{
     model::{App, Time},
-    scheduler::offers::{Placement, Slot},
+    scheduler::{
+        self,
+        offers::{Placement, Slot},
+    },
 };
 
 /// The rejections of this many agents are kept.
@@ -144,7 +147,11 @@ impl AppActor {
         }
         let search = self.find_volumes();
         let (mut decision, mut operations, now) = (self.decide(), Vec::new(), self.shared.now());
-        let is_due = self.delay().is_zero() && decision.wants_offers();
+        let is_searching = self.shared.volumes.lock().inventory.is_searching_tasks();
+        if is_searching {
+            self.effects.push(Effect::Tell(scheduler::Message::ListVolumes(Some(self.id.clone()))));
+        }
+        let is_due = self.delay().is_zero() && decision.wants_offers() && !is_searching;
         if is_due && let Some(definition) = self.state.target.as_ref().map(|target| target.definition.clone()) {
             let instances = || self.state.instances.values();
             // An instance that is being replaced does not keep its successor off an agent or a rack.

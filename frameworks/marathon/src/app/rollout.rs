@@ -64,7 +64,8 @@ impl Rollout<'_> {
     pub(super) fn decide<'a>(&self, instances: impl Iterator<Item = &'a Instance> + Clone) -> Decision {
         let mut decision = self.plan(instances.clone(), &self.rules.upgrade_strategy, |_| false);
         let phase = |one: &Instance| self.leaving.get(&one.agent_id).copied();
-        if !instances.clone().any(|one| one.is_live() && phase(one).is_some()) {
+        let must_move = |one: &Instance| phase(one).is_some() || one.has_unknown_generation();
+        if !instances.clone().any(|one| one.is_live() && must_move(one)) {
             return decision;
         }
         if self.rules.is_resident() || decision.every_agent {
@@ -76,11 +77,11 @@ impl Rollout<'_> {
         // Outside an upgrade, an instance stops only when its replacement is ready.
         let mut strategy = self.rules.upgrade_strategy.clone();
         let may_overlap = !self.rules.has_flag(SINGLE_INSTANCE) && !self.rules.has_exclusive_volumes();
-        if may_overlap && instances.clone().all(|one| self.is_up_to_date(one)) {
+        if may_overlap && instances.clone().all(|one| self.is_up_to_date(one) || one.inactive) {
             strategy.minimum_health_capacity = 1.0;
         }
         // A deployment does not wait for instances that have nowhere to move.
-        Decision { converged: decision.converged, ..self.plan(instances, &strategy, |one| phase(one).is_some()) }
+        Decision { converged: decision.converged, ..self.plan(instances, &strategy, must_move) }
     }
 
     fn is_up_to_date(&self, instance: &Instance) -> bool {
@@ -136,7 +137,11 @@ impl Rollout<'_> {
         if count == 0 {
             return Vec::new();
         }
-        let usefulness = |one: &Instance| (one.unreachable_since.is_none(), one.is_running(), one.is_ready());
+        // An instance that was unreachable during an upgrade may return with the old version.
+        let latest = candidates.iter().map(|one| one.generation).max();
+        let usefulness = |one: &Instance| {
+            (one.unreachable_since.is_none(), one.is_running(), one.is_ready(), Some(one.generation) == latest)
+        };
         candidates.sort_by_key(|one| one.staged_at);
         if self.rules.kill_selection == KillSelection::YoungestFirst {
             candidates.reverse();

@@ -23,6 +23,8 @@ const STABLE_AFTER: Duration = secs(10);
 const CONFIRM_INTERVAL: Duration = secs(20);
 /// Time for the resources of an ended instance to be offered again.
 const REFILL_TIME: Duration = secs(3);
+/// After an outage, the agents return within this time of each other. Younger instances replace no unreachable one for good.
+const RETURN_TIME: Duration = secs(15);
 const MAX_MESSAGE_CHARS: usize = 1000;
 
 impl AppActor {
@@ -80,7 +82,9 @@ impl AppActor {
 
     /// After a restore, a task can run on volumes that the stored state does not know yet, or not at all.
     fn on_stray_task(&mut self, id: &str, status: &TaskStatus) {
-        let Some(instance) = self.state.instances.get_mut(id) else {
+        let attempt = status.task_id.as_str().rsplit('.').next().and_then(|number| number.parse().ok());
+        let is_newer = |instance: &Instance| instance.keeps_its_place() && attempt > Some(instance.attempt);
+        let Some(instance) = self.state.instances.get_mut(id).filter(|instance| !is_newer(instance)) else {
             return self.effects.push(Effect::Tell(scheduler::Message::UnknownTask(status.task_id.clone())));
         };
         tracing::info!(task = %status.task_id, "killing a task that has been replaced");
@@ -113,6 +117,9 @@ impl AppActor {
 
     fn on_task_ended(&mut self, id: &str, task: usize, status: &TaskStatus) {
         let instance = &self.state.instances[id];
+        if status.reason == Some(Reason::Reconciliation) && instance.kill_at.is_none() {
+            self.shared.volumes.lock().inventory.on_task_missing();
+        }
         let is_expected = match status.state {
             TaskState::Killed => status.healthy != Some(false),
             TaskState::Finished => instance.is_live(),
@@ -206,13 +213,22 @@ impl AppActor {
             }
             deadline <= now
         };
+        // An unreachable instance is not expunged before another has replaced it, so it may still return and go on.
+        let mut unreplaced = 0;
+        if self.state.instances.values().any(|instance| instance.unreachable_since.is_some()) {
+            let ready = self.state.instances.values().filter(|instance| instance.is_ready());
+            let replacing = ready.filter(|one| one.tasks[0].started_at.is_none_or(|start| is_due(start + RETURN_TIME)));
+            unreplaced = (self.rules.instances as usize).saturating_sub(replacing.count());
+        }
         let (mut expunged, mut overdue) = (Vec::new(), Vec::new());
         for instance in self.state.instances.values_mut().filter(|instance| instance.is_live()) {
             if instance.kill_at.is_some() && is_disposable(instance) {
                 expunged.push(instance.id.clone());
             } else if let Some(since) = instance.unreachable_since {
                 let UnreachableStrategy::Enabled(after) = &self.rules.unreachable_strategy else { continue };
-                if is_due(since.plus_seconds(after.expunge_after_seconds)) {
+                let is_replaced = unreplaced == 0;
+                unreplaced = unreplaced.saturating_sub(1);
+                if is_due(since.plus_seconds(after.expunge_after_seconds)) && is_replaced {
                     expunged.push(instance.id.clone());
                 } else if !instance.inactive && is_due(since.plus_seconds(after.inactive_after_seconds)) {
                     instance.inactive = true;

@@ -6,14 +6,19 @@ use libprocess::{internal::collections::Collect, prelude::*};
 use mesos_framework::{
     internal::{
         UnknownVolumesInternal,
-        inventory::{Inventory, Listing},
+        inventory::{ActiveTask, Inventory, Listing},
     },
     volumes::{Unknown, requests},
 };
-use mesos_protocol::ids::FrameworkId;
+use mesos_protocol::ids::{FrameworkId, TaskId};
 
 use super::{Message, Scheduler, offers, volumes::is_owned};
-use crate::{app::volumes::LABELS, registry::Apps, shared::Shared};
+use crate::{
+    app::{self, volumes::LABELS},
+    model::Id,
+    registry::Apps,
+    shared::Shared,
+};
 
 const OWNER_TIMEOUT: std::time::Duration = secs(15);
 
@@ -43,12 +48,16 @@ impl Scheduler {
         let is_complete = result.as_ref().is_ok_and(|listing| !listing.is_partial);
         let listed =
             result.inspect_err(|error| tracing::warn!(%error, "cannot read the master's list of volumes; retrying"));
+        let shown = listed.as_ref().map(|listing| self.show_tasks(&listing.tasks)).unwrap_or_default();
+        let was_searching = self.shared.volumes.lock().inventory.is_searching_tasks();
+        self.shared.volumes.lock().inventory.finish_search(listed.as_ref().ok());
+        let is_search_over = was_searching && !self.shared.volumes.lock().inventory.is_searching_tasks();
         let mut reservations = listed.unwrap_or_default().reservations;
         for unknown in &reservations {
             self.note_unknown(unknown.clone());
         }
         reservations.retain(|unknown| !unknown.reserved.volume_ids().is_empty());
-        let kept = reservations.iter().flat_map(|unknown| unknown.tasks.clone()).collect_set();
+        let kept = reservations.iter().flat_map(|unknown| unknown.tasks.clone()).chain(shown).collect_set();
         reservations.retain(|unknown| unknown.reserved.framework_id == unknown.offer.framework_id.as_str());
 
         let mut volumes = self.shared.volumes.lock();
@@ -64,12 +73,30 @@ impl Scheduler {
             // It may leave a reservation that is to be destroyed.
             self.on_queue(offers::Message::Sweep, ctx);
         }
-        if is_complete {
+        if is_complete || is_search_over {
             for app in std::mem::take(&mut self.awaiting_volumes) {
                 self.on_queue(offers::Message::Wanted(app), ctx);
             }
         }
         self.list_volumes(ctx);
+    }
+
+    /// Shows each app its tasks after a restore. Returns those that an app is going to keep or kill.
+    fn show_tasks(&self, tasks: &[ActiveTask]) -> Vec<TaskId> {
+        let mut by_app: BTreeMap<Id, Vec<ActiveTask>> = BTreeMap::new();
+        for task in tasks {
+            if let Some((app, _)) = Id::of_task(task.status.task_id.as_str()) {
+                by_app.entry(app).or_default().push(task.clone());
+            }
+        }
+        let mut shown = Vec::new();
+        for (app, tasks) in by_app {
+            let ids = Vec::from_iter(tasks.iter().map(|task| task.status.task_id.clone()));
+            if self.apps.get(&app).is_some_and(|app| app.tell(app::Message::Restored(tasks)).is_ok()) {
+                shown.extend(ids);
+            }
+        }
+        shown
     }
 
     /// Returns whether it is new.
