@@ -63,7 +63,7 @@ pub(crate) fn respond(services: &mut Services, call: &Call<'_>, step: &mut Step)
         ("GET", ["volumes", "lost"]) => json!({ "volumes": volumes::lost(services, call, step) }),
         ("POST", ["volumes", id, "adopt"]) => return volumes::adopt(services, call, id, step).map(|()| empty(202)),
         ("DELETE", ["volumes", id]) => return volumes::destroy(services, call, id, step).map(|()| empty(202)),
-        ("GET", ["balancer"]) => balancer::apps(services, call)?,
+        ("GET", ["balancer"]) => balancer::apps(services, call, step)?,
         ("GET", ["schema"]) => stack::schema(),
         ("GET", ["packages"]) => json!({ "packages": services.catalogue.search(call.query("query").unwrap_or_default()) }),
         ("GET", ["packages", name]) => json!(services.catalogue.find(name, call.query("version"))?),

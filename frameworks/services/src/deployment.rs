@@ -148,6 +148,35 @@ impl Deployment {
         self.link_specs();
     }
 
+    /// Where a rollback goes: to the revision that an unfinished update has left, or else to the newest earlier one that was
+    /// rolled out completely. It is never one that another rollback has left.
+    pub(crate) fn rollback_target(&self) -> Option<u64> {
+        let is_usable = |number: &u64| {
+            let record = self.revisions.get(number).map(|revision| &revision.record);
+            record.is_some_and(|record| record.has_succeeded && !record.is_rejected)
+        };
+        let earlier = self.revisions.range(..self.state.revision).rev().map(|(number, _)| *number);
+        let unfinished = self.state.fallback.filter(|number| *number != self.state.revision);
+        unfinished.into_iter().chain(earlier).find(is_usable)
+    }
+
+    /// Goes to a stored revision, which rejects those after it.
+    pub(crate) fn roll_back_to(&mut self, number: u64, step: &mut Step) {
+        self.switch_to(number, Phase::RollingBack, &Options::new(), step);
+        self.reject_later_revisions(step);
+    }
+
+    /// Release 0.5.0 did not mark the revisions that a rollback left, so call it before a new one is added too.
+    pub(crate) fn reject_later_revisions(&mut self, step: &mut Step) {
+        for (number, revision) in self.revisions.range_mut(self.state.revision..) {
+            let is_rejected = *number > self.state.revision;
+            if revision.record.is_rejected != is_rejected {
+                revision.record.is_rejected = is_rejected;
+                step.put(storage::revision(&self.state.identity.name, number), &revision.record);
+            }
+        }
+    }
+
     /// Gives each service its specifications.
     pub(crate) fn link_specs(&mut self) {
         for (name, service) in &mut self.services {
@@ -182,14 +211,15 @@ impl Deployment {
         let failure = format!("revision {}, service {}: {why}", self.state.revision, spec.name);
         tracing::warn!(stack = self.name(), %failure, "an update has failed");
         let may_roll_back = phase == Phase::RollingOut && spec.service.update.rollback;
-        let fallback = self.state.fallback.filter(|number| may_roll_back && *number != self.state.revision);
+        let has_fallback = self.state.fallback.is_some_and(|number| number != self.state.revision);
+        let fallback = self.rollback_target().filter(|_| may_roll_back && has_fallback);
         let upgraded = fallback.and_then(|number| self.service_with_new_program(number));
         self.state.failure = Some(match &upgraded {
             Some(name) => format!("{failure}; the previous program of {name} may not be able to read its volumes now"),
             None => failure,
         });
         match fallback {
-            Some(number) if upgraded.is_none() => self.switch_to(number, Phase::RollingBack, &Options::new(), step),
+            Some(number) if upgraded.is_none() => self.roll_back_to(number, step),
             _ => self.set_phase(Phase::Paused, step),
         }
         true
@@ -220,7 +250,7 @@ impl Deployment {
     /// Deletes the old revisions that nothing needs.
     pub(crate) fn prune(&mut self, step: &mut Step) {
         let mut kept: BTreeSet<u64> = self.revisions.keys().rev().take(KEPT_REVISIONS).copied().collect_set();
-        kept.extend(self.state.fallback.into_iter().chain([self.state.revision]));
+        kept.extend(self.state.fallback.into_iter().chain(self.rollback_target()).chain([self.state.revision]));
         for service in self.services.values() {
             kept.insert(service.spec.revision);
             for replica in service.replicas.all().values() {

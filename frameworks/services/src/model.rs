@@ -219,6 +219,9 @@ pub struct RevisionView {
     pub author: Option<String>,
     /// It was rolled out completely.
     pub succeeded: bool,
+    /// A rollback has left it, so later ones skip it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rejected: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 use libprocess::internal::collections::Collect;
@@ -12,6 +12,7 @@ use mesos_protocol::{internal::uploads::Upload, roles::Role};
 use minijinja::value::Serde;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 
 use crate::{
     program::Program,
@@ -57,6 +58,9 @@ pub(crate) struct Record {
     pub(crate) created: u64,
     pub(crate) author: Option<String>,
     pub(crate) has_succeeded: bool,
+    /// A rollback has left it or passed over it, so no other rollback goes to it unless a user names it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_rejected: bool,
     #[serde(default, skip_serializing_if = "Uploads::is_empty")]
     pub(crate) uploads: Uploads,
 }
@@ -94,6 +98,7 @@ pub(crate) struct Spec {
     count_mentions: BTreeSet<String>,
     /// The names that the templates of its tasks mention.
     mentions: BTreeSet<String>,
+    digest: OnceLock<String>,
 }
 
 impl Revision {
@@ -150,6 +155,7 @@ impl Revision {
                 count_mentions,
                 volume_option,
                 uses_peers: false,
+                digest: OnceLock::new(),
                 program: program.of_service(&service, &record.options, &context).map_err(at)?,
                 uploads: service.upload.iter().filter_map(|path| record.uploads.get(path)).cloned().collect(),
                 options: options.clone(),
@@ -195,6 +201,8 @@ fn policy(service: &Service) -> Policy {
     policy.canary_watch = update.canary_watch.0;
     policy.timeout = update.timeout.0;
     policy.max_failures = update.failures;
+    policy.keeps_unreachable = true;
+    policy.awaits_free_agents = true;
     policy
 }
 
@@ -234,6 +242,11 @@ impl Spec {
     /// Whether a change of its members, or of its dependencies' members, can affect its tasks.
     pub(crate) fn follows_members(&self) -> bool {
         self.follows_peers() || self.mentions.contains("dependencies")
+    }
+
+    /// Whether its tasks take their dependencies' addresses from files that they reload.
+    pub(crate) fn reloads_dependencies(&self) -> bool {
+        self.mentions.contains("dependencies") && self.service.hooks.reload.is_some()
     }
 
     /// Whether a change of its own members can affect its tasks. A stateless service can only reload its files.
@@ -283,6 +296,12 @@ impl Spec {
             }
         }
         serde_json::from_value(members).expect("it is an object")
+    }
+
+    /// Identifies the [members](Self::task_members), also in another cluster's or a restored state.
+    pub(crate) fn digest(&self) -> &str {
+        self.digest
+            .get_or_init(|| format!("{:.16}", format!("{:x}", Sha256::digest(json!(self.task_members()).to_string()))))
     }
 
     pub(crate) fn holds_up_drains(&self) -> bool {

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use libprocess::internal::collections::{Collect, LookupMap};
 use mesos_framework::{
     http::Answer,
+    internal::inventory::ActiveTask,
     prelude::*,
-    replicas::{Home, group_of, index_of},
+    replicas::{Home, Replica, group_of, index_of},
     workloads::{Change, WorkloadView},
 };
 use mesos_protocol::ids::ExecutorId;
@@ -20,7 +21,9 @@ use crate::{
     program::preflight,
     revision::Spec,
     service::{
-        Conditions, Service, backups, calls,
+        Conditions, Service,
+        addresses::Addresses,
+        backups, calls,
         members::{Dependencies, Dependency, Surroundings},
     },
     storage,
@@ -122,6 +125,33 @@ impl Framework for Services {
         }
     }
 
+    fn on_restored(&mut self, tasks: &[ActiveTask], step: &mut Step) {
+        // The replicas must know their counts.
+        self.before_commit(step);
+        let active = tasks.iter().map(|task| task.status.task_id.clone()).collect_set();
+        let is_unrecorded = |task: &&ActiveTask| step.task(&task.status.task_id).is_none();
+        let mut groups = BTreeSet::new();
+        for task in Vec::from_iter(tasks.iter().filter(is_unrecorded)) {
+            // A task's name is that of its instance.
+            let Some((group, Ok(index))) = task.name.rsplit_once('-').map(|(group, index)| (group, index.parse())) else {
+                continue;
+            };
+            let Some(service) = self.service(group).filter(|service| service.spec.stack.role == task.offer.role) else {
+                continue;
+            };
+            let spec = service.spec_of(service.version_of(task).unwrap_or(service.version));
+            let surroundings = service.surroundings(spec, &self.dependencies(spec));
+            if let Some(service) = self.service_mut(group) {
+                service.take_over(index, task, &surroundings, &active, step);
+                groups.insert(group);
+            }
+            step.end_transaction();
+        }
+        for group in groups {
+            self.review(group, step);
+        }
+    }
+
     fn on_maintenance(&mut self, task: &Task, _step: &mut Step) {
         self.change(group_of(&task.owner));
     }
@@ -214,6 +244,19 @@ impl Services {
         }
     }
 
+    /// Restarts the tasks whose revision is not known, because a user has just chosen the stack's revision.
+    pub(crate) fn outdate_unknown_revisions(&mut self, name: &str, step: &mut Step) {
+        let services = self.stacks.get_mut(name).into_iter().flat_map(|stack| stack.services.values_mut());
+        let mut groups = Vec::new();
+        for service in services.filter(|service| !service.of_unknown_revision().is_empty()) {
+            service.outdate_unknown_revisions(step);
+            groups.push(service.spec.group());
+        }
+        for group in groups {
+            self.review(&group, step);
+        }
+    }
+
     /// The services that now depend on `group`.
     pub(crate) fn dependents_of<'a>(&'a self, group: &'a str) -> impl Iterator<Item = &'a Service> {
         let listed = self.dependents.get(group).into_iter().flatten().filter_map(|dependent| self.service(dependent));
@@ -231,8 +274,12 @@ impl Services {
 
     fn dependencies(&self, spec: &Spec) -> Dependencies {
         let describe = |group: &String| match self.service(group) {
-            Some(service) => Dependency { instances: service.members(), dns: service.spec.dns_name(&self.name) },
-            None => Dependency { instances: Vec::new(), dns: String::new() },
+            Some(service) => Dependency {
+                instances: service.members(),
+                dns: service.spec.dns_name(&self.name),
+                is_stateful: service.spec.service.stateful,
+            },
+            None => Dependency { instances: Vec::new(), dns: String::new(), is_stateful: false },
         };
         spec.service.depends_on.0.iter().map(|(alias, group)| (alias.clone(), describe(group))).collect_map()
     }
@@ -304,12 +351,16 @@ impl Services {
         }
     }
 
-    /// Starts the `settle` time of the services whose templates may show these members.
+    /// Starts the `settle` time of the services whose templates or variables may show these members.
     fn on_members_changed(&mut self, group: &str, step: &mut Step) {
+        let is_stateful = self.service(group).is_some_and(|service| service.spec.service.stateful);
         let dependents = Vec::from_iter(self.dependents.get(group).into_iter().flatten().cloned());
         for affected in dependents.iter().map(String::as_str).chain([group]) {
             let Some(service) = self.service_mut(affected) else { continue };
-            if service.replicas.has_tasks() && service.versions.values().any(|spec| spec.follows_members()) {
+            let has_addresses = is_stateful && affected != group;
+            if service.replicas.has_tasks()
+                && (has_addresses || service.versions.values().any(|spec| spec.follows_members()))
+            {
                 service.is_settling = true;
                 step.wake_at(format!("{SETTLE_TIMER}{affected}"), step.now() + service.spec.service.settle.0);
             }
@@ -326,8 +377,11 @@ impl Services {
         let is_settling = following.clone().next().is_some() && lacks_members;
         let versions = if is_settling { Vec::new() } else { Vec::from_iter(following) };
         let surroundings = self.surroundings(service, versions);
+        let running = service.replicas.all().values().flat_map(Replica::runs).map(|run| run.version).collect_set();
+        let addresses_of = |spec: &Spec| Addresses::of(spec, &self.dependencies(spec));
+        let addresses = running.into_iter().map(|version| (version, addresses_of(service.spec_of(version)))).collect_map();
         let Some(service) = self.change(group) else { return };
-        service.review(&surroundings);
+        service.review(&surroundings, &addresses, step);
         service.is_settling = is_settling;
         if is_settling {
             step.wake_at(format!("{SETTLE_TIMER}{group}"), step.now() + service.spec.service.settle.0.max(secs(1)));

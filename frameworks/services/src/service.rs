@@ -1,8 +1,10 @@
 //! One running service: its replicas, and the specifications that they were made from.
 
 mod actor_load;
+pub(crate) mod addresses;
 pub(crate) mod backups;
 pub(crate) mod calls;
+mod found;
 pub(crate) mod launch;
 pub(crate) mod members;
 mod warnings;
@@ -17,12 +19,14 @@ use std::{
 
 use libprocess::internal::collections::{Collect, LookupMap};
 use mesos_framework::{
+    internal::StepInternal,
     prelude::*,
     replicas::{Autoscaler, Replicas, Run, Site, Target, index_of},
 };
 use serde::{Deserialize, Serialize};
 
 use self::{
+    addresses::Addresses,
     backups::{Backups, IDLE},
     calls::Calls,
     launch::{Configuration, Rendered},
@@ -176,6 +180,9 @@ impl Service {
         target.skips_leaving = self.state.skips_leaving;
         target.data_set = Some(&spec.stack.id);
         target.waiting.clone_from(&self.search.waiting);
+        if !step.await_tasks(&spec.group()) {
+            target.waiting.extend(0..target.count);
+        }
         if let Some(role) = &spec.service.update.last {
             target.last = self.with_role(role).collect_set();
         }
@@ -260,7 +267,8 @@ impl Service {
             let surroundings =
                 Surroundings::new(spec, state.count, &peers(spec, versions, replicas, state.count), dependencies)
                     .with_data_id(spec, state.backups.data_id.as_ref());
-            let (mut rendered, configuration) = render(spec, &surroundings, replicas, index, site, state.restarts)?;
+            let (mut rendered, mut configuration) = render(spec, &surroundings, replicas, index, site, state.restarts)?;
+            configuration.addresses = Addresses::of(spec, dependencies);
             rendered.name_certificate(spec, site, framework);
             let member = Member::at(spec, index, site);
             if state.backups.needs_idle_tasks() {
@@ -276,8 +284,14 @@ impl Service {
     }
 
     /// Finds the tasks that must be restarted or reloaded. Without an entry in `surroundings`, a version's tasks are
-    /// restarted only on request.
-    pub(crate) fn review(&mut self, surroundings: &BTreeMap<u64, Surroundings>) {
+    /// restarted only on request, or for an outdated address. `addresses` has the current ones for each version.
+    pub(crate) fn review(
+        &mut self,
+        surroundings: &BTreeMap<u64, Surroundings>,
+        addresses: &BTreeMap<u64, Addresses>,
+        step: &mut Step,
+    ) {
+        self.record_addresses(addresses, step);
         let restarts = self.state.restarts.to_string();
         let mut stale = Vec::new();
         self.reloads.clear();
@@ -286,9 +300,11 @@ impl Service {
                 let (spec, had) = (self.spec_of(run.version).clone(), Configuration::parse(&run.configuration));
                 let render = |around| render(&spec, around, &self.replicas, *index, &run.site, self.state.restarts).ok();
                 // A task that could not be launched again is better left running.
-                let wanted = surroundings.get(&run.version).and_then(render).map(|(_, configuration)| configuration);
+                let wanted = surroundings.get(&run.version).filter(|_| !had.is_unknown()).and_then(render);
+                let wanted = wanted.map(|(_, wanted)| Configuration { addresses: had.addresses.clone(), ..wanted });
+                let has_old_address = addresses.get(&run.version).is_some_and(|now| had.addresses.are_outdated_by(now));
                 match wanted.filter(|wanted| *wanted != had) {
-                    _ if had.restarts != restarts => stale.push(run.task.clone()),
+                    _ if had.restarts != restarts || has_old_address => stale.push(run.task.clone()),
                     Some(wanted) if wanted.process == had.process && spec.service.hooks.reload.is_some() => {
                         self.reloads.insert(*index, wanted.text());
                     }
@@ -299,6 +315,22 @@ impl Service {
         }
         stale.sort();
         self.replicas.review(|_, run| stale.binary_search(&run.task).is_ok());
+    }
+
+    /// A task of release 0.5.0, or one that was found after a restore, is taken to have the current addresses.
+    fn record_addresses(&mut self, addresses: &BTreeMap<u64, Addresses>, step: &mut Step) {
+        let mut completed = Vec::new();
+        for (index, replica) in self.replicas.all() {
+            let Some(run) = replica.run.as_ref().filter(|run| run.configuration != IDLE) else { continue };
+            let Some(current) = addresses.get(&run.version).filter(|current| !current.is_empty()) else { continue };
+            let had = Configuration::parse(&run.configuration);
+            if had.addresses.is_empty() {
+                completed.push((*index, Configuration { addresses: current.clone(), ..had }));
+            }
+        }
+        for (index, configuration) in completed {
+            self.replicas.reconfigured(index, configuration.text(), step);
+        }
     }
 }
 

@@ -1,15 +1,19 @@
 //! Describes the labelled services to `mesos lb`, in the form of Marathon's `/v2/apps`.
 
 use mesos_driver::access::Action;
-use mesos_framework::prelude::*;
+use mesos_framework::{internal::StepInternal, prelude::*};
 use serde_json::{Value, json};
 
 use crate::{Services, service::Service};
 
 /// A partial list would make the load balancer drop the others, so the caller must see all roles.
-pub(super) fn apps(services: &Services, call: &Call<'_>) -> Result<Value, ApiError> {
+pub(super) fn apps(services: &Services, call: &Call<'_>, step: &Step) -> Result<Value, ApiError> {
     call.approver.check_all(Action::ViewFrameworks)?;
     call.approver.check_all(Action::ViewTasks)?;
+    // After a restore, the stored tasks may have ended long ago. The load balancer keeps its last list meanwhile.
+    if !step.has_searched_tasks() {
+        return Err(ApiError::new(503, "the scheduler is comparing its tasks with the master's; try again in a moment"));
+    }
     let all = services.stacks.values().flat_map(|stack| stack.services.values());
     let is_labelled = |service: &&Service| service.spec.service.labels.keys().any(|key| key.starts_with("HAPROXY_"));
     let apps = all.filter(is_labelled).filter(|service| !service.conditions.stops).map(app);
@@ -20,13 +24,14 @@ pub(super) fn apps(services: &Services, call: &Call<'_>) -> Result<Value, ApiErr
 fn app(service: &Service) -> Value {
     let (spec, role) = (&service.spec, &service.spec.stack.role);
     let mut tasks = Vec::new();
-    let ready = service.replicas.all().values().filter(|replica| replica.is_ready() && !replica.is_leaving);
-    for run in ready.flat_map(|replica| replica.runs()).filter(|run| run.is_up()) {
+    let staying = service.replicas.all().values().filter(|replica| !replica.is_leaving);
+    for run in staying.flat_map(|replica| replica.serving()) {
         // A task of an earlier revision may have other ports.
         let own = service.spec_of(run.version);
         let port = |name| own.port_names().position(|own| own == name).and_then(|position| run.site.ports.get(position));
         let ports: Vec<_> = spec.port_names().map(port).collect();
-        tasks.push(json!({ "state": "TASK_RUNNING", "host": run.site.host, "ports": ports }));
+        let state = if run.is_up() { "TASK_RUNNING" } else { "TASK_UNREACHABLE" };
+        tasks.push(json!({ "state": state, "host": run.site.host, "ports": ports }));
     }
     let definitions =
         spec.service.ports.iter().map(|port| json!({ "name": port.0.name, "port": port.0.service_port.get() }));

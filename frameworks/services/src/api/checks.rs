@@ -121,8 +121,14 @@ impl Checker<'_> {
                 stack.is_none_or(|stack| self.call.approver.sees_workload(&stack.workload()))
             };
             let (other, count) = self.find(group).filter(is_visible).ok_or_else(|| self.unknown_dependency(group))?;
-            dependencies
-                .insert(alias.clone(), Dependency { instances: examples(other, count), dns: other.dns_name("services") });
+            dependencies.insert(
+                alias.clone(),
+                Dependency {
+                    instances: examples(other, count),
+                    dns: other.dns_name("services"),
+                    is_stateful: other.service.stateful,
+                },
+            );
         }
         let members = examples(spec, self.stack.count_after(&spec.name, self.next, &Options::new()));
         let surroundings = Surroundings::new(spec, members.len() as u32, &members, &dependencies);

@@ -74,6 +74,7 @@ pub(crate) fn up_observed(
         created: step.now().as_secs(),
         author: Caller::of(call.request).name().map(str::to_owned),
         has_succeeded: false,
+        is_rejected: false,
         uploads: uploads::choose(&file, &request.uploads, current).map_err(ApiError::bad_request)?,
     };
     let is_same = current.is_some_and(|Revision { record: old, .. }| {
@@ -108,6 +109,7 @@ pub(crate) fn up_observed(
         }
     }
     let stack = services.stacks.entry(name.clone()).or_insert(new);
+    stack.reject_later_revisions(step);
     stack.revisions.entry(number).or_insert(next);
     stack.state.failure = None;
     stack.switch_to(number, Phase::RollingOut, &request.options, step);
@@ -122,6 +124,7 @@ pub(crate) fn up_observed(
     }
     stack.prune(step);
     services.on_stack_changed(&name);
+    services.outdate_unknown_revisions(&name, step);
     Ok(plan)
 }
 
@@ -140,12 +143,9 @@ pub(super) fn roll_back(services: &mut Services, call: &Call<'_>, name: &str, st
     if stack.is_down() {
         return Err(conflict(format!("the stack {name} is down; start it with `mesos service up`")));
     }
-    let mut earlier = stack.revisions.range(..stack.state.revision).filter(|(_, revision)| revision.record.has_succeeded);
-    // During a rollback, the fallback is the revision that is being undone.
-    let is_rolling_back = stack.state.phase == Phase::RollingBack;
-    let unfinished = stack.state.fallback.filter(|number| *number != stack.state.revision && !is_rolling_back);
-    let number = request.revision.or(unfinished).or(earlier.next_back().map(|(number, _)| *number));
-    let number = number.ok_or_else(|| conflict("no earlier revision was rolled out completely; name one with --to"))?;
+    let number = request.revision.or(stack.rollback_target()).ok_or_else(|| {
+        conflict("no earlier revision was rolled out completely and has not been rolled back; name one with --to")
+    })?;
     let next = stack.revisions.get(&number).ok_or_else(|| {
         ApiError::not_found(format!("the stack has only the revisions {:?}", Vec::from_iter(stack.revisions.keys())))
     })?;
@@ -157,13 +157,29 @@ pub(super) fn roll_back(services: &mut Services, call: &Call<'_>, name: &str, st
              stack, or add --to {number} if the program's guide allows that downgrade"
         )));
     }
-    let plan = plan(stack, next, number, &Options::new(), step);
+    let mut plan = plan(stack, next, number, &Options::new(), step);
+    if number != stack.state.revision {
+        plan.changes.insert(0, describe_rollback(stack, number));
+    }
 
     let stack = find_to_change(services, call, name)?;
     stack.state.failure = None;
-    stack.switch_to(number, Phase::RollingBack, &Options::new(), step);
+    stack.roll_back_to(number, step);
     services.on_stack_changed(name);
+    services.outdate_unknown_revisions(name, step);
     Ok(plan)
+}
+
+fn describe_rollback(stack: &Deployment, number: u64) -> String {
+    let current = stack.state.revision;
+    let between = stack.revisions.iter().filter(|(other, _)| (number + 1..current).contains(other));
+    let rejected = between.filter(|(_, revision)| revision.record.is_rejected).map(|(other, _)| other.to_string());
+    match Vec::from_iter(rejected).join(", ") {
+        skipped if skipped.is_empty() => format!("go from revision {current} to revision {number}"),
+        skipped => {
+            format!("go from revision {current} to revision {number}, past {skipped}, which a rollback has left before")
+        }
+    }
 }
 
 /// The text of the stack file, and the package that it is from.
@@ -291,6 +307,8 @@ fn plan(stack: &Deployment, next: &Revision, number: u64, set: &Options, step: &
         let changed = Vec::from_iter(members.into_iter().filter(|key| before.get(*key) != after.get(*key)).cloned());
         if !changed.is_empty() {
             changes.push(format!("update the instances of {name}, for {}", changed.join(", ")));
+        } else if !running.of_unknown_revision().is_empty() {
+            changes.push(format!("update the instances of {name} whose revision the restored state lacks"));
         }
     }
     let omitted =

@@ -26,6 +26,7 @@ pub(crate) fn stack(services: &Services, stack: &Deployment, has_instances: bool
         created: revision.record.created,
         author: revision.record.author.clone(),
         succeeded: revision.record.has_succeeded,
+        rejected: revision.record.is_rejected,
     });
     let mut remaining = if has_instances { MAX_INSTANCES } else { 0 };
     let describe = |one| {
@@ -52,7 +53,7 @@ fn state(stack: &Deployment) -> StackState {
     let is_changing = |service: &Service| {
         let is_in_place = |(index, replica): (&u32, &Replica)| {
             if *index < service.index_limit() {
-                replica.is_current(service.version) && replica.is_steady()
+                replica.unreachable().is_some() || (replica.is_current(service.version) && replica.is_steady())
             } else {
                 replica.run.is_none()
             }
@@ -137,6 +138,15 @@ fn message(service: &Service, index: u32, replica: &Replica, step: &Step) -> Opt
     if let Some(message) = service.search.messages.get(&index) {
         return Some(message.clone());
     }
+    if let Some(run) = replica.unreachable().filter(|_| !replica.is_ready()) {
+        let host = run.site.location.hostname();
+        let next = match step.why_waiting(&service.replicas.owner(index)) {
+            _ if replica.may_have_data() => "if that host is lost for good, replace the instance",
+            Some(why) => why,
+            None => "it is kept until it returns or is replaced",
+        };
+        return Some(format!("{host} is unreachable, and the task may still run there; {next}"));
+    }
     let Some(run) = &replica.run else {
         let owner = service.replicas.owner(index);
         let no_offer = match service.replicas.assigned_agent(index, step) {
@@ -175,6 +185,7 @@ fn instance(service: &Service, index: u32, replica: &Replica, step: &Step) -> In
     let state = match run {
         None => "waiting",
         Some(run) if run.is_stopping => "stopping",
+        Some(run) if replica.unreachable().is_some_and(|kept| kept.task == run.task) => "unreachable",
         Some(run) if !run.is_running => "starting",
         Some(_) if replica.is_leaving => "leaving",
         Some(_) if !replica.has_joined => "joining",

@@ -80,6 +80,7 @@ fn should_serve_keys(stack: &Deployment, service: &Service) -> bool {
 fn describe_instance(instance: model::InstanceView) -> InstanceView {
     let state = match instance.state.as_str() {
         "waiting" => State::Waiting,
+        "unreachable" => State::Degraded,
         "starting" | "joining" => State::Deploying,
         "leaving" | "stopping" => State::Stopping,
         _ => State::Running,

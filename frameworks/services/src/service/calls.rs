@@ -12,7 +12,12 @@ use mesos_framework::{
 use mesos_protocol::internal::task_nodes::{keyed, load::Sample};
 
 pub(crate) use self::purpose::Purpose;
-use super::{Service, actor_load, context, launch::prologue, members::Surroundings, render};
+use super::{
+    Service, actor_load, context,
+    launch::{Configuration, prologue},
+    members::Surroundings,
+    render,
+};
 use crate::{
     revision::Spec,
     stack::{Autoscale, Time},
@@ -236,7 +241,9 @@ impl Service {
             let (write_files, contents) = rendered.write_files();
             script += &write_files;
             environment.extend(contents);
-            call.apply(configuration.text());
+            // A reload changes no variable.
+            let addresses = Configuration::parse(&run.configuration).addresses;
+            call.apply(Configuration { addresses, ..configuration }.text());
         }
         if purpose == Purpose::Updated {
             call.apply(self.spec.revision.to_string());

@@ -24,7 +24,11 @@ use minijinja::Value;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use super::members::{Dependencies, Member};
+use super::{
+    addresses::Addresses,
+    backups::IDLE,
+    members::{Dependencies, Member},
+};
 use crate::{
     revision::Spec,
     stack::{Check, Text, Time},
@@ -33,6 +37,8 @@ use crate::{
 
 /// An idle task creates it when it has written its files.
 pub(super) const IDLE_FILE: &str = ".idle";
+/// A volume that has it needs no hook `init`.
+pub(super) const INITIALIZED_FILE: &str = ".initialized";
 const MAX_RENDERED_BYTES: usize = 512 << 10;
 const MAX_INJECTED_ADDRESSES: usize = 256;
 
@@ -47,24 +53,44 @@ pub(crate) struct Rendered {
     is_idle: bool,
 }
 
-/// Tells whether a task must be restarted or reloaded. It is stored with the task as three words.
+/// Tells whether a task must be restarted or reloaded. It is stored with the task as three words, and then the addresses as JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Configuration {
     /// The number of restarts that had been requested.
     pub(crate) restarts: String,
     pub(crate) process: String,
     pub(crate) files: String,
+    /// Release 0.5.0 did not record them.
+    pub(crate) addresses: Addresses,
 }
 
 impl Configuration {
+    const UNKNOWN: &str = "unknown";
+
     pub(crate) fn parse(text: &str) -> Configuration {
-        let mut words = text.split(' ').map(str::to_owned);
+        let mut words = text.splitn(4, ' ').map(str::to_owned);
         let mut next = || words.next().unwrap_or_default();
-        Configuration { restarts: next(), process: next(), files: next() }
+        Configuration {
+            restarts: next(),
+            process: next(),
+            files: next(),
+            addresses: serde_json::from_str(&next()).unwrap_or_default(),
+        }
+    }
+
+    /// For a task whose revision the stored state lacks. Without `restarts`, the task is stale.
+    pub(crate) fn unknown(restarts: Option<u64>) -> Configuration {
+        let restarts = restarts.map_or(Self::UNKNOWN.to_owned(), |count| count.to_string());
+        Configuration { restarts, process: Self::UNKNOWN.into(), files: Self::UNKNOWN.into(), ..Configuration::default() }
+    }
+
+    pub(crate) fn is_unknown(&self) -> bool {
+        self.process == Self::UNKNOWN
     }
 
     pub(crate) fn text(&self) -> String {
-        format!("{} {} {}", self.restarts, self.process, self.files)
+        let words = format!("{} {} {}", self.restarts, self.process, self.files);
+        if self.addresses.is_empty() { words } else { format!("{words} {}", json!(self.addresses)) }
     }
 }
 
@@ -109,7 +135,8 @@ impl Rendered {
     pub(crate) fn configuration(&self, restarts: u64) -> Configuration {
         let digest = |value: serde_json::Value| format!("{:.16}", format!("{:x}", Sha256::digest(value.to_string())));
         let process = digest(json!([self.command, self.health, self.ready, self.env]));
-        Configuration { restarts: restarts.to_string(), process, files: digest(json!(self.files)) }
+        let files = digest(json!(self.files));
+        Configuration { restarts: restarts.to_string(), process, files, addresses: Addresses::default() }
     }
 
     /// A script that writes the files, and the variables that hold their contents. The paths need no quoting.
@@ -152,7 +179,7 @@ impl Rendered {
             .name(format!("{}-{}", spec.group(), member.index))
             .charged_to(&spec.group(), spec.author.as_deref())
             .kill_grace(service.kill_grace())
-            .discovery(discovery(spec, member))
+            .discovery(discovery(spec, member, if self.is_idle { IDLE } else { spec.digest() }))
             .label(requests::LABEL, "true");
         if spec.holds_up_drains() {
             draft = draft.label(TaskLabel::Drain.key(), COOPERATIVE);
@@ -265,7 +292,7 @@ pub(crate) fn prologue(spec: &Spec) -> String {
 }
 
 fn run_init(spec: &Spec) -> String {
-    let marker = format!("{VOLUME_PATH}/.initialized");
+    let marker = format!("{VOLUME_PATH}/{INITIALIZED_FILE}");
     match (&spec.service.hooks.init, &spec.service.volume) {
         (None, _) => String::new(),
         (Some(_), None) => "/bin/sh -ec \"$SERVICE_INIT\" || exit\n".to_owned(),
@@ -313,7 +340,7 @@ fn container(spec: &Spec) -> Option<ContainerInfo> {
     Some(ContainerInfo { volumes, ..container })
 }
 
-fn discovery(spec: &Spec, member: &Member) -> DiscoveryInfo {
+fn discovery(spec: &Spec, member: &Member, version: &str) -> DiscoveryInfo {
     let port = |name: &String| DiscoveryPort {
         number: member.ports.get(name).copied().unwrap_or_default(),
         name: Some(name.clone()),
@@ -326,7 +353,7 @@ fn discovery(spec: &Spec, member: &Member) -> DiscoveryInfo {
         name: Some(format!("{}-{}", spec.name, spec.stack.name)),
         environment: None,
         location: None,
-        version: None,
+        version: Some(version.to_owned()),
         ports: spec.port_names().map(port).collect(),
         labels: Labels::none(),
     }

@@ -68,6 +68,8 @@ impl Member {
 pub(crate) struct Dependency {
     pub(crate) instances: Vec<Member>,
     pub(crate) dns: String,
+    #[serde(skip)]
+    pub(crate) is_stateful: bool,
 }
 
 /// By alias.
@@ -86,7 +88,7 @@ pub(crate) fn peers(spec: &Spec, versions: &BTreeMap<u64, Arc<Spec>>, replicas: 
     }
     for (index, replica) in in_service {
         // While a replacement starts, the old task is the one that serves.
-        let run = replica.runs().find(|run| run.is_up()).or(replica.runs().find(|run| !run.is_stopping));
+        let run = replica.serving().next().or(replica.runs().find(|run| !run.is_stopping));
         let Some(run) = run else { continue };
         let peer = Member::at(versions.get(&run.version).map_or(spec, Arc::as_ref), *index, &run.site);
         // A task of another revision may lack a port that the templates name.
@@ -102,13 +104,13 @@ impl Service {
         peers(spec, &self.versions, &self.replicas, self.state.count)
     }
 
-    /// What dependents see: the placed instances of a stateful service, or else the ready ones.
+    /// What dependents see: the placed instances of a stateful service, or else those that serve.
     pub(crate) fn members(&self) -> Vec<Member> {
         if self.spec.service.stateful {
             return self.peers(&self.spec);
         }
-        let ready = self.replicas.all().range(..self.state.count).filter(|(_, replica)| replica.is_ready());
-        let serving = ready.filter_map(|(index, replica)| Some((index, replica.runs().find(|run| run.is_up())?)));
+        let in_service = self.replicas.all().range(..self.state.count);
+        let serving = in_service.filter_map(|(index, replica)| Some((index, replica.serving().next()?)));
         serving.map(|(index, run)| Member::at(self.spec_of(run.version), *index, &run.site)).collect()
     }
 }

@@ -18,7 +18,7 @@ use crate::{
     revision::Spec,
     service::{
         Service, calls,
-        launch::{IDLE_FILE, prologue},
+        launch::{IDLE_FILE, INITIALIZED_FILE, prologue},
     },
     stack::Time,
 };
@@ -75,7 +75,10 @@ impl Service {
             }
             Stage::Load => {
                 let unpack = if copies_volumes { &format!("tar -C {VOLUME_PATH}/ -xopf -\n") } else { "" };
-                Action::Load { part, script: format!("{erase}{unpack}(\n:\n{hook}\n)\n{sync}") }
+                // The hook `init` would overwrite the data. A keyed backup has only the keys, so the rest needs that hook.
+                let needs_marker = spec.service.hooks.init.is_some() && !spec.service.keyed;
+                let mark = if needs_marker { &format!("true > {VOLUME_PATH}/{INITIALIZED_FILE}\n") } else { "" };
+                Action::Load { part, script: format!("{erase}{unpack}(\n:\n{hook}\n)\n{mark}{sync}") }
             }
         };
         let view = &operation.view;
