@@ -40,7 +40,8 @@ impl Story {
             let is_replaceable = has_other_agents && !self.model.shape.has_volume(service);
             let instances = self.model.service(service);
             instances.has_lost_contact = true;
-            instances.may_start |= has_other_agents && !tasks.is_empty();
+            // An app's unreachableStrategy may replace its instances on the first agent that returns.
+            instances.may_start |= (has_other_agents || service == Service::Api) && !tasks.is_empty();
             if is_replaceable {
                 instances.replaceable.extend(tasks.into_iter().map(|task| task.id));
             }

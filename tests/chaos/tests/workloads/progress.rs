@@ -32,9 +32,9 @@ impl Story {
         self.world.heal().await;
         let deadline = self.world.now() + SETTLE_TIMEOUT;
         while !self.is_control_plane_up().await {
+            self.world.reactivate_agents().await;
             self.wait_before(deadline, "the agents and schedulers have not returned").await;
         }
-        self.world.reactivate_agents().await;
         self.drained_hosts.clear();
         for workload in Workload::ALL {
             if self.model.workload(workload).is_unknown {
@@ -113,7 +113,7 @@ impl Story {
             let mut row = Value::Null;
             if self.schedulers.contains(&scheduler) {
                 let listing = self.world.get(scheduler, &format!("/framework/list?name={}", workload.name())).await;
-                row = listing.ok_or("a scheduler does not answer")?["rows"][0].take();
+                row = listing.ok_or("a scheduler does not answer")?["rows"][0].clone();
             }
             let ending = match self.ending(workload, &row) {
                 Err(_) if self.has_lost_volumes(workload).await => Ending::NeedsAttention,

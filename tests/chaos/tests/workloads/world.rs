@@ -288,7 +288,7 @@ impl World {
         self.killed_masters.is_empty() && self.paused_masters.is_empty()
     }
 
-    /// The master's list of agents, with their reservations and volumes, if it has all that are in the cluster.
+    /// The master's list of agents, with their reservations and volumes, if all that are in the cluster are active.
     pub(super) async fn complete_agent_list(&self) -> Option<String> {
         let listing = self.cluster.read("/master/slaves").await;
         let active = listing["slaves"].as_array()?.iter().filter(|agent| agent["active"] == true);
@@ -458,7 +458,7 @@ impl World {
         self.schedulers = schedulers;
     }
 
-    /// Ends all drains, also those that a restore has brought back. Call it when all agents are registered.
+    /// Ends all drains, also those that a restore has brought back.
     pub(super) async fn reactivate_agents(&self) {
         for id in &self.drained {
             self.call_master("REACTIVATE_AGENT", id.clone()).await;
