@@ -267,6 +267,31 @@ fn stdin_and_the_warning_signal_reach_a_script() {
 }
 
 #[test]
+fn scripts_run_as_they_were_submitted() {
+    let cluster = Cluster::start(1);
+    cluster.write("helper.py", "NAME = 'python'");
+    expect(&cluster.submit("--cpus 0.1 --wdir .", "until [ -e go ]; do sleep 0.1; done"), 0, &[]);
+    let scripts = [
+        ("job.sh", "job.sh", "#!/bin/sh\necho plain VERSION"),
+        ("here.sh", "sh here.sh", "[ $0 = ./here.sh ] && echo in place VERSION || echo copy VERSION"),
+        ("job.py", "python3 job.py", "import helper\nprint(helper.NAME, VERSION)"),
+    ];
+    for (file, command, text) in scripts {
+        for version in ["1", "2"] {
+            cluster.write(file, text.replace("VERSION", version));
+            fs::set_permissions(cluster.testbed.path(file), std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+            expect(&cluster.submit("--cpus 0.1 --wdir . --after 1", command), 0, &[]);
+        }
+    }
+    cluster.write("go", "");
+    for (job, output) in (2..).zip(["plain 1", "plain 2", "copy 1", "in place 2", "python 1", "python 2"]) {
+        expect(&cluster.run(&format!("wait {job}")), 0, &[]);
+        assert_eq!(cluster.stdout(&format!("logs {job}")).trim_end(), output);
+    }
+    assert!(cluster.stdout("logs 4 --stderr").contains("./here.sh has changed"));
+}
+
+#[test]
 fn failed_retry_keeps_the_earlier_results() {
     let cluster = Cluster::start(1);
     // Task 2 keeps the first executor alive.

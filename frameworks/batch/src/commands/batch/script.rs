@@ -14,6 +14,7 @@ use super::{directives::Directives, flags::shell_words, slurm, submission::Submi
 /// Only this much of a file is read as a script.
 pub(super) const MAX_SCRIPT_BYTES: usize = 1 << 20;
 const INTERPRETERS: [&str; 9] = ["sh", "bash", "zsh", "python", "perl", "ruby", "node", "julia", "Rscript"];
+const SHELLS: [&str; 5] = ["sh", "bash", "dash", "ksh", "zsh"];
 
 /// A command that names a file of this machine as its program, or as the first argument of an interpreter.
 pub(super) struct Script {
@@ -37,6 +38,10 @@ fn first_word(command: &str) -> Option<(&str, &str)> {
     (is_whole && !word.is_empty()).then_some((word, rest))
 }
 
+fn without_version(program: &str) -> &str {
+    program.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.')
+}
+
 fn is_on_path(name: &str) -> bool {
     std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())
         .any(|directory| directory.is_absolute() && directory.join(name).is_file())
@@ -49,7 +54,7 @@ impl Script {
         // The name of a file may have spaces.
         let split = if Path::new(command).is_file() { Some((command, "")) } else { first_word(command) };
         let Some((program, arguments)) = split else { return Ok(None) };
-        let is_interpreter = INTERPRETERS.contains(&program.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.'));
+        let is_interpreter = INTERPRETERS.contains(&without_version(program));
         let (interpreter, word, rest) = match first_word(arguments) {
             Some((file, rest)) if is_interpreter => (Some(program.to_owned()), file, rest),
             _ => (None, program, arguments),
@@ -113,18 +118,40 @@ impl Script {
         if spec.name.is_empty() {
             spec.name = format!("{:.24}", self.name().replace(char::is_control, " "));
         }
-        spec.command = match &self.interpreter {
-            Some(interpreter) => format!("{interpreter} {program}{}", self.rest),
-            None => format!("{program}{}", self.rest),
-        };
+        spec.command = format!("{program}{}", self.rest);
         Ok(())
+    }
+
+    /// The start of a command that runs the file which a shell word names.
+    fn invocation(&self, file: &str) -> String {
+        match &self.interpreter {
+            Some(interpreter) => format!("{interpreter} {file}"),
+            None => file.to_owned(),
+        }
+    }
+
+    /// The name of the program that reads the script, without a version.
+    fn language(&self) -> String {
+        let text = self.text();
+        let line = self.interpreter.as_deref().or_else(|| text.lines().next()?.strip_prefix("#!")).unwrap_or("sh");
+        let mut names = line.split_whitespace().filter_map(|word| word.rsplit('/').next());
+        let name = names.find(|name| *name != "env" && !name.starts_with('-')).unwrap_or_default();
+        without_version(name).to_owned()
+    }
+
+    /// Whether it may look for modules, libraries or other files beside itself.
+    fn needs_its_place(&self) -> bool {
+        let text = self.text();
+        self.is_binary()
+            || !SHELLS.contains(&self.language().as_str())
+            || ["$0", "${0", "BASH_SOURCE"].iter().any(|variable| text.contains(variable))
     }
 
     fn name(&self) -> String {
         self.path.file_name().unwrap_or_default().to_string_lossy().into_owned()
     }
 
-    /// Returns the shell word that replaces the path in the command.
+    /// Returns what replaces the interpreter and the path in the command.
     fn upload(&self, submission: &mut Submission) -> Result<Option<String>, String> {
         let is_shared = submission.spec.wdir.is_some();
         let shown = self.path.to_string_lossy();
@@ -139,7 +166,7 @@ impl Script {
                 return Ok(None);
             }
             upload.kind = Kind::Executable;
-            return Ok((copy != shown).then_some(copy));
+            return Ok((copy != shown).then(|| self.invocation(&copy)));
         }
         if may_be_supplied(submission) {
             if self.path.is_relative() {
@@ -156,7 +183,7 @@ impl Script {
             && (is_executable || self.interpreter.is_some())
             && converted(&self.head).is_none();
         let has_namesake = submission.spec.uploads.iter().any(|upload| upload.name == name);
-        let is_installed = self.path.is_absolute() && (has_namesake || !self.is_users_own());
+        let is_installed = self.path.is_absolute() && (has_namesake || !self.is_users_own(submission));
         if may_run_in_place && (is_installed || (is_shared && self.is_binary())) {
             return Ok(None);
         }
@@ -166,12 +193,29 @@ impl Script {
         for upload in submission.spec.uploads.iter_mut().filter(|upload| upload.name == name) {
             upload.kind = Kind::Executable;
         }
-        if !may_run_in_place {
-            return Ok(Some(copy));
+        // A shell reads its script as it goes, so even an edit after the start would reach one that runs in place.
+        if !may_run_in_place || !self.needs_its_place() {
+            return Ok(Some(self.invocation(&copy)));
         }
-        let original = shell_words(&[PathBuf::from_iter(Path::new(".").join(&self.path).components()).to_string_lossy()]);
+        Ok(Some(self.invocation_in_place(&copy)))
+    }
+
+    /// Runs the original if the agent has it with the text that was submitted, and otherwise the uploaded copy.
+    fn invocation_in_place(&self, copy: &str) -> String {
+        let path = PathBuf::from_iter(Path::new(".").join(&self.path).components());
+        let original = shell_words(&[path.to_string_lossy()]);
         let test = if self.interpreter.is_some() { "-r" } else { "-x" };
-        Ok(Some(format!("\"$([ {test} {original} ] && echo {original} || echo {copy})\"")))
+        let note = shell_words(&[format!("{} has changed, so the copy that was submitted runs", path.display())]);
+        let invocation = self.invocation(&format!(
+            "\"$(if [ ! {test} {original} ]; then echo {copy}; elif cmp -s {original} {copy}; then echo {original}; \
+             else echo {note} >&2; echo {copy}; fi)\""
+        ));
+        if self.language() != "python" {
+            return invocation;
+        }
+        // The copy imports the modules that are beside the original.
+        let directory = shell_words(&[path.parent().unwrap_or(&path).to_string_lossy()]);
+        format!("env PYTHONPATH={directory}\"${{PYTHONPATH:+:$PYTHONPATH}}\" {invocation}")
     }
 
     fn is_uploaded(&self, submission: &Submission) -> bool {
@@ -179,9 +223,10 @@ impl Script {
         submission.spec.uploads.contains(&own.upload)
     }
 
-    /// Whether an absolute path is below the current or the home directory.
-    fn is_users_own(&self) -> bool {
-        let directories = [std::env::current_dir().ok(), std::env::home_dir()];
+    /// Whether an absolute path is below the current directory, the home directory or that of `--wdir`.
+    fn is_users_own(&self, submission: &Submission) -> bool {
+        let shared = submission.spec.wdir.as_ref().map(PathBuf::from);
+        let directories = [std::env::current_dir().ok(), std::env::home_dir(), shared];
         directories.iter().flatten().any(|directory| directory.parent().is_some() && self.path.starts_with(directory))
     }
 
