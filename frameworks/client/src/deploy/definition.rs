@@ -33,12 +33,14 @@ impl DefinitionArgs {
         if !definition.is_object() && !definition.is_array() {
             return Err(refusal("expected a definition in JSON or YAML, but found no members".into()));
         }
-        let mistakes = near_misses::find(kind, &definition, "");
+        let unknown = unknown_members(&definition);
+        let mut mistakes = near_misses::find(kind, &definition, "");
+        let misspelled = unknown.iter().filter(|member| near_misses::is_misspelling(member, &definition));
+        mistakes.extend(misspelled.map(|member| printable(&member.to_string())));
         if !mistakes.is_empty() && !self.yes {
             let heading = refusal("nothing was changed; correct these members".into()).why;
             return Err(Failure::new(format!("{heading}\n  {}", mistakes.join("\n  "))));
         }
-        let unknown = unknown_members(&definition);
         for member in &unknown {
             eprintln!("warning: {}", printable(&member.to_string()));
         }

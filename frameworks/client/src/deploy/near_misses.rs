@@ -1,5 +1,7 @@
-//! Finds members that are written as other systems write them, and without which a workload would do something else.
+//! Finds members that are misspelled or written as other systems write them, and without which a workload would do something
+//! else.
 
+use mesos_driver::internal::Unknown;
 use serde_json::Value;
 
 use super::kind::Kind;
@@ -8,17 +10,26 @@ use crate::values::parse_size;
 /// Pairs of a wrong member and the right one.
 type Corrections = &'static [(&'static str, &'static str)];
 
-const APP: Corrections =
-    &[("image", "container.docker.image"), ("replicas", "instances"), ("command", "cmd"), ("environment", "env")];
+const APP: Corrections = &[
+    ("image", "container.docker.image"),
+    ("replicas", "instances"),
+    ("command", "cmd"),
+    ("environment", "env"),
+    ("memory", "mem"),
+];
 const POD: Corrections = &[("replicas", "scaling.instances"), ("instances", "scaling.instances"), ("env", "environment")];
 const JOB: Corrections = &[
     ("cron", "schedule"),
     ("timezone", "scheduleTimeZone"),
     ("image", "container.image"),
     ("cmd", "command"),
+    ("memory", "mem"),
     ("env", "environmentVariables"),
     ("environment", "environmentVariables"),
 ];
+
+/// From this length on, a misspelling may differ from the name in two letters.
+const LONG_NAME: usize = 8;
 
 /// One line for each near miss in a definition, or in the lists and groups that it has.
 pub(super) fn find(kind: Kind, definition: &Value, path: &str) -> Vec<String> {
@@ -53,11 +64,41 @@ pub(super) fn find(kind: Kind, definition: &Value, path: &str) -> Vec<String> {
     found
 }
 
+/// Whether an unknown member is a slip for a known one that the definition lacks. A name that only resembles a known one may
+/// be meant for another program.
+pub(super) fn is_misspelling(member: &Unknown, definition: &Value) -> bool {
+    let (Some(right), Some((parent, wrong))) = (member.nearest, member.path.rsplit_once('/')) else { return false };
+    let parent = parent.replace('(', "/").replace(')', "");
+    if definition.pointer(&format!("{parent}/{right}")).is_some_and(|value| !value.is_null()) {
+        return false;
+    }
+    let letters = |name: &str| name.replace(['_', '-'], "").to_lowercase();
+    let max_edits = if right.len() >= LONG_NAME { 2 } else { 1 };
+    strsim::osa_distance(&letters(wrong), &letters(right)) <= max_edits
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn slips_are_told_from_foreign_members() {
+        let is_refused = |job: Value| {
+            let list = json!([job]);
+            let members = mesos_driver::internal::Members::of(&list);
+            members.allow(&list[0], &["schedule", "retries", "cpus", "healthChecks", "owner"]);
+            is_misspelling(&members.unknown()[0], &list)
+        };
+        for name in ["shedule", "Schedule", "scheduel", "retires", "cpu", "health_checks"] {
+            assert!(is_refused(json!({ name: 1 })), "{name}");
+        }
+        for name in ["ownerTeam", "scheduledBy", "team"] {
+            assert!(!is_refused(json!({ name: 1 })), "{name}");
+        }
+        assert!(!is_refused(json!({ "schedule": "@daily", "schedule2": "@hourly" })));
+    }
 
     #[test]
     fn nested_definitions_are_checked_but_not_their_maps() {
