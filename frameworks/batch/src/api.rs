@@ -40,6 +40,7 @@ pub(crate) fn respond(batch: &mut Batch, call: &Call<'_>, step: &mut Step) -> Re
             id
         }
         ("POST", [id, "retry"]) => control::retry(batch, call, id, step)?,
+        ("POST", [id, "fetched"]) => control::mark_fetched(batch, call, id, step)?,
         ("POST", [id, "resize"]) => control::resize(batch, call, id, step)?,
         ("POST", [id, "limit"]) => control::limit(batch, call, id, step)?,
         ("POST", [id, "tasks", indexes, "cancel"]) => control::cancel_tasks(batch, call, id, indexes, step)?,

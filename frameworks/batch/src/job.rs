@@ -70,6 +70,9 @@ pub(crate) struct State {
     /// Once it is set, nothing more is started.
     pub(crate) verdict: Option<Verdict>,
     pub(crate) ended: Option<Duration>,
+    /// A user has copied all collected files since the job ended.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) was_fetched: bool,
     /// The number of executors so far.
     executors: u32,
     /// Set from the placement of a gang until its last slot has ended.
@@ -161,6 +164,11 @@ impl Job {
 
     pub(crate) fn has_succeeded(&self) -> bool {
         self.stage() == JobState::Succeeded
+    }
+
+    /// Whether its record may be the only way to files that its submitter has asked for.
+    pub(crate) fn has_unfetched_files(&self) -> bool {
+        !self.spec().collect.is_empty() && self.state.executors > 0 && !self.state.was_fetched
     }
 
     /// Stored bytes that the job is still entitled to.

@@ -13,6 +13,7 @@
 //! | `POST /ID/tasks/INDEXES/cancel`, `POST /ID/tasks/INDEXES/retry` | | [`JobView`] |
 //! | `POST /ID/resize` | `cpus`, `mem`, `disk` or `time_limit` | [`JobView`]; the job must have ended |
 //! | `POST /ID/limit` | [`Limit`] | [`JobView`] |
+//! | `POST /ID/fetched` | | [`JobView`]; the job must have ended |
 //! | `GET /ID/outputs?from=POSITION&failed=true` | | [`OutputPage`] |
 //! | `GET /ID/previous/tasks`, `GET /ID/previous/outputs` | | The same for the last success of retried tasks |
 //! | `DELETE /ID` | | 204; the job must have ended |

@@ -1,6 +1,7 @@
 //! All jobs, with their dependencies and their retention.
 
 mod dependencies;
+mod retention;
 
 use std::{
     cell::RefCell,
@@ -21,7 +22,7 @@ use mesos_framework::{
 use mesos_protocol::{ids::ExecutorId, internal::uploads::Files, units::parse_duration};
 use serde_json::{Value, json};
 
-use self::dependencies::Dependencies;
+use self::{dependencies::Dependencies, retention::Ended};
 use crate::{
     api,
     fair_share::FairShare,
@@ -42,7 +43,8 @@ const AGENTS: &str = "agents";
 #[derive(Args, Clone, Debug)]
 #[group(id = "batch_config")]
 pub struct Config {
-    /// Number of ended jobs that stay listed. Older ones are removed, with their input.
+    /// Number of ended jobs that stay listed. As many again stay if their collected files have not been fetched. Beyond
+    /// that, the submitter with the most jobs loses its oldest.
     #[arg(long = "keep_jobs", value_name = "NUMBER", default_value_t = 1000, value_parser = value_parser!(u32).range(1..=100_000))]
     keep_jobs: u32,
     /// Time after which a submitter's past use counts half in the order of jobs. With 0secs, past use is forgotten.
@@ -64,8 +66,7 @@ pub struct Batch {
     /// By submitter and token.
     tokens: BTreeMap<(String, String), JobId>,
     dependencies: Dependencies,
-    /// In order of their ends.
-    ended: BTreeSet<(Duration, JobId)>,
+    ended: Ended,
     /// Jobs whose task states may have changed since the last commit.
     changed: BTreeSet<JobId>,
     /// The sum of [`Job::reserved_bytes`].
@@ -96,7 +97,7 @@ impl Framework for Batch {
             last_id: stored.model(storage::LAST_JOB)?.unwrap_or(0),
             tokens: BTreeMap::new(),
             dependencies: Dependencies::default(),
-            ended: BTreeSet::new(),
+            ended: Ended::default(),
             changed: BTreeSet::new(),
             reserved_bytes: 0,
             usage_bytes: 0,
@@ -172,8 +173,7 @@ impl Framework for Batch {
             self.reserved_bytes += job.reserved_bytes();
             step.end_transaction();
         }
-        let excess = self.ended.len().saturating_sub(self.config.keep_jobs as usize);
-        for id in Vec::from_iter(self.ended.iter().take(excess).map(|(_, id)| *id)) {
+        for id in self.ended.excess(self.config.keep_jobs as usize) {
             if self.reader_of(id).is_none() {
                 self.remove(id, step);
                 step.end_transaction();
@@ -292,7 +292,7 @@ impl Batch {
     fn insert(&mut self, job: Job, step: &mut Step) {
         let id = job.id;
         self.tokens.extend(job.spec().token.clone().map(|token| ((job.definition.submitter.clone(), token), id)));
-        self.ended.extend(job.state.ended.map(|time| (time, id)));
+        self.ended.insert(&job);
         self.reserved_bytes += job.reserved_bytes();
         self.usage_bytes += job.usages.bytes();
         self.dependencies.add(&job);
@@ -320,17 +320,15 @@ impl Batch {
         let slots_before = job.executors.slots();
         self.reserved_bytes -= job.reserved_bytes();
         self.usage_bytes -= job.usages.bytes();
+        self.ended.remove(job);
         let result = change(job, step);
         job.settle(step);
+        self.ended.insert(job);
         self.fair_share.on_change(job, slots_before, step);
         self.reserved_bytes += job.reserved_bytes();
         self.usage_bytes += job.usages.bytes();
         self.changed.insert(id);
         if job.state.ended != ended_before {
-            if let Some(time) = ended_before {
-                self.ended.remove(&(time, id));
-            }
-            self.ended.extend(job.state.ended.map(|time| (time, id)));
             self.dependencies.ended_or_reopened.insert(id);
         }
         Some(result)
@@ -355,7 +353,7 @@ impl Batch {
     /// Removes an ended job.
     pub(crate) fn remove(&mut self, id: JobId, step: &mut Step) {
         let Some(job) = self.jobs.remove(&id) else { return };
-        self.ended.remove(&(job.state.ended.unwrap_or_default(), id));
+        self.ended.remove(&job);
         if let Some(token) = job.spec().token.clone() {
             self.tokens.remove(&(job.definition.submitter.clone(), token));
         }

@@ -1,6 +1,7 @@
 //! Drives the scheduler through its API and the executors' protocol. It fails over after every step.
 
 mod control;
+mod retention;
 mod scheduling;
 
 use std::collections::BTreeMap;
@@ -277,18 +278,6 @@ fn million_lines_fit_the_store_and_a_second_million_is_refused() {
     assert_eq!(rig.get("1/tasks/1000000")["line"], format!("{:040}", 999_999));
     let stored: usize = rig.0.stored().bytes("").map(|(key, value)| key.len() + value.len() + 64).sum();
     assert!(stored + rig.0.framework().jobs[&1].reserved_bytes() < MAX_NAMESPACE_BYTES);
-}
-
-#[test]
-fn oldest_ended_jobs_are_removed() {
-    let mut rig = Rig(Harness::new(mesos_protocol::flags::read("--keep_jobs 2").unwrap()));
-    for job in 1..=4 {
-        rig.submit(json!({}));
-        if job > 1 {
-            rig.call("POST", &format!("{job}/cancel"), Value::Null);
-        }
-    }
-    assert_eq!(Vec::from_iter(rig.get("")["jobs"].as_array().unwrap().iter().map(|job| &job["id"])), [4, 3, 1]);
 }
 
 /// The fixture has each value as JSON, or a binary one as `{"bytes": […]}`.

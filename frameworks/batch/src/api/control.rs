@@ -1,4 +1,4 @@
-//! The requests that retry a job, change its limit, or act on some of its tasks.
+//! The requests that retry a job, change its limit, mark it as fetched, or act on some of its tasks.
 
 use mesos_framework::prelude::*;
 
@@ -115,6 +115,16 @@ pub(super) fn resize(batch: &mut Batch, call: &Call<'_>, id: &str, step: &mut St
     spec.time_limit = resize.time_limit.or(spec.time_limit);
     spec.validate()?;
     batch.change(id, step, |job, step| job.set_spec(spec, step));
+    Ok(id)
+}
+
+pub(super) fn mark_fetched(batch: &mut Batch, call: &Call<'_>, id: &str, step: &mut Step) -> Result<JobId, ApiError> {
+    let job = find_to_change(batch, call, id)?;
+    let id = job.id;
+    if !job.stage().has_ended() {
+        return Err(conflict(format!("job {id} has not ended, so it may collect more files; wait for it")));
+    }
+    batch.change(id, step, |job, _| job.state.was_fetched = true);
     Ok(id)
 }
 

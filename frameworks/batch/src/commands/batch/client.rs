@@ -236,6 +236,11 @@ impl Client {
         self.call(Request::post(&format!("/v1/jobs/{id}/limit"), &limit), "Repeat the command").await
     }
 
+    /// Tells the scheduler that the job's files have been copied. If this fails, the job is only kept for longer.
+    pub(super) async fn mark_fetched(&self, id: JobId) {
+        let _ = self.api.send_within(&request("POST", &format!("/{id}/fetched")), Duration::ZERO).await;
+    }
+
     pub(super) async fn resize(&self, id: JobId, resize: &Resize) -> Result<JobView, Failure> {
         self.call(Request::post(&format!("/v1/jobs/{id}/resize"), resize), "Repeat the command").await
     }

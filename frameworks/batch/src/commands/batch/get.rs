@@ -232,6 +232,8 @@ pub(super) struct Collector<'a> {
     with_failed: bool,
     with_cancelled: bool,
     unmatched: bool,
+    /// It copies the collected files of all tasks, and not of an earlier run.
+    takes_all: bool,
     target: Target,
     /// By position.
     is_wanted: Vec<bool>,
@@ -272,6 +274,7 @@ impl<'a> Collector<'a> {
             with_failed: destination.failed,
             with_cancelled: false,
             unmatched: destination.unmatched,
+            takes_all: destination.indexes.is_none() && !destination.unmatched && !destination.previous,
             target,
             is_wanted,
             first_wanted: 0,
@@ -375,8 +378,13 @@ impl<'a> Collector<'a> {
     pub(super) async fn finish(mut self) -> Result<Copied, Failure> {
         self.timeout = FAILOVER_TIMEOUT;
         self.unreadable.clear();
-        self.with_cancelled = self.with_failed && self.client.job(self.job).await?.counts.cancelled > 0;
+        // Read before the copying, during which a job may end with further files.
+        let job = self.client.job(self.job).await?;
+        self.with_cancelled = self.with_failed && job.counts.cancelled > 0;
         self.copy_ended().await?;
+        if self.takes_all && job.state.has_ended() && self.result.errors.is_empty() {
+            self.client.mark_fetched(self.job).await;
+        }
         let Target { copied, replaced, unchanged, .. } = self.target;
         let mut result = Copied { copied, replaced, unchanged, ..self.result };
         result.missing.sort_unstable();
