@@ -17,6 +17,10 @@ pub mod batch {
     pub use crate::batch::*;
 }
 
+pub mod kill_mode {
+    pub use crate::kill_mode::*;
+}
+
 pub mod lifecycle {
     pub use crate::lifecycle::*;
 }

@@ -25,6 +25,7 @@ mod exit;
 pub mod group;
 #[doc(hidden)]
 pub mod internal;
+mod kill_mode;
 pub mod kill_policy;
 mod lifecycle;
 mod main_thread;

@@ -5,6 +5,7 @@ mod nested;
 pub(crate) mod probes;
 mod process;
 mod scripted;
+mod top_down;
 
 use std::{
     future::Future,
@@ -48,6 +49,18 @@ pub trait Runner: Send + Sync + 'static {
 
     /// Sends SIGTERM to the whole process tree.
     fn terminate(&self) -> Boxed<()>;
+
+    /// Whether [`terminate_main`](Runner::terminate_main) spares the main process's descendants.
+    #[doc(hidden)]
+    fn can_terminate_main(&self) -> bool {
+        false
+    }
+
+    /// Sends SIGTERM to the main process, whose id is from [`Started`]. The future may last until the task has ended.
+    #[doc(hidden)]
+    fn terminate_main(&self, _pid: Option<i32>, _node: Node) -> Boxed<()> {
+        self.terminate()
+    }
 
     /// Kills the whole process tree and waits until it has exited.
     fn kill(&self) -> Boxed<()>;

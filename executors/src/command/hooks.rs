@@ -8,6 +8,7 @@ use super::{
     checks::{FOREVER, Outcome},
 };
 use crate::{
+    kill_mode,
     lifecycle::{Hook, Lifecycle},
     runner::{Boxed, Started, TaskCommand},
 };
@@ -52,13 +53,17 @@ impl Executor {
     }
 
     pub(super) fn terminate_after_hook(&self, node: Node) -> Boxed<()> {
-        let Some(hook) = self.hook(|lifecycle| lifecycle.pre_stop, node) else { return self.runner.terminate() };
+        let hook = self.hook(|lifecycle| lifecycle.pre_stop, node.clone());
         let runner = self.runner.clone();
+        let main_pid = self.task.as_ref().and_then(|task| task.main_pid);
+        let is_main_only = self.task.as_ref().is_some_and(|task| kill_mode::is_main(&task.info));
+        let terminate = move || if is_main_only { runner.terminate_main(main_pid, node) } else { runner.terminate() };
+        let Some(hook) = hook else { return terminate() };
         Box::pin(async move {
             if let Some(cause) = hook.await {
                 tracing::warn!("the preStop hook has failed: {cause}");
             }
-            runner.terminate().await;
+            terminate().await;
         })
     }
 }

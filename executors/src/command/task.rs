@@ -14,6 +14,7 @@ use mesos_protocol::{
 use super::{COMPLETION, Executor, GRACE, Message};
 use crate::{
     exit::{Circumstances, conclude, exit_code},
+    kill_mode,
     kill_policy::{self, Kill},
     runner::{Started, TaskCommand},
     session::ABANDONED,
@@ -39,6 +40,7 @@ pub(super) enum Phase {
 pub(super) struct Task {
     pub(super) info: TaskInfo,
     pub(super) phase: Phase,
+    pub(super) main_pid: Option<i32>,
     pub(super) exit_code: Option<i32>,
     /// Whether the framework accepts `TASK_KILLING`.
     hears_killing: bool,
@@ -75,13 +77,17 @@ impl Executor {
         let Some(command) = info.command.clone() else {
             return Err(Exit::failed(format!("the task {task_id} has no command to run")));
         };
-        let environment = task_environment(&self.environment, &command, &info);
+        let mut environment = task_environment(&self.environment, &command, &info);
+        if kill_mode::is_main(&info) && self.runner.can_terminate_main() {
+            environment.push((kill_mode::VARIABLE.to_owned(), kill_mode::MAIN.to_owned()));
+        }
         self.runner.prepare(&info);
         self.session.unacknowledged_tasks.insert(task_id.clone());
         let hears_killing = framework.has(FrameworkCapability::TaskKillingState);
         self.task = Some(Task {
             info,
             phase: Phase::Launching,
+            main_pid: None,
             exit_code: None,
             hears_killing,
             kill: None,
@@ -100,6 +106,7 @@ impl Executor {
         match outcome {
             Ok(started) => {
                 task.phase = Phase::Running;
+                task.main_pid = started.pid;
                 let kill = task.kill;
                 if let Some(most) = task.info.max_completion_time.filter(|most| !most.is_zero()) {
                     ctx.after(most, COMPLETION, Message::TooLong);

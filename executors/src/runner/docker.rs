@@ -246,6 +246,11 @@ impl Runner for DockerRunner {
         })
     }
 
+    /// `docker stop` always signals the first process alone.
+    fn can_terminate_main(&self) -> bool {
+        true
+    }
+
     fn kill(&self) -> Boxed<()> {
         if self.state.lock().exited {
             return ProcessRunner.kill();

@@ -11,12 +11,14 @@ use std::{
 
 use libprocess::{
     Node,
-    os::process::{Launch, Output, Signal, descendants, has_children, kill_descendants, me, reap_orphans, signal},
+    os::process::{
+        Launch, Output, ProcessId, Signal, descendants, has_children, kill_descendants, me, reap_orphans, signal,
+    },
 };
 use mesos_fetcher::subprocess::find_program;
 use mesos_protocol::{status::TaskStatus, task::CommandInfo};
 
-use super::{Boxed, Runner, Started, TaskCommand, probes};
+use super::{Boxed, Runner, Started, TaskCommand, probes, top_down};
 use crate::{backups::Transfer, main_thread, supervisor};
 
 /// Timeout for killing the remaining processes. After it, the parent process takes over.
@@ -65,6 +67,14 @@ pub(crate) fn stop_signal() -> Signal {
     STOP_SIGNAL.get().copied().unwrap_or(Signal::SIGTERM)
 }
 
+/// A process that we may not signal is killed later by our parent, which has the permission.
+pub(super) fn send_stop_signal(process: ProcessId) {
+    let stop_signal = stop_signal();
+    if let Err(error) = signal(process, stop_signal) {
+        tracing::warn!(%error, "cannot send {stop_signal} to a process of the task");
+    }
+}
+
 /// Runs a command in a session of its own; everything below this process counts as the task.
 ///
 /// To be used in a process that runs nothing else and that inherits its orphans.
@@ -86,14 +96,22 @@ impl Runner for ProcessRunner {
 
     fn terminate(&self) -> Boxed<()> {
         told("the stop signal was not sent to all processes of the task", || {
-            let stop_signal = stop_signal();
             for process in descendants(me()?)? {
-                // A process that we may not signal is killed later by our parent, which has the permission.
-                if let Err(error) = signal(process.id, stop_signal) {
-                    tracing::warn!(%error, "cannot send {stop_signal} to a process of the task");
-                }
+                send_stop_signal(process.id);
             }
             Ok(())
+        })
+    }
+
+    fn can_terminate_main(&self) -> bool {
+        true
+    }
+
+    fn terminate_main(&self, pid: Option<i32>, node: Node) -> Boxed<()> {
+        Box::pin(async move {
+            if let Err(error) = top_down::terminate(pid, &node).await {
+                tracing::warn!(%error, "the stop signal was not sent to all processes of the task");
+            }
         })
     }
 

@@ -279,7 +279,7 @@ impl Spec {
             "files": files, "secrets": secrets, "secret_files": secret_files, "labels": labels, "program": self.program,
             "ports": Vec::from_iter(self.port_names().zip(self.port_numbers())), "depends_on": service.depends_on,
             "health": service.health, "ready": service.ready, "kill_grace": Time(service.kill_grace()),
-            "hooks.init": service.hooks.init, "keyed": service.keyed,
+            "hooks.init": service.hooks.init, "keyed": service.keyed, "kill_mode": service.kill_mode,
             "stateful": service.stateful, "volume": service.volume, "max_unavailable": self.holds_up_drains(),
             "placement": placement, "actors": service.actors, "framework": service.framework,
         });

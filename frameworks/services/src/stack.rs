@@ -135,6 +135,8 @@ pub(crate) struct Service {
     pub(crate) autoscale: Option<Autoscale>,
     /// The time between SIGTERM and SIGKILL. The default is 10s, or 30s for a keyed service.
     pub(crate) kill_grace: Option<Time>,
+    /// Which processes of an instance get SIGTERM.
+    pub(crate) kill_mode: KillMode,
     /// Whether each instance keeps its agent and ports.
     pub(crate) stateful: bool,
     /// The size of each instance's persistent volume, in MiB. It can grow.
@@ -188,6 +190,7 @@ impl Default for Service {
             update: Update::default(),
             autoscale: None,
             kill_grace: None,
+            kill_mode: KillMode::All,
             stateful: false,
             volume: None,
             backup: None,
@@ -239,6 +242,16 @@ pub(crate) struct Placement {
     pub(crate) one_per_agent: Option<Param<bool>>,
     /// Each is [field, operator] or [field, operator, value].
     pub(crate) constraints: Vec<Vec<Text>>,
+}
+
+/// Which processes of an instance get SIGTERM.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum KillMode {
+    /// All at once.
+    All,
+    /// Only the main process, as under Docker. Any other process gets it once its parent has exited.
+    Main,
 }
 
 /// How new instances start.

@@ -3,6 +3,7 @@
 mod data;
 mod every_agent;
 mod keyed;
+mod kill_mode;
 mod programs;
 mod released;
 mod templates;

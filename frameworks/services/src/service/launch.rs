@@ -7,7 +7,7 @@ use std::{
 };
 
 use mesos_driver::access::SecretName;
-use mesos_executors::internal::requests;
+use mesos_executors::internal::{kill_mode, requests};
 use mesos_framework::{
     container::with_image,
     prelude::*,
@@ -31,7 +31,7 @@ use super::{
 };
 use crate::{
     revision::Spec,
-    stack::{Check, Text, Time},
+    stack::{Check, KillMode, Text, Time},
     template::{Format, Renderer},
 };
 
@@ -184,6 +184,9 @@ impl Rendered {
         if spec.holds_up_drains() {
             draft = draft.label(TaskLabel::Drain.key(), COOPERATIVE);
         }
+        if service.kill_mode == KillMode::Main {
+            draft = draft.label(kill_mode::LABEL, kill_mode::MAIN);
+        }
         if service.actors || service.framework {
             draft = with_identity(draft, spec);
         }
@@ -242,9 +245,8 @@ impl Rendered {
                 variables.extend(self.init.clone().map(|init| ("SERVICE_INIT".to_owned(), init)));
                 let security = spec.security.as_ref().map(|security| security.script(&spec.service)).unwrap_or_default();
                 let init = if self.is_idle { String::new() } else { run_init(spec) };
-                CommandInfo::shell(
-                    [prologue(spec), spec.program.checks(), write_files, security, init, own.clone()].concat(),
-                )
+                let checks = check_kill_mode(spec) + &spec.program.checks();
+                CommandInfo::shell([prologue(spec), checks, write_files, security, init, own.clone()].concat())
             }
             None => CommandInfo { shell: false, value: None, ..CommandInfo::shell("") },
         };
@@ -289,6 +291,18 @@ pub(crate) fn prologue(spec: &Spec) -> String {
         script += &format!("export SERVICE_DATA=\"$PWD/{VOLUME_PATH}\"\n");
     }
     script + &spec.program.prologue()
+}
+
+/// A script that ends the task on an agent that would send SIGTERM to all its processes anyway.
+fn check_kill_mode(spec: &Spec) -> String {
+    use kill_mode::{MAIN, VARIABLE};
+    const REFUSAL: &str = "this agent cannot apply kill_mode: main; upgrade the agent, or remove kill_mode";
+    match spec.service.kill_mode {
+        KillMode::All => String::new(),
+        KillMode::Main => {
+            format!("[ \"${VARIABLE}\" = {MAIN} ] || {{ echo '{REFUSAL}' >&2; exit 127; }}\nunset {VARIABLE}\n")
+        }
+    }
 }
 
 fn run_init(spec: &Spec) -> String {

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use mesos_driver::{access::SecretName, internal::ConstraintInternal, placement::Constraint};
 use mesos_protocol::roles::Role;
 
-use super::{Autoscale, Check, Instances, Program, Service, Time, suggestion};
+use super::{Autoscale, Check, Instances, KillMode, Program, Service, Time, suggestion};
 
 const MAX_NAME_BYTES: usize = 30;
 const MAX_TYPE_BYTES: usize = 500;
@@ -62,6 +62,8 @@ impl Service {
             require(!program.image.is_empty(), || "command: a service needs a command or an image")?;
             let needs_shell = !self.files.is_empty() || self.hooks.init.is_some();
             require(!needs_shell, || "command: files and the hook init need a command")?;
+            // Only a script can notice an agent that would ignore the setting.
+            require(self.kill_mode == KillMode::All, || "kill_mode: main needs a command; add `command: exec PROGRAM`")?;
         }
         require(self.ports.iter().all(|port| !port.0.name.contains(':')), || {
             format!("ports: {}", super::compose::PORT_ADVICE)

@@ -1,0 +1,15 @@
+//! How a task asks that its stop signal goes to its main process alone.
+
+use mesos_protocol::task::TaskInfo;
+
+/// A label of the task. With the value [`MAIN`], the command executor signals only the task's main process.
+pub const LABEL: &str = "mesos.kill_mode";
+/// The only value that has an effect.
+pub const MAIN: &str = "main";
+/// An executor that applies the label sets this variable of the task to [`MAIN`]. Those of release 0.5.0 ignore the label,
+/// so a task that depends on it must check the variable.
+pub const VARIABLE: &str = "MESOS_KILL_MODE";
+
+pub(crate) fn is_main(task: &TaskInfo) -> bool {
+    task.labels.get(LABEL) == Some(MAIN)
+}
