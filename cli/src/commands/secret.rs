@@ -1,5 +1,7 @@
 //! `mesos secret`: stores values that tasks reference by name.
 
+pub(super) mod users;
+
 use std::{
     fs::File,
     io::{self, IsTerminal, Read},
@@ -11,8 +13,12 @@ use clap::Subcommand;
 use mesos_access::secrets::{MAX_VALUE_BYTES, SecretName};
 use serde_json::{Value, json};
 
+use self::users::User;
 use super::{complain, list, on, show, text};
 use crate::{failure::Failure, output, remote::RemoteFlags, table::Table};
+
+/// A warning names this many users. `--json` lists all.
+const MAX_NAMED: usize = 20;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum SecretCommand {
@@ -32,12 +38,15 @@ pub(crate) enum SecretCommand {
     /// List the secrets, without their values.
     #[command(after_help = "Example:\n  mesos secret list")]
     List(RemoteFlags),
-    /// Remove a secret. Running tasks keep its value.
+    /// Remove a secret. Running tasks keep its value. On a terminal, it asks first if workloads use the secret.
     #[command(after_help = "Example:\n  mesos secret remove eng/db-password")]
     Remove {
         /// The secret.
         #[arg(value_name = "ROLE/NAME")]
         name: SecretName,
+        /// Do not ask, even if workloads use the secret.
+        #[arg(long, short)]
+        yes: bool,
         #[command(flatten)]
         remote: RemoteFlags,
     },
@@ -53,7 +62,15 @@ pub(super) fn run(command: SecretCommand, as_json: bool) -> Result<(), Failure> 
             }
             let body = json!({ "name": name, "value": BASE64_STANDARD.encode(value) });
             on(&remote, async |cluster| {
-                let result = cluster.post("/master/secrets/put", &body).await?;
+                let mut result = cluster.post("/master/secrets/put", &body).await?;
+                let users = users::find(cluster, &name).await;
+                if !users.is_empty() {
+                    eprintln!("note: these workloads use the secret {name}:{}", listed(&users));
+                }
+                if users.iter().any(|user| user.holds_value) {
+                    eprintln!("Their running instances keep the value that they have, until you run `mesos restart NAME`.");
+                }
+                result["users"] = json!(users);
                 report(result, format!("stored the secret {name} for role {}", name.role()))
             })
         }
@@ -61,11 +78,32 @@ pub(super) fn run(command: SecretCommand, as_json: bool) -> Result<(), Failure> 
             let secrets = cluster.json(cluster.master, "/master/secrets").await?;
             show(as_json, &secrets, || table(&secrets), "no secrets")
         }),
-        SecretCommand::Remove { name, remote } => on(&remote, async |cluster| {
-            let result = cluster.post("/master/secrets/remove", &json!({ "name": name })).await?;
+        SecretCommand::Remove { name, yes, remote } => {
+            let users = on(&remote, async |cluster| Ok(users::find(cluster, &name).await))?;
+            if !users.is_empty() {
+                eprintln!("warning: without the secret {name}, these workloads cannot start a task:{}", listed(&users));
+                if !yes && !output::confirm("Remove it anyway?", false) {
+                    return Err(Failure::new(format!("the secret {name} was not removed")));
+                }
+            }
+            let body = json!({ "name": name });
+            let mut result = on(&remote, async |cluster| cluster.post("/master/secrets/remove", &body).await)?;
+            result["users"] = json!(users);
             report(result, format!("removed the secret {name}"))
-        }),
+        }
     }
+}
+
+/// An indented line for each user.
+fn listed(users: &[User]) -> String {
+    let mut lines = String::new();
+    for user in users.iter().take(MAX_NAMED) {
+        lines += &format!("\n  {}", user.describe());
+    }
+    if users.len() > MAX_NAMED {
+        lines += &format!("\n  and {} more", users.len() - MAX_NAMED);
+    }
+    lines
 }
 
 /// The value is not empty.

@@ -80,6 +80,9 @@ async fn read(cluster: &Remote, as_json: bool) -> Result<Value, Failure> {
         omitted += listed.omitted as u64;
         attention.extend(workload_rows(&listed));
         attention.extend(volumes);
+        let secrets = super::secret::users::attention_rows(cluster, &workloads).await;
+        omitted += secrets.len().saturating_sub(MAX_ROWS) as u64;
+        attention.extend(secrets.into_iter().take(MAX_ROWS));
         // A framework that describes its workloads has said which failures matter. Scripts rely on all rows.
         if !as_json {
             rows.retain(|row| row["state"] == "unreachable" || !listed.described.contains(&text(row, "framework_id")));

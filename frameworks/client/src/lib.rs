@@ -6,6 +6,7 @@
 #![warn(clippy::needless_for_each)]
 
 pub mod advice;
+pub mod changes;
 pub mod commands;
 pub mod deploy;
 pub mod failure;

@@ -22,7 +22,7 @@ use crate::{
 };
 
 pub const ROUTE: &str = "/framework/list";
-const PAGE_SIZE: usize = 500;
+pub const PAGE_SIZE: usize = 500;
 /// Of one framework.
 pub const MAX_LISTED: usize = 10_000;
 
@@ -53,6 +53,11 @@ impl Workload {
             scheduler: Some(scheduler.clone()),
         }
     }
+}
+
+/// The id, with the name if that adds something.
+pub fn title(view: &WorkloadView) -> String {
+    if view.id.ends_with(&view.name) { view.id.clone() } else { format!("{} ({})", view.id, view.name) }
 }
 
 /// A part of one framework's workloads.

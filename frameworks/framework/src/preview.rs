@@ -20,6 +20,8 @@
 
 pub(crate) mod instances;
 
+use std::collections::BTreeSet;
+
 use libprocess::time::millis;
 use mesos_driver::placement::{Constraint, Needs};
 use mesos_protocol::{container::ContainerKind, ids::AgentId, resources::Name, roles::Role};
@@ -83,6 +85,22 @@ impl Preview {
         };
         self.compare_text(name, &text(before), &text(after));
     }
+}
+
+/// The members in which two definitions differ, as in `cmd, cpus from 1 to 2`. It shows only numbers and booleans, because
+/// the result ends up in logs, and text may hold a password.
+pub fn changed_members(before: &Value, after: &Value) -> String {
+    let names = BTreeSet::from_iter([before, after].into_iter().filter_map(Value::as_object).flat_map(|all| all.keys()));
+    let is_shown = |value: &Value| value.is_number() || value.is_boolean();
+    let mut changed = Vec::new();
+    for name in names {
+        match (&before[name], &after[name]) {
+            (old, new) if old == new => {}
+            (old, new) if is_shown(old) && is_shown(new) => changed.push(format!("{name} from {old} to {new}")),
+            _ => changed.push(name.clone()),
+        }
+    }
+    changed.join(", ")
 }
 
 /// What a change does to the instances of one service or job.

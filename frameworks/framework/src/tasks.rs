@@ -119,6 +119,9 @@ pub struct Task {
     pub role: Role,
     /// The Unix user that its demand names.
     pub user: Option<String>,
+    /// When it was launched, in seconds since the Unix epoch. Releases up to 0.5.0 did not record this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub launched: Option<u64>,
     /// Whether the agent has reported it as starting or running.
     pub has_started: bool,
     /// Whether [`Step::kill`](crate::Step::kill) was called for it.
@@ -152,6 +155,7 @@ impl Task {
             location: Location::default(),
             role,
             user: None,
+            launched: None,
             has_started: false,
             is_killing: false,
             is_kill_held: false,

@@ -17,8 +17,9 @@ pub(crate) mod change;
 pub(crate) mod listing;
 pub(crate) mod owners;
 
-use std::{fmt, time::Duration};
+use std::{collections::BTreeSet, fmt, time::Duration};
 
+use mesos_driver::access::SecretName;
 use mesos_protocol::ids::{AgentId, TaskId};
 use serde::{Deserialize, Serialize};
 
@@ -107,6 +108,10 @@ pub struct WorkloadView {
     /// Its active and waiting instances.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub instances: Vec<InstanceView>,
+    /// The secrets that its tasks need. `mesos secret` names their users, and `mesos status` finds missing and outdated
+    /// ones.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub secrets: Vec<SecretUse>,
     /// The task that ended last. `mesos logs` reads it while no task runs.
     pub last_task: Option<TaskId>,
     /// The task whose output explains a failure.
@@ -151,6 +156,27 @@ impl WorkloadView {
             (_, None) | (State::Waiting, Some(Problem::Waiting)) | (State::Failed, _) => self.state.to_string(),
             (state, Some(problem)) => format!("{state} ({problem})"),
         }
+    }
+}
+
+/// A secret that the tasks of a workload get at their launch.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SecretUse {
+    /// The secret.
+    pub name: SecretName,
+    /// The [group](InstanceView::group) that needs it, unless the whole workload does.
+    pub group: Option<String>,
+    /// When the oldest instance that has a value was launched, in seconds since the Unix epoch. Leave it out for tasks that
+    /// end by themselves.
+    pub oldest_launch: Option<u64>,
+}
+
+impl SecretUse {
+    /// One use for each distinct valid name. Set the other fields after.
+    pub fn of_names<'a>(names: impl IntoIterator<Item = &'a String>) -> Vec<SecretUse> {
+        let names = BTreeSet::from_iter(names.into_iter().filter_map(|name| name.parse::<SecretName>().ok()));
+        names.into_iter().map(|name| SecretUse { name, group: None, oldest_launch: None }).collect()
     }
 }
 

@@ -9,6 +9,7 @@ pub(crate) mod input;
 pub(crate) mod isolation;
 pub(crate) mod pod;
 pub(crate) mod role;
+mod secrets;
 #[cfg(test)]
 mod tests;
 mod time;

@@ -6,6 +6,7 @@ mod keyed;
 mod kill_mode;
 mod programs;
 mod released;
+mod secrets;
 mod templates;
 mod uploads;
 

@@ -1,6 +1,7 @@
 //! `mesos service` and `mesos package` against `mesos local`. `tests/catalogue` has the real programs.
 
 mod data;
+mod stopping;
 
 use std::{collections::BTreeSet, fs, net::TcpStream};
 
@@ -54,7 +55,7 @@ fn manual_works() {
     let mut local = testbed.start(&["local", "--with=services", chronos::RESOURCES]);
     local.wait_for("Ctrl-C", TIMEOUT);
     let output = chronos::follow(&testbed, "docs/services.md");
-    assert!(output.contains("2/2 ready\nhello\nhello is removed"), "{output}");
+    assert!(output.contains("2/2 ready\nhello\nremoving hello with 2 instances\nhello is removed"), "{output}");
 }
 
 #[test]

@@ -1,7 +1,9 @@
 //! What `mesos app`, `job`, `service`, `package` and `batch` have in common, against `mesos local`.
 
 mod any;
+mod changes;
 mod generic;
+mod secrets;
 mod verbs;
 
 use mesos_conformance::TIMEOUT;
@@ -22,8 +24,13 @@ fn app_dry_run_and_logs() {
     let cluster = Cluster::with("marathon", 1);
     cluster.write("typo.yaml", "id: g\napps:\n- {id: a, cmd: x, instance: 2, memory: 9, healthChecks: [{pth: /}]}");
     let warnings = [r#"/apps(0)/instance: unknown member; did you mean "instances"?"#, r#""mem"?"#, r#""path"?"#];
-    cluster.expect("app deploy typo.yaml --strict", 1, &warnings);
-    cluster.expect("app deploy typo.yaml --dry-run", 0, &[warnings[0], "start /g/a with 1 instance", "1 of 1 new tasks"]);
+    cluster.expect("app deploy typo.yaml", 1, &[warnings[0], r#"write "mem""#, warnings[2]]);
+    cluster.expect("app deploy typo.yaml --yes --strict", 1, &warnings);
+    cluster.expect(
+        "app deploy typo.yaml --yes --dry-run",
+        0,
+        &[warnings[0], "start /g/a with 1 instance", "1 of 1 new tasks"],
+    );
     cluster.expect("app list", 0, &["no apps"]);
 
     let web = "id: web\ninstances: 2\ncpus: 1.5\nenv: {V: 1.10}\ncmd: seq 30000; echo v$V >&2; exec sleep 600\n";
@@ -83,8 +90,10 @@ fn crashing_app_fails_and_rollbacks_go_back() {
 fn job_is_checked_awaited_and_explained() {
     let cluster = Cluster::with("chronos", 1);
     cluster.write("typo.yaml", "name: typo\ncommand: date\nshedule: '@daily'");
-    cluster.expect("job add typo.yaml --strict", 1, &[r#"/shedule: unknown member; did you mean "schedule"?"#]);
-    cluster.expect("job add typo.yaml --dry-run", 0, &["add typo, which is due at once", "1 of 1 new tasks"]);
+    cluster.expect("deploy typo.yaml", 1, &["nothing was changed", r#"/shedule: unknown member; did you mean "schedule"?"#]);
+    cluster.expect("job add typo.yaml --yes --dry-run", 0, &["add typo, which is due at once", "1 of 1 new tasks"]);
+    cluster.write("typo.yaml", "name: typo\ncommand: date\nscheduledBy: cron");
+    cluster.expect("job add typo.yaml --strict", 1, &["/scheduledBy: unknown member"]);
     for (answer, status, listed) in [("", 1, "no jobs"), ("y", 0, "typo")] {
         // `script` gives the command a terminal.
         let line = format!("echo {answer} | script -qec '$MESOS job add typo.yaml' /dev/null");

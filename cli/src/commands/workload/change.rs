@@ -4,7 +4,6 @@ use clap::{Args, Subcommand};
 use mesos_framework::workloads::Change;
 use serde_json::json;
 
-use super::details::title;
 use crate::{
     commands::on,
     failure::Failure,
@@ -65,12 +64,12 @@ pub(crate) struct Target {
 }
 
 pub(crate) fn run(command: Command, as_json: bool) -> Result<(), Failure> {
-    let (target, change, to, doing) = match command {
-        Command::Stop(target) => (target, Change::Stop, None, "stopping"),
-        Command::Remove { target, destroy_data } => (target, Change::Remove { destroy_data }, None, "removing"),
-        Command::Restart(target) => (target, Change::Restart, None, "restarting"),
-        Command::Scale { target, instances } => (target, Change::Scale(instances), None, "scaling"),
-        Command::Rollback { target, to } => (target, Change::Rollback, to, "rolling back"),
+    let (target, change, to) = match command {
+        Command::Stop(target) => (target, Change::Stop, None),
+        Command::Remove { target, destroy_data } => (target, Change::Remove { destroy_data }, None),
+        Command::Restart(target) => (target, Change::Restart, None),
+        Command::Scale { target, instances } => (target, Change::Scale(instances), None),
+        Command::Rollback { target, to } => (target, Change::Rollback, to),
     };
     let Target { name, detach, force, remote } = target;
     let Workload { scheduler, view, .. } = on(&remote, async |cluster| find(cluster, &name, change).await)?;
@@ -100,9 +99,7 @@ pub(crate) fn run(command: Command, as_json: bool) -> Result<(), Failure> {
         None => {
             let undo = on(&remote, async |cluster| request.send(cluster).await)?;
             if as_json {
-                output::json(&json!({ "id": view.id, "result": doing }))?;
-            } else {
-                output::line(printable(&format!("{doing} the {} {}", view.kind, title(&view))))?;
+                output::json(&json!({ "id": view.id, "result": request.doing() }))?;
             }
             undo
         }

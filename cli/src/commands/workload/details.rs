@@ -1,10 +1,10 @@
 //! `mesos status NAME` and `mesos why NAME`.
 
-use mesos_framework::workloads::WorkloadView;
 use serde_json::json;
 
+pub(crate) use crate::workloads::title;
 use crate::{
-    commands::{list, logs::excerpt, status::ATTENTION, text},
+    commands::{list, logs::excerpt, secret, status::ATTENTION, text},
     failure::Failure,
     output,
     remote::{Remote, escaped},
@@ -14,11 +14,6 @@ use crate::{
 
 /// An explanation names this many unhealthy agents.
 const MAX_AGENTS: usize = 5;
-
-/// The id, with the name if that adds something.
-pub(crate) fn title(view: &WorkloadView) -> String {
-    if view.id.ends_with(&view.name) { view.id.clone() } else { format!("{} ({})", view.id, view.name) }
-}
 
 /// One line for the state, and one for each reason.
 pub(crate) fn summary(Workload { framework, view, .. }: &Workload) -> String {
@@ -31,7 +26,10 @@ pub(crate) fn summary(Workload { framework, view, .. }: &Workload) -> String {
 
 pub(crate) async fn status(cluster: &Remote, name: &str, as_json: bool) -> Result<(), Failure> {
     let workloads = Workloads::open(cluster, None).await?;
-    let Some(workload) = workloads.find_any(name).await? else { return Err(workloads.unknown("status", name, &[]).await) };
+    let Some(mut workload) = workloads.find_any(name).await? else {
+        return Err(workloads.unknown("status", name, &[]).await);
+    };
+    secret::users::add_reasons(cluster, &mut workload.view).await;
     if as_json {
         return output::json(&json!(workload));
     }

@@ -3,7 +3,7 @@
 use mesos_driver::access::Approver;
 use mesos_framework::{
     prelude::{ApiError, Call, Step},
-    workloads::{ATTENTION_PERIOD, Change, InstanceView, Problem, State, WorkloadView},
+    workloads::{ATTENTION_PERIOD, Change, InstanceView, Problem, SecretUse, State, WorkloadView},
 };
 
 use super::{control, find_to_change, may_read_output, remove, summaries, views};
@@ -76,6 +76,9 @@ fn describe_job(job: &Job, summary: JobView, approver: &Approver, step: &Step) -
     view.name = name;
     view.page = vec!["batch".to_owned(), id.to_string()];
     view.keywords = vec![submitter, role.to_string()];
+    if job.state.verdict.is_none() {
+        view.secrets = SecretUse::of_names(job.spec().secrets.values());
+    }
     view.ready = counts.running;
     view.wanted = counts.running + counts.waiting;
     view.instances = step.tasks_of(&job.owner).map(InstanceView::of).collect();

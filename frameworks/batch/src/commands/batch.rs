@@ -1,6 +1,7 @@
 //! `mesos batch`: submits and manages batch jobs.
 
 pub(crate) mod client;
+mod control;
 mod directives;
 pub(crate) mod flags;
 mod get;
@@ -16,7 +17,7 @@ mod views;
 mod wait;
 
 use clap::{Args, Subcommand};
-use mesos_client::{deploy::states::StateFilter, failure::Failure, output};
+use mesos_client::{changes::Report, deploy::states::StateFilter, failure::Failure, output};
 use serde_json::json;
 
 pub(crate) use self::logs::print_logs;
@@ -138,6 +139,7 @@ pub(super) fn run(mut command: BatchCommand, as_json: bool) -> Result<(), Failur
         | BatchCommand::Cancel { job, .. }
         | BatchCommand::Remove(job) => job.resolve()?,
     }
+    let report = Report::new(as_json);
     match command {
         BatchCommand::Submit(args) => submit::run(&args, as_json),
         BatchCommand::List { filter, scheduler } => {
@@ -149,30 +151,18 @@ pub(super) fn run(mut command: BatchCommand, as_json: bool) -> Result<(), Failur
         BatchCommand::Logs(args) => logs::run(&args, as_json),
         BatchCommand::Get(args) => get::run(&args, as_json),
         BatchCommand::Status(job) => print_status(&job, as_json),
-        BatchCommand::Limit { job, limit } => {
-            print_state(&Client::with(&job.scheduler, async |client| client.limit(job.id, limit).await)?, as_json)
-        }
+        BatchCommand::Limit { job, limit } => print_state(
+            &Client::with(&job.scheduler, async |client| control::limit(client, job.id, limit, report).await)?,
+            as_json,
+        ),
         BatchCommand::Wait(job) => wait::run(&job.scheduler, None, as_json, async |_| Ok(job.id)),
         BatchCommand::Cancel { job, indexes } => {
-            let cancel = async |client: &Client| match &indexes {
-                Some(indexes) => client.cancel_tasks(job.id, indexes).await,
-                None => client.cancel(job.id).await,
-            };
-            let job = Client::with(&job.scheduler, cancel)?;
-            if let Some(indexes) = &indexes
-                && !as_json
-            {
-                output::line(format!("cancelled the unfinished tasks of job {} with the indexes {indexes}", job.id))?;
-            }
-            print_state(&job, as_json)
+            let cancel = async |client: &Client| control::cancel(client, job.id, indexes.as_ref(), report).await;
+            print_state(&Client::with(&job.scheduler, cancel)?, as_json)
         }
         BatchCommand::Retry { job, indexes, resize, wait } => {
-            let retry = async |client: &Client| {
-                if let Some(resize) = resize.request() {
-                    client.resize(job.id, &resize).await?;
-                }
-                client.retry(job.id, indexes.as_ref()).await
-            };
+            let retry =
+                async |client: &Client| control::retry(client, job.id, indexes.as_ref(), resize.request(), report).await;
             match wait {
                 true => wait::run(&job.scheduler, None, as_json, async |client| Ok(retry(client).await?.id)),
                 false => print_state(&Client::with(&job.scheduler, retry)?, as_json),

@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hasher};
 use mesos_framework::{
     Step,
     http::Call,
-    preview::{Preview, Rollout},
+    preview::{Preview, Rollout, changed_members},
 };
 use serde_json::json;
 
@@ -28,7 +28,7 @@ pub(super) fn of(jobs: &Jobs, call: &Call<'_>, step: &Step) -> Result<Preview, E
     let document = mesos_driver::json::parse(&call.request.body)?;
     let view = View::new(jobs, call, step);
     let definition = view.admit(&document)?;
-    Counters::read(&document)?;
+    let counters = Counters::read(&document)?;
     let now = time::now(step);
     let schedule = jobs.validate(&definition, now)?;
 
@@ -47,12 +47,31 @@ pub(super) fn of(jobs: &Jobs, call: &Call<'_>, step: &Step) -> Result<Preview, E
     rollout.image_containerizer = new.definition.image_containerizer();
     preview.rollouts.push(rollout);
     preview.compare(&name, json!(old.map(|old| &old.definition)), json!(new.definition));
-    let verb = if old.is_some() { "replace" } else { "add" };
-    preview.steps.push(format!("{verb} {name}, which {}", next_run(&new, now)));
-    if new.tasks().next().is_some() {
-        preview.steps.push("leave its running tasks as they are".to_owned());
-    }
+    preview.steps = match old {
+        Some(old) => replacement_steps(old, &new, &counters, now),
+        None => vec![format!("add {name}, which {}", next_run(&new, now))],
+    };
     Ok(preview)
+}
+
+/// Even the same definition can have an effect: it starts a schedule that has ended anew, and sets the counters.
+fn replacement_steps(old: &Job, new: &Job, counters: &Counters, now: Millis) -> Vec<String> {
+    let changed = changed_members(&json!(old.definition), &json!(new.definition));
+    let sets_counters = json!(old.state.counters) != json!(counters);
+    if changed.is_empty() && !sets_counters && old.state.cursor.due() == new.state.cursor.due() {
+        return Vec::new();
+    }
+    let mut steps = vec![format!("replace {}, which {}", new.definition.name, next_run(new, now))];
+    if !changed.is_empty() {
+        steps.push(format!("change {changed}"));
+    }
+    if sets_counters {
+        steps.push("reset its counts of successes and failures".to_owned());
+    }
+    if new.tasks().next().is_some() {
+        steps.push("leave its running tasks as they are".to_owned());
+    }
+    steps
 }
 
 fn next_run(job: &Job, now: Millis) -> String {

@@ -2,7 +2,7 @@
 
 use mesos_framework::{
     prelude::{ApiError, Call, Framework, Step},
-    workloads::{Change, InstanceView, Problem, State, WorkloadView},
+    workloads::{Change, InstanceView, Problem, SecretUse, State, WorkloadView},
 };
 
 use super::View;
@@ -83,6 +83,7 @@ fn describe_job(jobs: View<'_>, job: &Job, step: &Step) -> WorkloadView {
     let mut view = WorkloadView::new("job", name, state(job).1);
     view.page = vec!["jobs".to_owned(), name.clone()];
     view.keywords.push(format!("{:.200}", job.definition.command));
+    view.secrets = SecretUse::of_names(job.definition.secret_names());
     view.wanted = job.state.runs.len() as u32;
     view.instances = step.tasks_of(name).map(InstanceView::of).collect();
     view.ready = view.instances.iter().filter(|run| run.state == State::Running).count() as u32;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use libprocess::http::Request;
 use mesos_client::{
+    changes::{self, Report},
     deploy::{
         definition::DefinitionArgs,
         kind::Kind,
@@ -21,6 +22,7 @@ use mesos_client::{
     remote::{RemoteFlags, escaped, on},
     rest::{self, Rest, typed},
     table::Table,
+    workloads::{self, Page},
 };
 use mesos_protocol::units::parse_duration;
 use serde_json::{Value, json};
@@ -114,8 +116,15 @@ impl JobArgs {
         self.chronos.with(async |api| api.get(&format!("{}/history", self.path("job")?)).await)
     }
 
-    fn delete(&self, route: &str) -> Result<(), Failure> {
-        self.chronos.with(async |api| api.call("DELETE", &self.path(route)?, None).await.map(drop))
+    fn delete(&self, route: &str) -> Result<Value, Failure> {
+        self.chronos.with(async |api| api.call("DELETE", &self.path(route)?, None).await)
+    }
+
+    /// Whether the job is known to have no running or queued run.
+    fn is_idle(&self) -> Result<bool, Failure> {
+        let request = Request::get(&format!("{}?name={}", workloads::ROUTE, escaped(&self.name)));
+        let page = Page::of(&self.chronos.with(async |api| api.send(request).await)?)?.unwrap_or_default();
+        Ok(page.rows.iter().any(|job| job.id == self.name && job.wanted == 0 && job.instances.is_empty()))
     }
 }
 
@@ -142,8 +151,19 @@ pub(super) fn run(command: JobCommand, as_json: bool) -> Result<(), Failure> {
             let History { runs } = typed(&history)?;
             show(as_json, &history, || run_table(runs), "no runs yet")
         }
-        JobCommand::Kill(job) => job.delete("task/kill").and_then(|()| done(&job, "killing")),
-        JobCommand::Remove(job) => job.delete("job").and_then(|()| done(&job, "removed")),
+        JobCommand::Kill(job) => {
+            let was_idle = job.is_idle()?;
+            job.delete("task/kill")?;
+            if was_idle {
+                Report::new(as_json).line(changes::nothing(format_args!("{} has no running or queued run", job.name)))?;
+            }
+            if was_idle && !as_json { Ok(()) } else { done(&job, "killing") }
+        }
+        JobCommand::Remove(job) => {
+            let reply = job.delete("job")?;
+            done(&job, "removed")?;
+            Report::new(as_json).remarks(&reply)
+        }
         JobCommand::Logs { job, output } => {
             let task = typed::<History>(&job.history()?)?.runs.into_iter().find_map(|run| run.task_id);
             let task =
@@ -161,13 +181,20 @@ fn add(file: &DefinitionArgs, chronos: &ChronosFlags, as_json: bool) -> Result<(
         return on(&chronos.remote, async |cluster| preview::print(cluster, &planned, as_json).await);
     }
     chronos.with(async |api| {
+        // If the definition is invalid, the request below says so. Chronos 0.2.0 makes no plans.
+        let plan = preview::request(api, "/v1/scheduler/plan", &definition).await;
         api.call("POST", "/v1/scheduler/iso8601", Some(&definition)).await?;
         let added: Added = typed(&definition)?;
         let name = added.name();
-        if as_json {
-            return output::json(&api.get(&format!("/v1/scheduler/job/{}", escaped(&name))).await?);
+        let report = Report::new(as_json);
+        match plan {
+            Ok(plan) if plan.version.is_some() => report.steps(&name, &plan.steps)?,
+            _ => report.line(format_args!("added {name}: {}", added.trigger()))?,
         }
-        output::line(format!("added {name}: {}", added.trigger()))
+        if as_json {
+            output::json(&api.get(&format!("/v1/scheduler/job/{}", escaped(&name))).await?)?;
+        }
+        Ok(())
     })
 }
 

@@ -22,6 +22,10 @@ pub(super) struct SecretUse {
 }
 
 impl Definition {
+    pub(crate) fn secret_names(&self) -> impl Iterator<Item = &String> {
+        self.secrets.iter().map(|secret| &secret.source)
+    }
+
     pub(super) fn validate_secrets(&self) -> Result<(), Error> {
         for (index, SecretUse { source, variable, file, registry_login }) in self.secrets.iter().enumerate() {
             let path = format!("/secrets({index})");

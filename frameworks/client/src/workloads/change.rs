@@ -1,10 +1,12 @@
 //! A request of `mesos stop`, `remove`, `restart`, `scale` or `rollback`.
 
 use libprocess::http::Request;
-use mesos_framework::workloads::{Change, WorkloadView};
+use mesos_framework::workloads::{Change, State, WorkloadView};
 use serde_json::json;
 
+use super::title;
 use crate::{
+    changes::{self, Report},
     failure::Failure,
     remote::{Remote, RemoteFlags},
     rest::{Framework, json_of, typed},
@@ -43,7 +45,7 @@ impl ChangeRequest<'_> {
         )))
     }
 
-    /// Has the framework apply the change, and returns how to undo it.
+    /// Has the framework apply the change, and prints what that changes. Returns how to undo it.
     pub async fn send(&self, cluster: &Remote) -> Result<String, Failure> {
         self.require_whole()?;
         if self.force || self.to.is_some() {
@@ -55,6 +57,43 @@ impl ChangeRequest<'_> {
             return Err(self.error("it is gone, or its framework is older than release 0.5.0 and needs an upgrade"));
         }
         let reply = json_of(&response).map_err(|failure| self.error(failure.why))?;
-        Ok(typed::<Changed>(&reply)?.undo)
+        let Changed { undo } = typed(&reply)?;
+        let report = Report::new(self.as_json);
+        report.line(self.effect())?;
+        report.remarks(&reply)?;
+        Ok(if self.has_no_effect() { String::new() } else { undo })
+    }
+
+    /// The verb's form for a change that is under way.
+    pub fn doing(&self) -> &'static str {
+        match self.change {
+            Change::Stop => "stopping",
+            Change::Remove { .. } => "removing",
+            Change::Restart => "restarting",
+            Change::Scale(_) => "scaling",
+            Change::Rollback => "rolling back",
+            _ => "changing",
+        }
+    }
+
+    fn has_no_effect(&self) -> bool {
+        match self.change {
+            Change::Stop => self.workload.state == State::Stopped,
+            Change::Scale(instances) => self.workload.state != State::Stopped && self.workload.wanted == instances,
+            _ => false,
+        }
+    }
+
+    fn effect(&self) -> String {
+        let WorkloadView { kind, state, wanted, .. } = self.workload;
+        let subject = format!("the {kind} {}", title(self.workload));
+        let doing = self.doing();
+        match self.change {
+            Change::Stop if self.has_no_effect() => changes::nothing(format_args!("{subject} is stopped already")),
+            Change::Scale(instances) if *state != State::Stopped => changes::scaling(&subject, *wanted, instances),
+            Change::Scale(instances) => format!("{doing} {subject} to {}", changes::counted(instances, "instance")),
+            _ if *wanted == 0 => format!("{doing} {subject}, whose state was {state}"),
+            _ => format!("{doing} {subject}, whose state was {state}, with {} of {wanted} ready", self.workload.ready),
+        }
     }
 }

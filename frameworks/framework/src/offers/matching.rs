@@ -466,7 +466,9 @@ impl Pass {
                 resources: matched.resources,
             };
             let (slot, agent) = (&mut self.slots[index], &members[rank].agent);
+            let launched = Some(step.now().as_secs());
             let record = |id: &TaskId, resources: Resources| Task {
+                launched,
                 location: (*slot.offers.location).clone(),
                 user: waiting.demand.user.clone(),
                 resources,

@@ -11,6 +11,8 @@ use crate::http::ApiError;
 
 pub(super) const MAX_REASONS: usize = 20;
 const MAX_REASON_BYTES: usize = 1000;
+/// Of one workload.
+const MAX_SECRETS: usize = 1000;
 /// In one response.
 const MAX_INSTANCES: usize = 1000;
 
@@ -24,6 +26,11 @@ pub fn list_workloads(mut workloads: Vec<WorkloadView>, request: &Request) -> Re
         Some("true") => workloads.retain(|workload| workload.problem.is_some()),
         None | Some("false") => {}
         Some(_) => return ApiError::bad_request("attention: expected true or false").into(),
+    }
+    match request.query.get("secret").map(String::as_str) {
+        Some("*") => workloads.retain(|workload| !workload.secrets.is_empty()),
+        Some(name) => workloads.retain(|workload| workload.secrets.iter().any(|used| used.name.to_string() == name)),
+        None => {}
     }
     // Lists show this problem beside the state.
     if listing.state.as_deref() == Some("failing") {
@@ -41,6 +48,7 @@ pub fn list_workloads(mut workloads: Vec<WorkloadView>, request: &Request) -> Re
     let has_details = name.is_some() && workloads.len() == 1;
     for workload in &mut workloads {
         workload.instances.truncate(if has_details { MAX_INSTANCES } else { 0 });
+        workload.secrets.truncate(MAX_SECRETS);
         workload.reasons.truncate(if has_details { MAX_REASONS } else { 1 });
         for reason in &mut workload.reasons {
             reason.truncate(reason.floor_char_boundary(MAX_REASON_BYTES));

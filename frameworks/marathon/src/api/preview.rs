@@ -4,7 +4,7 @@ use libprocess::http::Response;
 use mesos_framework::{
     internal::{Effect, Instance, Size},
     offers::Demand,
-    preview::{Preview, Rollout},
+    preview::{Preview, Rollout, changed_members},
 };
 use mesos_protocol::container::ContainerKind;
 use serde_json::{Value, json};
@@ -38,7 +38,7 @@ impl Call {
                 continue;
             }
             if self.state.lock(&new.id).is_some() {
-                preview.steps.push(format!("need to override the running deployment of {}", new.id));
+                preview.steps.push(format!("override the running deployment of {}, as --force does", new.id));
             }
             preview.steps.push(step(old, new));
             if !new.is_removed() {
@@ -129,10 +129,23 @@ fn step(old: Option<&Definition>, new: &Definition) -> String {
         None if count > 0 && new.spec.as_app().has_flag(EVERY_AGENT) => format!("start {id} on every agent"),
         None if count == 1 => format!("start {id} with 1 instance"),
         None => format!("start {id} with {count} instances"),
-        Some(old) if old.spec.instances() == count => format!("update {id}"),
+        Some(old) if old.spec.instances() == count => format!("update {id}{}", differences(old, new)),
         Some(old) => {
             let verb = if old.generation == new.generation { "scale" } else { "update and scale" };
-            format!("{verb} {id} from {} to {count} instances", old.spec.instances())
+            format!("{verb} {id} from {} to {count} instances{}", old.spec.instances(), differences(old, new))
         }
     }
+}
+
+/// The end of a step that names the changed members, apart from the number of instances.
+fn differences(old: &Definition, new: &Definition) -> String {
+    let [before, after] = [old, new].map(|definition| {
+        let mut members = members(definition);
+        if let Some(members) = members.as_object_mut() {
+            members.retain(|name, _| name != "instances" && name != "scaling");
+        }
+        members
+    });
+    let changed = changed_members(&before, &after);
+    if changed.is_empty() { changed } else { format!(", for {changed}") }
 }

@@ -30,7 +30,10 @@ pub(super) struct Explanation {
     id: Id,
     kind: &'static str,
     pub(super) wanted: usize,
-    pub(super) ready: usize,
+    /// The ready instances of the current version.
+    ready: usize,
+    /// The ready instances of any version, but no more than are wanted. This is the count that users see.
+    pub(super) serving: usize,
     pub(super) outdated: usize,
     queued: usize,
     pub(super) deployment: Option<String>,
@@ -143,6 +146,7 @@ impl Call {
             true => current.len() + status.queued,
             false => definition.spec.instances() as usize,
         };
+        let serving = wanted.min(ready + old.iter().filter(|one| one.is_ready()).count());
         let nearest = status.offers.as_ref().and_then(|log| log.rejections.first());
         let missing: Vec<&str> =
             nearest.iter().flat_map(|one| &one.shortfalls).map(|shortfall| shortfall.text.as_str()).collect();
@@ -192,6 +196,7 @@ impl Call {
             kind: definition.spec.kind(),
             wanted,
             ready,
+            serving,
             outdated: old.len(),
             queued: status.queued,
             deployment: deployment.cloned(),

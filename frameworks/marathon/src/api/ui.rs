@@ -88,7 +88,18 @@ impl Call {
             "labels": labels.collect::<Value>(), "staged": staged, "running": running, "healthy": healthy, "unhealthy": unhealthy,
         });
         let mut why = json!(why);
-        for name in ["kind", "wanted", "ready", "outdated", "queued", "deployment", "reasons", "nearestAgent", "isFailing"] {
+        for name in [
+            "kind",
+            "wanted",
+            "ready",
+            "serving",
+            "outdated",
+            "queued",
+            "deployment",
+            "reasons",
+            "nearestAgent",
+            "isFailing",
+        ] {
             row[name] = why[name].take();
         }
         row

@@ -1,14 +1,14 @@
 //! Apps and pods in the form that all frameworks share.
 
 use libprocess::http::Response;
-use mesos_framework::workloads::{InstanceView, Problem, State, WorkloadView};
+use mesos_framework::workloads::{InstanceView, Problem, SecretUse, State, WorkloadView};
 use serde::Serialize;
 
 use super::{Call, queue::Explanation, views};
 use crate::{
     app::{Status, instance::Instance},
     error::Result,
-    model::{Definition, Id, Spec},
+    model::{Definition, Id, Spec, Time},
 };
 
 /// An instance's name has this many of the last digits of its id.
@@ -64,13 +64,14 @@ impl Call {
         let why = self.explain(definition, status);
         let activity = Activity::of(&why, status);
         let mut view = WorkloadView::new(definition.spec.kind(), id, activity.state());
-        view.ready = why.ready as u32;
+        view.ready = why.serving as u32;
         view.wanted = why.wanted as u32;
         view.reasons = why.reasons;
         view.last_task = status.failure.as_ref().map(|failure| failure.task_id.clone());
         view.page = format!("services{id}").split('/').map(str::to_owned).collect();
         view.keywords = definition.spec.as_app().labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
         view.instances = status.instances.iter().flat_map(|instance| containers(definition, instance)).collect();
+        view.secrets = secrets(definition, status);
 
         let mut current = status.instances.iter().filter(|one| one.generation == definition.generation);
         let unhealthy = current.find_map(|one| one.unhealthy_task(self.shared.now()));
@@ -91,6 +92,15 @@ impl Call {
         }
         view
     }
+}
+
+fn secrets(definition: &Definition, status: &Status) -> Vec<SecretUse> {
+    let oldest_launch = status.instances.iter().filter(|one| one.is_active()).map(|one| one.staged_at).min();
+    let mut uses = SecretUse::of_names(&definition.spec.used_secrets());
+    for used in &mut uses {
+        used.oldest_launch = oldest_launch.map(|time| time.since(Time::default()).as_secs());
+    }
+    uses
 }
 
 /// One view for an instance of an app, and one for each container of a pod.

@@ -2,7 +2,7 @@
 
 use mesos_framework::{
     prelude::{Call, Step},
-    workloads::{InstanceView, Problem, State, WorkloadView},
+    workloads::{InstanceView, Problem, SecretUse, State, WorkloadView},
 };
 
 use super::{views, visible};
@@ -65,11 +65,27 @@ fn describe_stack(stack: &Deployment, summary: StackView, step: &Step) -> Worklo
         for warning in &shown.warnings {
             view.report(Problem::Failing, format!("{}: {warning}", shown.name));
         }
+        view.secrets.extend(secrets(service, step));
         view.instances.extend(shown.instances.into_iter().map(describe_instance));
         view.groups.push(format!("{}.{}", view.id, shown.name));
         view.keywords.push(shown.name);
     }
     view
+}
+
+fn secrets(service: &Service, step: &Step) -> Vec<SecretUse> {
+    let defined = &service.spec.service;
+    let mut uses = SecretUse::of_names(defined.secrets.values().chain(defined.secret_files.values()));
+    if uses.is_empty() {
+        return uses;
+    }
+    let runs = service.replicas.all().values().flat_map(|replica| replica.runs()).filter(|run| !run.is_stopping);
+    let oldest_launch = runs.filter_map(|run| step.task(&run.task)?.launched).min();
+    for used in &mut uses {
+        used.group = Some(service.spec.group());
+        used.oldest_launch = oldest_launch;
+    }
+    uses
 }
 
 /// A keyed service stays available while its instances are replaced, unless that has cost its partitions their majority.

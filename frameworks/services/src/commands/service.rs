@@ -3,6 +3,7 @@
 mod backups;
 mod build;
 pub(super) mod client;
+mod control;
 mod credentials;
 mod logs;
 mod platform;
@@ -17,22 +18,23 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use mesos_client::{
+    changes::{self, Report},
     deploy::{kind::Kind, states::StateFilter},
     failure::Failure,
     output,
     remote::escaped,
     rest::read_text,
-    table::printable,
 };
-use serde::Serialize;
 use serde_json::json;
 
+pub(super) use self::control::down;
 use self::{
     client::{Client, SchedulerFlags},
+    control::Control,
     up::{NameFlags, OptionFlags},
     wait::WaitFlags,
 };
-use crate::model::{self, Plan, ReplaceRequest, RestartRequest, RollbackRequest, ScaleRequest, StackView, UpRequest};
+use crate::model::{self, Plan, RollbackRequest, ScaleRequest, StackView, UpRequest};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ServiceCommand {
@@ -220,29 +222,23 @@ pub(super) fn run(command: ServiceCommand, as_json: bool) -> Result<(), Failure>
         ServiceCommand::Logs(args) => {
             Client::with(&args.scheduler, async |client| logs::print(client, &args, as_json).await)
         }
-        ServiceCommand::Scale { service, instances, force, change } => Client::with(&change.scheduler, async |client| {
-            confirm_scale(client, &service, instances).await?;
-            let body = |index| match index {
-                None => Ok(ScaleRequest { instances, force }),
-                Some(_) => Err("expected a service, not one of its instances"),
-            };
-            control(client, &service, "scale", &change.wait, as_json, body).await
-        }),
-        ServiceCommand::Restart { name, change } => Client::with(&change.scheduler, async |client| {
-            control(client, &name, "restart", &change.wait, as_json, |index| Ok(RestartRequest { index })).await
-        }),
+        ServiceCommand::Scale { service, instances, force, change } => {
+            change.control(as_json, async |control| control.scale(&service, ScaleRequest { instances, force }).await)
+        }
+        ServiceCommand::Restart { name, change } => change.control(as_json, async |control| control.restart(&name).await),
         ServiceCommand::Replace { instance, destroy_data, force, change } => {
-            let body = |index| match index {
-                Some(index) => Ok(ReplaceRequest { index, destroy_data, force }),
-                None => Err("expected an instance, as in STACK.SERVICE-0"),
-            };
-            Client::with(&change.scheduler, async |client| {
-                control(client, &instance, "replace", &change.wait, as_json, body).await
-            })
+            change.control(as_json, async |control| control.replace(&instance, destroy_data, force).await)
         }
         ServiceCommand::Rollback { stack, to, change } => Client::with(&change.scheduler, async |client| {
             let path = format!("stacks/{}/rollback", escaped(&stack));
+            let from = client.stack(&stack).await?.revision;
             let plan: Plan = client.send_once("POST", &path, &RollbackRequest { revision: to }).await?;
+            let effect = if plan.revision == from {
+                changes::nothing(format_args!("{stack} has revision {from} already"))
+            } else {
+                format!("rolling {stack} back from revision {from} to {}", plan.revision)
+            };
+            Report::new(as_json).line(effect)?;
             up::report(client, &Plan { notes: None, ..plan }, &change.wait, as_json).await
         }),
         ServiceCommand::Credentials(args) => credentials::print(&args, as_json),
@@ -255,6 +251,20 @@ pub(super) fn run(command: ServiceCommand, as_json: bool) -> Result<(), Failure>
         }
         ServiceCommand::Volumes { action: Some(action), .. } => change_volume(&action, as_json),
         ServiceCommand::Schema => output::json(&model::schema()),
+    }
+}
+
+impl ChangeFlags {
+    /// Applies a change, and prints the stack's state afterwards.
+    fn control(
+        &self,
+        as_json: bool,
+        change: impl AsyncFnOnce(&Control<'_>) -> Result<StackView, Failure>,
+    ) -> Result<(), Failure> {
+        Client::with(&self.scheduler, async |client| {
+            let control = Control { client, wait: &self.wait, as_json };
+            control.print(&change(&control).await?)
+        })
     }
 }
 
@@ -271,59 +281,6 @@ impl StackArgs {
         }
         up::submit(client, &request, wait, as_json).await
     }
-}
-
-/// Fewer instances of a keyed service each hold more replicas, for which they may be too small.
-async fn confirm_scale(client: &Client, name: &str, instances: u32) -> Result<(), Failure> {
-    let (stack, service, None) = client.find_service(name).await? else { return Ok(()) };
-    if !service.keyed || instances >= service.wanted {
-        return Ok(());
-    }
-    let path = format!("stacks/{stack}/services/{}/scale?instances={instances}", service.name);
-    // A scheduler of release 0.5.0 lacks this route.
-    let warnings: Vec<String> = client.list(&path).await.unwrap_or_default();
-    for warning in &warnings {
-        eprintln!("warning: {}", printable(warning));
-    }
-    if warnings.is_empty() || output::confirm("Scale down anyway?", false) {
-        Ok(())
-    } else {
-        Err(Failure::new(format!("{name} was not scaled")))
-    }
-}
-
-/// Scales, restarts or replaces. `body` gets the index if `name` is that of an instance.
-async fn control<T: Serialize>(
-    client: &Client,
-    name: &str,
-    action: &str,
-    wait: &WaitFlags,
-    as_json: bool,
-    body: impl FnOnce(Option<u32>) -> Result<T, &'static str>,
-) -> Result<(), Failure> {
-    let (stack, service, index) = client.find_service(name).await?;
-    let body = body(index).map_err(|why| Failure::new(format!("{name}: {why}")))?;
-    let path = format!("stacks/{stack}/services/{}/{action}", service.name);
-    let view: StackView = client.send_once("POST", &path, &body).await?;
-    let view = if wait.follows_rollout() { wait::until_ready(client, &stack, None, wait).await? } else { view };
-    if as_json { output::json(&json!(view)) } else { output::line(views::summary(&view)) }
-}
-
-pub(super) fn down(args: &DownArgs, as_json: bool) -> Result<(), Failure> {
-    let DownArgs { stack, destroy_data, change } = args;
-    Client::with(&change.scheduler, async |client| {
-        let () = client.send_once("DELETE", &format!("stacks/{}?destroy_data={destroy_data}", escaped(stack)), &()).await?;
-        let result = match change.wait.is_set() {
-            false => "stopping",
-            true if wait::until_down(client, stack, &change.wait).await? => "down, and keeps its volumes",
-            true => "removed",
-        };
-        if as_json {
-            output::json(&json!({ "stack": stack, "result": result }))
-        } else {
-            output::line(format!("{stack} is {result}"))
-        }
-    })
 }
 
 fn change_volume(action: &VolumeCommand, as_json: bool) -> Result<(), Failure> {

@@ -67,6 +67,13 @@ pub(in crate::access) fn list(services: Services, request: Request) -> Served {
             let mut users_of_secret = own_roles.iter().filter(|own| own.is_within(role)).chain([role]);
             users_of_secret.any(|role| approver.allows(Action::ViewRoles, role.as_str()))
         };
+        // With this, a caller can tell a missing secret from a hidden one.
+        if let Some(role) = request.query.get("require_role") {
+            let role = Role::new(role).map_err(|error| Response::error(400, &format!("require_role: {error}")))?;
+            if !sees(&role) {
+                return Err(Response::error(403, &format!("listing the secrets of {role} needs view_roles for that role")));
+            }
+        }
         let all: Vec<(SecretName, u64)> = services
             .replica
             .read(|state| state.access.secrets.values.iter().map(|(name, stored)| (name.clone(), stored.updated)).collect());

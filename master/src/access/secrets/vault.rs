@@ -110,9 +110,17 @@ impl Vault {
     async fn encrypt(&self, name: SecretName, value: &[u8]) -> Result<Edit, String> {
         let wrapping = self.wrapping_keys()?;
         let key = self.unlock().await?.map_or_else(Key::generate, Ok)?;
-        let updated = self.node.clock().since_epoch().as_millis() as u64;
+        let updated = self.stored_since(&name, value).unwrap_or_else(|| self.node.clock().since_epoch().as_millis() as u64);
         let secret = Stored { value: key.encrypt(&name, value)?, bytes: value.len(), updated };
         Ok(Edit::Put { name, secret, key: WrappedKey::new(&key, &wrapping)? })
+    }
+
+    /// When the secret got this value, if it has it. Putting the same value again does not make its users outdated.
+    fn stored_since(&self, name: &SecretName, value: &[u8]) -> Option<u64> {
+        if *self.reveal(name).ok()? != *value {
+            return None;
+        }
+        self.replica.read(|state| state.access.secrets.values.get(name).map(|stored| stored.updated))
     }
 
     pub(super) async fn commit(&self, edit: Edit) -> Result<(), CommitError> {

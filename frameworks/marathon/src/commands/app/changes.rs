@@ -8,7 +8,8 @@ use std::{
 use clap::Args;
 use libprocess::http::{Request, Response};
 use mesos_client::{
-    deploy::MIN_UPTIME,
+    changes::{self, Report},
+    deploy::{MIN_UPTIME, preview},
     failure::Failure,
     logs::excerpt,
     output,
@@ -57,6 +58,11 @@ impl ChangeFlags {
     pub(super) fn new(force: bool, detach: bool) -> ChangeFlags {
         let min_uptime = parse_duration(MIN_UPTIME).unwrap_or_default();
         ChangeFlags { force, timeout: None, max_failures: MAX_FAILURES, min_uptime, detach }
+    }
+
+    /// With `--detach`, the standard output has only the deployment's id.
+    fn report(&self, as_json: bool) -> Report {
+        if self.detach { Report::Stderr } else { Report::new(as_json) }
     }
 
     fn query(&self) -> String {
@@ -127,12 +133,18 @@ pub(super) async fn deploy(rest: &Rest, file: Value, flags: &ChangeFlags, as_jso
     let put = async |flags: &ChangeFlags| {
         send(rest, "PUT", &format!("{path}?partialUpdate=false&{}", flags.query()), Some(definition)).await
     };
+    // If the file is invalid, the request below says so. Marathon 0.2.0 makes no plans.
+    let plan = preview::request(rest, "/v2/plan", &file).await;
     let mut response = put(flags).await?;
     if is_locked(&response) && are_stalled(rest, &ids).await? {
         eprintln!("replacing the earlier deployment, whose tasks fail or get no resources");
         response = put(&ChangeFlags { force: true, ..*flags }).await?;
     }
     let deployment = deployment_of(response)?;
+    if let Ok(plan) = plan {
+        let name = if ids.len() == 1 { ids[0].as_str() } else { "the list of apps" };
+        flags.report(as_json).steps(name, &plan.steps)?;
+    }
     print_warnings(rest, &ids).await;
     finish(rest, &deployment, &ids, flags, as_json).await
 }
@@ -178,50 +190,80 @@ async fn print_warnings(rest: &Rest, ids: &[String]) {
 }
 
 pub(super) async fn apply(rest: &Rest, id: &str, change: Change, flags: &ChangeFlags, as_json: bool) -> Result<(), Failure> {
-    let deployment = start(rest, id, change, flags).await?;
+    let Started { deployment, effect } = start(rest, id, change, flags).await?;
+    flags.report(as_json).line(effect)?;
     finish(rest, &deployment, &[id.to_owned()], flags, as_json).await
 }
 
-/// Scales an app to no instances in place of any running deployment, and waits without output.
-pub(super) async fn stop(rest: &Rest, id: &str, flags: &ChangeFlags) -> Result<(), Failure> {
+/// Scales an app to no instances in place of any running deployment, and waits without showing progress.
+pub(super) async fn stop(rest: &Rest, id: &str, flags: &ChangeFlags, as_json: bool) -> Result<(), Failure> {
     let flags = ChangeFlags { force: true, ..*flags };
-    let deployment = start(rest, id, Change::Scale(0), &flags).await?;
+    let had_instances = explain(rest, id).await?.wanted > 0;
+    let Started { deployment, effect } = start(rest, id, Change::Scale(0), &flags).await?;
+    if had_instances {
+        flags.report(as_json).line(effect)?;
+    }
     follow(rest, &deployment, &flags, true).await.map(drop)
 }
 
-/// Returns the id of the new deployment.
-async fn start(rest: &Rest, id: &str, change: Change, flags: &ChangeFlags) -> Result<String, Failure> {
+/// A change that Marathon has accepted.
+struct Started {
+    deployment: String,
+    /// A line that says what changes.
+    effect: String,
+}
+
+async fn start(rest: &Rest, id: &str, change: Change, flags: &ChangeFlags) -> Result<Started, Failure> {
     let state = explain(rest, id).await?;
     let urls = Urls::of(&state);
     let own = format!("{}?{}", urls.base, flags.query());
-    let (method, url, body) = match change {
+    let name = &state.id;
+    let (method, url, body, effect) = match change {
         Change::Scale(instances) if urls.is_pod => {
             let mut pod = rest.get(&urls.base).await?;
             pod["scaling"]["instances"] = instances.into();
-            ("PUT", own, Some(pod))
+            ("PUT", own, Some(pod), changes::scaling(name, state.wanted, instances))
         }
-        Change::Scale(instances) => ("PATCH", own, Some(json!({ "instances": instances }))),
-        Change::Restart => ("POST", format!("{}?{}", urls.below("restart"), flags.query()), None),
+        Change::Scale(instances) => {
+            ("PATCH", own, Some(json!({ "instances": instances })), changes::scaling(name, state.wanted, instances))
+        }
+        Change::Restart => {
+            ("POST", format!("{}?{}", urls.below("restart"), flags.query()), None, changes::restarting(name, state.wanted))
+        }
         // Reverting a rollback would deploy the broken version again.
         Change::Rollback(None) if state.deployment.is_some() && !state.is_rollback => {
-            ("DELETE", format!("/v2/deployments/{}", state.deployment.unwrap_or_default()), None)
+            let running = state.deployment.unwrap_or_default();
+            let effect = format!("rolling {name} back to what it was before the running deployment {running}");
+            ("DELETE", format!("/v2/deployments/{running}"), None, effect)
         }
         Change::Rollback(version) => {
+            let versions = urls.versions(rest).await?;
             let version = match (version, state.rollback_version) {
                 (Some(version), _) => Some(version),
                 (None, Some(target)) => target,
                 // Marathon 0.2.0 does not record rollbacks.
-                (None, None) => urls.versions(rest).await?.into_iter().nth(1),
+                (None, None) => versions.get(1).cloned(),
             };
             let advice = "see `mesos app show`, and name one with --to";
             let version =
                 version.ok_or_else(|| Failure::new(format!("{id} has no earlier version to return to; {advice}")))?;
             let old = rest.get(&format!("{}/{}", urls.below("versions"), escaped(&version))).await?;
-            ("PUT", format!("{own}&partialUpdate=false&restores={}", escaped(&version)), Some(old))
+            let effect = match versions.first() {
+                Some(current) if *current != version => format!("rolling {name} back from version {current} to {version}"),
+                _ => changes::nothing(format_args!("{name} has the version {version} already")),
+            };
+            ("PUT", format!("{own}&partialUpdate=false&restores={}", escaped(&version)), Some(old), effect)
         }
-        Change::Remove => ("DELETE", format!("{}?force=true", urls.base), None),
+        Change::Remove => {
+            let effect = match state.wanted {
+                0 => format!("removing {name}"),
+                count => format!("removing {name} and its {}", changes::counted(count, "instance")),
+            };
+            ("DELETE", format!("{}?force=true", urls.base), None, effect)
+        }
     };
-    deployment_of(send(rest, method, &url, body.as_ref()).await?)
+    let deployment = deployment_of(send(rest, method, &url, body.as_ref()).await?)?;
+    Ok(Started { deployment, effect })
 }
 
 async fn send(rest: &Rest, method: &str, url: &str, body: Option<&Value>) -> Result<Response, Failure> {

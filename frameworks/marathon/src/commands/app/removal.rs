@@ -31,7 +31,7 @@ pub(super) fn run(args: &RemoveArgs, as_json: bool) -> Result<(), Failure> {
             None if args.keep_data => return Err(Failure::new("this Marathon cannot keep volumes; upgrade it first")),
             // An instance may get its volumes until the app has stopped, so this applies to an empty list too.
             Some(_) if args.keep_data => {
-                changes::stop(rest, &id, flags).await?;
+                changes::stop(rest, &id, flags, as_json).await?;
                 release(rest, &id).await?;
             }
             Some(volumes) if !volumes.is_empty() => confirm_destruction(&id, &volumes, args.yes)?,

@@ -13,7 +13,10 @@ pub(super) struct AppState {
     pub(super) wanted: u64,
     /// The newest number of instances above 0. Marathon 0.4.0 lacks the member.
     last_instances: Option<u32>,
+    /// Of the current version.
     pub(super) ready: u64,
+    /// The ready instances of any version. Marathon 0.5.0 lacks the member.
+    pub(super) serving: Option<u64>,
     pub(super) outdated: u64,
     pub(super) failures: u64,
     pub(super) reasons: Vec<String>,

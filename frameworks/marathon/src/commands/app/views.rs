@@ -1,5 +1,8 @@
 //! The `mesos app` commands that only read.
 
+use std::collections::BTreeMap;
+
+use libprocess::http::Request;
 use mesos_client::{
     deploy::states::{StateFilter, for_reader},
     failure::Failure,
@@ -7,6 +10,7 @@ use mesos_client::{
     rest::Rest,
     table::Table,
     verbatim::Verbatim,
+    workloads::{MAX_LISTED, PAGE_SIZE, Page, ROUTE},
 };
 use serde_json::json;
 
@@ -19,9 +23,10 @@ const SHOWN_VERSIONS: usize = 5;
 
 /// One line of counts, and a line for each reason.
 pub(super) fn summary(state: &AppState) -> String {
-    let mut summary = format!("{}: {} of {} instances ready", state.id, state.ready, state.wanted);
+    let ready = state.serving.unwrap_or(state.ready);
+    let mut summary = format!("{}: {} of {} instances ready", state.id, ready, state.wanted);
     if state.outdated != 0 {
-        summary += &format!(", and {} of another version", state.outdated);
+        summary += &format!("; {} updated, {} to replace", state.ready, state.outdated);
     }
     for reason in &state.reasons {
         summary += &format!("\n  {}", reason.replace(char::is_control, " "));
@@ -38,24 +43,41 @@ fn joined(ports: &[u16]) -> String {
     Vec::from_iter(ports.iter().map(u16::to_string)).join(",")
 }
 
+/// The counts that `mesos list` shows, by id. Marathon 0.3.0 has none.
+async fn ready_counts(rest: &Rest) -> Result<BTreeMap<String, String>, Failure> {
+    let mut counts = BTreeMap::new();
+    for offset in (0..MAX_LISTED).step_by(PAGE_SIZE) {
+        let response = rest.send(Request::get(&format!("{ROUTE}?offset={offset}&limit={PAGE_SIZE}"))).await?;
+        let rows = Page::of(&response)?.unwrap_or_default().rows;
+        let is_last = rows.len() < PAGE_SIZE;
+        counts.extend(rows.into_iter().map(|view| (view.id, format!("{}/{}", view.ready, view.wanted))));
+        if is_last {
+            break;
+        }
+    }
+    Ok(counts)
+}
+
 pub(super) async fn list_all(rest: &Rest, filter: &StateFilter, as_json: bool) -> Result<(), Failure> {
     let Apps { mut apps } = rest.read("/v2/apps").await?;
     let mut pods: Vec<Verbatim<Pod>> = rest.read("/v2/pods::status").await?;
     apps.retain(|app| filter.matches(app.state()));
     pods.retain(|pod| filter.matches(&pod.status.to_lowercase()));
     let all = json!({ "apps": apps, "pods": pods });
+    let counts = if as_json { BTreeMap::new() } else { ready_counts(rest).await? };
+    let count = |id: &String, running: u64, wanted: u64| counts.get(id).cloned().unwrap_or(format!("{running}/{wanted}"));
     let table = || {
-        let mut table = Table::new(&["ID", "KIND", "STATE", "RUNNING", "SERVICE PORTS", "VERSION"]);
+        let mut table = Table::new(&["ID", "KIND", "STATE", "READY", "SERVICE PORTS", "VERSION"]);
         for app in &apps {
-            let running = format!("{}/{}", app.tasks_running, app.instances);
+            let ready = count(&app.id, app.tasks_running, app.instances);
             let ports = joined(app.ports.as_deref().unwrap_or_default());
-            table.row([app.id.clone(), "app".into(), for_reader(app.state()), running, ports, app.version.clone()]);
+            table.row([app.id.clone(), "app".into(), for_reader(app.state()), ready, ports, app.version.clone()]);
         }
         for pod in &pods {
             let stable = pod.instances.iter().filter(|instance| instance.status == "STABLE").count();
-            let running = format!("{stable}/{}", pod.spec.scaling.instances);
+            let ready = count(&pod.id, stable as u64, pod.spec.scaling.instances);
             let state = for_reader(&pod.status.to_lowercase());
-            table.row([pod.id.clone(), "pod".into(), state, running, String::new(), pod.spec.version.clone()]);
+            table.row([pod.id.clone(), "pod".into(), state, ready, String::new(), pod.spec.version.clone()]);
         }
         table
     };

@@ -36,15 +36,17 @@ pub(crate) fn apply(request: &ChangeRequest<'_>) -> Result<String, Failure> {
             Ok(format!("run `mesos stop {stack}`"))
         }
         Change::Restart => {
-            for service in read_stack()?.services.iter().filter(|service| service.wanted > 0) {
-                run(ServiceCommand::Restart { name: format!("{stack}.{}", service.name), change: flags() })?;
-            }
+            flags().control(request.as_json, async |control| control.restart_stack(&stack).await)?;
             Ok(String::new())
         }
         Change::Scale(instances) => {
             let (_, before, _) = Client::with(&scheduler, async |client| client.find_service(&name).await)?;
             run(ServiceCommand::Scale { service: name.clone(), instances, force: false, change: flags() })?;
-            Ok(format!("run `mesos scale {name} {}`", before.wanted))
+            Ok(if before.wanted == instances {
+                String::new()
+            } else {
+                format!("run `mesos scale {name} {}`", before.wanted)
+            })
         }
         Change::Rollback => {
             let to = request.to.map(str::parse).transpose().map_err(|_| request.error("--to takes a revision's number"))?;

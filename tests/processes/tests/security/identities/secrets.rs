@@ -189,6 +189,12 @@ fn members_manage_their_roles() {
         assert_eq!(site.names(caller), ["eng/db", "eng/web/api/token"]);
     }
     assert!(site.names(&ops).is_empty());
+    // `mesos status` must not take a hidden secret for a missing one.
+    let member = site.node(&site.token("operator", "ops"));
+    for (role, status) in [("ops", 200), ("eng", 403)] {
+        let request = libprocess::http::Request::get(&format!("/master/secrets?require_role={role}"));
+        assert_eq!(wait(member.0.fetch(site.addresses[0], request, TIMEOUT)).unwrap().status, status, "{role}");
+    }
     site.ok(&["secret", "remove", "eng/web/api/token", &web]);
     assert_fails(&site.run(&["secret", "remove", "eng/web/api/token", &web]), "there is no secret");
 
