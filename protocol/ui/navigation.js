@@ -27,6 +27,7 @@ const GROUPS = [
   [
     "Workloads",
     [
+      ["workloads", "All workloads", "w", "tasks"],
       ["services", "Apps", "s"],
       ["jobs", "Jobs", "j"],
     ],

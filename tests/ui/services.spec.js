@@ -1,7 +1,7 @@
 import { call, eventually } from "./cluster.js";
 import { click, confirm, expect, follow, followSection, rows, status, test, useCheckout } from "./fixtures.js";
 
-const running = (page, count) => expect(page.getByText(`${count} of ${count} instances running`)).toBeVisible();
+const running = (page, count) => expect(page.getByText(`${count} of ${count} instances ready`)).toBeVisible();
 
 test("create, scale, edit, roll back, restart, suspend and destroy an app", async ({ page, cluster }) => {
   await page.goto(`${await cluster.leader()}/`);
@@ -51,9 +51,9 @@ test("create, scale, edit, roll back, restart, suspend and destroy an app", asyn
   await expect(page.getByRole("log")).toContainText("version 1");
   await page.goBack();
 
-  await confirm(page, "Suspend", "Suspend app");
+  await confirm(page, "Stop", "Stop app");
   await expect(status(page)).toHaveText("stopped (suspended)");
-  await confirm(page, "Destroy", "Destroy app");
+  await confirm(page, "Remove", "Remove app");
   await expect(page.getByRole("heading", { level: 1 })).toHaveText("Apps");
   await expect(page.getByRole("link", { name: "/store/api" })).toBeHidden();
   await expect(app()).rejects.toThrow("404");
@@ -74,8 +74,8 @@ test("an app that waits says why, and mistakes are explained", async ({ page, cl
 
   await page.goto(`${cluster.marathon}/#/services/huge`);
   await expect(page.locator(".notice")).toContainText(/no offer fits.*cpus/);
-  await click(page, "Suspend");
-  await click(page, "Suspend app");
+  await click(page, "Stop");
+  await click(page, "Stop app");
   await click(page, "Override deployment");
   await expect(status(page)).toHaveText("stopped (suspended)");
   await call("DELETE", `${cluster.marathon}/v2/apps/huge`);
@@ -159,7 +159,7 @@ test("kill selected instances, scale a pod, and scale and destroy a group", asyn
   await page.goBack();
   await confirm(page, "Kill", "Kill 1 instance");
   await expect(rows(page).filter({ hasText: "running", hasNotText: first })).toHaveCount(1);
-  await confirm(page, "Suspend", "Suspend app");
+  await confirm(page, "Stop", "Stop app");
   await expect(status(page)).toHaveText("stopped (suspended)");
 
   await call("POST", `${cluster.marathon}/v2/apps`, { id: "team/app", cmd: "sleep 600", cpus: 0.1 });

@@ -147,7 +147,7 @@ test("create a stack from a file, then scale, update, roll back and stop it", as
   await expect(rows(page)).toContainText([/shop.*running.*2 of 2/]);
   await checkLayout(page, "stacks");
   await follow(page, "shop");
-  await confirm(page, "Take down", "Take stack down");
+  await confirm(page, "Remove", "Remove stack");
   await expect(page.locator("main")).toContainText(/The stack is down|there is no stack/);
 });
 
@@ -202,7 +202,7 @@ test("replace an instance, adopt its volume, and destroy data only after a confi
   await follow(page, "Instances");
   await expect(row(page, "node-0")).toContainText("starts=2");
 
-  await confirm(page, "Take down", "Take stack down");
+  await confirm(page, "Remove", "Remove stack");
   await expect(status(page)).toHaveText("stopped");
   await page.goto(`${services}/#/stacks?tab=volumes`);
   await expect(rows(page)).toContainText(["kept", "kept"]);

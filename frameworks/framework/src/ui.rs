@@ -9,7 +9,7 @@ const DEFAULT_MAIN: &str = "framework/main.js";
 const DEFAULT_ASSETS: &[Asset] = ui_assets!["framework/main.js"];
 
 /// Modules that every section can import.
-pub const SHARED_ASSETS: &[Asset] = ui_assets!["framework/failure.js", "framework/plan.js"];
+pub const SHARED_ASSETS: &[Asset] = ui_assets!["framework/failure.js", "framework/plan.js", "framework/verbs.js"];
 
 pub(crate) fn serve(node: &Node, descriptor: &Descriptor) {
     match descriptor.ui {

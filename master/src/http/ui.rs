@@ -52,6 +52,8 @@ const ASSETS: &[Asset] = ui_assets![
     "cluster/usage.js",
     "cluster/users.js",
     "cluster/volumes.js",
+    "cluster/workload-list.js",
+    "cluster/workload-verbs.js",
     "cluster/workloads.js",
 ];
 

@@ -22,6 +22,7 @@ import { taskPage } from "./task.js";
 import { taskList } from "./tasks.js";
 import { users } from "./users.js";
 import { volumes } from "./volumes.js";
+import { workloadList } from "./workload-list.js";
 
 start({
   brand: "Mesos",
@@ -36,6 +37,7 @@ start({
     frameworks: (id, part) => (part === "open" ? frameworkHandoff(id) : frameworks(id)),
     tasks: (framework, id) => (id ? taskPage(framework, id) : taskList()),
     sandboxes: sandboxPage,
+    workloads: workloadList,
     services: () => handoff("services", "Apps", "Marathon"),
     jobs: () => handoff("jobs", "Jobs", "Chronos"),
     sections: announcedHandoff,

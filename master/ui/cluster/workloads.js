@@ -52,6 +52,10 @@ const KINDS = new Map(
  * @param {Row} framework @param {Row} workload */
 export const workloadHref = (framework, { page }) => frameworkHref(framework, page?.length > 0 ? href(page) : "");
 
+/** The id, with the name if that adds something.
+ * @param {Row} workload @returns {string} */
+export const workloadTitle = ({ id, name }) => (id.endsWith(name) ? id : `${id} (${name})`);
+
 /** A link to a task's workload. For another kind of framework, it leads to the framework's section.
  * @param {Row} task */
 export function ownerLink(task) {

@@ -1,6 +1,6 @@
 // Changes to apps and deployments.
 
-import { ApiError, request, withQuery } from "../lib/api.js";
+import { ApiError, list, request, withQuery } from "../lib/api.js";
 import { input, openDialog, perform } from "../lib/dialog.js";
 import { h } from "../lib/dom.js";
 import { absolute, plural } from "../lib/format.js";
@@ -28,6 +28,9 @@ export async function change(method, path, body, done) {
   }
 }
 
+/** @param {Row} service @returns {Promise<Row>} */
+const explain = async (service) => (await request("GET", `/v2/why${escapedId(service.id)}`)).data;
+
 /** @param {Row} service @param {number} instances */
 async function scaleTo(service, instances) {
   const pod = service.kind === "pod" && editable((await request("GET", apiPath(service))).data);
@@ -50,14 +53,26 @@ export const scale = (service) =>
   });
 
 /** @param {Row} service */
-export const suspend = (service) =>
+export const stop = (service) =>
   openDialog({
-    title: `Suspend ${service.id}?`,
+    title: `Stop ${service.id}?`,
     content: h("p", "This stops all instances and keeps the definition."),
-    confirm: "Suspend app",
+    confirm: "Stop app",
     danger: true,
     run: () => scaleTo(service, 0),
   });
+
+/** Starts a stopped app with the number of instances that it last had.
+ * @param {Row} service */
+export async function start(service) {
+  const instances = (await explain(service)).lastInstances ?? 1;
+  openDialog({
+    title: `Restart ${service.id}?`,
+    content: h("p", `This starts ${plural(instances, "instance")}.`),
+    confirm: "Restart app",
+    run: () => scaleTo(service, instances),
+  });
+}
 
 /** @param {Row} service */
 export const restart = (service) =>
@@ -68,19 +83,28 @@ export const restart = (service) =>
     run: () => change("POST", apiPath(service, "restart"), undefined, () => `Restarting ${service.id}.`),
   });
 
-/** @param {Row} service */
-export const destroy = (service) =>
+/** Marathon deletes an app's volumes with it, so the user must ask for that, as with `mesos remove --destroy-data`.
+ * @param {Row} service */
+export function remove(service) {
+  const { id, definition } = service;
+  const hasData = list(definition.volumes ?? definition.container?.volumes).some((volume) => volume.persistent);
   openDialog({
-    title: `Destroy ${service.id}?`,
-    content: h("p", "This stops all instances, and deletes the definition and any persistent volumes. It cannot be undone."),
-    confirm: "Destroy app",
+    title: `Remove ${id}?`,
+    content: [
+      h("p", "This stops all instances, and deletes the definition. It cannot be undone."),
+      hasData && input("Also destroy its persistent volumes", { name: "destroy", type: "checkbox" }, "yes"),
+    ],
+    confirm: "Remove app",
     danger: true,
-    run: () =>
-      change("DELETE", apiPath(service), undefined, () => {
+    run: async (form) => {
+      if (hasData && !form.has("destroy")) throw new Error(`Nothing was changed. To keep the volumes, run “mesos remove ${id}”.`);
+      return change("DELETE", apiPath(service), undefined, () => {
         location.hash = "#/services";
-        return `Destroyed ${service.id}.`;
-      }),
+        return `Removed ${id}.`;
+      });
+    },
   });
+}
 
 /** @param {Row} service */
 export const resetDelay = (service) =>
@@ -98,6 +122,17 @@ export const rollBack = (service, definition) =>
       return change("PUT", path, body, () => `Rolling back ${service.id}.`);
     },
   });
+
+/** Reverts the running deployment, or else goes back one version.
+ * @param {Row} service */
+export async function rollBackOnce(service) {
+  const { deployment, isRollback, rollbackVersion } = await explain(service);
+  // Reverting a rollback would deploy the broken version again.
+  if (deployment && !isRollback) return endDeployment({ id: deployment }, true);
+  if (!rollbackVersion) throw new Error(`${service.id} has no earlier version to return to.`);
+  const { data } = await request("GET", `${apiPath(service, "versions")}/${encodeURIComponent(rollbackVersion)}`);
+  return rollBack(service, data);
+}
 
 /** @param {Row} service @param {Row[]} instances */
 export function killInstances(service, instances) {

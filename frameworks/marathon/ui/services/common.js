@@ -38,7 +38,7 @@ export const healthBar = (service) =>
 
 /** @param {Row} service */
 export const instanceMeter = (service) =>
-  h("div.meter", h("div", service.running, muted(` of ${service.wanted}`)), healthBar(service));
+  h("div.meter", h("div", service.serving, muted(` of ${service.wanted}`)), healthBar(service));
 
 /** @param {Row} service */
 export const reasonsOf = (service) => list(service.reasons).map(String);

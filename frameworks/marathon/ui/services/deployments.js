@@ -25,11 +25,12 @@ export function deploymentCard(deployment, own) {
         `${verb(step.action)} `,
         link(serviceHref(id), id),
         service &&
-          muted(
-            ` · ${service.ready} of ${service.wanted} ready${service.outdated ? `, ${service.outdated} to replace` : ""}`,
-          ),
+          muted([
+            ` · ${service.serving} of ${service.wanted} ready`,
+            service.outdated > 0 && `; ${service.ready} updated, ${service.outdated} to replace`,
+          ]),
       ),
-      service && bar(service.wanted, [[service.ready, "good", `${service.ready} ready`]]),
+      service && bar(service.wanted, [[service.ready, "good", `${service.ready} updated`]]),
       service && !own && reasonsOf(service).map((reason) => h("div.detail", reason)),
     );
   };

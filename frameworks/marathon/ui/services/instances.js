@@ -65,7 +65,7 @@ export function instances(service) {
   const missing = service.lastTaskFailure ? "None is running. Debug shows the last failure." : "None has been launched yet.";
   const none = empty(
     "No instances",
-    service.wanted > 0 ? missing : "The app is suspended. Resume it to start instances.",
+    service.wanted > 0 ? missing : "The app is stopped. Restart it to start instances.",
   );
   return pagedList({ path, noun: "instances", sort: "-stagedAt", states: [], empty: none }, (page, sorted) => {
     const chosen = page.rows.filter((one) => selected.has(one.id));

@@ -40,7 +40,7 @@ function services(group) {
         class: "text",
         cell: (one) => stacked(badge(one.id, one.state), reasonsOf(one).length > 0 && h("span.wide", reasonsOf(one)[0])),
       },
-      { title: "Instances", sort: "running", cell: instanceMeter },
+      { title: "Instances", sort: "serving", cell: instanceMeter },
       { title: "CPUs", sort: "cpus", class: "number wide", cell: (one) => number(one.cpus) },
       { title: "Memory", sort: "mem", class: "number wide", cell: (one) => mebibytes(one.mem) },
       { title: "Changed", sort: "version", class: "number wide", cell: (one) => time(one.version) },

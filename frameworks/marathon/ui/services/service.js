@@ -1,6 +1,7 @@
 // One app or pod.
 
 import { lastFailure } from "../framework/failure.js";
+import { openRequestedDialog } from "../framework/verbs.js";
 import { list } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { mebibytes, number, words } from "../lib/format.js";
@@ -25,7 +26,7 @@ import {
   time,
 } from "../lib/widgets.js";
 import { workloadBadges } from "../navigation.js";
-import { destroy, resetDelay, restart, scale, suspend } from "./actions.js";
+import { remove, resetDelay, restart, rollBackOnce, scale, start, stop } from "./actions.js";
 import { STATES, editable, escapedId, healthBar, healthSegments, reasonsOf, serviceHref } from "./common.js";
 import { deploymentCard } from "./deployments.js";
 import { serviceForm } from "./form.js";
@@ -59,7 +60,7 @@ function health(service) {
     .filter(([count]) => count > 0)
     .map(([, style, text]) => h("span", { class: style }, text));
   return card(
-    `${service.running} of ${service.wanted} instances running`,
+    `${service.serving} of ${service.wanted} instances ready`,
     h("div.padded.stack.tight.large", healthBar(service), h("div.legend", legend)),
     muted(`${number(service.cpus)} CPUs and ${mebibytes(service.mem)} each`),
   );
@@ -97,12 +98,25 @@ function debug({ lastTaskFailure: failure, offers }) {
 }
 
 /** @param {Row} service */
-const buttons = (service) => [
-  button(service.wanted > 0 ? "Scale" : "Resume", () => scale(service), "primary"),
-  h("a.button", { href: serviceHref(service.id, { tab: "edit" }) }, "Edit"),
-  service.wanted > 0 && [button("Restart", () => restart(service)), button("Suspend", () => suspend(service))],
-  button("Destroy", () => destroy(service), "danger"),
-];
+const dialogs = (service) => ({
+  stop: () => stop(service),
+  restart: () => (service.wanted > 0 ? restart(service) : start(service)),
+  scale: () => scale(service),
+  rollback: () => rollBackOnce(service),
+  remove: () => remove(service),
+});
+
+/** @param {Row} service */
+function buttons(service) {
+  const open = dialogs(service);
+  return [
+    button("Scale", open.scale, "primary"),
+    h("a.button", { href: serviceHref(service.id, { tab: "edit" }) }, "Edit"),
+    button("Restart", open.restart),
+    service.wanted > 0 && button("Stop", open.stop),
+    button("Remove", open.remove, "danger"),
+  ];
+}
 
 /** @param {string[]} segments @returns {import("../lib/shell.js").View} */
 export function servicePage(segments) {
@@ -117,6 +131,7 @@ export function servicePage(segments) {
   const parents = [["Apps", href(["services"])], ...groups];
   if (route().query.tab === "edit") return { title: `Edit ${id}`, parents, content: loaded(entry, serviceForm) };
   const deployment = list(live("/v2/deployments").data).find((one) => one.id === known?.deployment);
+  if (known) openRequestedDialog(dialogs(known));
   const stateBadge = workloadBadges(STATES, id);
   return {
     title: id,

@@ -1,6 +1,6 @@
 // Changes to stacks, services, instances and volumes that need no form.
 
-import { messageOf, request, withQuery } from "../lib/api.js";
+import { list, messageOf, request, withQuery } from "../lib/api.js";
 import { input, openDialog, toast } from "../lib/dialog.js";
 import { h } from "../lib/dom.js";
 import { mebibytes, plural } from "../lib/format.js";
@@ -52,17 +52,44 @@ export const rollBack = ({ name }, revision) =>
   });
 
 /** @param {Row} stack */
-export const takeDown = ({ name }) =>
+export const stopStack = ({ name }) =>
   openDialog({
-    title: `Take ${name} down?`,
+    title: `Stop ${name}?`,
+    content: h("p", "This stops all instances, dependents first. The stack keeps its definition and its volumes."),
+    confirm: "Stop stack",
+    danger: true,
+    run: () => request("POST", "/framework/change", { id: name, change: "stop" }).then(() => `Stopping ${name}.`),
+  });
+
+/** @param {Row} stack */
+export const removeStack = ({ name }) =>
+  openDialog({
+    title: `Remove ${name}?`,
     content: h(
       "p",
-      "This stops all instances, dependents first. The volumes stay, and are used again when the stack starts.",
+      "This stops all instances, dependents first. The volumes stay, and are used again when the stack starts. ",
+      "A stack without volumes is deleted.",
     ),
-    confirm: "Take stack down",
+    confirm: "Remove stack",
     danger: true,
-    run: () => request("DELETE", stackPath(name)).then(() => `Stopping ${name}.`),
+    run: () => request("DELETE", stackPath(name)).then(() => `Removing ${name}.`),
   });
+
+/** @param {Row} stack */
+export const restartStack = ({ name, services }) =>
+  openDialog({
+    title: `Restart ${name}?`,
+    content: h("p", "This restarts the instances of all services, each by its rules for updates."),
+    confirm: "Restart stack",
+    run: async () => {
+      for (const service of list(services).filter(({ wanted }) => wanted > 0)) await changeService(name, service.name, "restart", {});
+      return `Restarting ${name}.`;
+    },
+  });
+
+/** @param {Row} stack */
+export const scaleStack = (stack) =>
+  stack.services.length === 1 ? scale(stack, stack.services[0]) : toast("Choose the service to scale.");
 
 /** @param {Row} stack */
 export const destroyStack = ({ name }) =>

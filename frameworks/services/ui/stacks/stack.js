@@ -1,6 +1,7 @@
 // One stack: its state, services and actions.
 
 import { lastFailure } from "../framework/failure.js";
+import { openRequestedDialog } from "../framework/verbs.js";
 import { PREFIX, list } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { number } from "../lib/format.js";
@@ -9,7 +10,17 @@ import { table } from "../lib/table.js";
 import { button, card, link, loaded, mono, muted, notice, stacked, tabs } from "../lib/widgets.js";
 import { onMaster, workloadBadges } from "../navigation.js";
 import { taskNodes } from "../task-nodes.js";
-import { destroyStack, restartService, rollBack, scale, startStack, takeDown } from "./actions.js";
+import {
+  destroyStack,
+  removeStack,
+  restartService,
+  restartStack,
+  rollBack,
+  scale,
+  scaleStack,
+  startStack,
+  stopStack,
+} from "./actions.js";
 import {
   STACKS,
   STACK_STATES,
@@ -91,6 +102,15 @@ function notes(stack) {
 }
 
 /** @param {Row} stack */
+const dialogs = (stack) => ({
+  stop: () => stopStack(stack),
+  restart: () => (isDown(stack) ? startStack(stack) : restartStack(stack)),
+  scale: () => scaleStack(stack),
+  rollback: () => rollBack(stack),
+  remove: () => removeStack(stack),
+});
+
+/** @param {Row} stack */
 function buttons(stack) {
   const hasFallback = list(stack.revisions).some(({ revision, succeeded }) => succeeded && revision < stack.revision);
   return [
@@ -100,7 +120,7 @@ function buttons(stack) {
     hasFallback && !isDown(stack) && button("Roll back", () => rollBack(stack)),
     isDown(stack)
       ? button("Start", () => startStack(stack), "primary")
-      : button("Take down", () => takeDown(stack), "danger"),
+      : [button("Stop", () => stopStack(stack)), button("Remove", () => removeStack(stack), "danger")],
     button("Destroy", () => destroyStack(stack), "danger"),
   ];
 }
@@ -139,6 +159,7 @@ function keyedTabs(stack) {
 export function stackPage(name) {
   const entry = liveStack(name);
   const known = entry.data;
+  if (known) openRequestedDialog(dialogs(known));
   const badge = workloadBadges(STACK_STATES, name);
   return {
     title: name,
