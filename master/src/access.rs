@@ -27,6 +27,7 @@ use mesos_access::security::Security;
 use mesos_access::{Approver, internal::SecurityInternal, messages};
 use serde_json::json;
 
+use crate::framework_state::records::RecordWriter;
 use crate::http::redirect;
 use crate::replicated::Replica;
 use agents::EnforcingAgents;
@@ -84,7 +85,8 @@ pub(crate) struct Services {
     replica: Replica,
     passwords: Passwords,
     vault: secrets::Vault,
-    token_writer: Arc<Mutex<call_tokens::Writer>>,
+    /// Hold the lock from reading the records of call tokens until their commit has ended.
+    token_writer: Arc<Mutex<RecordWriter>>,
 }
 
 #[derive(Debug)]
@@ -139,7 +141,7 @@ impl Actor for Server {
         ctx.every(secs(1), Key("refresh"), || Message::RefreshDue);
         let publisher = Publisher::new(&Security::of(&node), root_submissions);
         let vault = secrets::Vault::new(node.clone(), replica.clone());
-        let token_writer = Arc::new(Mutex::new(call_tokens::Writer::new(&node, replica.clone())));
+        let token_writer = Arc::new(Mutex::new(RecordWriter::new(&node, replica.clone(), call_tokens::NAMESPACE)));
         let services = Services { node, replica, passwords, vault, token_writer };
         Ok(Server {
             services,

@@ -11,6 +11,7 @@ pub(crate) mod data;
 mod limits;
 pub(crate) mod owners;
 mod queues;
+pub(crate) mod records;
 mod sessions;
 
 use std::collections::BTreeMap;

@@ -6,6 +6,7 @@
 //!  ├─ conditions    /ready; watches this master's disk, clock and central actors
 //!  ├─ fencing       stops this master if the cluster was recovered without it
 //!  ├─ admin         /master/masters, /master/registry/backup
+//!  ├─ handover      passes the leadership on when most agents cannot reach the leader
 //!  ├─ files         /files
 //!  ├─ uploads       /master/uploads; stores users' files, and serves them to agents
 //!  ├─ zookeeper     with --zk: finds the other masters and publishes the leader
@@ -57,6 +58,7 @@ mod fencing;
 mod flags;
 mod framework_state;
 mod gateway;
+mod handover;
 mod http;
 mod identities;
 #[doc(hidden)]
@@ -172,6 +174,7 @@ async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Re
         .start()
         .await
         .map_err(start_failure)?;
+    control.child::<handover::Handover>(handover::ACTOR, replica.clone()).start().await.map_err(start_failure)?;
     control.child::<http::files::Files>("files", ()).start().await.map_err(start_failure)?;
     let args = (config.uploads.settings(flags.work_dir.as_deref()), replica.clone());
     control

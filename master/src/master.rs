@@ -57,6 +57,7 @@ use crate::metrics::Metrics;
 use crate::operator::Refusal;
 use crate::registrar::registry::Change;
 use crate::state::{Agent, Health, State, TaskKey};
+pub(crate) use pings::Census;
 
 /// Settings that are fixed while this master leads, except that the term may rise.
 #[derive(Clone, Debug)]

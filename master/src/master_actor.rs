@@ -37,7 +37,7 @@ use crate::access::log::CommitError;
 use crate::allocator::{self, Allocation, Feed};
 use crate::flags::Flags;
 use crate::http;
-use crate::master::{Effect, Master, Moment, Settings, Timer};
+use crate::master::{Census, Effect, Master, Moment, Settings, Timer};
 use crate::metrics::Metrics;
 use crate::registrar::{
     self,
@@ -152,6 +152,8 @@ pub(crate) enum Message {
     BindingsStored(Result<(), CommitError>),
     /// From the upload store: whether this agent has an active task in the role.
     RunsRole(Sender, mesos_protocol::roles::Role, Reply<bool>),
+    /// From the actor `handover`.
+    Census(Reply<Census>),
     /// A reader wants a snapshot or events.
     View(view::Request),
     /// The node is shutting down: accept no new work.
@@ -332,6 +334,7 @@ impl Actor for Leader {
             Message::AccessDue => self.on_access_due(ctx),
             Message::BindingsStored(outcome) => self.on_bindings_stored(outcome),
             Message::RunsRole(agent, role, reply) => reply.send(self.runs_role(&agent, &role)),
+            Message::Census(reply) => reply.send(self.master.census()),
             Message::View(request) => self.publisher.handle(request, &mut self.master),
             Message::StopAccepting { done } => self.on_stop_accepting(done),
             Message::Drain { done } => self.drained = Some(done),

@@ -9,15 +9,13 @@ mod tests;
 
 use std::time::Duration;
 
-use libprocess::http::Response;
+use libprocess::time::millis;
 use libprocess::wire::address::escape;
-use libprocess::{Node, time::millis};
 use mesos_access::internal::call_tokens::CallToken;
-use mesos_protocol::messages::state::{CommitId, Write};
+use mesos_protocol::messages::state::Write;
 use serde::{Deserialize, Serialize};
 
-use crate::framework_state::data::{Action, Operation};
-use crate::replicated::{Command, Replica, Replicated};
+use crate::replicated::Replicated;
 
 pub(crate) const NAMESPACE: &str = "mesos.call-tokens";
 
@@ -110,28 +108,4 @@ fn record(state: &Replicated, token: &mut CallToken, new_id: String) -> Vec<Writ
     writes.push(record.put());
     token.id = Some(record.id);
     writes
-}
-
-/// Commits the changes of the records. Hold its lock from reading the records until the commit has ended.
-pub(crate) struct Writer {
-    replica: Replica,
-    session: u128,
-    commits: u64,
-}
-
-impl Writer {
-    pub(super) fn new(node: &Node, replica: Replica) -> Writer {
-        Writer { replica, session: u128::from_le_bytes(node.random().bytes()), commits: 0 }
-    }
-
-    async fn commit(&mut self, writes: Vec<Write>) -> Result<(), Response> {
-        self.commits += 1;
-        let id = CommitId::new(self.session, self.commits, self.commits);
-        let operation = Operation { namespace: NAMESPACE.to_owned(), action: Action::Commit { id, token: None, writes } };
-        let output = self.replica.propose(Command::Store(vec![operation])).await;
-        for outcome in output.map_err(|error| Response::error(503, &error.to_string()))?.store {
-            outcome.map_err(|error| Response::error(409, &format!("cannot store the token's record: {error}")))?;
-        }
-        Ok(())
-    }
 }

@@ -54,7 +54,7 @@ pub(super) fn decide(
 
 /// Whether the masters keep their own records in this namespace.
 pub(crate) fn belongs_to_masters(namespace: &str) -> bool {
-    [crate::usage::NAMESPACE, crate::access::call_tokens::NAMESPACE].contains(&namespace)
+    [crate::usage::NAMESPACE, crate::access::call_tokens::NAMESPACE, crate::handover::record::NAMESPACE].contains(&namespace)
 }
 
 /// Only the leader writes these records. Operators may read and delete them.

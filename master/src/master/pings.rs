@@ -34,7 +34,30 @@ pub(super) struct Schedule {
     slots_made: u64,
 }
 
+/// The numbers of agents, by what the leader has heard of them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Census {
+    pub(crate) responsive: usize,
+    /// Disconnected, or halfway to being unreachable. In a large cluster, a dead connection is noticed later than that.
+    pub(crate) silent: usize,
+    /// Not reregistered since the failover.
+    pub(crate) recovered: usize,
+    pub(crate) unreachable: usize,
+}
+
 impl Master {
+    /// Visits every agent, so it is only for periodic use.
+    pub(crate) fn census(&self) -> Census {
+        let heard_since = self.moment.now.saturating_sub(self.settings.ping_timeout() / 2);
+        let responsive = self.state.agents.values().filter(|agent| agent.connected && agent.heard_at >= heard_since).count();
+        Census {
+            responsive,
+            silent: self.state.agents.len() - responsive,
+            recovered: self.state.recovered.len(),
+            unreachable: self.state.unreachable.len(),
+        }
+    }
+
     /// Pings an agent that has just registered, and counts its missed pings from zero.
     pub(super) fn start_pinging(&mut self, id: &AgentId) {
         let (now, interval, is_large) =

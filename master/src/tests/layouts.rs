@@ -13,6 +13,7 @@ fn types_have_a_layout() {
     assert_traced(WireType::of::<crate::conditions::Request>());
     assert_traced(WireType::of::<mesos_protocol::internal::conditions::Report>());
     assert_traced(WireType::of::<crate::fencing::Request>());
+    assert_traced(WireType::of::<crate::handover::Probe>());
     assert_traced(WireType::of::<mesos_access::messages::Request>());
     assert_traced(WireType::of::<mesos_access::internal::messages::ToAgent>());
 }

@@ -13,6 +13,7 @@ mod executors;
 mod failover;
 mod foreign;
 mod framework_actors;
+mod handover;
 mod kubernetes;
 mod large_cluster;
 mod marathon;

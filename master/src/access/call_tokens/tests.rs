@@ -1,7 +1,9 @@
 use libprocess::time::secs;
 use libprocess_raft::StateMachine;
+use mesos_protocol::messages::state::CommitId;
 
 use super::*;
+use crate::framework_state::data::{Action, Operation};
 
 const DAY: u64 = 86_400;
 
