@@ -25,18 +25,25 @@ type WindDown = fn(Node) -> Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// Runs a master until it is told to end.
 pub(crate) fn master(args: MasterArgs, shown: ShownFlags, as_json: bool) -> Result<(), Failure> {
-    args.master.check().map_err(Failure::new)?;
+    let config = master_config(&args)?;
     let lock = |work_dir| lock_master_dir(work_dir, "give each master its own --work_dir");
     // Kept until the master has ended.
-    let _lock = args.master.flags().work_dir.as_deref().map(lock).transpose()?;
+    let _lock = config.flags().work_dir.as_deref().map(lock).transpose()?;
     hold_back()?;
     live(as_json, "master", None, async {
         let node =
             args.bind.start(Role::Master, mesos_driver::MASTER_PORT, shown, DaemonSecurity::Master(args.security)).await?;
-        let control = mesos_master::start_with(&node, args.master.initialised(args.issuer.has_authority())).await?;
+        let control = mesos_master::start_with(&node, config).await?;
         args.issuer.start(&control).await?;
         Ok((node, control))
     })
+}
+
+/// The master's configuration, once it is validated.
+pub(crate) fn master_config(args: &MasterArgs) -> Result<mesos_master::Config, Failure> {
+    let config = args.master.clone().initialised(args.issuer.has_authority());
+    config.check().map_err(Failure::new)?;
+    Ok(config)
 }
 
 /// Runs an agent until a signal stops it.

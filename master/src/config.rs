@@ -59,7 +59,7 @@ pub struct Config {
     zk_session_timeout: Option<Duration>,
 
     /// Number of masters that make a majority. With --zk, so many form the group, and it grows to 2 × quorum − 1. With
-    /// --masters it is optional, and only checked against the list.
+    /// --masters it is optional, and only checked against the list. A master from `mesos cluster init` or `join` ignores it.
     #[arg(long, env = "MESOS_QUORUM", value_name = "NUMBER")]
     quorum: Option<usize>,
 
@@ -147,7 +147,10 @@ impl Config {
             return Err("a group of masters stores its votes on disk; set --work_dir".to_owned());
         }
         let (size, majority) = (peers.len().max(1), peers.len() / 2 + 1);
-        if let Some(quorum) = self.quorum.filter(|quorum| *quorum != majority && discovers.is_none()) {
+        // In a cluster from `mesos cluster init`, the master rewrites its list whenever the group changes. No fixed quorum
+        // could match that, least of all the one that a package installs.
+        let has_fixed_list = discovers.is_none() && !self.policy.is_initialised;
+        if let Some(quorum) = self.quorum.filter(|quorum| *quorum != majority && has_fixed_list) {
             return Err(format!(
                 "--quorum={quorum} does not match a group of {size}, whose majority is {majority}; list every master in \
                  --masters, or set --quorum={majority}"
@@ -251,6 +254,12 @@ mod tests {
     fn normalises_addresses() {
         let config = Config::from(Flags::default()).masters("A, b:7\r\nmaster@10.0.0.1:5051,::1,");
         assert_eq!(config.peers().unwrap(), ["a:5050", "b:7", "10.0.0.1:5051", "[::1]:5050"]);
+    }
+
+    #[test]
+    fn initialised_master_ignores_the_packaged_quorum() {
+        let config = mesos_protocol::flags::read::<Config>("--work_dir=/m --masters=a,b,c --quorum=1").unwrap();
+        assert_eq!(config.initialised(true).check(), Ok(()));
     }
 
     #[test]

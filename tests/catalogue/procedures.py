@@ -178,6 +178,8 @@ with Network() as network:
 
     follow("high-availability.md", "Backups")
     lose_all_state()
+    # A new host has this setting from the package, and a copy of the old host's /etc does not remove it.
+    m1.run("echo 1 >/etc/mesos-master/quorum")
     follow("high-availability.md", "Restore a backup")
     await_masters("m1", "m2", "m3")
     check_cluster()

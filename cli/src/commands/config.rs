@@ -13,7 +13,7 @@ use crate::{
 
 pub(super) fn print(command: &ConfigCommand, loaded: &Loaded, as_json: bool) -> Result<(), Failure> {
     let checked = match command {
-        ConfigCommand::Master(args) => args.master.check().map(drop).map_err(Failure::new),
+        ConfigCommand::Master(args) => daemons::master_config(args).map(drop),
         ConfigCommand::Agent(args) => daemons::check_agent(args, &loaded.values()),
         ConfigCommand::Reference => return output::line(reference::markdown(&args::command())),
     };

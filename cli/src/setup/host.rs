@@ -245,7 +245,7 @@ impl Host {
                 Vec::from_iter(self.gateway.trusted_proxies.iter().map(ToString::to_string)).join(","),
             )?;
         }
-        // The packages set it to 1, which a group of three would refuse.
+        // The packages set it to 1, with which a master of release 0.5.0 refuses to start in a group of three.
         files::remove(&self.setting_file("quorum"))?;
         self.configure_with_keys(key, authority)
     }
