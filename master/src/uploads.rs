@@ -13,6 +13,7 @@ mod api;
 pub(crate) mod catalogue;
 mod directory;
 mod expiry;
+mod references;
 mod replication;
 
 use std::path::PathBuf;
@@ -34,6 +35,7 @@ use crate::master_actor;
 use crate::replicated::Replica;
 use directory::Directory;
 pub(crate) use replication::PeerRequest;
+use replication::Repair;
 
 /// Requests in progress of each kind. Each holds at most one chunk.
 const MAX_RUNNING: usize = 64;
@@ -71,8 +73,7 @@ pub(crate) enum Message {
     ExpiryDue,
     Expired(Result<(), String>),
     RepairDue,
-    /// One error for each file that this master still lacks.
-    Repaired(Vec<String>),
+    Repaired(Repair),
 }
 
 pub(crate) struct Server {
@@ -83,6 +84,8 @@ pub(crate) struct Server {
     peer_requests: Slots,
     /// The last Raft term in which this master was seen to lead.
     led_term: Option<u64>,
+    /// As of the last repair.
+    abandoned_files: usize,
 }
 
 impl Actor for Server {
@@ -109,6 +112,7 @@ impl Actor for Server {
             downloads: Slots::new("downloads in progress", MAX_RUNNING),
             peer_requests: Slots::new("requests of other masters in progress", MAX_RUNNING),
             led_term: None,
+            abandoned_files: 0,
         })
     }
 
@@ -145,13 +149,17 @@ impl Actor for Server {
                 ctx.after(MAINTENANCE_INTERVAL, EXPIRY, Message::ExpiryDue);
             }
             Message::RepairDue => ctx.pipe(async move { store.repair().await }, Message::Repaired),
-            Message::Repaired(errors) => {
+            Message::Repaired(Repair { errors, abandoned }) => {
+                self.abandoned_files = abandoned;
                 // An error names a file and its role, and users of every role can read a condition.
                 if let Some(first) = errors.first() {
                     tracing::warn!("cannot copy an uploaded file from the other masters: {first}");
                 }
                 let message = (!errors.is_empty()).then(|| {
-                    format!("it lacks {} of the uploaded files, and its log says why; upload lost ones again", errors.len())
+                    format!(
+                        "it lacks {} of the uploaded files; `mesos status` names their workloads, and its log says why",
+                        errors.len()
+                    )
                 });
                 ctx.node().conditions().set("uploads", message.map(|message| Condition::new(Kind::UploadsMissing, message)));
                 ctx.after(MAINTENANCE_INTERVAL, REPAIR, Message::RepairDue);
@@ -163,7 +171,8 @@ impl Actor for Server {
     fn inspect(&self) -> Inspection {
         Inspection(match &self.store {
             Ok(store) => json!({
-                "missing_files": store.unverified().len(),
+                "missing_files": store.unverified().len().saturating_sub(self.abandoned_files),
+                "abandoned_files": self.abandoned_files,
                 "requests": self.requests.used(),
                 "downloads": self.downloads.used(),
             }),

@@ -144,6 +144,9 @@ impl Deployment {
             step.put(storage::service(&spec.group()), &service.state);
         }
         self.state.revision = number;
+        if self.revisions.values().any(|revision| !revision.record.uploads.is_empty()) {
+            step.put(storage::current_uploads(self.name()), &number);
+        }
         self.set_phase(phase, step);
         self.link_specs();
     }
@@ -283,6 +286,7 @@ impl Deployment {
     /// Deletes the records of a stack without services.
     pub(crate) fn delete(self, step: &mut Step) {
         step.delete(storage::stack(self.name()));
+        step.delete(storage::current_uploads(self.name()));
         for (number, revision) in &self.revisions {
             delete_revision(self.name(), *number, revision, step);
         }

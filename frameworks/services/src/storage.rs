@@ -25,6 +25,11 @@ pub(crate) fn upload_references(stack: &str, number: u64) -> String {
     format!("{}{stack}/{number}", mesos_protocol::internal::uploads::REFERENCES_PREFIX)
 }
 
+/// Tells the masters which of a stack's upload references is in use.
+pub(crate) fn current_uploads(stack: &str) -> String {
+    format!("{}{stack}/current", mesos_protocol::internal::uploads::REFERENCES_PREFIX)
+}
+
 pub(crate) fn service(group: &str) -> String {
     format!("service/{group}")
 }

@@ -177,9 +177,11 @@ impl Store {
         keys.take_while(move |(key, _)| key.starts_with(prefix)).map(|(key, stored)| (key.as_str(), &stored.value))
     }
 
-    /// The values whose keys start with `prefix`, each with the name of its namespace.
-    pub(crate) fn values_with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a Blob)> {
-        self.namespaces.keys().flat_map(move |name| self.scan(name, prefix).map(move |(_, value)| (name.as_str(), value)))
+    /// The keys of all namespaces that start with `prefix`, each as its namespace, key and value.
+    pub(crate) fn entries_with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str, &'a Blob)> {
+        self.namespaces
+            .keys()
+            .flat_map(move |name| self.scan(name, prefix).map(move |(key, value)| (name.as_str(), key, value)))
     }
 
     pub(super) fn lease(&self, namespace: &str) -> Option<&Lease> {

@@ -97,6 +97,12 @@ async fn write_state(node: &Node, session: u128, write: Write) {
     server.ask(commit, secs(5)).await.unwrap().unwrap();
 }
 
+/// Stores a revision of the workload `app` that has this file.
+async fn refer(node: &Node, revision: u128, bytes: &[u8]) {
+    let files = json!({ "role": "eng", "files": [content(bytes)] });
+    write_state(node, revision, Write::put(format!("{REFERENCES_PREFIX}app/{revision}"), files.to_string())).await;
+}
+
 fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures/uploads-1").join(name)
 }
@@ -235,8 +241,9 @@ fn wiped_and_damaged_masters_copy_what_they_lack() {
         while call(&nodes[0], "begin", "eng", b"hello").await.status == 307 {
             nodes.rotate_left(1);
         }
-        // No master has an intact copy. The upload keeps the file from expiring meanwhile.
+        // No master has an intact copy of a file that is needed.
         assert_eq!(upload(&nodes[0], "eng", b"hello").await, 200);
+        refer(&nodes[0], 1, b"hello").await;
         for node in &nodes {
             node.disk().write_atomic(&paths(node).await[0], b"jello".to_vec()).await.unwrap();
         }
@@ -247,7 +254,10 @@ fn wiped_and_damaged_masters_copy_what_they_lack() {
         }
         sim.clock().advance(secs(15)).await;
         let messages = Vec::from_iter(nodes[0].conditions().list().into_iter().map(|condition| condition.message));
-        assert_eq!(messages, ["it lacks 1 of the uploaded files, and its log says why; upload lost ones again"]);
+        assert_eq!(
+            messages,
+            ["it lacks 1 of the uploaded files; `mesos status` names their workloads, and its log says why"]
+        );
         assert_eq!(upload(&nodes[0], "eng", b"hello").await, 200);
         sim.clock().advance(secs(15)).await;
         assert!(has(&nodes[0], b"hello").await && nodes[0].conditions().list().is_empty());
@@ -300,6 +310,41 @@ fn restored_fixture_deletes_nothing_for_a_day() {
         assert!(has(&node, b"unused").await);
         sim.clock().advance(mins(3)).await;
         assert!(has(&node, b"hello\n").await && !has(&node, b"unused").await);
+    });
+}
+
+#[test]
+fn restore_reports_only_the_lost_files_that_are_needed() {
+    simulate(seeds(2), async |sim| {
+        let node = start(boot(&sim, 0).await, "").await;
+        for (revision, bytes) in [(1, &b"earlier"[..]), (2, b"current"), (3, b"rejected")] {
+            upload(&node, "eng", bytes).await;
+            refer(&node, revision, bytes).await;
+        }
+        upload(&node, "eng", b"of a finished run").await;
+        let current = format!("{REFERENCES_PREFIX}app/current");
+        write_state(&node, 10, Write::put(&current, std::fs::read(fixture("current.json")).unwrap())).await;
+        let request = Request { method: "POST".into(), ..Request::get("/master/registry/backup") };
+        let backup = node.serve(request).await.stream.unwrap().read_all(1 << 20).await.unwrap();
+        sim.kill(&node);
+
+        let node = boot(&sim, 1).await;
+        restore(&node, Path::new("/m"), &backup).await.unwrap();
+        let node = start(node, "").await;
+        sim.clock().advance(secs(15)).await;
+        assert!(node.conditions().list()[0].message.starts_with("it lacks 1 of"));
+        let uploads = listed(&node).await;
+        let needed = Vec::from_iter(uploads.as_array().unwrap().iter().filter(|file| file["needed_by"] != json!([])));
+        let [file] = needed[..] else { panic!("{uploads}") };
+        assert_eq!(json!([file["sha256"], file["missing"]]), json!([content(b"current").sha256(), true]));
+        assert_eq!(file["needed_by"], json!(["n/app"]));
+
+        // The program was built again, so the lost file never returns.
+        upload(&node, "eng", b"rebuilt").await;
+        refer(&node, 4, b"rebuilt").await;
+        write_state(&node, 11, Write::put(&current, "4")).await;
+        sim.clock().advance(secs(15)).await;
+        assert_eq!(node.conditions().list(), []);
     });
 }
 

@@ -124,7 +124,7 @@ fn counted(store: &Store) -> BTreeSet<FileId> {
 
 fn list(store: &Store, request: &Request) -> Response {
     let approver = Approver::of(&store.node, request);
-    let referenced = store.referenced();
+    let references = store.references();
     let visible = counted(store).into_iter().filter(|file| approver.allows(Action::ViewRoles, file.role.as_str()));
     let uploads = visible.map(|file| {
         json!({
@@ -132,7 +132,9 @@ fn list(store: &Store, request: &Request) -> Response {
             "sha256": file.content.sha256(),
             "size": file.content.size(),
             "committed": store.is_in_catalogue(&file),
-            "referenced": referenced.contains(&file),
+            "referenced": references.contains_key(&file),
+            "needed_by": references.get(&file).cloned().unwrap_or_default(),
+            "missing": store.is_in_catalogue(&file) && !store.directory.is_verified(&file),
         })
     });
     Response::json(&json!({ "limit": store.settings.limit, "uploads": Vec::from_iter(uploads) }))
@@ -189,7 +191,7 @@ async fn commit(store: &Store, mut files: Vec<FileId>, request: &Request) -> Res
     match store.replicate(&files).await {
         Ok(()) => {}
         Err(PeerError::TimedOut) => return Ok(Response::error(202, "the other masters are still copying the upload")),
-        Err(PeerError::Failed(why)) => {
+        Err(PeerError::Refused(why) | PeerError::Failed(why)) => {
             let why = format!("a majority of the masters must store the upload: {why}; check those masters and their disks");
             return Err(Response::error(503, &why));
         }

@@ -3,17 +3,14 @@
 //! The leader removes them from the catalogue. Each master then deletes its own unused files that the catalogue does not
 //! list, which include abandoned uploads.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use libprocess::internal::NodeInternal;
 use libprocess::time::hours;
 use libprocess_raft::Status;
-use mesos_access::Approver;
-use mesos_protocol::internal::uploads::{FileId, Files, REFERENCES_PREFIX};
 
+use super::Store;
 use super::catalogue::Edit;
-use super::{Store, api};
 use crate::access::log::{self, Entry};
 
 /// A restored log lacks the files and references that came after its backup. Users have this long to deploy again.
@@ -51,7 +48,7 @@ impl Store {
     async fn remove_from_catalogue(&self) -> Result<(), String> {
         let _editing = self.editing.lock().await;
         let catalogue = self.catalogue();
-        self.directory.touch(catalogue.intersection(&self.referenced()));
+        self.directory.touch(self.references().keys().filter(|file| catalogue.contains(file)));
         let unused = catalogue.into_iter().filter(|file| self.directory.unused_for(file) >= self.settings.retention);
         let unused = Vec::from_iter(unused.take(MAX_REMOVALS));
         if unused.is_empty() {
@@ -59,24 +56,5 @@ impl Store {
         }
         tracing::info!(files = unused.len(), "deleting unused uploads");
         log::commit(&self.node, &self.replica, Entry::Uploads(Edit::Remove(unused))).await.map_err(|error| error.to_string())
-    }
-
-    /// The files that the state of frameworks refers to.
-    pub(super) fn referenced(&self) -> BTreeSet<FileId> {
-        let values = self.replica.read(|state| {
-            let members = &state.access.member_namespaces;
-            let values = state.store.values_with_prefix(REFERENCES_PREFIX);
-            Vec::from_iter(values.map(|(namespace, value)| (members.get(namespace).cloned(), value.clone())))
-        });
-        let approver = Approver::on(&self.node);
-        let mut referenced = BTreeSet::new();
-        for (member, value) in values {
-            let Ok(files) = serde_json::from_slice::<Files>(&value) else { continue };
-            // A member's own framework must not hold on to the share of another role.
-            if member.is_none() || api::authorize(&approver.for_principal(member.as_deref()), &files.role).is_ok() {
-                referenced.extend(files.ids());
-            }
-        }
-        referenced
     }
 }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use futures_util::future::{join, select_all};
+use futures_util::future::{join, join_all, select_all};
 use libprocess::prelude::*;
 use mesos_protocol::internal::uploads::{ACTOR, FileId};
 use mesos_protocol::values::Blob;
@@ -43,7 +43,18 @@ impl PeerRequest {
 pub(super) enum PeerError {
     /// The master may still be working on the request.
     TimedOut,
+    /// The master has replied with this error.
+    Refused(String),
     Failed(String),
+}
+
+/// The files that a master still lacks after a repair.
+#[derive(Debug, Default)]
+pub(crate) struct Repair {
+    /// One for each file that is needed, or that another master may have.
+    pub(super) errors: Vec<String>,
+    /// The number of files that no master has and no workload needs, such as earlier revisions after a restore.
+    pub(super) abandoned: usize,
 }
 
 /// Runs requests together until `needed` of them have succeeded. A timeout takes precedence over other errors.
@@ -64,7 +75,7 @@ async fn first_successes<T>(
         match outcome {
             Ok(success) => successes.push(success),
             Err(PeerError::TimedOut) => has_timed_out = true,
-            Err(PeerError::Failed(why)) => failures.push(why),
+            Err(PeerError::Refused(why) | PeerError::Failed(why)) => failures.push(why),
         }
     }
     Ok(successes)
@@ -135,12 +146,24 @@ impl Store {
     /// The first master to confirm that it has the whole file.
     async fn find_source(&self, file: &FileId) -> Result<SocketAddr, String> {
         let members = self.replica.status().members;
-        let request = |reply| PeerRequest::Read { file: file.clone(), offset: file.content.size(), reply };
-        let probes = Vec::from_iter(members.iter().map(|member| self.ask_member(&member.address, request, READ_TIMEOUT)));
+        let probes = Vec::from_iter(members.iter().map(|member| self.probe(&member.address, file)));
         match first_successes(probes, 1).await {
             Ok(sources) => Ok(sources[0]),
             Err(_) => Err(format!("no running master has the {file}; start all masters, or upload the file again")),
         }
+    }
+
+    /// Whether every master has replied that it lacks the file.
+    async fn is_lost(&self, file: &FileId) -> bool {
+        let members = self.replica.status().members;
+        let replies = join_all(members.iter().map(|member| self.probe(&member.address, file))).await;
+        replies.iter().all(|reply| matches!(reply, Err(PeerError::Refused(_))))
+    }
+
+    /// Succeeds if the master at `host:port` has the whole file.
+    async fn probe(&self, member: &str, file: &FileId) -> Result<SocketAddr, PeerError> {
+        let request = |reply| PeerRequest::Read { file: file.clone(), offset: file.content.size(), reply };
+        self.ask_member(member, request, READ_TIMEOUT).await
     }
 
     /// The files of the catalogue that this master has not found complete on its disk.
@@ -148,15 +171,23 @@ impl Store {
         self.catalogue().into_iter().filter(|file| !self.directory.is_verified(file)).collect()
     }
 
-    /// Copies what this master lacks. Returns an error for each file that it could not get.
-    pub(super) async fn repair(&self) -> Vec<String> {
-        let mut errors = Vec::new();
-        for file in self.unverified() {
-            if let Err(why) = self.copy(&file).await {
-                errors.push(why);
+    /// Copies what this master lacks.
+    pub(super) async fn repair(&self) -> Repair {
+        let mut repair = Repair::default();
+        let lacking = self.unverified();
+        if lacking.is_empty() {
+            return repair;
+        }
+        let references = self.references();
+        for file in lacking {
+            let Err(why) = self.copy(&file).await else { continue };
+            match references.get(&file).and_then(|workloads| workloads.first()) {
+                Some(workload) => repair.errors.push(format!("{why}; {workload} needs it")),
+                None if self.is_lost(&file).await => repair.abandoned += 1,
+                None => repair.errors.push(why),
             }
         }
-        errors
+        repair
     }
 
     fn peer(&self, master: SocketAddr) -> Pid<PeerRequest> {
@@ -175,7 +206,7 @@ impl Store {
         for address in addresses_of(&self.node, member).await.map_err(|why| failed(&why))? {
             match self.peer(address).ask(&request, timeout).await {
                 Ok(Ok(_)) => return Ok(address),
-                Ok(Err(why)) => return Err(failed(&why)),
+                Ok(Err(why)) => return Err(PeerError::Refused(format!("master {member}: {why}"))),
                 Err(AskError::TimedOut | AskError::Unanswered) => failure = PeerError::TimedOut,
                 Err(error) => failure = failed(&error),
             }

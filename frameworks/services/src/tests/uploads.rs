@@ -10,7 +10,7 @@ fn request(members: &str, build: u8) -> Value {
     json!({ "source": with_members(members), "uploads": { "bin/serve": upload, "other/serve": upload } })
 }
 
-fn references(rig: &Rig) -> BTreeMap<String, Files> {
+fn references(rig: &Rig) -> BTreeMap<String, Value> {
     rig.0.stored().list(REFERENCES_PREFIX).unwrap()
 }
 
@@ -25,7 +25,8 @@ fn changed_file_is_a_revision_and_an_omitted_one_stays() {
         rig.up(&with_members("upload: [bin/serve]\n    mem: 64")),
         Ok(json!(["update the instances of web, for mem"]))
     );
-    assert!(references(&rig)["app/3"].files.contains(&Content::new([2; 32], 6)));
+    let files: Files = serde_json::from_value(references(&rig)["app/3"].clone()).unwrap();
+    assert!(files.files.contains(&Content::new([2; 32], 6)));
 }
 
 #[test]
@@ -35,7 +36,9 @@ fn references_last_as_long_as_their_revisions() {
         rig.send(request("upload: [bin/serve]", build)).unwrap();
     }
     let revisions = rig.0.stored().list::<Record>("revision/").unwrap();
-    assert!(revisions.len() < 15 && references(&rig).keys().eq(revisions.keys()));
+    let mut stored = references(&rig);
+    assert_eq!(stored.remove("app/current"), Some(json!(15)));
+    assert!(revisions.len() < 15 && stored.keys().eq(revisions.keys()));
     rig.0.call("DELETE", "/v1/stacks/app", Value::Null);
     rig.0.advance(secs(10));
     assert!(references(&rig).is_empty());
