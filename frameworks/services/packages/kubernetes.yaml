@@ -1,6 +1,6 @@
 name: kubernetes
 package:
-  version: "1.2.0"
+  version: "1.2.1"
   description: A Kubernetes control plane whose pods run as Mesos task groups
   tags: [containers, k8s, scheduler]
   tested: Kubernetes 1.34.3 and etcd 3.4.16 from conda-forge
@@ -558,8 +558,10 @@ services:
     depends_on: [api]
     update: { surge: false, watch: 1s }
     command: exec bash start.sh
+    # Without an API server, the rules and DNS go on serving. If the instances were not ready then, `max_unavailable` would keep
+    # all of them from restarting with the server's new address.
     ready:
-      command: test -e standby || curl -sSf --noproxy '*' "http://127.0.0.1:$PORT/healthz" >/dev/null
+      command: test -e standby || test -e server-lost || curl -sSf --noproxy '*' "http://127.0.0.1:$PORT/healthz" >/dev/null
       interval: 5s
     files:
       common.sh: *common
@@ -571,6 +573,7 @@ services:
         until [ -e node-name ]; do sleep 0.5; done
         while true; do
           choose_server proxy
+          rm -f server-lost
           kubeconfig proxy "$(cat server)"
           # Other frameworks share the host, so its settings for connection tracking and loopback stay as they are.
           kube-proxy --kubeconfig=proxy.conf --hostname-override="$(cat node-name)" --proxy-mode=iptables \
@@ -579,7 +582,12 @@ services:
             {% endif %}
             --conntrack-max-per-core=0 --conntrack-tcp-timeout-established=0 --conntrack-tcp-timeout-close-wait=0 \
             --iptables-localhost-nodeports=false --healthz-bind-address="127.0.0.1:$PORT" &
-          while sleep 5 && kill -0 $! && call proxy "$(cat server)/version" >/dev/null; do :; done
+          while sleep 5 && kill -0 $!; do
+            if ! call proxy "$(cat server)/version" >/dev/null; then
+              touch server-lost
+              break
+            fi
+          done
           kill $! || true
           wait
         done
