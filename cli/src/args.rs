@@ -115,10 +115,13 @@ pub(crate) enum Command {
     #[command(after_help = "Examples:\n  mesos list\n  mesos list --attention\n  mesos list shop --state running")]
     List(crate::commands::workload::list::ListArgs),
     /// Show what needs attention in the cluster, or show one workload.
-    #[command(after_help = "Examples:\n  mesos status\n  mesos status web --watch")]
+    #[command(after_help = "Examples:\n  mesos status\n  mesos status web --watch\n  mesos status --check")]
     Status {
         /// A workload, an instance or a task [default: the whole cluster].
         name: Option<String>,
+        /// Exit with status 1 if something needs attention.
+        #[arg(long)]
+        check: bool,
         #[command(flatten)]
         remote: RemoteFlags,
     },

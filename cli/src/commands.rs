@@ -104,10 +104,13 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
             carry(cli.command, &cli.config, as_json)
         }
         Command::List(args) => workload::list::run(&args, as_json),
-        Command::Status { name: Some(name), remote } => {
-            on(&remote, async |cluster| workload::details::status(cluster, &name, as_json).await)
-        }
-        Command::Status { name: None, remote } => on(&remote, async |cluster| status::print(cluster, as_json).await),
+        Command::Status { name, check, remote } => on(&remote, async |cluster| {
+            let health = match &name {
+                Some(name) => workload::details::status(cluster, name, as_json).await?,
+                None => status::print(cluster, as_json).await?,
+            };
+            if check { health.require_good() } else { Ok(()) }
+        }),
         Command::Agents(remote) => on(&remote, async |cluster| agents::list(cluster, as_json).await),
         Command::Lb(args) => discovery::lb(args, loaded, as_json),
         Command::Dns(args) => discovery::dns(args, as_json),

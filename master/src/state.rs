@@ -39,7 +39,7 @@ pub(crate) struct State {
     /// Agents in the registry that have not reregistered with this leader.
     pub(crate) recovered: TrackedMap<AgentId, Arc<AgentInfo>>,
     /// Agents that did not answer for too long.
-    pub(crate) unreachable: BTreeMap<AgentId, Unreachable>,
+    pub(crate) unreachable: TrackedMap<AgentId, Unreachable>,
     /// Agents that the registry lists as gone, with the time of marking since the Unix epoch.
     pub(crate) gone: BTreeMap<AgentId, Duration>,
     /// The registry's committed policy.
@@ -66,6 +66,8 @@ pub(crate) struct State {
 /// An agent that did not answer for too long.
 #[derive(Clone, Debug)]
 pub(crate) struct Unreachable {
+    /// The last known description.
+    pub(crate) info: Arc<AgentInfo>,
     /// Since the Unix epoch.
     pub(crate) since: Duration,
     /// The last address (without incarnation); `None` if only a previous master saw it.

@@ -35,12 +35,14 @@ pub(crate) use ranked::RankedSet;
 pub(crate) use totals::{SCALARS, TaskCounts, Totals};
 
 use crate::registrar::policy::Drain;
+use crate::registrar::registry::Absent;
 use crate::state::{Health, Offer};
 
 #[derive(Clone, Default)]
 pub(crate) struct View {
     pub(crate) agents: OrdMap<AgentId, Arc<AgentView>>,
     pub(crate) recovered: OrdMap<AgentId, Arc<AgentInfo>>,
+    pub(crate) unreachable: OrdMap<AgentId, Absent>,
     /// Includes completed frameworks.
     pub(crate) frameworks: OrdMap<FrameworkId, Arc<FrameworkView>>,
     /// Oldest first.

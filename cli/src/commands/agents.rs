@@ -10,6 +10,24 @@ pub(super) async fn list(cluster: &Remote, as_json: bool) -> Result<(), Failure>
     show(as_json, &agents, || table(&agents), "no agents; start one with `mesos agent --master=… --work_dir=…`")
 }
 
+/// Each agent with its state. The master knows neither the address nor the resources of one that is not registered.
+fn all(agents: &Value) -> impl Iterator<Item = (&Value, &'static str)> {
+    let registered = entries(agents, "slaves").map(|agent| (agent, state_of(agent)));
+    let recovered = entries(agents, "recovered_slaves").map(|agent| (agent, "disconnected"));
+    let unreachable = entries(agents, "unreachable_agents").map(|agent| (agent, "unreachable"));
+    registered.chain(recovered).chain(unreachable)
+}
+
+fn state_of(agent: &Value) -> &'static str {
+    if agent["active"] == false {
+        "inactive"
+    } else if agent["unhealthy"] == true {
+        "unhealthy"
+    } else {
+        "active"
+    }
+}
+
 fn table(agents: &Value) -> Table {
     let mut columns = vec!["ID", "STATE", "HOST", "ADDRESS", ">CPUS", ">MEM", ">DISK?"];
     let mut kinds = vec!["cpus", "mem", "disk"];
@@ -18,21 +36,17 @@ fn table(agents: &Value) -> Table {
         columns.extend([">LENT_CPUS", ">LENT_MEM?"]);
         kinds.extend(lent);
     }
-    if entries(agents, "slaves").any(|agent| !agent["attributes"]["name"].is_null()) {
+    if all(agents).any(|(agent, _)| !agent["attributes"]["name"].is_null()) {
         columns.push("NAME");
     }
     let mut table = Table::new(&columns);
     let share = |agent: &Value, kind: &str| {
+        if agent["resources"].is_null() {
+            return String::new();
+        }
         format!("{}/{}", amount(agent, "used_resources", kind), amount(agent, "resources", kind))
     };
-    for agent in entries(agents, "slaves") {
-        let state = if agent["active"] == false {
-            "inactive"
-        } else if agent["unhealthy"] == true {
-            "unhealthy"
-        } else {
-            "active"
-        };
+    for (agent, state) in all(agents) {
         let mut cells = vec![text(agent, "id"), state.to_owned(), text(agent, "hostname"), text(agent, "agent_address")];
         cells.extend(kinds.iter().map(|kind| share(agent, kind)));
         cells.push(text(&agent["attributes"], "name"));

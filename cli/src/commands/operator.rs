@@ -89,11 +89,9 @@ impl Operator {
         if self.as_json { output::json(&json!({ "message": done })) } else { output::line(done) }
     }
 
-    /// Finds an agent by id or name. An unlisted name may be the id of an unreachable agent, so the master decides.
+    /// Finds an agent by id or name.
     async fn agent(&self, name: &str) -> Result<Value, Failure> {
-        let agents = self.get("slaves").await?;
-        let all = list(&agents, "slaves").chain(list(&agents, "recovered_slaves"));
-        Ok(names::choose("agent", name, all)?.cloned().unwrap_or_else(|| json!({ "id": name })))
+        find_agent(&self.get("slaves").await?, name)
     }
 
     /// Prints objects whose fields are the columns in lower case.
@@ -105,6 +103,21 @@ impl Operator {
         }
         show(self.as_json, &rows.into(), || table, nothing)
     }
+}
+
+/// Searches the reply to `/master/slaves`. A host that has returned under a new id is not meant by its unreachable one.
+fn find_agent(agents: &Value, name: &str) -> Result<Value, Failure> {
+    let admitted = list(agents, "slaves").chain(list(agents, "recovered_slaves"));
+    let unreachable = || list(agents, "unreachable_agents");
+    if let Some(agent) = unreachable().find(|agent| agent["id"] == name) {
+        return Ok(agent.clone());
+    }
+    let found = match names::choose("agent", name, admitted)? {
+        Some(agent) => Some(agent),
+        None => names::choose("agent", name, unreachable())?,
+    };
+    // A master of release 0.5.0 lists no unreachable agents, so it decides whether the name is an id.
+    Ok(found.cloned().unwrap_or_else(|| json!({ "id": name })))
 }
 
 fn cell(value: &Value) -> String {

@@ -1,5 +1,7 @@
 //! `mesos status`: what the web UI's overview shows, in a few lines.
 
+mod uploads;
+
 use futures_util::future::{join, join3};
 use libprocess::http::Request;
 use serde_json::{Value, json};
@@ -18,7 +20,23 @@ pub(super) const ATTENTION: &str = "/master/ui/attention?limit=500";
 /// For each framework, and for the master.
 const MAX_ROWS: usize = 20;
 
-pub(super) async fn print(cluster: &Remote, as_json: bool) -> Result<(), Failure> {
+/// What `--check` reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Health {
+    Good,
+    NeedsAttention,
+}
+
+impl Health {
+    pub(super) fn require_good(self) -> Result<(), Failure> {
+        match self {
+            Health::Good => Ok(()),
+            Health::NeedsAttention => Err(Failure::new("something needs attention")),
+        }
+    }
+}
+
+pub(super) async fn print(cluster: &Remote, as_json: bool) -> Result<Health, Failure> {
     let findings = ActorFindings::read(&cluster.node, cluster.master);
     let (status, actors, stuck) =
         join3(read(cluster, as_json), findings, StuckActor::find(&cluster.node, cluster.master)).await;
@@ -29,11 +47,19 @@ pub(super) async fn print(cluster: &Remote, as_json: bool) -> Result<(), Failure
         rows.splice(..0, actors.conditions.iter().cloned());
         rows.splice(..0, stuck.iter().flatten().filter(|actor| !is_explained(actor)).map(actor_row));
     }
+    let has_rows = list(&status, "attention").any(|row| row["explained"] != true);
+    let health = if has_rows || !actors.findings.is_empty() { Health::NeedsAttention } else { Health::Good };
     if as_json {
         status["actors"] = json!(actors);
-        return output::json(&status);
+        output::json(&status)?;
+    } else {
+        print_text(&status, &actors)?;
     }
-    for (name, value) in summary(&status) {
+    Ok(health)
+}
+
+fn print_text(status: &Value, actors: &ActorFindings) -> Result<(), Failure> {
+    for (name, value) in summary(status) {
         output::line(format!("{name:12}{}", printable(&value)))?;
     }
     for gap in actors.gaps() {
@@ -42,7 +68,7 @@ pub(super) async fn print(cluster: &Remote, as_json: bool) -> Result<(), Failure
     for finding in &actors.findings {
         output::line(format!("\n{}", why::actor::text(finding)))?;
     }
-    let table = attention(&status);
+    let table = attention(status);
     if table.is_empty() {
         return if actors.findings.is_empty() { output::line("\nNothing needs attention.") } else { Ok(()) };
     }
@@ -68,10 +94,13 @@ async fn read(cluster: &Remote, as_json: bool) -> Result<Value, Failure> {
         attention
             .push(json!({ "kind": "login", "name": cluster.node.principal(), "state": "expiring", "message": message }));
     }
-    if let Some(count) = summary["unreachable_slaves"].as_f64().filter(|count| *count > 0.0) {
+    attention.extend(uploads::rows(cluster, &group).await);
+    let mut rows = Vec::from_iter(list(&problems, "rows").cloned());
+    // The master names only the latest unreachable agents, and one of release 0.5.0 names none.
+    let named = rows.iter().take(MAX_ROWS).filter(|row| row["kind"] == "agent" && row["state"] == "unreachable").count();
+    if let Some(count) = summary["unreachable_slaves"].as_f64().filter(|count| *count > named as f64) {
         attention.push(json!({ "kind": "agent", "name": format!("{count} in all"), "state": "unreachable" }));
     }
-    let mut rows = Vec::from_iter(list(&problems, "rows"));
     let mut omitted = problems["total"].as_u64().unwrap_or(0).saturating_sub(rows.len() as u64);
     // ACLs may hide the frameworks from a caller that sees the rest.
     if let Ok(workloads) = Workloads::open(cluster, None).await {
@@ -83,13 +112,20 @@ async fn read(cluster: &Remote, as_json: bool) -> Result<Value, Failure> {
         let secrets = super::secret::users::attention_rows(cluster, &workloads).await;
         omitted += secrets.len().saturating_sub(MAX_ROWS) as u64;
         attention.extend(secrets.into_iter().take(MAX_ROWS));
-        // A framework that describes its workloads has said which failures matter. Scripts rely on all rows.
+        // A framework that describes its workloads has said which failures matter.
+        for row in &mut rows {
+            if row["state"] != "unreachable" && listed.described.contains(&text(row, "framework_id")) {
+                row["explained"] = true.into();
+            }
+        }
+        // Scripts rely on all rows. The explained ones go last, so that the limit does not cut the others off.
+        rows.sort_by_key(|row| row["explained"] == true);
         if !as_json {
-            rows.retain(|row| row["state"] == "unreachable" || !listed.described.contains(&text(row, "framework_id")));
+            rows.retain(|row| row["explained"] != true);
         }
     }
     omitted += rows.len().saturating_sub(MAX_ROWS) as u64;
-    attention.extend(rows.into_iter().take(MAX_ROWS).cloned());
+    attention.extend(rows.into_iter().take(MAX_ROWS));
     Ok(json!({
         "leader": group["leader"],
         "masters": list(&group, "masters").count(),

@@ -23,6 +23,7 @@ use serde_json::{Value, json};
 use super::paths::Endpoint;
 use super::query::{Legacy, Process};
 use super::v1::CAPABILITIES;
+use crate::registrar::registry::Absent;
 use crate::scheduler_api::stream;
 use crate::state::Offer;
 use crate::view::{AgentView, FrameworkView, List, RankedSet, Snapshot, Sums, TaskCounts, TaskEntry, View};
@@ -71,10 +72,15 @@ pub(super) fn render(query: &Legacy, process: &Process, snapshot: &Snapshot, det
             let page = tasks.page(query.offset, query.limit, query.ascending);
             Response::json(&with_lists!((), tasks: page.map(|entry| renderer.task(&entry.task))))
         }
-        Endpoint::Slaves => match &process.domain {
-            Some(domain) if query.extended => Response::json(&renderer.agents(json!({ "master_region": domain.region }))),
-            _ => Response::json(&renderer.agents(())),
-        },
+        Endpoint::Slaves if query.extended => {
+            let region = process.domain.as_ref().map(|domain| &domain.region);
+            let unreachable = select(&view.unreachable, query.agent.as_deref());
+            Response::json(&with_lists!(
+                renderer.agents(merge(json!({}), json!({ "master_region": region }))),
+                unreachable_agents: unreachable.into_iter().map(|(id, agent)| unreachable_agent(id, agent)),
+            ))
+        }
+        Endpoint::Slaves => Response::json(&renderer.agents(())),
         Endpoint::Frameworks => Response::json(&renderer.frameworks(())),
         Endpoint::Ui => ui::render(renderer, process, snapshot),
         Endpoint::Offers => Response::json(&with_lists!((), offers: view.offers.iter().map(|(id, known)| offer(id, known)))),
@@ -272,6 +278,10 @@ fn agent_info(id: &AgentId, info: &AgentInfo) -> Value {
         json!({ "id": id, "hostname": info.hostname, "port": info.port, "attributes": legacy::attributes(&info.attributes) }),
         json!({ "domain": info.domain.as_ref().map(legacy::domain) }),
     )
+}
+
+fn unreachable_agent(id: &AgentId, agent: &Absent) -> Value {
+    merge(agent_info(id, &agent.info), json!({ "unreachable_time": agent.since.as_secs_f64() }))
 }
 
 fn counts(tasks: &TaskCounts) -> Value {

@@ -204,10 +204,12 @@ impl Master {
         self.metrics.slave_removals.increment();
         self.metrics.slave_removals_unhealthy.increment();
         let agent = self.take_agent(id, OperationState::Unreachable);
-        self.state.recovered.remove(id);
+        let recovered = self.state.recovered.remove(id);
+        // The registry has accepted the change, so the agent was one or the other.
+        let Some(info) = agent.as_ref().map(|agent| agent.info.clone()).or(recovered) else { return };
         let place = agent.as_ref().map(Agent::place);
         let tasks = Vec::from_iter(agent.into_iter().flat_map(|agent| agent.tasks));
-        self.state.unreachable.insert(id.clone(), Unreachable { since, place, tasks: tasks.clone() });
+        self.state.unreachable.insert(id.clone(), Unreachable { info, since, place, tasks: tasks.clone() });
         for (framework_id, task_id) in tasks {
             let Some(framework) = self.state.frameworks.get_mut(&framework_id) else { continue };
             let state = framework.hears(TaskState::Unreachable);

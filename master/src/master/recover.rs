@@ -19,7 +19,7 @@ impl Master {
         let deactivated_hosts = drain::deactivated_hosts(&registry);
         let state = State {
             recovered: registry.agents.into_iter().collect(),
-            unreachable: registry.unreachable.into_iter().map(|(id, absent)| (id, seen_by_another(&absent))).collect_map(),
+            unreachable: registry.unreachable.into_iter().map(|(id, absent)| (id, seen_by_another(absent))).collect(),
             gone: registry.gone.into_iter().map(|(id, absent)| (id, absent.since)).collect_map(),
             machines: policy::index(&registry.policy.schedule),
             policy: registry.policy,
@@ -106,6 +106,6 @@ impl Master {
 }
 
 /// An agent that was found to be unreachable before this master led.
-fn seen_by_another(absent: &Absent) -> Unreachable {
-    Unreachable { since: absent.since, place: None, tasks: Vec::new() }
+fn seen_by_another(absent: Absent) -> Unreachable {
+    Unreachable { info: absent.info, since: absent.since, place: None, tasks: Vec::new() }
 }

@@ -32,6 +32,8 @@ impl View {
     /// An agent's usage keeps the resources of hidden frameworks, so that it does not look idle.
     fn filtered(&self, approver: &Approver) -> View {
         let mut view = View { completed: self.completed.clone(), totals: self.totals.clone(), ..View::default() };
+        // No endpoint shows the resources of these agents.
+        view.unreachable = self.unreachable.clone();
         let mut visible = View::default();
         for framework in self.frameworks.values().filter(|framework| approver.sees_framework(&framework.info)) {
             visible.frameworks.insert(framework.id.clone(), framework.clone());

@@ -9,6 +9,7 @@ use mesos_protocol::status::Reason;
 use mesos_protocol::task::Task;
 
 use super::{AgentView, Event, FrameworkView, List, TaskEntry, Usage, View};
+use crate::registrar::registry::Absent;
 use crate::state::{Agent, Completed, Framework, History, Offer, State};
 
 /// What one update changed, before it is put in the order of the event stream.
@@ -55,6 +56,10 @@ impl View {
                 changes.removals.push(Event::AgentRemoved(id));
             }
             None => {}
+        });
+        state.unreachable.drain_changes(|id, agent| match agent {
+            Some(agent) => drop(self.unreachable.insert(id, Absent { info: agent.info.clone(), since: agent.since })),
+            None => drop(self.unreachable.remove(&id)),
         });
         while self.completed.len() > state.completed.len()
             && let Some(id) = self.completed.pop_front()

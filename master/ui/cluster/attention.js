@@ -61,8 +61,8 @@ function workloads(limit) {
   return { rows, total, described };
 }
 
-/** @param {Row | undefined} cluster @param {Row | undefined} group */
-function hostProblems(cluster, group) {
+/** @param {Row | undefined} cluster @param {Row | undefined} group @param {Row[]} shown The master's rows on the card. */
+function hostProblems(cluster, group, shown) {
   /** @type {Row[]} */
   const rows = [];
   for (const master of list(group?.masters)) {
@@ -73,7 +73,8 @@ function hostProblems(cluster, group) {
   }
   rows.push(...list(live("/master/stuck-actors").data?.conditions));
   const agents = cluster?.unreachable_slaves;
-  if (agents > 0) rows.push({ kind: "", name: plural(agents, "agent"), state: "unreachable" });
+  const named = shown.filter((row) => row.kind === "agent" && row.state === "unreachable");
+  if (agents > named.length) rows.push({ kind: "", name: plural(agents, "agent"), state: "unreachable" });
   return rows;
 }
 
@@ -83,7 +84,8 @@ export function attentionCard(cluster, group) {
   const affected = workloads(WORKLOADS_ON_CARD);
   // A framework that describes its workloads has said which failures matter.
   const others = list(entry.data?.rows).filter((row) => row.state === "unreachable" || !affected.described.has(row.framework_id));
-  const rows = [...hostProblems(cluster, group), ...affected.rows, ...others.slice(0, SHOWN_MAX)];
+  const shown = others.slice(0, SHOWN_MAX);
+  const rows = [...hostProblems(cluster, group, shown), ...affected.rows, ...shown];
   const content = () => (rows.length > 0 ? table(COLUMNS, rows) : h("p.padded.muted", "Nothing needs attention."));
   const total = (entry.data?.total ?? 0) + affected.total;
   const leftOut = list(entry.data?.rows).length - others.length;

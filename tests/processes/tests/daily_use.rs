@@ -1,6 +1,6 @@
 //! Names in place of ids, completion, tables on a terminal, `--watch` and `mesos status`.
 
-use mesos_conformance::{Program, TIMEOUT, clusters::Local};
+use mesos_conformance::{Program, TIMEOUT, Testbed, clusters::Local, ports};
 
 use crate::inspection::on_terminal;
 
@@ -72,11 +72,60 @@ fn watched_table_fits_the_terminal_and_its_ids_work() {
 #[test]
 fn status_groups_repeated_failures() {
     let cluster = Local::start(1, &[RESOURCES]);
-    cluster.expect("status", 0, &["1 active", "Nothing needs attention"]);
+    cluster.expect("status --check", 0, &["1 active", "Nothing needs attention"]);
     cluster.expect("run --name=broken --instances=3 exit 3", 3, &[]);
     let mut status = cluster.start_command("status --watch");
     status.wait_for("3 times", TIMEOUT);
     assert!(status.stdout().contains("broken"));
+    cluster.expect("status", 0, &["broken"]);
+    cluster.expect("status --check", 1, &["broken", "something needs attention"]);
+    cluster.expect("status --check --json", 1, &["broken"]);
+}
+
+#[test]
+fn dead_host_is_named() {
+    let testbed = Testbed::default();
+    let (program, master) =
+        testbed.master_with(&["--work_dir=m", "--agent_ping_timeout=1secs", "--max_agent_ping_timeouts=3"]);
+    let cluster = Local { program, master, testbed };
+    let line = format!("agent --work_dir=a --port={} --hostname=db-7 {RESOURCES}", ports::free());
+    let agent = cluster.start_command(&line);
+    let is_listed = |state: &str| cluster.expect("agents", 0, &[]).contains(&format!("{state}  db-7"));
+    assert!(cluster.testbed.eventually(TIMEOUT, || is_listed("active")));
+    agent.signal(nix::sys::signal::Signal::SIGKILL);
+    assert!(cluster.testbed.eventually(TIMEOUT, || is_listed("unreachable")));
+    assert!(!cluster.expect("status --check", 1, &["1 unreachable", "db-7", "mark-gone"]).contains("in all"));
+    cluster.expect("drain mark-gone db-7", 0, &["agent db-7 is gone"]);
+    cluster.expect("status --check", 0, &["Nothing needs attention"]);
+}
+
+#[test]
+fn drain_names_the_only_instances_with_volumes() {
+    let cluster = Local::start(1, &[RESOURCES, "--with=marathon,services", "--marathon_port=0", "--services_port=0"]);
+    let volume = "{containerPath: data, mode: RW, persistent: {size: 10}}";
+    let app =
+        format!("{{id: /eng/diary, role: eng, cmd: sleep 600, cpus: 0.1, container: {{type: MESOS, volumes: [{volume}]}}}}");
+    let stack = "{name: shop, services: {db: {command: sleep 600, stateful: true, volume: 10}, web: {command: sleep 600}}}";
+    std::fs::write(cluster.testbed.path("app.yaml"), app).unwrap();
+    std::fs::write(cluster.testbed.path("stack.yaml"), stack).unwrap();
+    cluster.expect("app deploy app.yaml", 0, &[]);
+    cluster.expect("service up stack.yaml --wait", 0, &[]);
+    cluster.expect("status shop --check", 0, &[]);
+
+    let agents = cluster.expect("agents", 0, &[]);
+    let agent = agents.lines().nth(1).unwrap().split(' ').next().unwrap();
+    let mut terminal = on_terminal(&cluster.testbed, &["drain", "start", agent, "--graceful", "--master", &cluster.master]);
+    terminal.wait_for("[y/N]");
+    terminal.press("n\n");
+    terminal.wait_for("nothing has changed");
+    cluster.expect("drain", 0, &["no agent is deactivated or draining"]);
+
+    let ended = cluster.start_command(&format!("drain start {agent} --graceful")).wait(TIMEOUT);
+    let warned = Vec::from_iter(ended.stderr.lines().filter_map(|line| line.strip_prefix("warning: ")?.split(' ').next()));
+    assert!(
+        ended.status == 0 && warned.len() == 2 && warned.contains(&"/eng/diary") && warned.contains(&"shop.db"),
+        "{ended:?}"
+    );
 }
 
 #[test]

@@ -171,3 +171,37 @@ fn a_task_that_is_killed_while_its_agent_hears_nothing_of_it_ends_as_soon_as_it_
         assert!(sim.clock().now() - healed < secs(20));
     });
 }
+
+#[test]
+fn dead_host_keeps_its_name_under_every_leader() {
+    simulate(seeds(3).quick(1), async |sim| {
+        let mut cluster = Cluster::new(&sim).agents(2).start().await;
+        let id = cluster.id_of(cluster.agent(0)).await.unwrap();
+        let hostname = cluster.read(&format!("/master/slaves?slave_id={id}")).await["slaves"][0]["hostname"].take();
+        let assert_named = async |cluster: &Cluster, list: &str, state: &str| {
+            assert_eq!(
+                cluster.read(&format!("/master/slaves?slave_id={id}")).await[list][0]["hostname"],
+                hostname,
+                "{list}"
+            );
+            let attention = cluster.read("/master/ui/attention").await;
+            let row = attention["rows"].as_array().unwrap().iter().find(|row| row["id"] == id.as_str()).unwrap();
+            assert!(row["name"] == hostname && row["state"] == state, "{row}");
+        };
+        cluster.reboot_agent(0);
+        sim.clock().advance(secs(15)).await;
+        assert_named(&cluster, "slaves", "disconnected").await;
+        cluster.kill_master();
+        cluster.restart_master().await;
+        assert_named(&cluster, "recovered_slaves", "disconnected").await;
+        sim.clock().advance(mins(11)).await;
+        assert_named(&cluster, "unreachable_agents", "unreachable").await;
+        cluster.kill_master();
+        cluster.restart_master().await;
+        assert_named(&cluster, "unreachable_agents", "unreachable").await;
+
+        cluster.restart_agent(0).await;
+        cluster.until("the agent is back", async |cluster| cluster.agents_registered().await == 2).await;
+        assert_eq!(cluster.read("/master/slaves").await["unreachable_agents"], serde_json::json!([]));
+    });
+}

@@ -1,5 +1,7 @@
 //! `mesos drain`.
 
+mod downtime;
+
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -10,11 +12,12 @@ use mesos_protocol::{
 };
 use serde_json::{Value, json};
 
-use super::{Operator, agent_id};
+use super::{Operator, agent_id, find_agent};
 use crate::{
     commands::{list, text},
+    confirm,
     failure::Failure,
-    remote::escaped,
+    remote::{escaped, names::Named},
     rest::advise,
 };
 
@@ -57,6 +60,9 @@ pub(crate) enum Drain {
         /// Wait until the agent is drained.
         #[arg(long)]
         wait: bool,
+        /// Do not ask before stopping the only instance of a workload with a volume.
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Stop offering an agent, and leave its tasks running.
     Deactivate(AgentName),
@@ -74,7 +80,18 @@ pub(super) async fn run(operator: &Operator, action: Drain) -> Result<(), Failur
         Drain::Reactivate(name) => ("reactivate_agent", name, "active"),
         Drain::MarkGone(name) => ("mark_agent_gone", name, "gone"),
     };
-    let agent = operator.agent(name).await?;
+    let agents = operator.get("slaves").await?;
+    let agent = find_agent(&agents, name)?;
+    let id = text(&agent, "id");
+    match action {
+        Drain::Start { yes, force, .. } => {
+            // The caller may lack the right to read the tasks.
+            let warnings = downtime::warnings(operator, &id, name).await.unwrap_or_default();
+            confirm::despite(&warnings, yes || force)?;
+        }
+        Drain::MarkGone(_) => confirm::despite(&unreachable_namesakes(&agents, &id, name), false)?,
+        _ => {}
+    }
     let mut member = json!({ "agent_id": agent_id(&agent) });
     if let Drain::Start { max_grace_period, mark_gone, .. } = action {
         member["mark_gone"] = mark_gone.into();
@@ -91,7 +108,6 @@ pub(super) async fn run(operator: &Operator, action: Drain) -> Result<(), Failur
         _ => operator.call(call, member, done).await?,
     }
     let Drain::Start { force, wait, mark_gone, .. } = action else { return Ok(()) };
-    let id = text(&agent, "id");
     let remaining = match remaining_tasks(operator, &id).await {
         Err(failure) if force => return Err(advise(&failure, "The drain has started, but --force has killed no task")),
         // The names are only a courtesy, and the caller may lack the right to read them.
@@ -110,11 +126,29 @@ pub(super) async fn run(operator: &Operator, action: Drain) -> Result<(), Failur
     if wait { wait_until_drained(operator, &id, mark_gone).await } else { Ok(()) }
 }
 
-/// The tasks that a drain waits for. One that has ended stays until its framework acknowledges that.
-async fn remaining_tasks(operator: &Operator, agent: &str) -> Result<Vec<Value>, Failure> {
+/// Warns that a name from `mesos status` may mean an earlier agent of the host, although it selects the agent `id`.
+fn unreachable_namesakes(agents: &Value, id: &str, name: &str) -> Vec<String> {
+    let namesakes = list(agents, "unreachable_agents").filter(|other| other.has_name(name) && other.id() != id);
+    let warnings = namesakes.take(MAX_NAMED).map(|other| {
+        let other = other.id();
+        format!(
+            "this removes the agent {id}; for the unreachable agent with the same name, run `mesos drain mark-gone {other}`"
+        )
+    });
+    warnings.collect()
+}
+
+/// A task that has ended stays active until its framework acknowledges that.
+async fn active_tasks(operator: &Operator) -> Result<Vec<Value>, Failure> {
     let frameworks = operator.get("frameworks").await?;
-    let tasks = list(&frameworks, "frameworks").flat_map(|framework| list(framework, "tasks"));
-    Ok(tasks.filter(|task| task["slave_id"] == agent).cloned().collect())
+    Ok(list(&frameworks, "frameworks").flat_map(|framework| list(framework, "tasks")).cloned().collect())
+}
+
+/// The tasks that a drain waits for.
+async fn remaining_tasks(operator: &Operator, agent: &str) -> Result<Vec<Value>, Failure> {
+    let mut tasks = active_tasks(operator).await?;
+    tasks.retain(|task| task["slave_id"] == agent);
+    Ok(tasks)
 }
 
 fn is_cooperative(task: &Value) -> bool {

@@ -4,7 +4,13 @@ use serde_json::json;
 
 pub(crate) use crate::workloads::title;
 use crate::{
-    commands::{list, logs::excerpt, secret, status::ATTENTION, text},
+    commands::{
+        list,
+        logs::excerpt,
+        secret,
+        status::{ATTENTION, Health},
+        text,
+    },
     failure::Failure,
     output,
     remote::{Remote, escaped},
@@ -24,15 +30,22 @@ pub(crate) fn summary(Workload { framework, view, .. }: &Workload) -> String {
     view.reasons.iter().fold(printable(&head), |lines, reason| lines + "\n  " + &printable(reason))
 }
 
-pub(crate) async fn status(cluster: &Remote, name: &str, as_json: bool) -> Result<(), Failure> {
+pub(crate) async fn status(cluster: &Remote, name: &str, as_json: bool) -> Result<Health, Failure> {
     let workloads = Workloads::open(cluster, None).await?;
     let Some(mut workload) = workloads.find_any(name).await? else {
         return Err(workloads.unknown("status", name, &[]).await);
     };
     secret::users::add_reasons(cluster, &mut workload.view).await;
+    let health = if workload.view.problem.is_some() { Health::NeedsAttention } else { Health::Good };
     if as_json {
-        return output::json(&json!(workload));
+        output::json(&json!(workload))?;
+    } else {
+        print_instances(cluster, workload).await?;
     }
+    Ok(health)
+}
+
+async fn print_instances(cluster: &Remote, workload: Workload) -> Result<(), Failure> {
     output::line(summary(&workload))?;
     if workload.view.instances.is_empty() {
         return Ok(());

@@ -18,7 +18,8 @@ impl Names {
 impl Remote {
     pub async fn agent_names(&self) -> Names {
         let agents = self.agents().await.unwrap_or_default();
-        Names(agents.registered.iter().map(|agent| (agent.id.clone(), agent.name().to_owned())).collect())
+        let all = agents.registered.iter().chain(&agents.recovered).chain(&agents.unreachable);
+        Names(all.map(|agent| (agent.id.clone(), agent.name().to_owned())).collect())
     }
 
     pub async fn framework_names(&self) -> Names {

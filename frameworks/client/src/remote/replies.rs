@@ -19,6 +19,8 @@ pub struct Agents {
     /// Those that have not reregistered with a new leader.
     #[serde(default, rename = "recovered_slaves")]
     pub recovered: Vec<Agent>,
+    #[serde(default, rename = "unreachable_agents")]
+    pub(crate) unreachable: Vec<Agent>,
     pub(crate) master_region: Option<String>,
 }
 

@@ -20,7 +20,7 @@ use mesos_protocol::task::Task;
 use mesos_protocol::values::Scalar;
 use serde_json::{Value, json};
 
-use super::{Renderer, agent_info, offer, select};
+use super::{Renderer, agent_info, offer, select, unreachable_agent};
 use crate::http::query::Process;
 use crate::http::ui::{Page, label};
 use crate::view::{AgentView, FrameworkView, SCALARS, Snapshot, TaskCounts};
@@ -53,7 +53,11 @@ pub(super) fn render(renderer: Renderer<'_>, process: &Process, snapshot: &Snaps
                 .into_iter()
                 .filter(|(_, info)| filter.matches(info.domain.as_ref()))
                 .map(|(id, info)| merge(agent_info(id, info), agent_members(info, "recovered")));
-            listing.page(registered.chain(recovered))
+            let unreachable = select(&view.unreachable, agent_id)
+                .into_iter()
+                .filter(|(_, agent)| filter.matches(agent.info.domain.as_ref()))
+                .map(|(id, agent)| merge(unreachable_agent(id, agent), agent_members(&agent.info, "unreachable")));
+            listing.page(registered.chain(recovered).chain(unreachable))
         }
         Page::Domains => listing.page(renderer.domain_rows()),
         Page::Executors => listing.page(renderer.executor_rows()),
@@ -101,7 +105,13 @@ impl<'a> Renderer<'a> {
 
     fn has_domains(self) -> bool {
         self.view.agents.values().any(|agent| agent.info.domain.is_some())
-            || self.view.recovered.values().any(|info| info.domain.is_some())
+            || self.absent_agents().any(|info| info.domain.is_some())
+    }
+
+    /// The recovered and the unreachable agents.
+    fn absent_agents(self) -> impl Iterator<Item = &'a AgentInfo> {
+        let unreachable = self.view.unreachable.values().map(|agent| &agent.info);
+        self.view.recovered.values().chain(unreachable).map(|info| &**info)
     }
 
     /// Each region followed by its zones, then the agents without a domain. Empty if no agent has a domain.
@@ -114,8 +124,8 @@ impl<'a> Renderer<'a> {
             let used = agent.sums(&self.view.usage_on(&agent.id)).used;
             zones.entry(agent.info.domain.as_ref()).or_default().add(&DomainTotals::of_agent(&agent.info, &used));
         }
-        // The agent list shows recovered agents too, without resources.
-        for info in self.view.recovered.values() {
+        // The agent list shows these too, without resources.
+        for info in self.absent_agents() {
             zones.entry(info.domain.as_ref()).or_default().agents += 1;
         }
         let mut groups = BTreeMap::<(&str, Option<&str>), DomainTotals>::new();
@@ -168,7 +178,18 @@ impl<'a> Renderer<'a> {
     }
 
     fn hostname(self, task: &Task) -> &'a str {
-        self.view.agents.get(&task.agent_id).map_or("", |agent| &agent.info.hostname)
+        match self.view.agents.get(&task.agent_id) {
+            Some(agent) => &agent.info.hostname,
+            None => self.view.unreachable.get(&task.agent_id).map_or("", |agent| &agent.info.hostname),
+        }
+    }
+
+    /// Whether the task or its executor holds a persistent volume.
+    fn has_volume(self, task: &Task) -> bool {
+        let has_one = |resources: &Resources| resources.iter().any(Resource::is_persistent_volume);
+        let usage = self.view.usage_on(&task.agent_id);
+        let executor = task.executor_id.as_ref().and_then(|id| usage.get(&task.framework_id)?.executors.get(id));
+        has_one(&task.resources) || executor.is_some_and(|executor| has_one(&executor.resources))
     }
 
     fn framework_name(self, task: &Task) -> &'a str {
@@ -183,6 +204,7 @@ impl<'a> Renderer<'a> {
                 "hostname": self.hostname(task),
                 "agent_name": agent.and_then(|agent| agent.info.attributes.get("name")?.text()),
                 "framework_name": self.framework_name(task),
+                "has_volume": self.has_volume(task),
             });
             merge(json!(self.task(task)), names)
         };
@@ -311,7 +333,7 @@ impl DomainTotals {
     }
 }
 
-/// What the rows of registered and recovered agents both add. `domain_name` is the sort key for region and zone.
+/// What the rows of all agents add. `domain_name` is the sort key for region and zone.
 fn agent_members(info: &AgentInfo, state: &str) -> Value {
     let domain_name = info.domain.as_ref().map(|domain| format!("{}/{}", domain.region, domain.zone));
     json!({ "state": state, "domain_name": domain_name })

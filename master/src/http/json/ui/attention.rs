@@ -10,12 +10,14 @@ use serde_json::{Value, json};
 
 use super::{Renderer, group};
 use crate::state::Exclusion;
-use crate::view::AgentView;
+use crate::view::{AgentView, View};
 
 /// Older failures are left out.
 const RECENT: Duration = Duration::from_secs(3600);
 /// A drain names this many of its tasks.
 const MAX_NAMED: usize = 3;
+/// Unreachable agents stay for weeks, so only the latest get a row. The summary has their number.
+const MAX_UNREACHABLE: usize = 10;
 
 /// `now` is the time since the Unix epoch.
 pub(super) fn rows(renderer: Renderer<'_>, now: Duration) -> Vec<Value> {
@@ -28,6 +30,7 @@ pub(super) fn rows(renderer: Renderer<'_>, now: Duration) -> Vec<Value> {
     for (id, info) in &view.recovered {
         rows.push(lost("agent", id.as_str(), &info.hostname));
     }
+    rows.extend(unreachable_agents(view));
     for framework in view.live_frameworks().filter(|framework| !framework.connected) {
         rows.push(lost("framework", framework.id.as_str(), &framework.info.name));
     }
@@ -35,6 +38,21 @@ pub(super) fn rows(renderer: Renderer<'_>, now: Duration) -> Vec<Value> {
     rows.extend(drains(renderer));
     rows.extend(task_groups(renderer, now));
     rows
+}
+
+fn unreachable_agents(view: &View) -> impl Iterator<Item = Value> {
+    let mut agents = Vec::from_iter(&view.unreachable);
+    agents.sort_by_key(|(_, agent)| Reverse(agent.since));
+    agents.into_iter().take(MAX_UNREACHABLE).map(|(id, agent)| {
+        json!({
+            "kind": "agent",
+            "id": id,
+            "name": agent.info.hostname,
+            "state": "unreachable",
+            "message": format!("check its host; if that is lost for good, run `mesos drain mark-gone {id}`"),
+            "updated": agent.since.as_secs_f64(),
+        })
+    })
 }
 
 fn conditions(agent: &AgentView) -> impl Iterator<Item = Value> {
