@@ -28,6 +28,9 @@ pub enum Data {
 
 type Records = Vec<(String, Data)>;
 
+/// The master lists an unreachable task for weeks, even if its framework has given it up. Its records stay for this long.
+const UNREACHABLE_SECONDS: u64 = 24 * 3600;
+
 #[derive(Clone, Debug)]
 pub(super) struct Task {
     pub(super) framework: String,
@@ -69,6 +72,19 @@ pub(super) fn scheduler_hosts(state: &Value) -> BTreeSet<String> {
     without_pid.map(|framework| text(&framework["hostname"]).to_owned()).filter(|host| !host.is_empty()).collect_set()
 }
 
+/// The agents and ids of a framework's unreachable tasks that have no running task with their name.
+fn unreplaced_tasks(framework: &Value, now: u64) -> impl Iterator<Item = (&str, &str)> {
+    let running = items(&framework["tasks"]).iter().filter(|task| task["state"] == "TASK_RUNNING");
+    let names = running.map(|task| text(&task["name"])).collect_set();
+    let is_kept = move |task: &&Value| {
+        let since = items(&task["statuses"]).last().map_or(now, |status| seconds(&status["timestamp"]));
+        task["state"] == "TASK_UNREACHABLE"
+            && !names.contains(text(&task["name"]))
+            && now.saturating_sub(since) < UNREACHABLE_SECONDS
+    };
+    items(&framework["unreachable_tasks"]).iter().filter(is_kept).map(|task| (text(&task["slave_id"]), text(&task["id"])))
+}
+
 fn seconds(time: &Value) -> u64 {
     time.as_f64().map_or(u64::MAX, |time| time as u64)
 }
@@ -85,7 +101,8 @@ fn address(pid: &Value) -> Option<SocketAddr> {
 }
 
 impl Zone {
-    /// A new leader knows no tasks of agents that have yet to reregister, so those are taken from `previous`.
+    /// A new leader knows no tasks of agents that have yet to reregister, so those are taken from `previous`. So are
+    /// unreachable tasks, which may still answer.
     pub(super) fn build(state: &Value, environment: &Environment, previous: &Zone, config: &Config) -> Zone {
         let Environment { masters, own_ip, hosts, now } = environment;
         let mut zone = Zone { serial: *now as u32, owners: previous.owners.at(*now), ..Zone::default() };
@@ -107,6 +124,7 @@ impl Zone {
             }
         }
         let mut schedulers = Vec::new();
+        let mut unreplaced = BTreeSet::new();
         for framework in items(&state["frameworks"]) {
             let labels = text(&framework["name"]).split('.').map(|part| label(part, config)).filter(|part| !part.is_empty());
             let name = labels.collect::<Vec<_>>().join(".");
@@ -127,10 +145,14 @@ impl Zone {
                 let agent = agents.get(text(&task["slave_id"]));
                 zone.tasks.extend(agent.and_then(|agent| Task::of(task, &name, &owner, agent.ip(), config)));
             }
+            unreplaced.extend(unreplaced_tasks(framework, *now));
             schedulers.push((seconds(&framework["registered_time"]), owner, records));
         }
         let recovering = items(&state["recovered_slaves"]).iter().map(|agent| text(&agent["id"])).collect_set();
-        zone.tasks.extend(previous.tasks.iter().filter(|task| recovering.contains(task.agent_id.as_str())).cloned());
+        let is_kept = |task: &&Task| {
+            recovering.contains(task.agent_id.as_str()) || unreplaced.contains(&(task.agent_id.as_str(), task.id.as_str()))
+        };
+        zone.tasks.extend(previous.tasks.iter().filter(is_kept).cloned());
         zone.publish(schedulers);
         zone
     }
@@ -307,6 +329,25 @@ mod tests {
         let recovering = build(&json!({"recovered_slaves": [{"id": "c-S1"}]}), &zone, 0);
         assert_eq!(answers(&recovering, "web-prod.marathon.mesos."), "10.5.0.2");
         assert!(build(&json!({}), &zone, 0).tasks.is_empty());
+    }
+
+    #[test]
+    fn unreachable_task_keeps_its_records_until_it_is_replaced() {
+        let task = |agent: u8, state: &str| {
+            json!({"id": format!("db.{agent}"), "name": "db", "slave_id": format!("S{agent}"), "state": state,
+                   "statuses": [{"timestamp": 0}]})
+        };
+        let state = |running: &[u8], unreachable: &[u8]| {
+            let agents = running.iter().map(|n| json!({"id": format!("S{n}"), "pid": format!("s@10.0.1.{n}:5051")}));
+            let tasks = |agents: &[u8], state| Vec::from_iter(agents.iter().map(|agent| task(*agent, state)));
+            let framework = json!({"name": "services", "tasks": tasks(running, "TASK_RUNNING"),
+                                   "unreachable_tasks": tasks(unreachable, "TASK_UNREACHABLE")});
+            json!({"slaves": Vec::from_iter(agents), "frameworks": [framework]})
+        };
+        let zone = build(&state(&[1], &[]), &Zone::default(), 0);
+        for (running, now, expected) in [(&[][..], 90, "10.0.1.1"), (&[2], 90, "10.0.1.2"), (&[], UNREACHABLE_SECONDS, "")] {
+            assert_eq!(answers(&build(&state(running, &[1]), &zone, now), "db.services.mesos."), expected);
+        }
     }
 
     #[test]
