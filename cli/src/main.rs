@@ -19,7 +19,6 @@ mod actor_names;
 mod args;
 mod commands;
 mod config;
-mod confirm;
 mod daemons;
 mod embedded;
 mod frameworks;

@@ -12,7 +12,7 @@ use mesos_node::login::{self, Context, Contexts, Master, Tokens, Trusted};
 use nix::unistd::{Uid, User};
 
 use super::{complain, context::describe};
-use crate::{confirm, failure::Failure, node_flags::KeyFlags, output, password, remote::RemoteFlags};
+use crate::{failure::Failure, node_flags::KeyFlags, output, password, remote::RemoteFlags};
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
@@ -138,10 +138,13 @@ fn verify(master: &Master, expected: Option<&str>, known: Option<Trusted>) -> Re
         )));
     }
     eprintln!("The authority of {address} has the fingerprint\n  {fingerprint}");
-    if !confirm::ask("Is this the one that your administrator gave you?")? {
-        return Err(Failure::new("the fingerprint was not accepted, so no password was sent"));
+    eprint!("Is this the one that your administrator gave you? [y/N] ");
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer).map_err(|error| Failure::new(format!("cannot read the answer: {error}")))?;
+    match answer.trim().to_ascii_lowercase().as_str() {
+        "y" | "yes" => Ok(accepted),
+        _ => Err(Failure::new("the fingerprint was not accepted, so no password was sent")),
     }
-    Ok(accepted)
 }
 
 /// Connects with the new login, and adds the other masters and the HTTPS authority to the context.

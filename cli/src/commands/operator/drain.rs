@@ -15,10 +15,11 @@ use serde_json::{Value, json};
 use super::{Operator, agent_id, find_agent};
 use crate::{
     commands::{list, text},
-    confirm,
     failure::Failure,
+    output,
     remote::{escaped, names::Named},
     rest::advise,
+    table::printable,
 };
 
 /// How often `--wait` looks at the remaining tasks, and how many of them it names.
@@ -87,9 +88,9 @@ pub(super) async fn run(operator: &Operator, action: Drain) -> Result<(), Failur
         Drain::Start { yes, force, .. } => {
             // The caller may lack the right to read the tasks.
             let warnings = downtime::warnings(operator, &id, name).await.unwrap_or_default();
-            confirm::despite(&warnings, yes || force)?;
+            confirm_despite(&warnings, yes || force)?;
         }
-        Drain::MarkGone(_) => confirm::despite(&unreachable_namesakes(&agents, &id, name), false)?,
+        Drain::MarkGone(_) => confirm_despite(&unreachable_namesakes(&agents, &id, name), false)?,
         _ => {}
     }
     let mut member = json!({ "agent_id": agent_id(&agent) });
@@ -212,4 +213,15 @@ async fn list_inactive(operator: &Operator) -> Result<(), Failure> {
         json!({ "agent": agent["id"], "host": agent["hostname"], "state": state })
     });
     operator.table(&["AGENT", "HOST", "STATE"], rows, "no agent is deactivated or draining")
+}
+
+/// Prints the warnings. If there are any, it asks on a terminal whether to go on, unless `is_confirmed`. A script goes on.
+fn confirm_despite(warnings: &[String], is_confirmed: bool) -> Result<(), Failure> {
+    for warning in warnings {
+        eprintln!("warning: {}", printable(warning));
+    }
+    if warnings.is_empty() || is_confirmed || output::confirm("Continue?", false) {
+        return Ok(());
+    }
+    Err(Failure::new("cancelled; nothing has changed"))
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use mesos_access::secrets::SecretName;
-use mesos_framework::workloads::{SecretUse, State, WorkloadView};
+use mesos_framework::workloads::{Problem, SecretUse, State, WorkloadView};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -162,11 +162,12 @@ pub(in crate::commands) async fn attention_rows(cluster: &Remote, workloads: &Wo
     rows
 }
 
-/// Adds the problems of a workload's secrets to its reasons.
+/// Reports the problems of a workload's secrets.
 pub(in crate::commands) async fn add_reasons(cluster: &Remote, view: &mut WorkloadView) {
     if let Ok(store) = Store::read(cluster, &[view]).await {
-        let findings = store.check(view);
-        view.reasons.extend(findings.into_iter().map(|finding| finding.message));
+        for finding in store.check(view) {
+            view.report(Problem::Failing, finding.message);
+        }
     }
 }
 
