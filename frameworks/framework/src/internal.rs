@@ -48,6 +48,7 @@ pub use crate::{
     http::overview::Overview,
     offers::{
         avoided::Avoid,
+        recent::RecentOffers,
         subscription::{RoleChange, Subscription, Work},
     },
     preview::instances::{Effect, Instance, Size},

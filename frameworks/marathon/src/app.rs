@@ -127,6 +127,10 @@ pub(crate) struct AppActor {
     announced: bool,
     /// The read of the master's volumes that precedes new ones. Present while instances lack volumes.
     listing: Option<Ticket>,
+    /// Until when an instance waits for the offer of an agent that has none. It stays set until all are placed.
+    spread_deadline: Option<Time>,
+    /// An offer was declined for that, so the app must ask again at the deadline.
+    awaits_free_agent: bool,
     /// Callers that wait for convergence.
     waiters: Vec<Reply<()>>,
     /// An app that runs on every agent has not converged before this time: an agent that it left may be offered again.
@@ -166,6 +170,8 @@ impl Actor for AppActor {
             offers: None,
             announced: false,
             listing: None,
+            spread_deadline: None,
+            awaits_free_agent: false,
             waiters: Vec::new(),
             refill_until: Time::default(),
             dirty: BTreeSet::new(),
@@ -321,6 +327,10 @@ impl AppActor {
         self.start_probes(ctx);
 
         let (decision, delay) = (self.decide(), self.delay());
+        let spread_wait = self.spread_deadline.map_or(Duration::ZERO, |deadline| deadline.since(self.shared.now()));
+        if spread_wait.is_zero() && take(&mut self.awaits_free_agent) {
+            self.announced = false;
+        }
         if decision.wants_offers() {
             self.offers.get_or_insert_with(|| Box::new(OfferLog::new(self.shared.now())));
             if delay.is_zero() && !std::mem::replace(&mut self.announced, true) {
@@ -329,12 +339,13 @@ impl AppActor {
         } else {
             self.offers = None;
             self.announced = false;
+            self.spread_deadline = None;
         }
         let refill = if decision.every_agent { self.refill_until.since(self.shared.now()) } else { Duration::ZERO };
         if decision.converged && refill.is_zero() {
             self.effects.extend(take(&mut self.waiters).into_iter().map(Effect::Reply));
         }
-        match [delay, refill].into_iter().filter(|wait| !wait.is_zero()).chain(deadline).min() {
+        match [delay, refill, spread_wait].into_iter().filter(|wait| !wait.is_zero()).chain(deadline).min() {
             Some(delay) => ctx.after(delay + millis(1), Key("wake"), Message::Wake),
             None => ctx.cancel(Key("wake")),
         }

@@ -5,7 +5,10 @@ pub(crate) mod maintenance;
 pub(crate) mod offers;
 mod volumes;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use libprocess::prelude::*;
 use mesos_driver::{
@@ -19,7 +22,7 @@ use mesos_framework::{
 };
 use mesos_protocol::{
     framework::FrameworkInfo,
-    ids::{FrameworkId, TaskId},
+    ids::{AgentId, FrameworkId, TaskId},
     roles::Role,
     status::TaskState,
 };
@@ -80,6 +83,8 @@ pub(crate) struct Scheduler {
     queue: LaunchQueue,
     unknown_volumes: UnknownVolumes,
     awaiting_volumes: BTreeSet<Id>,
+    /// The tasks that were last reported as unreachable, by agent.
+    unreachable: BTreeMap<AgentId, BTreeSet<TaskId>>,
     maintenance: Maintenance,
     info: FrameworkInfo,
     subscription: Subscription,
@@ -113,6 +118,7 @@ impl Actor for Scheduler {
             catalog,
             leaving: Default::default(),
             volumes: Default::default(),
+            recent_offers: Default::default(),
         });
         let registry =
             ctx.spawn::<Registry>("registry", (shared.clone(), preloaded(stored))).capacity(REGISTRY_MAILBOX).await?;
@@ -130,6 +136,7 @@ impl Actor for Scheduler {
             queue: LaunchQueue::default(),
             unknown_volumes: UnknownVolumes::default(),
             awaiting_volumes: BTreeSet::new(),
+            unreachable: BTreeMap::new(),
             maintenance,
             info,
             subscription,
@@ -203,6 +210,7 @@ impl Scheduler {
             Event::Rescinded(offer) => self.queue.rescind(&offer),
             Event::InverseOffers(offers) => self.on_inverse_offers(offers, ctx),
             Event::Update(update) => self.on_update(update, ctx),
+            Event::Failure { agent_id: Some(agent), executor_id: None, .. } => self.on_agent_lost(&agent),
             Event::Message { agent_id, executor_id, data } => {
                 let body = json!({ "executorId": executor_id, "slaveId": agent_id, "message": data.to_vec() });
                 self.shared.publish("framework_message_event", body);
@@ -212,12 +220,33 @@ impl Scheduler {
     }
 
     fn on_update(&mut self, update: Update, ctx: &mut Context<Self>) {
+        self.note_reachability(&update);
         self.shared.count(&format!("task_updates/{}", update.state.name().to_lowercase()));
         match Id::of_task(update.task_id.as_str()).and_then(|(id, _)| self.apps.get(&id)) {
             // An update that is dropped unacknowledged comes again.
             Some(app) => drop(app.tell(app::Message::Update(update.defer()))),
             None if app::instance::has_ended(update.state) || update.state == TaskState::Unreachable => {}
             None => self.on_unknown_task(&update.task_id, ctx),
+        }
+    }
+
+    fn note_reachability(&mut self, update: &Update) {
+        let Some(agent) = &update.agent_id else { return };
+        if update.state == TaskState::Unreachable {
+            self.unreachable.entry(agent.clone()).or_default().insert(update.task_id.clone());
+        } else if let Some(tasks) = self.unreachable.get_mut(agent) {
+            tasks.remove(&update.task_id);
+            if tasks.is_empty() {
+                self.unreachable.remove(agent);
+            }
+        }
+    }
+
+    /// A new leader of the masters does not know the tasks of an unreachable agent, so it reports none when that is marked gone.
+    fn on_agent_lost(&mut self, agent: &AgentId) {
+        self.shared.recent_offers.lock().forget(agent);
+        if let Some(tasks) = self.unreachable.remove(agent) {
+            self.shared.driver.reconcile(tasks.into_iter().map(|task| (task, Some(agent.clone()))));
         }
     }
 

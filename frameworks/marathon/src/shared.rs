@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use libprocess::{Node, Pid, Reply, time::millis};
 use mesos_driver::{Driver, state::Store};
+use mesos_framework::internal::RecentOffers;
 use parking_lot::Mutex;
 use serde_json::Value;
 
@@ -21,6 +22,7 @@ pub(crate) struct Shared {
     /// Written by the scheduler, which then wakes the apps.
     pub(crate) leaving: Mutex<scheduler::maintenance::Leaving>,
     pub(crate) volumes: Mutex<scheduler::inventory::Volumes>,
+    pub(crate) recent_offers: Mutex<RecentOffers>,
 }
 
 impl Shared {

@@ -15,8 +15,9 @@ const SILENCE: Duration = secs(10);
 /// After an outage, the agents return within this time of each other.
 const RETURN_TIME: Duration = secs(15);
 
+/// The last offers of up to 64 agents.
 #[derive(Default)]
-pub(crate) struct RecentOffers {
+pub struct RecentOffers {
     /// With the time of each one's last offer.
     agents: BTreeMap<AgentId, (Location, Duration)>,
     last_offer: Duration,
@@ -25,7 +26,11 @@ pub(crate) struct RecentOffers {
 }
 
 impl RecentOffers {
-    pub(crate) fn note(&mut self, offers: &[Offer], now: Duration) {
+    /// How long a task waits for the offer of a better agent. The master allocates once a second.
+    pub const SPREAD_TIMEOUT: Duration = secs(2);
+
+    /// Call it with all offers. `now` is the time since the Unix epoch.
+    pub fn note(&mut self, offers: &[Offer], now: Duration) {
         if now >= self.last_offer + SILENCE {
             self.resumed_at = now;
         }
@@ -40,12 +45,13 @@ impl RecentOffers {
         }
     }
 
-    pub(crate) fn forget(&mut self, agent: &AgentId) {
+    /// Call it when an agent is lost.
+    pub fn forget(&mut self, agent: &AgentId) {
         self.agents.remove(agent);
     }
 
     /// It has none in a large cluster.
-    pub(super) fn agents(&self) -> impl Iterator<Item = (&AgentId, &Location)> {
+    pub fn agents(&self) -> impl Iterator<Item = (&AgentId, &Location)> {
         let count = if self.agents.len() < MAX_AGENTS { MAX_AGENTS } else { 0 };
         self.agents.iter().take(count).map(|(agent, (location, _))| (agent, location))
     }

@@ -1,8 +1,5 @@
 //! Matches the demands of replicas: spreads them over the offers, makes their reservations, and finds those again.
 
-use std::time::Duration;
-
-use libprocess::time::secs;
 use mesos_driver::placement::{Available, Location, Matched, Missing, Needs};
 use mesos_protocol::{
     ids::AgentId,
@@ -17,6 +14,7 @@ use super::{
     callbacks::Callbacks,
     matching::{Pass, describe},
     queue::Waiting,
+    recent::RecentOffers,
 };
 use crate::{
     Step,
@@ -29,8 +27,6 @@ use crate::{
 const SAMPLE_SIZE: usize = 64;
 /// A prime above any number of offers. Stepping by it visits each offer once, and skips over the neighbours in a rack.
 const STRIDE: u64 = 1_000_003;
-/// How long a replica waits for the offer of a better agent. The master allocates once a second.
-const SPREAD_TIMEOUT: Duration = secs(2);
 
 impl Pass {
     /// Notes the offered reservations that replicas may run on, and handles the others.
@@ -170,7 +166,10 @@ impl Pass {
                 && waiting.demand.violated_at(location, &spread.placed).is_none()
                 && self.slots.binary_search_by_key(&agent, |slot| &slot.offers.offer().agent_id).is_err()
         };
-        if spread.awaits_free_agents && step.now < since + SPREAD_TIMEOUT && step.recent_offers.agents().any(is_better) {
+        if spread.awaits_free_agents
+            && step.now < since + RecentOffers::SPREAD_TIMEOUT
+            && step.recent_offers.agents().any(is_better)
+        {
             self.slots[index].is_collected = true;
             return Err(None);
         }

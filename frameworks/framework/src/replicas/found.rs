@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use mesos_protocol::ids::TaskId;
+use mesos_protocol::{ids::TaskId, resources::Resources};
 
-use super::{Replica, Replicas, Run, Site};
+use super::{Home, Replica, Replicas, Run, Site, replica::VolumeFate};
 use crate::{Step, tasks::Task, volumes::inventory::ActiveTask};
 
 /// What a framework makes of a task that it has no record of.
@@ -20,12 +20,14 @@ pub struct Found<'a> {
 }
 
 impl Replicas {
-    /// Makes a task that of a replica, unless the replica has one among `active`, or has another reservation. Returns whether
-    /// it did.
+    /// Makes a task that of a replica, unless the replica has one among `active`, or has another volume. Returns whether it
+    /// did.
     pub(crate) fn take_over(&mut self, index: u32, found: Found<'_>, active: &BTreeSet<TaskId>, step: &mut Step) -> bool {
         let Found { task, version, configuration, ports } = found;
         let home = self.replicas.get(&index).and_then(|replica| replica.home.as_ref());
-        if index >= self.limit || home.map(|home| &home.id) != task.reservation.as_ref() {
+        let is_at_home = home.map(|home| &home.id) == task.reservation.as_ref();
+        let involves_volume = home.is_some_and(Home::has_volume) || !task.offer.resources.persistent_volumes().is_empty();
+        if index >= self.limit || (involves_volume && !is_at_home) {
             return false;
         }
         let owner = self.owner(index);
@@ -39,6 +41,11 @@ impl Replicas {
         }
 
         let site = Site::of(&task.offer, ports);
+        if !is_at_home && let Some(id) = &task.reservation {
+            replica.give_up_home(VolumeFate::Keep, step);
+            step.own(id, &task.offer.role, true);
+            replica.home = Some(Home::new(id.clone(), site.clone(), task.offer.role.clone(), &Resources::none()));
+        }
         if let Some(home) = &mut replica.home {
             home.site = site.clone();
             home.is_confirmed = true;

@@ -4,8 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use libprocess::{Context, Exit, internal::collections::Collect, time::secs};
 use mesos_driver::internal::LocationInternal;
-use mesos_driver::placement::{Missing, Needs, Placed};
-use mesos_framework::{internal::maintenance::Phase, offers::AgentOffers, volumes::Ownership};
+use mesos_driver::placement::{Location, Missing, Needs, Placed};
+use mesos_framework::{
+    internal::{RecentOffers, maintenance::Phase},
+    offers::AgentOffers,
+    volumes::Ownership,
+};
 use mesos_protocol::{prelude::*, resources::Name};
 
 use super::{AppActor, Effect, instance::Instance, launch::Launch};
@@ -166,7 +170,15 @@ impl AppActor {
             let role = self.rules.effective_role(&self.shared.config);
             candidates.retain(|(_, _, index)| slots[*index].agent.offer().role == role);
 
+            let offered = slots.iter().map(|slot| slot.agent.offer().agent_id.clone()).collect_set();
+
             while let Some((load, tiebreak, index)) = candidates.pop_first() {
+                let is_free = |agent: &AgentId| {
+                    !offered.contains(agent) && !current.contains_key(agent) && !leaving.contains_key(agent)
+                };
+                if load > 0 && decision.launch > 0 && self.should_await_agent(is_free, &placed) {
+                    break;
+                }
                 let Slot { agent, launches } = &mut slots[index];
                 let is_vacant = decision.every_agent && !all.contains_key(&agent.offer().agent_id);
                 let is_full = *launches >= usize::from(self.shared.config.max_instances_per_offer)
@@ -195,6 +207,19 @@ impl AppActor {
         let wants_more = is_due && decision.wants_offers();
         self.announced &= wants_more;
         Ok(Placement { slots, operations, app: ctx.me().pin(), wants_more })
+    }
+
+    /// Offers do not arrive together. Before two instances share an agent, they wait a moment for one that is free.
+    fn should_await_agent(&mut self, is_free: impl Fn(&AgentId) -> bool, placed: &Placed) -> bool {
+        let is_allowed = |location: &Location| self.constraints.iter().all(|constraint| constraint.allows(location, placed));
+        if !self.shared.recent_offers.lock().agents().any(|(agent, location)| is_free(agent) && is_allowed(location)) {
+            return false;
+        }
+        let now = self.shared.now();
+        let waits = now < *self.spread_deadline.get_or_insert(now + RecentOffers::SPREAD_TIMEOUT);
+        self.awaits_free_agent |= waits;
+        self.unsettled |= waits;
+        waits
     }
 
     fn maintenance_phase(&self, agent: &AgentOffers) -> Option<Phase> {

@@ -103,6 +103,7 @@ impl LaunchQueue {
 impl Scheduler {
     pub(super) fn on_offers(&mut self, offers: Vec<Offer>, ctx: &mut Context<Self>) {
         self.note_available(&offers);
+        self.shared.recent_offers.lock().note(&offers, ctx.clock().since_epoch());
         self.queue.pending.extend(offers.into_iter().map(|offer| (offer.id.clone(), offer)));
         self.advance(ctx);
     }
