@@ -89,6 +89,8 @@ pub(crate) struct Service {
     pub(crate) is_settling: bool,
     /// The configurations that instances have to reload, by index.
     reloads: BTreeMap<u32, String>,
+    /// The tasks that have an outdated address of a dependency, with their instances.
+    misdirected: Vec<(u32, TaskId)>,
     pub(crate) calls: Calls,
     pub(crate) installations: Installations,
     pub(crate) search: Search,
@@ -112,6 +114,7 @@ impl Service {
             has_converged: false,
             is_settling: false,
             reloads: BTreeMap::new(),
+            misdirected: Vec::new(),
             calls: Calls::default(),
             installations: Installations::default(),
             search: Search::default(),
@@ -170,6 +173,7 @@ impl Service {
     pub(crate) fn advance(&mut self, conditions: Conditions, step: &mut Step) {
         self.conditions = conditions;
         self.advance_backups(step);
+        self.restart_misdirected(step);
         let (spec, versions) = (&self.spec, &self.versions);
         let demand = |version| versions.get(&version).unwrap_or(spec).demand();
         let mut target = Target::new(self.version, self.index_limit(), &spec.policy, &demand);
@@ -197,6 +201,18 @@ impl Service {
         } else if self.has_converged {
             let version = self.version;
             self.change(step, |state| state.ready_version = Some(version));
+        }
+    }
+
+    /// An update stops no instance while too many are not ready. Those that cannot reach a dependency would never become so.
+    fn restart_misdirected(&mut self, step: &mut Step) {
+        self.misdirected.retain(|(_, task)| step.task(task).is_some());
+        for (index, task) in self.misdirected.clone() {
+            if self.running(index).is_some_and(|run| run.task == task && !run.is_up())
+                && let Some(task) = step.task(&task).cloned()
+            {
+                self.replicas.stop(&task, step);
+            }
         }
     }
 
@@ -295,6 +311,7 @@ impl Service {
         let restarts = self.state.restarts.to_string();
         let mut stale = Vec::new();
         self.reloads.clear();
+        self.misdirected.clear();
         for (index, replica) in self.replicas.all().range(..self.state.count) {
             for run in replica.runs().filter(|run| run.configuration != IDLE) {
                 let (spec, had) = (self.spec_of(run.version).clone(), Configuration::parse(&run.configuration));
@@ -303,6 +320,9 @@ impl Service {
                 let wanted = surroundings.get(&run.version).filter(|_| !had.is_unknown()).and_then(render);
                 let wanted = wanted.map(|(_, wanted)| Configuration { addresses: had.addresses.clone(), ..wanted });
                 let has_old_address = addresses.get(&run.version).is_some_and(|now| had.addresses.are_outdated_by(now));
+                if has_old_address {
+                    self.misdirected.push((*index, run.task.clone()));
+                }
                 match wanted.filter(|wanted| *wanted != had) {
                     _ if had.restarts != restarts || has_old_address => stale.push(run.task.clone()),
                     Some(wanted) if wanted.process == had.process && spec.service.hooks.reload.is_some() => {

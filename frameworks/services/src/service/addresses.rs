@@ -30,13 +30,14 @@ impl Addresses {
         self.0.is_empty()
     }
 
-    /// Whether an instance has moved, or a dependency has got its first one. Other added and removed instances do not count.
+    /// Whether an instance has moved, or has got the place that it lacked. Scaling counts only if it began at 0.
     pub(crate) fn are_outdated_by(&self, current: &Addresses) -> bool {
         self.0.iter().any(|(alias, had)| {
             let Some(has) = current.0.get(alias) else { return false };
             let has_moved = had.iter().any(|(index, old)| has.get(index).is_some_and(|new| new != old));
-            let has_none_left = !has.is_empty() && had.keys().all(|index| !has.contains_key(index));
-            has_moved || has_none_left
+            let last = had.keys().next_back().unwrap_or(&u32::MAX);
+            let fills_gap = has.keys().any(|index| index < last && !had.contains_key(index));
+            has_moved || fills_gap
         })
     }
 }

@@ -37,7 +37,10 @@ impl Service {
         let version = known.unwrap_or(self.version);
         let spec = self.spec_of(version).clone();
         let Some(ports) = spec.port_names().map(|name| task.port(name)).collect() else { return };
-        let is_wanted = task.version() != Some(IDLE) && spec.service.stateful == task.reservation.is_some();
+        let has_volume = !task.offer.resources.persistent_volumes().is_empty();
+        let is_wanted = task.version() != Some(IDLE)
+            && spec.service.stateful == task.reservation.is_some()
+            && spec.service.volume.is_some() == has_volume;
         let configuration = Configuration::unknown(spec.service.stateful.then_some(self.state.restarts)).text();
         if !is_wanted || !self.replicas.take_over(index, Found { task, version, configuration, ports }, active, step) {
             return;

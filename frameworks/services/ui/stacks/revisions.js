@@ -50,8 +50,12 @@ export const currentSource = (stack) =>
 /** @param {Row} stack */
 export function revisionList(stack) {
   const selected = route().query.revision;
-  const marks = (/** @type {Row} */ { revision, succeeded }) =>
-    h("span.tags", revision === stack.revision && badge("current", "busy"), succeeded && badge("rolled out", "good"));
+  const marks = (/** @type {Row} */ { revision, succeeded, rejected }) =>
+    h(
+      "span.tags",
+      revision === stack.revision && badge("current", "busy"),
+      rejected ? badge("rolled back", "bad") : succeeded && badge("rolled out", "good"),
+    );
   const action = (/** @type {Row} */ { revision }) =>
     revision !== stack.revision && !isDown(stack) && button("Roll back", () => rollBack(stack, revision), "small");
   const all = table(

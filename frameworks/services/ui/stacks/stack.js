@@ -112,7 +112,7 @@ const dialogs = (stack) => ({
 
 /** @param {Row} stack */
 function buttons(stack) {
-  const hasFallback = list(stack.revisions).some(({ revision, succeeded }) => succeeded && revision < stack.revision);
+  const hasFallback = list(stack.revisions).some(({ revision, succeeded, rejected }) => succeeded && !rejected && revision < stack.revision);
   return [
     stack.package
       ? h("a.button", { href: packageHref(stack.package, { stack: stack.name }) }, "Upgrade")

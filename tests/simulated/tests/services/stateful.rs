@@ -171,6 +171,24 @@ fn reconfiguration_waits_for_a_replaced_member() {
 }
 
 #[test]
+fn dependents_that_cannot_reach_a_moved_database_restart_although_none_is_ready() {
+    simulate(seeds(5).quick(1), async |sim| {
+        let rig = Rig::new(&sim, 3).await;
+        let mut services = database(json!({"instances": 1}));
+        let command = "listen {{ instance.ports.main }}; sleep 100; close {{ instance.ports.main }}; sleep 999999";
+        services["client"] =
+            service(json!({"depends_on": ["db"], "instances": 3, "command": command, "update": {"surge": false}}));
+        rig.up(services).await;
+        rig.becomes("ready").await;
+        rig.until("stacks/app", |stack| stack["services"][0]["ready"] == 0).await;
+
+        rig.post("stacks/app/services/db/replace", json!({"index": 0, "force": true, "destroy_data": true})).await;
+        rig.becomes("ready").await;
+        assert_eq!(rig.starts("client").len(), 6);
+    });
+}
+
+#[test]
 fn instance_stays_while_its_leave_hook_fails() {
     simulate(seeds(5).quick(1), async |sim| {
         let rig = Rig::new(&sim, 3).await;

@@ -171,6 +171,7 @@ pub(super) async fn show(client: &Client, args: &ShowArgs, as_json: bool) -> Res
     for revision in &stack.revisions {
         let state = match (revision.revision == stack.revision, revision.succeeded) {
             (true, _) => "current",
+            (false, _) if revision.rejected => "rolled back",
             (false, true) => "rolled out",
             (false, false) => "not rolled out",
         };
