@@ -124,6 +124,7 @@ impl Story {
             Step::Deploy(service, quality) => _ = self.deploy(service.workload(), &[service], quality).await,
             Step::DeployUnchanged(workload) => _ = self.deploy(workload, &[], Quality::Good).await,
             Step::Rollback(workload) => self.roll_back(workload).await,
+            Step::RollbackTo(position) => self.roll_back_to(position).await,
             Step::Scale(service, instances) => self.scale(service, instances).await,
             Step::Restart(service) => self.restart(service).await,
             Step::Stop(workload) => self.stop(workload).await,

@@ -121,6 +121,7 @@ impl Story {
         self.lose_contact(&host, true);
         self.expect_new_agent();
         self.model.data.destroy(|_, volume| volume.host == host);
+        self.model.data.store_losses += self.model.data.store.extract_if(.., |_, own| *own == host).count();
         self.gone_hosts.insert(host);
         for (service, tasks) in stateful {
             for task in tasks {
@@ -141,6 +142,9 @@ impl Story {
         if self.world.move_host(agent).await {
             for volume in self.model.data.volumes.values_mut().filter(|volume| volume.host == old) {
                 volume.host = self.world.host(agent);
+            }
+            for host in self.model.data.store.values_mut().filter(|host| **host == old) {
+                *host = self.world.host(agent);
             }
         }
     }

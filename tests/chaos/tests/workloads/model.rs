@@ -16,6 +16,8 @@ use super::{
 #[derive(Clone, Debug)]
 pub(super) struct Version {
     pub(super) releases: Releases,
+    /// The number of a revision. It is 0 for an app.
+    pub(super) revision: u64,
     /// Only an app's versions include its scale.
     pub(super) instances: Option<u32>,
     /// A revision is not certain until it is known to have been rolled out, because a stack may give an update up.
@@ -35,12 +37,18 @@ pub(super) struct Deployed {
     pub(super) presence: Presence,
     /// The versions that no rollback has left, oldest first.
     pub(super) history: Vec<Version>,
+    /// The releases of all revisions, by number.
+    pub(super) revisions: BTreeMap<u64, Releases>,
     /// The changes since it last settled on a working version.
     pub(super) open_changes: u32,
+    /// One of them names a revision. If that fails, the stack pauses.
+    pub(super) is_rolling_back: bool,
     /// A fault has overlapped with those, so an update may have timed out.
     pub(super) is_disturbed: bool,
     /// A request went unanswered, or a restore has undone some. The user deploys it again.
     pub(super) is_unknown: bool,
+    /// It may have versions from before that, which `history` lacks.
+    pub(super) has_forgotten_versions: bool,
     /// Counts all changes of its definition and of its stateful instances' places.
     pub(super) edition: u32,
 }
@@ -83,6 +91,8 @@ impl Deployed {
 pub(super) struct Instances {
     /// While its workload runs.
     pub(super) count: u32,
+    /// The highest count since it last settled.
+    pub(super) peak: u32,
     /// This many must answer through the load balancer at all times.
     pub(super) floor: u32,
     pub(super) may_stop: bool,
@@ -131,8 +141,10 @@ pub(super) struct Data {
     pub(super) volumes: BTreeMap<String, Volume>,
     /// The volume of each instance of `Db`.
     pub(super) db: BTreeMap<u32, String>,
-    /// The volumes of `Store`'s instances, also of those that scaling has stopped.
-    pub(super) store: BTreeSet<String>,
+    /// The host of each volume that an instance of `Store` has run on, also of those that scaling has stopped.
+    pub(super) store: BTreeMap<String, String>,
+    /// The instances of `Store` that start empty, because their hosts are gone.
+    pub(super) store_losses: usize,
     /// The records of each instance of `Db` in its last backup.
     pub(super) backup: Option<BTreeMap<u32, Vec<String>>>,
 }
@@ -148,7 +160,6 @@ impl Data {
     pub(super) fn destroy(&mut self, is_destroyed: impl Fn(&str, &Volume) -> bool) {
         self.volumes.retain(|id, volume| !is_destroyed(id, volume));
         self.db.retain(|_, id| self.volumes.contains_key(id));
-        self.store.retain(|id| self.volumes.contains_key(id));
     }
 }
 
@@ -222,6 +233,8 @@ impl Model {
     pub(super) fn lose_track_of(&mut self, workload: Workload) {
         self.note_change(workload);
         self.workload(workload).is_unknown = true;
+        self.workload(workload).has_forgotten_versions = true;
+        self.workload(workload).revisions.clear();
         self.allow_anything(workload);
     }
 
@@ -229,6 +242,7 @@ impl Model {
         let before = self.wanted(service);
         let instances = self.service(service);
         instances.count = count;
+        instances.peak = instances.peak.max(before).max(count);
         instances.may_start |= count > before;
         instances.may_stop |= count < before;
         instances.lower_floor(before.saturating_sub(count));

@@ -150,7 +150,8 @@ impl Story {
         let first = deployed.history.len() - candidates.len();
         let newest_works = candidates.last().is_some_and(|version| self.model.works(version));
         // An update that nothing has disturbed must succeed if it can, and otherwise must be rolled back.
-        let is_exact = !deployed.is_disturbed && deployed.open_changes <= 1 && !deployed.is_unknown;
+        let is_exact =
+            !deployed.is_disturbed && !deployed.is_rolling_back && deployed.open_changes <= 1 && !deployed.is_unknown;
         let mut problem = format!("{name} neither works nor needs attention");
         for (offset, version) in candidates.iter().enumerate().rev().filter(|(_, version)| self.model.works(version)) {
             match workload
@@ -241,6 +242,7 @@ impl Story {
         let deployed = self.model.workload(workload);
         deployed.open_changes = 0;
         deployed.is_disturbed = false;
+        deployed.is_rolling_back = false;
         deployed.is_unknown = false;
         for service in workload.services() {
             let floor = self.model.wanted(*service);
@@ -268,20 +270,14 @@ impl Story {
     /// Checks that each instance has its own data, and writes more.
     fn write_to_volumes(&mut self, service: Service) {
         let tasks = Vec::from_iter(self.running(service).filter(|task| task.volume.is_some()).cloned());
-        let in_use = BTreeSet::from_iter(tasks.iter().filter_map(|task| task.volume.clone()));
         let is_unknown = self.model.workload(service.workload()).is_unknown;
         for task in tasks {
             let id = task.volume.clone().unwrap();
             let data = &mut self.model.data;
             let is_new = !data.volumes.contains_key(&id);
-            let has_left_data = match task.index() {
-                // A restore may bring back the volume that an instance had before.
-                Some(index) => data.db.insert(index, id.clone()).is_some_and(|own| own != id && (is_new || !is_unknown)),
-                None => is_new && !data.store.is_subset(&in_use),
-            };
-            if service == Service::Store {
-                data.store.insert(id.clone());
-            }
+            let had = task.index().and_then(|index| data.db.insert(index, id.clone()));
+            // A restore may bring back the volume that an instance had before.
+            let has_left_data = had.is_some_and(|had| had != id && (is_new || !is_unknown));
             let records = self.world.volumes().read(&id);
             let new = || Volume { service, host: task.host.clone(), records: records.clone() };
             let volume = data.volumes.entry(id.clone()).or_insert_with(new);

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::{
     Story,
     files::{self, Release, Releases},
-    model::{Presence, Version},
+    model::{Deployed, Presence, Version},
     steps::{Job, Quality, Service, Workload},
     world::{Answer, Scheduler},
 };
@@ -55,9 +55,10 @@ impl Story {
 
     async fn deploy_stack(&mut self, releases: Releases) -> bool {
         let source = files::stack(&self.model.shape, &releases).to_string();
-        if self.request(Workload::Shop, "POST", "/v1/stacks", json!({ "source": source })).await.is_none() {
+        let Some(plan) = self.request(Workload::Shop, "POST", "/v1/stacks", json!({ "source": source })).await else {
             return false;
-        }
+        };
+        let revision = plan["revision"].as_u64().unwrap();
         let before = self.model.workload(Workload::Shop).clone();
         let last = before.history.last().map(|version| &version.releases);
         if last == Some(&releases) && before.presence == Presence::Running && before.open_changes == 0 {
@@ -72,9 +73,15 @@ impl Story {
         }
         let deployed = self.model.workload(Workload::Shop);
         deployed.presence = Presence::Running;
-        // If the stack has given the last revision up, the same file makes another one.
-        if last != Some(&releases) || before.candidates().len() > 1 {
-            deployed.history.push(Version { releases, instances: None, is_certain: false });
+        // A stack that was removed altogether counts from 1 again.
+        let is_new_stack = before.presence == Presence::Absent && revision == 1;
+        if is_new_stack {
+            deployed.history.clear();
+            deployed.revisions.clear();
+        }
+        deployed.revisions.insert(revision, releases.clone());
+        if deployed.history.last().is_none_or(|last| last.revision != revision) {
+            deployed.history.push(Version { releases, revision, instances: None, is_certain: false });
         }
         if before.presence == Presence::Absent {
             self.reset_scale(before.open_changes > 0).await;
@@ -114,7 +121,7 @@ impl Story {
         let history = &mut self.model.workload(service.workload()).history;
         let before = history.last().cloned();
         if before.as_ref().is_none_or(|before| before.releases != releases || before.instances != Some(instances)) {
-            history.push(Version { releases, instances: Some(instances), is_certain: true });
+            history.push(Version { releases, revision: 0, instances: Some(instances), is_certain: true });
             self.model.apply_app_version(service, before.as_ref());
         }
     }
@@ -171,9 +178,37 @@ impl Story {
         self.model.note_change(Workload::Shop);
         self.model.workload(Workload::Shop).roll_back_stack();
         let after = self.model.workload(Workload::Shop).clone();
-        if after.history.is_empty() && !after.is_unknown {
+        if after.has_forgotten_versions && !after.history.iter().any(|version| version.is_certain) {
+            return self.model.lose_track_of(Workload::Shop);
+        }
+        if after.history.is_empty() {
             self.fail("a rollback was accepted, although every earlier revision had been left by a rollback".to_owned());
         }
+        self.allow_updates_since(&before);
+    }
+
+    /// `mesos rollback --to` also leaves the revisions that it passes over.
+    pub(super) async fn roll_back_to(&mut self, position: usize) {
+        let before = self.model.workload(Workload::Shop).clone();
+        let Some((&revision, releases)) = before.revisions.iter().cycle().nth(position) else { return };
+        if self
+            .request(Workload::Shop, "POST", &format!("{STACK}/rollback"), json!({ "revision": revision }))
+            .await
+            .is_none()
+        {
+            return;
+        }
+        self.restarted.retain(|service, _| service.workload() != Workload::Shop);
+        self.model.note_change(Workload::Shop);
+        let history = &mut self.model.workload(Workload::Shop).history;
+        history.retain(|version| version.revision < revision);
+        history.push(Version { releases: releases.clone(), revision, instances: None, is_certain: false });
+        self.model.workload(Workload::Shop).is_rolling_back = true;
+        self.allow_updates_since(&before);
+    }
+
+    fn allow_updates_since(&mut self, before: &Deployed) {
+        let after = self.model.workload(Workload::Shop).clone();
         for service in Workload::Shop.services() {
             let mut releases = before.candidates().iter().chain(after.candidates()).map(|version| version.releases[service]);
             let first = releases.next();
@@ -246,6 +281,7 @@ impl Story {
         let is_accepted = self.request(workload, "DELETE", &path, Value::Null).await.is_some();
         if destroys_data && (is_accepted || self.model.workload(workload).is_unknown) {
             self.model.data.destroy(|_, volume| volume.service.workload() == workload);
+            self.model.data.store.retain(|_, _| workload != Workload::Store);
         }
         if !is_accepted {
             return;

@@ -4,6 +4,7 @@ use libprocess::time::secs;
 
 use super::{
     Story,
+    model::Instances,
     steps::{Job, Quality, Service, Workload},
     world::{Scheduler, Task},
 };
@@ -43,21 +44,37 @@ impl Story {
         if !instances.may_start && !instances.may_stop {
             self.fail(format!("{} started a task without a request or a fault", task.program));
         }
-        if let Some(volume) = &task.volume
-            && self.running(service).any(|other| other.volume.as_ref() == Some(volume) && other.id != task.id)
-        {
+        let overlaps = |other: &Task| other.started < task.started && other.ended.is_none_or(|end| end > task.started);
+        if task.volume.is_some() && self.world.tasks.iter().any(|other| other.volume == task.volume && overlaps(other)) {
             self.fail(format!("two tasks of {} run on one volume", task.program));
+        }
+        if let (Service::Store, Some(volume)) = (service, &task.volume) {
+            self.check_store_volume(volume, &task.host);
         }
         if let (Service::Db, Some(index)) = (service, task.index()) {
             let before = self.model.db_addresses.insert(index, task.address.clone());
             if before.as_ref() != Some(&task.address) {
-                self.model.workload(Workload::Shop).edition += 1;
+                self.model.workload(Workload::Shop).edition += u32::from(task.volume.is_some());
                 // The first instance gives the dependents their DB_HOST.
                 if before.is_some() || index == 0 {
                     self.model.allow_update(Service::Web);
                 }
             }
         }
+    }
+
+    /// An app gets a new volume only if it needs more than it has.
+    fn check_store_volume(&mut self, volume: &str, host: &str) {
+        let Instances { count, peak, .. } = *self.model.service(Service::Store);
+        let data = &mut self.model.data;
+        let is_new = data.store.insert(volume.to_owned(), host.to_owned()).is_none();
+        if !is_new || data.store.len() <= count.max(peak) as usize {
+            return;
+        }
+        if data.store_losses == 0 {
+            self.fail("an instance of store starts empty, although the app has a volume for it".to_owned());
+        }
+        data.store_losses -= 1;
     }
 
     fn check_run(&mut self, job: Job, task: &Task) {

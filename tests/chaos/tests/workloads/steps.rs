@@ -136,6 +136,8 @@ pub(super) enum Step {
     Deploy(Service, Quality),
     DeployUnchanged(Workload),
     Rollback(Workload),
+    /// Names one of the stack's revisions, counted from the oldest, and from the start again if there are fewer.
+    RollbackTo(usize),
     Scale(Service, u32),
     Restart(Service),
     Stop(Workload),
@@ -297,6 +299,7 @@ impl Dice<'_> {
             Step::Deploy(service, broken),
             Step::DeployUnchanged(workload),
             Step::Rollback(workload),
+            self.pick(&[Step::Rollback(workload), Step::RollbackTo(self.pick(&[0, 1, 2, 3]))]),
             Step::Scale(service, self.pick(&[0, 1, 2, 3, 5])),
             Step::Restart(service),
             self.pick(&[Step::Stop(workload), Step::Start(workload)]),

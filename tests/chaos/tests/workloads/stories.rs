@@ -82,3 +82,18 @@ fn data_outlasts_a_removal_and_follows_a_restore() {
     let steps = [&[BackUpData][..], &removals, &[Settle], &DEPLOY_ALL, &[RestoreData]].concat();
     check_all_workloads(Shape::default(), &steps);
 }
+
+#[test]
+fn unreachable_instance_serves_until_it_has_a_successor_with_the_new_address() {
+    let shape = Shape { web_instances: 3, db_instances: 2, db_has_volume: false, ..Shape::default() };
+    check(shape, &[Deploy(Web, Good), Settle, Away(Agents::AllBut(2), Killed), Wait(90)]);
+}
+
+#[test]
+fn rejected_revision_can_be_named() {
+    let deploy = [Deploy(Web, Good), Settle];
+    check(
+        Shape::default(),
+        &[deploy, deploy, [Rollback(Shop), Settle], [RollbackTo(1), Settle], [Rollback(Shop), Settle]].concat(),
+    );
+}

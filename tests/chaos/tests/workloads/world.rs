@@ -178,12 +178,12 @@ impl World {
                 mesos_framework::start::<mesos_services::Services>(node, masters, settings, ()).await.unwrap();
             }
             Scheduler::Marathon => {
-                let ledger = self.cluster.ledger().clone();
+                let (ledger, clock) = (self.cluster.ledger().clone(), node.clock());
                 let config: mesos_marathon::Config = flags::read("--mesos_user=www --mesos_role=apps").unwrap();
                 let config = config.with_prober(move |probe| {
                     let address = format!("{}:{}", ip_of(&probe.host), probe.port);
                     let mut running = ledger.running().into_iter().map(|start| Task::new(&start, &ledger));
-                    if running.any(|task| task.address == address && task.quality == Quality::Good) { 200 } else { 500 }
+                    if running.any(|task| task.address == address && task.answers(clock.now())) { 200 } else { 500 }
                 });
                 mesos_marathon::start(node, masters, config).await.unwrap();
             }
