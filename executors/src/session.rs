@@ -91,10 +91,7 @@ impl<A: Actor> Session<A> {
         if self.registered {
             return;
         }
-        if let Some(agent) = self.agent.receiver().filter(|_| !self.monitoring) {
-            ctx.monitor(agent);
-            self.monitoring = true;
-        }
+        self.monitor_agent(ctx);
         let (framework_id, executor_id, container_id) = self.ids.clone();
         let register = ToAgent::Register {
             framework_id,
@@ -108,11 +105,20 @@ impl<A: Actor> Session<A> {
         ctx.after(REGISTER_EVERY, REGISTER, (self.retry)());
     }
 
+    fn monitor_agent(&mut self, ctx: &mut Context<A>) {
+        if let Some(agent) = self.agent.receiver().filter(|_| !self.monitoring) {
+            ctx.monitor(agent);
+            self.monitoring = true;
+        }
+    }
+
     pub(crate) fn on_registered(&mut self, container_id: &ContainerId, ctx: &mut Context<A>) -> Result<(), Exit> {
         if *container_id != self.ids.2 {
             return Err(Exit::failed(format!("the agent registered container {container_id}, but this is {}", self.ids.2)));
         }
         self.registered = true;
+        // The monitor may have fired since the request. Without one, the executor would miss the agent's next restart.
+        self.monitor_agent(ctx);
         ctx.cancel(REGISTER);
         if self.disconnected_at.take().is_some() {
             self.resend(ctx);

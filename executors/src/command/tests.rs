@@ -32,6 +32,10 @@ fn task(script: &str) -> mesos_protocol::task::TaskDraft {
 
 impl Bench {
     async fn start(sim: &Sim, capacity: usize) -> Bench {
+        Bench::with_environment(sim, capacity, Vec::new()).await
+    }
+
+    async fn with_environment(sim: &Sim, capacity: usize, environment: Vec<(String, String)>) -> Bench {
         let node = sim.node("10.0.0.1:5051").override_capacity(capacity).start().await;
         let agent = Probe::<ToAgent>::with_port(&node, "agent").await;
         let written: Arc<Mutex<Vec<(String, String)>>> = Arc::default();
@@ -45,7 +49,7 @@ impl Bench {
             container_id: ContainerId::new("run-1").unwrap(),
             agent: agent.pid(),
             runner: Arc::new(ScriptedRunner::new(node.clone(), write)),
-            environment: Vec::new(),
+            environment,
             sandbox: "/sandbox".into(),
         };
         let executor = node.spawn::<Executor>("executor", args).await.unwrap();
@@ -66,6 +70,10 @@ impl Bench {
 
     async fn register(&mut self) {
         assert!(matches!(self.agent.next(secs(2)).await, ToAgent::Register { .. }));
+        self.confirm_registration().await;
+    }
+
+    async fn confirm_registration(&self) {
         let registered = ToExecutor::Registered {
             framework: Box::new(FrameworkInfo::named("f")),
             executor: Box::new(ExecutorInfo::new(ExecutorId::new("t").unwrap())),
@@ -278,6 +286,23 @@ fn an_executor_without_a_task_ends_at_once_when_told_to() {
         bench.tell(ToExecutor::Shutdown).await;
         sim.settle().await;
         assert_eq!(bench.node.wait_for_exit(&bench.executor).await, Exit::NoSuchActor);
+    });
+}
+
+#[test]
+fn reply_that_arrives_after_the_loss_of_the_agent_does_not_end_reconnecting() {
+    simulate(seeds(5), async |sim| {
+        let recovery = [("MESOS_CHECKPOINT", "1"), ("MESOS_RECOVERY_TIMEOUT", "15mins")];
+        let mut bench =
+            Bench::with_environment(&sim, 10, recovery.map(|(name, value)| (name.into(), value.into())).into()).await;
+        assert!(matches!(bench.agent.next(secs(2)).await, ToAgent::Register { .. }));
+        bench.node.kill(&bench.agent.pid());
+        sim.settle().await;
+        bench.confirm_registration().await;
+        sim.settle().await;
+
+        let mut restarted = Probe::<ToAgent>::with_port(&bench.node, "agent").await;
+        assert!(matches!(restarted.next(secs(5)).await, ToAgent::Register { .. }));
     });
 }
 
