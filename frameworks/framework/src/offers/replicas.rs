@@ -162,6 +162,7 @@ impl Pass {
         // Offers do not arrive together. Another framework may have the better one right now.
         let is_better = |(agent, location): (&AgentId, &Location)| {
             !spread.occupies(agent)
+                && step.maintenance.phase(agent).is_none()
                 && spread.score(agent, location) < score
                 && waiting.demand.violated_at(location, &spread.placed).is_none()
                 && self.slots.binary_search_by_key(&agent, |slot| &slot.offers.offer().agent_id).is_err()
@@ -170,7 +171,10 @@ impl Pass {
             && step.now < since + RecentOffers::SPREAD_TIMEOUT
             && step.recent_offers.agents().any(is_better)
         {
-            self.slots[index].is_collected = true;
+            // All are kept, so that the choice is no smaller if that offer does not come.
+            for slot in self.slots.iter_mut().filter(|slot| slot.offers.offer().role == waiting.role) {
+                slot.is_collected = true;
+            }
             return Err(None);
         }
         let offers = &mut self.slots[index].offers;

@@ -129,6 +129,10 @@ impl Run {
         if self.state() != RunState::Stopping {
             self.is_stopping = true;
             step.kill(&self.task);
+            // The master does not answer that kill. Its reply to this request makes the task lost.
+            if self.is_unreachable {
+                step.reconcile(&self.task);
+            }
         }
     }
 

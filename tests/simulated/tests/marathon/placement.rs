@@ -124,9 +124,11 @@ fn unreachable_strategies() {
         m.cluster.cut(m.cluster.agent(0));
         m.explains("never", "1 unreachable").await;
         m.wait(5).await;
+        assert_eq!(m.tasks("eager", "state").await, ["TASK_RUNNING", "TASK_UNREACHABLE"]);
+        m.wait(15).await;
         assert_eq!(m.tasks("eager", "state").await, ["TASK_RUNNING"]);
         assert_eq!(m.tasks("patient", "state").await, ["TASK_UNREACHABLE"]);
-        m.wait(40).await;
+        m.wait(25).await;
         assert_eq!(m.tasks("patient", "state").await, ["TASK_RUNNING", "TASK_UNREACHABLE"]);
         assert_eq!(m.tasks("never", "state").await, ["TASK_UNREACHABLE"]);
         m.cluster.heal();
