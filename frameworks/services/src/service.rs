@@ -21,7 +21,7 @@ use libprocess::internal::collections::{Collect, LookupMap};
 use mesos_framework::{
     internal::StepInternal,
     prelude::*,
-    replicas::{Autoscaler, Replicas, Run, Site, Target, index_of},
+    replicas::{Autoscaler, Replica, Replicas, Run, Site, Target, index_of},
 };
 use serde::{Deserialize, Serialize};
 
@@ -208,7 +208,9 @@ impl Service {
     fn restart_misdirected(&mut self, step: &mut Step) {
         self.misdirected.retain(|(_, task)| step.task(task).is_some());
         for (index, task) in self.misdirected.clone() {
-            if self.running(index).is_some_and(|run| run.task == task && !run.is_up())
+            let is_serving = |replica: &Replica| replica.serving().any(|run| run.task == task);
+            if self.running(index).is_some_and(|run| run.task == task)
+                && !self.replicas.all().get(&index).is_some_and(is_serving)
                 && let Some(task) = step.task(&task).cloned()
             {
                 self.replicas.stop(&task, step);

@@ -4,6 +4,7 @@ mod data;
 mod every_agent;
 mod keyed;
 mod kill_mode;
+mod outages;
 mod programs;
 mod released;
 mod secrets;

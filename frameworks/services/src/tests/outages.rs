@@ -1,0 +1,79 @@
+//! What the stored state keeps about outages, rollbacks and dependencies, and what becomes of the state of release 0.5.0.
+
+use super::*;
+
+fn shop(release: u32) -> String {
+    let web =
+        format!("{{command: sleep 99999{release}, depends_on: [db], ports: [http], labels: {{HAPROXY_GROUP: external}}}}");
+    format!("name: shop\nservices:\n  db: {{command: sleep 99999, stateful: true, ports: [sql]}}\n  web: {web}\n")
+}
+
+/// The stack is at revision 1 after a rollback from 2, and the agent of its web server is unreachable.
+fn fixture() -> BTreeMap<String, Value> {
+    serde_json::from_str(include_str!("../../fixtures/outage-1.json")).unwrap()
+}
+
+/// The same stack as release 0.5.0 would have stored it before the outage.
+fn released_state() -> BTreeMap<String, Value> {
+    let mut stored = fixture();
+    stored.get_mut("revision/shop/2").unwrap().as_object_mut().unwrap().remove("is_rejected").unwrap();
+    let replica = stored.get_mut("mesos/replica/shop.web/0").unwrap();
+    let mut run = replica["old"].take();
+    run.as_object_mut().unwrap().remove("is_unreachable").unwrap();
+    run["configuration"] = Vec::from_iter(run["configuration"].as_str().unwrap().split(' ').take(3)).join(" ").into();
+    replica["run"] = run;
+    replica["message"] = Value::Null;
+    stored
+}
+
+impl Rig {
+    fn web_task(&mut self) -> TaskId {
+        TaskId::new(self.get("instances?pattern=shop.web-0")["instances"][0]["task"].as_str().unwrap()).unwrap()
+    }
+
+    /// The changes of a rollback from a third revision.
+    fn deploy_and_roll_back(&mut self) -> String {
+        self.up(&shop(3)).unwrap();
+        self.0.call("POST", "/v1/stacks/shop/rollback", json!({})).1["changes"].to_string()
+    }
+}
+
+#[test]
+fn unreachable_task_and_rejected_revision_open() {
+    let mut rig = Rig::with(fixture());
+    assert_eq!(rig.get("instances?pattern=shop.web-0")["instances"][0]["state"], "unreachable");
+    assert_eq!(rig.get("balancer")["apps"][0]["tasks"][0]["state"], "TASK_UNREACHABLE");
+    assert_eq!(rig.get("stacks/shop")["revisions"][1]["rejected"], true);
+    assert_eq!(rig.0.step().wanted("shop.web/0"), 1);
+
+    let task = rig.web_task();
+    rig.0.update(&task, TaskState::Running);
+    rig.0.advance(secs(60));
+    assert_eq!(rig.get("stacks/shop")["state"], "ready");
+    assert_eq!((rig.0.killed.len(), rig.0.step().wanted("shop.web/0")), (0, 0));
+}
+
+#[test]
+fn upgrade_restarts_nothing_but_a_later_move_does() {
+    let mut rig = Rig::with(released_state());
+    rig.0.advance(secs(60));
+    assert_eq!(rig.get("stacks/shop")["state"], "ready");
+    assert_eq!((rig.0.killed.len(), rig.0.step().wanted("shop.web/0")), (0, 0));
+
+    rig.0.fail_over();
+    assert_eq!(rig.0.call("POST", "/v1/stacks/shop/services/db/replace", json!({"index": 0, "force": true})).0, 200);
+    let old = rig.0.killed[0].clone();
+    rig.0.update(&old, TaskState::Killed);
+    rig.0.offer("other", "cpus:1;mem:1024;ports:[31000-31010]");
+    rig.0.advance(secs(6));
+    assert_eq!(rig.0.step().wanted("shop.web/0"), 1);
+}
+
+#[test]
+fn rollback_skips_a_revision_that_release_0_5_0_has_left() {
+    let mut stored = released_state();
+    stored.get_mut("revision/shop/2").unwrap()["has_succeeded"] = true.into();
+    stored.get_mut("stack/shop").unwrap()["fallback"] = 2.into();
+    let changes = Rig::with(stored).deploy_and_roll_back();
+    assert!(changes.contains("to revision 1, past 2"), "{changes}");
+}
