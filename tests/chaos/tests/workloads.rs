@@ -142,6 +142,7 @@ impl Story {
             Step::RemoveJob(job) => self.remove_job(job).await,
             Step::Drain(agent) => self.drain(agent).await,
             Step::MarkGone { agent, waits_until_unreachable } => self.mark_gone(agent, waits_until_unreachable).await,
+            Step::LoseHost(agent) => self.lose_host(agent).await,
             Step::MoveHost(agent) => self.move_host(agent).await,
             Step::BackUpMasters => self.back_up_masters().await,
             Step::RestoreMasters => self.restore_masters().await,
@@ -158,6 +159,9 @@ impl Story {
 }
 
 async fn tell(sim: &Sim, shape: Shape, steps: &[Step]) {
+    if std::env::var_os("RUST_LOG").is_some() {
+        libprocess::logging::init();
+    }
     let mut story = Story::begin(sim, shape, steps).await;
     for step in steps {
         story.apply(*step).await;

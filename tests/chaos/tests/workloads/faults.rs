@@ -4,7 +4,7 @@ use libprocess::time::secs;
 
 use super::{
     Story,
-    steps::{AGENTS, Absence, Agents, Service, Workload},
+    steps::{AGENTS, Absence, Agents, Service, Unreachable, Workload},
     world::Task,
 };
 
@@ -72,6 +72,13 @@ impl Story {
             self.lose_contact(&host, !staying.is_empty());
             self.world.take_away(agent, absence).await;
         }
+        // After a handover, those that are cut off only from the leader take the replacements for the others.
+        let (returning, away): (Vec<_>, Vec<_>) = (0..AGENTS)
+            .filter(|agent| !self.world.is_present(*agent))
+            .partition(|agent| self.world.absence(*agent) == Some(Absence::CutFromLeader));
+        for agent in away.into_iter().filter(|_| !returning.is_empty()) {
+            self.lose_contact(&self.world.host(agent), true);
+        }
     }
 
     pub(super) async fn drain(&mut self, agent: usize) {
@@ -117,17 +124,32 @@ impl Story {
             return;
         }
         self.world.read_ledger();
+        self.give_up_host(host);
+        for (service, tasks) in stateful {
+            for task in tasks {
+                self.model.workload(service.workload()).edition += 1;
+                self.check_left_balancer(service, &task.address).await;
+            }
+        }
+    }
+
+    fn give_up_host(&mut self, host: String) {
         self.excuse_host(&host);
         self.lose_contact(&host, true);
         self.expect_new_agent();
         self.model.data.destroy(|_, volume| volume.host == host);
         self.model.data.store_losses += self.model.data.store.extract_if(.., |_, own| *own == host).count();
         self.gone_hosts.insert(host);
-        for (service, tasks) in stateful {
-            for task in tasks {
-                self.model.workload(service.workload()).edition += 1;
-                self.check_left_balancer(service, &task.address).await;
-            }
+    }
+
+    pub(super) async fn lose_host(&mut self, agent: usize) {
+        // An app with this strategy waits until an operator marks the agent gone.
+        if self.model.shape.api_unreachable == Unreachable::Disabled {
+            return self.mark_gone(agent, true).await;
+        }
+        if self.world.is_present(agent) {
+            self.give_up_host(self.world.host(agent));
+            self.world.lose_host(agent).await;
         }
     }
 

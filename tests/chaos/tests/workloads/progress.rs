@@ -195,7 +195,11 @@ impl Story {
             return Err(format!("{name} has a task that was not restarted"));
         }
         let backends = self.world.backends.get(&service).map_or(&[][..], Vec::as_slice);
-        let listed = BTreeSet::from_iter(backends.iter().map(|backend| &backend.address));
+        // HAProxy's check takes out a backend on a dead host, for as long as its framework keeps that task.
+        let is_on_dead_host =
+            |address: &&String| self.gone_hosts.iter().any(|host| address.starts_with(&format!("{host}:")));
+        let listed =
+            BTreeSet::from_iter(backends.iter().map(|backend| &backend.address).filter(|one| !is_on_dead_host(one)));
         if listed != BTreeSet::from_iter(tasks.iter().map(|task| &task.address)) {
             return Err(format!("the load balancer does not have exactly the tasks of {name}; it has {listed:?}"));
         }

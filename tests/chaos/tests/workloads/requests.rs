@@ -331,7 +331,7 @@ impl Story {
         }
     }
 
-    /// Gives up the volumes on hosts that were marked gone, as the manual says.
+    /// Gives up the volumes on hosts that are lost for good, as the manual says.
     pub(super) async fn give_up_lost_volumes(&mut self) {
         let listing = self.world.get(Scheduler::Services, "/v1/volumes").await.unwrap_or_default();
         for volume in listing["volumes"].as_array().into_iter().flatten() {
@@ -348,7 +348,7 @@ impl Story {
         let listing = self.world.get(Scheduler::Marathon, "/v2/volumes").await.unwrap_or_default();
         for instance in listing["volumes"].as_array().into_iter().flatten() {
             if self.is_gone(&instance["host"]) && !["unknown", "destroying"].contains(&instance["state"].as_str().unwrap()) {
-                let path = format!("/v2/volumes/{}", instance["instanceId"].as_str().unwrap());
+                let path = format!("/v2/volumes/{}?force=true", instance["instanceId"].as_str().unwrap());
                 self.request(Workload::Store, "DELETE", &path, Value::Null).await;
                 self.model.note_change(Workload::Store);
                 self.model.service(Service::Store).may_start = true;

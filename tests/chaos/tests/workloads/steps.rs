@@ -165,6 +165,8 @@ pub(super) enum Step {
         agent: usize,
         waits_until_unreachable: bool,
     },
+    /// Cuts the power of an agent's host for good, and adds another. Nobody marks it gone.
+    LoseHost(usize),
     /// Starts an agent's host at another address, with its volumes.
     MoveHost(usize),
     BackUpMasters,
@@ -190,6 +192,7 @@ impl Step {
             self,
             Step::Drain(_)
                 | Step::MarkGone { .. }
+                | Step::LoseHost(_)
                 | Step::MoveHost(_)
                 | Step::RestoreMasters
                 | Step::CrashTask(_)
@@ -311,6 +314,7 @@ impl Dice<'_> {
             Step::RemoveJob(job),
             Step::Drain(self.agent()),
             Step::MarkGone { agent: self.agent(), waits_until_unreachable: self.one_in(2) },
+            Step::LoseHost(self.agent()),
             Step::MoveHost(self.agent()),
             self.pick(&[Step::BackUpMasters, Step::RestoreMasters, Step::RestoreMasters]),
             Step::CrashTask(service),

@@ -302,7 +302,11 @@ impl World {
     }
 
     pub(super) fn is_present(&self, agent: usize) -> bool {
-        !self.absent.contains_key(&self.agents[agent])
+        self.absence(agent).is_none()
+    }
+
+    pub(super) fn absence(&self, agent: usize) -> Option<Absence> {
+        self.absent.get(&self.agents[agent]).copied()
     }
 
     async fn id_of(&self, agent: usize) -> Option<Value> {
@@ -360,6 +364,11 @@ impl World {
         self.doomed.push(self.agents[agent]);
         self.agents[agent] = self.cluster.add_agent().await.number;
         true
+    }
+
+    pub(super) async fn lose_host(&mut self, agent: usize) {
+        self.cluster.reboot_agent(self.agents[agent]);
+        self.agents[agent] = self.cluster.add_agent().await.number;
     }
 
     /// Marks the old agent gone, as an operator would.
