@@ -48,7 +48,7 @@ defaults
   timeout http-keep-alive 1s";
 
 /// Without a health check, HAProxy opens a connection. Each attempt has one interval, so a dead host is down within 9 s.
-const DEFAULT_CHECK: &str = "inter 2s fastinter 200ms fall 3";
+pub(super) const DEFAULT_CHECK: &str = "inter 2s fastinter 200ms fall 3";
 
 /// A GET that an exiting instance leaves unanswered goes to another one.
 const HTTP_OPTIONS: &str = "  option forwardfor
@@ -199,7 +199,16 @@ impl Service {
             "  option httpchk GET {healthCheckPath}\n  timeout check {healthCheckTimeoutSeconds}s",
         ));
         lines.extend(self.server_lines());
+        lines.extend(self.last_resorts());
         lines
+    }
+
+    /// Without a health check, an instance is listed before it listens. So while all fail HAProxy's own check, requests are
+    /// retried on them, instead of being refused.
+    fn last_resorts(&self) -> impl Iterator<Item = String> {
+        let has_default_check = self.check.is_none() && !self.overrides.contains_key("BACKEND_SERVER_OPTIONS");
+        let checked = self.servers.iter().filter(move |server| has_default_check && !server.is_backup);
+        checked.enumerate().map(|(number, server)| format!("  server last_resort_{number} {}:{} backup", server.host, server.port))
     }
 
     fn server_lines(&self) -> impl Iterator<Item = String> {

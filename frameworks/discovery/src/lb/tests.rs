@@ -84,7 +84,26 @@ fn deployment_group_shares_a_backend() {
     };
     let (text, _) = rendered("--group *", &[colour("/blue", "10.0.0.1"), colour("/green", "10.0.0.2")]);
     assert_eq!(lines(&text, "backend "), ["blue_10"]);
-    assert_eq!(lines(&text, "server "), ["10.0.0.1_80 10.0.0.1:80", "10.0.0.2_80 10.0.0.2:80"]);
+    assert_eq!(checked_servers(&text), ["10.0.0.1_80 10.0.0.1:80", "10.0.0.2_80 10.0.0.2:80"]);
+    assert_eq!(lines(&text, "server last_resort_"), ["0 10.0.0.1:80 backup", "1 10.0.0.2:80 backup"]);
+}
+
+/// The servers that have HAProxy's own check.
+fn checked_servers(text: &str) -> Vec<&str> {
+    let check = format!(" check {}", super::render::DEFAULT_CHECK);
+    lines(text, "server ").into_iter().filter_map(|line| Some(line.split_once(&check)?.0)).collect()
+}
+
+#[test]
+fn unreachable_instance_stays_unless_it_was_failing() {
+    let task = |port, failures| {
+        let results = json!([{"alive": false, "consecutiveFailures": failures}]);
+        json!({"state": "TASK_UNREACHABLE", "host": "a1", "ports": [port], "healthCheckResults": results})
+    };
+    let mut web = app("/web", 10, json!({}));
+    web["tasks"] = json!([task(1, 0), task(2, 1)]);
+    let (text, _) = rendered("--group *", &[web]);
+    assert!(matches!(lines(&text, "server ")[..], [only] if only.starts_with("a1_1 a1:1 check ")), "{text}");
 }
 
 #[test]

@@ -497,7 +497,9 @@ fn backends_in(configuration: &str, service: Service) -> Vec<Backend> {
     let section = configuration.lines().skip_while(|line| !(line.starts_with("backend ") && line.ends_with(&suffix)));
     let mut backends = Vec::new();
     for line in section.take_while(|line| !line.is_empty()) {
-        if let ["server", _, address, options @ ..] = &line.split_whitespace().collect::<Vec<_>>()[..] {
+        if let ["server", name, address, options @ ..] = &line.split_whitespace().collect::<Vec<_>>()[..]
+            && !name.starts_with("last_resort")
+        {
             let is_checked = options.contains(&"check") || options.contains(&"backup");
             backends.push(Backend { address: ip_of(address).to_owned(), is_checked });
         }

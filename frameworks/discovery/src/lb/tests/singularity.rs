@@ -27,7 +27,7 @@ fn requests_are_routed_by_path_and_host() {
         "any_singularity_web_8000 if { path_beg /web } { dst_port 8000 }",
     ];
     assert!(lines(&text, "use_backend ").ends_with(&rules), "{text}");
-    assert_eq!(lines(&text, "server "), ["a1_31000 a1:31000"; 2]);
+    assert_eq!(checked_servers(&text), ["a1_31000 a1:31000"; 2]);
 }
 
 #[test]
