@@ -52,7 +52,7 @@ pub use crate::{
         subscription::{RoleChange, Subscription, Work},
     },
     preview::instances::{Effect, Instance, Size},
-    replicas::found::Found,
+    replicas::found::{ActiveTasks, Found},
     sandbox::tail::{Excerpt, File, LastLines},
     ui::SHARED_ASSETS,
     workloads::listing::list_workloads,
@@ -139,7 +139,7 @@ expose_methods! {
         fn replace_unknown(&mut self, index: u32, ports: usize, step: &mut Step);
         fn ports_of(unknown: &Unknown, ports: &[u16]) -> Result<Vec<u16>, String>;
         fn disband(&mut self, step: &mut Step);
-        fn take_over(&mut self, index: u32, found: Found<'_>, active: &BTreeSet<TaskId>, step: &mut Step) -> bool;
+        fn take_over(&mut self, index: u32, found: Found<'_>, active: &ActiveTasks<'_>, step: &mut Step) -> bool;
         fn has_failed(&self, index: u32) -> bool;
     }
 

@@ -128,7 +128,7 @@ impl Framework for Services {
     fn on_restored(&mut self, tasks: &[ActiveTask], step: &mut Step) {
         // The replicas must know their counts.
         self.before_commit(step);
-        let active = tasks.iter().map(|task| task.status.task_id.clone()).collect_set();
+        let active = tasks.iter().map(|task| (&task.status.task_id, task)).collect_map();
         let is_unrecorded = |task: &&ActiveTask| step.task(&task.status.task_id).is_none();
         let mut groups = BTreeSet::new();
         for task in Vec::from_iter(tasks.iter().filter(is_unrecorded)) {

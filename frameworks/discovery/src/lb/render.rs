@@ -208,7 +208,9 @@ impl Service {
     fn last_resorts(&self) -> impl Iterator<Item = String> {
         let has_default_check = self.check.is_none() && !self.overrides.contains_key("BACKEND_SERVER_OPTIONS");
         let checked = self.servers.iter().filter(move |server| has_default_check && !server.is_backup);
-        checked.enumerate().map(|(number, server)| format!("  server last_resort_{number} {}:{} backup", server.host, server.port))
+        checked
+            .enumerate()
+            .map(|(number, server)| format!("  server last_resort_{number} {}:{} backup", server.host, server.port))
     }
 
     fn server_lines(&self) -> impl Iterator<Item = String> {

@@ -1,11 +1,14 @@
 //! Takes over the tasks that were launched after the backup from which the masters were restored.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use mesos_protocol::{ids::TaskId, resources::Resources};
 
 use super::{Home, Replica, Replicas, Run, Site, replica::VolumeFate};
 use crate::{Step, tasks::Task, volumes::inventory::ActiveTask};
+
+/// All of a framework's tasks, by id.
+pub type ActiveTasks<'a> = BTreeMap<&'a TaskId, &'a ActiveTask>;
 
 /// What a framework makes of a task that it has no record of.
 pub struct Found<'a> {
@@ -20,9 +23,9 @@ pub struct Found<'a> {
 }
 
 impl Replicas {
-    /// Makes a task that of a replica, unless the replica has one among `active`, or has another volume. Returns whether it
-    /// did.
-    pub(crate) fn take_over(&mut self, index: u32, found: Found<'_>, active: &BTreeSet<TaskId>, step: &mut Step) -> bool {
+    /// Makes a task that of a replica, unless the replica has a better one among `active`, or has another volume. Returns
+    /// whether it did.
+    pub(crate) fn take_over(&mut self, index: u32, found: Found<'_>, active: &ActiveTasks<'_>, step: &mut Step) -> bool {
         let Found { task, version, configuration, ports } = found;
         let home = self.replicas.get(&index).and_then(|replica| replica.home.as_ref());
         let is_at_home = home.map(|home| &home.id) == task.reservation.as_ref();
@@ -32,15 +35,18 @@ impl Replicas {
         }
         let owner = self.owner(index);
         let replica = self.replicas.entry(index).or_insert_with(|| Replica::new(version));
-        // A task that was taken over a moment ago is among them too.
-        if replica.runs().any(|run| active.contains(&run.task) && !run.is_stopping) {
+        let site = Site::of(&task.offer, ports);
+        let run = Run::found(&task.status, version, configuration, site.clone(), step.now);
+        // Of two tasks that are up, the newer has replaced the other.
+        let is_better = |other: &ActiveTask| !run.is_up() || other.started >= task.started;
+        if replica.runs().any(|own| !own.is_stopping && active.get(&own.task).is_some_and(|other| is_better(other))) {
             return false;
         }
-        for ended in [replica.run.take(), replica.old.take()].into_iter().flatten() {
-            step.forget(&ended.task);
+        for replaced in [replica.run.take(), replica.old.take()].into_iter().flatten() {
+            step.forget(&replaced.task);
+            step.kill(&replaced.task);
         }
 
-        let site = Site::of(&task.offer, ports);
         if !is_at_home && let Some(id) = &task.reservation {
             replica.give_up_home(VolumeFate::Keep, step);
             step.own(id, &task.offer.role, true);
@@ -56,7 +62,7 @@ impl Replicas {
             resources: task.offer.resources.clone(),
             ..Task::new(task.status.task_id.clone(), &owner, site.agent.clone(), task.offer.role.clone())
         });
-        replica.run = Some(Run::found(&task.status, version, configuration, site, step.now));
+        replica.run = Some(run);
         replica.version = version;
         replica.on_joined();
         self.edited.insert(index);

@@ -58,6 +58,7 @@ struct ListedTask {
     state: TaskState,
     resources: Resources,
     discovery: Option<DiscoveryInfo>,
+    started: Option<Duration>,
     healthy: Option<bool>,
     check_status: Option<CheckStatus>,
 }
@@ -69,6 +70,8 @@ pub struct ActiveTask {
     pub name: String,
     /// Its state, and the last results of its checks.
     pub status: TaskStatus,
+    /// The time of its first status that the master has, since the Unix epoch.
+    pub started: Option<Duration>,
     /// Describes its agent, its role and its resources.
     pub offer: Offer,
     /// The id of the reservation that it runs on.
@@ -113,7 +116,7 @@ pub struct Listing {
     pub is_partial: bool,
     /// The masters were restored lately.
     pub is_restored: bool,
-    /// If so, all of the framework's tasks.
+    /// If so, all of the framework's tasks, unless the list is partial.
     pub tasks: Vec<ActiveTask>,
 }
 
@@ -135,6 +138,10 @@ impl Listing {
             listing.is_restored |= page.is_restored;
             next = page.next;
         }
+        // A load balancer still has its list from before the restore, so no task may be chosen over another yet.
+        if listing.is_partial {
+            listing.tasks.clear();
+        }
         Ok(listing)
     }
 
@@ -154,6 +161,7 @@ impl Listing {
             status.check_status = task.check_status;
             self.tasks.push(ActiveTask {
                 name: task.name,
+                started: task.started,
                 status,
                 reservation: keys.offered(&task.resources).into_keys().next(),
                 offer: agent.offer(framework, role, task.resources),

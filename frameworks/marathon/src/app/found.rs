@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use libprocess::internal::collections::Collect;
 use mesos_framework::{internal::inventory::ActiveTask, offers::AgentOffers};
-use mesos_protocol::{ids::TaskId, resources::Name};
+use mesos_protocol::{ids::TaskId, resources::Name, status::TaskState};
 
 use super::{AppActor, Effect, instance::Instance, launch::Launch, placement::Claim};
 use crate::model::{Id, Time, app::EVERY_AGENT};
@@ -71,6 +71,12 @@ impl AppActor {
             now: self.shared.now(),
         };
         let (mut instance, _) = launch.build(claim).ok()?;
+        // The leader's checks start over. Until their first results, it keeps its traffic, and is drained if it has to stop.
+        if task.status.state == TaskState::Running {
+            for health in instance.tasks[0].health.iter_mut().filter(|health| !health.check.protocol.runs_on_agent()) {
+                health.alive = Some(true);
+            }
+        }
         if !is_current {
             instance.generation = Time::default();
         }

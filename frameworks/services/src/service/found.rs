@@ -7,10 +7,8 @@
 //! | In the restored state | Continues, and is updated if that is not the current version | The same |
 //! | Newer than the backup | Is replaced as in an update | Continues until the next `up`, `rollback` or `restart` |
 
-use std::collections::BTreeSet;
-
 use mesos_framework::{
-    internal::{Found, ReplicasInternal, inventory::ActiveTask},
+    internal::{ActiveTasks, Found, ReplicasInternal, inventory::ActiveTask},
     prelude::*,
     replicas::Run,
 };
@@ -30,7 +28,7 @@ impl Service {
         index: u32,
         task: &ActiveTask,
         surroundings: &Surroundings,
-        active: &BTreeSet<TaskId>,
+        active: &ActiveTasks<'_>,
         step: &mut Step,
     ) {
         let known = self.version_of(task);

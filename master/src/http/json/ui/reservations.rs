@@ -92,6 +92,7 @@ fn describe(task: &Task) -> Value {
         "state": task.state,
         "resources": task.resources,
         "discovery": task.discovery,
+        "started": task.statuses.first().and_then(|status| status.timestamp),
         "healthy": last.and_then(|status| status.healthy),
         "check_status": last.and_then(|status| status.check_status.as_ref()),
     })
