@@ -35,6 +35,7 @@ impl Story {
             self.world.reactivate_agents().await;
             self.wait_before(deadline, "the agents and schedulers have not returned").await;
         }
+        self.world.reactivate_agents().await;
         self.drained_hosts.clear();
         for workload in Workload::ALL {
             if self.model.workload(workload).is_unknown {

@@ -326,6 +326,10 @@ impl Story {
         if let Some(given_up) = self.model.data.db.remove(&index).filter(|_| destroys_data) {
             self.model.data.destroy(|id, _| id == given_up);
         }
+        // A restore may have brought back a volume that the instance had given up.
+        if destroys_data && self.model.workload(Workload::Shop).is_unknown {
+            self.model.data.destroy(|id, _| id.starts_with(&format!("shop.db.{index}.")));
+        }
         if is_accepted && let Some(address) = self.model.db_addresses.get(&index).cloned() {
             self.check_left_balancer(Service::Db, &address).await;
         }

@@ -97,3 +97,10 @@ fn rejected_revision_can_be_named() {
         &[deploy, deploy, [Rollback(Shop), Settle], [RollbackTo(1), Settle], [Rollback(Shop), Settle]].concat(),
     );
 }
+
+#[test]
+fn successor_keeps_serving_when_its_predecessor_returns_with_a_restore() {
+    let shape = Shape { web_instances: 3, app_instances: 3, ..Shape::default() };
+    let outage = [Away(Agents::AllBut(3), CutFromMasters), Wait(90), Heal, RestoreMasters, Wait(30)];
+    check_all_workloads(shape, &[&[BackUpMasters][..], &outage].concat());
+}

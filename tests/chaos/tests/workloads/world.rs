@@ -136,6 +136,7 @@ pub(super) struct World {
     /// The agents that were marked gone. Their hosts are switched off when the faults are healed.
     doomed: Vec<usize>,
     drained: Vec<Value>,
+    gone: Vec<Value>,
     killed_masters: BTreeSet<usize>,
     paused_masters: BTreeSet<usize>,
 }
@@ -156,6 +157,7 @@ impl World {
             absent: BTreeMap::new(),
             doomed: Vec::new(),
             drained: Vec::new(),
+            gone: Vec::new(),
             killed_masters: BTreeSet::new(),
             paused_masters: BTreeSet::new(),
         };
@@ -360,6 +362,7 @@ impl World {
         while !matches!(self.call_master("MARK_AGENT_GONE", id.clone()).await, Answer::Accepted(_)) {
             self.pass(secs(5)).await;
         }
+        self.gone.push(id);
         self.absent.remove(&self.agents[agent]);
         self.doomed.push(self.agents[agent]);
         self.agents[agent] = self.cluster.add_agent().await.number;
@@ -376,7 +379,8 @@ impl World {
         let Some(id) = self.id_of(agent).await else { return false };
         self.agents[agent] = self.cluster.move_agent(self.agents[agent]).await.number;
         self.pass(secs(60)).await;
-        self.call_master("MARK_AGENT_GONE", id).await;
+        self.call_master("MARK_AGENT_GONE", id.clone()).await;
+        self.gone.push(id);
         true
     }
 
@@ -467,8 +471,11 @@ impl World {
         self.schedulers = schedulers;
     }
 
-    /// Ends all drains, also those that a restore has brought back.
+    /// Ends all drains, also those that a restore has brought back. The agents that it has brought back are marked gone again.
     pub(super) async fn reactivate_agents(&self) {
+        for id in &self.gone {
+            self.call_master("MARK_AGENT_GONE", id.clone()).await;
+        }
         for id in &self.drained {
             self.call_master("REACTIVATE_AGENT", id.clone()).await;
         }
