@@ -176,6 +176,8 @@ pub(crate) enum Message {
     Installing(ContainerId),
     /// An executor took too long to register.
     NotRegistered(ContainerId),
+    /// An executor has this much time left to register again.
+    Reconnecting(ContainerId, Duration),
     /// An executor took too long to end.
     NotEnded(ContainerId),
     /// The node is shutting down: start no more tasks.
@@ -353,6 +355,7 @@ impl Actor for Agent {
             Message::Ended(container_id, outcome) => self.on_ended(&container_id, outcome, ctx),
             Message::Installing(container_id) => self.on_installing(&container_id, ctx),
             Message::NotRegistered(container_id) => self.on_not_registered(&container_id, ctx),
+            Message::Reconnecting(container_id, remaining) => self.count_down_reconnection(container_id, remaining, ctx),
             Message::NotEnded(container_id) => self.destroy(&container_id, ctx),
             Message::StopAccepting(done) => self.on_stop_accepting(done, ctx),
             Message::Drain(done) => self.on_drain(done),

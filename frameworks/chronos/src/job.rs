@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use mesos_driver::{internal::LocationInternal, placement::Location, prelude::*};
 use mesos_framework::{Step, offers::Member, tasks};
-use mesos_protocol::task::TaskDraft;
+use mesos_protocol::{status::Reason, task::TaskDraft};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -264,7 +264,12 @@ impl Job {
             (Pending | Running, _) => {}
             (Finished, Phase::Launched | Phase::Started) if is_async => task.phase = Phase::AwaitingResult,
             (Finished, _) if !is_async => self.finish(index, Outcome::Success, "", change),
-            (Killed, _) | (_, Phase::Killing) => self.finish(index, Outcome::Killed, &message, change),
+            (_, Phase::Killing) => self.finish(index, Outcome::Killed, &message, change),
+            // Nobody has asked to end the run, only to free its agent.
+            (Killed, _) if status.reason == Some(Reason::AgentDraining) => {
+                self.finish(index, Outcome::Lost, &message, change);
+            }
+            (Killed, _) => self.finish(index, Outcome::Killed, &message, change),
             (Failed, _) => self.finish(index, Outcome::Failure, &message, change),
             (NeverStarted, _) => self.relaunch(index, &message, change),
             _ => self.finish(index, Outcome::Lost, &message, change),

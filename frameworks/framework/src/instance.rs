@@ -215,6 +215,7 @@ impl<F: Framework> Instance<F> {
             && !listing.tasks.is_empty()
         {
             self.apply(|framework, step| framework.on_restored(&listing.tasks, step));
+            self.apply(|_, step| step.kill_unrecorded(&listing.tasks));
         }
         self.apply(|_, step| step.on_listing(result));
         // The groups that waited must see the list before the next offer is matched.

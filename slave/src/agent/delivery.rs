@@ -1,6 +1,6 @@
 //! Sends launches and kills to executors. A task waits until it is checkpointed and its container has grown.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use libprocess::{internal::collections::Collect, prelude::*};
 use mesos_containerizer::{LaunchError, internal::actors::Command};
@@ -13,6 +13,9 @@ use mesos_protocol::{
 
 use super::{Agent, Message, spec};
 use crate::state::{Phase, Verdict};
+
+/// The most that one pause of the agent takes from an executor's time to register again.
+const RECONNECTION_STEP: Duration = Duration::from_secs(5);
 
 impl Agent {
     /// Resizes a running executor's container if its tasks have changed, and sends what is due.
@@ -136,6 +139,18 @@ impl Agent {
         let Some(executor) = self.state.executor_mut(container_id) else { return };
         executor.enter(Phase::Reconnecting);
         let timeout = self.args.config.recovery.executor_reregistration_timeout;
-        ctx.after(timeout, ("registration", container_id), Message::NotRegistered(container_id.clone()));
+        self.count_down_reconnection(container_id.clone(), timeout, ctx);
+    }
+
+    /// The timeout passes in steps, so that the time in which the agent itself stands still does not count.
+    pub(super) fn count_down_reconnection(&mut self, container_id: ContainerId, remaining: Duration, ctx: &mut Context<Self>) {
+        if !self.state.executor_mut(&container_id).is_some_and(|executor| executor.phase() == Phase::Reconnecting) {
+            return;
+        }
+        if remaining.is_zero() {
+            return self.on_not_registered(&container_id, ctx);
+        }
+        let step = remaining.min(RECONNECTION_STEP);
+        ctx.after(step, ("registration", &container_id), Message::Reconnecting(container_id.clone(), remaining - step));
     }
 }

@@ -176,6 +176,22 @@ fn unresponsive_executor_is_destroyed() {
 }
 
 #[test]
+fn agent_that_stands_still_after_its_restart_keeps_its_tasks() {
+    simulate(some_seeds(2), async |sim| {
+        let mut scene = Scene::running(&sim, partition_aware(), &[FOREVER]).await;
+        scene.cluster.kill_agent(0);
+        sim.clock().advance(secs(5)).await;
+        scene.cluster.restart_agent(0).await;
+        sim.clock().advance(millis(50)).await;
+        sim.pause(&scene.cluster.agent(0).node);
+        sim.clock().advance(secs(70)).await;
+        sim.resume(&scene.cluster.agent(0).node);
+        sim.clock().advance(secs(120)).await;
+        assert_eq!((scene.cluster.ledger().running().len(), scene.last(0).state), (1, TaskState::Running));
+    });
+}
+
+#[test]
 fn reconfiguration_follows_the_policy() {
     simulate(some_seeds(1), async |sim| {
         let mut scene = Scene::running(&sim, checkpointing(), &[FOREVER]).await;

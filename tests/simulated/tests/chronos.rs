@@ -131,6 +131,23 @@ fn outage_of_five_periods_is_made_up_for_once() {
 }
 
 #[test]
+fn run_that_a_drain_kills_is_retried() {
+    simulate(seeds(20).quick(1), async |sim| {
+        let rig = Rig::new(&sim).await;
+        rig.add(json!({"name": "a", "schedule": "R1//P1D", "command": "sleep 10"})).await;
+        rig.add(json!({"name": "b", "parents": ["a"], "command": "true"})).await;
+        sim.clock().advance(secs(3)).await;
+        let tasks = call(rig.cluster.master(), "GET", "/master/tasks", Value::Null).await;
+        let drain = json!({"type": "DRAIN_AGENT", "drain_agent": {"agent_id": {"value": tasks["tasks"][0]["slave_id"]}}});
+        let mut request = Request::post("/api/v1", &drain);
+        request.headers.insert("content-type".into(), "application/json".into());
+        assert!(rig.cluster.master().serve(request).await.is_success());
+        sim.clock().advance(secs(30)).await;
+        assert_eq!((rig.statuses("a").await.as_str(), rig.statuses("b").await.as_str()), ("lost success", "success"));
+    });
+}
+
+#[test]
 fn runs_overlap_only_if_concurrent() {
     simulate(seeds(20).quick(1), async |sim| {
         let rig = Rig::new(&sim).await;

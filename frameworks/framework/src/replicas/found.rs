@@ -64,6 +64,8 @@ impl Replicas {
         });
         replica.run = Some(run);
         replica.version = version;
+        // The task of the backup has not failed, but has been replaced since.
+        replica.message = None;
         replica.on_joined();
         self.edited.insert(index);
         self.save(step);

@@ -88,6 +88,7 @@ impl Replicas {
     pub(super) fn give_up_missing_homes(&mut self, step: &mut Step) {
         for (index, replica) in &mut self.replicas {
             if replica.home.is_some()
+                && replica.run.is_none()
                 && !replica.may_have_data()
                 && !replica.seeks_new_home()
                 && let Some(queued) = &replica.queued

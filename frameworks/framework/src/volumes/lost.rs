@@ -13,7 +13,7 @@ use mesos_protocol::ids::TaskId;
 
 use super::{
     Unknown,
-    inventory::{Inventory, Listing, Ticket},
+    inventory::{ActiveTask, Inventory, Listing, Ticket},
     requests,
 };
 use crate::{Step, table::Snapshot};
@@ -150,6 +150,16 @@ impl Step {
             self.claims.lost.inventory.note_unknown_task(task);
         } else {
             self.kill(task);
+        }
+    }
+
+    /// Kills the listed tasks without volumes that the framework has not taken over. A reconciliation misses those whose agents
+    /// return after it.
+    pub(crate) fn kill_unrecorded(&mut self, listed: &[ActiveTask]) {
+        for task in listed.iter().filter(|task| task.offer.resources.persistent_volumes().is_empty()) {
+            if self.task(&task.status.task_id).is_none() {
+                self.kill(&task.status.task_id);
+            }
         }
     }
 

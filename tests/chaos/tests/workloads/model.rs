@@ -278,7 +278,15 @@ impl Model {
         for workload in Workload::ALL {
             let then = &backup.workloads[&workload];
             if then.open_changes > 0 || then.edition != self.workload(workload).edition {
+                let floors = Vec::from_iter(workload.services().iter().map(|service| self.service(*service).floor));
                 self.lose_track_of(workload);
+                // The return to the release of the backup is an update like any other.
+                for (&service, floor) in workload.services().iter().zip(floors) {
+                    if then.open_changes == 0 && self.shape.surges(service) {
+                        let fewest = backup.services[&service].floor.min(self.shape.instances(service));
+                        self.service(service).floor = floor.min(fewest);
+                    }
+                }
             }
         }
         for (job, then) in &backup.jobs {

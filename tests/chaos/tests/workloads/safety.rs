@@ -17,7 +17,7 @@ impl Story {
     /// Looks at the cluster, and checks all that has happened since the last look.
     pub(super) async fn check_safety(&mut self) {
         self.world.observe().await;
-        for task in self.world.tasks[self.checked_starts..].to_vec() {
+        while let Some(task) = self.world.tasks.get(self.checked_starts).cloned() {
             self.checked_starts += 1;
             self.note(format!("  {} {} starts at {} as {}", task.program, task.release, task.address, task.id));
             self.check_start(&task);

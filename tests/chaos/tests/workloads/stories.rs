@@ -38,9 +38,23 @@ fn instances_without_volumes_outlast_the_absence_of_all_agents() {
 }
 
 #[test]
+fn instances_without_volumes_keep_their_places_through_a_long_absence() {
+    let shape = Shape { db_instances: 2, db_has_volume: false, ..Shape::default() };
+    check(shape, &[Deploy(Web, Good), Settle, Away(Agents::All, Killed), Wait(200), Settle, CrashTask(Db)]);
+}
+
+#[test]
 fn tasks_that_are_newer_than_the_backup_outlast_a_restore() {
     let crashes = Service::ALL.map(CrashTask);
     check_all_workloads(Shape::default(), &[&[BackUpMasters][..], &crashes, &[Settle, RestoreMasters, Wait(30)]].concat());
+}
+
+#[test]
+fn release_that_is_newer_than_the_backup_serves_until_it_is_replaced() {
+    let deploy = [BackUpMasters, Deploy(Web, Good), Deploy(Service::Api, Good), Settle];
+    for absence in [&[][..], &[Away(Agents::One(3), Killed)]] {
+        check_all_workloads(Shape::default(), &[&deploy[..], absence, &[RestoreMasters, Wait(90)]].concat());
+    }
 }
 
 #[test]

@@ -27,6 +27,8 @@ fn app_commands_print_their_effect() {
             ("deploy one.yaml --min-uptime 0secs", NOTHING),
             ("deploy two.yaml --min-uptime 0secs", "update /web, for cmd, cpus from 0.1 to 0.2\n"),
             ("app rollback web --min-uptime 0secs", "rolling /web back from version 2"),
+            ("deploy two.yaml --min-uptime 0secs", "update /web"),
+            ("rollback web", "\n  update /web, for cmd, cpus from 0.2 to 0.1\n"),
             ("app scale web 2 --min-uptime 0secs", "scaling /web from 1 to 2 instances"),
             ("app scale web 2 --min-uptime 0secs", NOTHING),
             ("app restart web --min-uptime 0secs", "restarting 2 instances of /web"),

@@ -85,6 +85,20 @@ fn update_waits_for_an_instance_whose_host_moves() {
 }
 
 #[test]
+fn instance_without_a_volume_is_replaced_at_once_when_its_host_moves() {
+    simulate(seeds(10).quick(2), async |sim| {
+        let mut rig = Rig::new(&sim, 2).await;
+        rig.up(database(json!({"instances": 2, "volume": null}))).await;
+        rig.becomes("ready").await;
+        let moved = rig.cluster.move_agent(rig.agent_of("db-0")).await;
+        rig.pass(secs(100)).await;
+        assert_eq!(rig.column("state").await, ["ready"; 2], "{:?}", rig.column("message").await);
+        assert_eq!(rig.agent_of("db-0"), moved.number);
+        rig.until_reserved(2.0, 0.0).await;
+    });
+}
+
+#[test]
 fn replaced_volume_is_kept_and_can_be_adopted() {
     simulate(seeds(10).quick(1), async |sim| {
         let mut rig = Rig::new(&sim, 4).await;

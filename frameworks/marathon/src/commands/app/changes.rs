@@ -190,8 +190,11 @@ async fn print_warnings(rest: &Rest, ids: &[String]) {
 }
 
 pub(super) async fn apply(rest: &Rest, id: &str, change: Change, flags: &ChangeFlags, as_json: bool) -> Result<(), Failure> {
-    let Started { deployment, effect } = start(rest, id, change, flags).await?;
+    let Started { deployment, effect, steps } = start(rest, id, change, flags).await?;
     flags.report(as_json).line(effect)?;
+    for step in steps {
+        flags.report(as_json).line(format_args!("  {step}"))?;
+    }
     finish(rest, &deployment, &[id.to_owned()], flags, as_json).await
 }
 
@@ -199,7 +202,7 @@ pub(super) async fn apply(rest: &Rest, id: &str, change: Change, flags: &ChangeF
 pub(super) async fn stop(rest: &Rest, id: &str, flags: &ChangeFlags, as_json: bool) -> Result<(), Failure> {
     let flags = ChangeFlags { force: true, ..*flags };
     let had_instances = explain(rest, id).await?.wanted > 0;
-    let Started { deployment, effect } = start(rest, id, Change::Scale(0), &flags).await?;
+    let Started { deployment, effect, .. } = start(rest, id, Change::Scale(0), &flags).await?;
     if had_instances {
         flags.report(as_json).line(effect)?;
     }
@@ -211,6 +214,8 @@ struct Started {
     deployment: String,
     /// A line that says what changes.
     effect: String,
+    /// The details of a rollback.
+    steps: Vec<String>,
 }
 
 async fn start(rest: &Rest, id: &str, change: Change, flags: &ChangeFlags) -> Result<Started, Failure> {
@@ -218,6 +223,7 @@ async fn start(rest: &Rest, id: &str, change: Change, flags: &ChangeFlags) -> Re
     let urls = Urls::of(&state);
     let own = format!("{}?{}", urls.base, flags.query());
     let name = &state.id;
+    let mut steps = Vec::new();
     let (method, url, body, effect) = match change {
         Change::Scale(instances) if urls.is_pod => {
             let mut pod = rest.get(&urls.base).await?;
@@ -252,6 +258,8 @@ async fn start(rest: &Rest, id: &str, change: Change, flags: &ChangeFlags) -> Re
                 Some(current) if *current != version => format!("rolling {name} back from version {current} to {version}"),
                 _ => changes::nothing(format_args!("{name} has the version {version} already")),
             };
+            // Marathon 0.2.0 makes no plans.
+            steps = preview::request(rest, "/v2/plan", &old).await.map(|plan| plan.steps).unwrap_or_default();
             ("PUT", format!("{own}&partialUpdate=false&restores={}", escaped(&version)), Some(old), effect)
         }
         Change::Remove => {
@@ -263,7 +271,7 @@ async fn start(rest: &Rest, id: &str, change: Change, flags: &ChangeFlags) -> Re
         }
     };
     let deployment = deployment_of(send(rest, method, &url, body.as_ref()).await?)?;
-    Ok(Started { deployment, effect })
+    Ok(Started { deployment, effect, steps })
 }
 
 async fn send(rest: &Rest, method: &str, url: &str, body: Option<&Value>) -> Result<Response, Failure> {
