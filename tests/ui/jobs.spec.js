@@ -45,6 +45,17 @@ test("create, run, edit and delete a job", async ({ page, cluster }) => {
   await call("DELETE", `${cluster.chronos}/scheduler/job/daily report`);
 });
 
+test("deleting a job disables its child", async ({ page, cluster }) => {
+  await call("POST", `${cluster.chronos}/scheduler/iso8601`, { name: "build", command: "true", schedule: "R0//P1D" });
+  await call("POST", `${cluster.chronos}/scheduler/dependency`, { name: "publish", command: "true", parents: ["build"] });
+  await page.goto(`${cluster.chronos}/#/jobs/build`);
+  await confirm(page, "Delete", "Delete job");
+  await expect(page.getByText("the jobs that ran after build are now disabled: publish")).toBeVisible();
+  await follow(page, "publish");
+  await expect(page.getByRole("button", { name: "Enable" })).toBeVisible();
+  await call("DELETE", `${cluster.chronos}/scheduler/job/publish`);
+});
+
 test("the plan shows unknown members and conflicts", async ({ page, cluster, expectedErrors }) => {
   expectedErrors.push(/status of 409/);
   const job = { name: "shared", command: "true", schedule: "R0//P1D" };

@@ -59,6 +59,10 @@ impl Framework for Jobs {
         api::workloads::change(self, id, change, call, step)
     }
 
+    fn change_warnings(&self, id: &str, change: Change, call: &Call<'_>, step: &Step) -> Vec<String> {
+        api::workloads::warnings(self, id, change, call, step)
+    }
+
     fn workloads(&self, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {
         api::workloads::describe(self, call, step)
     }

@@ -149,6 +149,12 @@ pub trait Framework: Sized + Send + 'static {
         Err(change.refuse("this framework has only its own API for that; `mesos kill TASK` ends one of its tasks"))
     }
 
+    /// Describes the side effects of a change, such as those on other workloads. It is called just before
+    /// [`change_workload`](Self::change_workload). If that succeeds, the commands and the web UI show these warnings.
+    fn change_warnings(&self, _id: &str, _change: Change, _call: &Call<'_>, _step: &Step) -> Vec<String> {
+        Vec::new()
+    }
+
     /// The names of the workloads that a user defined last, and that can still start tasks. `mesos user workloads` lists them.
     fn workloads_of(&self, _user: &str) -> Vec<String> {
         Vec::new()

@@ -37,21 +37,32 @@ pub(crate) fn change(
             jobs.put(definition, counters, step)?;
             Ok(format!("run `mesos stop {word}`"))
         }
-        Change::Remove { .. } => remove(jobs, name, call, step),
+        Change::Remove { .. } => Ok(remove(jobs, name, step)),
         Change::Rollback => Err(change.refuse("a job keeps no versions; run `mesos deploy` with the earlier file")),
         _ => Err(change.refuse(format!("a job runs on its schedule; `mesos job run {word}` starts a run now"))),
     }
 }
 
-/// Chronos's own route lets the children go on without the job. Here they are disabled, since they may need its results.
-fn remove(jobs: &mut Jobs, name: &str, call: &Call<'_>, step: &mut Step) -> Result<String, ApiError> {
+/// Names the children that [`remove`] disables, as far as the caller may see them.
+pub(crate) fn warnings(jobs: &Jobs, name: &str, change: Change, call: &Call<'_>, step: &Step) -> Vec<String> {
     let children = jobs.children(name);
-    let view = View::new(jobs, call, step);
-    let visible = Vec::from_iter(children.iter().filter(|child| view.find(child).is_ok()).map(String::as_str));
-    let mut named = visible[..visible.len().min(MAX_NAMED_CHILDREN)].join(", ");
-    if let unnamed @ 1.. = children.len() - visible.len().min(MAX_NAMED_CHILDREN) {
-        named = if named.is_empty() { format!("{unnamed} of other roles") } else { format!("{named} and {unnamed} more") };
+    if !matches!(change, Change::Remove { .. }) || children.is_empty() {
+        return Vec::new();
     }
+    let view = View::new(jobs, call, step);
+    let visible = children.iter().filter(|child| view.find(child).is_ok());
+    let names = Vec::from_iter(visible.take(MAX_NAMED_CHILDREN).map(String::as_str));
+    let list = match children.len() - names.len() {
+        0 => names.join(", "),
+        unnamed if names.is_empty() => format!("{unnamed} of other roles"),
+        unnamed => format!("{} and {unnamed} more", names.join(", ")),
+    };
+    vec![format!("the jobs that ran after {name} are now disabled: {list}")]
+}
+
+/// Chronos's own route lets the children go on without the job. Here they are disabled, since they may need its results.
+fn remove(jobs: &mut Jobs, name: &str, step: &mut Step) -> String {
+    let children = jobs.children(name);
     for child in &children {
         jobs.change(child, step, |job, change| {
             job.definition.disabled = true;
@@ -60,9 +71,9 @@ fn remove(jobs: &mut Jobs, name: &str, call: &Call<'_>, step: &mut Step) -> Resu
     }
     jobs.delete(name, step);
     if children.is_empty() {
-        return Ok("deploy its file again".to_owned());
+        return "deploy its file again".to_owned();
     }
-    Ok(format!("deploy its file again, and then those of the jobs that ran after it, which are now disabled: {named}"))
+    "deploy its file again, and then those of the jobs that ran after it".to_owned()
 }
 
 /// Chronos's own name for a job's state, and the shared one.

@@ -24,6 +24,7 @@ use mesos_client::{
     table::Table,
     workloads::{self, Page},
 };
+use mesos_framework::workloads::Change;
 use mesos_protocol::units::parse_duration;
 use serde_json::{Value, json};
 
@@ -70,7 +71,7 @@ pub(crate) enum JobCommand {
     /// Kill a job's running tasks, and drop its queued run.
     #[command(visible_alias = "cancel")]
     Kill(JobArgs),
-    /// Delete a job and kill its tasks.
+    /// Delete a job, kill its tasks, and disable the jobs that run after it.
     Remove(JobArgs),
     /// Print the output of a job's latest task.
     Logs {
@@ -116,8 +117,22 @@ impl JobArgs {
         self.chronos.with(async |api| api.get(&format!("{}/history", self.path("job")?)).await)
     }
 
-    fn delete(&self, route: &str) -> Result<Value, Failure> {
-        self.chronos.with(async |api| api.call("DELETE", &self.path(route)?, None).await)
+    fn kill(&self) -> Result<Value, Failure> {
+        self.chronos.with(async |api| api.call("DELETE", &self.path("task/kill")?, None).await)
+    }
+
+    /// Does what `mesos remove` does. Chronos's own route would let the job's children run without it.
+    fn remove(&self) -> Result<Value, Failure> {
+        let own_route = self.path("job")?;
+        let body = json!({ "id": self.name, "change": Change::Remove { destroy_data: false } });
+        self.chronos.with(async |api| {
+            let response = api.send(Request::post("/framework/change", &body)).await?;
+            // There is no such job, or Chronos is older than release 0.5.0. Its own route serves both cases.
+            if response.status == 404 {
+                return api.call("DELETE", &own_route, None).await;
+            }
+            rest::json_of(&response)
+        })
     }
 
     /// Whether the job is known to have no running or queued run.
@@ -153,14 +168,14 @@ pub(super) fn run(command: JobCommand, as_json: bool) -> Result<(), Failure> {
         }
         JobCommand::Kill(job) => {
             let was_idle = job.is_idle()?;
-            job.delete("task/kill")?;
+            job.kill()?;
             if was_idle {
                 Report::new(as_json).line(changes::nothing(format_args!("{} has no running or queued run", job.name)))?;
             }
             if was_idle && !as_json { Ok(()) } else { done(&job, "killing") }
         }
         JobCommand::Remove(job) => {
-            let reply = job.delete("job")?;
+            let reply = job.remove()?;
             done(&job, "removed")?;
             Report::new(as_json).remarks(&reply)
         }

@@ -1,4 +1,4 @@
-import { request, withQuery } from "../lib/api.js";
+import { list, request, withQuery } from "../lib/api.js";
 import { openDialog, perform } from "../lib/dialog.js";
 import { h } from "../lib/dom.js";
 
@@ -41,12 +41,12 @@ export const stop = (name) =>
 export const remove = (name) =>
   openDialog({
     title: `Delete ${name}?`,
-    content: h("p", "This deletes the job and its history. A child with no other parent inherits its parents or schedule."),
+    content: h("p", "This deletes the job and its history. The jobs that run after it are disabled."),
     confirm: "Delete job",
     danger: true,
     run: async () => {
-      await request("DELETE", jobPath(name));
+      const { data } = await request("POST", "/framework/change", { id: name, change: { remove: { destroy_data: false } } });
       location.hash = "#/jobs";
-      return `Deleted ${name}.`;
+      return [`Deleted ${name}.`, ...list(data.warnings).map((warning) => `Warning: ${warning}.`)].join(" ");
     },
   });

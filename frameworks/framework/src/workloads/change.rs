@@ -67,7 +67,12 @@ pub(crate) fn respond<F: Framework>(framework: &mut F, call: &Call<'_>, step: &m
     if !framework.workloads(call, step).iter().any(|workload| workload.id == id) {
         return Err(ApiError::not_found(format!("there is no workload {id:.100}")));
     }
+    let warnings = framework.change_warnings(&id, change, call, step);
     let undo = framework.change_workload(&id, change, call, step)?;
     tracing::info!(target: "audit", caller = call.request.describe_caller(), workload = id, ?change, "changing a workload");
-    Ok(Response::json(&json!({ "undo": undo })))
+    let mut reply = json!({ "undo": undo });
+    if !warnings.is_empty() {
+        reply["warnings"] = warnings.into();
+    }
+    Ok(Response::json(&reply))
 }

@@ -88,6 +88,23 @@ fn job_commands_print_their_effect() {
 }
 
 #[test]
+fn removing_a_job_disables_and_names_its_children() {
+    let cluster = Cluster::with("chronos", 1);
+    cluster.write("build.yaml", "name: build\nschedule: R1/2999-01-01T00:00:00Z/PT1H\ncommand: date");
+    cluster.write("publish.yaml", "name: publish\nparents: [build]\ncommand: date");
+    for command in ["remove build", "job remove build"] {
+        cluster.expect("deploy build.yaml", 0, &[]);
+        cluster.expect("deploy publish.yaml", 0, &[]);
+        assert_eq!(json(&cluster, "job show publish")["disabled"], false);
+        cluster.expect(command, 0, &["warning: the jobs that ran after build are now disabled: publish\n"]);
+        assert_eq!(json(&cluster, "job show publish")["disabled"], true);
+    }
+    cluster.expect("job remove build", 1, &["not found"]);
+    let ended = cluster.start_command("job remove publish").wait(TIMEOUT);
+    assert_eq!((ended.stdout.as_str(), ended.stderr.as_str()), ("removed publish\n", ""));
+}
+
+#[test]
 fn batch_commands_print_their_effect() {
     let cluster = Cluster::with("batch", 1);
     check(
