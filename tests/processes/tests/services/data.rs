@@ -109,3 +109,20 @@ fn hooks_back_up_and_restore() {
     assert_eq!((index.lines().count(), shell(&cluster.testbed, "ls backups").lines().count()), (4, 5), "{index}");
     assert_eq!(cluster.column("old", "task"), tasks);
 }
+
+#[test]
+fn init_does_not_overwrite_restored_data() {
+    let hooks = r#"
+    hooks:
+      init: echo empty > data/rows
+      backup: cat data/rows
+      restore: cat > data/rows
+"#;
+    let cluster = start(&format!("{STORE}{hooks}").replace("instances: 2", "instances: 1"));
+    shell(&cluster.testbed, "mkdir backups");
+    cluster.expect("service backup old", 0, &["wrote old.db-"]);
+    cluster.expect("service up store.yaml --name new --wait --min-uptime 0s", 0, &[]);
+    assert_eq!(cluster.read("new-0"), "empty\nnew-0\n");
+    cluster.expect("service restore new --destroy-data", 0, &["restored old.db-"]);
+    assert_eq!(cluster.read("new-0"), "empty\nold-0\nnew-0\n");
+}
