@@ -2,18 +2,22 @@
 //!
 //! A seed chooses the [`steps`]. They are sent as the commands send them, and are judged by a [`model`] of the manual: at all
 //! times for [`safety`], and after the faults for [`progress`]. A failure prints its story, and then [`shrink`]s it to the steps
-//! that it needs. Keep those in [`stories`].
+//! that it needs. Keep those in [`stories`]. A few stories also run on [`real`] processes.
 
 mod faults;
 mod files;
+mod hooks;
 mod model;
 mod progress;
+mod real;
 mod requests;
 mod safety;
+mod secrets;
 mod shrink;
 mod steps;
 mod stories;
 mod world;
+mod worlds;
 
 use std::{
     cell::RefCell,
@@ -30,7 +34,8 @@ use mesos_protocol::ids::TaskId;
 use self::{
     model::{Definitions, Model},
     steps::{Quality, Service, Shape, Step},
-    world::{Scheduler, World},
+    world::Scheduler,
+    worlds::{Platform, World},
 };
 
 /// How often the load balancer and the tasks are looked at.
@@ -68,7 +73,7 @@ struct Story {
 }
 
 impl Story {
-    async fn begin(sim: &Sim, shape: Shape, steps: &[Step]) -> Story {
+    async fn begin(platform: Platform<'_>, shape: Shape, steps: &[Step]) -> Story {
         let mut schedulers = BTreeSet::new();
         for step in steps {
             match step {
@@ -78,7 +83,7 @@ impl Story {
             };
         }
         Story {
-            world: World::start(sim, &schedulers).await,
+            world: World::start(platform, &schedulers).await,
             model: Model::new(shape),
             schedulers,
             log: vec![format!("{shape:?}")],
@@ -135,6 +140,8 @@ impl Story {
                 self.settle().await;
                 self.transfer_data(if step == Step::BackUpData { "backup" } else { "restore" }).await;
             }
+            Step::PutSecret => self.put_secret(),
+            Step::RemoveSecretForAWhile => self.remove_secret_for_a_while().await,
             Step::DeployJob(job, quality) => self.deploy_job(job, quality).await,
             Step::RunJob(job) => self.run_job(job).await,
             Step::StopJob(job) => self.stop_job(job).await,
@@ -162,7 +169,7 @@ async fn tell(sim: &Sim, shape: Shape, steps: &[Step]) {
     if std::env::var_os("RUST_LOG").is_some() {
         libprocess::logging::init();
     }
-    let mut story = Story::begin(sim, shape, steps).await;
+    let mut story = Story::begin(Platform::Simulator(sim), shape, steps).await;
     for step in steps {
         story.apply(*step).await;
     }

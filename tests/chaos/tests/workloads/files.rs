@@ -32,6 +32,15 @@ fn variables(program: &str, release: Release) -> Value {
     json!({ "PROGRAM": program, "RELEASE": release.number.to_string(), "QUALITY": format!("{:?}", release.quality) })
 }
 
+/// The quality that a task has in its variables.
+pub(super) fn quality_in(variables: &BTreeMap<String, String>) -> Quality {
+    match variables["QUALITY"].as_str() {
+        "Good" => Quality::Good,
+        "Crashes" => Quality::Crashes,
+        _ => Quality::NeverReady,
+    }
+}
+
 pub(super) fn service_port(service: Service) -> u16 {
     9000 + service as u16
 }

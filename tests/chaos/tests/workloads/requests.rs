@@ -5,10 +5,10 @@ use serde_json::{Value, json};
 
 use super::{
     Story,
-    files::{self, Release, Releases},
+    files::{Release, Releases},
     model::{Deployed, Presence, Version},
     steps::{Job, Quality, Service, Workload},
-    world::{Answer, Scheduler},
+    world::{Answer, Scheduler, ip_of},
 };
 
 const STACK: &str = "/v1/stacks/shop";
@@ -54,7 +54,7 @@ impl Story {
     }
 
     async fn deploy_stack(&mut self, releases: Releases) -> bool {
-        let source = files::stack(&self.model.shape, &releases).to_string();
+        let source = self.world.stack_file(&self.model.shape, &releases).to_string();
         let Some(plan) = self.request(Workload::Shop, "POST", "/v1/stacks", json!({ "source": source })).await else {
             return false;
         };
@@ -103,7 +103,7 @@ impl Story {
     async fn deploy_app(&mut self, workload: Workload, releases: Releases) -> bool {
         let service = workload.services()[0];
         let instances = self.running_count(workload).unwrap_or(self.model.shape.app_instances);
-        let file = files::app(&self.model.shape, service, releases[&service], instances);
+        let file = self.world.app_file(&self.model.shape, service, releases[&service], instances);
         let path = format!("/v2/apps/{}?partialUpdate=false&force=true", workload.name());
         let is_accepted = self.request(workload, "PUT", &path, file).await.is_some();
         if is_accepted {
@@ -361,19 +361,22 @@ impl Story {
     }
 
     fn is_gone(&self, hostname: &Value) -> bool {
-        self.gone_hosts.iter().any(|host| *hostname == format!("host-{host}"))
+        self.gone_hosts.iter().any(|host| hostname.as_str().map(ip_of) == Some(host))
     }
 
     /// Backs the database up, or restores its last backup, and waits for that.
     pub(super) async fn transfer_data(&mut self, action: &str) {
         let is_exact = self.model.workload(Workload::Shop).open_changes == 0;
-        let body = if action == "backup" { json!({ "stop": true }) } else { json!({ "destroy_data": true }) };
+        let stops = action == "restore" || !self.has_backup_hooks();
+        let body = if action == "backup" { json!({ "stop": stops }) } else { json!({ "destroy_data": true }) };
         if !is_exact || self.request(Workload::Shop, "POST", &format!("{STACK}/services/db/{action}"), body).await.is_none()
         {
             return;
         }
         self.model.note_change(Workload::Shop);
-        self.model.allow_update(Service::Db);
+        if stops {
+            self.model.allow_update(Service::Db);
+        }
         self.restarted.remove(&Service::Db);
         let result = loop {
             self.wait(secs(5)).await;
@@ -384,6 +387,9 @@ impl Story {
             }
         };
         self.note(format!("  failure: {}", result["failure"]));
+        if self.has_backup_hooks() {
+            return self.on_hook_result(action, &result);
+        }
         let count = self.model.wanted(Service::Db);
         let data = &mut self.model.data;
         let is_possible = action == "backup" || data.backup.as_ref().is_some_and(|backup| backup.len() == count as usize);
@@ -431,7 +437,7 @@ impl Story {
     }
 
     pub(super) async fn deploy_job(&mut self, job: Job, quality: Quality) {
-        if self.job_request("POST", "/v1/scheduler/iso8601", files::job(job, quality)).await {
+        if self.job_request("POST", "/v1/scheduler/iso8601", self.world.job_file(job, quality)).await {
             self.enable_job(job);
             self.model.job(job).is_scheduled |= job == Job::Build;
             self.is_publish_orphaned &= job != Job::Publish;

@@ -119,6 +119,11 @@ impl Story {
                 "the load balancer lacks healthy backends of {name}; {serving} of {floor} are in {backends:?}"
             ));
         }
+        if floor > 0
+            && let Err(why) = self.world.request_through_balancer(service)
+        {
+            self.fail(format!("a request to {} through the load balancer has failed; {why}", service.name()));
+        }
     }
 
     /// A stateful instance that was given up must get no more requests, even if it still answers.

@@ -152,6 +152,10 @@ pub(super) enum Step {
     },
     BackUpData,
     RestoreData,
+    /// Gives the secret of `Web` a new value.
+    PutSecret,
+    /// Removes that secret, and puts it back.
+    RemoveSecretForAWhile,
 
     DeployJob(Job, Quality),
     RunJob(Job),
@@ -220,6 +224,8 @@ pub(super) struct Shape {
     pub(super) web_is_on_every_agent: bool,
     pub(super) db_instances: u32,
     pub(super) db_has_volume: bool,
+    /// It applies only to real processes, and only with a volume.
+    pub(super) db_has_backup_hooks: bool,
     pub(super) app_instances: u32,
     pub(super) apps_check_on_agent: bool,
     pub(super) api_unreachable: Unreachable,
@@ -233,6 +239,7 @@ impl Default for Shape {
             web_is_on_every_agent: false,
             db_instances: 1,
             db_has_volume: true,
+            db_has_backup_hooks: false,
             app_instances: 2,
             apps_check_on_agent: false,
             api_unreachable: Unreachable::Default,
@@ -283,6 +290,7 @@ impl Dice<'_> {
             web_is_on_every_agent: self.one_in(6),
             db_instances: self.pick(&[1, 1, 2]),
             db_has_volume: !self.one_in(4),
+            db_has_backup_hooks: self.one_in(2),
             app_instances: self.pick(&[1, 2]),
             apps_check_on_agent: self.one_in(2),
             api_unreachable: self.pick(&[Unreachable::Default, Unreachable::Default, Unreachable::Disabled, timed]),
@@ -309,6 +317,7 @@ impl Dice<'_> {
             Step::Remove { workload, destroys_data: self.one_in(2) },
             Step::Replace { index: self.pick(&[0, 0, 1]), destroys_data: !self.one_in(3) },
             self.pick(&[Step::BackUpData, Step::RestoreData]),
+            self.pick(&[Step::PutSecret, Step::RemoveSecretForAWhile]),
             Step::DeployJob(job, self.pick(&[Quality::Good, Quality::Crashes])),
             self.pick(&[Step::RunJob(job), Step::StopJob(job), Step::StartJob(job)]),
             Step::RemoveJob(job),

@@ -23,7 +23,7 @@ use super::{
 };
 
 /// As long as the commands wait for a response.
-const REQUEST_TIMEOUT: Duration = secs(30);
+pub(super) const REQUEST_TIMEOUT: Duration = secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Scheduler {
@@ -76,18 +76,13 @@ impl Task {
                 variables.insert(variable.name.clone(), value.clone());
             }
         }
-        let quality = match variables["QUALITY"].as_str() {
-            "Good" => Quality::Good,
-            "Crashes" => Quality::Crashes,
-            _ => Quality::NeverReady,
-        };
         let host = start.agent.ip().to_string();
         let port = info.resources.ranges(&Name::PORTS).numbers().next().unwrap_or(0);
         Task {
             id: start.task_id.clone(),
             program: variables["PROGRAM"].clone(),
             release: variables["RELEASE"].parse().unwrap(),
-            quality,
+            quality: files::quality_in(&variables),
             address: format!("{host}:{port}"),
             host,
             volume: Volumes::id_of(&info),
@@ -119,17 +114,11 @@ struct Instance {
     is_running: bool,
 }
 
-pub(super) struct World {
+pub(super) struct SimulatedCluster {
     sim: Sim,
     cluster: Cluster,
     schedulers: BTreeMap<Scheduler, Vec<Instance>>,
     balancer: Node,
-    /// As in `mesos lb`, a service keeps its backends while its scheduler does not answer.
-    pub(super) backends: BTreeMap<Service, Vec<Backend>>,
-    /// The schedulers that have answered the load balancer's last request.
-    answered: BTreeSet<Scheduler>,
-    /// In the order of their starts.
-    pub(super) tasks: Vec<Task>,
     /// The numbers of the cluster's agents whose hosts still exist.
     agents: Vec<usize>,
     absent: BTreeMap<usize, Absence>,
@@ -141,18 +130,15 @@ pub(super) struct World {
     paused_masters: BTreeSet<usize>,
 }
 
-impl World {
-    pub(super) async fn start(sim: &Sim, schedulers: &BTreeSet<Scheduler>) -> World {
+impl SimulatedCluster {
+    pub(super) async fn start(sim: &Sim, schedulers: &BTreeSet<Scheduler>) -> SimulatedCluster {
         // An agent is unreachable after half a minute.
         let cluster = Cluster::new(sim).masters(3).master_flags(|flags| flags.agent_ping_timeout = secs(6));
-        let mut world = World {
+        let mut world = SimulatedCluster {
             sim: sim.clone(),
             cluster: cluster.agents(AGENTS as u8).start().await,
             schedulers: BTreeMap::new(),
             balancer: sim.node("10.0.4.1:9090").role(Role::Operator).start().await,
-            backends: BTreeMap::new(),
-            answered: BTreeSet::new(),
-            tasks: Vec::new(),
             agents: Vec::from_iter(0..AGENTS),
             absent: BTreeMap::new(),
             doomed: Vec::new(),
@@ -207,36 +193,18 @@ impl World {
         self.cluster.ledger().volumes()
     }
 
-    /// Brings `backends` and `tasks` up to date.
-    pub(super) async fn observe(&mut self) {
-        self.answered.clear();
-        for scheduler in [Scheduler::Services, Scheduler::Marathon] {
-            if let Some(configuration) = self.balancer_configuration(scheduler).await {
-                self.answered.insert(scheduler);
-                for service in Service::ALL.into_iter().filter(|service| Scheduler::of(service.workload()) == scheduler) {
-                    self.backends.insert(service, backends_in(&configuration, service));
-                }
-            }
-        }
-        self.read_ledger();
-    }
-
-    pub(super) fn is_balancer_current(&self, scheduler: Scheduler) -> bool {
-        self.answered.contains(&scheduler)
-    }
-
-    pub(super) fn read_ledger(&mut self) {
+    pub(super) fn read_ledger(&self, tasks: &mut Vec<Task>) {
         let ledger = self.cluster.ledger();
         for (position, start) in ledger.starts().iter().enumerate() {
-            match self.tasks.get_mut(position) {
+            match tasks.get_mut(position) {
                 Some(task) => task.ended = start.ended,
-                None => self.tasks.push(Task::new(start, ledger)),
+                None => tasks.push(Task::new(start, ledger)),
             }
         }
     }
 
     /// What `mesos lb` would write now.
-    async fn balancer_configuration(&self, scheduler: Scheduler) -> Option<String> {
+    pub(super) async fn balancer_configuration(&self, scheduler: Scheduler) -> Option<String> {
         use mesos_discovery::internal::ConfigInternal;
         let address = self.running_instance(scheduler)?.address();
         let flag = if scheduler == Scheduler::Services { "services" } else { "marathon" };
@@ -303,10 +271,6 @@ impl World {
         self.cluster.agent(self.agents[agent]).node.address().ip().to_string()
     }
 
-    pub(super) fn is_present(&self, agent: usize) -> bool {
-        self.absence(agent).is_none()
-    }
-
     pub(super) fn absence(&self, agent: usize) -> Option<Absence> {
         self.absent.get(&self.agents[agent]).copied()
     }
@@ -319,7 +283,7 @@ impl World {
 }
 
 // Faults, and an operator's changes.
-impl World {
+impl SimulatedCluster {
     pub(super) async fn take_away(&mut self, agent: usize, absence: Absence) {
         let number = self.agents[agent];
         let node = &self.cluster.agent(number).node;
@@ -482,7 +446,7 @@ impl World {
     }
 }
 
-fn answer_of(response: Option<Response>) -> Answer {
+pub(super) fn answer_of(response: Option<Response>) -> Answer {
     match response {
         Some(response) if response.is_success() => {
             Answer::Accepted(serde_json::from_slice(&response.body).unwrap_or_default())
@@ -495,11 +459,11 @@ fn answer_of(response: Option<Response>) -> Answer {
 }
 
 /// A simulated host's name has its address.
-fn ip_of(host: &str) -> &str {
+pub(super) fn ip_of(host: &str) -> &str {
     host.strip_prefix("host-").unwrap_or(host)
 }
 
-fn backends_in(configuration: &str, service: Service) -> Vec<Backend> {
+pub(super) fn backends_in(configuration: &str, service: Service) -> Vec<Backend> {
     let suffix = format!("_{}", files::service_port(service));
     let section = configuration.lines().skip_while(|line| !(line.starts_with("backend ") && line.ends_with(&suffix)));
     let mut backends = Vec::new();
