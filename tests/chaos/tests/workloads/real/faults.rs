@@ -65,6 +65,8 @@ impl RealCluster {
             // It may have just ended by itself.
             let _ = kill(pid, Signal::SIGKILL);
         }
+        // A dying process can still accept a connection, which no load balancer could then retry.
+        self.wait_until("a killed task has ended", || self.ledger.process_of(task).is_none());
     }
 
     pub(in crate::workloads) fn drain(&mut self, agent: usize) -> bool {
