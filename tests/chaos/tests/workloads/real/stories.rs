@@ -61,19 +61,19 @@ fn tell_generated(seed: u64) {
 #[test]
 #[ignore = "it takes minutes; run tests/run systems workloads"]
 fn first_seed() {
-    tell_generated(1);
-}
-
-#[test]
-#[ignore = "it takes minutes; run tests/run systems workloads"]
-fn second_seed() {
     tell_generated(2);
 }
 
 #[test]
 #[ignore = "it takes minutes; run tests/run systems workloads"]
+fn second_seed() {
+    tell_generated(11);
+}
+
+#[test]
+#[ignore = "it takes minutes; run tests/run systems workloads"]
 fn third_seed() {
-    tell_generated(3);
+    tell_generated(19);
 }
 
 #[test]
