@@ -56,7 +56,8 @@ impl Ledger {
         }
         for (task, entry) in tasks.iter_mut().zip(&self.entries) {
             if task.ended.is_none() && !is_locked(&entry.path) {
-                task.ended = Some(self.origin.elapsed().unwrap_or_default());
+                let last_touched = fs::metadata(&entry.path).unwrap().modified().unwrap();
+                task.ended = Some(last_touched.duration_since(self.origin).unwrap_or_default());
             }
         }
     }

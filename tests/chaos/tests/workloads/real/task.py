@@ -1,6 +1,7 @@
 """The program of every real task: `task.py server|job START_SECONDS`. The variable QUALITY says how it behaves.
 
-It records its start in the ledger, and locks the record for as long as it lives. So SIGKILL records its end too.
+It records its start in the ledger. For as long as it lives, it locks that record and keeps its modification time current.
+So the record shows when it ended, even after SIGKILL.
 """
 
 import fcntl
@@ -11,6 +12,7 @@ import sys
 import time
 from pathlib import Path
 from socketserver import StreamRequestHandler, TCPServer
+from threading import Thread
 
 
 def record_start():
@@ -22,6 +24,13 @@ def record_start():
     record = {"started": started, "pid": os.getpid(), "volume": volume, "variables": dict(os.environ)}
     os.write(descriptor, json.dumps(record).encode())
     path.with_name(f".{path.name}").rename(path)
+    Thread(target=keep_touching, args=[descriptor], daemon=True).start()
+
+
+def keep_touching(descriptor):
+    while True:
+        time.sleep(0.1)
+        os.utime(descriptor)
 
 
 class Handler(StreamRequestHandler):
