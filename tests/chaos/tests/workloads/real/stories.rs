@@ -67,13 +67,13 @@ fn first_seed() {
 #[test]
 #[ignore = "it takes minutes; run tests/run systems workloads"]
 fn second_seed() {
-    tell_generated(11);
+    tell_generated(5);
 }
 
 #[test]
 #[ignore = "it takes minutes; run tests/run systems workloads"]
 fn third_seed() {
-    tell_generated(19);
+    tell_generated(26);
 }
 
 #[test]
