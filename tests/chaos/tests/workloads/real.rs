@@ -50,6 +50,7 @@ pub(super) struct RealCluster {
     /// The agents that were marked gone. Their hosts are switched off when the faults are healed.
     doomed: Vec<usize>,
     drained: Vec<Value>,
+    gone: Vec<Value>,
     paused_masters: BTreeSet<usize>,
     /// It ends the tasks and HAProxy. It comes last, so that the daemons cannot start them again.
     testbed: Testbed,
@@ -69,6 +70,7 @@ impl RealCluster {
             absent: BTreeMap::new(),
             doomed: Vec::new(),
             drained: Vec::new(),
+            gone: Vec::new(),
             paused_masters: BTreeSet::new(),
             testbed,
         };

@@ -97,6 +97,7 @@ impl RealCluster {
         self.wait_until("an agent is marked gone", || {
             matches!(self.call_master("MARK_AGENT_GONE", id.clone()), Answer::Accepted(_))
         });
+        self.gone.push(id);
         self.absent.remove(&self.agents[agent]);
         self.doomed.push(self.agents[agent]);
         self.start_empty_host(agent);
@@ -123,7 +124,8 @@ impl RealCluster {
         }
         self.start_daemon(new);
         self.pass(secs(60) / SPEED_UP);
-        self.call_master("MARK_AGENT_GONE", id);
+        self.call_master("MARK_AGENT_GONE", id.clone());
+        self.gone.push(id);
         true
     }
 
@@ -197,6 +199,9 @@ impl RealCluster {
     }
 
     pub(in crate::workloads) fn reactivate_agents(&self) {
+        for id in &self.gone {
+            self.call_master("MARK_AGENT_GONE", id.clone());
+        }
         for id in &self.drained {
             self.call_master("REACTIVATE_AGENT", id.clone());
         }
