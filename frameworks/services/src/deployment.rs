@@ -215,7 +215,7 @@ impl Deployment {
         tracing::warn!(stack = self.name(), %failure, "an update has failed");
         let may_roll_back = phase == Phase::RollingOut && spec.service.update.rollback;
         let has_fallback = self.state.fallback.is_some_and(|number| number != self.state.revision);
-        let fallback = self.rollback_target().filter(|_| may_roll_back && has_fallback);
+        let fallback = if may_roll_back && has_fallback { self.rollback_target() } else { None };
         let upgraded = fallback.and_then(|number| self.service_with_new_program(number));
         self.state.failure = Some(match &upgraded {
             Some(name) => format!("{failure}; the previous program of {name} may not be able to read its volumes now"),

@@ -319,7 +319,7 @@ impl Service {
                 let (spec, had) = (self.spec_of(run.version).clone(), Configuration::parse(&run.configuration));
                 let render = |around| render(&spec, around, &self.replicas, *index, &run.site, self.state.restarts).ok();
                 // A task that could not be launched again is better left running.
-                let wanted = surroundings.get(&run.version).filter(|_| !had.is_unknown()).and_then(render);
+                let wanted = if had.is_unknown() { None } else { surroundings.get(&run.version).and_then(render) };
                 let wanted = wanted.map(|(_, wanted)| Configuration { addresses: had.addresses.clone(), ..wanted });
                 let has_old_address = addresses.get(&run.version).is_some_and(|now| had.addresses.are_outdated_by(now));
                 if has_old_address {

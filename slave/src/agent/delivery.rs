@@ -143,7 +143,12 @@ impl Agent {
     }
 
     /// The timeout passes in steps, so that the time in which the agent itself stands still does not count.
-    pub(super) fn count_down_reconnection(&mut self, container_id: ContainerId, remaining: Duration, ctx: &mut Context<Self>) {
+    pub(super) fn count_down_reconnection(
+        &mut self,
+        container_id: ContainerId,
+        remaining: Duration,
+        ctx: &mut Context<Self>,
+    ) {
         if !self.state.executor_mut(&container_id).is_some_and(|executor| executor.phase() == Phase::Reconnecting) {
             return;
         }

@@ -138,7 +138,9 @@ impl Replicas {
         spread.awaits_free_agents = policy.awaits_free_agents;
         for replica in self.replicas.values() {
             spread.has_unreachable |= replica.run.is_none() && replica.unreachable().is_some();
-            if let Some(home) = replica.home.as_ref().filter(|_| !replica.seeks_new_home()) {
+            if let Some(home) = &replica.home
+                && !replica.seeks_new_home()
+            {
                 spread.add(&home.site.agent, &home.site.location);
             } else if let Some(run) = &replica.run {
                 spread.add(&run.site.agent, &run.site.location);

@@ -138,7 +138,9 @@ fn message(service: &Service, index: u32, replica: &Replica, step: &Step) -> Opt
     if let Some(message) = service.search.messages.get(&index) {
         return Some(message.clone());
     }
-    if let Some(run) = replica.unreachable().filter(|_| !replica.is_ready()) {
+    if let Some(run) = replica.unreachable()
+        && !replica.is_ready()
+    {
         let host = run.site.location.hostname();
         let next = match step.why_waiting(&service.replicas.owner(index)) {
             _ if replica.may_have_data() => "if that host is lost for good, replace the instance",

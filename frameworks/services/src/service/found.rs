@@ -44,8 +44,10 @@ impl Service {
             return;
         }
         tracing::info!(task = %task.status.task_id, is_known_version = known.is_some(), "keeping a task that is newer than the state");
-        let Some(run) = self.replicas.all()[&index].run.as_ref().filter(|_| known.is_some()) else { return };
-        if let Ok((_, rendered)) = render(&spec, surroundings, &self.replicas, index, &run.site, self.state.restarts) {
+        if known.is_some()
+            && let Some(run) = &self.replicas.all()[&index].run
+            && let Ok((_, rendered)) = render(&spec, surroundings, &self.replicas, index, &run.site, self.state.restarts)
+        {
             self.replicas.reconfigured(index, rendered.text(), step);
         }
     }

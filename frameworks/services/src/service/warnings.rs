@@ -24,7 +24,9 @@ impl Service {
         warnings.extend(backups.failure().map(|why| format!("the last backup failed: {why}")));
         warnings.extend(self.backup_delay(step).map(|why| format!("a scheduled backup is overdue: {why}")));
         warnings.extend(self.full_agents(step));
-        if let Some(index) = self.of_unknown_revision().first().filter(|_| self.spec.service.stateful) {
+        if self.spec.service.stateful
+            && let Some(index) = self.of_unknown_revision().first()
+        {
             warnings.push(format!(
                 "instance {index} runs a revision that the masters' restored state lacks; deploy the stack's latest file again"
             ));

@@ -54,6 +54,26 @@ impl Rig {
 }
 
 #[test]
+fn surplus_task_is_killed_although_its_agent_returns_late() {
+    simulate(seeds(10).quick(1), async |sim| {
+        let mut rig = Rig::new(&sim, 2).await;
+        rig.up(json!({"web": service(json!({"instances": 1}))})).await;
+        rig.becomes("ready").await;
+        let backup = rig.cluster.backup().await;
+        rig.post("stacks/app/services/web/scale", json!({"instances": 2})).await;
+        rig.becomes("ready").await;
+
+        let agent = rig.agent_of("web-1");
+        rig.cluster.kill_agent(agent);
+        rig.restore(&backup).await;
+        rig.pass(secs(20)).await;
+        rig.cluster.restart_agent(agent).await;
+        rig.pass(secs(20)).await;
+        assert_eq!((rig.running(), rig.starts("web").len()), (1, 2));
+    });
+}
+
+#[test]
 fn lost_stack_keeps_running_and_is_found_again() {
     simulate(seeds(10).quick(1), async |sim| {
         let cluster = Cluster::new(&sim).agents(5).start().await;
