@@ -32,7 +32,7 @@ use libprocess::{
 use mesos_protocol::ids::TaskId;
 
 use self::{
-    model::{Definitions, Model},
+    model::Model,
     steps::{Quality, Service, Shape, Step},
     world::Scheduler,
     worlds::{Platform, World},
@@ -65,7 +65,7 @@ struct Story {
     drained_hosts: BTreeSet<String>,
     gone_hosts: BTreeSet<String>,
     /// With the model and the drained hosts of that time.
-    masters_backup: Option<(Vec<u8>, Definitions, BTreeSet<String>)>,
+    masters_backup: Option<faults::MastersBackup>,
     /// The parent of `Publish` has been removed since it was deployed.
     is_publish_orphaned: bool,
     /// A request to Chronos went unanswered.

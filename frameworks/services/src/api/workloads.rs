@@ -1,9 +1,12 @@
 //! Stacks in the form that all frameworks share.
 
+use std::time::Duration;
+
 use mesos_framework::{
     prelude::{Call, Step},
     workloads::{InstanceView, Problem, SecretUse, State, WorkloadView},
 };
+use mesos_protocol::units::display_duration;
 
 use super::{views, visible};
 use crate::{
@@ -58,6 +61,9 @@ fn describe_stack(stack: &Deployment, summary: StackView, step: &Step) -> Worklo
                 view.report(Problem::Waiting, reason);
             } else if state == State::Degraded || (shown.ready == 0 && should_serve_keys(stack, service)) {
                 view.report(Problem::Failing, reason);
+            } else if is_up && is_overdue(service, step) {
+                let timeout = display_duration(service.spec.policy.timeout);
+                view.report(Problem::Failing, format!("{reason}, for more than {timeout}"));
             } else {
                 view.reasons.push(reason);
             }
@@ -71,6 +77,14 @@ fn describe_stack(stack: &Deployment, summary: StackView, step: &Step) -> Worklo
         view.keywords.push(shown.name);
     }
     view
+}
+
+/// Whether a task has not become ready in time. A first deployment has nothing to roll back to, so it goes on waiting.
+fn is_overdue(service: &Service, step: &Step) -> bool {
+    let unready = service.replicas.all().values().filter(|replica| replica.is_new && !replica.is_ready());
+    let mut launches = unready.filter_map(|replica| step.task(&replica.run.as_ref()?.task)?.launched);
+    let is_late = |launched| step.now() > Duration::from_secs(launched) + service.spec.policy.timeout;
+    !service.state.backups.needs_idle_tasks() && launches.any(is_late)
 }
 
 fn secrets(service: &Service, step: &Step) -> Vec<SecretUse> {

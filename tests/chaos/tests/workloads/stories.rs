@@ -58,6 +58,11 @@ fn release_that_is_newer_than_the_backup_serves_until_it_is_replaced() {
 }
 
 #[test]
+fn first_deployment_that_is_never_ready_needs_attention() {
+    check(Shape::default(), &[Deploy(Db, NeverReady)]);
+}
+
+#[test]
 fn second_rollback_skips_the_release_that_the_first_one_left() {
     for service in [Web, Service::Api] {
         let deploy = [Deploy(service, Good), Settle];
