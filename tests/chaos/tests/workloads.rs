@@ -64,6 +64,8 @@ struct Story {
     restarted: BTreeMap<Service, Duration>,
     drained_hosts: BTreeSet<String>,
     gone_hosts: BTreeSet<String>,
+    /// The address that each moved host had before. A restored state may still have that.
+    former_addresses: BTreeMap<String, String>,
     /// With the model and the drained hosts of that time.
     masters_backup: Option<faults::MastersBackup>,
     /// The parent of `Publish` has been removed since it was deployed.
@@ -96,6 +98,7 @@ impl Story {
             restarted: BTreeMap::new(),
             drained_hosts: BTreeSet::new(),
             gone_hosts: BTreeSet::new(),
+            former_addresses: BTreeMap::new(),
             masters_backup: None,
             is_publish_orphaned: false,
             are_jobs_unknown: false,

@@ -1,6 +1,6 @@
 //! Applies the faults and the operator's changes, and tells the model what they excuse.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, iter::successors, time::Duration};
 
 use libprocess::time::secs;
 
@@ -151,7 +151,7 @@ impl Story {
         self.expect_new_agent();
         self.model.data.destroy(|_, volume| volume.host == host);
         self.model.data.store_losses += self.model.data.store.extract_if(.., |_, own| *own == host).count();
-        self.gone_hosts.insert(host);
+        self.gone_hosts.extend(successors(Some(host), |address| self.former_addresses.get(address).cloned()));
     }
 
     pub(super) async fn lose_host(&mut self, agent: usize) {
@@ -174,6 +174,7 @@ impl Story {
         self.lose_contact(&old, true);
         self.expect_new_agent();
         if self.world.move_host(agent).await {
+            self.former_addresses.insert(self.world.host(agent), old.clone());
             for volume in self.model.data.volumes.values_mut().filter(|volume| volume.host == old) {
                 volume.host = self.world.host(agent);
             }

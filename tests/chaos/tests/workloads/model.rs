@@ -41,8 +41,8 @@ pub(super) struct Deployed {
     pub(super) revisions: BTreeMap<u64, Releases>,
     /// The changes since it last settled on a working version.
     pub(super) open_changes: u32,
-    /// One of them names a revision. If that fails, the stack pauses.
-    pub(super) is_rolling_back: bool,
+    /// One of them names a revision, or starts the stack. If that fails, the stack does not roll back.
+    pub(super) has_no_fallback: bool,
     /// A fault has overlapped with those, so an update may have timed out.
     pub(super) is_disturbed: bool,
     /// A request went unanswered, or a restore has undone some. The user deploys it again.

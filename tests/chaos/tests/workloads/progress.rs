@@ -152,7 +152,7 @@ impl Story {
         let newest_works = candidates.last().is_some_and(|version| self.model.works(version));
         // An update that nothing has disturbed must succeed if it can, and otherwise must be rolled back.
         let is_exact =
-            !deployed.is_disturbed && !deployed.is_rolling_back && deployed.open_changes <= 1 && !deployed.is_unknown;
+            !deployed.is_disturbed && !deployed.has_no_fallback && deployed.open_changes <= 1 && !deployed.is_unknown;
         let mut problem = format!("{name} neither works nor needs attention");
         for (offset, version) in candidates.iter().enumerate().rev().filter(|(_, version)| self.model.works(version)) {
             match workload
@@ -247,7 +247,7 @@ impl Story {
         let deployed = self.model.workload(workload);
         deployed.open_changes = 0;
         deployed.is_disturbed = false;
-        deployed.is_rolling_back = false;
+        deployed.has_no_fallback = false;
         deployed.is_unknown = false;
         for service in workload.services() {
             let floor = self.model.wanted(*service);

@@ -73,6 +73,7 @@ impl Story {
         }
         let deployed = self.model.workload(Workload::Shop);
         deployed.presence = Presence::Running;
+        deployed.has_no_fallback |= before.presence != Presence::Running;
         // A stack that was removed altogether counts from 1 again.
         let is_new_stack = before.presence == Presence::Absent && revision == 1;
         if is_new_stack {
@@ -203,7 +204,7 @@ impl Story {
         let history = &mut self.model.workload(Workload::Shop).history;
         history.retain(|version| version.revision < revision);
         history.push(Version { releases: releases.clone(), revision, instances: None, is_certain: false });
-        self.model.workload(Workload::Shop).is_rolling_back = true;
+        self.model.workload(Workload::Shop).has_no_fallback = true;
         self.allow_updates_since(&before);
     }
 
