@@ -3,7 +3,7 @@
 use std::{
     cell::RefCell,
     fs::File,
-    io::{self, BufRead, BufReader, ErrorKind, IsTerminal, Write},
+    io::{self, BufRead, BufReader, ErrorKind, IsTerminal, Read, Write},
     os::fd::AsFd,
     sync::{
         Arc,
@@ -187,7 +187,12 @@ pub fn confirm(question: &str, stdin_has_data: bool) -> bool {
     if !has_keyboard || !io::stderr().is_terminal() {
         return true;
     }
-    let Ok(terminal) = File::open("/dev/tty") else { return true };
+    // A process may have a terminal as its input without having a controlling one, as under `su -c`.
+    let terminal: Box<dyn Read> = match File::open("/dev/tty") {
+        _ if io::stdin().is_terminal() => Box::new(io::stdin()),
+        Ok(terminal) => Box::new(terminal),
+        Err(_) => return true,
+    };
     eprint!("{question} [y/N] ");
     let mut answer = String::new();
     BufReader::new(terminal).read_line(&mut answer).is_ok() && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")

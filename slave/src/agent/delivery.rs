@@ -149,7 +149,7 @@ impl Agent {
         remaining: Duration,
         ctx: &mut Context<Self>,
     ) {
-        if !self.state.executor_mut(&container_id).is_some_and(|executor| executor.phase() == Phase::Reconnecting) {
+        if self.state.executor_mut(&container_id).is_none_or(|executor| executor.phase() != Phase::Reconnecting) {
             return;
         }
         if remaining.is_zero() {
