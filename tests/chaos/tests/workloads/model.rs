@@ -74,6 +74,10 @@ impl Deployed {
         {
             fallback.is_certain = false;
         }
+        // It skips a revision that the next deployment has cut short.
+        if self.history.last().is_some_and(|version| !version.is_certain) {
+            self.open_changes += 1;
+        }
     }
 
     /// Goes to the newest version that differs, and that would not stop a running app.
