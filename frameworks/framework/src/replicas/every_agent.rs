@@ -171,7 +171,9 @@ impl Replicas {
 
         let previous = take(&mut coverage.assignments);
         let mut covered = BTreeSet::new();
-        for (index, replica) in self.replicas.range(..target.count) {
+        // A task that is found after a restore may run on an agent that another index was waiting for.
+        let (running, idle): (Vec<_>, Vec<_>) = self.replicas.range(..target.count).partition(|(_, one)| one.has_tasks());
+        for (index, replica) in running.into_iter().chain(idle) {
             let running_on = replica.runs().next().map(|run| &run.site.agent);
             if let Some(agent) = running_on.or(previous.get(index).map(|assignment| &assignment.agent))
                 && !covered.contains(agent)
@@ -212,7 +214,9 @@ impl Replicas {
         }
         let count = versions.last_key_value().map_or(0, |(index, _)| index + 1);
         let version_of = |index| versions.get(&index).copied();
-        let waiting = BTreeSet::new();
+        // An index means no particular agent, so only the whole group can wait.
+        let waits = (0..target.count).all(|index| target.waiting.contains(&index));
+        let waiting = if waits { BTreeSet::from_iter(0..count) } else { BTreeSet::new() };
         let assigned = Target {
             count,
             versions: Some(&version_of),

@@ -58,6 +58,13 @@ fn release_that_is_newer_than_the_backup_serves_until_it_is_replaced() {
 }
 
 #[test]
+fn instances_on_every_agent_outlast_a_restore() {
+    let shape = Shape { web_is_on_every_agent: true, db_has_volume: false, ..Shape::default() };
+    let changes = [LoseHost(0), Wait(60), Settle, LoseHost(0), Wait(60)];
+    check(shape, &[&[Deploy(Web, Good), Settle, BackUpMasters][..], &changes, &[RestoreMasters]].concat());
+}
+
+#[test]
 fn first_deployment_that_is_never_ready_needs_attention() {
     check(Shape::default(), &[Deploy(Db, NeverReady)]);
 }
