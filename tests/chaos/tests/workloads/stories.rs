@@ -65,6 +65,14 @@ fn instances_on_every_agent_outlast_a_restore() {
 }
 
 #[test]
+fn update_on_every_agent_passes_a_host_that_has_just_died() {
+    let shape = Shape { web_is_on_every_agent: true, ..Shape::default() };
+    for agent in 0..3 {
+        check(shape, &[Deploy(Web, Good), Settle, LoseHost(agent), Restart(Web)]);
+    }
+}
+
+#[test]
 fn first_deployment_that_is_never_ready_needs_attention() {
     check(Shape::default(), &[Deploy(Db, NeverReady)]);
 }

@@ -98,7 +98,9 @@ impl Replicas {
             0 => plan.batch,
             canaries => Limit::AtMost(canaries),
         };
-        let takes_place = |replica: &Replica| replica.is_updating() && !replica.is_deferred();
+        // The replica of a lost agent cannot finish its update anywhere else.
+        let has_lost_agent = |replica: &Replica| self.coverage.is_some() && replica.unreachable().is_some();
+        let takes_place = |replica: &Replica| replica.is_updating() && !replica.is_deferred() && !has_lost_agent(replica);
         let mut in_batch = self.replicas.range(..target.count).filter(|(_, replica)| takes_place(replica)).count() as u32;
         let mut unavailable = self.unavailable(plan, step);
         let awaited = self.await_replacements(plan, step);
