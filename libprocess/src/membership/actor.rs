@@ -69,7 +69,7 @@ const RECONNECT: u64 = 5;
 /// How long a down node is retried.
 const FORGET: Duration = Duration::from_secs(3600);
 
-/// Nodes that pinged this one within this time also receive updates.
+/// Nodes that pinged this one, or replied to its ping, within this time also receive updates.
 const HEARD: Duration = Duration::from_secs(3);
 
 /// Maximum number of summaries or records per message.
@@ -405,7 +405,7 @@ impl Membership {
             .map_or_else(|| Pid::foreign(address.clone(), crate::node::nowhere()), |core| core.untyped(&address))
     }
 
-    /// The recipients of updates: the nodes that this one pings, and those that ping it.
+    /// The recipients of updates: the nodes that this one monitors, and those that it has heard from lately.
     fn contacts(&self, now: Duration) -> BTreeSet<SocketAddr> {
         let heard = self.heard.iter().filter(|(_, at)| now.saturating_sub(**at) < HEARD).map(|(node, _)| *node);
         self.probes.keys().copied().chain(heard).filter(|node| self.view.is_present(node)).collect_set()

@@ -117,6 +117,27 @@ fn nodes_that_join_know_each_other_within_two_seconds() {
 }
 
 #[test]
+fn changes_spread_before_the_first_tick() {
+    simulate(seeds(20).quick(5), async |sim| {
+        let seed = cluster(&sim, 1).await.remove(0);
+        let visitor = sim.node("10.0.1.1:5050").start().await;
+        visitor.join([seed.address()]).unwrap();
+        while visitor.members().len() < 2 {
+            sim.clock().advance(millis(5)).await;
+        }
+        sim.clock().advance(millis(50)).await;
+        let listener = visitor.spawn::<Holder>("listener", None).await.unwrap();
+        visitor.join_group("listeners", &listener).await.unwrap();
+        sim.clock().advance(millis(100)).await;
+        assert_eq!(seed.group_pids("listeners").len(), 1);
+
+        visitor.leave_cluster().await;
+        sim.clock().advance(millis(50)).await;
+        assert_eq!(seed.members().len(), 1);
+    });
+}
+
+#[test]
 fn a_node_that_leaves_is_gone_at_once_and_one_that_crashed_within_its_time() {
     simulate(seeds(20).quick(5), async |sim| {
         let mut nodes = cluster(&sim, 6).await;

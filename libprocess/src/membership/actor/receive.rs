@@ -47,6 +47,8 @@ impl Membership {
     pub(super) fn on_pong(&mut self, me: Record, digest: u64, ctx: &mut Context<Self>) {
         self.merge(me, ctx);
         self.answered(&me.node);
+        // A node that has just joined has no neighbours before its first tick. Its changes and its leave go to the seed.
+        self.heard.insert(me.node, ctx.clock().now());
         if let Some((_, cancellations)) = self.asked.remove(&me.node) {
             cancellations.into_iter().for_each(|asker| self.send(asker, Gossip::Reached { target: me.node }));
         }
