@@ -74,6 +74,14 @@ pub(crate) struct Failure {
     version: u64,
 }
 
+/// The progress of the restarts for an outdated address.
+struct Redirection {
+    /// The instances that still have to be restarted, and whose agents are reachable.
+    remaining: Vec<u32>,
+    /// When those last changed.
+    since: Duration,
+}
+
 pub(crate) struct Service {
     pub(crate) state: State,
     pub(crate) replicas: Replicas,
@@ -91,6 +99,7 @@ pub(crate) struct Service {
     reloads: BTreeMap<u32, String>,
     /// The tasks that have an outdated address of a dependency, with their instances.
     misdirected: Vec<(u32, TaskId)>,
+    redirection: Option<Redirection>,
     pub(crate) calls: Calls,
     pub(crate) installations: Installations,
     pub(crate) search: Search,
@@ -115,6 +124,7 @@ impl Service {
             is_settling: false,
             reloads: BTreeMap::new(),
             misdirected: Vec::new(),
+            redirection: None,
             calls: Calls::default(),
             installations: Installations::default(),
             search: Search::default(),
@@ -202,6 +212,28 @@ impl Service {
             let version = self.version;
             self.change(step, |state| state.ready_version = Some(version));
         }
+        self.note_redirection(step);
+    }
+
+    fn note_redirection(&mut self, step: &Step) {
+        let is_remaining = |(index, task): &&(u32, TaskId)| {
+            let Some(replica) = self.replicas.all().get(index) else { return false };
+            let is_unreachable = replica.unreachable().is_some_and(|run| run.task == *task);
+            !is_unreachable && replica.runs().any(|run| run.task == *task && !run.is_stopping)
+        };
+        let remaining = Vec::from_iter(self.misdirected.iter().filter(is_remaining).map(|(index, _)| *index));
+        if remaining.is_empty() {
+            self.redirection = None;
+        } else if self.redirection.as_ref().is_none_or(|before| before.remaining != remaining) {
+            self.redirection = Some(Redirection { remaining, since: step.now() });
+        }
+    }
+
+    /// An instance that has an outdated address of a dependency, if no restart has finished in the time that one may take.
+    pub(crate) fn stalled_restart(&self, step: &Step) -> Option<u32> {
+        let Redirection { remaining, since } = self.redirection.as_ref()?;
+        let deadline = *since + self.spec.policy.timeout + self.spec.policy.watch;
+        if step.now() > deadline { remaining.first().copied() } else { None }
     }
 
     /// An update stops no instance while too many are not ready. Those that cannot reach a dependency would never become so.

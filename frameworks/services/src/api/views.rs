@@ -36,7 +36,7 @@ pub(crate) fn stack(services: &Services, stack: &Deployment, has_instances: bool
     };
     StackView {
         name: identity.name.clone(),
-        state: state(stack),
+        state: state(stack, step),
         failure: stack.state.failure.clone(),
         role: identity.role.to_string(),
         user: identity.user.clone(),
@@ -49,7 +49,7 @@ pub(crate) fn stack(services: &Services, stack: &Deployment, has_instances: bool
     }
 }
 
-fn state(stack: &Deployment) -> StackState {
+fn state(stack: &Deployment, step: &Step) -> StackState {
     let is_changing = |service: &Service| {
         let is_in_place = |(index, replica): (&u32, &Replica)| {
             if *index < service.index_limit() {
@@ -69,6 +69,9 @@ fn state(stack: &Deployment) -> StackState {
         Phase::RollingOut => StackState::Updating,
         Phase::RollingBack => StackState::RollingBack,
         Phase::Paused => StackState::Paused,
+        Phase::Done if stack.services.values().any(|service| service.stalled_restart(step).is_some()) => {
+            StackState::Degraded
+        }
         Phase::Done if stack.services.values().all(Service::is_settled) => StackState::Ready,
         Phase::Done if stack.services.values().any(is_changing) => StackState::Updating,
         Phase::Done => StackState::Degraded,

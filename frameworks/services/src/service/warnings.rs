@@ -24,6 +24,9 @@ impl Service {
         warnings.extend(backups.failure().map(|why| format!("the last backup failed: {why}")));
         warnings.extend(self.backup_delay(step).map(|why| format!("a scheduled backup is overdue: {why}")));
         warnings.extend(self.full_agents(step));
+        if let Some(index) = self.stalled_restart(step) {
+            warnings.push(format!("instance {index} has an outdated address of a dependency, and its restart has stalled"));
+        }
         if self.spec.service.stateful
             && let Some(index) = self.of_unknown_revision().first()
         {
