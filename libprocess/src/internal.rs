@@ -92,6 +92,11 @@ pub fn lasting_executor_credential(node: &Node, executor: &str) -> io::Result<Ex
     crate::keys::lasting_executor_credential(node, executor)
 }
 
+/// The result of `work`, unless it takes longer than `timeout` on the node's clock.
+pub async fn within<T>(node: &Node, timeout: Duration, work: impl Future<Output = T>) -> Option<T> {
+    node.core.within(timeout, work).await
+}
+
 /// How long our tests on the real clock wait for a condition. Only a hang reaches it, even on a slow and busy machine.
 pub const HANG_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(240);
 

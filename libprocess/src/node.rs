@@ -21,7 +21,7 @@ mod sender;
 mod shutdown;
 mod signals;
 
-use std::{fmt::Debug, future::Future, net::SocketAddr, sync::Arc, task::Poll, time::Duration};
+use std::{fmt::Debug, future::Future, net::SocketAddr, sync::Arc, time::Duration};
 
 use libprocess_wire::{Address, AskError, NodeIncarnation, Pid, Reply};
 
@@ -221,21 +221,13 @@ impl Node {
     }
 }
 
-/// Awaits `future` with a timeout.
+/// Awaits a reply with a timeout.
 pub(crate) async fn within<T>(
     core: &Arc<NodeCore>,
     timeout: Duration,
     future: impl Future<Output = Result<T, AskError>>,
 ) -> Result<T, AskError> {
-    let mut future = std::pin::pin!(future);
-    let mut sleep = std::pin::pin!(core.sleep(timeout));
-    std::future::poll_fn(|cx| {
-        if let Poll::Ready(result) = future.as_mut().poll(cx) {
-            return Poll::Ready(result);
-        }
-        sleep.as_mut().poll(cx).map(|()| Err(AskError::TimedOut))
-    })
-    .await
+    core.within(timeout, future).await.unwrap_or(Err(AskError::TimedOut))
 }
 
 /// An error from [`Node::connect`].

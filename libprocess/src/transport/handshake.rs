@@ -1,11 +1,6 @@
 //! Dials and accepts links, and exchanges their hellos.
 
-use std::{
-    future::{Future, poll_fn},
-    sync::Arc,
-    task::Poll,
-    time::Duration,
-};
+use std::{future::poll_fn, sync::Arc, task::Poll, time::Duration};
 
 use libprocess_wire::Reply;
 
@@ -29,16 +24,6 @@ pub(super) const DUPLICATE: &str = "duplicate connection";
 
 /// The reason for refusing an executor that took over a dead node's port.
 const IN_ITS_PLACE: &str = "an executor replied on behalf of another node";
-
-pub(crate) async fn within<T>(core: &Arc<NodeCore>, time: Duration, future: impl Future<Output = T>) -> Option<T> {
-    let mut future = std::pin::pin!(future);
-    let mut sleep = std::pin::pin!(core.sleep(time));
-    poll_fn(|cx| match future.as_mut().poll(cx) {
-        Poll::Ready(value) => Poll::Ready(Some(value)),
-        Poll::Pending => sleep.as_mut().poll(cx).map(|()| None),
-    })
-    .await
-}
 
 pub(super) async fn say(link: &Arc<dyn Link>, control: &Control) -> Result<(), Broken> {
     let mut bytes = Vec::new();
@@ -102,7 +87,7 @@ pub(super) async fn greet(
     purpose: Purpose,
 ) -> Result<(Arc<dyn Link>, Decoder, Greeted), DialError> {
     let slow = || DialError::Unreachable("timed out".to_owned());
-    let dialled = within(core, HELLO, network.carrier.dial(peer.reach())).await;
+    let dialled = core.within(HELLO, network.carrier.dial(peer.reach())).await;
     let link = dialled.unwrap_or_else(|| Err(slow()))?;
     if !peer.may_be(link.proof()) {
         link.close(IN_ITS_PLACE);
@@ -124,7 +109,7 @@ pub(super) async fn greet(
         say(&link, &hello).await?;
         hear(&link, &mut decoder).await
     };
-    let heard = within(core, HELLO, talk).await.ok_or_else(slow)?;
+    let heard = core.within(HELLO, talk).await.ok_or_else(slow)?;
     let denied = |why: &str| {
         link.close(why);
         DialError::Denied(why.to_owned())
@@ -162,7 +147,7 @@ pub(crate) async fn dial(
     let permit = secondary_worker(peer, network).map(|_| network.secondary_dials.try_acquire());
     let _permit = permit.transpose().map_err(|_| DialError::Busy)?;
     peer.dialling(Some(core.clock.now()));
-    let greeted = within(core, most, greet(peer, core, network, Purpose::Carry)).await;
+    let greeted = core.within(most, greet(peer, core, network, Purpose::Carry)).await;
     let greeted = greeted.unwrap_or_else(|| Err(DialError::Unreachable("timed out".to_owned())));
     peer.dialling(None);
     let (link, decoder, greeted) = match greeted {
@@ -231,7 +216,7 @@ fn another(
 pub(crate) async fn accept(network: Arc<Network>, link: Arc<dyn Link>) {
     let Some(core) = network.core() else { return };
     let mut decoder = Decoder::default();
-    let heard = within(&core, HELLO, hear(&link, &mut decoder)).await;
+    let heard = core.within(HELLO, hear(&link, &mut decoder)).await;
     let theirs = match heard {
         Some(Ok(Control::Hello(theirs))) => theirs,
         Some(Err(broken)) => return tracing::debug!(why = %broken, "connection broken during handshake"),
@@ -259,8 +244,8 @@ pub(crate) async fn accept(network: Arc<Network>, link: Arc<dyn Link>) {
                 (theirs.last, 0, 0),
                 Purpose::Check,
             ));
-            let _ = within(&core, HELLO, say(&link, &mine)).await;
-            let _ = within(&core, HELLO, link.clone().finish()).await;
+            let _ = core.within(HELLO, say(&link, &mine)).await;
+            let _ = core.within(HELLO, link.clone().finish()).await;
         }
         Err(why) => reject(&core, &link, why).await,
     }
@@ -280,15 +265,15 @@ async fn offer_link(
     }
     let association = peer.association();
     let mine = hello(&core, network.settings.versions, theirs.node, theirs.link, association, Purpose::Carry);
-    if let Some(Ok(())) = within(&core, HELLO, say(&link, &Control::Hello(mine))).await {
+    if let Some(Ok(())) = core.within(HELLO, say(&link, &Control::Hello(mine))).await {
         peer.adopt(link, decoder, &theirs, association.1, false);
     }
 }
 
 async fn reject(core: &Arc<NodeCore>, link: &Arc<dyn Link>, why: Goodbye) {
     let node = core.address();
-    let _ = within(core, HELLO, say(link, &Control::Goodbye { why, node })).await;
-    let _ = within(core, HELLO, link.clone().finish()).await;
+    let _ = core.within(HELLO, say(link, &Control::Goodbye { why, node })).await;
+    let _ = core.within(HELLO, link.clone().finish()).await;
     link.close("goodbye");
 }
 

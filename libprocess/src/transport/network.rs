@@ -246,7 +246,7 @@ impl Network {
         if !peer.target().ask_to_renew() {
             return Err(io::Error::other(format!("{agent} is not connected or cannot renew certificates")));
         }
-        let answer = handshake::within(core, RENEWAL, answer).await;
+        let answer = core.within(RENEWAL, answer).await;
         let answer = answer.and_then(Result::ok).ok_or_else(|| io::Error::other(format!("{agent} does not answer")))?;
         ExecutorCredentials::from_bytes(&answer)
     }
@@ -405,7 +405,7 @@ impl Transport for Network {
             peers.iter().for_each(|peer| peer.end(&core));
             // QUIC's draining period, about 80 ms, would be most of the run time of a command.
             let drain = if core.role == Role::Operator { OPERATOR_DRAIN } else { DRAIN };
-            handshake::within(&core, drain, me.carrier.shut_down()).await;
+            core.within(drain, me.carrier.shut_down()).await;
             me.carrier.release_port();
             me.peers.lock().clear();
         })

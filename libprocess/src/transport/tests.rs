@@ -244,5 +244,5 @@ async fn ended(node: &Node, pid: &Pid<Word>, time: Duration) -> Option<Exit> {
     let (reply, answer) = Reply::<Exit>::pair();
     let (watching, watched) = (node.clone(), pid.clone());
     node.spawn_future(async move { reply.send(watching.wait_for_exit(&watched).await) });
-    crate::transport::handshake::within(&node.core, time, answer).await.and_then(Result::ok)
+    node.core.within(time, answer).await.and_then(Result::ok)
 }

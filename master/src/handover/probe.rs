@@ -3,11 +3,10 @@
 //! An agent's node confirms that its actor exists, so agents of earlier releases take part too.
 
 use std::net::SocketAddr;
-use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::future::{Either, join_all, select};
-use libprocess::internal::NodeInternal;
+use futures_util::future::join_all;
+use libprocess::internal::{NodeInternal, within};
 use libprocess::prelude::*;
 use mesos_protocol::messages::master_agent::ToAgent;
 
@@ -93,11 +92,4 @@ async fn answering(node: &Node, agents: &[SocketAddr]) -> Vec<SocketAddr> {
         Some(*agent)
     });
     join_all(probes).await.into_iter().flatten().collect()
-}
-
-async fn within<T>(node: &Node, timeout: Duration, work: impl Future<Output = T>) -> Option<T> {
-    match select(pin!(work), pin!(node.sleep(timeout))).await {
-        Either::Left((outcome, _)) => Some(outcome),
-        Either::Right(_) => None,
-    }
 }

@@ -22,8 +22,7 @@ use std::{
 
 use futures_util::future::{Either, select};
 use libprocess::{
-    Node,
-    internal::{NodeInternal, is_virtual},
+    internal::{NodeInternal, is_virtual, within},
     os::blocking,
     time::{millis, secs},
 };
@@ -226,12 +225,4 @@ async fn own_address(cluster: &Remote) -> IpAddr {
     let agents = cluster.agents().await.unwrap_or_default();
     let addresses = agents.registered.iter().filter_map(|agent| agent.address);
     addresses.map(local_ip_towards).find(|address| !address.is_loopback()).unwrap_or(Ipv4Addr::LOCALHOST.into())
-}
-
-/// The result of `work`, unless it takes longer than `timeout`.
-async fn within<T>(node: &Node, timeout: Duration, work: impl Future<Output = T>) -> Option<T> {
-    match select(pin!(work), pin!(node.sleep(timeout))).await {
-        Either::Left((done, _)) => Some(done),
-        Either::Right(_) => None,
-    }
 }

@@ -31,6 +31,17 @@ impl NodeCore {
     pub(crate) fn sleep(self: &Arc<Self>, time: Duration) -> SleepUntil {
         self.sleep_until(self.clock.now().saturating_add(time))
     }
+
+    /// The result of `future`, unless it takes longer than `timeout`.
+    pub(crate) async fn within<T>(self: &Arc<Self>, timeout: Duration, future: impl Future<Output = T>) -> Option<T> {
+        let mut future = std::pin::pin!(future);
+        let mut sleep = std::pin::pin!(self.sleep(timeout));
+        std::future::poll_fn(|cx| match future.as_mut().poll(cx) {
+            Poll::Ready(value) => Poll::Ready(Some(value)),
+            Poll::Pending => sleep.as_mut().poll(cx).map(|()| None),
+        })
+        .await
+    }
 }
 
 impl Future for SleepUntil {

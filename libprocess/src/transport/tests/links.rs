@@ -45,7 +45,7 @@ async fn a_watch_outlasts_a_broken_link() {
     there.ask(|reply| Word::Notes { reply }, HANG_TIMEOUT).await.unwrap();
     a.core.transport().unwrap().break_links();
     b.kill(&here);
-    let why = crate::transport::handshake::within(&a.core, HANG_TIMEOUT, answer).await.expect("no notice came").unwrap();
+    let why = a.core.within(HANG_TIMEOUT, answer).await.expect("no notice came").unwrap();
     assert!(matches!(why, Exit::Killed | Exit::NoSuchActor), "{why:?}");
     end(&[&a, &b]).await;
 }

@@ -230,7 +230,7 @@ async fn without_a_free_descriptor() {
     let is_watched = || slot.head().family.lock().relations.as_ref().is_some_and(|relations| !relations.watchers.is_empty());
     assert!(until(&a, Duration::from_secs(20), is_watched).await, "no link came about");
     b.kill(&here);
-    let why = crate::transport::handshake::within(&a.core, Duration::from_secs(20), told).await;
+    let why = a.core.within(Duration::from_secs(20), told).await;
     assert_eq!(why.expect("it waits for ever"), Ok(Exit::Killed));
     println!("was told");
     drop(held);
