@@ -60,6 +60,11 @@ impl Story {
                     self.model.allow_update(Service::Web);
                 }
             }
+            // A dependent that started while the scale was 0 has no address, even if the instance returns to its old one.
+            let mut unended = self.unended.iter().map(|position| &self.world.tasks[*position]);
+            if unended.any(|task| task.variables.get("DB_ADDRESSES").is_some_and(String::is_empty)) {
+                self.model.allow_update(Service::Web);
+            }
         }
     }
 
