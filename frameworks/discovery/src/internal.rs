@@ -4,8 +4,11 @@ use std::{net::SocketAddr, sync::Arc};
 
 use libprocess::{Exit, Node, wire::expose_methods};
 
-pub use crate::dns::{server::Source, zone::Data};
 use crate::lb::Config;
+pub use crate::{
+    dns::{server::Source, zone::Data},
+    lb::preview::Previewer,
+};
 
 pub async fn serve(
     node: Node,

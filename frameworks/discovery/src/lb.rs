@@ -7,7 +7,9 @@ mod claims;
 mod explain;
 mod haproxy;
 mod labels;
+pub(crate) mod preview;
 mod render;
+pub(crate) mod restore;
 mod restrictions;
 mod services;
 #[cfg(test)]
@@ -24,7 +26,6 @@ use libprocess::prelude::*;
 use serde_json::Value;
 
 use crate::{
-    items,
     upstream::{Instance, Kind, Upstream},
     watcher::{self, Watcher},
 };
@@ -181,20 +182,7 @@ impl Config {
 
 /// Returns the HAProxy configuration for the current workloads, without applying it.
 pub async fn preview(node: &Node, config: &Config) -> Result<String, Exit> {
-    let mut snapshots = Vec::new();
-    for kind in config.frameworks() {
-        // The HTTP client has to run on one of the node's threads.
-        let ((reply, snapshot), upstream, caller) = (Reply::pair(), config.upstream(kind)?, node.clone());
-        node.spawn_future(async move { reply.send(upstream.snapshot(&caller).await) });
-        snapshots.push(snapshot.await??);
-    }
-    let config = &config.for_snapshots(&snapshots);
-    let apps = snapshots.iter().flat_map(|snapshot| items(&snapshot["apps"]));
-    let selection = services::select(apps, config, &claims::Claims::load(&config.haproxy_config));
-    for warning in &selection.warnings {
-        tracing::warn!("{warning}");
-    }
-    Ok(render::render(&selection.services, &selection.claims, config))
+    preview::Previewer::default().preview(node, config).await
 }
 
 /// Starts the load balancer on a node with the operator role, and returns its supervisor.

@@ -3,7 +3,6 @@
 use std::{
     fmt,
     net::{SocketAddr, ToSocketAddrs},
-    pin::pin,
     str::FromStr,
     sync::{
         Arc,
@@ -12,10 +11,10 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::{Either, select};
 use libprocess::{
     Exit, Node,
     http::{Reader, Request},
+    internal::within,
     time::secs,
 };
 use mesos_access::{Approver, Caller, acl::Action, internal::awaits_policy, policy::Grant};
@@ -110,11 +109,13 @@ impl Body {
     }
 }
 
-pub(crate) async fn within<T>(node: &Node, limit: Duration, work: impl Future<Output = Result<T, Exit>>) -> Result<T, Exit> {
-    match select(pin!(work), pin!(node.sleep(limit))).await {
-        Either::Left((result, _)) => result,
-        Either::Right(_) => Err(Exit::failed(format!("no response within {limit:?}"))),
-    }
+/// Fails if the response takes longer than `limit`.
+pub(crate) async fn response_within<T>(
+    node: &Node,
+    limit: Duration,
+    response: impl Future<Output = Result<T, Exit>>,
+) -> Result<T, Exit> {
+    within(node, limit, response).await.ok_or_else(|| Exit::failed(format!("no response within {limit:?}")))?
 }
 
 impl Upstream {
@@ -151,12 +152,17 @@ impl Upstream {
         self.open(node, request).await
     }
 
-    pub(crate) async fn snapshot(&self, node: &Node) -> Result<Value, Exit> {
+    /// With `awaits_agents`, the framework keeps its list of the agents that have returned after a restore up to date.
+    pub(crate) async fn snapshot(&self, node: &Node, awaits_agents: bool) -> Result<Value, Exit> {
         let (path, member) = match self {
             Upstream::Masters(_) => ("/master/state", "slaves"),
             Upstream::Framework { kind, .. } => (kind.apps_path(), "apps"),
         };
-        let snapshot = self.get(node, path).await?;
+        let mut request = Request::get(path);
+        if awaits_agents {
+            request.query.insert("awaitsAgents".into(), "true".into());
+        }
+        let snapshot = self.read(node, request).await?;
         if let Upstream::Masters(_) = self {
             require_viewer(node)?;
         }
@@ -168,13 +174,18 @@ impl Upstream {
 
     /// Null if the response is not JSON.
     pub(crate) async fn get(&self, node: &Node, path: &str) -> Result<Value, Exit> {
-        let mut request = accepting("application/json", Request::get(path));
+        self.read(node, Request::get(path)).await
+    }
+
+    async fn read(&self, node: &Node, request: Request) -> Result<Value, Exit> {
+        let path = request.path.clone();
+        let mut request = accepting("application/json", request);
         if self.kind() == Some(Kind::Marathon) {
             // Marathon then refuses a caller that would get only some of the apps.
             request.headers.insert("x-marathon-require-all".into(), "true".into());
         }
         let (mut body, mut bytes) = (self.open(node, request).await?, Vec::new());
-        while let Some(chunk) = within(node, TIMEOUT, body.next()).await? {
+        while let Some(chunk) = response_within(node, TIMEOUT, body.next()).await? {
             bytes.extend(chunk);
             if bytes.len() > MAX_SNAPSHOT_BYTES {
                 return Err(Exit::failed(format!("{path} is larger than 512 MiB")));
@@ -193,7 +204,7 @@ impl Upstream {
                         Instance::Node(address) => over_quic(node, *address, request.clone()).await,
                         Instance::Http(url) => {
                             let client = client.as_ref().expect("it is made if an instance has a URL");
-                            within(node, TIMEOUT, over_http(client, url, credentials.as_ref(), &request)).await
+                            response_within(node, TIMEOUT, over_http(client, url, credentials.as_ref(), &request)).await
                         }
                     };
                     if result.is_ok() {

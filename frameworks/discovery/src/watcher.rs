@@ -8,11 +8,16 @@ use libprocess::prelude::*;
 use mesos_driver::Backoff;
 use serde_json::Value;
 
-use crate::upstream::{Body, Kind, Upstream, within};
+use crate::{
+    lb::restore::Memory,
+    upstream::{Body, Kind, Upstream, response_within},
+};
 
 const REFRESH: Key = Key("refresh");
 /// A stream without heartbeats for this long is opened again.
 const MAX_SILENCE: Duration = secs(45);
+/// The longest time between snapshots after a failure, and while agents are awaited. No event reports an agent's return.
+const SHORT_PERIOD: Duration = secs(2);
 
 /// The consumer replies when it has applied the snapshot. The last member is the framework that it is from.
 pub(crate) struct Snapshot(pub(crate) Value, pub(crate) Reply<()>, pub(crate) Option<Kind>);
@@ -47,6 +52,7 @@ pub(crate) struct Watcher<M: 'static> {
     /// The duration of the last fetch. Waiting as long again bounds the load on a large cluster.
     fetch_time: Duration,
     reconnects: Backoff,
+    memory: Memory,
 }
 
 impl<M: From<Snapshot> + fmt::Debug + Send + 'static> Actor for Watcher<M> {
@@ -56,7 +62,8 @@ impl<M: From<Snapshot> + fmt::Debug + Send + 'static> Actor for Watcher<M> {
     async fn start(args: Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         let consumer = ctx.node().find(args.consumer).ok_or(Exit::NoSuchActor)?;
         let reconnects = Backoff::new(millis(100), 2.0, secs(2));
-        let watcher = Watcher { args, consumer, refresh_is_due: true, fetch_time: Duration::ZERO, reconnects };
+        let memory = Memory::default();
+        let watcher = Watcher { args, consumer, refresh_is_due: true, fetch_time: Duration::ZERO, reconnects, memory };
         if !watcher.args.upstream.kind().is_some_and(Kind::is_polled) {
             watcher.subscribe(Duration::ZERO, ctx);
         }
@@ -83,7 +90,12 @@ impl<M: From<Snapshot> + fmt::Debug + Send + 'static> Actor for Watcher<M> {
                 self.refresh_is_due = false;
                 let refreshed =
                     self.refresh(ctx.node()).await.inspect_err(|why| tracing::warn!(%why, "cannot refresh; retrying"));
-                ctx.after(if refreshed.is_ok() { self.args.period } else { secs(2) }, REFRESH, Message::Refresh);
+                let period = match refreshed {
+                    Ok(()) if self.memory.awaits_agents() => self.args.period.min(SHORT_PERIOD),
+                    Ok(()) => self.args.period,
+                    Err(_) => SHORT_PERIOD,
+                };
+                ctx.after(period, REFRESH, Message::Refresh);
             }
         }
         Ok(())
@@ -102,7 +114,8 @@ impl<M: From<Snapshot> + fmt::Debug + Send + 'static> Watcher<M> {
 
     async fn refresh(&mut self, node: Node) -> Result<(), Exit> {
         let started = node.clock().now();
-        let snapshot = self.args.upstream.snapshot(&node).await?;
+        let mut snapshot = self.args.upstream.snapshot(&node, self.memory.awaits_agents()).await?;
+        self.memory.complete(&mut snapshot);
         self.fetch_time = (node.clock().now() - started).min(secs(2));
         Ok(self.consumer.ask(|reply| Snapshot(snapshot, reply, self.args.upstream.kind()).into(), mins(5)).await?)
     }
@@ -110,7 +123,8 @@ impl<M: From<Snapshot> + fmt::Debug + Send + 'static> Watcher<M> {
 
 async fn next_event(node: Node, mut stream: Body) -> Result<Body, Exit> {
     loop {
-        let chunk = within(&node, MAX_SILENCE, stream.next()).await?.ok_or_else(|| Exit::failed("the stream ended"))?;
+        let chunk =
+            response_within(&node, MAX_SILENCE, stream.next()).await?.ok_or_else(|| Exit::failed("the stream ended"))?;
         if !chunk.trim_ascii().is_empty() {
             return Ok(stream);
         }

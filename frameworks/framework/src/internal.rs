@@ -129,6 +129,8 @@ expose_methods! {
         fn list_volumes(&mut self) -> Ticket;
         fn await_volumes(&mut self, group: &str, ticket: Ticket) -> bool;
         fn has_searched_tasks(&self) -> bool;
+        fn recent_restore(&self) -> Option<&inventory::Restore>;
+        fn on_agents_awaited(&mut self);
         fn await_tasks(&mut self, group: &str) -> bool;
         fn release_volume(&mut self, id: &str);
     }

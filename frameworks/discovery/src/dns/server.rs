@@ -29,7 +29,7 @@ use super::{
     Config,
     zone::{Data, Zone},
 };
-use crate::upstream::within;
+use crate::upstream::response_within;
 
 const MAX_RELAYED: usize = 256;
 /// Larger datagrams may be fragmented.
@@ -210,7 +210,9 @@ impl Handler {
         }
         let _permit = self.relays.try_acquire().map_err(|_| ResponseCode::ServFail)?;
         for resolver in &self.config.resolvers {
-            match within(&self.node, secs(self.config.timeout.max(1).into()), exchange(resolver.0, query, request)).await {
+            match response_within(&self.node, secs(self.config.timeout.max(1).into()), exchange(resolver.0, query, request))
+                .await
+            {
                 Ok(mut answer) if answer.metadata.id == request.metadata.id => {
                     answer.metadata.authoritative = false;
                     return Ok(answer);

@@ -113,6 +113,33 @@ fn check_member_limits(service: &Service) -> Result<(), String> {
     Err(format!("an app that a role's members can change may not use {refused}"))
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Readiness {
+    /// It does not run yet, or lacks the result of a health check.
+    Starting,
+    Ready,
+    /// It has ended, is being killed or has failed a health check.
+    Failed,
+}
+
+pub(super) fn readiness(app: &Value, task: &Value) -> Readiness {
+    let results = items(&task["healthCheckResults"]);
+    // The master may be the only one that cannot reach it. HAProxy's own check decides.
+    let is_unreachable = task["state"] == "TASK_UNREACHABLE";
+    let is_running = task["state"] == "TASK_RUNNING" || is_unreachable;
+    let has_failed = |result: &Value| {
+        if is_unreachable { result["consecutiveFailures"] != 0 } else { result["alive"] == false }
+    };
+    let is_live = is_running || matches!(text(&task["state"]), "TASK_STAGING" | "TASK_STARTING");
+    if !is_live || results.iter().any(has_failed) {
+        Readiness::Failed
+    } else if !is_running || results.len() < items(&app["healthChecks"]).len() {
+        Readiness::Starting
+    } else {
+        Readiness::Ready
+    }
+}
+
 pub(super) struct AppPort<'a> {
     pub(super) app: &'a Value,
     pub(super) index: usize,
@@ -363,18 +390,11 @@ impl AppPort<'_> {
     }
 
     fn server(&self, task: &Value, config: &Config, warn: &mut impl FnMut(String)) -> Option<Server> {
-        let results = items(&task["healthCheckResults"]);
-        // The master may be the only one that cannot reach it. HAProxy's own check decides.
-        let is_unreachable = task["state"] == "TASK_UNREACHABLE";
-        let is_running = task["state"] == "TASK_RUNNING" || is_unreachable;
-        let has_failed = |result: &Value| {
-            if is_unreachable { result["consecutiveFailures"] != 0 } else { result["alive"] == false }
+        let is_backup = match readiness(self.app, task) {
+            Readiness::Ready => false,
+            Readiness::Starting if !config.health_check => true,
+            Readiness::Starting | Readiness::Failed => return None,
         };
-        let is_live = is_running || matches!(text(&task["state"]), "TASK_STAGING" | "TASK_STARTING");
-        let is_backup = !is_running || results.len() < items(&self.app["healthChecks"]).len();
-        if !is_live || results.iter().any(has_failed) || (is_backup && config.health_check) {
-            return None;
-        }
         let definitions = &definitions(self.app)[..=self.index];
         let has_host_port = |definition: &Value| definition["containerPort"].is_null() || !definition["hostPort"].is_null();
         let (host, number) = match has_host_port(&definitions[self.index]) {

@@ -3,7 +3,11 @@
 //! After a restore, the stored state may lack tasks and volumes. So a framework reads this list before it kills a task that it
 //! does not know, and before it creates a volume. Masters that were restored lately also list all of the framework's tasks.
 
-use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    time::Duration,
+};
 
 use libprocess::{
     Exit, Node,
@@ -21,13 +25,17 @@ use mesos_protocol::{
     roles::Role,
     status::{Source, TaskState, TaskStatus},
 };
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::{LabelKeys, Unknown};
 
 /// The master visits all agents for a read, so requests that follow each other closely share one.
 const MIN_INTERVAL: Duration = millis(500);
 const READ_TIMEOUT: Duration = secs(15);
+/// The interval between reads while a load balancer waits for agents.
+const AGENT_POLL_INTERVAL: Duration = secs(3);
+/// For this long after a restore, load balancers keep the tasks of the agents that have not returned.
+const KEEP_PERIOD: Duration = Duration::from_hours(24);
 
 #[derive(Deserialize)]
 struct Page {
@@ -36,6 +44,7 @@ struct Page {
     awaits_agents: bool,
     #[serde(default)]
     is_restored: bool,
+    restored_at: Option<Duration>,
 }
 
 #[derive(Deserialize)]
@@ -107,6 +116,24 @@ impl Agent {
     }
 }
 
+/// What has returned to restored masters. A load balancer gets it as the member `restore` of its list of apps.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Restore {
+    /// When the masters were restored, since the Unix epoch.
+    time: Duration,
+    /// The names and IP addresses of the registered agents.
+    hosts: BTreeSet<String>,
+    /// The framework's tasks on those.
+    tasks: Vec<TaskId>,
+}
+
+impl Restore {
+    fn add(&mut self, agent: &Agent) {
+        self.hosts.extend([agent.hostname.clone(), agent.address.ip().to_string()]);
+        self.tasks.extend(agent.active_tasks.iter().map(|task| task.id.clone()));
+    }
+}
+
 /// The result of one read.
 #[derive(Debug, Default)]
 pub struct Listing {
@@ -118,6 +145,7 @@ pub struct Listing {
     pub is_restored: bool,
     /// If so, all of the framework's tasks, unless the list is partial.
     pub tasks: Vec<ActiveTask>,
+    restore: Option<Restore>,
 }
 
 impl Listing {
@@ -131,6 +159,9 @@ impl Listing {
             let Some(page) = mesos_driver::internal::read_master_if_served::<Page>(node, &path, READ_TIMEOUT).await? else {
                 break;
             };
+            if let Some(time) = page.restored_at {
+                listing.restore.get_or_insert_default().time = time;
+            }
             for agent in page.agents {
                 listing.add(agent, keys, framework, node.clock().since_epoch());
             }
@@ -146,6 +177,9 @@ impl Listing {
     }
 
     fn add(&mut self, mut agent: Agent, keys: LabelKeys, framework: &FrameworkId, now: Duration) {
+        if let Some(restore) = &mut self.restore {
+            restore.add(&agent);
+        }
         for (owner, mut reserved) in keys.offered(&agent.resources) {
             let Some(role) = reserved.resources.iter().find_map(Resource::reserved_for).cloned() else { continue };
             reserved.resources.allocate(&role);
@@ -190,6 +224,8 @@ pub struct Inventory {
     /// The read that would show the tasks that a restore has left unrecorded, until it has ended.
     search: Option<Ticket>,
     has_searched: bool,
+    /// From the last complete read.
+    restore: Option<Restore>,
 }
 
 impl Inventory {
@@ -214,6 +250,18 @@ impl Inventory {
         self.has_searched
     }
 
+    /// What a load balancer needs to know about a recent restore. `now` is the time since the Unix epoch.
+    pub fn recent_restore(&self, now: Duration) -> Option<&Restore> {
+        self.restore.as_ref().filter(|restore| now < restore.time + KEEP_PERIOD)
+    }
+
+    /// A load balancer keeps tasks until their agents return, which only a read shows.
+    pub fn on_agents_awaited(&mut self, now: Duration) {
+        if self.restore.is_some() && !self.is_reading && now + MIN_INTERVAL >= self.next_start + AGENT_POLL_INTERVAL {
+            self.request();
+        }
+    }
+
     /// The master does not know a recorded task. After a restore, an unrecorded one may run in its place.
     pub fn on_task_missing(&mut self) {
         if self.is_restored {
@@ -224,8 +272,14 @@ impl Inventory {
     /// Call it with the result of each read, once the framework has seen its tasks.
     pub fn finish_search(&mut self, listing: Option<&Listing>) {
         self.is_restored = listing.map_or(self.is_restored, |listing| listing.is_restored);
-        // A read that fails must not hold up the tasks that need no volume.
-        let is_final = listing.is_none_or(|listing| !listing.is_partial);
+        let is_final = match listing {
+            Some(listing) => !listing.is_partial,
+            // A read that fails must not hold up the tasks that need no volume, unless there has been a restore.
+            None => !self.is_restored,
+        };
+        if is_final && let Some(listing) = listing {
+            self.restore.clone_from(&listing.restore);
+        }
         if is_final && self.search.is_some_and(|ticket| ticket <= self.started) {
             self.search = None;
             self.has_searched = true;

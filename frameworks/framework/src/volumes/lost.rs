@@ -13,7 +13,7 @@ use mesos_protocol::ids::TaskId;
 
 use super::{
     Unknown,
-    inventory::{ActiveTask, Inventory, Listing, Ticket},
+    inventory::{ActiveTask, Inventory, Listing, Restore, Ticket},
     requests,
 };
 use crate::{Step, table::Snapshot};
@@ -86,6 +86,16 @@ impl Step {
     /// See [`Inventory::has_searched_tasks`].
     pub(crate) fn has_searched_tasks(&self) -> bool {
         self.claims.lost.inventory.has_searched_tasks()
+    }
+
+    /// See [`Inventory::recent_restore`].
+    pub(crate) fn recent_restore(&self) -> Option<&Restore> {
+        self.claims.lost.inventory.recent_restore(self.now)
+    }
+
+    /// See [`Inventory::on_agents_awaited`].
+    pub(crate) fn on_agents_awaited(&mut self) {
+        self.claims.lost.inventory.on_agents_awaited(self.now);
     }
 
     /// Whether a group may launch, because no unrecorded task is about to be found. If not, the timer with the group's name is

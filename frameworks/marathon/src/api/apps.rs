@@ -12,6 +12,7 @@ use crate::{
     deployment::Plan,
     error::{Error, Result},
     model::{Action, Id, Spec, input},
+    scheduler,
 };
 
 const LIST_EMBEDS: [&str; 2] = ["counts", "deployments"];
@@ -71,12 +72,11 @@ impl Call {
     /// Encodes one app at a time, because a tree of all of them takes many times the memory.
     async fn list_apps(&self, group: &Id, member: &str, embed: Embed) -> Result<Response> {
         let requires_all = self.request.headers.contains_key(REQUIRE_ALL);
+        let mut restore = String::new();
         if requires_all {
             self.rights.check_sees_everything()?;
-            // After a restore, the stored tasks may have ended long ago. The load balancer keeps its last list meanwhile.
-            if !self.shared.volumes.lock().inventory.has_searched_tasks() {
-                return Err(Error::unavailable("it is comparing its tasks with the master's"));
-            }
+            // This comes before the statuses, so that the apps have seen the tasks of all agents that it names.
+            restore = self.restore_member()?;
         }
         let shows_policy = self.rights.has_users && (requires_all || self.flag("showPolicy", false)?);
         let policy = if shows_policy { r#","policyEnforced":true"# } else { "" };
@@ -94,7 +94,24 @@ impl Call {
                 apps.push(self.app_json(&definition, &self.status(&definition.id).await?, &embed).to_string());
             }
         }
-        Ok(Response::bytes("application/json", format!(r#"{{"{member}":[{}]{policy}}}"#, apps.join(",")).into()))
+        Ok(Response::bytes("application/json", format!(r#"{{"{member}":[{}]{policy}{restore}}}"#, apps.join(",")).into()))
+    }
+
+    /// The member that tells a load balancer about a recent restore, with a comma before it.
+    fn restore_member(&self) -> Result<String> {
+        let inventory = &mut self.shared.volumes.lock().inventory;
+        // After a restore, the stored tasks may have ended long ago. The load balancer keeps its last list meanwhile.
+        if !inventory.has_searched_tasks() {
+            return Err(Error::unavailable("it is comparing its tasks with the master's"));
+        }
+        let clock = self.shared.node.clock();
+        if self.request.query.contains_key("awaitsAgents") {
+            inventory.on_agents_awaited(clock.now());
+            // If the mailbox is full, the load balancer's next request tries again.
+            let _ = self.shared.scheduler.tell(scheduler::Message::ListVolumes(None));
+        }
+        let restore = inventory.recent_restore(clock.since_epoch());
+        Ok(restore.map(|restore| format!(r#","restore":{}"#, json!(restore))).unwrap_or_default())
     }
 
     async fn create_app(&self) -> Result<Response> {

@@ -7,31 +7,38 @@ use serde_json::{Value, json};
 use crate::{Services, service::Service};
 
 /// A partial list would make the load balancer drop the others, so the caller must see all roles.
-pub(super) fn apps(services: &Services, call: &Call<'_>, step: &Step) -> Result<Value, ApiError> {
+pub(super) fn apps(services: &Services, call: &Call<'_>, step: &mut Step) -> Result<Value, ApiError> {
     call.approver.check_all(Action::ViewFrameworks)?;
     call.approver.check_all(Action::ViewTasks)?;
     // After a restore, the stored tasks may have ended long ago. The load balancer keeps its last list meanwhile.
     if !step.has_searched_tasks() {
         return Err(ApiError::new(503, "the scheduler is comparing its tasks with the master's; try again in a moment"));
     }
+    if call.query("awaitsAgents").is_some() {
+        step.on_agents_awaited();
+    }
     let all = services.stacks.values().flat_map(|stack| stack.services.values());
     let is_labelled = |service: &&Service| service.spec.service.labels.keys().any(|key| key.starts_with("HAPROXY_"));
     let apps = all.filter(is_labelled).filter(|service| !service.conditions.stops).map(app);
     let has_users = call.approver.for_principal(None).is_under_policy();
-    Ok(json!({ "apps": Vec::from_iter(apps), "policyEnforced": has_users }))
+    Ok(json!({ "apps": Vec::from_iter(apps), "policyEnforced": has_users, "restore": step.recent_restore() }))
 }
 
 fn app(service: &Service) -> Value {
     let (spec, role) = (&service.spec, &service.spec.stack.role);
     let mut tasks = Vec::new();
-    let staying = service.replicas.all().values().filter(|replica| !replica.is_leaving);
-    for run in staying.flat_map(|replica| replica.serving()) {
+    let staying = service.replicas.all().iter().filter(|(_, replica)| !replica.is_leaving);
+    for (index, run) in staying.flat_map(|(index, replica)| replica.serving().map(move |run| (index, run))) {
         // A task of an earlier revision may have other ports.
         let own = service.spec_of(run.version);
         let port = |name| own.port_names().position(|own| own == name).and_then(|position| run.site.ports.get(position));
         let ports: Vec<_> = spec.port_names().map(port).collect();
         let state = if run.is_up() { "TASK_RUNNING" } else { "TASK_UNREACHABLE" };
-        tasks.push(json!({ "state": state, "host": run.site.host, "ports": ports }));
+        let mut task = json!({ "id": run.task, "state": state, "host": run.site.host, "ports": ports });
+        if spec.service.stateful {
+            task["statefulInstance"] = index.to_string().into();
+        }
+        tasks.push(task);
     }
     let definitions =
         spec.service.ports.iter().map(|port| json!({ "name": port.0.name, "port": port.0.service_port.get() }));
@@ -39,6 +46,7 @@ fn app(service: &Service) -> Value {
     json!({
         "id": format!("/{role}/stacks/{}/{}", spec.stack.name, spec.name),
         "role": role,
+        "instances": service.index_limit(),
         "labels": spec.service.labels,
         "portDefinitions": Vec::from_iter(definitions),
         "tasks": tasks,

@@ -1,6 +1,6 @@
 //! Applies the faults and the operator's changes, and tells the model what they excuse.
 
-use std::{collections::BTreeSet, iter::successors, time::Duration};
+use std::{collections::BTreeSet, iter::successors};
 
 use libprocess::time::secs;
 
@@ -15,7 +15,6 @@ use super::{
 #[derive(Clone)]
 pub(super) struct MastersBackup {
     bytes: Vec<u8>,
-    taken: Duration,
     definitions: Definitions,
     drained_hosts: BTreeSet<String>,
 }
@@ -188,7 +187,6 @@ impl Story {
         if let Some(bytes) = self.world.back_up_masters().await {
             self.masters_backup = Some(MastersBackup {
                 bytes,
-                taken: self.world.now(),
                 definitions: self.model.definitions.clone(),
                 drained_hosts: self.drained_hosts.clone(),
             });
@@ -196,20 +194,12 @@ impl Story {
     }
 
     pub(super) async fn restore_masters(&mut self) {
-        let Some(MastersBackup { bytes, taken, definitions, drained_hosts }) = self.masters_backup.clone() else { return };
+        let Some(MastersBackup { bytes, definitions, drained_hosts }) = self.masters_backup.clone() else { return };
         self.world.restore_masters(&bytes).await;
         self.model.restore(&definitions);
         self.drained_hosts.extend(drained_hosts);
         // The restored state does not know the tasks on agents that are away, so it starts others.
         self.expect_new_agent();
-        for agent in Vec::from_iter((0..AGENTS).filter(|agent| !self.world.is_present(*agent))) {
-            for service in Service::ALL {
-                let tasks = self.tasks_on(&self.world.host(agent), service);
-                let is_settled = definitions.workloads[&service.workload()].open_changes == 0;
-                let unknown = tasks.iter().filter(|task| task.started > taken || !is_settled).count();
-                self.model.service(service).lower_floor(unknown as u32);
-            }
-        }
         self.restarted.retain(|service, _| !self.model.definitions.workloads[&service.workload()].is_unknown);
         if self.model.workload(Workload::Shop).is_unknown {
             self.model.db_addresses.clear();

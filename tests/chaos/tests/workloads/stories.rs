@@ -50,6 +50,17 @@ fn tasks_that_are_newer_than_the_backup_outlast_a_restore() {
 }
 
 #[test]
+fn tasks_that_are_newer_than_the_backup_serve_while_their_agents_are_away() {
+    let crashes = [Web, Service::Api].map(CrashTask);
+    let moves = [LoseHost(0), Settle, Restart(Web), Restart(Service::Api), Settle];
+    for changes in [&crashes[..], &moves] {
+        let outage = [Settle, Away(Agents::All, CutFromMasters), RestoreMasters, Wait(120)];
+        let shape = Shape { db_has_volume: false, ..Shape::default() };
+        check(shape, &[&[Deploy(Web, Good), Deploy(Service::Api, Good), Settle, BackUpMasters], changes, &outage].concat());
+    }
+}
+
+#[test]
 fn release_that_is_newer_than_the_backup_serves_until_it_is_replaced() {
     let deploy = [BackUpMasters, Deploy(Web, Good), Deploy(Service::Api, Good), Settle];
     for absence in [&[][..], &[Away(Agents::One(3), Killed)]] {
@@ -96,6 +107,11 @@ fn failed_update_does_not_fall_back_to_a_rejected_release() {
 fn dependents_follow_a_replaced_database_but_not_its_scale() {
     let steps = [Deploy(Web, Good), Settle, Scale(Db, 2), Settle, Replace { index: 0, destroys_data: true }];
     check(Shape::default(), &steps);
+}
+
+#[test]
+fn dependents_follow_a_database_that_returns_from_a_scale_of_0() {
+    check(Shape::default(), &[Deploy(Web, Good), Settle, Scale(Db, 0), Restart(Web), Settle, Scale(Db, 1)]);
 }
 
 #[test]

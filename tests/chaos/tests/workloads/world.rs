@@ -2,17 +2,17 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    pin::pin,
     time::Duration,
 };
 
-use futures_util::future::{Either, select};
 use libprocess::{
     Node, Role,
     http::{Request, Response},
+    internal::within,
     testing::Sim,
     time::secs,
 };
+use mesos_discovery::internal::{ConfigInternal, Previewer};
 use mesos_kit::{Cluster, Ledger, Start, Volumes};
 use mesos_protocol::{flags, ids::TaskId, resources::Name, task::VariableValue};
 use serde_json::{Value, json};
@@ -119,6 +119,7 @@ pub(super) struct SimulatedCluster {
     cluster: Cluster,
     schedulers: BTreeMap<Scheduler, Vec<Instance>>,
     balancer: Node,
+    previewer: Previewer,
     /// The numbers of the cluster's agents whose hosts still exist.
     agents: Vec<usize>,
     absent: BTreeMap<usize, Absence>,
@@ -139,6 +140,7 @@ impl SimulatedCluster {
             cluster: cluster.agents(AGENTS as u8).start().await,
             schedulers: BTreeMap::new(),
             balancer: sim.node("10.0.4.1:9090").role(Role::Operator).start().await,
+            previewer: Previewer::default(),
             agents: Vec::from_iter(0..AGENTS),
             absent: BTreeMap::new(),
             doomed: Vec::new(),
@@ -204,21 +206,13 @@ impl SimulatedCluster {
     }
 
     /// What `mesos lb` would write now.
-    pub(super) async fn balancer_configuration(&self, scheduler: Scheduler) -> Option<String> {
-        use mesos_discovery::internal::ConfigInternal;
+    pub(super) async fn balancer_configuration(&mut self, scheduler: Scheduler) -> Option<String> {
         let address = self.running_instance(scheduler)?.address();
         let flag = if scheduler == Scheduler::Services { "services" } else { "marathon" };
         let line = format!("--group external --haproxy-config /nonexistent/haproxy.cfg --{flag} {address}");
         let mut config: mesos_discovery::lb::Config = flags::read(&line).unwrap();
         config.drop_default_marathon();
-        self.within(secs(1), mesos_discovery::lb::preview(&self.balancer, &config)).await?.ok()
-    }
-
-    async fn within<T>(&self, timeout: Duration, work: impl Future<Output = T>) -> Option<T> {
-        match select(pin!(work), pin!(self.sim.test_node().sleep(timeout))).await {
-            Either::Left((result, _)) => Some(result),
-            Either::Right(_) => None,
-        }
+        within(&self.sim.test_node(), secs(1), self.previewer.preview(&self.balancer, &config)).await?.ok()
     }
 
     fn running_instance(&self, scheduler: Scheduler) -> Option<&Node> {
@@ -229,7 +223,7 @@ impl SimulatedCluster {
     pub(super) async fn send(&self, scheduler: Scheduler, method: &str, path: &str, body: Value) -> Answer {
         let Some(node) = self.running_instance(scheduler) else { return Answer::Refused(0, "connection refused".into()) };
         let request = Request { method: method.into(), ..Request::post(path, &body) };
-        answer_of(self.within(REQUEST_TIMEOUT, node.serve(request)).await)
+        answer_of(within(&self.sim.test_node(), REQUEST_TIMEOUT, node.serve(request)).await)
     }
 
     pub(super) async fn get(&self, scheduler: Scheduler, path: &str) -> Option<Value> {
@@ -247,7 +241,7 @@ impl SimulatedCluster {
         let Some(leader) = self.leading_master().await else { return Answer::Refused(0, "no master leads".into()) };
         let mut request = Request::post(path, body);
         request.headers.insert("content-type".into(), "application/json".into());
-        answer_of(self.within(REQUEST_TIMEOUT, self.cluster.masters()[leader].serve(request)).await)
+        answer_of(within(&self.sim.test_node(), REQUEST_TIMEOUT, self.cluster.masters()[leader].serve(request)).await)
     }
 
     async fn leading_master(&self) -> Option<usize> {

@@ -107,7 +107,7 @@ impl World {
     pub(super) async fn observe(&mut self) {
         self.answered.clear();
         for scheduler in [Scheduler::Services, Scheduler::Marathon] {
-            let configuration = match &self.cluster {
+            let configuration = match &mut self.cluster {
                 Cluster::Simulated(cluster) => cluster.balancer_configuration(scheduler).await,
                 Cluster::Real(cluster) => cluster.balancer_configuration(),
             };

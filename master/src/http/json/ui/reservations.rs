@@ -1,6 +1,7 @@
 //! The reservations that have a label, with the tasks that use them. Offers show a framework only the unused ones.
 //!
-//! After a restore, the list also describes all of the framework's tasks, so that it can keep those that its state lacks.
+//! After a restore, the list has all agents that have returned. It also describes all of the framework's tasks, so that the
+//! framework can keep those that its state lacks.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,10 +40,10 @@ pub(super) fn page(query: &ReservationQuery, framework: Option<&str>, process: &
         let resources = agent.info.resources.filter(|resource| owner_of(resource, &query.label).is_some());
         let tasks = tasks_by_agent.remove(&agent.id).unwrap_or_default();
         let described = if is_restored { Vec::from_iter(tasks.iter().map(|task| describe(task))) } else { Vec::new() };
-        if resources.is_empty() && described.is_empty() {
+        if resources.is_empty() && !is_restored {
             continue;
         }
-        listed += resources.len() + described.len();
+        listed += (resources.len() + described.len()).max(1);
         agents.push(json!({
             "id": agent.id,
             "hostname": agent.info.hostname,
@@ -59,7 +60,14 @@ pub(super) fn page(query: &ReservationQuery, framework: Option<&str>, process: &
         }
     }
     let awaits_agents = is_restored && query.now < snapshot.elected_at + agent_wait(view);
-    json!({ "agents": agents, "next": next, "awaits_agents": awaits_agents, "is_restored": is_restored })
+    let restored_at = if is_restored { process.restored_at } else { None };
+    json!({
+        "agents": agents,
+        "next": next,
+        "awaits_agents": awaits_agents,
+        "is_restored": is_restored,
+        "restored_at": restored_at,
+    })
 }
 
 /// The framework's active tasks.
