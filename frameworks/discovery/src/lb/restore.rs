@@ -89,17 +89,18 @@ impl Kept {
 
     /// Drops the tasks that the scheduler now speaks for, has given up or has replaced.
     fn review(&mut self, app: &Value, returned: &Returned<'_>) {
-        let listed = items(&app["tasks"]);
-        let confirmed = listed.iter().filter(|task| returned.tasks.contains(text(&task["id"])) && is_serving(app, task));
-        let instances = app["instances"].as_u64().unwrap_or(0) as usize;
-        if confirmed.count() >= instances.min(self.original_count) {
+        let live = Vec::from_iter(items(&app["tasks"]).iter().filter(|task| readiness(app, task) != Readiness::Failed));
+        let wanted = self.original_count.min(app["instances"].as_u64().unwrap_or(0) as usize);
+        // While the scheduler counts on a task of the backup, it may stop others although that one has ended long ago.
+        let are_confirmed = live.iter().all(|task| returned.tasks.contains(text(&task["id"])));
+        let serving = live.iter().filter(|task| is_serving(app, task)).map(|task| instance(task)).collect_set();
+        if wanted == 0 || (are_confirmed && serving.len() >= wanted) {
             self.tasks.clear();
         }
         self.tasks.retain(|task| !returned.hosts.contains(text(&task["host"])));
 
         // Two tasks of a stateful instance must never both get requests, unless neither agent can be asked.
-        let live = listed.iter().filter(|task| readiness(app, task) != Readiness::Failed);
-        let hosts = live.filter_map(|task| Some((stateful_instance(task)?, text(&task["host"])))).collect_map();
+        let hosts = live.iter().filter_map(|task| Some((stateful_instance(task)?, text(&task["host"])))).collect_map();
         self.tasks.retain(|task| {
             let Some(instance) = stateful_instance(task) else { return true };
             match hosts.get(instance) {
@@ -115,9 +116,14 @@ fn is_serving(app: &Value, task: &Value) -> bool {
     readiness(app, task) == Readiness::Ready
 }
 
-/// The name that all tasks of a stateful instance share: that of a stack's instance, or the id of an app's first volume.
+/// An instance of a stack has two tasks during an update. That of an app never has.
+fn instance(task: &Value) -> &str {
+    task["instance"].as_str().unwrap_or(text(&task["id"]))
+}
+
+/// The name that all tasks of a stateful instance share. For an app, it is the id of the first volume.
 fn stateful_instance(task: &Value) -> Option<&str> {
-    task["statefulInstance"].as_str().or(task["localVolumes"][0]["persistenceId"].as_str())
+    if task["stateful"] == true { Some(instance(task)) } else { task["localVolumes"][0]["persistenceId"].as_str() }
 }
 
 #[cfg(test)]
@@ -130,7 +136,7 @@ mod tests {
     fn task(name: &str) -> Value {
         let (id, host) = name.split_once('@').unwrap();
         let instance = id.starts_with("db").then_some("db-0");
-        json!({ "id": id, "host": host, "state": "TASK_RUNNING", "statefulInstance": instance })
+        json!({ "id": id, "host": host, "state": "TASK_RUNNING", "instance": instance, "stateful": instance.is_some() })
     }
 
     fn snapshot(instances: u32, tasks: &[&str]) -> Value {
@@ -164,6 +170,12 @@ mod tests {
         assert_eq!(backends(&mut memory, restored(2, &["old@a", "same@b"], &["b"])), "old same new");
         assert_eq!(backends(&mut memory, restored(2, &["same@b"], &["a", "b"])), "same");
         assert!(!memory.awaits_agents());
+    }
+
+    #[test]
+    fn task_stays_while_the_scheduler_counts_on_an_absent_one() {
+        let mut memory = memory_of(&["new@a"]);
+        assert_eq!(backends(&mut memory, restored(1, &["old@a", "surplus@b"], &["b"])), "old surplus new");
     }
 
     #[test]

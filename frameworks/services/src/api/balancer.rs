@@ -34,11 +34,14 @@ fn app(service: &Service) -> Value {
         let port = |name| own.port_names().position(|own| own == name).and_then(|position| run.site.ports.get(position));
         let ports: Vec<_> = spec.port_names().map(port).collect();
         let state = if run.is_up() { "TASK_RUNNING" } else { "TASK_UNREACHABLE" };
-        let mut task = json!({ "id": run.task, "state": state, "host": run.site.host, "ports": ports });
-        if spec.service.stateful {
-            task["statefulInstance"] = index.to_string().into();
-        }
-        tasks.push(task);
+        tasks.push(json!({
+            "id": run.task,
+            "instance": index.to_string(),
+            "stateful": spec.service.stateful,
+            "state": state,
+            "host": run.site.host,
+            "ports": ports,
+        }));
     }
     let definitions =
         spec.service.ports.iter().map(|port| json!({ "name": port.0.name, "port": port.0.service_port.get() }));
