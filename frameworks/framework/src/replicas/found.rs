@@ -38,8 +38,13 @@ impl Replicas {
         let site = Site::of(&task.offer, ports);
         let run = Run::found(&task.status, version, configuration, site.clone(), step.now);
         // Of two tasks that are up, the newer has replaced the other.
-        let is_better = |other: &ActiveTask| !run.is_up() || other.started >= task.started;
-        if replica.runs().any(|own| !own.is_stopping && active.get(&own.task).is_some_and(|other| is_better(other))) {
+        let is_better = |own: &Run| {
+            let Some(listed) = active.get(&own.task) else { return false };
+            // The stored state may be older than the master's list.
+            let is_up = own.is_up() || Run::found(&listed.status, version, String::new(), site.clone(), step.now).is_up();
+            !run.is_up() || (is_up && listed.started >= task.started)
+        };
+        if replica.runs().any(|own| !own.is_stopping && is_better(own)) {
             return false;
         }
         for replaced in [replica.run.take(), replica.old.take()].into_iter().flatten() {
