@@ -284,6 +284,9 @@ impl Replicas {
             }
             loaded.replicas.insert(index, replica);
         }
+        if loaded.has_tasks() {
+            step.recent_offers.note_failover(step.now);
+        }
         Ok(loaded)
     }
 

@@ -23,6 +23,8 @@ pub struct RecentOffers {
     last_offer: Duration,
     /// When the first offer came after a silence.
     resumed_at: Duration,
+    /// When this leader took over tasks from another.
+    failed_over_at: Option<Duration>,
 }
 
 impl RecentOffers {
@@ -45,6 +47,10 @@ impl RecentOffers {
         }
     }
 
+    pub(crate) fn note_failover(&mut self, now: Duration) {
+        self.failed_over_at = Some(now);
+    }
+
     /// Call it when an agent is lost.
     pub fn forget(&mut self, agent: &AgentId) {
         self.agents.remove(agent);
@@ -57,7 +63,9 @@ impl RecentOffers {
     }
 
     /// Whether a demand got no offer at all until just now. Then all agents may have been away, and are returning.
+    /// A new leader cannot tell, so it assumes that.
     pub(super) fn are_agents_returning(&self, waiting_since: Duration, now: Duration) -> bool {
-        self.resumed_at > waiting_since + secs(2) && now < self.resumed_at + RETURN_TIME
+        let is_new_leader = self.failed_over_at.is_some_and(|time| now < time + RETURN_TIME);
+        is_new_leader || (self.resumed_at > waiting_since + secs(2) && now < self.resumed_at + RETURN_TIME)
     }
 }

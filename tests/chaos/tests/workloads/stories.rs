@@ -7,6 +7,7 @@ use super::{
         Absence::*,
         Agents, Job,
         Quality::*,
+        Replicated,
         Service::{self, Db, Web},
         Shape,
         Step::{self, *},
@@ -29,6 +30,13 @@ fn check_all_workloads(shape: Shape, steps: &[Step]) {
 fn tasks_outlast_the_absence_of_all_agents() {
     let steps = [Away(Agents::All, Paused), Wait(60), Settle, Away(Agents::All, CutFromMasters), Wait(60)];
     check_all_workloads(Shape::default(), &steps);
+}
+
+#[test]
+fn new_scheduler_waits_for_the_agents_that_return_with_it() {
+    let shape = Shape { web_instances: 3, ..Shape::default() };
+    let outage = [Away(Agents::All, Paused), KillSchedulers(Replicated::All), Wait(60), Settle];
+    check(shape, &[&[Deploy(Web, Good), Settle][..], &outage, &outage, &outage].concat());
 }
 
 #[test]
@@ -58,6 +66,14 @@ fn tasks_that_are_newer_than_the_backup_serve_while_their_agents_are_away() {
         let shape = Shape { db_has_volume: false, ..Shape::default() };
         check(shape, &[&[Deploy(Web, Good), Deploy(Service::Api, Good), Settle, BackUpMasters], changes, &outage].concat());
     }
+}
+
+#[test]
+fn returning_task_is_preferred_to_a_successor_that_is_not_ready() {
+    let changes = [Deploy(Web, Good), Settle, BackUpMasters, Away(Agents::All, PowerCut), Settle];
+    // The restored masters give the agents up after ten minutes, just before they return.
+    let outage = [Away(Agents::AllBut(3), Killed), RestoreMasters, Wait(600)];
+    check(Shape { web_instances: 3, ..Shape::default() }, &[&changes[..], &outage].concat());
 }
 
 #[test]
