@@ -71,13 +71,10 @@ fn upgrade_restarts_nothing_but_a_later_move_does() {
 
 #[test]
 fn stalled_restart_for_a_changed_address_needs_attention() {
-    let mut rig = Rig::with(released_state());
-    rig.0.advance(secs(60));
-    assert_eq!(rig.0.call("POST", "/v1/stacks/shop/services/db/replace", json!({"index": 0, "force": true})).0, 200);
-    let old = rig.0.killed[0].clone();
-    rig.0.update(&old, TaskState::Killed);
-    let db = rig.0.offer("other", "cpus:1;mem:1024;ports:[31000-31010]").remove(0);
-    // The new database does not start, so the web server is held back.
+    let mut stored = released_state();
+    let configuration = &mut stored.get_mut("mesos/replica/shop.web/0").unwrap()["run"]["configuration"];
+    *configuration = format!(r#"{} {{"db":{{"0":"outdated"}}}}"#, configuration.as_str().unwrap()).into();
+    let mut rig = Rig::with(stored);
     let row = |rig: &mut Rig| rig.0.call("GET", "/framework/list", Value::Null).1["rows"][0].clone();
     rig.0.advance(secs(6));
     assert!(!row(&mut rig).to_string().contains("outdated address"));
@@ -87,11 +84,11 @@ fn stalled_restart_for_a_changed_address_needs_attention() {
     assert_eq!((&stalled["state"], &stalled["problem"]), (&json!("degraded"), &json!("failing")), "{stalled}");
     assert!(stalled.to_string().contains("web: instance 0 has an outdated address"), "{stalled}");
 
-    rig.0.update(&db.task_id, TaskState::Running);
-    rig.0.advance(secs(6));
     let web = rig.0.offer("third", "cpus:1;mem:1024;ports:[31000-31010]").remove(0);
     rig.0.update(&web.task_id, TaskState::Running);
     rig.0.advance(secs(60));
+    let old = rig.0.killed[0].clone();
+    rig.0.update(&old, TaskState::Killed);
     assert!(row(&mut rig)["problem"].is_null(), "{}", row(&mut rig));
 }
 
