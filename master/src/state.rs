@@ -41,7 +41,7 @@ pub(crate) struct State {
     /// Agents that did not answer for too long.
     pub(crate) unreachable: TrackedMap<AgentId, Unreachable>,
     /// Agents that the registry lists as gone, with the time of marking since the Unix epoch.
-    pub(crate) gone: BTreeMap<AgentId, Duration>,
+    pub(crate) gone: TrackedMap<AgentId, Duration>,
     /// The registry's committed policy.
     pub(crate) policy: Policy,
     /// The policy's maintenance schedule, by machine.

@@ -43,6 +43,8 @@ pub(crate) struct View {
     pub(crate) agents: OrdMap<AgentId, Arc<AgentView>>,
     pub(crate) recovered: OrdMap<AgentId, Arc<AgentInfo>>,
     pub(crate) unreachable: OrdMap<AgentId, Absent>,
+    /// With the time of marking since the Unix epoch.
+    pub(crate) gone: OrdMap<AgentId, Duration>,
     /// Includes completed frameworks.
     pub(crate) frameworks: OrdMap<FrameworkId, Arc<FrameworkView>>,
     /// Oldest first.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use libprocess::internal::collections::{Collect, LookupMap};
+use libprocess::internal::collections::LookupMap;
 use mesos_allocator::Subscription;
 use mesos_protocol::ids::{AgentId, Term};
 
@@ -20,7 +20,7 @@ impl Master {
         let state = State {
             recovered: registry.agents.into_iter().collect(),
             unreachable: registry.unreachable.into_iter().map(|(id, absent)| (id, seen_by_another(absent))).collect(),
-            gone: registry.gone.into_iter().map(|(id, absent)| (id, absent.since)).collect_map(),
+            gone: registry.gone.into_iter().map(|(id, absent)| (id, absent.since)).collect(),
             machines: policy::index(&registry.policy.schedule),
             policy: registry.policy,
             ..State::default()

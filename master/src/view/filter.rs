@@ -34,6 +34,7 @@ impl View {
         let mut view = View { completed: self.completed.clone(), totals: self.totals.clone(), ..View::default() };
         // No endpoint shows the resources of these agents.
         view.unreachable = self.unreachable.clone();
+        view.gone = self.gone.clone();
         let mut visible = View::default();
         for framework in self.frameworks.values().filter(|framework| approver.sees_framework(&framework.info)) {
             visible.frameworks.insert(framework.id.clone(), framework.clone());

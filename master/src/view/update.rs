@@ -61,6 +61,10 @@ impl View {
             Some(agent) => drop(self.unreachable.insert(id, Absent { info: agent.info.clone(), since: agent.since })),
             None => drop(self.unreachable.remove(&id)),
         });
+        state.gone.drain_changes(|id, since| match since {
+            Some(since) => drop(self.gone.insert(id, *since)),
+            None => drop(self.gone.remove(&id)),
+        });
         while self.completed.len() > state.completed.len()
             && let Some(id) = self.completed.pop_front()
         {

@@ -4,7 +4,7 @@
 //! returns. Until then, only the load balancer knows them. HAProxy's own check decides whether they get requests.
 //!
 //! For a day after a restore, a snapshot has the member `restore`, with its `time`, the `hosts` whose agents have returned,
-//! and the `tasks` that these agents have.
+//! the `tasks` that these agents have, and the ids of the agents that have been marked `gone`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,6 +38,8 @@ struct Kept {
 struct Returned<'a> {
     hosts: BTreeSet<&'a str>,
     tasks: BTreeSet<&'a str>,
+    /// These agents never will.
+    gone: BTreeSet<&'a str>,
 }
 
 impl Memory {
@@ -61,7 +63,7 @@ impl Memory {
         }
 
         let names = |member: &str| items(&restore[member]).iter().map(text).collect_set();
-        let returned = Returned { hosts: names("hosts"), tasks: names("tasks") };
+        let returned = Returned { hosts: names("hosts"), tasks: names("tasks"), gone: names("gone") };
         for app in snapshot.get_mut("apps").and_then(Value::as_array_mut).into_iter().flatten() {
             let id = text(&app["id"]).to_owned();
             let mut tasks = Vec::from_iter(items(&app["tasks"]).iter().filter(|task| is_serving(app, task)).cloned());
@@ -97,7 +99,8 @@ impl Kept {
         if wanted == 0 || (are_confirmed && serving.len() >= wanted) {
             self.tasks.clear();
         }
-        self.tasks.retain(|task| !returned.hosts.contains(text(&task["host"])));
+        self.tasks
+            .retain(|task| !returned.hosts.contains(text(&task["host"])) && !returned.gone.contains(text(&task["slaveId"])));
 
         // Two tasks of a stateful instance must never both get requests, unless neither agent can be asked.
         let hosts = live.iter().filter_map(|task| Some((stateful_instance(task)?, text(&task["host"])))).collect_map();
@@ -136,7 +139,7 @@ mod tests {
     fn task(name: &str) -> Value {
         let (id, host) = name.split_once('@').unwrap();
         let instance = id.starts_with("db").then_some("db-0");
-        json!({ "id": id, "host": host, "state": "TASK_RUNNING", "instance": instance, "stateful": instance.is_some() })
+        json!({ "id": id, "host": host, "slaveId": host, "state": "TASK_RUNNING", "instance": instance, "stateful": instance.is_some() })
     }
 
     fn snapshot(instances: u32, tasks: &[&str]) -> Value {
@@ -188,10 +191,12 @@ mod tests {
     }
 
     #[test]
-    fn task_leaves_when_it_is_replaced_stopped_or_removed() {
+    fn task_leaves_when_it_is_replaced_stopped_removed_or_gone() {
         let mut removed = restored(1, &[], &[]);
         removed["apps"] = json!([]);
-        for last in [restored(1, &["next@b"], &["b"]), restored(0, &[], &[]), removed, snapshot(1, &[])] {
+        let mut gone = restored(1, &[], &[]);
+        gone["restore"]["gone"] = json!(["a"]);
+        for last in [restored(1, &["next@b"], &["b"]), restored(0, &[], &[]), removed, gone, snapshot(1, &[])] {
             let mut memory = memory_of(&["new@a"]);
             assert_eq!(backends(&mut memory, restored(1, &[], &["b"])), "new");
             assert!(!backends(&mut memory, last).contains("new"));

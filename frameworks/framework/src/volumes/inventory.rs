@@ -45,6 +45,8 @@ struct Page {
     #[serde(default)]
     is_restored: bool,
     restored_at: Option<Duration>,
+    #[serde(default)]
+    gone_agents: Vec<AgentId>,
 }
 
 #[derive(Deserialize)]
@@ -125,6 +127,8 @@ pub struct Restore {
     hosts: BTreeSet<String>,
     /// The framework's tasks on those.
     tasks: Vec<TaskId>,
+    /// The agents that have been marked gone since.
+    gone: Vec<AgentId>,
 }
 
 impl Restore {
@@ -160,7 +164,9 @@ impl Listing {
                 break;
             };
             if let Some(time) = page.restored_at {
-                listing.restore.get_or_insert_default().time = time;
+                let restore = listing.restore.get_or_insert_default();
+                restore.time = time;
+                restore.gone.extend(page.gone_agents);
             }
             for agent in page.agents {
                 listing.add(agent, keys, framework, node.clock().since_epoch());

@@ -39,6 +39,7 @@ fn app(service: &Service) -> Value {
             "instance": index.to_string(),
             "stateful": spec.service.stateful,
             "state": state,
+            "slaveId": run.site.agent,
             "host": run.site.host,
             "ports": ports,
         }));

@@ -61,12 +61,19 @@ pub(super) fn page(query: &ReservationQuery, framework: Option<&str>, process: &
     }
     let awaits_agents = is_restored && query.now < snapshot.elected_at + agent_wait(view);
     let restored_at = if is_restored { process.restored_at } else { None };
+    let mut gone_agents = Vec::new();
+    if let Some(time) = restored_at
+        && next.is_none()
+    {
+        gone_agents.extend(view.gone.iter().filter(|(_, since)| **since >= time).map(|(id, _)| id));
+    }
     json!({
         "agents": agents,
         "next": next,
         "awaits_agents": awaits_agents,
         "is_restored": is_restored,
         "restored_at": restored_at,
+        "gone_agents": gone_agents,
     })
 }
 
