@@ -212,7 +212,7 @@ impl SimulatedCluster {
         let line = format!("--group external --haproxy-config /nonexistent/haproxy.cfg --{flag} {address}");
         let mut config: mesos_discovery::lb::Config = flags::read(&line).unwrap();
         config.drop_default_marathon();
-        within(&self.sim.test_node(), secs(1), self.previewer.preview(&self.balancer, &config)).await?.ok()
+        within(self.sim.test_node(), secs(1), self.previewer.preview(&self.balancer, &config)).await?.ok()
     }
 
     fn running_instance(&self, scheduler: Scheduler) -> Option<&Node> {
@@ -223,7 +223,7 @@ impl SimulatedCluster {
     pub(super) async fn send(&self, scheduler: Scheduler, method: &str, path: &str, body: Value) -> Answer {
         let Some(node) = self.running_instance(scheduler) else { return Answer::Refused(0, "connection refused".into()) };
         let request = Request { method: method.into(), ..Request::post(path, &body) };
-        answer_of(within(&self.sim.test_node(), REQUEST_TIMEOUT, node.serve(request)).await)
+        answer_of(within(self.sim.test_node(), REQUEST_TIMEOUT, node.serve(request)).await)
     }
 
     pub(super) async fn get(&self, scheduler: Scheduler, path: &str) -> Option<Value> {
@@ -241,7 +241,7 @@ impl SimulatedCluster {
         let Some(leader) = self.leading_master().await else { return Answer::Refused(0, "no master leads".into()) };
         let mut request = Request::post(path, body);
         request.headers.insert("content-type".into(), "application/json".into());
-        answer_of(within(&self.sim.test_node(), REQUEST_TIMEOUT, self.cluster.masters()[leader].serve(request)).await)
+        answer_of(within(self.sim.test_node(), REQUEST_TIMEOUT, self.cluster.masters()[leader].serve(request)).await)
     }
 
     async fn leading_master(&self) -> Option<usize> {
