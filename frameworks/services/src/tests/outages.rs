@@ -1,5 +1,13 @@
 //! What the stored state keeps about outages, rollbacks and dependencies, and what becomes of the state of release 0.5.0.
 
+use mesos_framework::internal::inventory::ActiveTask;
+use mesos_protocol::{
+    container::DiscoveryInfo,
+    ids::{AgentId, FrameworkId, OfferId},
+    offer::Offer,
+    status::{Source, TaskStatus},
+};
+
 use super::*;
 
 fn shop(release: u32) -> String {
@@ -90,6 +98,34 @@ fn stalled_restart_for_a_changed_address_needs_attention() {
     let old = rig.0.killed[0].clone();
     rig.0.update(&old, TaskState::Killed);
     assert!(row(&mut rig)["problem"].is_null(), "{}", row(&mut rig));
+}
+
+#[test]
+fn task_that_returns_after_a_restore_is_preferred_to_a_successor_that_is_not_up() {
+    let mut rig = Rig::with(released_state());
+    let of_backup = rig.web_task();
+    rig.0.update(&of_backup, TaskState::Lost);
+    rig.0.advance(secs(60));
+    let successor = rig.0.offer("other", "cpus:1;mem:1024;ports:[31000-31010]").remove(0);
+
+    let listed = |id: &TaskId, state, started| {
+        let agent = AgentId::new(id.as_str()).unwrap();
+        let offer =
+            Offer::of(OfferId::new("listed").unwrap(), FrameworkId::new("services").unwrap(), agent, Default::default());
+        ActiveTask {
+            name: successor.name.clone(),
+            status: TaskStatus::new(id.clone(), state, Source::Master),
+            started: Some(secs(started)),
+            offer: Offer { role: "eng".parse().unwrap(), ..offer },
+            reservation: None,
+            discovery: successor.discovery.as_ref().map(|discovery| DiscoveryInfo::clone(discovery)),
+        }
+    };
+    let returning = TaskId::new("returning").unwrap();
+    let tasks = [listed(&returning, TaskState::Running, 1), listed(&successor.task_id, TaskState::Starting, 2)];
+    rig.0.apply(|services, step| services.on_restored(&tasks, step));
+    assert_eq!(rig.web_task(), returning);
+    assert_eq!(rig.0.killed, [successor.task_id]);
 }
 
 #[test]

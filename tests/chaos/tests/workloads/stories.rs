@@ -69,14 +69,6 @@ fn tasks_that_are_newer_than_the_backup_serve_while_their_agents_are_away() {
 }
 
 #[test]
-fn returning_task_is_preferred_to_a_successor_that_is_not_ready() {
-    let changes = [Deploy(Web, Good), Settle, BackUpMasters, Away(Agents::All, PowerCut), Settle];
-    // The restored masters give the agents up after ten minutes, just before they return.
-    let outage = [Away(Agents::AllBut(3), Killed), RestoreMasters, Wait(600)];
-    check(Shape { web_instances: 3, ..Shape::default() }, &[&changes[..], &outage].concat());
-}
-
-#[test]
 fn release_that_is_newer_than_the_backup_serves_until_it_is_replaced() {
     let deploy = [BackUpMasters, Deploy(Web, Good), Deploy(Service::Api, Good), Settle];
     for absence in [&[][..], &[Away(Agents::One(3), Killed)]] {
