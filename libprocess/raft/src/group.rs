@@ -222,9 +222,14 @@ impl Group {
                 self.check_entries(from, vote.term, &entries).await?;
                 let has_commands = entries.iter().any(|entry| entry.command().is_some());
                 if has_commands && !self.store.admit_commands(self.shared.config.election_timeout / 2).await {
-                    // The commit index lets it apply, and so write, the entries that it has.
-                    self.append(vote, previous, committed, &[]).await?;
-                    return Err(Rejection::unavailable("its disk does not keep up with the writes"));
+                    // An uncommitted entry leaves the budget only once it is replaced, or committed and written to the table.
+                    let settling = self.store.settling_prefix(&entries);
+                    return match self.append(vote, previous, committed, settling).await? {
+                        Response::Done if settling.len() < entries.len() => {
+                            Err(Rejection::unavailable("its disk does not keep up with the writes"))
+                        }
+                        response => Ok(response),
+                    };
                 }
                 self.append(vote, previous, committed, &entries).await
             }

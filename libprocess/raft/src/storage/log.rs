@@ -109,6 +109,19 @@ impl Store {
         self.recount_log();
     }
 
+    /// The first of a leader's entries that this log has already, and the one that replaces its end, if there is one.
+    pub(crate) fn settling_prefix<'a>(&self, entries: &'a [Entry]) -> &'a [Entry] {
+        let contents = self.contents.lock();
+        for (position, entry) in entries.iter().enumerate() {
+            match contents.entries.get(&entry.id.index) {
+                Some(own) if own.id == entry.id => {}
+                Some(_) => return &entries[..=position],
+                None => return &entries[..position],
+            }
+        }
+        entries
+    }
+
     /// The last index to purge after a snapshot at `index`, keeping at most `keep` entries.
     pub(crate) fn purge_point(&self, index: u64, keep: u64) -> Option<u64> {
         let retained =

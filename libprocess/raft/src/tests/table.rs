@@ -123,3 +123,61 @@ fn reads_and_copies_agree_with_a_map() {
         }
     });
 }
+
+/// Three members whose tables are on disk, and have these keys. They may keep 1 MiB of entries that are in no table yet.
+async fn group_of_three(sim: &Sim, keys: &[u8]) -> (Vec<Node>, Vec<Replica<Stored>>) {
+    let mut nodes = Vec::new();
+    let mut replicas = Vec::new();
+    for n in 0..3 {
+        let node = sim.node(&address(n)).start().await;
+        replicas.push(start_member(&node).await);
+        nodes.push(node);
+    }
+    let leader = leader_among(sim, &replicas).await;
+    for key in keys {
+        replicas[leader].propose(put(*key, 10)).await.unwrap();
+    }
+    sim.clock().advance(secs(1)).await;
+    (nodes, replicas)
+}
+
+async fn start_member(node: &Node) -> Replica<Stored> {
+    let table = TableConfig { since_version: 1, budget: Budget::new(1 << 20, 1 << 24, 1 << 24), damage: Arc::default() };
+    let config = ConfigInternal::compare_states(ConfigInternal::table(of_three().snapshot_every(1000), table));
+    start_as(node, config).await.unwrap()
+}
+
+async fn leader_among(sim: &Sim, replicas: &[Replica<Stored>]) -> usize {
+    poll(sim.test_node(), || replicas.iter().position(Replica::is_leading)).await.unwrap()
+}
+
+fn put(key: u8, bytes: usize) -> Update {
+    Update(vec![(vec![key].into(), RowChange::put(vec![7; bytes]))])
+}
+
+#[test]
+fn former_leader_replaces_a_large_uncommitted_entry() {
+    simulate(seeds(3), async |sim| {
+        let (nodes, mut replicas) = group_of_three(&sim, &[1]).await;
+        let old = leader_among(&sim, &replicas).await;
+        let others = Vec::from_iter((0..3).filter(|n| *n != old));
+        for n in &others {
+            sim.crash(&nodes[*n]);
+        }
+        assert_eq!(replicas[old].propose(put(2, 700_000)).await, Err(Error::NotLeader));
+        sim.crash(&nodes[old]);
+        for n in others {
+            replicas[n] = start_member(&sim.restart(&nodes[n]).await).await;
+        }
+        let new = leader_among(&sim, &replicas).await;
+        for key in 3..6 {
+            replicas[new].propose(put(key, 10)).await.unwrap();
+        }
+
+        let returned = start_member(&sim.restart(&nodes[old]).await).await;
+        let has_caught_up = || (returned.status().applied == replicas[new].status().applied).then_some(());
+        poll(sim.test_node(), has_caught_up).await.expect("the former leader stays behind");
+        let values = returned.read(|stored| stored.0.get(vec![vec![2], vec![5]])).await.unwrap();
+        assert_eq!(values, [None, Some(vec![7; 10])]);
+    });
+}
