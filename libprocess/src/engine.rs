@@ -75,6 +75,14 @@ pub(crate) trait Engine: Send + Sync + 'static {
     fn offload(&self, work: Box<dyn FnOnce() + Send>) {
         Job::start(self.main_worker(), async move { work() });
     }
+    /// Like [`Engine::offload`], on threads that only the program's own work uses.
+    fn offload_for_program(&self, work: Box<dyn FnOnce() + Send>) {
+        self.offload(work);
+    }
+    /// Like [`Engine::offload`], on the threads of journals and Raft stores.
+    fn offload_for_store(&self, work: Box<dyn FnOnce() + Send>) {
+        self.offload(work);
+    }
     /// Runs a scan of many actors off their threads. Scans run one at a time, even while the disk hangs.
     fn offload_look(&self, work: Box<dyn FnOnce() + Send>) {
         self.offload(work);

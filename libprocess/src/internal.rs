@@ -44,6 +44,14 @@ pub mod batches {
     pub use crate::journal::batches::*;
 }
 
+/// Like [`Node::offload`], on the threads of journals and Raft stores, which the program's work cannot occupy.
+pub fn offload_for_store<T: Send + 'static>(
+    node: &Node,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> crate::os::files::Io<T> {
+    node.offload_for_store(work)
+}
+
 pub mod layouts {
     pub use crate::journal::layouts::*;
 }

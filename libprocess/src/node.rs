@@ -94,20 +94,36 @@ impl Node {
     }
 
     /// Runs blocking or CPU-heavy work off the actor threads, or as one step in the simulator. The work runs even if the
-    /// future is dropped.
+    /// future is dropped. Up to 32 calls run at once in a process, and further ones wait. They do not delay the disk's calls.
     ///
     /// # Errors
     /// When `work` panics, or no thread can be started.
     pub fn offload<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> crate::os::files::Io<T> {
-        let (sender, result) = tokio::sync::oneshot::channel();
-        self.core.engine.offload(Box::new(move || drop(sender.send(work()))));
-        Box::pin(async { result.await.map_err(|_| std::io::Error::other("background work panicked or could not start")) })
+        with_result(work, |job| self.core.engine.offload_for_program(job))
+    }
+
+    /// Like [`Node::offload`], for short work that a store's writes wait for.
+    pub(crate) fn offload_for_store<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> crate::os::files::Io<T> {
+        with_result(work, |job| self.core.engine.offload_for_store(job))
     }
 
     /// Spawns a background future that belongs to no actor.
     pub fn spawn_future(&self, future: impl Future<Output = ()> + Send + 'static) {
         Job::start(self.core.engine.main_worker(), future);
     }
+}
+
+/// Gives `work` to `start`, and returns the future of its result.
+fn with_result<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+    start: impl FnOnce(Box<dyn FnOnce() + Send>),
+) -> crate::os::files::Io<T> {
+    let (sender, result) = tokio::sync::oneshot::channel();
+    start(Box::new(move || drop(sender.send(work()))));
+    Box::pin(async { result.await.map_err(|_| std::io::Error::other("background work panicked or could not start")) })
 }
 
 /// # State and metrics

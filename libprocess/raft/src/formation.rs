@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc};
 use futures_util::{FutureExt, future::join_all};
 use libprocess::{
     Node,
-    internal::{backoff, collections::Collect},
+    internal::{backoff, collections::Collect, offload_for_store},
     time::millis,
 };
 use parking_lot::Mutex;
@@ -40,7 +40,7 @@ impl Seed {
             let decoded = if is_summary { machine.decode_summary(&bytes) } else { machine.decode(&bytes) };
             decoded.map(|_| Seed(crc32fast::hash(&bytes)))
         };
-        let seed = node.offload(verify).await?;
+        let seed = offload_for_store(node, verify).await?;
         seed.map(Some).map_err(|cause| io::Error::other(format!("cannot load the initial state: {cause}")))
     }
 }
@@ -138,7 +138,7 @@ impl Formation {
         self.store.record_snapshot_layout();
         let seed = self.shared.seed.lock().clone();
         match seed {
-            Some(seed) => self.store.node.offload(move || Image::encode(header, &seed)).await?,
+            Some(seed) => offload_for_store(&self.store.node, move || Image::encode(header, &seed)).await?,
             None => self.snapshot_of_new_state(header).await,
         }
     }
@@ -146,7 +146,8 @@ impl Formation {
     async fn snapshot_of_new_state(&self, header: Header) -> io::Result<Image> {
         let header = Header { schema: self.store.schema_in_memory(), ..header };
         let machine = self.shared.machine.clone();
-        self.store.node.offload(move || Image::encode(header, &machine.snapshot().map_err(io::Error::other)?)).await?
+        offload_for_store(&self.store.node, move || Image::encode(header, &machine.snapshot().map_err(io::Error::other)?))
+            .await?
     }
 
     /// Gives a group of one its current address, or its first peers.

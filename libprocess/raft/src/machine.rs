@@ -12,7 +12,7 @@ use std::{
 
 use futures_util::{Stream, TryStreamExt};
 use libprocess::wire::internal::WireTypeInternal;
-use libprocess::{Reply, Wire, WireType, codec, time::millis};
+use libprocess::{Reply, Wire, WireType, codec, internal::offload_for_store, time::millis};
 use openraft::{
     RaftSnapshotBuilder, Snapshot,
     storage::{EntryResponder, RaftStateMachine},
@@ -244,7 +244,7 @@ impl Applier {
     async fn send_digest(&self, index: u64) {
         let Some(reply) = self.digest_request.lock().take() else { return };
         let machine = self.machine.clone();
-        let checksum = self.store.node.offload(move || machine.snapshot().map(|bytes| crc32fast::hash(&bytes)));
+        let checksum = offload_for_store(&self.store.node, move || machine.snapshot().map(|bytes| crc32fast::hash(&bytes)));
         if let Ok(Ok(checksum)) = checksum.await {
             let version = format!("{} {}", env!("CARGO_PKG_VERSION"), self.store.schema.version);
             reply.send(Digest { version, index, checksum });
@@ -262,7 +262,7 @@ impl Applier {
             }
             None => machine.decode(image.state()),
         };
-        self.store.node.offload(decode).await
+        offload_for_store(&self.store.node, decode).await
     }
 
     fn replace(&mut self, image: Image, base: Option<Base>, swap: Swap) {
@@ -272,7 +272,7 @@ impl Applier {
         if let Some(base) = base {
             self.machine.with_table(&mut |table| table.attach(base.clone(), image.clone()));
         }
-        drop(self.store.node.offload(move || drop((old, image))));
+        drop(offload_for_store(&self.store.node, move || drop((old, image))));
     }
 }
 
@@ -325,7 +325,7 @@ impl RaftStateMachine<Types> for Applier {
             self.machine.with_table(&mut |table| changes = Some(table.freeze()));
             encode()
         } else {
-            self.store.node.offload(encode).await.flatten()
+            offload_for_store(&self.store.node, encode).await.flatten()
         };
         let image = image.map_err(|error| error.to_string());
         SnapshotWriter { store: self.store.clone(), machine: self.machine.clone(), image, changes }

@@ -15,6 +15,7 @@ use libprocess::{
     internal::{
         NodeInternal,
         conditions::{Condition, Kind},
+        offload_for_store,
     },
     membership::Seed,
     os::names,
@@ -268,7 +269,9 @@ impl Network {
             bytes.extend_from_slice(&chunk.bytes);
         }
         let schema = self.store.schema.clone();
-        let image = self.store.node.offload(move || Image::decode(bytes, &schema)).await.map_err(Rejection::unavailable)?;
+        let image = offload_for_store(&self.store.node, move || Image::decode(bytes, &schema))
+            .await
+            .map_err(Rejection::unavailable)?;
         let image = image.map_err(|invalid| Rejection::Unavailable(format!("the snapshot of {from} {invalid}")))?;
         if image.header.origin.group != group {
             return Err(Rejection::Unavailable(format!("{from} belongs to another group")));

@@ -517,6 +517,20 @@ impl Engine for Threads {
         }));
     }
 
+    fn offload_for_program(&self, work: Box<dyn FnOnce() + Send>) {
+        drop(crate::os::blocking::run_for_program(move || {
+            work();
+            Ok(())
+        }));
+    }
+
+    fn offload_for_store(&self, work: Box<dyn FnOnce() + Send>) {
+        drop(crate::os::blocking::run_for_store(move || {
+            work();
+            Ok(())
+        }));
+    }
+
     fn offload_look(&self, work: Box<dyn FnOnce() + Send>) {
         crate::os::blocking::look(work);
     }

@@ -26,6 +26,8 @@ struct Pool {
     state: Mutex<State>,
     work: Condvar,
     threads_max: usize,
+    /// Takes the calls while this pool has no thread, and cannot start one.
+    fallback: Option<&'static Pool>,
 }
 
 struct State {
@@ -37,6 +39,12 @@ struct State {
 }
 
 static POOL: Pool = Pool::new(THREADS_MAX);
+
+/// For the program's calls of `Node::offload`, which may take long, and must not delay the library's own.
+static OFFLOADS: Pool = Pool::new(THREADS_MAX).with_fallback(&POOL);
+
+/// For journals and Raft stores. Writes and leases wait for their syncs, so those must not queue behind other work.
+static STORES: Pool = Pool::new(THREADS_MAX).with_fallback(&POOL);
 
 /// For inspection scans, which run one at a time and must not queue behind a hung disk.
 static LOOKS: Pool = Pool::new(1);
@@ -52,6 +60,20 @@ pub(crate) fn probe<T: Send + 'static>(
     call: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> impl Future<Output = io::Result<T>> + Send + 'static {
     run_in(&PROBES, call)
+}
+
+/// Like [`run`], for the work of a journal or a Raft store.
+pub(crate) fn run_for_store<T: Send + 'static>(
+    call: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> impl Future<Output = io::Result<T>> + Send + 'static {
+    run_in(&STORES, call)
+}
+
+/// Like [`run`], for the program's own work.
+pub(crate) fn run_for_program<T: Send + 'static>(
+    call: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> impl Future<Output = io::Result<T>> + Send + 'static {
+    run_in(&OFFLOADS, call)
 }
 
 /// Keeps one thread for [`run`] from now on, so that disk I/O continues when the system has run out of threads.
@@ -114,7 +136,12 @@ fn run_boxed(
 impl Pool {
     const fn new(threads_max: usize) -> Pool {
         let state = State { calls: VecDeque::new(), threads: 0, idle: 0, reserved: false };
-        Pool { state: Mutex::new(state), work: Condvar::new(), threads_max }
+        Pool { state: Mutex::new(state), work: Condvar::new(), threads_max, fallback: None }
+    }
+
+    const fn with_fallback(mut self, fallback: &'static Pool) -> Pool {
+        self.fallback = Some(fallback);
+        self
     }
 
     fn enter(&'static self, call: Call) -> io::Result<()> {
@@ -131,7 +158,9 @@ impl Pool {
             Err(error) => {
                 let call = state.calls.pop_back();
                 drop(state);
-                drop(call);
+                if let (Some(fallback), Some(call)) = (self.fallback, call) {
+                    return fallback.enter(call);
+                }
                 return Err(io::Error::new(error.kind(), format!("cannot start a thread: {error}")));
             }
         }

@@ -1,5 +1,8 @@
 //! Groups of real nodes.
 
+use std::sync::Arc;
+
+use futures_util::future::{Either, select};
 use libprocess::{keys::ClusterKey, os::blocking};
 
 use super::*;
@@ -68,4 +71,38 @@ fn group_of_one_locks_its_directory_and_can_move() {
         assert_eq!(moved.status().members[0].address, b.address().to_string());
         b.shut_down(secs(20)).await;
     });
+}
+
+#[test]
+fn writes_go_on_while_the_program_blocks_its_pools() {
+    blocking::wait(async {
+        let directory = tempfile::tempdir().unwrap();
+        let node = insecure_node().await;
+        let replica = start(&node, Config::new().directory(directory.path().to_owned()).snapshot_every(4)).await;
+        let gate = Arc::new(tokio::sync::RwLock::new(()));
+        let closed = gate.write().await;
+        let pass = || {
+            let gate = gate.clone();
+            move || {
+                drop(gate.blocking_read());
+                Ok(())
+            }
+        };
+
+        let offloaded = Vec::from_iter((0..320).map(|_| node.offload(pass())));
+        assert!(is_timely(&node, node.disk().exists(directory.path())).await, "a file operation waits for `offload`");
+        let blocked = Vec::from_iter((0..320).map(|_| blocking::run(pass())));
+        for value in 0..20 {
+            assert!(is_timely(&node, replica.propose(Edit::Push(value))).await, "a write waits for the program's threads");
+        }
+
+        drop(closed);
+        join_all(offloaded).await;
+        join_all(blocked).await;
+        node.shut_down(secs(20)).await;
+    });
+}
+
+async fn is_timely(node: &Node, work: impl Future) -> bool {
+    matches!(select(Box::pin(work), Box::pin(node.sleep(secs(20)))).await, Either::Left(_))
 }

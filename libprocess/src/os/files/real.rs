@@ -47,7 +47,7 @@ impl Replacing {
 }
 
 impl RealDisk {
-    /// Runs a file operation on the blocking pool.
+    /// Runs a file operation on a blocking pool. Only a store locks its directory.
     fn on<T: Send + 'static>(
         &self,
         path: &Path,
@@ -55,12 +55,13 @@ impl RealDisk {
         call: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
     ) -> Io<T> {
         let (path, lock) = (path.to_owned(), self.lock.clone());
-        Box::pin(blocking::run(move || {
+        let operation = move || {
             let result = call(&path).map_err(|error| told(&path, verb, error));
             // Hold the lock until here: the caller may be gone, and this call must not overwrite the next owner's data.
             drop(lock);
             result
-        }))
+        };
+        if self.lock.is_some() { Box::pin(blocking::run_for_store(operation)) } else { Box::pin(blocking::run(operation)) }
     }
 }
 
