@@ -110,6 +110,23 @@ impl Store {
         memory: &Arc<Mutex<Contents>>,
         table: Option<TableConfig>,
     ) -> io::Result<(Arc<Store>, Option<(Image, Option<Base>)>)> {
+        let damage = table.as_ref().map(|table| table.damage.clone());
+        let opened = Self::load(node, types, path, memory, table).await;
+        if let (Err(error), Some(damage)) = (&opened, damage)
+            && let Some(file) = format::damaged_file(error)
+        {
+            damage.get_or_init(|| file.display().to_string());
+        }
+        opened
+    }
+
+    async fn load(
+        node: &Node,
+        types: StoredTypes,
+        path: Option<&Path>,
+        memory: &Arc<Mutex<Contents>>,
+        table: Option<TableConfig>,
+    ) -> io::Result<(Arc<Store>, Option<(Image, Option<Base>)>)> {
         types.validate()?;
         let schema = types.schema();
         let (directory, contents) = match path {

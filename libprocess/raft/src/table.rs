@@ -40,7 +40,7 @@ pub struct TableConfig {
     /// The version of the commands that can move the table to disk. Earlier releases read the group until it has one.
     pub since_version: u16,
     pub budget: Arc<Budget>,
-    /// Gets the first damage that is found in the table's file. The replica keeps running as far as it can.
+    /// Gets the path of the first file that is found damaged. If it is the table's, the replica keeps running as far as it can.
     pub damage: Arc<OnceLock<String>>,
 }
 

@@ -33,14 +33,37 @@ fn with_checksum(text: &str) -> String {
     format!("{CHECKED}{CHECKSUM}x{:08x}\n\n{text}", crc32fast::hash(text.as_bytes()))
 }
 
-fn decode(file: &str) -> Result<Layouts, String> {
+#[derive(Debug, PartialEq, thiserror::Error)]
+enum Cause {
+    #[error("it is damaged")]
+    Damaged,
+    #[error("{0}")]
+    Unreadable(LayoutError),
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("cannot use {}: {cause}; restore the file, or delete it if no stored type has changed", path.display())]
+struct Unusable {
+    path: PathBuf,
+    cause: Cause,
+}
+
+/// The file, if this is the error of one that has failed its checksum.
+pub fn damaged_file(error: &io::Error) -> Option<&Path> {
+    match error.get_ref()?.downcast_ref()? {
+        Unusable { path, cause: Cause::Damaged } => Some(path),
+        Unusable { cause: Cause::Unreadable(_), .. } => None,
+    }
+}
+
+fn decode(file: &str) -> Result<Layouts, Cause> {
     let paragraphs = Vec::from_iter(file.split("\n\n").filter(|text| !text.is_empty() && !text.starts_with(CHECKSUM)));
     let text = paragraphs.join("\n\n");
     let is_intact = if file.starts_with(CHECKED) { file == with_checksum(&text) } else { file.starts_with("layout ") };
     if !is_intact {
-        return Err("it is damaged".to_owned());
+        return Err(Cause::Damaged);
     }
-    text.parse().map_err(|error: LayoutError| error.to_string())
+    text.parse().map_err(Cause::Unreadable)
 }
 
 /// The file in a store's directory.
@@ -60,10 +83,8 @@ pub(crate) fn parse(path: &Path, read: io::Result<Vec<u8>>) -> io::Result<Layout
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Layouts::default()),
         read => read?,
     };
-    decode(&String::from_utf8_lossy(&bytes)).map_err(|cause| {
-        let fix = "restore the file, or delete it if no stored type has changed";
-        io::Error::new(io::ErrorKind::InvalidData, format!("cannot use {}: {cause}; {fix}", path.display()))
-    })
+    decode(&String::from_utf8_lossy(&bytes))
+        .map_err(|cause| io::Error::new(io::ErrorKind::InvalidData, Unusable { path: path.to_owned(), cause }))
 }
 
 /// The layouts of a journal's event types.
@@ -123,8 +144,8 @@ mod tests {
         for bit in 0..8 * bytes.len() {
             let mut damaged = bytes.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(read(&damaged).unwrap_err(), "it is damaged");
-            assert_eq!(read(&bytes[..bit / 8]).unwrap_err(), "it is damaged");
+            assert_eq!(read(&damaged).unwrap_err(), Cause::Damaged);
+            assert_eq!(read(&bytes[..bit / 8]).unwrap_err(), Cause::Damaged);
         }
     }
 

@@ -45,7 +45,8 @@ pub(super) struct Partition {
     watcher: Option<AbortHandle>,
 }
 
-/// A replica that cannot start, because its table's file is damaged.
+/// A replica that cannot start, because one of its files is damaged. It may have lost its vote or acknowledged entries, so its
+/// whole directory is deleted, and it returns as an empty replica does: under a new id, which votes only after it has caught up.
 pub(super) struct Damaged {
     path: String,
     unwanted_since: Option<Duration>,
@@ -102,6 +103,7 @@ impl Host {
             match (result, damage.get()) {
                 (Ok(replica), _) => self.add_partition(number, replica, damage, ctx),
                 (Err(_), Some(path)) if self.keyed.site.lock().instances >= REPLICAS => {
+                    tracing::error!("the replica of partition {number} does not start, because {path} is damaged");
                     self.damaged.insert(number, Damaged { path: path.clone(), unwanted_since: None });
                 }
                 (Err(error), _) => return Err(error),

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use libprocess::internal::DiskFaultsInternal;
+use libprocess::internal::{DiskFaultsInternal, NodeInternal};
 use libprocess::testing::pin_layout;
 
 use super::*;
@@ -218,6 +218,33 @@ fn stalled_instance_hands_over_its_partitions() {
 }
 
 #[test]
+fn replica_with_a_damaged_file_is_copied_again_as_a_new_member() {
+    for file in ["log", "wal", "snapshot", "layouts"] {
+        simulate(few_seeds(), async |sim| {
+            let (program, keys) = Program::running(&sim, 3, Config::new().partitions(1)).await;
+            fill(&keys).await;
+            program.crash(0);
+            program.stop(1).await;
+            let path = Path::new("/data/account/0").join(file);
+            put(&program.node(0), path.clone(), vec![b'x'; 100]).await;
+
+            // The replica is kept while only one other is healthy, and it does not vote.
+            program.start(0).await.unwrap();
+            program.wait(secs(20)).await;
+            assert_mentions(program.node(0).conditions().list(), &format!("{} is damaged", path.display()));
+            assert_eq!(program.node(0).disk().read(&path).await.unwrap().len(), 100);
+            assert_eq!(call(&keys, "1", Action::Read).await, Err(AskError::TimedOut));
+
+            program.start(1).await.unwrap();
+            program.ready().await;
+            assert!(program.node(0).conditions().list().is_empty());
+            program.stop(1).await;
+            assert_filled(&program, &keys).await;
+        });
+    }
+}
+
+#[test]
 fn damaged_instance_starts_whole_or_can_be_replaced() {
     let files = ["manifest.json", "0/log", "0/wal", "0/snapshot", "0/layouts", "0/watermark"];
     simulate(seeds(36).quick(2).once(), async |sim| {
@@ -232,7 +259,7 @@ fn damaged_instance_starts_whole_or_can_be_replaced() {
         let directory = program.site(1).started.lock()["account"].keyed.directory();
         let what = sim.disk(&program.node(0)).damage(&directory.join(files[sim.seed() as usize % files.len()]));
         if let Err(error) = program.start(0).await {
-            assert!(error.to_string().contains("is damaged"), "{what}: {error}");
+            assert!(error.to_string().contains("manifest.json is damaged"), "{what}: {error}");
             program.wipe(0).await;
             program.start(0).await.unwrap();
         }

@@ -1,6 +1,9 @@
 //! The format version, and the reasons for refusing a file.
 
-use std::{io, path::Path};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 use libprocess::{codec, wire::internal::layout::LayoutError};
 use serde::{Serialize, de::DeserializeOwned};
@@ -37,7 +40,23 @@ impl Invalid {
     }
 
     pub(crate) fn at(self, path: &Path) -> io::Error {
-        io::Error::new(io::ErrorKind::InvalidData, format!("{} {self}", path.display()))
+        io::Error::new(io::ErrorKind::InvalidData, InvalidFile { path: path.to_owned(), cause: self })
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{} {cause}", path.display())]
+struct InvalidFile {
+    path: PathBuf,
+    cause: Invalid,
+}
+
+/// The file that an error finds damaged or missing. `None` for any other error, such as that of an intact file of another program.
+pub(super) fn damaged_file(error: &io::Error) -> Option<&Path> {
+    match error.get_ref()?.downcast_ref() {
+        Some(InvalidFile { path, cause: Invalid::Damaged(_) | Invalid::Missing }) => Some(path),
+        Some(_) => None,
+        None => libprocess::internal::layouts::damaged_file(error),
     }
 }
 
