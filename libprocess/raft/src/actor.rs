@@ -17,7 +17,9 @@ use crate::{
     group::{Call, Caller, Group},
     machine::{Applier, Machine},
     network::Network,
-    protocol::{Chunk, CopyTable, Digest, GetDigest, GetLayouts, Identity, Rejection, Request, Response, Rpc},
+    protocol::{
+        Chunk, CopyTable, Digest, GetDigest, GetLayouts, GetTableDigest, Identity, Rejection, Request, Response, Rpc,
+    },
     runtime::{self, Spawner, race},
     status::Published,
     storage::{Contents, Store},
@@ -70,6 +72,7 @@ pub(crate) enum Message {
     Peer(Sender, Rpc),
     GetLayouts(Reply<String>),
     GetDigest(Reply<Digest>),
+    GetTableDigest(GetTableDigest),
     CopyTable(CopyTable),
     Leave(Reply<()>),
     Failed(Exit),
@@ -108,6 +111,7 @@ impl Actor for ReplicaActor {
         open_port(config, ctx, |_, GetDigest(reply)| Message::GetDigest(reply));
         if config.table.is_some() {
             open_port(config, ctx, |_, request| Message::CopyTable(request));
+            open_port(config, ctx, |_, request| Message::GetTableDigest(request));
         }
         open_port(config, ctx, Message::Peer);
         let types = shared.machine.types();
@@ -144,11 +148,16 @@ impl Actor for ReplicaActor {
                 self.receive(from, group, to, request, reply, ctx)
             }
             Message::GetLayouts(reply) => reply.send(self.store.offered_layouts().to_string()),
-            Message::GetDigest(reply) => {
-                if let Some(group) = self.group.get() {
-                    *group.digest_request.lock() = Some(reply);
+            Message::GetDigest(reply) => self.with_group(|group| async move {
+                if let Some((digest, _)) = group.next_digest().await {
+                    reply.send(digest);
                 }
-            }
+            }),
+            Message::GetTableDigest(GetTableDigest { start, reply }) => self.with_group(|group| async move {
+                if let Some(digest) = group.next_table_digest(start.into_vec()).await {
+                    reply.send(digest);
+                }
+            }),
             Message::CopyTable(CopyTable::Pull { id, is_first, reply }) => match self.group.get().cloned() {
                 Some(group) => self.serve(reply, async move { group.pull(id, is_first).await }),
                 None => reply.send(Err(Rejection::Joining)),

@@ -40,7 +40,7 @@ use crate::{
     network::Network,
     protocol::{Rejection, Request, Response},
     runtime::{Instant, race, sleep, timeout},
-    storage::{Image, Store, TableFile},
+    storage::{FIRST_KEY, Image, Store, TableFile},
     types::{Command, Entry, LogId, Metrics, Output, Raft, Vote},
 };
 
@@ -71,7 +71,9 @@ pub(crate) struct Group {
     store: Arc<Store>,
     network: Arc<Network>,
     growth: Arc<Growth>,
-    pub(crate) digest_request: DigestRequest,
+    digest_request: DigestRequest,
+    /// The key from which the table is compared next.
+    comparison_start: Mutex<Vec<u8>>,
     contact: Mutex<Option<Contact>>,
     leader_layouts: Mutex<Option<LeaderLayouts>>,
     /// The term in which this node gave up leadership.
@@ -105,6 +107,7 @@ impl Group {
             network,
             growth,
             digest_request,
+            comparison_start: Mutex::new(FIRST_KEY.to_vec()),
             contact: Mutex::default(),
             leader_layouts: Mutex::default(),
             resigned: Mutex::default(),

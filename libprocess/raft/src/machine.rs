@@ -12,13 +12,14 @@ use std::{
 
 use futures_util::{Stream, TryStreamExt};
 use libprocess::wire::internal::WireTypeInternal;
-use libprocess::{Reply, Wire, WireType, codec, internal::offload_for_store, time::millis};
+use libprocess::{Wire, WireType, codec, internal::offload_for_store, time::millis};
 use openraft::{
     RaftSnapshotBuilder, Snapshot,
     storage::{EntryResponder, RaftStateMachine},
     type_config::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf},
 };
 use parking_lot::{Mutex, RwLock};
+use tokio::sync::oneshot;
 
 use crate::{
     protocol::Digest,
@@ -162,8 +163,8 @@ impl Growth {
     }
 }
 
-/// Gets the digest of the state at the next membership entry.
-pub(crate) type DigestRequest = Arc<Mutex<Option<Reply<Digest>>>>;
+/// Gets the digest of the snapshot at the next membership entry, and the rows that the snapshot lacks.
+pub(crate) type DigestRequest = Arc<Mutex<Option<oneshot::Sender<(Digest, Table)>>>>;
 
 pub(crate) struct Applier {
     machine: Arc<dyn Machine>,
@@ -247,7 +248,11 @@ impl Applier {
         let checksum = offload_for_store(&self.store.node, move || machine.snapshot().map(|bytes| crc32fast::hash(&bytes)));
         if let Ok(Ok(checksum)) = checksum.await {
             let version = format!("{} {}", env!("CARGO_PKG_VERSION"), self.store.schema.version);
-            reply.send(Digest { version, index, checksum });
+            let mut rows = Table::default();
+            if self.is_on_disk() {
+                self.machine.with_table(&mut |table| rows = table.view());
+            }
+            let _ = reply.send((Digest { version, index, checksum }, rows));
         }
     }
 

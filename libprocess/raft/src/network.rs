@@ -11,7 +11,7 @@ use futures_util::{
     stream::BoxStream,
 };
 use libprocess::{
-    Address, AskError, ConnectError, Name, Node, Pid, Reply, Role,
+    Address, AskError, ConnectError, Name, Node, Pid, Reply, Role, Wire,
     internal::{
         NodeInternal,
         conditions::{Condition, Kind},
@@ -40,7 +40,7 @@ use crate::{
     Config, Member,
     config::Resolver,
     machine::SnapshotData,
-    protocol::{CopyTable, GetDigest, GetLayouts, Identity, Pulled, Rejection, Request, Response, Rpc},
+    protocol::{CopyTable, GetLayouts, Identity, Pulled, Rejection, Request, Response, Rpc},
     runtime::{race, timeout},
     storage::{Image, Store},
     types::{Entry, Types},
@@ -227,8 +227,8 @@ impl Network {
         text.parse().map_err(Rejection::unavailable)
     }
 
-    /// `None` if the member is down, or of an earlier release.
-    pub(crate) async fn digest_port(&self, address: &str) -> Option<Pid<GetDigest>> {
+    /// `None` if the member is down, or its release lacks the protocol.
+    pub(crate) async fn port<P: Wire + std::fmt::Debug>(&self, address: &str) -> Option<Pid<P>> {
         let member = self.identify(address).await.ok()?.advertised;
         let connect = self.store.node.connect(Address::new(self.name.clone(), member).to_string());
         timeout(self.timeout, connect.boxed()).await?.ok()

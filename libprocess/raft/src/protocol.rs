@@ -56,8 +56,27 @@ pub(crate) struct Digest {
     /// Of this library and of the command type. Other versions may encode the same state differently.
     pub(crate) version: String,
     pub(crate) index: u64,
-    /// The CRC-32 of the snapshot.
+    /// The CRC-32 of the snapshot, and of the rows that were asked for.
     pub(crate) checksum: u32,
+}
+
+/// Like [`GetDigest`], but also for some rows of the table, from a key on. Releases before 0.6.0 lack this protocol.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct GetTableDigest {
+    pub(crate) start: ByteBuf,
+    pub(crate) reply: Reply<TableDigest>,
+}
+
+impl Wire for GetTableDigest {
+    const NAME: &'static str = "libprocess.raft.table_digest";
+    const VERSION: u16 = 1;
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct TableDigest {
+    pub(crate) digest: Digest,
+    /// The key from which the next comparison goes on. `None` after the last row.
+    pub(crate) next: Option<ByteBuf>,
 }
 
 /// Copies a replica's table. The member that copies chooses the id. Releases before 0.5.0 lack this protocol.

@@ -27,7 +27,7 @@ pub use self::{
 };
 use crate::storage::{Base, Image};
 
-/// Changes of rows by their keys, in the order in which they apply. No key is empty.
+/// Changes of rows by their keys, in the order in which they apply. No key is empty, or starts with the byte FF.
 pub type Rows = Vec<(ByteBuf, RowChange)>;
 
 pub(crate) type Buffer = BTreeMap<Vec<u8>, RowChange>;
@@ -247,6 +247,17 @@ impl Table {
             })?;
             Ok(overlay(rows, changes, &range.end, limit))
         })
+    }
+
+    /// The rows as they are now. Drop it soon, because the file reuses no page while it exists.
+    pub(crate) fn view(&self) -> Table {
+        Table {
+            active: self.active.clone(),
+            frozen: self.frozen.clone(),
+            stored: self.stored.clone(),
+            is_on_disk: self.is_on_disk,
+            exports: Exports::default(),
+        }
     }
 
     /// Starts a copy of all rows.

@@ -1,8 +1,11 @@
 //! A table beside a map in memory, under random changes.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::Relaxed},
+};
 
-use libprocess::Random;
+use libprocess::{Random, internal::NodeInternal};
 
 use super::*;
 use crate::{
@@ -13,7 +16,11 @@ use crate::{
 type Model = BTreeMap<Vec<u8>, Vec<u8>>;
 
 #[derive(Default)]
-struct Stored(Table);
+struct Stored {
+    table: Table,
+    /// Makes it store a wrong value for the next command.
+    is_faulty: AtomicBool,
+}
 
 #[derive(Serialize, Deserialize)]
 struct Update(Rows);
@@ -27,9 +34,12 @@ impl StateMachine for Stored {
     type Command = Update;
     type Output = ();
 
-    fn apply(&mut self, Update(rows): Update) {
-        self.0.move_to_disk();
-        self.0.apply(rows);
+    fn apply(&mut self, Update(mut rows): Update) {
+        if self.is_faulty.swap(false, Relaxed) {
+            rows[0].1 = RowChange::put(vec![8; rows[0].1.bytes().len()]);
+        }
+        self.table.move_to_disk();
+        self.table.apply(rows);
     }
 
     fn snapshot(&self) -> Result<Vec<u8>, String> {
@@ -41,7 +51,7 @@ impl StateMachine for Stored {
     }
 
     fn table(&mut self) -> Option<&mut Table> {
-        Some(&mut self.0)
+        Some(&mut self.table)
     }
 }
 
@@ -82,14 +92,14 @@ async fn pull(export: &Export, copy: &mut Model) -> bool {
 async fn assert_reads(replica: &Replica<Stored>, model: &Model, random: &Random) {
     let keys = vec![key(random), key(random)];
     let expected = Vec::from_iter(keys.iter().map(|key| model.get(key).cloned()));
-    assert!(replica.read(|stored| stored.0.get(keys)).await.unwrap() == expected);
+    assert!(replica.read(|stored| stored.table.get(keys)).await.unwrap() == expected);
 
     let mut ends = [key(random), key(random)];
     ends.sort();
     let [start, end] = ends;
     let limit = ScanLimit { rows: 1 + random.below(6) as usize, bytes: usize::MAX };
     let expected = model.range(start.clone()..end.clone()).take(limit.rows);
-    assert!(replica.read(|stored| stored.0.scan(start..end, limit)).await.unwrap().iter().eq(expected));
+    assert!(replica.read(|stored| stored.table.scan(start..end, limit)).await.unwrap().iter().eq(expected));
 }
 
 #[test]
@@ -103,7 +113,7 @@ fn reads_and_copies_agree_with_a_map() {
         let mut model = Model::new();
         for _ in 0..3 {
             let replica = start_as::<Stored>(&node, config.clone()).await.unwrap();
-            let export = replica.read(|stored| stored.0.export(&budget));
+            let export = replica.read(|stored| stored.table.export(&budget));
             let mut copy = Model::new();
             for _ in 0..30 {
                 let rows = Rows::from_iter((0..3).map(|_| change(&random)));
@@ -115,7 +125,7 @@ fn reads_and_copies_agree_with_a_map() {
                 }
             }
             while !pull(&export, &mut copy).await {}
-            let rest = replica.read(|stored| stored.0.capture(&export)).unwrap();
+            let rest = replica.read(|stored| stored.table.capture(&export)).unwrap();
             while !pull(&rest, &mut copy).await {}
             assert!(copy == model);
             sim.crash(&node);
@@ -143,7 +153,10 @@ async fn group_of_three(sim: &Sim, keys: &[u8]) -> (Vec<Node>, Vec<Replica<Store
 
 async fn start_member(node: &Node) -> Replica<Stored> {
     let table = TableConfig { since_version: 1, budget: Budget::new(1 << 20, 1 << 24, 1 << 24), damage: Arc::default() };
-    let config = ConfigInternal::compare_states(ConfigInternal::table(of_three().snapshot_every(1000), table));
+    let config = ConfigInternal::compare_states(ConfigInternal::table(
+        of_three().election_timeout(secs(10)).snapshot_every(1000),
+        table,
+    ));
     start_as(node, config).await.unwrap()
 }
 
@@ -177,7 +190,31 @@ fn former_leader_replaces_a_large_uncommitted_entry() {
         let returned = start_member(&sim.restart(&nodes[old]).await).await;
         let has_caught_up = || (returned.status().applied == replicas[new].status().applied).then_some(());
         poll(sim.test_node(), has_caught_up).await.expect("the former leader stays behind");
-        let values = returned.read(|stored| stored.0.get(vec![vec![2], vec![5]])).await.unwrap();
+        let values = returned.read(|stored| stored.table.get(vec![vec![2], vec![5]])).await.unwrap();
         assert_eq!(values, [None, Some(vec![7; 10])]);
+    });
+}
+
+#[test]
+fn wrong_row_raises_an_alarm() {
+    simulate(seeds(1), async |sim| {
+        let (nodes, replicas) = group_of_three(&sim, &[1]).await;
+        let leader = leader_among(&sim, &replicas).await;
+        // More than one comparison reads. Each member writes them to its file at its own times.
+        for key in 2..12 {
+            replicas[leader].propose(put(key, 20_000)).await.unwrap();
+        }
+        sim.clock().advance(mins(21)).await;
+        assert_eq!(nodes[leader].conditions().list(), []);
+
+        let odd = (leader + 1) % 3;
+        replicas[odd].read(|stored| stored.is_faulty.store(true, Relaxed));
+        replicas[leader].propose(put(12, 10)).await.unwrap();
+        sim.clock().advance(mins(21)).await;
+        // The alarm lasts, although the other rows are equal.
+        for _ in 0..2 {
+            assert_mentions(nodes[leader].conditions().list(), &format!("{} has", address(odd)));
+            sim.clock().advance(mins(10)).await;
+        }
     });
 }
