@@ -173,6 +173,7 @@ impl Host {
     async fn tick(&mut self, ctx: &mut Context<Self>) -> Result<(), Exit> {
         let now = ctx.clock().now();
         self.count_stored();
+        self.shrink_files(now);
         self.check_needs(&ctx.node());
         for partition in self.partitions.values() {
             self.update_limit(partition);

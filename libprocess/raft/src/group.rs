@@ -4,6 +4,7 @@ mod comparison;
 mod copies;
 mod driver;
 mod membership;
+mod rewriting;
 mod versions;
 
 use std::{
@@ -123,7 +124,8 @@ impl Group {
     pub(crate) async fn run(&self) -> io::Result<Infallible> {
         let checks = race(self.resign_when_unhealthy(), race(self.poll_versions(), self.compare_states())).boxed();
         let table = race(self.expire_copies(), self.scrub()).boxed();
-        race(driver::run(self), race(self.maintain_members(), race(checks, table)).map(Ok)).await
+        let upkeep = race(self.maintain_members(), race(checks, table)).map(Ok);
+        race(driver::run(self), race(self.rewrite_table_on_request().boxed(), upkeep)).await
     }
 
     fn metrics(&self) -> Metrics {

@@ -198,7 +198,15 @@ impl Applier {
         let swap = self.decode(image.clone()).await?;
         let swap = swap.map_err(|cause| io::Error::other(format!("cannot load the group's snapshot: {cause}")))?;
         let base = match table {
-            Some(file) => Some(self.store.adopt_table(file, &image).await?),
+            Some(file) => {
+                let pause = self.store.pause_snapshots().await;
+                let previous = self.store.current_table();
+                let base = self.store.adopt_table(file, &image, &pause).await?;
+                if let Some(previous) = previous {
+                    self.store.discard_table(previous).await?;
+                }
+                Some(base)
+            }
             None => self.store.save_snapshot(&image).await.map(|()| None)?,
         };
         self.replace(image, base, swap);

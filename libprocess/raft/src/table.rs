@@ -8,6 +8,7 @@
 
 mod budget;
 mod export;
+mod space;
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
@@ -24,6 +25,7 @@ use self::export::Exports;
 pub use self::{
     budget::{Budget, Charge, Pool},
     export::{Batch, Export},
+    space::Space,
 };
 use crate::storage::{Base, Image};
 
@@ -42,6 +44,13 @@ pub struct TableConfig {
     pub budget: Arc<Budget>,
     /// Gets the path of the first file that is found damaged. If it is the table's, the replica keeps running as far as it can.
     pub damage: Arc<OnceLock<String>>,
+    pub space: Arc<Space>,
+}
+
+impl TableConfig {
+    pub fn new(since_version: u16, budget: Arc<Budget>) -> TableConfig {
+        TableConfig { since_version, budget, damage: Arc::default(), space: Arc::default() }
+    }
 }
 
 /// It is stored and sent by position.
@@ -294,6 +303,12 @@ impl Table {
             self.exports.on_written(frozen, &base, &image);
             self.attach(base, image);
         }
+    }
+
+    /// Continues with another file that has the same rows.
+    pub(crate) fn on_rewritten(&mut self, base: Base, image: Image) {
+        self.exports.on_written(&Arc::default(), &base, &image);
+        self.attach(base, image);
     }
 
     pub(crate) fn attach(&mut self, base: Base, image: Image) {

@@ -81,6 +81,11 @@ pub trait RandomAccess: Send + Sync + 'static {
     fn run(&self, work: Box<dyn FnOnce() + Send>) -> Io<()>;
     /// The size in bytes.
     fn size(&self) -> io::Result<u64>;
+    /// The bytes that the file takes on the disk, which are fewer than its size if it has holes.
+    #[doc(hidden)]
+    fn allocated(&self) -> io::Result<u64> {
+        self.size()
+    }
     /// Truncates the file, or extends it with zeros.
     fn resize(&self, size: u64) -> io::Result<()>;
     /// Fills `out` with the bytes at `offset`.

@@ -9,7 +9,10 @@ use std::{
 use futures_util::future::{AbortHandle, abortable, join_all};
 use libprocess::prelude::*;
 use libprocess_raft::Replica;
-use libprocess_raft::internal::{ConfigInternal, table::TableConfig};
+use libprocess_raft::internal::{
+    ConfigInternal,
+    table::{Space, TableConfig},
+};
 use parking_lot::Mutex;
 
 use super::{
@@ -41,6 +44,9 @@ pub(super) struct Partition {
     pub(super) limit: Arc<Mutex<Limit>>,
     /// The path of its table's file, if that has failed a check.
     pub(super) damage: Arc<OnceLock<String>>,
+    pub(super) space: Arc<Space>,
+    /// The earliest time at which to ask for a smaller file again.
+    pub(super) next_rewrite: Duration,
     unwanted_since: Option<Duration>,
     watcher: Option<AbortHandle>,
 }
@@ -95,13 +101,13 @@ impl Host {
         for number in numbers.iter().copied() {
             let (node, supervisor) = (ctx.node(), self.supervisor(number).clone());
             let name = format!("{}.raft-{number}", self.keyed.name);
-            let damage = Arc::new(OnceLock::new());
-            let config = self.replica_config(number, &damage);
-            starts.push(async move { (number, Replica::start(&node, &supervisor, &name, config).await, damage) });
+            let table = TableConfig::new(Command::VERSION, self.keyed.budget.tables.clone());
+            let config = self.replica_config(number, table.clone());
+            starts.push(async move { (number, Replica::start(&node, &supervisor, &name, config).await, table) });
         }
-        for (number, result, damage) in join_all(starts).await {
-            match (result, damage.get()) {
-                (Ok(replica), _) => self.add_partition(number, replica, damage, ctx),
+        for (number, result, table) in join_all(starts).await {
+            match (result, table.damage.get()) {
+                (Ok(replica), _) => self.add_partition(number, replica, table, ctx),
                 (Err(_), Some(path)) if self.keyed.site.lock().instances >= REPLICAS => {
                     tracing::error!("the replica of partition {number} does not start, because {path} is damaged");
                     self.damaged.insert(number, Damaged { path: path.clone(), unwanted_since: None });
@@ -112,12 +118,11 @@ impl Host {
         Ok(())
     }
 
-    fn replica_config(&self, number: u32, damage: &Arc<OnceLock<String>>) -> libprocess_raft::Config {
+    fn replica_config(&self, number: u32, table: TableConfig) -> libprocess_raft::Config {
         let addresses = self.peers.addresses.clone();
-        let budget = self.keyed.budget.tables.clone();
         let config = libprocess_raft::Config::new()
             .directory(self.keyed.replica_directory(number))
-            .table(TableConfig { since_version: Command::VERSION, budget, damage: damage.clone() })
+            .table(table)
             .discover_peers()
             .on_network_thread()
             .trust_commands()
@@ -131,17 +136,13 @@ impl Host {
         }
     }
 
-    fn add_partition(
-        &mut self,
-        number: u32,
-        replica: Replica<State>,
-        damage: Arc<OnceLock<String>>,
-        ctx: &mut Context<Self>,
-    ) {
+    fn add_partition(&mut self, number: u32, replica: Replica<State>, table: TableConfig, ctx: &mut Context<Self>) {
         let partition = Partition {
             replica,
             limit: Arc::new(Mutex::new(self.keyed.type_limit())),
-            damage,
+            damage: table.damage,
+            space: table.space,
+            next_rewrite: Duration::ZERO,
             ownership: Ownership::None,
             is_changing_members: false,
             next_balancing: Duration::ZERO,

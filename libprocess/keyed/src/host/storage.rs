@@ -20,6 +20,12 @@ use crate::{
 const VOLUME_SOURCE: &str = "keyed volume";
 const MEMORY_SOURCE: &str = "keyed memory";
 
+/// The capacity allows a table's file nine bytes for every four of its rows.
+const FILE_BYTES_PER_FOUR: u64 = 9;
+/// What a file may take beyond that: redb's own pages, and those of its last transactions.
+const FILE_BASE_BYTES: u64 = 2 << 20;
+const REWRITE_INTERVAL: Duration = mins(1);
+
 /// Four fifths, as for the volumes of other services.
 pub(super) fn is_near(used: u64, limit: u64) -> bool {
     used > limit / 5 * 4
@@ -33,6 +39,11 @@ impl Partition {
     fn bytes(&self) -> u64 {
         self.replica.read(|state| state.summary.totals.bytes())
     }
+
+    /// The part of the capacity that its file takes. It exceeds [`Partition::bytes`] after many rows were deleted.
+    fn file_share(&self) -> u64 {
+        self.space.file_bytes().saturating_sub(FILE_BASE_BYTES) / FILE_BYTES_PER_FOUR * 4
+    }
 }
 
 impl Host {
@@ -41,10 +52,20 @@ impl Host {
         let mut stored = Stored::default();
         for (number, partition) in &self.partitions {
             let bytes = partition.bytes().max(self.peers.leader_of(*number).map_or(0, |(_, led)| led.bytes));
-            stored.total += REPLICA_DISK_BYTES + bytes;
+            stored.total += REPLICA_DISK_BYTES + bytes.max(partition.file_share());
             stored.largest = stored.largest.max(bytes);
         }
         self.keyed.budget.set_stored(&self.keyed.name, stored);
+    }
+
+    /// Other partitions cannot use the free pages of a file, so one that is larger than its rows allow is rewritten.
+    pub(super) fn shrink_files(&mut self, now: Duration) {
+        for partition in self.partitions.values_mut() {
+            if partition.file_share() > partition.bytes() && now >= partition.next_rewrite {
+                partition.next_rewrite = now + REWRITE_INTERVAL;
+                partition.space.request_rewrite();
+            }
+        }
     }
 
     /// Compares the memory and the volume with this instance's share of the replicas, which new types and scaling change.

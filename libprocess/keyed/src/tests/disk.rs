@@ -439,3 +439,52 @@ fn any_damage_of_a_table_is_harmless_or_repaired() {
         }
     });
 }
+
+async fn table_bytes(node: &Node) -> u64 {
+    let entries = node.disk().list(Path::new("/data/account/0")).await.unwrap();
+    entries.iter().filter(|entry| entry.name.starts_with("table-")).map(|entry| entry.len).sum()
+}
+
+#[test]
+fn space_of_deleted_keys_returns_to_the_volume() {
+    simulate(few_seeds(), async |sim| {
+        let (program, keys) = running_with_memory(&sim, 64 * MEBIBYTE, 1).await;
+        fill_large(&keys, 0..300).await;
+        let full = table_bytes(&program.node(0)).await;
+        assert!(full > 8 * MEBIBYTE);
+
+        // The keys that stay are spread over the file, and another is written all the time.
+        let is_done = Cell::new(false);
+        let delete = async {
+            for number in (0..300).filter(|number| number % 20 != 19) {
+                call(&keys, &number.to_string(), Action::Forget).await.unwrap();
+            }
+            program.wait(secs(70)).await;
+            is_done.set(true);
+        };
+        let work = async {
+            let mut rounds = 0;
+            while !is_done.get() {
+                rounds += 1;
+                assert_eq!(call(&keys, "busy", Action::Add(1)).await, Ok(rounds));
+                program.wait(millis(100)).await;
+            }
+            rounds
+        };
+        let ((), rounds) = join(delete, work).await;
+        for instance in 0..3 {
+            let bytes = table_bytes(&program.node(instance)).await;
+            assert!(bytes < full / 3, "instance {instance} has {bytes} of {full} bytes");
+        }
+
+        for instance in 0..3 {
+            program.crash(instance);
+        }
+        program.start_all().await;
+        program.wait(secs(3)).await;
+        assert_eq!(call(&keys, "busy", Action::Read).await, Ok(rounds));
+        for number in [18, 19, 299] {
+            assert_eq!(call(&keys, &number.to_string(), Action::Read).await, Ok(if number == 18 { 0 } else { number }));
+        }
+    });
+}

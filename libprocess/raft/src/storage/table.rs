@@ -39,6 +39,10 @@ pub(crate) struct TableStore {
     _replica: Charge,
 }
 
+pub(crate) struct SnapshotPause<'a> {
+    _writer: tokio::sync::MutexGuard<'a, ()>,
+}
+
 impl TableStore {
     pub(super) fn new(config: TableConfig) -> TableStore {
         TableStore {
@@ -94,6 +98,7 @@ impl Store {
             let (base, image) = file.load().await?;
             opened = (Image::decode(image, &self.schema).map_err(|invalid| invalid.at(file.path()))?, Some(base));
             table.last_generation.store(generation, Relaxed);
+            table.config.space.set_file_bytes(file.allocated());
             *table.current.lock() = Some(file);
             self.contents.lock().snapshot = Some(opened.0.header.clone());
             self.recount_log();
@@ -130,9 +135,17 @@ impl Store {
         directory.disk.remove(file.path()).await
     }
 
-    /// Makes a complete copy the current one, durably.
-    pub(crate) async fn adopt_table(&self, file: Arc<TableFile>, image: &Image) -> io::Result<Base> {
-        let _writer = self.snapshot_writer.lock().await;
+    pub(crate) fn current_table(&self) -> Option<Arc<TableFile>> {
+        self.table.as_ref()?.current.lock().clone()
+    }
+
+    /// While the result exists, the table's file does not change.
+    pub(crate) async fn pause_snapshots(&self) -> SnapshotPause<'_> {
+        SnapshotPause { _writer: self.snapshot_writer.lock().await }
+    }
+
+    /// Makes a complete copy the current one, durably. The caller [discards](Store::discard_table) the previous one.
+    pub(crate) async fn adopt_table(&self, file: Arc<TableFile>, image: &Image, _: &SnapshotPause<'_>) -> io::Result<Base> {
         let base = self.write_table(&file, Arc::default(), image, Layout::Scattered).await?;
         self.switch_table(file, &image.header).await?;
         Ok(base)
@@ -163,6 +176,7 @@ impl Store {
             return Ok(Some(base));
         };
         let base = self.write_table(&file, changes, image, Layout::Scattered).await?;
+        table.config.space.set_file_bytes(file.allocated());
         self.contents.lock().snapshot = Some(image.header.clone());
         self.recount_log();
         Ok(Some(base))
@@ -179,17 +193,15 @@ impl Store {
     }
 
     async fn switch_table(&self, file: Arc<TableFile>, header: &Header) -> io::Result<()> {
-        let (table, directory) = self.table_parts()?;
+        let (table, _) = self.table_parts()?;
         // This tells a later leader that the group has left the older commands behind.
         self.record_layout(self.types.command);
         let pointer = Image::encode(header.clone(), &file.generation.to_le_bytes())?;
         self.write_snapshot(&pointer).await?;
-        let previous = table.current.lock().replace(file);
+        table.config.space.set_file_bytes(file.allocated());
+        *table.current.lock() = Some(file);
         self.recount_log();
-        match previous {
-            Some(previous) => directory.disk.remove(previous.path()).await,
-            None => Ok(()),
-        }
+        Ok(())
     }
 
     /// Charges the log to the budget, after entries were deleted or a snapshot was taken.

@@ -5,7 +5,10 @@ use std::{
     io,
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock, Weak},
+    sync::{
+        Arc, OnceLock, Weak,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
 };
 
 use libprocess::os::files::{Disk, Io, RandomAccess};
@@ -114,6 +117,8 @@ pub(crate) struct TableFile {
     file: Arc<dyn RandomAccess>,
     /// `None` at first and after an error, because redb then has to be reopened.
     redb: Mutex<Option<redb::Database>>,
+    /// The bytes on the disk after it was last opened or written.
+    allocated: AtomicU64,
 }
 
 fn path(directory: &Path, generation: u64) -> PathBuf {
@@ -148,11 +153,15 @@ impl TableFile {
 
     async fn at(disk: &dyn Disk, origin: Origin, generation: u64) -> io::Result<Arc<TableFile>> {
         let file = disk.open_random_access(&origin.path).await?;
-        Ok(Arc::new(TableFile { generation, origin: Arc::new(origin), file, redb: Mutex::default() }))
+        Ok(Arc::new(TableFile { generation, origin: Arc::new(origin), file, redb: Mutex::default(), allocated: 0.into() }))
     }
 
     pub(super) fn path(&self) -> &Path {
         &self.origin.path
+    }
+
+    pub(super) fn allocated(&self) -> u64 {
+        self.allocated.load(Relaxed)
     }
 
     fn connect(&self) -> Result<redb::Database, redb::Error> {
@@ -160,6 +169,7 @@ impl TableFile {
     }
 
     fn base(&self, redb: &redb::Database) -> Result<Base, redb::Error> {
+        self.allocated.store(self.file.allocated()?, Relaxed);
         let reader = Arc::new(Reader(redb.begin_read()?.open_table(TABLE)?));
         Ok(Base { reader, file: Arc::downgrade(&self.file), origin: self.origin.clone() })
     }

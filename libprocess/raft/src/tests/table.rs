@@ -1,9 +1,6 @@
 //! A table beside a map in memory, under random changes.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering::Relaxed},
-};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use libprocess::{Random, internal::NodeInternal};
 
@@ -107,7 +104,8 @@ fn reads_and_copies_agree_with_a_map() {
     simulate(seeds(3), async |sim| {
         let random = sim.random();
         let budget = Budget::new(1 << 30, 1 << 20, 1 << 30);
-        let table = TableConfig { since_version: 1, budget: budget.clone(), damage: Arc::default() };
+        let table = TableConfig::new(1, budget.clone());
+        let space = table.space.clone();
         let config = ConfigInternal::table(on_disk().snapshot_every(4), table);
         let mut node = sim.node(&address(0)).start().await;
         let mut model = Model::new();
@@ -120,6 +118,10 @@ fn reads_and_copies_agree_with_a_map() {
                 apply(&mut model, &rows);
                 replica.propose(Update(rows)).await.unwrap();
                 assert_reads(&replica, &model, &random).await;
+                if random.below(4) == 0 {
+                    space.request_rewrite();
+                    node.sleep(random.duration(secs(3))).await;
+                }
                 if random.below(8) == 0 {
                     pull(&export, &mut copy).await;
                 }
@@ -152,7 +154,7 @@ async fn group_of_three(sim: &Sim, keys: &[u8]) -> (Vec<Node>, Vec<Replica<Store
 }
 
 async fn start_member(node: &Node) -> Replica<Stored> {
-    let table = TableConfig { since_version: 1, budget: Budget::new(1 << 20, 1 << 24, 1 << 24), damage: Arc::default() };
+    let table = TableConfig::new(1, Budget::new(1 << 20, 1 << 24, 1 << 24));
     let config = ConfigInternal::compare_states(ConfigInternal::table(
         of_three().election_timeout(secs(10)).snapshot_every(1000),
         table,

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     fs::{self, File, OpenOptions},
     io::{self, Read, Seek, SeekFrom},
-    os::unix::fs::{FileExt, OpenOptionsExt},
+    os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
     sync::{Arc, Weak},
 };
@@ -231,6 +231,13 @@ impl RandomAccess for RealFile {
 
     fn size(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.len())
+    }
+
+    fn allocated(&self) -> io::Result<u64> {
+        const BLOCK_BYTES: u64 = 512;
+        let metadata = self.file.metadata()?;
+        // A file system may have allocated blocks beyond the end in advance.
+        Ok(metadata.len().min(metadata.blocks() * BLOCK_BYTES))
     }
 
     fn resize(&self, size: u64) -> io::Result<()> {

@@ -92,6 +92,15 @@ impl RandomAccess for SimFile {
         self.with(0, |stored| stored.bytes.len() as u64)
     }
 
+    /// Zeros at the end count as a hole.
+    fn allocated(&self) -> io::Result<u64> {
+        const ZEROS: [u8; 4096] = [0; 4096];
+        self.with(0, |stored| {
+            let last = stored.bytes.chunks(ZEROS.len()).rposition(|block| *block != ZEROS[..block.len()]);
+            last.map_or(0, |last| ((last + 1) * ZEROS.len()) as u64)
+        })
+    }
+
     fn resize(&self, size: u64) -> io::Result<()> {
         let (growth, size) = (size.saturating_sub(self.size()?) as usize, size as usize);
         self.with(growth, |stored| {
