@@ -11,9 +11,16 @@ use std::{
 use futures_util::{FutureExt, future::BoxFuture};
 use libprocess::{
     Durable, WireType, codec,
-    internal::hosted::{History, Hosted},
+    internal::{
+        NodeInternal,
+        conditions::{Condition, Kind},
+        hosted::{History, Hosted},
+    },
     prelude::*,
-    wire::{self, Dropped, Term, internal::EncodedReply},
+    wire::{
+        self, Dropped, Term,
+        internal::{EncodedReply, WireTypeInternal},
+    },
 };
 use parking_lot::Mutex;
 use serde_json::json;
@@ -117,7 +124,10 @@ fn start<'a>(
         site.started.lock().insert(name.to_owned(), Started { keyed: keyed.clone(), gateway: gateway.clone() });
 
         // The host has its own thread, and its replicas run on the network's, so that busy actors cannot make the instance look dead.
-        let Err(error) = supervisor.child::<Host>(name, keyed).pinned().start().await else { return Ok(gateway) };
+        let Err(error) = supervisor.child::<Host>(name, keyed).pinned().start().await else {
+            warn_of_defects(node, name, types);
+            return Ok(gateway);
+        };
         site.started.lock().remove(name);
         node.stop(&supervisor.pid(), secs(5)).await;
         Err(match error {
@@ -125,6 +135,15 @@ fn start<'a>(
             error => error.into(),
         })
     })
+}
+
+/// The type still starts, because its other messages and events work.
+fn warn_of_defects(node: &Node, name: &str, types: Types) {
+    if let Some(defect) = types.message.defect().or_else(|| types.event.defect()) {
+        let message = format!("calls to the keyed type {name} will fail, because {defect}");
+        // This has no kind of its own, because masters and clients of release 0.5.0 reject a report with an unknown kind.
+        node.conditions().set(&format!("{name} types"), Some(Condition::new(Kind::MessagesStuck, message)));
+    }
 }
 
 /// What the actors of one type on a node share.

@@ -76,6 +76,7 @@ expose_methods! {
         fn protocol(&self) -> Protocol;
         fn set_logger(warn: fn(&str));
         fn layout(&self) -> Result<&Arc<Layout>, &LayoutError>;
+        fn defect(&self) -> Option<String>;
         fn downs(&self) -> &[Down];
         fn down_to(&self, version: u16) -> Option<&Down>;
         fn accepts(&self, version: u16) -> bool;

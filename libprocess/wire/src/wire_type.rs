@@ -159,6 +159,12 @@ impl WireType {
         self.layout.get_or_init(trace).as_ref()
     }
 
+    /// Why the codec cannot read some values of the type, if that is so.
+    pub(crate) fn defect(&self) -> Option<String> {
+        let defect = (self.trace)().ok()?.defect?;
+        Some(format!("some values of `{}` cannot be decoded: {defect}", self.rust_name))
+    }
+
     /// The conversions to older versions, newest first.
     #[inline]
     pub(crate) fn downs(&self) -> &[Down] {

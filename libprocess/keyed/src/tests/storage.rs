@@ -130,6 +130,51 @@ fn changed_program_is_converted_or_refused() {
 }
 
 #[test]
+fn message_that_cannot_be_decoded_is_named_at_the_start() {
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Note {
+        content: serde_json::Value,
+    }
+
+    impl Wire for Note {
+        const NAME: &'static str = "test.note";
+        const VERSION: u16 = 1;
+    }
+
+    struct Notebook;
+
+    impl libprocess::Durable for Notebook {
+        type Event = account::Added;
+
+        fn apply(&mut self, _: &account::Added) {}
+    }
+
+    impl Actor for Notebook {
+        type Args = ();
+        type Message = Note;
+
+        async fn start((): (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
+            ctx.recover(Notebook).await
+        }
+
+        async fn handle(&mut self, _: Note, _: &mut Context<Self>) -> Result<(), Exit> {
+            Ok(())
+        }
+    }
+
+    simulate(seeds(1).once(), async |sim| {
+        let (program, _) = Program::running(&sim, 1, two_partitions()).await;
+        let node = program.node(0);
+        assert!(node.conditions().list().is_empty());
+        Keyed::<Notebook>::start(&node, "notebook").await.unwrap();
+        for words in ["keyed type notebook", "content", "use a plain struct or enum"] {
+            assert_mentions(node.conditions().list(), words);
+        }
+        assert!(node.conditions().is_healthy());
+    });
+}
+
+#[test]
 fn type_is_added_removed_and_added_again() {
     simulate(few_seeds(), async |sim| {
         let (program, _) = Program::running(&sim, 3, two_partitions()).await;
