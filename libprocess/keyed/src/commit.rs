@@ -161,7 +161,7 @@ impl Parts {
             let wire = convert(wire, common, std::slice::from_mut(&mut bytes))?;
             let message = Encoded::new(wire.version(), bytes);
             let outgoing = Outgoing { from: storage.key.clone(), stamp: new_stamp(), format: Format::id_of(wire), message };
-            effects.sends.push(StoredSend { type_name, key, wire, outgoing });
+            effects.sends.push(StoredSend { type_name: target.name.clone(), key, wire, outgoing });
         }
         for part in std::mem::take(&mut self.reminders) {
             effects.reminders.push(match part {

@@ -87,6 +87,7 @@ pub struct Config {
     pub(crate) election_timeout: Duration,
     pub(crate) handover_timeout: Duration,
     pub(crate) keep_idempotency_keys: Duration,
+    pub(crate) stored_as: Option<String>,
 }
 
 impl Default for Config {
@@ -99,6 +100,7 @@ impl Default for Config {
             election_timeout: secs(2),
             handover_timeout: secs(3),
             keep_idempotency_keys: hours(24),
+            stored_as: None,
         }
     }
 }
@@ -148,6 +150,13 @@ impl Config {
     /// For how long a repeat of a call with an idempotency key is recognised: 24 hours by default.
     pub fn keep_idempotency_keys(mut self, time: Duration) -> Self {
         self.keep_idempotency_keys = time;
+        self
+    }
+
+    /// The name under which the type's data is stored, and by which the instances know the type. It is the type's own name by
+    /// default. To rename a type, give its first name here, and keep this line from then on. Clients may use either name.
+    pub fn stored_as(mut self, name: impl Into<String>) -> Self {
+        self.stored_as = Some(name.into());
         self
     }
 

@@ -188,8 +188,8 @@ impl Storage {
 
     pub(crate) async fn await_type(&self, name: &str) -> Result<Arc<KeyedType>, JournalError> {
         let keyed = &self.tenure.keyed;
-        self.await_start(self.tenure.began, || keyed.sibling(name).is_some()).await;
-        keyed.sibling(name).ok_or_else(|| {
+        self.await_start(self.tenure.began, || keyed.sibling_called(name).is_some()).await;
+        keyed.sibling_called(name).ok_or_else(|| {
             let cause = format!("this node has no keyed type {name:?}; call Keyed::start for it");
             // After a wait, the caller has probably timed out, and will not see the error.
             tracing::warn!("cannot send a stored message: {cause}");

@@ -11,10 +11,10 @@ use serde_json::json;
 
 use crate::{CallError, Keys, config::MAX_KEY_BYTES};
 
-pub(crate) fn accept<M: Wire>(keys: &Keys<M>) -> Result<(), Exit> {
+pub(crate) fn accept<M: Wire>(keys: &Keys<M>, name: &str) -> Result<(), Exit> {
     // The node keeps the function, and the gateway keeps the node.
     let gateway = Arc::downgrade(&keys.gateway);
-    calls::add::<M>(&keys.gateway.node, &keys.gateway.name, true, move |_, call| {
+    calls::add::<M>(&keys.gateway.node, name, true, move |_, call| {
         check_lengths(call)?;
         let keys = Keys::<M>::new(gateway.upgrade().ok_or_else(|| Failure::not_handled(503, "the instance is stopping"))?);
         let Some(idempotency_key) = &call.idempotency_key else {

@@ -1,5 +1,7 @@
 //! Starts a keyed type. The rest of the crate does not depend on the actor's type, so it is compiled once.
 
+mod alias;
+
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
@@ -25,6 +27,8 @@ use libprocess::{
 use parking_lot::Mutex;
 use serde_json::json;
 
+use self::alias::Alias;
+pub(crate) use self::alias::GetStoredName;
 use crate::{
     Config, Keys, Site, SiteConfig,
     budget::{Budget, Limit, LimitCause},
@@ -45,11 +49,14 @@ use crate::{
 const STOP_TIMEOUT: Duration = millis(100);
 
 /// The actors of type `A`, one for each key. Cheap to clone. They keep running when it is dropped.
-pub struct Keyed<A: Actor>(Keys<A::Message>);
+pub struct Keyed<A: Actor> {
+    keys: Keys<A::Message>,
+    stored_name: Arc<str>,
+}
 
 impl<A: Actor> Clone for Keyed<A> {
     fn clone(&self) -> Self {
-        Keyed(self.0.clone())
+        Keyed { keys: self.keys.clone(), stored_name: self.stored_name.clone() }
     }
 }
 
@@ -69,39 +76,46 @@ impl<A: Durable<Message: Wire>> Keyed<A> {
     pub async fn start_with(node: &Node, name: &str, args: A::Args, config: Config) -> Result<Self, Exit> {
         let types = Types { event: WireType::of::<A::Event>(), message: WireType::of::<A::Message>() };
         let factory = Box::new(Typed::<A> { args: Mutex::new(args), capacity: config.capacity });
-        Ok(Keyed(Keys::new(start(node, name, config, types, factory).await?)))
+        let Started { keyed, gateway } = start(node, name, config, types, factory).await?;
+        Ok(Keyed { keys: Keys::new(gateway), stored_name: keyed.name.clone() })
     }
 
     /// See [`Keys::pid`].
     pub fn pid(&self, key: impl AsRef<str>) -> Pid<A::Message> {
-        self.0.pid(key)
+        self.keys.pid(key)
     }
 
     /// Lets callers with write access send this type's messages as JSON, at `POST /call/TYPE/KEY/VARIANT`. See
     /// [`Node::accept_json`].
     pub fn accept_json(&self) -> Result<(), Exit> {
-        json::accept(&self.0)
+        if self.stored_name != self.keys.gateway.name {
+            json::accept(&self.keys, &self.stored_name)?;
+        }
+        json::accept(&self.keys, &self.keys.gateway.name)
     }
 
     /// A handle that names only the message type.
     pub fn keys(&self) -> Keys<A::Message> {
-        self.0.clone()
+        self.keys.clone()
     }
 }
 
 fn start<'a>(
     node: &'a Node,
-    name: &'a str,
+    public_name: &'a str,
     config: Config,
     types: Types,
     factory: Box<dyn Factory>,
-) -> BoxFuture<'a, Result<Arc<Gateway>, Exit>> {
+) -> BoxFuture<'a, Result<Started, Exit>> {
     Box::pin(async move {
-        check_name(name)?;
+        let name: Arc<str> = config.stored_as.as_deref().unwrap_or(public_name).into();
+        check_name(public_name)?;
+        check_name(&name)?;
         config.validate()?;
         let site = Site::of(node).await?;
         let keyed = Arc::new(KeyedType {
-            name: name.into(),
+            name: name.clone(),
+            public_name: public_name.into(),
             config,
             site: site.config.clone(),
             budget: site.budget.clone(),
@@ -110,31 +124,57 @@ fn start<'a>(
             overview: Mutex::new(Overview::starting()),
             siblings: Arc::downgrade(&site.started),
         });
+        check_names_are_free(&site, &keyed)?;
         let supervisor = node.supervisor(format!("{name}.supervisor")).start().await?;
 
         let own = node.address();
         let args = router::Args {
-            name: name.into(),
+            name: name.clone(),
             wire: types.message,
             look_up: Arc::new(move || async move { vec![own] }.boxed()),
         };
         let router = supervisor.child::<Router>(format!("{name}.router"), args).restart(Restart::Transient);
-        let gateway = Gateway::new(node, name, router.capacity(router::CAPACITY).start().await?);
+        let gateway = Gateway::new(node, public_name, router.capacity(router::CAPACITY).start().await?);
+        let started = Started { keyed: keyed.clone(), gateway };
         // Before the host starts, since a reminder may start an actor that calls `Keys::local`.
-        site.started.lock().insert(name.to_owned(), Started { keyed: keyed.clone(), gateway: gateway.clone() });
+        site.started.lock().insert(public_name.to_owned(), started.clone());
 
-        // The host has its own thread, and its replicas run on the network's, so that busy actors cannot make the instance look dead.
-        let Err(error) = supervisor.child::<Host>(name, keyed).pinned().start().await else {
-            warn_of_defects(node, name, types);
-            return Ok(gateway);
+        let Err(error) = start_host(&supervisor, keyed).await else {
+            warn_of_defects(node, public_name, types);
+            return Ok(started);
         };
-        site.started.lock().remove(name);
+        site.started.lock().remove(public_name);
         node.stop(&supervisor.pid(), secs(5)).await;
         Err(match error {
-            SpawnError::Failed(Exit::Failed(cause)) => Exit::failed(format!("cannot start the keyed type {name}: {cause}")),
+            SpawnError::Failed(Exit::Failed(cause)) => {
+                Exit::failed(format!("cannot start the keyed type {public_name}: {cause}"))
+            }
             error => error.into(),
         })
     })
+}
+
+fn check_names_are_free(site: &Site, keyed: &KeyedType) -> Result<(), Exit> {
+    for other in site.types() {
+        for name in [&keyed.public_name, &keyed.name] {
+            if *name == other.public_name || *name == other.name {
+                return Err(Exit::failed(format!(
+                    "cannot start the keyed type {}: the running type {} already uses the name {name}; choose another name",
+                    keyed.public_name, other.public_name
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn start_host(supervisor: &Supervisor, keyed: Arc<KeyedType>) -> Result<(), SpawnError> {
+    if keyed.public_name != keyed.name {
+        supervisor.child::<Alias>(&*keyed.public_name, keyed.name.clone()).start().await?;
+    }
+    // The host has its own thread, and its replicas run on the network's, so that busy actors cannot make the instance look dead.
+    supervisor.child::<Host>(&*keyed.name, keyed.clone()).pinned().start().await?;
+    Ok(())
 }
 
 /// The type still starts, because its other messages and events work.
@@ -148,7 +188,10 @@ fn warn_of_defects(node: &Node, name: &str, types: Types) {
 
 /// What the actors of one type on a node share.
 pub(crate) struct KeyedType {
+    /// The name in files, rows and messages between instances, which never changes.
     pub(crate) name: Arc<str>,
+    /// The name that the program uses, and that the keys' actors have.
+    pub(crate) public_name: Arc<str>,
     pub(crate) config: Config,
     pub(crate) site: Arc<Mutex<SiteConfig>>,
     pub(crate) budget: Arc<Budget>,
@@ -159,9 +202,14 @@ pub(crate) struct KeyedType {
 }
 
 impl KeyedType {
-    /// A type that this node has started, which may be this one.
+    /// A type that this node has started, which may be this one, by its stored name.
     pub(crate) fn sibling(&self, name: &str) -> Option<Arc<KeyedType>> {
-        Some(self.siblings.upgrade()?.lock().get(name)?.keyed.clone())
+        Some(self.siblings.upgrade()?.lock().values().find(|started| *started.keyed.name == *name)?.keyed.clone())
+    }
+
+    /// Like [`KeyedType::sibling`], by the name that the program uses.
+    pub(crate) fn sibling_called(&self, public_name: &str) -> Option<Arc<KeyedType>> {
+        Some(self.siblings.upgrade()?.lock().get(public_name)?.keyed.clone())
     }
 
     /// Of all types that this node has started. `None` once the node has shut down.
@@ -207,7 +255,7 @@ impl KeyedType {
         let limit =
             if *is_on_disk { limit.min(free.map_or(u64::MAX, |free| largest + free)) } else { self.memory_limit().bytes };
         json!({
-            "name": self.name,
+            "name": self.public_name,
             "waiting_for": waiting_for,
             "is_on_disk": is_on_disk,
             "max_partition_bytes": limit,

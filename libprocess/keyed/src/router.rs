@@ -183,6 +183,7 @@ pub(crate) enum Message {
     Answered { key: Arc<str>, number: u64, result: Result<ByteBuf, AskError> },
     Located { node: SocketAddr, asked_at: Duration, result: Result<Location, AskError> },
     Seeds(Vec<SocketAddr>),
+    StoredName(SocketAddr, Result<Arc<str>, AskError>),
     Poll,
     Retry,
     Drain(Reply<()>),
@@ -260,6 +261,7 @@ impl Router {
                 self.retry(now, ctx);
             }
             Message::Seeds(seeds) => self.routes.on_seeds(seeds, ctx),
+            Message::StoredName(node, name) => self.routes.on_stored_name(node, name, ctx),
             Message::Poll => self.poll(now, ctx),
             Message::Retry => {
                 self.retry(now, ctx);

@@ -31,9 +31,11 @@ pub struct Site {
     node: Node,
     pub(crate) config: Arc<Mutex<SiteConfig>>,
     pub(crate) budget: Arc<Budget>,
+    /// By the names that the program uses.
     pub(crate) started: Arc<Mutex<BTreeMap<String, Started>>>,
 }
 
+#[derive(Clone)]
 pub(crate) struct Started {
     pub(crate) keyed: Arc<KeyedType>,
     pub(crate) gateway: Arc<Gateway>,
@@ -89,7 +91,7 @@ impl Site {
             if overview.lacks_leader() && overview.live < most_live {
                 return None;
             }
-            Some(format!("{}: {}", keyed.name, overview.waiting_for.as_ref()?))
+            Some(format!("{}: {}", keyed.public_name, overview.waiting_for.as_ref()?))
         })
     }
 
@@ -127,7 +129,7 @@ impl Site {
         versions
     }
 
-    fn types(&self) -> Vec<Arc<KeyedType>> {
+    pub(crate) fn types(&self) -> Vec<Arc<KeyedType>> {
         self.started.lock().values().map(|started| started.keyed.clone()).collect()
     }
 }

@@ -9,6 +9,7 @@ mod commits;
 mod disk;
 mod life_cycle;
 mod program;
+mod renaming;
 mod storage;
 
 use std::{cell::Cell, time::Duration};

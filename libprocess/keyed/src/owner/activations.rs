@@ -109,7 +109,7 @@ impl Owner {
             owner: ctx.me().pin(),
             attached: Default::default(),
         };
-        let actor = keyed.factory.spawn(ctx, actor_name(&keyed.name, key), Arc::new(storage)).map_err(|error| {
+        let actor = keyed.factory.spawn(ctx, actor_name(&keyed.public_name, key), Arc::new(storage)).map_err(|error| {
             tracing::warn!(?key, "cannot start a keyed actor: {error}");
             AskError::HandlerFailed
         })?;

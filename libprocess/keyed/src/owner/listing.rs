@@ -50,7 +50,7 @@ impl Owner {
             });
             let mut page = page.merge(reminders.await?, limit);
             for summary in &mut page.keys {
-                summary.is_awake = tenure.keyed.factory.is_running(&tenure.node, &tenure.keyed.name, &summary.key);
+                summary.is_awake = tenure.keyed.factory.is_running(&tenure.node, &tenure.keyed.public_name, &summary.key);
             }
             Ok(page)
         }

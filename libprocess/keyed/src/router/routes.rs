@@ -1,6 +1,6 @@
 //! Finds the owner of each partition by polling the instances. Only an instance's word about itself counts.
 
-use std::{collections::BTreeMap, iter, net::SocketAddr, time::Duration};
+use std::{collections::BTreeMap, iter, net::SocketAddr, sync::Arc, time::Duration};
 
 use libprocess::wire::internal::WireTypeInternal;
 use libprocess::{
@@ -11,6 +11,7 @@ use libprocess::{
 use super::{Args, Message, RETRY_INTERVAL, Router};
 use crate::{
     formats::Format,
+    keyed::GetStoredName,
     protocol::{
         Deliver, DeliverExtended, Location, POLL_INTERVAL, POLL_TIMEOUT, ROUTE_LIFETIME, ToHost, owner_name, partition_of,
     },
@@ -159,6 +160,14 @@ impl Routes {
         self.add(seeds, ctx);
     }
 
+    /// A renamed type's actors are found under its stored name, also on instances that do not know the new one yet.
+    pub(super) fn on_stored_name(&mut self, node: SocketAddr, name: Result<Arc<str>, AskError>, ctx: &mut Context<Router>) {
+        if let Ok(name) = name {
+            self.args.name = name;
+            self.ask(node, ctx);
+        }
+    }
+
     pub(super) fn on_location(
         &mut self,
         node: SocketAddr,
@@ -173,6 +182,10 @@ impl Routes {
             Err(cause) => {
                 self.instances.remove(&node);
                 self.last_failure = Some((node, cause));
+                if cause == AskError::NotUnderstood {
+                    let alias = ctx.node().pid(&Address::new(self.args.name.clone(), node));
+                    ctx.pipe(alias.ask(GetStoredName, POLL_TIMEOUT), move |name| Message::StoredName(node, name));
+                }
                 return;
             }
         };

@@ -1,0 +1,33 @@
+//! The actor that has a renamed type's own name. All others, and the data, have its [stored name](crate::Config::stored_as).
+
+use std::sync::Arc;
+
+use libprocess::prelude::*;
+
+/// A router asks this when the actor with its type's name is no host. Releases before 0.6.0 lack this protocol.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct GetStoredName(pub(crate) Reply<Arc<str>>);
+
+impl Wire for GetStoredName {
+    const NAME: &'static str = "libprocess.keyed.stored_name";
+    const VERSION: u16 = 1;
+}
+
+pub(super) struct Alias {
+    stored_name: Arc<str>,
+}
+
+impl Actor for Alias {
+    type Args = Arc<str>;
+    type Message = GetStoredName;
+
+    async fn start(stored_name: Arc<str>, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        ctx.port(|_, request: GetStoredName| request);
+        Ok(Alias { stored_name })
+    }
+
+    async fn handle(&mut self, GetStoredName(reply): GetStoredName, _: &mut Context<Self>) -> Result<(), Exit> {
+        reply.send(self.stored_name.clone());
+        Ok(())
+    }
+}
