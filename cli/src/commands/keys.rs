@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::{connections::size, list, on, text};
 use crate::{
     failure::Failure,
-    keyed::data::{KeyedType, Stored, has_data, inbox_length, parse},
+    keyed::data::{KeyedType, Stored, delete_removed_type, has_data, inbox_length, parse},
     output,
     remote::{Remote, RemoteFlags, escaped},
     table::{self, Table, printable, shorten},
@@ -39,6 +39,15 @@ pub(crate) enum KeysCommand {
     Delete {
         #[command(flatten)]
         key: KeyArgs,
+        /// Confirm that the data is to be deleted.
+        #[arg(long, required = true)]
+        destroy_data: bool,
+    },
+    /// Delete all data of a type that the program no longer starts. Each instance logs the request.
+    #[command(after_help = "Example:\n  mesos keys delete-type shop/coupon --destroy-data")]
+    DeleteType {
+        #[command(flatten)]
+        of: TypeArgs,
         /// Confirm that the data is to be deleted.
         #[arg(long, required = true)]
         destroy_data: bool,
@@ -114,6 +123,7 @@ pub(super) fn run(command: KeysCommand, as_json: bool) -> Result<(), Failure> {
         }
         KeysCommand::Export(range) => return range.of.with(async |_, keyed| export(keyed, &range).await),
         KeysCommand::Show(args) => return args.of.with(async |cluster, keyed| show(cluster, keyed, &args, as_json).await),
+        KeysCommand::DeleteType { of, .. } => return delete_type(&of, as_json),
         KeysCommand::Delete { key, .. } => ("delete", key, "deleted", "has no events or reminders"),
         KeysCommand::Retry(key) => {
             ("retry", key, "retrying the first stored message of", "has no failing or parked message")
@@ -136,6 +146,17 @@ pub(super) fn run(command: KeysCommand, as_json: bool) -> Result<(), Failure> {
             }
             output::line(format!("{done} {actor}"))
         }
+    })
+}
+
+fn delete_type(of: &TypeArgs, as_json: bool) -> Result<(), Failure> {
+    let remote = RemoteFlags { only_node: of.node.clone(), ..of.remote.clone() };
+    on(&remote, async |cluster| {
+        delete_removed_type(cluster, &of.name).await?;
+        if as_json {
+            return output::json(&json!({ "type": of.name, "action": "delete-type" }));
+        }
+        output::line(printable(&format!("deleted the data of {}; existing backups still have it", of.name)))
     })
 }
 

@@ -100,6 +100,18 @@ impl<'a> KeyedType<'a> {
     }
 }
 
+/// One instance asks all others.
+pub(crate) async fn delete_removed_type(cluster: &Remote, name: &str) -> Result<(), Failure> {
+    let (nodes, type_name) = split_nodes(cluster, name).await?;
+    if type_name.is_empty() {
+        return Err(Failure::new("name a keyed type, as in STACK/TYPE; `mesos status` names the removed ones").with_code(2));
+    }
+    let (instance, _) = find_instance(cluster, &nodes.addresses).await?;
+    let path = format!("/operate/keys/{}/delete-type", escaped(type_name));
+    cluster.ask(instance, Request { method: "POST".to_owned(), ..Request::get(&path) }).await?;
+    Ok(())
+}
+
 pub(crate) fn parse<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, Failure> {
     serde_json::from_str(text).map_err(|error| Failure::new(format!("the instance sent invalid JSON: {error}")))
 }

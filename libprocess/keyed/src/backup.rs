@@ -5,9 +5,11 @@
 
 mod file;
 mod outboxes;
+mod removed;
 mod restore;
 
 use std::{
+    io,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -20,18 +22,21 @@ use futures_util::future::{join_all, try_join_all};
 use libprocess::prelude::*;
 use tokio::sync::Semaphore;
 
-pub(crate) use self::{
-    file::Record,
-    restore::{delete_restored, restore},
-};
 use self::{
     file::Writer,
-    outboxes::{Arrived, Marks},
+    outboxes::{AllMarks, Arrived, Marks},
+    removed::{Copied, RemovedError, RemovedType},
+};
+pub(crate) use self::{
+    file::{FileError, Reader, Record},
+    restore::{delete_restored, restore},
 };
 use crate::{
+    Site,
     formats::Formats,
     keyed::KeyedType,
     protocol::{HOLD_TIMEOUT, POLL_INTERVAL, ToExporter, owner_name},
+    removed::Survey,
 };
 
 pub(crate) const DIRECTORY: &str = "backup";
@@ -45,49 +50,90 @@ const MAX_PULLS: usize = 8;
 /// How often a complete copy fetches the changes.
 const FOLLOW_INTERVAL: Duration = millis(100);
 
-pub(crate) async fn write(node: &Node, types: &[Arc<KeyedType>], directory: &Path) -> Result<(), Exit> {
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BackupError {
+    #[error("cannot back up to {}: it is not empty; name a new directory", .0.display())]
+    NotEmpty(PathBuf),
+    #[error("cannot back up {name}: instance {instance} runs release 0.4.0; finish the update, or roll it back")]
+    Outdated { name: Arc<str>, instance: u32 },
+    #[error("cannot back up {0}")]
+    Partition(PartitionError),
+    #[error("cannot back up all partitions at one instant: {0}; try again under a lighter load")]
+    NoInstant(PartitionError),
+    #[error(
+        "cannot back up the removed keyed type {name}: {cause}; if its data is not needed, run `mesos keys delete-type \
+         STACK/{name} --destroy-data`"
+    )]
+    Removed { name: String, cause: RemovedError },
+    #[error("cannot write the backup: {0}")]
+    Disk(#[from] io::Error),
+}
+
+/// The cause is the text that the partition's owner has sent, or says why it has sent none.
+#[derive(Debug, thiserror::Error)]
+#[error("partition {number} of {name}: {cause}")]
+pub(crate) struct PartitionError {
+    name: Arc<str>,
+    number: u32,
+    cause: String,
+}
+
+pub(crate) async fn write(site: &Site, directory: &Path) -> Result<(), BackupError> {
+    let node = &site.node;
     let disk = node.disk();
     disk.create_dir_all(directory).await?;
     if !disk.list(directory).await?.is_empty() {
-        return Err(Exit::failed(format!(
-            "cannot back up to {}: it is not empty; name a new directory",
-            directory.display()
-        )));
+        return Err(BackupError::NotEmpty(directory.to_owned()));
     }
+    let types = site.types();
     let shared = Shared { node: node.clone(), pulls: Semaphore::new(MAX_PULLS), incomplete: AtomicUsize::new(0) };
     let mut parts = Vec::new();
-    for keyed in types {
+    for keyed in &types {
         if let Some(instance) = keyed.overview.lock().outdated_instance {
-            return Err(Exit::failed(format!(
-                "cannot back up {}: instance {instance} runs release 0.4.0; finish the update, or roll it back",
-                keyed.name
-            )));
+            return Err(BackupError::Outdated { name: keyed.public_name.clone(), instance });
         }
-        // All directories come first, so that an interrupted backup cannot pass for one without the later types.
         let directory = directory.join(&*keyed.name).join(DIRECTORY);
-        disk.create_dir_all(&directory).await?;
         parts.extend((0..keyed.config.partitions).map(|number| Part::new(&shared, keyed, number, &directory)));
     }
-    let mut cause = String::new();
-    for attempt in 0..MAX_HOLDS {
-        // The pause lets the writes through that the last attempt has held.
-        let pause = if attempt == 0 { Duration::ZERO } else { secs(1) };
-        let not_before = node.clock().now() + pause;
-        try_join_all(parts.iter_mut().map(|part| part.copy(not_before))).await?;
-        match finish(node, &mut parts).await {
-            Ok(()) => return Ok(()),
-            Err(error) => cause = error,
-        }
+    let survey = Survey::take(site).await;
+    let mut removed_names = survey.removed_names();
+    removed_names.retain(|name| types.iter().all(|keyed| *keyed.name != **name));
+
+    // All directories come first, so that an interrupted backup cannot pass for one without the later types.
+    for name in types.iter().map(|keyed| &*keyed.name).chain(removed_names.iter().copied()) {
+        disk.create_dir_all(&directory.join(name).join(DIRECTORY)).await?;
     }
-    Err(Exit::failed(format!("cannot back up all partitions at one instant: {cause}; try again under a lighter load")))
+    let mut removed = Vec::new();
+    for name in removed_names {
+        removed.extend(RemovedType { site, survey: &survey, name }.copy(directory).await?);
+    }
+    let formats = copy_one_instant(node, &mut parts).await?;
+    complete(&parts, formats, &removed).await
 }
 
-/// Takes the instant, and completes the files. After an error, the copies can go on.
-async fn finish(node: &Node, parts: &mut [Part<'_>]) -> Result<(), String> {
+/// Returns the formats of each partition.
+async fn copy_one_instant(node: &Node, parts: &mut [Part<'_>]) -> Result<Vec<Formats>, BackupError> {
+    let mut attempts = 0;
+    loop {
+        // The pause lets the writes through that the last attempt has held.
+        let pause = if attempts == 0 { Duration::ZERO } else { secs(1) };
+        let not_before = node.clock().now() + pause;
+        try_join_all(parts.iter_mut().map(|part| part.copy(not_before))).await?;
+        attempts += 1;
+        match take_instant(node, parts).await {
+            Ok(formats) => return Ok(formats),
+            Err(cause) if attempts == MAX_HOLDS => return Err(BackupError::NoInstant(cause)),
+            Err(_) => {}
+        }
+    }
+}
+
+/// Holds all partitions, and writes the rows that their files lack. After an error, the copies can go on.
+async fn take_instant(node: &Node, parts: &mut [Part<'_>]) -> Result<Vec<Formats>, PartitionError> {
     let hold = node.random().bits();
-    let held: Result<Vec<()>, String> = join_all(parts.iter().map(|part| part.hold(hold))).await.into_iter().collect();
+    let held: Result<Vec<()>, _> = join_all(parts.iter().map(|part| part.hold(hold))).await.into_iter().collect();
     // This also ends the holds of a failed attempt.
-    let released: Result<Vec<Formats>, String> =
+    let released: Result<Vec<Formats>, _> =
         join_all(parts.iter().map(|part| part.release(hold))).await.into_iter().collect();
     let formats = match held.and(released) {
         Ok(formats) => formats,
@@ -98,25 +144,32 @@ async fn finish(node: &Node, parts: &mut [Part<'_>]) -> Result<(), String> {
             return Err(cause);
         }
     };
-    let result = complete(parts, hold, formats).await;
-    // The files cannot be continued after the captured rows.
-    for part in parts {
-        part.start_over();
+    let pulled: Result<(), _> = join_all(parts.iter_mut().map(|part| part.pull_captured(hold))).await.into_iter().collect();
+    if pulled.is_err() {
+        // The files cannot be continued after the captured rows.
+        for part in parts {
+            part.start_over();
+        }
     }
-    result
+    pulled.map(|()| formats)
 }
 
-async fn complete(parts: &mut [Part<'_>], hold: u64, formats: Vec<Formats>) -> Result<(), String> {
-    join_all(parts.iter_mut().map(|part| part.pull_captured(hold))).await.into_iter().collect::<Result<(), _>>()?;
+/// Ends each file with how far its outbox has arrived, and with its formats.
+async fn complete(parts: &[Part<'_>], formats: Vec<Formats>, removed: &[Copied]) -> Result<(), BackupError> {
+    let mut files = Vec::new();
+    let mut marks = AllMarks::new();
     for (part, formats) in parts.iter().zip(formats) {
-        let mut arrived = Arrived::default();
-        for receiver in parts.iter() {
-            let mark = receiver.source()?.marks.of(&part.keyed.name, part.number);
-            arrived.0.entry(receiver.keyed.name.to_string()).or_default().push(mark);
-        }
-        for record in [Record::Arrived(arrived), Record::End(formats)] {
-            part.source()?.file.write(&record).await.map_err(|error| error.to_string())?;
-        }
+        let source = part.source().map_err(BackupError::Partition)?;
+        marks.entry(&part.keyed.name).or_default().push(&source.marks);
+        files.push((&*part.keyed.name, part.number, &source.file, formats));
+    }
+    for copied in removed {
+        marks.entry(&copied.name).or_default().push(&copied.marks);
+        files.push((&copied.name, copied.number, &copied.file, copied.formats.clone()));
+    }
+    for (name, number, file, formats) in files {
+        file.write(&Record::Arrived(Arrived::from_partition(name, number, &marks))).await?;
+        file.write(&Record::End(formats)).await?;
     }
     Ok(())
 }
@@ -157,7 +210,7 @@ struct Part<'a> {
 enum Failure {
     /// The copy can start over.
     Source(String),
-    Disk(std::io::Error),
+    Disk(io::Error),
 }
 
 impl<'a> Part<'a> {
@@ -174,8 +227,8 @@ impl<'a> Part<'a> {
         }
     }
 
-    fn describe(&self, cause: impl std::fmt::Display) -> String {
-        format!("partition {} of {}: {cause}", self.number, self.keyed.name)
+    fn describe(&self, cause: impl ToString) -> PartitionError {
+        PartitionError { name: self.keyed.public_name.clone(), number: self.number, cause: cause.to_string() }
     }
 
     fn set_complete(&mut self, is_complete: bool) {
@@ -194,7 +247,7 @@ impl<'a> Part<'a> {
     }
 
     /// Copies the partition, and follows its changes until all copies are complete.
-    async fn copy(&mut self, not_before: Duration) -> Result<(), Exit> {
+    async fn copy(&mut self, not_before: Duration) -> Result<(), BackupError> {
         let node = &self.shared.node;
         let mut deadline = node.clock().now() + LEADER_TIMEOUT;
         loop {
@@ -214,7 +267,7 @@ impl<'a> Part<'a> {
                 Err(Failure::Source(cause)) => {
                     self.start_over();
                     if node.clock().now() >= deadline || self.restarts > MAX_RESTARTS {
-                        return Err(Exit::failed(format!("cannot back up {}", self.describe(cause))));
+                        return Err(BackupError::Partition(self.describe(cause)));
                     }
                     node.sleep(POLL_INTERVAL).await;
                 }
@@ -255,23 +308,23 @@ impl<'a> Part<'a> {
         Ok(batch.is_complete)
     }
 
-    fn source(&self) -> Result<&Source, String> {
+    fn source(&self) -> Result<&Source, PartitionError> {
         self.source.as_ref().ok_or_else(|| self.describe("its copy has ended"))
     }
 
-    async fn hold(&self, hold: u64) -> Result<(), String> {
+    async fn hold(&self, hold: u64) -> Result<(), PartitionError> {
         let Source { owner, export, .. } = self.source()?;
         let held = owner.ask(|reply| ToExporter::Hold { export: *export, hold, reply }, HOLD_TIMEOUT).await;
         flatten(held).map_err(|cause| self.describe(cause))
     }
 
-    async fn release(&self, hold: u64) -> Result<Formats, String> {
+    async fn release(&self, hold: u64) -> Result<Formats, PartitionError> {
         let released = self.source()?.owner.ask(|reply| ToExporter::Release { hold, reply }, secs(5)).await;
         flatten(released).map_err(|cause| self.describe(cause))
     }
 
     /// Writes the rows that the hold has captured.
-    async fn pull_captured(&mut self, hold: u64) -> Result<(), String> {
+    async fn pull_captured(&mut self, hold: u64) -> Result<(), PartitionError> {
         if let Some(source) = &mut self.source {
             let _ = source.owner.tell(ToExporter::End { export: source.export });
             source.export = hold;
@@ -281,7 +334,7 @@ impl<'a> Part<'a> {
                 Ok(true) => return Ok(()),
                 Ok(false) => {}
                 Err(Failure::Source(cause)) => return Err(self.describe(cause)),
-                Err(Failure::Disk(error)) => return Err(error.to_string()),
+                Err(Failure::Disk(error)) => return Err(self.describe(error)),
             }
         }
     }

@@ -131,13 +131,13 @@ impl Budget {
 }
 
 /// The size that a partition may grow to, and what sets it.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct Limit {
     pub(crate) bytes: u64,
     pub(crate) cause: LimitCause,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LimitCause {
     /// The partition has not moved to disk.
     InMemory,

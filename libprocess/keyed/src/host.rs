@@ -22,9 +22,9 @@ use libprocess::{
 use libprocess_raft::StateMachine;
 use serde_bytes::ByteBuf;
 
-pub(crate) use self::overview::Overview;
+pub(crate) use self::{manifest::Manifest, overview::Overview};
 use self::{
-    manifest::{Manifest, Restore},
+    manifest::Restore,
     peers::Peers,
     replicas::{Damaged, Partition},
 };

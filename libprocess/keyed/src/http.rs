@@ -18,13 +18,13 @@ use crate::{
     browse::{Browser, MAX_PAGE_KEYS},
     config::MAX_KEY_BYTES,
     protocol::Control,
+    removed::{self, DeleteTypeError},
 };
 
 pub(crate) const READ_ROUTE: &str = "/inspect/keys";
 pub(crate) const READ_HELP: &str = "the keyed types; over QUIC only, /<type>?prefix=&after=&limit= lists keys, /<type>/export?prefix=&after= their data, /<type>?key=&state=&brief= shows one";
 pub(crate) const WRITE_ROUTE: &str = "/operate/keys";
-pub(crate) const WRITE_HELP: &str =
-    "over QUIC only, POST /<type>/<delete, retry, drop or drop-all>?key=: deletes a key, or settles its stored messages";
+pub(crate) const WRITE_HELP: &str = "over QUIC only, POST /<type>/<delete, retry, drop or drop-all>?key=: deletes a key, or settles its stored messages; /<type>/delete-type deletes a removed type";
 
 /// A relaying agent waits for 7 s.
 const TIMEOUT: Duration = secs(5);
@@ -41,6 +41,9 @@ pub(crate) async fn serve(site: Site, request: Request) -> Result<Response, Resp
     if request.method != method {
         return Err(Response::error(405, &format!("this endpoint requires {method}")));
     }
+    if is_write && action == "delete-type" {
+        return delete_type(&site, name, &request).await;
+    }
     let names = Vec::from_iter(site.started.lock().keys().cloned());
     if name.is_empty() && !is_write {
         return Ok(Response::json(&json!({ "types": names })));
@@ -48,8 +51,7 @@ pub(crate) async fn serve(site: Site, request: Request) -> Result<Response, Resp
     let unknown =
         || Response::error(404, &format!("there is no keyed type {name:.100?}; the types are {}", names.join(", ")));
     let gateway = site.started.lock().get(name).ok_or_else(unknown)?.gateway.clone();
-    let principal = request.principal.as_ref().and_then(|principal| principal.value.as_deref());
-    let on_behalf_of = principal.or(request.peer_principal()).unwrap_or_default().to_owned();
+    let on_behalf_of = caller(&request).to_owned();
     let browser = Browser { gateway, on_behalf_of, timeout: TIMEOUT };
 
     if let Some((name, _)) = request.query.iter().find(|(_, text)| text.len() > MAX_KEY_BYTES) {
@@ -88,6 +90,25 @@ pub(crate) async fn serve(site: Site, request: Request) -> Result<Response, Resp
         Exit::Failed(cause) => Response::error(500, &cause),
         error => Response::error(500, &error.to_string()),
     })
+}
+
+fn caller(request: &Request) -> &str {
+    let principal = request.principal.as_ref().and_then(|principal| principal.value.as_deref());
+    principal.or(request.peer_principal()).unwrap_or_default()
+}
+
+async fn delete_type(site: &Site, name: &str, request: &Request) -> Result<Response, Response> {
+    allow_only(request, &[])?;
+    let error = match removed::delete(site, name, caller(request)).await {
+        Ok(()) => return Ok(Response::json(&json!({ "found": true }))),
+        Err(error) => error,
+    };
+    let status = match error {
+        DeleteTypeError::NotFound(_) => 404,
+        DeleteTypeError::Running { .. } => 409,
+        DeleteTypeError::Silent(_) | DeleteTypeError::Incomplete { .. } => 503,
+    };
+    Err(Response::error(status, &error.to_string()))
 }
 
 fn allow_only(request: &Request, names: &[&str]) -> Result<(), Response> {

@@ -20,6 +20,7 @@ use crate::{
     keys::Gateway,
     metrics,
     needs::Needs,
+    removed::{self, DeleteTypeError, Keeper},
     state::Command,
 };
 
@@ -28,7 +29,7 @@ const NAME: &str = "keyed";
 /// A node's part in a program with keyed actors. Cheap to clone.
 #[derive(Clone)]
 pub struct Site {
-    node: Node,
+    pub(crate) node: Node,
     pub(crate) config: Arc<Mutex<SiteConfig>>,
     pub(crate) budget: Arc<Budget>,
     /// By the names that the program uses.
@@ -52,6 +53,7 @@ impl Site {
         site.resize(instances)?;
         let supervisor = node.supervisor("keyed.supervisor").start().await?;
         supervisor.child::<SiteActor>(NAME, site.clone()).start().await?;
+        supervisor.child::<Keeper>(removed::NAME, site.clone()).start().await?;
         metrics::register(node, &site);
         Ok(site)
     }
@@ -98,9 +100,19 @@ impl Site {
     /// Writes the state of all types to an empty directory, as it is at one instant. Calls go on, apart from a pause of at
     /// most 400 ms.
     ///
+    /// It also has the data of types that the program no longer starts.
+    ///
     /// To restore it, start instance 0 with a copy of that directory, and all others with empty ones.
     pub async fn back_up(&self, directory: &Path) -> Result<(), Exit> {
-        backup::write(&self.node, &self.types(), directory).await
+        Ok(backup::write(self, directory).await?)
+    }
+
+    /// Deletes the data of a type that no instance starts any more, on all instances. Each logs the request. Backups keep
+    /// their copies.
+    ///
+    /// A later type needs another [stored name](crate::Config::stored_as).
+    pub async fn delete_type(&self, name: &str) -> Result<(), DeleteTypeError> {
+        removed::delete(self, name, "the program").await
     }
 
     /// What each instance should have if there were this many.

@@ -9,6 +9,7 @@ mod commits;
 mod disk;
 mod life_cycle;
 mod program;
+mod removed;
 mod renaming;
 mod storage;
 

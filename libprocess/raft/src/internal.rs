@@ -7,7 +7,11 @@ use libprocess::{Exit, wire::expose_methods};
 use crate::{StateMachine, config::Config, replica::Replica};
 
 pub mod table {
-    pub use crate::{storage::SeedTable, table::*};
+    pub use crate::{
+        recovery::{RecoveredTable, recover_table},
+        storage::SeedTable,
+        table::*,
+    };
 }
 
 expose_methods! {

@@ -25,9 +25,25 @@ const FORMAT_BYTES: usize = 4;
 const RECORD_HEADER_BYTES: usize = 8;
 /// A batch of rows ends with one of at most 4 MiB.
 const MAX_RECORD_BYTES: usize = 16 << 20;
-const DAMAGED: &str = "it is damaged; use another backup";
 
-#[derive(Serialize, Deserialize)]
+/// Why a file cannot be restored.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FileError {
+    #[error("it is damaged; use another backup")]
+    Damaged,
+    #[error("it is damaged ({0}); use another backup")]
+    InvalidRow(String),
+    #[error("it is damaged, or belongs to another partition; use another backup")]
+    OutOfOrder,
+    #[error("it ends early; use a complete backup")]
+    Truncated,
+    #[error("{0}; use a complete backup")]
+    Unreadable(#[from] io::Error),
+    #[error("it is not a backup of format {WHOLE_FORMAT} or {FORMAT}; use the release that wrote it")]
+    OtherFormat,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Record {
     Start {
         partition: u32,
@@ -77,16 +93,12 @@ impl Writer {
     }
 }
 
-pub(super) struct Reader {
+pub(crate) struct Reader {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     offset: u64,
     /// The rest of a file of format 1, last first.
     converted: Vec<Record>,
-}
-
-fn incomplete(cause: impl std::fmt::Display) -> String {
-    format!("{cause}; use a complete backup")
 }
 
 async fn format_of(disk: &dyn Disk, path: &Path) -> io::Result<Option<u32>> {
@@ -99,48 +111,50 @@ pub(super) async fn has_format_2(disk: &dyn Disk, path: &Path) -> bool {
 }
 
 impl Reader {
-    pub(super) async fn open(disk: Arc<dyn Disk>, path: &Path) -> Result<Reader, String> {
-        let converted = match format_of(&*disk, path).await.map_err(incomplete)? {
-            Some(WHOLE_FORMAT) => convert(&disk.read(path).await.map_err(incomplete)?)?,
+    /// Reads [`Record::Start`], and also returns the backup's number of partitions.
+    pub(crate) async fn open(disk: Arc<dyn Disk>, path: &Path, expected: u32) -> Result<(Reader, u32), FileError> {
+        let converted = match format_of(&*disk, path).await? {
+            Some(WHOLE_FORMAT) => convert(&disk.read(path).await?)?,
             Some(FORMAT) => Vec::new(),
-            _ => {
-                return Err(format!(
-                    "it is not a backup of format {WHOLE_FORMAT} or {FORMAT}; use the release that wrote it"
-                ));
-            }
+            _ => return Err(FileError::OtherFormat),
         };
-        Ok(Reader { disk, path: path.to_owned(), offset: FORMAT_BYTES as u64, converted })
+        let mut reader = Reader { disk, path: path.to_owned(), offset: FORMAT_BYTES as u64, converted };
+        match reader.next().await? {
+            Record::Start { partition, partitions } if partition == expected => Ok((reader, partitions)),
+            _ => Err(FileError::OutOfOrder),
+        }
     }
 
     /// Do not call it after [`Record::End`].
-    pub(super) async fn next(&mut self) -> Result<Record, String> {
+    pub(crate) async fn next(&mut self) -> Result<Record, FileError> {
         if let Some(record) = self.converted.pop() {
             return Ok(record);
         }
         let header = self.read(RECORD_HEADER_BYTES).await?;
-        let (length, checksum): (u32, u32) = codec::decode(&header).map_err(|_| DAMAGED)?;
+        let (length, checksum): (u32, u32) = codec::decode(&header).map_err(|_| FileError::Damaged)?;
         if length as usize > MAX_RECORD_BYTES {
-            return Err(DAMAGED.to_owned());
+            return Err(FileError::Damaged);
         }
         let payload = self.read(length as usize).await?;
         if crc32fast::hash(&payload) != checksum {
-            return Err(DAMAGED.to_owned());
+            return Err(FileError::Damaged);
         }
-        codec::decode(&payload).map_err(|_| DAMAGED.to_owned())
+        codec::decode(&payload).map_err(|_| FileError::Damaged)
     }
 
-    async fn read(&mut self, length: usize) -> Result<Vec<u8>, String> {
-        let bytes = self.disk.read_at(&self.path, self.offset, length).await.map_err(incomplete)?;
+    async fn read(&mut self, length: usize) -> Result<Vec<u8>, FileError> {
+        let bytes = self.disk.read_at(&self.path, self.offset, length).await?;
         self.offset += length as u64;
-        if bytes.len() == length { Ok(bytes) } else { Err(incomplete("it ends early")) }
+        if bytes.len() == length { Ok(bytes) } else { Err(FileError::Truncated) }
     }
 }
 
-fn convert(bytes: &[u8]) -> Result<Vec<Record>, String> {
-    let WholeFile { partition, partitions, checksum, snapshot, .. } = codec::decode(bytes).map_err(|_| DAMAGED)?;
+fn convert(bytes: &[u8]) -> Result<Vec<Record>, FileError> {
+    let WholeFile { partition, partitions, checksum, snapshot, .. } =
+        codec::decode(bytes).map_err(|_| FileError::Damaged)?;
     if checksum != crc32fast::hash(&snapshot) {
-        return Err(DAMAGED.to_owned());
+        return Err(FileError::Damaged);
     }
-    let (summary, rows) = v1::State::decode(&snapshot)?;
+    let (summary, rows) = v1::State::decode(&snapshot).map_err(FileError::InvalidRow)?;
     Ok(vec![Record::End(summary.formats), Record::Rows(rows), Record::Start { partition, partitions }])
 }

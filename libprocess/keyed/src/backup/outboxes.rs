@@ -27,16 +27,27 @@ impl Marks {
     }
 
     /// The last serial that has arrived from a partition.
-    pub(super) fn of(&self, type_name: &str, partition: u32) -> u64 {
+    fn of(&self, type_name: &str, partition: u32) -> u64 {
         self.0.get(&ByteBuf::from(mail::mark_row(type_name, partition))).copied().unwrap_or(0)
     }
 }
 
+/// The marks of all partitions in a backup, by type and in the order of their numbers.
+pub(super) type AllMarks<'a> = BTreeMap<&'a str, Vec<&'a Marks>>;
+
 /// By type, the last serial of one outbox that each of the type's partitions has.
-#[derive(Default, Serialize, Deserialize)]
-pub(crate) struct Arrived(pub(super) BTreeMap<String, Vec<u64>>);
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Arrived(BTreeMap<String, Vec<u64>>);
 
 impl Arrived {
+    pub(super) fn from_partition(type_name: &str, partition: u32, receivers: &AllMarks<'_>) -> Arrived {
+        let mut arrived = Arrived::default();
+        for (receiver, marks) in receivers {
+            arrived.0.insert((*receiver).to_owned(), marks.iter().map(|marks| marks.of(type_name, partition)).collect());
+        }
+        arrived
+    }
+
     fn has(&self, message: &OutboxKey<'_>) -> bool {
         let marks = self.0.get(message.type_name).map_or(&[][..], Vec::as_slice);
         marks.get(partition_of(message.key, marks.len() as u32) as usize).is_some_and(|mark| message.serial <= *mark)
@@ -76,7 +87,7 @@ impl Outboxes {
             }
             let outgoing: Outgoing = mail::decode(value.bytes())?;
             let format_row = mail::format_row(outgoing.format);
-            let format = rows.get(&format_row).ok_or("the format of a stored message is missing; use another backup")?;
+            let format = rows.get(&format_row).ok_or("the format of a stored message is missing")?;
             self.last_serial += 1;
             let row = OutboxKey { serial: self.last_serial, ..message }.encode();
             settled

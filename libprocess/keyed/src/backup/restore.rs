@@ -1,6 +1,11 @@
 //! Turns the backup in a type's directory into the first states of its partitions, whose number may differ.
 
-use std::{collections::BTreeMap, io, path::Path};
+use std::{
+    collections::BTreeMap,
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use libprocess::{codec, os::files::Disk, prelude::*};
 use libprocess_raft::internal::table::{RowChange, Rows, ScanLimit, SeedTable, key_after, row_size};
@@ -8,10 +13,11 @@ use serde_bytes::ByteBuf;
 
 use super::{
     DIRECTORY,
-    file::{self, Reader, Record},
+    file::{self, FileError, Reader, Record},
     outboxes::{Arrived, Outboxes},
 };
 use crate::{
+    budget::Limit,
     formats::Formats,
     keyed::KeyedType,
     protocol::partition_of,
@@ -20,6 +26,26 @@ use crate::{
 
 const BUFFER_BYTES: usize = 8 << 20;
 const SCAN_LIMIT: ScanLimit = ScanLimit { rows: 8192, bytes: 1 << 20 };
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RestoreError {
+    #[error("cannot restore {}: {cause}", path.display())]
+    File { path: PathBuf, cause: FileError },
+    /// The cause says what to change in the program.
+    #[error("cannot restore the keyed type {name}: {cause}")]
+    OtherProgram { name: Arc<str>, cause: String },
+    #[error("cannot restore the backup: {}", .0.explain())]
+    TooLarge(Limit),
+    #[error(
+        "cannot restore the backup: instance 0 needs a volume of {} MiB for it, and has {}; raise the service's volume (without \
+         Mesos, disk_bytes)",
+        needed.div_ceil(1 << 20),
+        volume >> 20
+    )]
+    SmallVolume { needed: u64, volume: u64 },
+    #[error("cannot restore the backup: {0}")]
+    Disk(#[from] io::Error),
+}
 
 /// The partitions that have not formed yet, with the rows that wait to be written to each.
 struct Targets {
@@ -30,6 +56,10 @@ struct Targets {
 }
 
 impl Targets {
+    fn new(partitions: u32) -> Targets {
+        Targets { partitions, tables: BTreeMap::new(), buffered: 0, outboxes: Outboxes::default() }
+    }
+
     fn push(&mut self, partition: u32, row: ByteBuf, change: RowChange) {
         if let Some((_, buffer)) = self.tables.get_mut(&partition) {
             self.buffered += row_size(&row, &change);
@@ -37,8 +67,8 @@ impl Targets {
         }
     }
 
-    fn settle_outbox(&mut self, arrived: &Arrived) -> Result<(), String> {
-        for (key, rows) in self.outboxes.settle(arrived)? {
+    fn settle_outbox(&mut self, arrived: &Arrived) -> Result<(), FileError> {
+        for (key, rows) in self.outboxes.settle(arrived).map_err(FileError::InvalidRow)? {
             for (row, change) in rows {
                 self.push(partition_of(&key, self.partitions), row, change);
             }
@@ -46,15 +76,20 @@ impl Targets {
         Ok(())
     }
 
-    async fn add(&mut self, mut rows: Rows) -> Result<(), String> {
+    fn add(&mut self, mut rows: Rows) -> Result<(), FileError> {
         self.outboxes.take_from(&mut rows);
         for (row, change) in rows {
-            self.push(partition_of(rows::actor_key(&row)?, self.partitions), row, change);
+            let key = rows::actor_key(&row).map_err(FileError::InvalidRow)?;
+            self.push(partition_of(key, self.partitions), row, change);
         }
+        Ok(())
+    }
+
+    async fn write_if_full(&mut self) -> io::Result<()> {
         if self.buffered >= BUFFER_BYTES {
             self.buffered = 0;
             for (table, buffer) in self.tables.values_mut().filter(|(_, buffer)| !buffer.is_empty()) {
-                table.write(std::mem::take(buffer)).await.map_err(|error| error.to_string())?;
+                table.write(std::mem::take(buffer)).await?;
             }
         }
         Ok(())
@@ -62,56 +97,68 @@ impl Targets {
 }
 
 /// Writes a table for each partition that has not formed yet, and returns their seeds.
-pub(crate) async fn restore(node: &Node, keyed: &KeyedType) -> Result<BTreeMap<u32, Vec<u8>>, Exit> {
+pub(crate) async fn restore(node: &Node, keyed: &KeyedType) -> Result<BTreeMap<u32, Vec<u8>>, RestoreError> {
     check_space(&*node.disk(), keyed).await?;
-    let mut targets =
-        Targets { partitions: keyed.config.partitions, tables: BTreeMap::new(), buffered: 0, outboxes: Outboxes::default() };
+    let mut targets = Targets::new(keyed.config.partitions);
     for partition in 0..targets.partitions {
         if let Some(table) = SeedTable::create(node, &keyed.replica_directory(partition)).await? {
             targets.tables.insert(partition, (table, Rows::new()));
         }
     }
-    let mut formats = Formats::default();
-    let mut partition = 0;
-    let mut files = u32::from(!targets.tables.is_empty());
-    while partition < files {
-        let path = keyed.directory().join(DIRECTORY).join(partition.to_string());
-        let failed = |cause: String| Exit::failed(format!("cannot restore {}: {cause}", path.display()));
-        let (partitions, stored) = read_file(node, &path, partition, &mut targets).await.map_err(failed)?;
-        stored.check(keyed.types).map_err(failed)?;
-        formats.extend(&stored);
-        files = files.max(partitions);
-        partition += 1;
-    }
-    let limit = keyed.type_limit();
     let mut seeds = BTreeMap::new();
+    if targets.tables.is_empty() {
+        return Ok(seeds);
+    }
+    let formats = read_files(node, keyed, &keyed.directory(), &mut targets).await?;
+    let limit = keyed.type_limit();
     for (partition, (table, rest)) in targets.tables {
         let summary = summarise(&table, rest, &formats).await?;
         if summary.totals.bytes() > limit.bytes {
-            return Err(Exit::failed(format!("cannot restore the backup: {}", limit.explain())));
+            return Err(RestoreError::TooLarge(limit));
         }
-        seeds.insert(partition, codec::encode(&summary)?);
+        seeds.insert(partition, codec::encode(&summary).map_err(io::Error::other)?);
     }
     Ok(seeds)
 }
 
+/// Reads the backup in a type's directory, and returns its formats.
+async fn read_files(
+    node: &Node,
+    keyed: &KeyedType,
+    directory: &Path,
+    targets: &mut Targets,
+) -> Result<Formats, RestoreError> {
+    let mut formats = Formats::default();
+    let mut partition = 0;
+    let mut files = 1;
+    while partition < files {
+        let path = directory.join(DIRECTORY).join(partition.to_string());
+        let (partitions, stored) = read_file(node, &path, partition, targets).await?;
+        stored.check(keyed.types).map_err(|cause| RestoreError::OtherProgram { name: keyed.public_name.clone(), cause })?;
+        formats.extend(&stored);
+        files = files.max(partitions);
+        partition += 1;
+    }
+    Ok(formats)
+}
+
 /// Returns the backup's number of partitions, and the formats of this one.
-async fn read_file(node: &Node, path: &Path, expected: u32, targets: &mut Targets) -> Result<(u32, Formats), String> {
-    let mut reader = Reader::open(node.disk(), path).await?;
-    let mut count = None;
+async fn read_file(node: &Node, path: &Path, partition: u32, targets: &mut Targets) -> Result<(u32, Formats), RestoreError> {
+    let failed = |cause| RestoreError::File { path: path.to_owned(), cause };
+    let (mut reader, partitions) = Reader::open(node.disk(), path, partition).await.map_err(failed)?;
     loop {
-        match (reader.next().await?, count) {
-            (Record::Start { partition, partitions }, None) if partition == expected => count = Some(partitions),
-            (Record::Rows(rows), Some(_)) => targets.add(rows).await?,
-            (Record::Arrived(arrived), Some(_)) => targets.settle_outbox(&arrived)?,
-            (Record::End(formats), Some(partitions)) => return Ok((partitions, formats)),
-            _ => return Err("it is damaged, or belongs to another partition; use another backup".to_owned()),
+        match reader.next().await.map_err(failed)? {
+            Record::Rows(rows) => targets.add(rows).map_err(failed)?,
+            Record::Arrived(arrived) => targets.settle_outbox(&arrived).map_err(failed)?,
+            Record::End(formats) => return Ok((partitions, formats)),
+            Record::Start { .. } => return Err(failed(FileError::OutOfOrder)),
         }
+        targets.write_if_full().await?;
     }
 }
 
 /// Writes the last rows, and counts them all.
-async fn summarise(table: &SeedTable, rest: Rows, formats: &Formats) -> Result<Summary, Exit> {
+async fn summarise(table: &SeedTable, rest: Rows, formats: &Formats) -> io::Result<Summary> {
     let table = table.write(rest).await?;
     let mut summary = Summary::default();
     let mut range = rows::all();
@@ -120,10 +167,7 @@ async fn summarise(table: &SeedTable, rest: Rows, formats: &Formats) -> Result<S
         let Some((last, _)) = page.last_key_value() else { break };
         range.start = key_after(last);
         for (row, value) in &page {
-            summary
-                .totals
-                .add_row(row, value)
-                .map_err(|cause| Exit::failed(format!("cannot restore the backup: {cause}")))?;
+            summary.totals.add_row(row, value).map_err(io::Error::other)?;
         }
     }
     summary.update_formats(formats);
@@ -131,7 +175,7 @@ async fn summarise(table: &SeedTable, rest: Rows, formats: &Formats) -> Result<S
 }
 
 /// The volume holds the backups of all types, and their tables, whose pages are three quarters full.
-async fn check_space(disk: &dyn Disk, keyed: &KeyedType) -> Result<(), Exit> {
+async fn check_space(disk: &dyn Disk, keyed: &KeyedType) -> Result<(), RestoreError> {
     let site = keyed.site.lock().clone();
     let Some(volume) = site.disk_bytes else { return Ok(()) };
     let mut bytes = 0;
@@ -143,12 +187,7 @@ async fn check_space(disk: &dyn Disk, keyed: &KeyedType) -> Result<(), Exit> {
     }
     let needed = bytes / 2 * 5;
     if needed > volume {
-        return Err(Exit::failed(format!(
-            "cannot restore the backup: instance 0 needs a volume of {} MiB for it, and has {}; raise the service's volume \
-             (without Mesos, disk_bytes)",
-            needed.div_ceil(1 << 20),
-            volume >> 20
-        )));
+        return Err(RestoreError::SmallVolume { needed, volume });
     }
     Ok(())
 }

@@ -1,11 +1,16 @@
 //! The file `manifest.json` in a type's directory: what an instance must know before its replicas have a leader.
 
-use std::{collections::BTreeSet, io, path::PathBuf};
+use std::{
+    collections::BTreeSet,
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use libprocess::{internal::checked_json, os::files::Disk, prelude::*};
 
 use super::{Host, Overview};
-use crate::{backup, formats::Formats, keyed::KeyedType};
+use crate::{backup, formats::Formats, keyed::KeyedType, removed};
 
 const FORMAT: u32 = 1;
 
@@ -18,81 +23,101 @@ pub(super) enum Restore {
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Manifest {
+pub(crate) struct Manifest {
     format: u32,
     pub(super) instance: u32,
-    partitions: u32,
+    pub(crate) partitions: u32,
     /// The partitions that exist somewhere, and so must never be formed again.
-    pub(super) formed: BTreeSet<u32>,
+    pub(crate) formed: BTreeSet<u32>,
     pub(super) restore: Restore,
     /// Of the local replicas, so that a program that cannot read them fails at its start.
     pub(super) formats: Formats,
 }
 
-fn path(keyed: &KeyedType) -> PathBuf {
-    keyed.directory().join("manifest.json")
+/// Why a type cannot use its directory.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ManifestError {
+    #[error("manifest.json is damaged ({0}); replace the instance, or restore a backup")]
+    Damaged(io::Error),
+    #[error("it has format {0}, and this release reads {FORMAT}; use the release that wrote it")]
+    OtherFormat(serde_json::Value),
+    #[error("it belongs to instance {stored}; give instance {own} its own directory")]
+    OtherInstance { stored: u32, own: u32 },
+    #[error(
+        "it has {stored} partitions, and this program has {own}; undo the change, or back up with the old program and restore \
+         into a new deployment"
+    )]
+    OtherPartitions { stored: u32, own: u32 },
+    #[error("it holds a backup, which only instance 0 restores, and only in a new directory; move the backup")]
+    MisplacedBackup,
+    #[error(
+        "the type's data was deleted, and other types would take its new stored messages for old ones; give the type another \
+         stored name, as with Config::new().stored_as(\"{0}-2\")"
+    )]
+    Deleted(Arc<str>),
+    #[error("{0}")]
+    Unreadable(String),
+    #[error(transparent)]
+    Disk(#[from] io::Error),
+}
+
+fn path(directory: &Path) -> PathBuf {
+    directory.join("manifest.json")
 }
 
 impl Manifest {
     pub(super) async fn open(disk: &dyn Disk, keyed: &KeyedType) -> Result<Manifest, Exit> {
+        let opened = Self::read_for(disk, keyed).await;
+        opened.map_err(|cause| Exit::failed(format!("cannot use {}: {cause}", keyed.directory().display())))
+    }
+
+    async fn read_for(disk: &dyn Disk, keyed: &KeyedType) -> Result<Manifest, ManifestError> {
         let directory = keyed.directory();
+        if disk.exists(&removed::tombstone(&directory)).await? {
+            return Err(ManifestError::Deleted(keyed.name.clone()));
+        }
         disk.create_dir_all(&directory).await?;
         let has_backup = disk.exists(&directory.join(backup::DIRECTORY)).await?;
         let instance = keyed.site.lock().instance;
         let partitions = keyed.config.partitions;
-        let refuse = |cause: String| Exit::failed(format!("cannot use {}: {cause}", directory.display()));
-        let stored = match disk.read(&path(keyed)).await {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let restore = if has_backup && instance == 0 { Restore::Begun } else { Restore::None };
-                Manifest {
-                    format: FORMAT,
-                    instance,
-                    partitions,
-                    formed: BTreeSet::new(),
-                    restore,
-                    formats: Formats::default(),
-                }
-            }
-            bytes => Self::parse(&bytes?).map_err(refuse)?,
-        };
+        let stored = Self::read(disk, &directory).await?.unwrap_or_else(|| Manifest {
+            format: FORMAT,
+            instance,
+            partitions,
+            formed: BTreeSet::new(),
+            restore: if has_backup && instance == 0 { Restore::Begun } else { Restore::None },
+            formats: Formats::default(),
+        });
         if stored.instance != instance {
-            return Err(refuse(format!(
-                "it belongs to instance {}; give instance {instance} its own directory",
-                stored.instance
-            )));
+            return Err(ManifestError::OtherInstance { stored: stored.instance, own: instance });
         }
         if stored.partitions != partitions && !stored.formed.is_empty() {
-            return Err(refuse(format!(
-                "it has {} partitions, and this program has {partitions}; undo the change, or back up with the old program and \
-                 restore into a new deployment",
-                stored.partitions
-            )));
+            return Err(ManifestError::OtherPartitions { stored: stored.partitions, own: partitions });
         }
         if has_backup && stored.restore == Restore::None {
-            return Err(refuse(
-                "it holds a backup, which only instance 0 restores, and only in a new directory; move the backup".into(),
-            ));
+            return Err(ManifestError::MisplacedBackup);
         }
-        stored.formats.check(keyed.types).map_err(refuse)?;
+        stored.formats.check(keyed.types).map_err(ManifestError::Unreadable)?;
         Ok(Manifest { partitions, ..stored })
     }
 
-    fn parse(bytes: &[u8]) -> Result<Manifest, String> {
-        let damaged =
-            |error: io::Error| format!("manifest.json is damaged ({error}); replace the instance, or restore a backup");
-        checked_json::verify(bytes).map_err(damaged)?;
-        let value: serde_json::Value = serde_json::from_slice(bytes).map_err(|error| damaged(error.into()))?;
+    /// `None` if no program has started the type in this directory.
+    pub(crate) async fn read(disk: &dyn Disk, directory: &Path) -> Result<Option<Manifest>, ManifestError> {
+        let bytes = match disk.read(&path(directory)).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            bytes => bytes?,
+        };
+        let damaged = |error: serde_json::Error| ManifestError::Damaged(error.into());
+        checked_json::verify(&bytes).map_err(ManifestError::Damaged)?;
+        let value: serde_json::Value = serde_json::from_slice(&bytes).map_err(damaged)?;
         if value["format"] != FORMAT {
-            return Err(format!(
-                "it has format {}, and this release reads {FORMAT}; use the release that wrote it",
-                value["format"]
-            ));
+            return Err(ManifestError::OtherFormat(value["format"].clone()));
         }
-        serde_json::from_value(value).map_err(|error| damaged(error.into()))
+        serde_json::from_value(value).map_err(damaged)
     }
 
     pub(super) async fn save(&self, disk: &dyn Disk, keyed: &KeyedType) -> io::Result<()> {
-        disk.write_atomic(&path(keyed), checked_json::encode(self)?).await
+        disk.write_atomic(&path(&keyed.directory()), checked_json::encode(self)?).await
     }
 }
 

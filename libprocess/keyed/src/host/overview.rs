@@ -32,6 +32,8 @@ pub(crate) struct Overview {
     pub(crate) waiting_for: Option<String>,
     /// How many instances run the type, and answer.
     pub(crate) live: usize,
+    /// Their addresses.
+    pub(crate) nodes: Vec<SocketAddr>,
     pub(crate) partitions: Vec<PartitionView>,
     /// The number of replicas on this node.
     pub(crate) replicas: usize,
@@ -168,6 +170,7 @@ impl Host {
         Overview {
             waiting_for,
             live,
+            nodes: self.peers.live().map(|peer| peer.address.node).collect(),
             partitions,
             replicas: self.partitions.len() + self.damaged.len(),
             common: self.peers.common_versions(),

@@ -25,6 +25,7 @@ use crate::{
     config::REPLICAS,
     keyed::KeyedType,
     protocol::Member,
+    removed,
     state::{Command, State},
 };
 
@@ -81,7 +82,7 @@ impl Host {
 
     /// Exists while a replica's directory is being deleted, which is not atomic.
     fn tombstone(&self, partition: u32) -> PathBuf {
-        self.keyed.directory().join(format!("{partition}.deleted"))
+        removed::tombstone(&self.keyed.replica_directory(partition))
     }
 
     pub(super) async fn open_stored_replicas(&mut self, ctx: &mut Context<Self>) -> Result<(), Exit> {

@@ -15,7 +15,7 @@ fn links(chain: usize) -> [(usize, String); 4] {
 }
 
 pub(super) async fn restore(program: &mut Program, source: &Node, partitions: u32) {
-    for instance in 0..3 {
+    for instance in 0..program.count.get() {
         program.wipe(instance).await;
     }
     for name in TYPES {

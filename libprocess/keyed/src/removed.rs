@@ -1,0 +1,190 @@
+//! The data of *removed* types, which are in the directory, but which the program does not start.
+//!
+//! Their replicas do not run. On each node, the *keeper* warns of them, reads them for backups, and deletes them on request.
+
+mod protocol;
+mod source;
+mod survey;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use libprocess::{
+    internal::{
+        NodeInternal,
+        conditions::{Condition, Kind},
+    },
+    prelude::*,
+};
+
+use self::source::Source;
+pub use self::survey::DeleteTypeError;
+pub(crate) use self::{
+    protocol::{Kept, Listing, Opened, ToKeeper},
+    survey::{Survey, delete},
+};
+use crate::{Site, backup, backup::Record, config::check_name, host::Manifest};
+
+pub(crate) const NAME: &str = "keyed.keeper";
+/// A type's own group has only one dot.
+const GROUP: &str = "keyed.site.keepers";
+/// The first check also waits for this long, in which the program starts its types.
+const CHECK_INTERVAL: Duration = secs(15);
+/// A partition that no backup has read for this long is closed.
+const CLOSE_AFTER: Duration = mins(1);
+
+/// The file that marks a directory as deleted. Deleting the directory itself is not atomic.
+pub(crate) fn tombstone(directory: &Path) -> PathBuf {
+    directory.with_extension("deleted")
+}
+
+#[derive(Debug)]
+pub(crate) enum Message {
+    Request(ToKeeper),
+    Check,
+}
+
+pub(crate) struct Keeper {
+    site: Site,
+    directory: PathBuf,
+    /// Only one partition is open at a time, because its log is in memory.
+    reading: Option<Reading>,
+}
+
+struct Reading {
+    id: u64,
+    source: Source,
+    last_used: Duration,
+}
+
+impl Actor for Keeper {
+    type Args = Site;
+    type Message = Message;
+
+    async fn start(site: Site, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        ctx.port(|_, request| Message::Request(request));
+        ctx.join_group(GROUP).await?;
+        ctx.every(CHECK_INTERVAL, Key("check"), || Message::Check);
+        let directory = site.config.lock().directory.clone();
+        Ok(Keeper { site, directory, reading: None })
+    }
+
+    async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        let now = ctx.clock().now();
+        match message {
+            Message::Request(ToKeeper::List(reply)) => reply.send(self.list().await.map_err(|error| error.to_string())),
+            Message::Request(ToKeeper::Open { id, name, partition, reply }) => {
+                reply.send(self.open(id, &name, partition, now).await);
+            }
+            Message::Request(ToKeeper::Read { id, reply }) => reply.send(self.read(id, now).await),
+            Message::Request(ToKeeper::Delete { name, caller, reply }) => {
+                reply.send(self.record_deletion(&name, &caller).await.map_err(|error| error.to_string()));
+                self.check(now).await;
+            }
+            Message::Check => self.check(now).await,
+        }
+        Ok(())
+    }
+}
+
+impl Keeper {
+    fn started(&self) -> BTreeSet<String> {
+        self.site.types().iter().map(|keyed| keyed.name.to_string()).collect()
+    }
+
+    /// The names of the directories that could be those of removed types.
+    async fn unused_directories(&self) -> io::Result<Vec<String>> {
+        let entries = match self.site.node.disk().list(&self.directory).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            entries => entries?,
+        };
+        let started = self.started();
+        let names = entries.into_iter().filter(|entry| entry.is_dir).map(|entry| entry.name);
+        Ok(names.filter(|name| check_name(name).is_ok() && !started.contains(name)).collect())
+    }
+
+    async fn list(&self) -> io::Result<Listing> {
+        let disk = self.site.node.disk();
+        let mut removed = BTreeMap::new();
+        for name in self.unused_directories().await? {
+            let directory = self.directory.join(&name);
+            if disk.exists(&tombstone(&directory)).await? {
+                continue;
+            }
+            let kept = match Manifest::read(&*disk, &directory).await {
+                Err(error) => Kept::Unreadable(error.to_string()),
+                Ok(Some(Manifest { partitions, formed, .. })) if !formed.is_empty() => Kept::Replicas { partitions, formed },
+                Ok(_) if disk.exists(&directory.join(backup::DIRECTORY)).await? => Kept::Backup,
+                Ok(_) => continue,
+            };
+            removed.insert(name, kept);
+        }
+        let instance = self.site.config.lock().instance;
+        Ok(Listing { instance, started: self.started(), removed })
+    }
+
+    async fn check(&mut self, now: Duration) {
+        self.reading.take_if(|reading| now >= reading.last_used + CLOSE_AFTER);
+        if let Err(error) = self.finish_deletions().await {
+            tracing::warn!("cannot delete the data of a removed keyed type: {error}; will retry");
+        }
+        // The hosts report a failing disk.
+        let Ok(listing) = self.list().await else { return };
+        // This has no kind of its own, because masters and clients of release 0.5.0 reject a report with an unknown kind.
+        let condition = listing.removed.keys().next().map(|name| {
+            let all = Vec::from_iter(listing.removed.keys().map(String::as_str)).join(", ");
+            let message = format!(
+                "the volume has data of keyed types that this program does not start: {all}; if you renamed one, start it \
+                 with Config::new().stored_as(\"{name}\"); otherwise run `mesos keys delete-type STACK/{name} --destroy-data`"
+            );
+            Condition::new(Kind::StorageLow, message)
+        });
+        self.site.node.conditions().set(NAME, condition);
+    }
+
+    async fn finish_deletions(&self) -> io::Result<()> {
+        let disk = self.site.node.disk();
+        for name in self.unused_directories().await? {
+            let directory = self.directory.join(name);
+            if disk.exists(&tombstone(&directory)).await? {
+                disk.remove(&directory).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The tombstone stays, because the other types remember which of this one's stored messages they have had.
+    async fn record_deletion(&mut self, name: &str, caller: &str) -> io::Result<()> {
+        if check_name(name).is_err() || self.started().contains(name) {
+            return Err(io::Error::other(format!("{name:.100?} is not a removed type")));
+        }
+        self.reading = None;
+        tracing::info!(target: "audit", caller, name, "delete a keyed type");
+        let disk = self.site.node.disk();
+        disk.create_dir_all(&self.directory).await?;
+        disk.write_atomic(&tombstone(&self.directory.join(name)), Vec::new()).await
+    }
+
+    async fn open(&mut self, id: u64, name: &str, partition: u32, now: Duration) -> Result<Option<Opened>, String> {
+        self.reading = None;
+        let listing = self.list().await.map_err(|error| error.to_string())?;
+        let Some(kept) = listing.removed.get(name) else { return Ok(None) };
+        let opened = Source::open(&self.site.node, &self.directory.join(name), kept, partition).await;
+        let Some((source, opened)) = opened.map_err(|error| error.to_string())? else { return Ok(None) };
+        self.reading = Some(Reading { id, source, last_used: now });
+        Ok(Some(opened))
+    }
+
+    async fn read(&mut self, id: u64, now: Duration) -> Result<Record, String> {
+        let mut reading = self.reading.take_if(|reading| reading.id == id).ok_or("another backup is running")?;
+        let record = reading.source.next().await.map_err(|error| error.to_string())?;
+        if !matches!(record, Record::End(_)) {
+            self.reading = Some(Reading { last_used: now, ..reading });
+        }
+        Ok(record)
+    }
+}
