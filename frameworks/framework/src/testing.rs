@@ -75,6 +75,9 @@ pub struct Harness<F: Framework> {
     /// The tasks whose state the framework has asked for.
     #[doc(hidden)]
     pub reconciled: Vec<TaskId>,
+    /// The operations on offered resources, apart from launches.
+    #[doc(hidden)]
+    pub operations: Vec<Operation>,
     /// The answers to offers, with their operations.
     #[cfg(test)]
     pub(crate) replies: Vec<crate::offers::Reply>,
@@ -101,6 +104,7 @@ impl<F: Framework> Harness<F> {
             declined: Vec::new(),
             fetches: BTreeMap::new(),
             reconciled: Vec::new(),
+            operations: Vec::new(),
             #[cfg(test)]
             replies: Vec::new(),
             instance: Instance::load(settings, &config, &stored, START, 0)?,
@@ -248,6 +252,7 @@ impl<F: Framework> Harness<F> {
         for reply in self.instance.prepare_commit(self.sequence) {
             #[cfg(test)]
             self.replies.push(reply.clone());
+            self.operations.extend(reply.operations.iter().cloned());
             if reply.tasks.is_empty() && reply.operations.is_empty() {
                 self.declined.extend(reply.offers);
             }

@@ -3,7 +3,7 @@
 mod backup;
 mod changes;
 mod compose;
-mod keyed;
+pub(crate) mod keyed;
 mod options;
 mod parse;
 mod resolve;

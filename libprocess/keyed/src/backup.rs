@@ -29,7 +29,7 @@ use self::{
 };
 pub(crate) use self::{
     file::{FileError, Reader, Record},
-    restore::{delete_restored, restore},
+    restore::{check, delete_restored, restore},
 };
 use crate::{
     Site,

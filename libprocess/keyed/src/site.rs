@@ -107,6 +107,12 @@ impl Site {
         Ok(backup::write(self, directory).await?)
     }
 
+    /// Fails if this program could not restore the backup in `directory`, because that is damaged, or has events or messages
+    /// that the program cannot read. Call it before you empty the instances' directories.
+    pub async fn check_backup(&self, directory: &Path) -> Result<(), Exit> {
+        Ok(backup::check(self, directory).await?)
+    }
+
     /// Deletes the data of a type that no instance starts any more, on all instances. Each logs the request. Backups keep
     /// their copies.
     ///

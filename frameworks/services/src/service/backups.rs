@@ -5,6 +5,7 @@
 //! | Backup with a hook | Begin, Find, Save, Commit |
 //! | Backup of volumes | Begin, Find, Stop, Save, Commit |
 //! | Restore | Describe, Verify, Stop, Load. Stop comes first if an instance is not ready. |
+//! | Restore of keyed actors, while their program runs on some instance | Describe, Verify, Check, Stop, Load |
 //!
 //! Stop replaces each task with an *idle* one, which holds the volume but does not run the program. The other stages are
 //! [transfers](mesos_executors::internal::backups) that the instances' executors run. Only Load changes a volume.
@@ -70,6 +71,8 @@ enum Stage {
     Commit,
     Describe,
     Verify,
+    /// Asks the running program whether it can read the backup.
+    Check,
     Load,
 }
 
@@ -110,7 +113,7 @@ impl Backups {
             Stage::Begin | Stage::Find => "checking the location of the backup",
             Stage::Stop => "stopping the instances to copy their data",
             Stage::Save | Stage::Commit => "writing the backup",
-            Stage::Describe | Stage::Verify => "verifying the backup",
+            Stage::Describe | Stage::Verify | Stage::Check => "verifying the backup",
             Stage::Load => "restoring the backup",
         };
         Some(text.to_owned())
@@ -195,12 +198,22 @@ impl Service {
                 kept.id
             ));
         }
+        if let Some(checker) = self.backup_checker() {
+            let stages = [Stage::Describe, Stage::Verify, Stage::Check, Stage::Stop, Stage::Load];
+            return Ok(self.start_operation(BackupKind::Restore, location, name, checker, &stages, step));
+        }
         let stages = if self.has_converged {
             [Stage::Describe, Stage::Verify, Stage::Stop, Stage::Load]
         } else {
             [Stage::Stop, Stage::Describe, Stage::Verify, Stage::Load]
         };
         Ok(self.start_operation(BackupKind::Restore, location, name, 0, &stages, step))
+    }
+
+    /// An instance whose keyed program runs, and can check a backup. After the loss of a majority, none is ready.
+    fn backup_checker(&self) -> Option<u32> {
+        let mut candidates = self.ready().chain(0..self.index_limit());
+        candidates.find(|index| self.running(*index).is_some_and(|run| self.calls.checks_backups(&run.task)))
     }
 
     fn start_operation(

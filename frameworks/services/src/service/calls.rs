@@ -95,6 +95,11 @@ impl Calls {
         self.calls.values().filter_map(|call| call.needs.as_ref())
     }
 
+    /// Whether the task's keyed program has started, and is of a release that checks backups.
+    pub(crate) fn checks_backups(&self, task: &TaskId) -> bool {
+        self.calls.get(&(task.clone(), Purpose::Needs)).is_some_and(|call| call.needs.is_some())
+    }
+
     /// The failures in a row of a task's hook or load probe, and the last one.
     pub(crate) fn failure(&self, task: &TaskId) -> Option<(u32, &str)> {
         let calls = self.calls.range((task.clone(), Purpose::Join)..=(task.clone(), Purpose::Cpu));

@@ -2,7 +2,9 @@
 
 use mesos_framework::replicas::VOLUME_PATH;
 pub(super) use mesos_protocol::internal::task_nodes::keyed::MAX_INSTANCES;
-use mesos_protocol::internal::task_nodes::keyed::{self, BACKUP_DATA, BACKUP_REQUEST_FILE, BACKUP_RESULT, SETTINGS_FILE};
+use mesos_protocol::internal::task_nodes::keyed::{
+    self, BACKUP_DATA, BACKUP_REQUEST_FILE, BACKUP_RESULT, CHECK_REQUEST_FILE, SETTINGS_FILE,
+};
 
 use super::{
     Check, Instances, Param, Service, Start, Text, Time, require,
@@ -15,6 +17,8 @@ const MIN_KILL_GRACE: Time = Time::secs(20);
 
 /// A frozen node is not ready after this many seconds.
 const MAX_SILENCE_SECONDS: u32 = 8;
+/// How long a node may take to begin the check of a backup.
+const MAX_CHECK_WAIT_SECONDS: u32 = 60;
 
 impl Service {
     /// The settings of instance 0, without its domain.
@@ -115,20 +119,47 @@ until test -e {left}; do sleep 1; done"
 }
 
 /// Each run has its own directory, because the node may still be writing the backup of a cancelled run.
-fn backup_hook() -> Text {
-    Text(format!(
-        r#"rm -rf .keyed-backup.*
+const MAKE_DIRECTORY: &str = r#"rm -rf .keyed-backup.*
 directory=$(mktemp -d .keyed-backup.XXXXXX)
-trap 'rm -rf "$directory"' EXIT
-echo "$directory" >{BACKUP_REQUEST_FILE}.new
-mv -f {BACKUP_REQUEST_FILE}.new {BACKUP_REQUEST_FILE}
-until test -e "$directory/{BACKUP_RESULT}"; do sleep 1; done
+trap 'rm -rf "$directory"' EXIT"#;
+
+fn send_request(file: &str) -> String {
+    format!("echo \"$directory\" >{file}.new\nmv -f {file}.new {file}")
+}
+
+fn await_result() -> String {
+    format!(
+        r#"until test -e "$directory/{BACKUP_RESULT}"; do sleep 1; done
 if test -s "$directory/{BACKUP_RESULT}"; then
     cat "$directory/{BACKUP_RESULT}" >&2
     exit 1
-fi
-tar -C "$directory/{BACKUP_DATA}" -cf - ."#
-    ))
+fi"#
+    )
+}
+
+fn backup_hook() -> Text {
+    let pack = format!(r#"tar -C "$directory/{BACKUP_DATA}" -cf - ."#);
+    Text([MAKE_DIRECTORY, &send_request(BACKUP_REQUEST_FILE), &await_result(), &pack].join("\n"))
+}
+
+/// Reads a backup from its standard input, and fails if the running program could not restore it.
+pub(crate) fn check_script() -> String {
+    let unpack = format!(
+        r#"mkdir "$directory/{BACKUP_DATA}"
+tar -C "$directory/{BACKUP_DATA}" -xof -"#
+    );
+    let await_node = format!(
+        r#"waited=0
+while test -e {CHECK_REQUEST_FILE}; do
+    waited=$((waited + 1))
+    if test $waited -gt {MAX_CHECK_WAIT_SECONDS}; then
+        echo 'the program does not answer; restart the instance, and try again' >&2
+        exit 1
+    fi
+    sleep 1
+done"#
+    );
+    [MAKE_DIRECTORY, &unpack, &send_request(CHECK_REQUEST_FILE), &await_node, &await_result()].join("\n")
 }
 
 fn restore_hook() -> Text {

@@ -1,5 +1,18 @@
 //! Services with `keyed: true`. `tests/systems/keyed` runs one.
 
+use mesos_executors::internal::{
+    backups::{Action, Manifest},
+    requests::{Reply, Request},
+};
+use mesos_protocol::{
+    checks::CheckStatus,
+    ids::{FrameworkId, OfferId},
+    offer::Offer,
+    resources::Resources,
+    status::Source,
+    task::TaskInfo,
+};
+
 use super::*;
 use crate::{
     revision::Spec,
@@ -102,4 +115,121 @@ fn format_1_of_the_needs_is_unchanged() {
     let fixture = include_str!("../../../../tests/fixtures/keyed-needs-1.json");
     assert_eq!(serde_json::from_str::<Needs>(fixture).unwrap(), needs);
     assert_eq!(json!(needs).to_string(), fixture.trim());
+}
+
+/// A keyed service with one instance, and its agent.
+struct Deployed {
+    rig: Rig,
+    /// All that the agent has, with the reservations.
+    resources: Resources,
+    offers: u32,
+}
+
+impl Deployed {
+    fn new(members: &str) -> Deployed {
+        let mut resources: Resources = "cpus:4;mem:4096;disk:4096;ports:[31000-31010]".parse().unwrap();
+        resources.allocate(&Role::new("eng").unwrap());
+        let mut deployed = Deployed { rig: Rig::new(), resources, offers: 0 };
+        deployed.rig.up(&keyed(members)).unwrap();
+        assert!(deployed.offer().is_none());
+        deployed.launch();
+        deployed
+    }
+
+    fn offer(&mut self) -> Option<TaskInfo> {
+        self.offers += 1;
+        let id = OfferId::new(format!("offer-{}", self.offers)).unwrap();
+        let offer =
+            Offer::of(id, FrameworkId::new("framework").unwrap(), AgentId::new("host").unwrap(), self.resources.clone());
+        let mut launched =
+            self.rig.0.offers(vec![Offer { hostname: "host".into(), role: Role::new("eng").unwrap(), ..offer }]);
+        for operation in std::mem::take(&mut self.rig.0.operations) {
+            self.resources.apply(&operation).unwrap();
+        }
+        launched.pop()
+    }
+
+    fn launch(&mut self) -> TaskInfo {
+        let task = self.offer().expect("a task is launched");
+        self.set_ready(true);
+        self.rig.0.advance(secs(30));
+        task
+    }
+
+    fn task(&self) -> TaskInfo {
+        self.rig.0.launched.last().unwrap().clone()
+    }
+
+    fn set_ready(&mut self, is_ready: bool) {
+        let mut status = TaskStatus::new(self.task().task_id, TaskState::Running, Source::Executor);
+        status.check_status = Some(CheckStatus::Command(Some(if is_ready { 0 } else { 1 })));
+        self.rig.0.status(&status);
+    }
+
+    fn last_request(&self, name: &str) -> Request {
+        let mut requests = self.rig.0.sent.iter().map(|(_, data)| serde_json::from_slice::<Request>(data).unwrap());
+        requests.rfind(|request| request.name == name).unwrap()
+    }
+
+    fn answer(&mut self, name: &str, result: Result<String, &str>) {
+        let Request { name, run, .. } = self.last_request(name);
+        let reply = match result {
+            Ok(output) => Reply { name, run, failure: None, output },
+            Err(why) => Reply { name, run, failure: Some(why.to_owned()), output: String::new() },
+        };
+        let task = self.task();
+        self.rig.0.message(&task.agent_id, &task.task_id.into(), &serde_json::to_vec(&reply).unwrap());
+        self.rig.0.advance(secs(1));
+    }
+
+    /// Starts a restore, and lets the backup's checksums be right.
+    fn begin_restore(&mut self) {
+        let request = json!({ "from": "/backups", "destroy_data": true });
+        assert_eq!(self.rig.0.call("POST", "/v1/stacks/app/services/web/restore", request).0, 200);
+        self.rig.0.advance(secs(1));
+        let manifest = Manifest {
+            format: 1,
+            name: "app.web-1".to_owned(),
+            stack_id: "0".repeat(32),
+            data_id: "0".repeat(32),
+            package: None,
+            versions: BTreeMap::new(),
+            has_volumes: false,
+            is_scheduled: false,
+            sizes: vec![1000],
+        };
+        self.answer("restore", Ok(json!(manifest).to_string()));
+        self.answer("restore", Ok(String::new()));
+    }
+}
+
+#[test]
+fn backup_that_the_program_cannot_read_is_refused_before_anything_stops() {
+    for is_ready in [true, false] {
+        let mut deployed = Deployed::new("");
+        deployed.set_ready(is_ready);
+        deployed.answer("keyed.needs", Ok(include_str!("../../../../tests/fixtures/keyed-needs-1.json").to_owned()));
+        deployed.begin_restore();
+        let action = deployed.last_request("restore").transfer.unwrap().action;
+        assert!(
+            matches!(&action, Action::Load { script, .. } if script.contains(".keyed-1.check") && !script.contains("-delete"))
+        );
+
+        deployed.answer("restore", Err("run the newer program"));
+        let failure = deployed.rig.get("stacks/app")["services"][0]["backups"][0]["failure"].to_string();
+        assert!(failure.contains("run the newer program. The data is unchanged"), "{failure}");
+        assert!(deployed.rig.0.killed.is_empty());
+
+        deployed.begin_restore();
+        deployed.answer("restore", Ok(String::new()));
+        assert_eq!(deployed.rig.0.killed.len(), 1);
+    }
+}
+
+#[test]
+fn program_of_release_0_5_0_is_restored_without_a_check() {
+    let mut deployed = Deployed::new("");
+    deployed.answer("keyed.needs", Ok(String::new()));
+    deployed.begin_restore();
+    assert_eq!(deployed.rig.0.killed.len(), 1);
 }

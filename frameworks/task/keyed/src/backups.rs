@@ -1,38 +1,55 @@
-//! Writes the backups that the service's hook requests.
+//! Writes the backups that the service's hook requests, and checks those that the scheduler is about to restore.
 
 use std::{
     io::{self, ErrorKind},
     path::{Path, PathBuf},
 };
 
-use libprocess::Node;
+use libprocess::{Exit, Node};
 use libprocess_keyed::Site;
-use mesos_protocol::internal::task_nodes::keyed::{BACKUP_DATA, BACKUP_REQUEST_FILE, BACKUP_RESULT};
+use mesos_protocol::internal::task_nodes::keyed::{BACKUP_DATA, BACKUP_REQUEST_FILE, BACKUP_RESULT, CHECK_REQUEST_FILE};
 
 use crate::control::POLL_INTERVAL;
 
-pub(crate) async fn serve(node: Node, site: Site, sandbox: PathBuf) {
+#[derive(Clone, Copy)]
+pub(crate) enum Request {
+    Backup,
+    Check,
+}
+
+/// Each kind has its own loop, so that a cancelled backup that is still being written delays no restore.
+pub(crate) async fn serve(request: Request, node: Node, site: Site, sandbox: PathBuf) {
     loop {
         node.sleep(POLL_INTERVAL).await;
-        if let Err(error) = handle_request(&node, &site, &sandbox).await {
+        if let Err(error) = handle(request, &node, &site, &sandbox).await {
             tracing::warn!(%error, "cannot reply to a backup request; end it with `mesos service backups SERVICE --cancel`");
         }
     }
 }
 
-async fn handle_request(node: &Node, site: &Site, sandbox: &Path) -> io::Result<()> {
+async fn handle(request: Request, node: &Node, site: &Site, sandbox: &Path) -> io::Result<()> {
     let disk = node.disk();
-    let request_file = sandbox.join(BACKUP_REQUEST_FILE);
-    let request = match disk.read(&request_file).await {
+    let request_file = sandbox.join(match request {
+        Request::Backup => BACKUP_REQUEST_FILE,
+        Request::Check => CHECK_REQUEST_FILE,
+    });
+    let line = match disk.read(&request_file).await {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         read => read?,
     };
     disk.remove(&request_file).await?;
-    let directory = sandbox.join(String::from_utf8_lossy(&request).trim_end());
+    let directory = sandbox.join(String::from_utf8_lossy(&line).trim_end());
     let data = directory.join(BACKUP_DATA);
-    let mut result = String::new();
-    if let Err(error) = site.back_up(&data).await {
-        result = format!("{error}\n");
+    let outcome = match request {
+        Request::Backup => site.back_up(&data).await,
+        Request::Check => site.check_backup(&data).await,
+    };
+    let result = match outcome {
+        Ok(()) => String::new(),
+        Err(Exit::Failed(cause)) => format!("{cause}\n"),
+        Err(error) => format!("{error}\n"),
+    };
+    if !result.is_empty() {
         // If the disk is full, this makes space for the result.
         disk.remove(&data).await?;
     }

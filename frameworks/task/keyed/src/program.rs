@@ -69,7 +69,9 @@ pub(crate) async fn start_instance(
     let site = Site::open(node, config).await?;
     start(node).await?;
     // Before its types have started, a site would look ready and empty.
-    node.spawn_future(backups::serve(node.clone(), site.clone(), sandbox.clone()));
+    for request in [backups::Request::Backup, backups::Request::Check] {
+        node.spawn_future(backups::serve(request, node.clone(), site.clone(), sandbox.clone()));
+    }
     node.spawn_future(Control::new(node.clone(), site, sandbox, settings, revisions).run());
     Ok(())
 }

@@ -17,6 +17,7 @@ use super::{
     outboxes::{Arrived, Outboxes},
 };
 use crate::{
+    Site,
     budget::Limit,
     formats::Formats,
     keyed::KeyedType,
@@ -119,6 +120,17 @@ pub(crate) async fn restore(node: &Node, keyed: &KeyedType) -> Result<BTreeMap<u
         seeds.insert(partition, codec::encode(&summary).map_err(io::Error::other)?);
     }
     Ok(seeds)
+}
+
+/// Reads a whole backup as a restore would, and writes nothing.
+pub(crate) async fn check(site: &Site, backup: &Path) -> Result<(), RestoreError> {
+    let entries = site.node.disk().list(backup).await?;
+    for keyed in site.types() {
+        if entries.iter().any(|entry| entry.name == *keyed.name) {
+            read_files(&site.node, &keyed, &backup.join(&*keyed.name), &mut Targets::new(keyed.config.partitions)).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Reads the backup in a type's directory, and returns its formats.

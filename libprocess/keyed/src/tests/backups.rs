@@ -120,3 +120,23 @@ fn backup_outlasts_the_loss_of_a_leader() {
         }
     });
 }
+
+#[test]
+fn backup_of_a_newer_program_fails_its_check() {
+    simulate(few_seeds(), async |sim| {
+        let program = Program::new(&sim, 1, two_partitions());
+        program.release.set(Release::UpOnly);
+        program.start_all().await;
+        call(&program.connect("account").await, "ann", Action::Add(1)).await.unwrap();
+        let backup = Path::new("/backup");
+        program.site(0).back_up(backup).await.unwrap();
+        program.site(0).check_backup(backup).await.unwrap();
+
+        program.wipe(0).await;
+        program.release.set(Release::First);
+        program.start_all().await;
+        assert_mentions(program.site(0).check_backup(backup).await, "version 2 is stored, but this program has 1");
+        program.node(0).disk().remove(&backup.join("account/backup/0")).await.unwrap();
+        assert_mentions(program.site(0).check_backup(backup).await, "use a complete backup");
+    });
+}

@@ -25,10 +25,14 @@ pub const NEEDS_FILE: &str = ".keyed-1.needs";
 /// [`BACKUP_DATA`] and [`BACKUP_RESULT`] in that directory.
 pub const BACKUP_REQUEST_FILE: &str = ".keyed-1.request";
 
+/// Asks whether the program can restore a backup, as [`BACKUP_REQUEST_FILE`] asks for one. [`BACKUP_DATA`] exists beforehand. Only
+/// a program that writes [`NEEDS_FILE`] answers.
+pub const CHECK_REQUEST_FILE: &str = ".keyed-1.check";
+
 /// The directory with the backup.
 pub const BACKUP_DATA: &str = "data";
 
-/// Empty after a successful backup. Otherwise it has the error.
+/// Empty after a successful backup or check. Otherwise it has the error.
 pub const BACKUP_RESULT: &str = "result";
 
 /// The most instances that a keyed service may have.

@@ -20,7 +20,7 @@ use crate::{
         Service, calls,
         launch::{IDLE_FILE, INITIALIZED_FILE, prologue},
     },
-    stack::Time,
+    stack::{Time, keyed},
 };
 
 /// An executor that lacks transfers runs this.
@@ -70,6 +70,7 @@ impl Service {
             Stage::Commit => Action::Commit { manifest: self.manifest(operation), keep: settings.keep.get() },
             Stage::Describe => Action::Describe { service: spec.group() },
             Stage::Verify => Action::Verify { part },
+            Stage::Check => Action::Load { part, script: start + &keyed::check_script() },
             Stage::Load if part != index => {
                 return Ok(Request { script: Some(format!("exec 2>&1\n{erase}{sync}")), ..request });
             }

@@ -5,6 +5,7 @@ use libprocess::{
     testing::{Sim, seeds, simulate},
 };
 use libprocess_keyed::{Config, Keyed};
+use mesos_protocol::internal::task_nodes::keyed::{BACKUP_REQUEST_FILE, CHECK_REQUEST_FILE};
 
 use super::*;
 use crate::program::start_instance;
@@ -116,5 +117,23 @@ fn revision_that_cannot_read_the_volume_is_reported() {
         // As release 0.4.0 leaves a volume.
         node.disk().remove(Path::new("/volume/keyed/revisions-1.json")).await.unwrap();
         assert_eq!(open().await.last_outdated(&stored), Some((5, "partitions of version 2".to_owned())));
+    });
+}
+
+#[test]
+fn backup_is_written_and_checked_on_request() {
+    simulate(seeds(1), async |sim| {
+        let node = &service(&sim, 1).await[0];
+        let ask = async |file: &str| {
+            node.disk().write_atomic(&Path::new(SANDBOX).join(file), b"run\n".to_vec()).await.unwrap();
+            sim.clock().advance(secs(5)).await;
+            let result = read(node, "run/result").await.unwrap();
+            node.disk().remove(Path::new("/sandbox/run/result")).await.unwrap();
+            result
+        };
+        assert_eq!(ask(BACKUP_REQUEST_FILE).await, "");
+        assert_eq!(ask(CHECK_REQUEST_FILE).await, "");
+        node.disk().remove(Path::new("/sandbox/run/data/idle/backup/1")).await.unwrap();
+        assert!(ask(CHECK_REQUEST_FILE).await.starts_with("cannot restore"));
     });
 }
