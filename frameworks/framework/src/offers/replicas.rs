@@ -1,5 +1,6 @@
 //! Matches the demands of replicas: spreads them over the offers, makes their reservations, and finds those again.
 
+use mesos_driver::internal::NeedsInternal;
 use mesos_driver::placement::{Available, Location, Matched, Missing, Needs};
 use mesos_protocol::{
     ids::AgentId,
@@ -233,9 +234,10 @@ impl Pass {
         };
         let (index, mut held) = self.reservations.get(id).cloned().ok_or_else(waits)?;
         let held_ports = held.ranges(&Name::PORTS);
-        if (volume.is_some() && held.persistent_volumes().is_empty())
-            || !ports.iter().all(|port| held_ports.has((*port).into()))
-        {
+        let lost_ports = Vec::from_iter(ports.iter().copied().filter(|port| !held_ports.has((*port).into())));
+        // A volume shows that no task uses the reservation. Its port is then missing because the operation that added it was lost.
+        let is_whole = if volume.is_some() { !held.persistent_volumes().is_empty() } else { lost_ports.is_empty() };
+        if !is_whole {
             return Err(Some(format!(
                 "its reservation on {hostname} lacks the volume or a port; if that lasts, replace the instance"
             )));
@@ -265,9 +267,11 @@ impl Pass {
             }
             lacking = lacking.scalar(name, needed.minus_or_zero(has).as_f64());
         }
+        let added_ports = needs.host_ports().get(ports.len()..).unwrap_or_default();
+        lacking = lacking.ports(lost_ports.iter().chain(added_ports).copied());
         // An offer may have nothing but the reservation, which is enough unless that has to grow.
         let lacking = if lacking == Needs::default() { lacking } else { lacking.roles([Role::any()]) };
-        let taken = slot.offers.available.take(&lacking, 0);
+        let taken = slot.offers.available.take(&lacking, self.random);
         let mut matched =
             taken.map_err(|missing| format!("cannot grow its reservation: {}", describe(&missing, &slot.offers)))?;
         if !matched.resources.is_empty() {
@@ -282,7 +286,7 @@ impl Pass {
         }
         self.reservations.remove(id);
         matched.resources = held;
-        matched.ports = ports.clone();
+        matched.ports = [ports, &matched.ports[lost_ports.len()..]].concat();
         Ok((index, matched))
     }
 }

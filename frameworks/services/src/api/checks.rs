@@ -209,10 +209,11 @@ impl Checker<'_> {
             if spec.service.stateful { &["keyed", "stateful", "volume", "ports"] } else { &["keyed", "stateful"] };
         let has_changed = |member: &str| match member {
             "volume" => before[member].is_null() != after[member].is_null(),
+            "ports" if spec.service.keyed => !differ_only_at_the_end(&running.spec, spec),
             _ => before[member] != after[member],
         };
         let advice = if running.spec.service.keyed && spec.service.keyed {
-            "back the stack up, and restore the backup into a new stack"
+            "add or remove only ports without a number, at the end of the list, or restore a backup into a new stack"
         } else {
             "use another name"
         };
@@ -224,4 +225,13 @@ impl Checker<'_> {
             None => Ok(()),
         }
     }
+}
+
+/// Whether one revision has the other's ports, and then only some without a number. Reservations grow by those, and keep them.
+fn differ_only_at_the_end(before: &Spec, after: &Spec) -> bool {
+    let ports = |spec: &Spec| Vec::from_iter(spec.port_names().cloned().zip(spec.port_numbers()));
+    let mut lists = [ports(before), ports(after)];
+    lists.sort_by_key(Vec::len);
+    let [shorter, longer] = lists;
+    longer.strip_prefix(shorter.as_slice()).is_some_and(|rest| rest.iter().all(|(_, number)| *number == 0))
 }

@@ -81,7 +81,7 @@ fn running_service_keeps_its_replicas() {
     rig.up(&keyed("")).unwrap();
     assert!(rig.up(&keyed("").replace("keyed", "stateful")).unwrap_err().contains("web.keyed: cannot change"));
     assert!(rig.up(&keyed("").replace("web", "renamed")).unwrap_err().contains("already has the keyed service web"));
-    assert!(rig.up(&keyed("ports: [call]")).unwrap_err().contains("restore the backup into a new stack"));
+    assert!(rig.up(&keyed("ports: [{name: call, number: 9000}]")).unwrap_err().contains("only ports without a number"));
     for (instances, status) in [(0, 409), (65, 400), (64, 200)] {
         assert_eq!(rig.0.call("POST", "/v1/stacks/app/services/web/scale", json!({ "instances": instances })).0, status);
     }
@@ -232,4 +232,34 @@ fn program_of_release_0_5_0_is_restored_without_a_check() {
     deployed.answer("keyed.needs", Ok(String::new()));
     deployed.begin_restore();
     assert_eq!(deployed.rig.0.killed.len(), 1);
+}
+
+#[test]
+fn port_is_added_to_a_running_service() {
+    let mut deployed = Deployed::new("ports: [metrics]");
+    let update = |deployed: &mut Deployed, ports: &str| {
+        deployed.rig.up(&keyed(ports)).unwrap();
+        deployed.rig.0.advance(secs(5));
+        let old = deployed.task().task_id;
+        assert_eq!(deployed.rig.0.killed.last(), Some(&old));
+        deployed.rig.0.update(&old, TaskState::Killed);
+        deployed.launch()
+    };
+    let ports_of = |task: &TaskInfo| Vec::from_iter(task.discovery.as_ref().unwrap().ports.iter().map(|port| port.number));
+    let first = deployed.task();
+    let without_port = deployed.resources.clone();
+
+    let second = update(&mut deployed, "ports: [metrics, call]");
+    let [metrics, call] = ports_of(&second)[..] else { panic!("{second:?}") };
+    assert!(ports_of(&first) == [metrics] && call != metrics);
+    assert_eq!(second.resources.persistent_volumes(), first.resources.persistent_volumes());
+    assert!(deployed.resources.contains(&second.resources));
+
+    assert_eq!(ports_of(&update(&mut deployed, "ports: [metrics]")), [metrics]);
+    // As if the agent had never heard of the new port.
+    deployed.resources = without_port;
+    let fourth = update(&mut deployed, "ports: [metrics, call]");
+    assert_eq!(fourth.resources, second.resources);
+    assert!(deployed.resources.contains(&fourth.resources));
+    assert!(deployed.rig.up(&keyed("ports: [call, metrics]")).unwrap_err().contains("at the end of the list"));
 }
