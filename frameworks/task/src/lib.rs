@@ -19,6 +19,7 @@ mod client;
 pub mod internal;
 mod load;
 mod program;
+mod reactor;
 pub mod testing;
 
 pub use self::{

@@ -12,7 +12,7 @@ use libprocess::{
 use mesos_node::link::{self, JOIN_TIMEOUT, Link, Stage};
 use mesos_protocol::{internal::task_nodes::READY_FILE, units::parse_duration};
 
-use crate::{call_port, client::CACHE_TIME, load};
+use crate::{call_port, client::CACHE_TIME, load, reactor};
 
 const DEFAULT_LOG_FILTER: &str = "info,libprocess=warn,actix_server=warn";
 
@@ -27,11 +27,13 @@ const DEFAULT_DRAIN_TIME: Duration = secs(5);
 
 /// Runs a node as the whole program: [`node`], then `start`, which starts the actors, then [`serve`].
 ///
+/// `start` may use tokio's sockets and timers, and `tokio::spawn`. Its tasks share one thread that runs no actors.
+///
 /// The exit status is 0 after a signal or [`Node::shut_down`], and 1 if `start` fails or a top-level supervisor gives up.
 pub fn main(start: impl AsyncFnOnce(&Node) -> Result<(), Exit>) -> ExitCode {
     let outcome = blocking::wait(async {
         let node = node().await?;
-        if let Err(why) = start(&node).await {
+        if let Err(why) = with_tokio(async || start(&node).await).await {
             node.shut_down(DEFAULT_DRAIN_TIME).await;
             return Err(why);
         }
@@ -44,6 +46,13 @@ pub fn main(start: impl AsyncFnOnce(&Node) -> Result<(), Exit>) -> ExitCode {
         Err(why) => eprintln!("error: {why}"),
     }
     ExitCode::FAILURE
+}
+
+/// Poll it on one thread only.
+async fn with_tokio(start: impl AsyncFnOnce() -> Result<(), Exit>) -> Result<(), Exit> {
+    let runtime = reactor::start().map_err(|error| Exit::failed(format!("cannot start a thread for tokio: {error}")))?;
+    let _entered = runtime.enter();
+    start().await
 }
 
 /// Starts the program's node, with a log on stderr and a journal. Start the actors, and then call [`serve`].
@@ -173,4 +182,28 @@ pub(crate) async fn stop(node: &Node, drain_time: Duration) {
     }
     node.drain_all_at_shutdown();
     node.shut_down(drain_time).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{io::Read, net::TcpStream};
+
+    use tokio::{io::AsyncWriteExt, net::TcpListener};
+
+    use super::*;
+
+    #[test]
+    fn server_that_the_closure_starts_outlives_it() {
+        let mut address = None;
+        let start = async || {
+            let listener = TcpListener::bind("127.0.0.1:0").await?;
+            address = Some(listener.local_addr()?);
+            tokio::spawn(async move { listener.accept().await?.0.write_all(b"hello").await });
+            Ok(())
+        };
+        blocking::wait(with_tokio(start)).unwrap();
+        let mut text = String::new();
+        TcpStream::connect(address.unwrap()).unwrap().read_to_string(&mut text).unwrap();
+        assert_eq!(text, "hello");
+    }
 }
