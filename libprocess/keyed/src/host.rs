@@ -22,14 +22,15 @@ use libprocess::{
 use libprocess_raft::StateMachine;
 use serde_bytes::ByteBuf;
 
-pub(crate) use self::{manifest::Manifest, overview::Overview};
+pub(crate) use self::{manifest::Manifest, overview::Overview, placement::nearest_instance};
 use self::{
     manifest::Restore,
     peers::Peers,
     replicas::{Damaged, Partition},
 };
 use crate::{
-    backup,
+    Site,
+    backup::{self, Seeds},
     formats::Format,
     keyed::KeyedType,
     needs::Needs,
@@ -68,7 +69,7 @@ pub(crate) struct Host {
     /// The partitions whose replicas here are too damaged to start.
     damaged: BTreeMap<u32, Damaged>,
     /// For the partitions of a backup that is being restored.
-    seeds: BTreeMap<u32, Vec<u8>>,
+    seeds: Seeds,
     peers: Peers,
     /// For how long some partition has had no leader.
     time_without_leader: Duration,
@@ -90,8 +91,10 @@ impl Actor for Host {
 
     async fn start(keyed: Arc<KeyedType>, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         let manifest = Manifest::open(&*ctx.disk(), &keyed).await?;
-        let is_restoring = manifest.restore == Restore::Begun;
-        let seeds = if is_restoring { backup::restore(&ctx.node(), &keyed).await? } else { BTreeMap::new() };
+        let seeds = match manifest.restore {
+            Restore::Begun => backup::restore(&Site::of(&ctx.node()).await?, &keyed, &manifest.formed).await?,
+            Restore::None | Restore::Done => Seeds::default(),
+        };
         manifest.save(&*ctx.disk(), &keyed).await?;
         let mut host = Host {
             instance: manifest.instance,

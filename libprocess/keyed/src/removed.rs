@@ -30,8 +30,6 @@ pub(crate) use self::{
 use crate::{Site, backup, backup::Record, config::check_name, host::Manifest};
 
 pub(crate) const NAME: &str = "keyed.keeper";
-/// A type's own group has only one dot.
-const GROUP: &str = "keyed.site.keepers";
 /// The first check also waits for this long, in which the program starts its types.
 const CHECK_INTERVAL: Duration = secs(15);
 /// A partition that no backup has read for this long is closed.
@@ -67,7 +65,6 @@ impl Actor for Keeper {
 
     async fn start(site: Site, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.port(|_, request| Message::Request(request));
-        ctx.join_group(GROUP).await?;
         ctx.every(CHECK_INTERVAL, Key("check"), || Message::Check);
         let directory = site.config.lock().directory.clone();
         Ok(Keeper { site, directory, reading: None })

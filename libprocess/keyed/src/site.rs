@@ -1,6 +1,11 @@
 //! What the keyed types of one node share, and the actor `keyed`, through which they find it.
 
-use std::{collections::BTreeMap, path::Path, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    path::Path,
+    sync::Arc,
+};
 
 use libprocess::{
     http::{Access, Request, Response},
@@ -10,7 +15,11 @@ use parking_lot::Mutex;
 use serde_json::json;
 
 use crate::{
-    SiteConfig, backup,
+    SiteConfig,
+    backup::{
+        self, BackupPart,
+        depot::{self, Depot},
+    },
     budget::Budget,
     config::check_range,
     formats::Versions,
@@ -25,6 +34,8 @@ use crate::{
 };
 
 const NAME: &str = "keyed";
+/// Of the actors with that name. A type's own group has only one dot.
+const GROUP: &str = "keyed.site.nodes";
 
 /// A node's part in a program with keyed actors. Cheap to clone.
 #[derive(Clone)]
@@ -34,6 +45,7 @@ pub struct Site {
     pub(crate) budget: Arc<Budget>,
     /// By the names that the program uses.
     pub(crate) started: Arc<Mutex<BTreeMap<String, Started>>>,
+    pub(crate) backups: Arc<depot::Sessions>,
 }
 
 #[derive(Clone)]
@@ -49,11 +61,18 @@ impl Site {
         config.validate()?;
         let instances = config.instances;
         let budget = Arc::new(Budget::new(node, &config));
-        let site = Site { node: node.clone(), config: Arc::new(config.into()), budget, started: Arc::default() };
+        let site = Site {
+            node: node.clone(),
+            config: Arc::new(config.into()),
+            budget,
+            started: Arc::default(),
+            backups: Arc::default(),
+        };
         site.resize(instances)?;
         let supervisor = node.supervisor("keyed.supervisor").start().await?;
         supervisor.child::<SiteActor>(NAME, site.clone()).start().await?;
         supervisor.child::<Keeper>(removed::NAME, site.clone()).start().await?;
+        supervisor.child::<Depot>(depot::NAME, site.clone()).start().await?;
         metrics::register(node, &site);
         Ok(site)
     }
@@ -104,11 +123,23 @@ impl Site {
     ///
     /// To restore it, start instance 0 with a copy of that directory, and all others with empty ones.
     pub async fn back_up(&self, directory: &Path) -> Result<(), Exit> {
-        Ok(backup::write(self, directory).await?)
+        self.back_up_part(&format!("{:016x}", self.node.random().bits()), 0, 1, directory).await
+    }
+
+    /// Like [`Site::back_up`], for a state that is too large for one node. Call it on `parts` instances within two minutes, with
+    /// the same new `backup_id`, and on each with another `part` from 0 on. Each writes the partitions that it leads. The backup
+    /// is whole only if all calls succeed.
+    ///
+    /// To restore it, start each instance with a copy of at least one part in its directory, so that each part is on some instance.
+    pub async fn back_up_part(&self, backup_id: &str, part: u32, parts: u32, directory: &Path) -> Result<(), Exit> {
+        check_range("parts", parts, 1..=64)?;
+        check_range("part", part, 0..=parts - 1)?;
+        let part = BackupPart { backup: backup_id.to_owned(), number: part, count: parts };
+        Ok(backup::write(self, &part, directory).await?)
     }
 
     /// Fails if this program could not restore the backup in `directory`, because that is damaged, or has events or messages
-    /// that the program cannot read. Call it before you empty the instances' directories.
+    /// that the program cannot read. It also takes one part. Call it before you empty the instances' directories.
     pub async fn check_backup(&self, directory: &Path) -> Result<(), Exit> {
         Ok(backup::check(self, directory).await?)
     }
@@ -147,6 +178,17 @@ impl Site {
         versions
     }
 
+    /// The addresses of the instances that this node knows of, with its own.
+    pub(crate) fn peer_nodes(&self) -> BTreeSet<SocketAddr> {
+        let mut nodes = BTreeSet::from_iter(self.node.group_pids(GROUP).iter().map(|pid| pid.address().node));
+        nodes.insert(self.node.address());
+        // Gossip can take seconds to spread a group.
+        for keyed in self.types() {
+            nodes.extend(keyed.overview.lock().nodes.iter().copied());
+        }
+        nodes
+    }
+
     pub(crate) fn types(&self) -> Vec<Arc<KeyedType>> {
         self.started.lock().values().map(|started| started.keyed.clone()).collect()
     }
@@ -168,6 +210,7 @@ impl Actor for SiteActor {
     async fn start(site: Site, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.route(http::READ_ROUTE, Access::Read, http::READ_HELP, Message::Http);
         ctx.route(http::WRITE_ROUTE, Access::Write, http::WRITE_HELP, Message::Http);
+        ctx.join_group(GROUP).await?;
         Ok(SiteActor(site))
     }
 

@@ -8,6 +8,7 @@ mod chaos;
 mod commits;
 mod disk;
 mod life_cycle;
+mod parts;
 mod program;
 mod removed;
 mod renaming;

@@ -10,6 +10,7 @@
 //! Stop replaces each task with an *idle* one, which holds the volume but does not run the program. The other stages are
 //! [transfers](mesos_executors::internal::backups) that the instances' executors run. Only Load changes a volume.
 
+mod parts;
 mod requests;
 mod schedule;
 
@@ -21,6 +22,7 @@ use mesos_framework::internal::ReplicasInternal;
 use mesos_framework::prelude::*;
 use serde::{Deserialize, Serialize};
 
+use self::parts::Parts;
 use super::{Service, calls::Purpose};
 use crate::model::{BackupKind, BackupView};
 
@@ -59,6 +61,9 @@ struct Operation {
     stop_deadline: Option<u64>,
     /// That of the volumes that are being restored.
     data_id: Option<String>,
+    /// Set if a keyed backup has several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    parts: Option<Parts>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,7 +88,10 @@ impl Operation {
 
     /// Each leader derives the same id, so it gets the reply to a request of the one before.
     fn run_id(&self) -> String {
-        format!("{}/{}", self.view.id, self.rest.len())
+        match self.round() {
+            0 => format!("{}/{}", self.view.id, self.rest.len()),
+            round => format!("{}/{}/{round}", self.view.id, self.rest.len()),
+        }
     }
 }
 
@@ -212,8 +220,12 @@ impl Service {
 
     /// An instance whose keyed program runs, and can check a backup. After the loss of a majority, none is ready.
     fn backup_checker(&self) -> Option<u32> {
-        let mut candidates = self.ready().chain(0..self.index_limit());
-        candidates.find(|index| self.running(*index).is_some_and(|run| self.calls.checks_backups(&run.task)))
+        self.ready().chain(0..self.index_limit()).find(|index| self.can_check_backups(*index))
+    }
+
+    /// Such an instance also writes and restores parts.
+    fn can_check_backups(&self, index: u32) -> bool {
+        self.running(index).is_some_and(|run| self.calls.checks_backups(&run.task))
     }
 
     fn start_operation(
@@ -236,6 +248,7 @@ impl Service {
             worker,
             stop_deadline: None,
             data_id: None,
+            parts: if kind == BackupKind::Restore { None } else { self.parts_of_backup() },
         };
         self.enter_next_stage(operation, step);
         BackupView { progress: self.state.backups.progress(), ..view }
@@ -255,11 +268,12 @@ impl Service {
         }
         operation.stage = operation.rest.remove(0);
         let all = BTreeSet::from_iter(0..self.index_limit());
-        operation.pending = match operation.stage {
-            Stage::Stop => BTreeSet::new(),
-            Stage::Find => self.ready().chain([operation.worker]).collect_set(),
-            Stage::Load => all,
-            Stage::Save | Stage::Verify if self.spec.service.copies_volumes() => all,
+        operation.pending = match (operation.stage, &operation.parts) {
+            (Stage::Stop, _) => BTreeSet::new(),
+            (Stage::Find, _) => self.ready().chain([operation.worker]).collect_set(),
+            (Stage::Load, _) => all,
+            (Stage::Save, Some(Parts::SavedBy(writers))) => writers.iter().copied().collect_set(),
+            (Stage::Save | Stage::Verify, _) if self.spec.service.copies_volumes() => all,
             _ => BTreeSet::from([operation.worker]),
         };
         if operation.stage == Stage::Stop {
@@ -322,11 +336,14 @@ impl Service {
             if let Err(why) = self.check_manifest(&manifest) {
                 return self.fail_backup(&format!("{:.100} {why}", manifest.name), step);
             }
+            if !manifest.has_volumes && manifest.sizes.len() > 1 {
+                operation.parts = Some(Parts::Restored { count: manifest.sizes.len() as u32, round: 0 });
+            }
             operation.view.name = manifest.name;
             operation.data_id = manifest.has_volumes.then_some(manifest.data_id);
         }
         operation.pending.remove(&index);
-        if operation.pending.is_empty() {
+        if operation.pending.is_empty() && !operation.next_round(self.index_limit()) {
             self.enter_next_stage(operation, step);
         } else {
             self.change(step, |state| state.backups.operation = Some(operation));

@@ -1,7 +1,7 @@
 //! Expands `keyed: true` into the file, check and hooks that control a node of `mesos_keyed`.
 
 use mesos_framework::replicas::VOLUME_PATH;
-pub(super) use mesos_protocol::internal::task_nodes::keyed::MAX_INSTANCES;
+pub(crate) use mesos_protocol::internal::task_nodes::keyed::MAX_INSTANCES;
 use mesos_protocol::internal::task_nodes::keyed::{
     self, BACKUP_DATA, BACKUP_REQUEST_FILE, BACKUP_RESULT, CHECK_REQUEST_FILE, SETTINGS_FILE,
 };
@@ -14,6 +14,12 @@ use super::{
 const DEFAULT_KILL_GRACE: Time = Time::secs(30);
 /// A node shuts down within half of its grace period, and needs up to 8 s of that to hand its partitions over.
 const MIN_KILL_GRACE: Time = Time::secs(20);
+
+/// Of each partition.
+pub(crate) const REPLICAS: u32 = 3;
+const MEBIBYTE: f64 = (1 << 20) as f64;
+/// The pages of a restored table are three quarters full.
+const TABLE_BYTES_PER_BYTE: f64 = 1.5;
 
 /// A frozen node is not ready after this many seconds.
 const MAX_SILENCE_SECONDS: u32 = 8;
@@ -44,6 +50,20 @@ impl Service {
             format!(
                 "needs a volume of at least {least} MiB, and about {} MiB to take new writes; raise `volume` in the stack file first",
                 least.saturating_mul(2)
+            )
+        })
+    }
+
+    /// Each instance holds its parts of the backup, and the tables of its replicas. `sizes` has the bytes of each part.
+    pub(crate) fn check_keyed_parts(&self, sizes: &[u64], instances: u32) -> Result<(), String> {
+        let total = |sizes: &mut dyn Iterator<Item = &u64>| sizes.map(|bytes| *bytes as f64).sum::<f64>() / MEBIBYTE;
+        let held_by = |index| total(&mut sizes.iter().skip(index).step_by(instances as usize));
+        let held = (0..instances as usize).map(held_by).fold(0.0, f64::max);
+        let replicated = total(&mut sizes.iter()) * f64::from(instances.min(REPLICAS)) / f64::from(instances);
+        let least = (held + TABLE_BYTES_PER_BYTE * replicated).ceil();
+        require(self.volume.as_ref().map_or(0.0, Param::get) >= least, || {
+            format!(
+                "needs a volume of at least {least} MiB on {instances} instances; raise `volume` or `instances` in the stack file first"
             )
         })
     }
@@ -123,8 +143,9 @@ const MAKE_DIRECTORY: &str = r#"rm -rf .keyed-backup.*
 directory=$(mktemp -d .keyed-backup.XXXXXX)
 trap 'rm -rf "$directory"' EXIT"#;
 
-fn send_request(file: &str) -> String {
-    format!("echo \"$directory\" >{file}.new\nmv -f {file}.new {file}")
+/// `rest` follows the request's first line, and needs no quoting.
+fn send_request(file: &str, rest: &str) -> String {
+    format!("echo \"$directory{rest}\" >{file}.new\nmv -f {file}.new {file}")
 }
 
 fn await_result() -> String {
@@ -138,8 +159,17 @@ fi"#
 }
 
 fn backup_hook() -> Text {
+    Text(backup_script(""))
+}
+
+/// Like the hook `backup`, for one part of the backup with this id.
+pub(crate) fn part_script(id: &str, part: u32, parts: usize) -> String {
+    backup_script(&format!("\n{part} {parts} {id}"))
+}
+
+fn backup_script(request: &str) -> String {
     let pack = format!(r#"tar -C "$directory/{BACKUP_DATA}" -cf - ."#);
-    Text([MAKE_DIRECTORY, &send_request(BACKUP_REQUEST_FILE), &await_result(), &pack].join("\n"))
+    [MAKE_DIRECTORY, &send_request(BACKUP_REQUEST_FILE, request), &await_result(), &pack].join("\n")
 }
 
 /// Reads a backup from its standard input, and fails if the running program could not restore it.
@@ -159,10 +189,14 @@ while test -e {CHECK_REQUEST_FILE}; do
     sleep 1
 done"#
     );
-    [MAKE_DIRECTORY, &unpack, &send_request(CHECK_REQUEST_FILE), &await_node, &await_result()].join("\n")
+    [MAKE_DIRECTORY, &unpack, &send_request(CHECK_REQUEST_FILE, ""), &await_node, &await_result()].join("\n")
 }
 
 fn restore_hook() -> Text {
-    let directory = format!("{VOLUME_PATH}/{}", keyed::DIRECTORY);
-    Text(format!("mkdir {directory}\ntar -C {directory} -xof -"))
+    Text(format!("mkdir {VOLUME_PATH}/{}\n{}", keyed::DIRECTORY, unpack_script()))
+}
+
+/// Adds a part of a backup to those that the volume has.
+pub(crate) fn unpack_script() -> String {
+    format!("tar -C {VOLUME_PATH}/{} -xof -", keyed::DIRECTORY)
 }

@@ -17,6 +17,7 @@ use super::*;
 use crate::{
     revision::Spec,
     service::{
+        backups::Backups,
         launch::Rendered,
         members::{Dependencies, Member, Surroundings},
     },
@@ -117,73 +118,106 @@ fn format_1_of_the_needs_is_unchanged() {
     assert_eq!(json!(needs).to_string(), fixture.trim());
 }
 
-/// A keyed service with one instance, and its agent.
+/// The names of requests to the executors.
+const BACKUP: &str = "hooks.backup";
+const RESTORE: &str = "hooks.restore";
+
+/// A keyed service, and an agent for each instance.
 struct Deployed {
     rig: Rig,
-    /// All that the agent has, with the reservations.
-    resources: Resources,
+    /// All that each agent has, with the reservations.
+    resources: Vec<Resources>,
     offers: u32,
 }
 
 impl Deployed {
-    fn new(members: &str) -> Deployed {
+    fn new(instances: usize, members: &str) -> Deployed {
         let mut resources: Resources = "cpus:4;mem:4096;disk:4096;ports:[31000-31010]".parse().unwrap();
         resources.allocate(&Role::new("eng").unwrap());
-        let mut deployed = Deployed { rig: Rig::new(), resources, offers: 0 };
-        deployed.rig.up(&keyed(members)).unwrap();
-        assert!(deployed.offer().is_none());
+        let mut deployed = Deployed { rig: Rig::new(), resources: vec![resources; instances], offers: 0 };
+        deployed.rig.up(&keyed(&format!("instances: {instances}\n    {members}"))).unwrap();
+        deployed.offer();
         deployed.launch();
         deployed
     }
 
-    fn offer(&mut self) -> Option<TaskInfo> {
-        self.offers += 1;
-        let id = OfferId::new(format!("offer-{}", self.offers)).unwrap();
-        let offer =
-            Offer::of(id, FrameworkId::new("framework").unwrap(), AgentId::new("host").unwrap(), self.resources.clone());
-        let mut launched =
-            self.rig.0.offers(vec![Offer { hostname: "host".into(), role: Role::new("eng").unwrap(), ..offer }]);
-        for operation in std::mem::take(&mut self.rig.0.operations) {
-            self.resources.apply(&operation).unwrap();
+    fn offer(&mut self) {
+        for (number, resources) in self.resources.iter_mut().enumerate() {
+            self.offers += 1;
+            let id = OfferId::new(format!("offer-{}", self.offers)).unwrap();
+            let hostname = format!("host-{number}");
+            let offer =
+                Offer::of(id, FrameworkId::new("framework").unwrap(), AgentId::new(&hostname).unwrap(), resources.clone());
+            self.rig.0.offers(vec![Offer { hostname, role: Role::new("eng").unwrap(), ..offer }]);
+            for operation in std::mem::take(&mut self.rig.0.operations) {
+                resources.apply(&operation).unwrap();
+            }
         }
-        launched.pop()
     }
 
-    fn launch(&mut self) -> TaskInfo {
-        let task = self.offer().expect("a task is launched");
+    fn launch(&mut self) {
+        let before = self.rig.0.launched.len();
+        self.offer();
+        assert_eq!(self.rig.0.launched.len(), before + self.resources.len());
         self.set_ready(true);
         self.rig.0.advance(secs(30));
-        task
     }
 
-    fn task(&self) -> TaskInfo {
-        self.rig.0.launched.last().unwrap().clone()
+    /// Ends the tasks, which the scheduler has killed, and starts their successors.
+    fn relaunch(&mut self) {
+        for task in self.tasks() {
+            assert!(self.rig.0.killed.contains(&task.task_id));
+            self.rig.0.update(&task.task_id, TaskState::Killed);
+        }
+        self.launch();
+    }
+
+    /// The last one of each instance.
+    fn tasks(&self) -> Vec<TaskInfo> {
+        let last = |index| self.rig.0.launched.iter().rfind(|task| task.name == format!("app.web-{index}")).unwrap().clone();
+        (0..self.resources.len()).map(last).collect()
     }
 
     fn set_ready(&mut self, is_ready: bool) {
-        let mut status = TaskStatus::new(self.task().task_id, TaskState::Running, Source::Executor);
-        status.check_status = Some(CheckStatus::Command(Some(if is_ready { 0 } else { 1 })));
-        self.rig.0.status(&status);
+        for task in self.tasks() {
+            let mut status = TaskStatus::new(task.task_id, TaskState::Running, Source::Executor);
+            status.check_status = Some(CheckStatus::Command(Some(if is_ready { 0 } else { 1 })));
+            self.rig.0.status(&status);
+        }
     }
 
-    fn last_request(&self, name: &str) -> Request {
-        let mut requests = self.rig.0.sent.iter().map(|(_, data)| serde_json::from_slice::<Request>(data).unwrap());
-        requests.rfind(|request| request.name == name).unwrap()
-    }
-
-    fn answer(&mut self, name: &str, result: Result<String, &str>) {
-        let Request { name, run, .. } = self.last_request(name);
-        let reply = match result {
-            Ok(output) => Reply { name, run, failure: None, output },
-            Err(why) => Reply { name, run, failure: Some(why.to_owned()), output: String::new() },
-        };
-        let task = self.task();
-        self.rig.0.message(&task.agent_id, &task.task_id.into(), &serde_json::to_vec(&reply).unwrap());
+    /// Answers the open requests of this name, and returns their transfers by instance.
+    fn answer(&mut self, name: &str, result: Result<String, &str>) -> BTreeMap<usize, Action> {
+        let decode = |data: &[u8]| serde_json::from_slice::<Request>(data).unwrap();
+        let sent = Vec::from_iter(self.rig.0.sent.extract_if(.., |(_, data)| decode(data).name == name));
+        let mut actions = BTreeMap::new();
+        for (index, task) in self.tasks().into_iter().enumerate() {
+            let executor = task.task_id.into();
+            let Some((_, data)) = sent.iter().rfind(|(to, _)| *to == executor) else { continue };
+            let Request { name, run, transfer, .. } = decode(data);
+            let reply = match result.clone() {
+                Ok(output) => Reply { name, run, failure: None, output },
+                Err(why) => Reply { name, run, failure: Some(why.to_owned()), output: String::new() },
+            };
+            self.rig.0.message(&task.agent_id, &executor, &serde_json::to_vec(&reply).unwrap());
+            actions.extend(transfer.map(|transfer| (index, transfer.action)));
+        }
         self.rig.0.advance(secs(1));
+        actions
     }
 
-    /// Starts a restore, and lets the backup's checksums be right.
-    fn begin_restore(&mut self) {
+    fn succeed(&mut self, name: &str) -> BTreeMap<usize, Action> {
+        self.answer(name, Ok(String::new()))
+    }
+
+    /// As a program of release 0.6.0 or later does.
+    fn report_needs(&mut self, volume: u64) {
+        self.rig.0.advance(secs(30));
+        self.answer("keyed.needs", Ok(json!({ "mem": [128], "volume": [volume] }).to_string()));
+    }
+
+    /// Starts the restore of a backup whose parts have these MiB.
+    fn begin_restore(&mut self, parts: &[u64]) {
         let request = json!({ "from": "/backups", "destroy_data": true });
         assert_eq!(self.rig.0.call("POST", "/v1/stacks/app/services/web/restore", request).0, 200);
         self.rig.0.advance(secs(1));
@@ -196,70 +230,140 @@ impl Deployed {
             versions: BTreeMap::new(),
             has_volumes: false,
             is_scheduled: false,
-            sizes: vec![1000],
+            sizes: parts.iter().map(|mebibytes| mebibytes << 20).collect(),
         };
-        self.answer("restore", Ok(json!(manifest).to_string()));
-        self.answer("restore", Ok(String::new()));
+        self.answer(RESTORE, Ok(json!(manifest).to_string()));
+    }
+
+    fn last_result(&mut self) -> Value {
+        self.rig.get("stacks/app")["services"][0]["backups"].as_array().unwrap().last().unwrap().clone()
     }
 }
 
 #[test]
 fn backup_that_the_program_cannot_read_is_refused_before_anything_stops() {
     for is_ready in [true, false] {
-        let mut deployed = Deployed::new("");
+        let mut deployed = Deployed::new(1, "");
         deployed.set_ready(is_ready);
-        deployed.answer("keyed.needs", Ok(include_str!("../../../../tests/fixtures/keyed-needs-1.json").to_owned()));
-        deployed.begin_restore();
-        let action = deployed.last_request("restore").transfer.unwrap().action;
+        deployed.report_needs(100);
+        deployed.begin_restore(&[1]);
+        deployed.succeed(RESTORE);
+        let action = &deployed.answer(RESTORE, Err("run the newer program"))[&0];
         assert!(
-            matches!(&action, Action::Load { script, .. } if script.contains(".keyed-1.check") && !script.contains("-delete"))
+            matches!(action, Action::Load { script, .. } if script.contains(".keyed-1.check") && !script.contains("-delete"))
         );
-
-        deployed.answer("restore", Err("run the newer program"));
-        let failure = deployed.rig.get("stacks/app")["services"][0]["backups"][0]["failure"].to_string();
+        let failure = deployed.last_result()["failure"].to_string();
         assert!(failure.contains("run the newer program. The data is unchanged"), "{failure}");
         assert!(deployed.rig.0.killed.is_empty());
 
-        deployed.begin_restore();
-        deployed.answer("restore", Ok(String::new()));
+        deployed.begin_restore(&[1]);
+        deployed.succeed(RESTORE);
+        deployed.succeed(RESTORE);
         assert_eq!(deployed.rig.0.killed.len(), 1);
     }
 }
 
 #[test]
-fn program_of_release_0_5_0_is_restored_without_a_check() {
-    let mut deployed = Deployed::new("");
-    deployed.answer("keyed.needs", Ok(String::new()));
-    deployed.begin_restore();
+fn program_of_release_0_5_0_restores_one_part_without_a_check() {
+    let mut deployed = Deployed::new(1, "");
+    deployed.succeed("keyed.needs");
+    deployed.begin_restore(&[1, 1]);
+    assert!(deployed.last_result()["failure"].to_string().contains("a program of release 0.6.0"));
+    deployed.begin_restore(&[1]);
+    deployed.succeed(RESTORE);
     assert_eq!(deployed.rig.0.killed.len(), 1);
 }
 
 #[test]
+fn backup_has_several_parts_once_no_single_volume_holds_it() {
+    let mut deployed = Deployed::new(4, "");
+    for (needed, parts) in [(1024, 1), (1025, 4)] {
+        deployed.report_needs(needed);
+        assert_eq!(deployed.rig.0.call("POST", "/v1/stacks/app/services/web/backup", json!({ "to": "/backups" })).0, 200);
+        deployed.rig.0.advance(secs(1));
+        deployed.succeed(BACKUP);
+        deployed.succeed(BACKUP);
+        let saves = deployed.succeed(BACKUP);
+        assert_eq!(saves.len(), parts);
+        for (index, action) in saves {
+            let Action::Save { part, script } = action else { panic!("{action:?}") };
+            assert_eq!((part as usize, script.contains(&format!("\n{index} 4 "))), (index, parts == 4));
+        }
+        assert!(matches!(&deployed.succeed(BACKUP)[&0], Action::Commit { manifest, .. } if manifest.sizes.len() == parts));
+    }
+}
+
+#[test]
+fn parts_go_to_the_instances_in_turn() {
+    // Each round has the part of each instance.
+    for (instances, parts, rounds) in [(2, 5, vec![vec![0, 1], vec![2, 3], vec![4]]), (3, 2, vec![vec![0, 1, 0]])] {
+        let mut deployed = Deployed::new(instances, "");
+        deployed.report_needs(100);
+        deployed.begin_restore(&vec![1; parts as usize]);
+        for expected in 0..parts {
+            assert!(matches!(deployed.succeed(RESTORE)[&0], Action::Verify { part } if part == expected));
+        }
+        for expected in 0..parts {
+            assert!(deployed.rig.0.killed.is_empty());
+            assert!(matches!(deployed.succeed(RESTORE)[&0], Action::Load { part, .. } if part == expected));
+        }
+        deployed.relaunch();
+        for (round, expected) in rounds.into_iter().enumerate() {
+            let mut loaded = Vec::new();
+            for action in deployed.succeed(RESTORE).into_values() {
+                let Action::Load { part, script } = action else { panic!("{action:?}") };
+                assert_eq!(script.contains("-delete"), round == 0);
+                loaded.push(part);
+            }
+            assert_eq!(loaded, expected);
+        }
+        let result = deployed.last_result();
+        assert!(result["progress"].is_null() && result["failure"].is_null(), "{result}");
+    }
+}
+
+#[test]
+fn parts_fit_the_volumes_that_have_made_them() {
+    // Twelve instances have used their capacity, a third of 1,024 MiB, for three replicas of eight partitions.
+    let sizes = [170 << 20; 8];
+    let service = &spec("").service;
+    assert_eq!(service.check_keyed_parts(&sizes, 12), Ok(()));
+    assert!(service.check_keyed_parts(&sizes, 6).unwrap_err().contains("at least 1360 MiB on 6 instances"));
+}
+
+#[test]
+fn operations_with_parts_open_whole() {
+    let all: Vec<Value> = serde_json::from_str(include_str!("../../fixtures/backups-parts-1.json")).unwrap();
+    for stored in all {
+        assert_eq!(json!(serde_json::from_value::<Backups>(stored.clone()).unwrap()), stored);
+    }
+}
+
+#[test]
 fn port_is_added_to_a_running_service() {
-    let mut deployed = Deployed::new("ports: [metrics]");
+    let mut deployed = Deployed::new(1, "ports: [metrics]");
     let update = |deployed: &mut Deployed, ports: &str| {
         deployed.rig.up(&keyed(ports)).unwrap();
         deployed.rig.0.advance(secs(5));
-        let old = deployed.task().task_id;
-        assert_eq!(deployed.rig.0.killed.last(), Some(&old));
-        deployed.rig.0.update(&old, TaskState::Killed);
-        deployed.launch()
+        deployed.succeed("ping");
+        deployed.relaunch();
+        deployed.tasks().remove(0)
     };
     let ports_of = |task: &TaskInfo| Vec::from_iter(task.discovery.as_ref().unwrap().ports.iter().map(|port| port.number));
-    let first = deployed.task();
+    let first = deployed.tasks().remove(0);
     let without_port = deployed.resources.clone();
 
     let second = update(&mut deployed, "ports: [metrics, call]");
     let [metrics, call] = ports_of(&second)[..] else { panic!("{second:?}") };
     assert!(ports_of(&first) == [metrics] && call != metrics);
     assert_eq!(second.resources.persistent_volumes(), first.resources.persistent_volumes());
-    assert!(deployed.resources.contains(&second.resources));
+    assert!(deployed.resources[0].contains(&second.resources));
 
     assert_eq!(ports_of(&update(&mut deployed, "ports: [metrics]")), [metrics]);
     // As if the agent had never heard of the new port.
     deployed.resources = without_port;
     let fourth = update(&mut deployed, "ports: [metrics, call]");
     assert_eq!(fourth.resources, second.resources);
-    assert!(deployed.resources.contains(&fourth.resources));
+    assert!(deployed.resources[0].contains(&fourth.resources));
     assert!(deployed.rig.up(&keyed("ports: [call, metrics]")).unwrap_err().contains("at the end of the list"));
 }

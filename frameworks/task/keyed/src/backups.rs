@@ -33,16 +33,19 @@ async fn handle(request: Request, node: &Node, site: &Site, sandbox: &Path) -> i
         Request::Backup => BACKUP_REQUEST_FILE,
         Request::Check => CHECK_REQUEST_FILE,
     });
-    let line = match disk.read(&request_file).await {
+    let bytes = match disk.read(&request_file).await {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         read => read?,
     };
     disk.remove(&request_file).await?;
-    let directory = sandbox.join(String::from_utf8_lossy(&line).trim_end());
+    let text = String::from_utf8_lossy(&bytes);
+    let mut lines = text.lines();
+    let directory = sandbox.join(lines.next().unwrap_or_default());
     let data = directory.join(BACKUP_DATA);
-    let outcome = match request {
-        Request::Backup => site.back_up(&data).await,
-        Request::Check => site.check_backup(&data).await,
+    let outcome = match (request, lines.next()) {
+        (Request::Backup, None) => site.back_up(&data).await,
+        (Request::Backup, Some(line)) => back_up_part(site, line, &data).await,
+        (Request::Check, _) => site.check_backup(&data).await,
     };
     let result = match outcome {
         Ok(()) => String::new(),
@@ -54,4 +57,12 @@ async fn handle(request: Request, node: &Node, site: &Site, sandbox: &Path) -> i
         disk.remove(&data).await?;
     }
     disk.write_atomic(&directory.join(BACKUP_RESULT), result.into_bytes()).await
+}
+
+async fn back_up_part(site: &Site, line: &str, directory: &Path) -> Result<(), Exit> {
+    let invalid =
+        || Exit::failed(format!("the request {line:?} is invalid; rebuild the program with the scheduler's release"));
+    let [part, parts, id] = Vec::from_iter(line.split(' '))[..] else { return Err(invalid()) };
+    let number = |text: &str| text.parse().map_err(|_| invalid());
+    site.back_up_part(id, number(part)?, number(parts)?, directory).await
 }

@@ -16,7 +16,7 @@ use libprocess::{
 use libprocess_raft::internal::table::Rows;
 use serde_bytes::ByteBuf;
 
-use super::outboxes::Arrived;
+use super::{holders::Holders, outboxes::Arrived};
 use crate::{formats::Formats, state::v1};
 
 const WHOLE_FORMAT: u32 = 1;
@@ -24,7 +24,7 @@ const FORMAT: u32 = 2;
 const FORMAT_BYTES: usize = 4;
 const RECORD_HEADER_BYTES: usize = 8;
 /// A batch of rows ends with one of at most 4 MiB.
-const MAX_RECORD_BYTES: usize = 16 << 20;
+pub(super) const MAX_RECORD_BYTES: usize = 16 << 20;
 
 /// Why a file cannot be restored.
 #[derive(Debug, thiserror::Error)]
@@ -70,6 +70,7 @@ struct WholeFile {
     snapshot: ByteBuf,
 }
 
+#[derive(Clone)]
 pub(super) struct Writer(Arc<dyn Appender>);
 
 impl Writer {
@@ -93,32 +94,46 @@ impl Writer {
     }
 }
 
+pub(crate) enum Location {
+    Local(Arc<dyn Disk>, PathBuf),
+    /// The file with this number, on another instance.
+    Remote(Arc<Holders>, u32),
+}
+
+impl Location {
+    async fn read_at(&self, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+        match self {
+            Location::Local(disk, path) => disk.read_at(path, offset, length).await,
+            Location::Remote(holders, number) => holders.read_at(*number, offset, length).await,
+        }
+    }
+
+    async fn format(&self) -> io::Result<Option<u32>> {
+        Ok(self.read_at(0, FORMAT_BYTES).await?.try_into().ok().map(u32::from_le_bytes))
+    }
+}
+
 pub(crate) struct Reader {
-    disk: Arc<dyn Disk>,
-    path: PathBuf,
+    location: Location,
     offset: u64,
     /// The rest of a file of format 1, last first.
     converted: Vec<Record>,
 }
 
-async fn format_of(disk: &dyn Disk, path: &Path) -> io::Result<Option<u32>> {
-    Ok(disk.read_at(path, 0, FORMAT_BYTES).await?.try_into().ok().map(u32::from_le_bytes))
-}
-
 /// False also if the file cannot be read.
-pub(super) async fn has_format_2(disk: &dyn Disk, path: &Path) -> bool {
-    format_of(disk, path).await.is_ok_and(|format| format == Some(FORMAT))
+pub(super) async fn has_format_1(location: &Location) -> bool {
+    location.format().await.is_ok_and(|format| format == Some(WHOLE_FORMAT))
 }
 
 impl Reader {
     /// Reads [`Record::Start`], and also returns the backup's number of partitions.
-    pub(crate) async fn open(disk: Arc<dyn Disk>, path: &Path, expected: u32) -> Result<(Reader, u32), FileError> {
-        let converted = match format_of(&*disk, path).await? {
-            Some(WHOLE_FORMAT) => convert(&disk.read(path).await?)?,
-            Some(FORMAT) => Vec::new(),
+    pub(crate) async fn open(location: Location, expected: u32) -> Result<(Reader, u32), FileError> {
+        let converted = match (location.format().await?, &location) {
+            (Some(WHOLE_FORMAT), Location::Local(disk, path)) => convert(&disk.read(path).await?)?,
+            (Some(FORMAT), _) => Vec::new(),
             _ => return Err(FileError::OtherFormat),
         };
-        let mut reader = Reader { disk, path: path.to_owned(), offset: FORMAT_BYTES as u64, converted };
+        let mut reader = Reader { location, offset: FORMAT_BYTES as u64, converted };
         match reader.next().await? {
             Record::Start { partition, partitions } if partition == expected => Ok((reader, partitions)),
             _ => Err(FileError::OutOfOrder),
@@ -143,7 +158,7 @@ impl Reader {
     }
 
     async fn read(&mut self, length: usize) -> Result<Vec<u8>, FileError> {
-        let bytes = self.disk.read_at(&self.path, self.offset, length).await?;
+        let bytes = self.location.read_at(self.offset, length).await?;
         self.offset += length as u64;
         if bytes.len() == length { Ok(bytes) } else { Err(FileError::Truncated) }
     }

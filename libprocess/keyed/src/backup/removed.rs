@@ -1,14 +1,15 @@
 //! Adds the types that the program no longer starts to a backup. Their data does not change, so it needs no hold.
 
-use std::{collections::BTreeSet, path::Path};
+use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
 use libprocess::prelude::*;
 use libprocess_raft::internal::table::row_size;
 
 use super::{
-    BackupError, DIRECTORY, PULL_TIMEOUT,
-    file::{Record, Writer},
+    BackupError, PULL_TIMEOUT, Record,
+    copying::Copied,
+    depots::{Depots, File},
     flatten,
     outboxes::Marks,
 };
@@ -31,15 +32,6 @@ pub(crate) enum RemovedError {
     Unreadable { instance: u32, cause: String },
 }
 
-/// A partition whose file lacks only its last records, which depend on the other partitions.
-pub(super) struct Copied {
-    pub(super) name: String,
-    pub(super) number: u32,
-    pub(super) file: Writer,
-    pub(super) marks: Marks,
-    pub(super) formats: Formats,
-}
-
 /// An instance that has opened a partition.
 struct Holder<'a> {
     keeper: &'a Pid<ToKeeper>,
@@ -51,19 +43,19 @@ struct Holder<'a> {
 pub(super) struct RemovedType<'a> {
     pub(super) site: &'a Site,
     pub(super) survey: &'a Survey,
+    pub(super) depots: &'a Depots,
     pub(super) name: &'a str,
 }
 
-impl RemovedType<'_> {
+impl<'a> RemovedType<'a> {
     fn fail(&self, cause: RemovedError) -> BackupError {
         BackupError::Removed { name: self.name.to_owned(), cause }
     }
 
-    pub(super) async fn copy(&self, backup: &Path) -> Result<Vec<Copied>, BackupError> {
+    pub(super) async fn copy(&self) -> Result<Vec<Copied<'a>>, BackupError> {
         if let Some(instance) = self.survey.instance_running(self.name) {
             return Err(self.fail(RemovedError::Running(instance)));
         }
-        let directory = backup.join(self.name).join(DIRECTORY);
         let mut count = None;
         let mut all_formed = BTreeSet::new();
         let mut unreadable = None;
@@ -80,34 +72,29 @@ impl RemovedType<'_> {
             }
         }
         match (count, unreadable) {
-            (Some(partitions), _) => self.copy_replicas(&directory, partitions, &all_formed).await,
+            (Some(partitions), _) => self.copy_replicas(partitions, &all_formed).await,
             (None, Some(cause)) => Err(self.fail(cause)),
-            (None, None) => self.copy_backup(&directory).await.map(|()| Vec::new()),
+            (None, None) => self.copy_backup().await.map(|()| Vec::new()),
         }
     }
 
-    async fn copy_replicas(
-        &self,
-        directory: &Path,
-        partitions: u32,
-        formed: &BTreeSet<u32>,
-    ) -> Result<Vec<Copied>, BackupError> {
+    async fn copy_replicas(&self, partitions: u32, formed: &BTreeSet<u32>) -> Result<Vec<Copied<'a>>, BackupError> {
         let mut all = Vec::new();
         for number in 0..partitions {
-            let file = self.create(directory, number, partitions).await?;
+            let file = self.create(number, partitions).await?;
             let mut marks = Marks::default();
             let formats = match self.open(number).await {
                 Ok(holder) => self.copy_records(&holder, &file, &mut marks).await?,
                 Err(RemovedError::Lost(_)) if !formed.contains(&number) => Formats::default(),
                 Err(cause) => return Err(self.fail(cause)),
             };
-            all.push(Copied { name: self.name.to_owned(), number, file, marks, formats });
+            all.push(Copied { file, marks, formats });
         }
         Ok(all)
     }
 
     /// The files stay as they are. Their marks mean nothing to the other types, whose messages the restore has numbered anew.
-    async fn copy_backup(&self, directory: &Path) -> Result<(), BackupError> {
+    async fn copy_backup(&self) -> Result<(), BackupError> {
         let mut number = 0;
         let mut files = 1;
         while number < files {
@@ -115,16 +102,18 @@ impl RemovedType<'_> {
             if let Opened::Backup { partitions } = holder.opened {
                 files = partitions;
             }
-            let file = self.create(directory, number, files).await?;
+            let file = self.create(number, files).await?;
             let formats = self.copy_records(&holder, &file, &mut Marks::default()).await?;
-            file.write(&Record::End(formats)).await?;
+            file.write(Record::End(formats)).await?;
             number += 1;
         }
         Ok(())
     }
 
-    async fn create(&self, directory: &Path, number: u32, partitions: u32) -> std::io::Result<Writer> {
-        Writer::create(&*self.site.node.disk(), &directory.join(number.to_string()), number, partitions).await
+    async fn create(&self, number: u32, partitions: u32) -> Result<File<'a>, BackupError> {
+        let file = self.depots.file(self.name, number, None);
+        file.create(partitions).await?;
+        Ok(file)
     }
 
     /// As in an election, the newest log among those of a majority has all committed writes.
@@ -157,7 +146,7 @@ impl RemovedType<'_> {
     }
 
     /// Writes all records but the last, and returns the formats in that one.
-    async fn copy_records(&self, holder: &Holder<'_>, file: &Writer, marks: &mut Marks) -> Result<Formats, BackupError> {
+    async fn copy_records(&self, holder: &Holder<'_>, file: &File<'_>, marks: &mut Marks) -> Result<Formats, BackupError> {
         let unreadable = |cause| self.fail(RemovedError::Unreadable { instance: holder.instance, cause });
         loop {
             let read = holder.keeper.ask(|reply| ToKeeper::Read { id: holder.id, reply }, PULL_TIMEOUT).await;
@@ -171,7 +160,7 @@ impl RemovedType<'_> {
                 }
                 Record::Start { .. } | Record::Arrived(_) => {}
             }
-            file.write(&record).await?;
+            file.write(record).await?;
         }
     }
 }

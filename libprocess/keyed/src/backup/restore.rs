@@ -1,25 +1,31 @@
 //! Turns the backup in a type's directory into the first states of its partitions, whose number may differ.
+//!
+//! If the backup has several parts, each instance restores the partitions that it will lead, and reads the files that it lacks from
+//! the others.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
-use libprocess::{codec, os::files::Disk, prelude::*};
+use libprocess::{codec, os::files::Disk};
 use libprocess_raft::internal::table::{RowChange, Rows, ScanLimit, SeedTable, key_after, row_size};
 use serde_bytes::ByteBuf;
 
 use super::{
     DIRECTORY,
-    file::{self, FileError, Reader, Record},
+    depot::{file_numbers, id_of_parts},
+    file::{self, FileError, Location, Reader, Record},
+    holders::Holders,
     outboxes::{Arrived, Outboxes},
 };
 use crate::{
     Site,
     budget::Limit,
     formats::Formats,
+    host::nearest_instance,
     keyed::KeyedType,
     protocol::partition_of,
     state::{Summary, rows},
@@ -97,76 +103,128 @@ impl Targets {
     }
 }
 
-/// Writes a table for each partition that has not formed yet, and returns their seeds.
-pub(crate) async fn restore(node: &Node, keyed: &KeyedType) -> Result<BTreeMap<u32, Vec<u8>>, RestoreError> {
-    check_space(&*node.disk(), keyed).await?;
+/// The first states of the partitions that this instance restores.
+#[derive(Default)]
+pub(crate) struct Seeds {
+    pub(crate) by_partition: BTreeMap<u32, Vec<u8>>,
+    /// If the backup has several parts, the number of instances that share the work. Otherwise instance 0 does all of it.
+    pub(crate) instances: Option<u32>,
+}
+
+/// The files of one type.
+struct Files {
+    disk: Arc<dyn Disk>,
+    directory: PathBuf,
+    /// Those in `directory`.
+    local: BTreeSet<u32>,
+    /// Set if the backup has several parts.
+    others: Option<Arc<Holders>>,
+}
+
+impl Files {
+    async fn open(site: &Site, name: &str, type_directory: &Path) -> io::Result<Files> {
+        let disk = site.node.disk();
+        let others = id_of_parts(&*disk, type_directory).await?.map(|id| Arc::new(Holders::new(site, name, id)));
+        let local = file_numbers(&*disk, type_directory).await?;
+        Ok(Files { disk, directory: type_directory.join(DIRECTORY), local, others })
+    }
+
+    fn fail(&self, number: u32, cause: FileError) -> RestoreError {
+        RestoreError::File { path: self.directory.join(number.to_string()), cause }
+    }
+
+    /// Also returns the backup's number of partitions.
+    async fn reader(&self, number: u32) -> Result<(Reader, u32), RestoreError> {
+        let location = match &self.others {
+            Some(others) if !self.local.contains(&number) => Location::Remote(others.clone(), number),
+            _ => Location::Local(self.disk.clone(), self.directory.join(number.to_string())),
+        };
+        Reader::open(location, number).await.map_err(|cause| self.fail(number, cause))
+    }
+
+    async fn count(&self) -> Result<u32, RestoreError> {
+        Ok(self.reader(self.local.first().copied().unwrap_or(0)).await?.1)
+    }
+
+    /// Returns the file's formats, which the program can read.
+    async fn read(&self, number: u32, keyed: &KeyedType, targets: &mut Targets) -> Result<Formats, RestoreError> {
+        let failed = |cause| self.fail(number, cause);
+        let (mut reader, _) = self.reader(number).await?;
+        let formats = loop {
+            match reader.next().await.map_err(failed)? {
+                Record::Rows(rows) => targets.add(rows).map_err(failed)?,
+                Record::Arrived(arrived) => targets.settle_outbox(&arrived).map_err(failed)?,
+                Record::End(formats) => break formats,
+                Record::Start { .. } => return Err(failed(FileError::OutOfOrder)),
+            }
+            targets.write_if_full().await?;
+        };
+        formats.check(keyed.types).map_err(|cause| RestoreError::OtherProgram { name: keyed.public_name.clone(), cause })?;
+        Ok(formats)
+    }
+}
+
+/// Writes a table for each partition that this instance restores, unless it has `formed` or holds a group here.
+pub(crate) async fn restore(site: &Site, keyed: &KeyedType, formed: &BTreeSet<u32>) -> Result<Seeds, RestoreError> {
+    let files = Files::open(site, &keyed.name, &keyed.directory()).await?;
+    let config = keyed.site.lock().clone();
+    let mut seeds = Seeds::default();
+    match files.others {
+        Some(_) => seeds.instances = Some(config.instances),
+        None => check_space(&*files.disk, keyed).await?,
+    }
     let mut targets = Targets::new(keyed.config.partitions);
-    for partition in 0..targets.partitions {
-        if let Some(table) = SeedTable::create(node, &keyed.replica_directory(partition)).await? {
+    for partition in (0..targets.partitions).filter(|partition| !formed.contains(partition)) {
+        if nearest_instance(partition, targets.partitions, seeds.instances.unwrap_or(1)) == config.instance
+            && let Some(table) = SeedTable::create(&site.node, &keyed.replica_directory(partition)).await?
+        {
             targets.tables.insert(partition, (table, Rows::new()));
         }
     }
-    let mut seeds = BTreeMap::new();
     if targets.tables.is_empty() {
         return Ok(seeds);
     }
-    let formats = read_files(node, keyed, &keyed.directory(), &mut targets).await?;
+    let count = files.count().await?;
+    let mut formats = Formats::default();
+    for number in 0..count {
+        if targets.tables.keys().any(|partition| share_keys((number, count), (*partition, targets.partitions))) {
+            formats.extend(&files.read(number, keyed, &mut targets).await?);
+        }
+    }
     let limit = keyed.type_limit();
     for (partition, (table, rest)) in targets.tables {
         let summary = summarise(&table, rest, &formats).await?;
         if summary.totals.bytes() > limit.bytes {
             return Err(RestoreError::TooLarge(limit));
         }
-        seeds.insert(partition, codec::encode(&summary).map_err(io::Error::other)?);
+        seeds.by_partition.insert(partition, codec::encode(&summary).map_err(io::Error::other)?);
     }
     Ok(seeds)
 }
 
-/// Reads a whole backup as a restore would, and writes nothing.
+/// Whether two partitions, each out of its own count, can have the same key. [`partition_of`] cuts the hashes into equal ranges.
+fn share_keys((first, first_count): (u32, u32), (second, second_count): (u32, u32)) -> bool {
+    let starts_before_end = |start: u32, start_count: u32, other: u32, other_count: u32| {
+        u64::from(start) * u64::from(other_count) < (u64::from(other) + 1) * u64::from(start_count)
+    };
+    starts_before_end(first, first_count, second, second_count)
+        && starts_before_end(second, second_count, first, first_count)
+}
+
+/// Reads a backup, or one part of it, as a restore would, and writes nothing.
 pub(crate) async fn check(site: &Site, backup: &Path) -> Result<(), RestoreError> {
     let entries = site.node.disk().list(backup).await?;
     for keyed in site.types() {
-        if entries.iter().any(|entry| entry.name == *keyed.name) {
-            read_files(&site.node, &keyed, &backup.join(&*keyed.name), &mut Targets::new(keyed.config.partitions)).await?;
+        if entries.iter().all(|entry| entry.name != *keyed.name) {
+            continue;
+        }
+        let files = Files::open(site, &keyed.name, &backup.join(&*keyed.name)).await?;
+        let numbers = if files.others.is_some() { files.local.clone() } else { (0..files.count().await?).collect() };
+        for number in numbers {
+            files.read(number, &keyed, &mut Targets::new(keyed.config.partitions)).await?;
         }
     }
     Ok(())
-}
-
-/// Reads the backup in a type's directory, and returns its formats.
-async fn read_files(
-    node: &Node,
-    keyed: &KeyedType,
-    directory: &Path,
-    targets: &mut Targets,
-) -> Result<Formats, RestoreError> {
-    let mut formats = Formats::default();
-    let mut partition = 0;
-    let mut files = 1;
-    while partition < files {
-        let path = directory.join(DIRECTORY).join(partition.to_string());
-        let (partitions, stored) = read_file(node, &path, partition, targets).await?;
-        stored.check(keyed.types).map_err(|cause| RestoreError::OtherProgram { name: keyed.public_name.clone(), cause })?;
-        formats.extend(&stored);
-        files = files.max(partitions);
-        partition += 1;
-    }
-    Ok(formats)
-}
-
-/// Returns the backup's number of partitions, and the formats of this one.
-async fn read_file(node: &Node, path: &Path, partition: u32, targets: &mut Targets) -> Result<(u32, Formats), RestoreError> {
-    let failed = |cause| RestoreError::File { path: path.to_owned(), cause };
-    let (mut reader, partitions) = Reader::open(node.disk(), path, partition).await.map_err(failed)?;
-    loop {
-        match reader.next().await.map_err(failed)? {
-            Record::Rows(rows) => targets.add(rows).map_err(failed)?,
-            Record::Arrived(arrived) => targets.settle_outbox(&arrived).map_err(failed)?,
-            Record::End(formats) => return Ok((partitions, formats)),
-            Record::Start { .. } => return Err(failed(FileError::OutOfOrder)),
-        }
-        targets.write_if_full().await?;
-    }
 }
 
 /// Writes the last rows, and counts them all.
@@ -205,7 +263,25 @@ async fn check_space(disk: &dyn Disk, keyed: &KeyedType) -> Result<(), RestoreEr
 }
 
 /// Frees the space of a backup that is restored and replicated. One of format 1 is small, and stays, as its release promised.
-pub(crate) async fn delete_restored(disk: &dyn Disk, keyed: &KeyedType) -> io::Result<()> {
+pub(crate) async fn delete_restored(disk: Arc<dyn Disk>, keyed: &KeyedType) -> io::Result<()> {
     let directory = keyed.directory().join(DIRECTORY);
-    if file::has_format_2(disk, &directory.join("0")).await { disk.remove(&directory).await } else { Ok(()) }
+    if file::has_format_1(&Location::Local(disk.clone(), directory.join("0"))).await {
+        return Ok(());
+    }
+    disk.remove(&directory).await
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn partitions_of_one_key_share_keys(key in ".{0,8}", first in 1..=256_u32, second in 1..=256_u32) {
+            prop_assert!(share_keys((partition_of(&key, first), first), (partition_of(&key, second), second)));
+            prop_assert_eq!((0..first).filter(|other| share_keys((0, first), (*other, first))).count(), 1);
+        }
+    }
 }

@@ -78,6 +78,7 @@ impl Manifest {
         }
         disk.create_dir_all(&directory).await?;
         let has_backup = disk.exists(&directory.join(backup::DIRECTORY)).await?;
+        let has_part = backup::depot::id_of_parts(disk, &directory).await?.is_some();
         let instance = keyed.site.lock().instance;
         let partitions = keyed.config.partitions;
         let stored = Self::read(disk, &directory).await?.unwrap_or_else(|| Manifest {
@@ -85,7 +86,7 @@ impl Manifest {
             instance,
             partitions,
             formed: BTreeSet::new(),
-            restore: if has_backup && instance == 0 { Restore::Begun } else { Restore::None },
+            restore: if has_backup && (instance == 0 || has_part) { Restore::Begun } else { Restore::None },
             formats: Formats::default(),
         });
         if stored.instance != instance {
@@ -130,7 +131,7 @@ impl Host {
             manifest.formats.reminders.clear();
             if manifest.restore == Restore::Begun {
                 manifest.restore = Restore::Done;
-                self.seeds.clear();
+                self.seeds = Default::default();
             }
         }
         for partition in self.partitions.values() {
@@ -142,7 +143,7 @@ impl Host {
                     let was_restored = self.manifest.restore != manifest.restore;
                     self.manifest = manifest;
                     if was_restored {
-                        backup::delete_restored(&*ctx.disk(), &self.keyed).await?;
+                        backup::delete_restored(ctx.disk(), &self.keyed).await?;
                     }
                 }
                 // The replicas report it, and the next tick tries again.

@@ -252,7 +252,7 @@ impl Host {
         if status.leader.is_some() && status.waiting_for.is_none() && view.led.is_healthy(self.instance) {
             return None;
         }
-        if !self.seeds.is_empty() && !status.formed {
+        if self.seeds.by_partition.contains_key(&view.partition) && !status.formed {
             return Some("other instances hold data, so the backup is not restored; stop and empty them all".to_owned());
         }
         let conflict = self.peers.conflicts.values().next().cloned();

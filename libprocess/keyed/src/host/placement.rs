@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, net::IpAddr};
 
 use libprocess::internal::collections::Collect;
 
-use super::peers::Peers;
+use super::peers::{Peer, Peers};
 use crate::{
     config::REPLICAS,
     protocol::{Led, Member},
@@ -23,9 +23,26 @@ struct Candidate<'a> {
     ip: IpAddr,
 }
 
+impl Candidate<'_> {
+    fn of(peer: &Peer) -> Candidate<'_> {
+        Candidate { instance: peer.report.instance, domain: &peer.report.domain, ip: peer.address.node.ip() }
+    }
+}
+
 fn distance(partition: u32, partitions: u32, instance: u32) -> u32 {
     let position = partition * (u32::MAX / partitions);
     position.wrapping_sub(instance.wrapping_mul(GOLDEN_RATIO)).cast_signed().unsigned_abs()
+}
+
+/// The preferred leader of a partition among the first `instances`, whatever their domains and hosts.
+pub(crate) fn nearest_instance(partition: u32, partitions: u32, instances: u32) -> u32 {
+    (0..instances).min_by_key(|instance| distance(partition, partitions, *instance)).unwrap_or(0)
+}
+
+/// The instances that should hold a new partition, out of the first `instances`. Call it once those all answer.
+pub(super) fn first_members(partition: u32, instances: u32, peers: &Peers) -> Vec<u32> {
+    let candidates = peers.live().filter(|peer| peer.report.instance < instances).map(Candidate::of);
+    choose(partition, peers.own().partitions, candidates.collect())
 }
 
 fn choose(partition: u32, partitions: u32, mut candidates: Vec<Candidate<'_>>) -> Vec<u32> {
@@ -54,12 +71,7 @@ pub(super) fn wanted(partition: u32, members: &[Member], peers: &Peers) -> Vec<u
     }
     let staying = peers.live().filter(|peer| !peer.report.is_leaving());
     let available = staying.filter(|peer| !peer.report.is_stopping || voters.contains(&peer.report.instance));
-    let candidates = available.map(|peer| Candidate {
-        instance: peer.report.instance,
-        domain: &peer.report.domain,
-        ip: peer.address.node.ip(),
-    });
-    choose(partition, partitions, candidates.collect())
+    choose(partition, partitions, available.map(Candidate::of).collect())
 }
 
 #[derive(Clone, Copy, Debug)]

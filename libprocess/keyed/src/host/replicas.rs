@@ -19,6 +19,7 @@ use super::{
     Host, Message,
     leadership::Ownership,
     peers::{instance_of, member_name},
+    placement,
 };
 use crate::{
     budget::Limit,
@@ -131,8 +132,9 @@ impl Host {
             .named(member_name(self.instance), move |member| addresses.lock().get(&instance_of(member)?).copied())
             .election_timeout(self.keyed.config.election_timeout)
             .snapshot_every(SNAPSHOT_EVERY);
-        match self.seeds.get(&number) {
+        match self.seeds.by_partition.get(&number) {
             Some(seed) => config.seed(seed.clone()),
+            None if self.seeds.instances.is_some() => config.require_state("waiting for the instance that restores it"),
             None => config,
         }
     }
@@ -178,16 +180,20 @@ impl Host {
         ctx.pipe(changed, move |_| Message::LeadershipChanged(number));
     }
 
-    /// The first instances form a partition, but only while all instances say that it has never existed.
+    /// The first instances form a partition, but only while all instances say that it has never existed. One from a backup in
+    /// several parts forms where it will stay, because the first instances have no space for all of them.
     fn founders(&self, partition: u32) -> Vec<String> {
         let instances = self.peers.own().instances;
         let agrees = |instance| self.peers.get(instance).is_some_and(|peer| peer.report.instances == instances);
         let exists = self.peers.live().any(|peer| peer.report.formed.contains(&partition));
-        let founders = 0..instances.min(REPLICAS);
-        if exists || !founders.contains(&self.instance) || !(0..instances).all(agrees) {
+        if exists || !(0..instances).all(agrees) {
             return Vec::new();
         }
-        founders.map(member_name).collect()
+        let founders = match self.seeds.instances {
+            Some(restoring) => placement::first_members(partition, restoring, &self.peers),
+            None => (0..instances.min(REPLICAS)).collect(),
+        };
+        if founders.contains(&self.instance) { founders.into_iter().map(member_name).collect() } else { Vec::new() }
     }
 
     /// Whether a majority of a full set of replicas is healthy and intact without the one here.

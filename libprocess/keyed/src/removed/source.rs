@@ -9,7 +9,7 @@ use libprocess_raft::internal::table::{
 
 use super::{Kept, Opened};
 use crate::{
-    backup::{self, FileError, Reader, Record},
+    backup::{self, FileError, Location, Reader, Record},
     state::{Command, State, rows},
 };
 
@@ -38,7 +38,10 @@ impl Source {
     ) -> Result<Option<(Source, Opened)>, SourceError> {
         if let Kept::Backup = kept {
             let path = directory.join(backup::DIRECTORY).join(partition.to_string());
-            let (reader, partitions) = Reader::open(node.disk(), &path, partition).await?;
+            if !node.disk().exists(&path).await? {
+                return Ok(None);
+            }
+            let (reader, partitions) = Reader::open(Location::Local(node.disk(), path), partition).await?;
             return Ok(Some((Source::Backup(reader), Opened::Backup { partitions })));
         }
         // Such a directory is half deleted.

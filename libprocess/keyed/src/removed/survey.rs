@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use futures_util::future::join_all;
 use libprocess::prelude::*;
 
-use super::{GROUP, Listing, NAME, ToKeeper};
+use super::{Listing, NAME, ToKeeper};
 use crate::Site;
 
 const TIMEOUT: Duration = secs(2);
@@ -47,18 +47,12 @@ pub(crate) struct Survey {
 impl Survey {
     pub(crate) async fn take(site: &Site) -> Survey {
         let node = &site.node;
-        let mut nodes = BTreeSet::from_iter(node.group_pids(GROUP).iter().map(|pid| pid.address().node));
-        nodes.insert(node.address());
-        // Gossip can take seconds to spread a group.
-        for keyed in site.types() {
-            nodes.extend(keyed.overview.lock().nodes.iter().copied());
-        }
         let ask = async |at| {
             let keeper: Pid<ToKeeper> = node.pid(&Address::new(NAME, at));
             let listing = keeper.ask(ToKeeper::List, TIMEOUT).await.ok()?.ok()?;
             Some((keeper, listing))
         };
-        let answers = Vec::from_iter(join_all(nodes.into_iter().map(ask)).await.into_iter().flatten());
+        let answers = Vec::from_iter(join_all(site.peer_nodes().into_iter().map(ask)).await.into_iter().flatten());
         let mut silent = Vec::from_iter(0..site.config.lock().instances);
         silent.retain(|instance| answers.iter().all(|(_, listing)| listing.instance != *instance));
         Survey { answers, silent }

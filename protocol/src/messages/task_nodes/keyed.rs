@@ -22,7 +22,8 @@ pub const OUTDATED_FILE: &str = ".keyed-1.outdated";
 pub const NEEDS_FILE: &str = ".keyed-1.needs";
 
 /// Requests a backup. Its one line names a directory in the sandbox. The node removes this file, and then creates
-/// [`BACKUP_DATA`] and [`BACKUP_RESULT`] in that directory.
+/// [`BACKUP_DATA`] and [`BACKUP_RESULT`] in that directory. For a program that writes [`NEEDS_FILE`], a second line may ask for one
+/// part of a backup: it has the part's number, the number of parts and the backup's id, with spaces between them.
 pub const BACKUP_REQUEST_FILE: &str = ".keyed-1.request";
 
 /// Asks whether the program can restore a backup, as [`BACKUP_REQUEST_FILE`] asks for one. [`BACKUP_DATA`] exists beforehand. Only

@@ -12,7 +12,7 @@ use mesos_framework::{
     replicas::VOLUME_PATH,
 };
 
-use super::{Operation, Stage};
+use super::{Operation, Stage, parts::Parts};
 use crate::{
     model::BackupKind,
     revision::Spec,
@@ -39,7 +39,8 @@ impl Service {
         let operation = self.state.backups.operation.as_ref().ok_or("no backup is in progress")?;
         let settings = self.spec.service.backup.clone().unwrap_or_default();
         let copies_volumes = spec.service.copies_volumes();
-        let part = if copies_volumes { index } else { 0 };
+        let keyed_part = operation.part_of(index, self.index_limit());
+        let part = keyed_part.unwrap_or(if copies_volumes { index } else { 0 });
         let mut start = prologue(spec) + "set -e\n";
         if operation.stop_deadline.is_some() {
             start += &format!("until [ -e {IDLE_FILE} ]; do sleep 0.2; done\n");
@@ -66,12 +67,20 @@ impl Service {
                 let sparse = "$(tar --help 2>&1 | grep -q -e --sparse && echo --sparse)";
                 Action::Save { part, script: format!("{start}exec tar -C {VOLUME_PATH}/ {sparse} -cf - .") }
             }
-            Stage::Save => Action::Save { part, script: start + hook },
+            Stage::Save => match &operation.parts {
+                Some(Parts::SavedBy(writers)) => {
+                    Action::Save { part, script: start + &keyed::part_script(&operation.view.id, part, writers.len()) }
+                }
+                _ => Action::Save { part, script: start + hook },
+            },
             Stage::Commit => Action::Commit { manifest: self.manifest(operation), keep: settings.keep.get() },
             Stage::Describe => Action::Describe { service: spec.group() },
             Stage::Verify => Action::Verify { part },
             Stage::Check => Action::Load { part, script: start + &keyed::check_script() },
-            Stage::Load if part != index => {
+            Stage::Load if operation.round() > 0 => {
+                Action::Load { part, script: format!("{start}{}\n{sync}", keyed::unpack_script()) }
+            }
+            Stage::Load if part != index && keyed_part.is_none() => {
                 return Ok(Request { script: Some(format!("exec 2>&1\n{erase}{sync}")), ..request });
             }
             Stage::Load => {
@@ -110,6 +119,11 @@ impl Service {
     fn manifest(&self, operation: &Operation) -> Manifest {
         let stack_id = &self.spec.stack.id;
         let has_volumes = self.spec.service.copies_volumes();
+        let parts = match &operation.parts {
+            Some(Parts::SavedBy(writers)) => writers.len(),
+            _ if has_volumes => self.index_limit() as usize,
+            _ => 1,
+        };
         Manifest {
             format: FORMAT,
             name: operation.view.name.clone(),
@@ -119,7 +133,7 @@ impl Service {
             versions: self.program_versions(),
             has_volumes,
             is_scheduled: operation.view.kind == BackupKind::Scheduled,
-            sizes: vec![0; if has_volumes { self.index_limit() as usize } else { 1 }],
+            sizes: vec![0; parts],
         }
     }
 
@@ -150,11 +164,31 @@ impl Service {
         if manifest.has_volumes && count != self.index_limit() as usize {
             return Err(format!("has the volumes of {count} instances; restore it into a service with as many"));
         }
+        if !manifest.has_volumes && count > 1 {
+            return self.check_parts(&manifest.sizes);
+        }
         let largest = manifest.sizes.iter().max().map_or(0, |bytes| bytes.div_ceil(1 << 20));
         self.spec.service.check_keyed_restore(largest)?;
         if self.spec.policy.volume.is_some_and(|size| size < largest as f64) {
             return Err(format!("needs at least {largest} MiB; grow the volumes first"));
         }
         Ok(())
+    }
+
+    fn check_parts(&self, sizes: &[u64]) -> Result<(), String> {
+        if !self.spec.service.keyed || sizes.len() > keyed::MAX_INSTANCES as usize {
+            return Err(
+                "has several parts, as a keyed backup does; restore it into a service like the one that made it".to_owned()
+            );
+        }
+        // A program that does not start cannot be asked, and may be the reason for the restore.
+        if self.has_converged && self.backup_checker().is_none() {
+            return Err(
+                "has several parts, which need a program of release 0.6.0 or later; deploy one, and if it has only just \
+                        started, try again in a minute"
+                    .to_owned(),
+            );
+        }
+        self.spec.service.check_keyed_parts(sizes, self.index_limit())
     }
 }

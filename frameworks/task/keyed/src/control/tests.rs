@@ -137,3 +137,19 @@ fn backup_is_written_and_checked_on_request() {
         assert!(ask(CHECK_REQUEST_FILE).await.starts_with("cannot restore"));
     });
 }
+
+#[test]
+fn instances_write_the_parts_that_they_are_asked_for() {
+    simulate(seeds(1), async |sim| {
+        let nodes = service(&sim, 3).await;
+        for (part, node) in nodes[1..].iter().enumerate() {
+            let request = format!("run\n{part} 2 first\n").into_bytes();
+            node.disk().write_atomic(&Path::new(SANDBOX).join(BACKUP_REQUEST_FILE), request).await.unwrap();
+        }
+        sim.clock().advance(secs(5)).await;
+        for node in &nodes[1..] {
+            assert_eq!(read(node, "run/result").await.unwrap(), "");
+            assert_eq!(read(node, "run/data/idle/backup/id-1").await.unwrap(), "first");
+        }
+    });
+}
