@@ -19,7 +19,7 @@ use super::{
     Host, Message,
     leadership::Ownership,
     peers::{instance_of, member_name},
-    placement,
+    placement, storage,
 };
 use crate::{
     budget::Limit,
@@ -47,6 +47,8 @@ pub(super) struct Partition {
     /// The path of its table's file, if that has failed a check.
     pub(super) damage: Arc<OnceLock<String>>,
     pub(super) space: Arc<Space>,
+    /// The largest size of its rows since its file was rewritten, as far as this process can tell.
+    pub(super) peak_bytes: u64,
     /// The earliest time at which to ask for a smaller file again.
     pub(super) next_rewrite: Duration,
     unwanted_since: Option<Duration>,
@@ -144,6 +146,7 @@ impl Host {
             replica,
             limit: Arc::new(Mutex::new(self.keyed.type_limit())),
             damage: table.damage,
+            peak_bytes: storage::share_of_file(table.space.file_bytes()),
             space: table.space,
             next_rewrite: Duration::ZERO,
             ownership: Ownership::None,

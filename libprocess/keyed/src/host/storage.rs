@@ -31,6 +31,10 @@ pub(super) fn is_near(used: u64, limit: u64) -> bool {
     used > limit / 5 * 4
 }
 
+pub(super) fn share_of_file(file_bytes: u64) -> u64 {
+    file_bytes.saturating_sub(FILE_BASE_BYTES) / FILE_BYTES_PER_FOUR * 4
+}
+
 impl Partition {
     pub(super) fn is_on_disk(&self) -> bool {
         self.replica.read(|state| state.table.is_on_disk())
@@ -42,7 +46,7 @@ impl Partition {
 
     /// The part of the capacity that its file takes. It exceeds [`Partition::bytes`] after many rows were deleted.
     fn file_share(&self) -> u64 {
-        self.space.file_bytes().saturating_sub(FILE_BASE_BYTES) / FILE_BYTES_PER_FOUR * 4
+        share_of_file(self.space.file_bytes())
     }
 }
 
@@ -60,8 +64,14 @@ impl Host {
 
     /// Other partitions cannot use the free pages of a file, so one that is larger than its rows allow is rewritten.
     pub(super) fn shrink_files(&mut self, now: Duration) {
+        let is_volume_low = self.is_volume_low();
         for partition in self.partitions.values_mut() {
-            if partition.file_share() > partition.bytes() && now >= partition.next_rewrite {
+            let bytes = partition.bytes();
+            partition.peak_bytes = partition.peak_bytes.max(bytes);
+            // Scattered writes leave free pages too, and would fill a new file with them again.
+            let has_shrunk = bytes < partition.peak_bytes / 4 * 3;
+            if partition.file_share() > bytes && (has_shrunk || is_volume_low) && now >= partition.next_rewrite {
+                partition.peak_bytes = bytes;
                 partition.next_rewrite = now + REWRITE_INTERVAL;
                 partition.space.request_rewrite();
             }
