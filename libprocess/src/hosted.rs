@@ -7,13 +7,13 @@ use std::{
 };
 
 use futures_util::{FutureExt, future::BoxFuture};
-use libprocess_wire::{Answer, AskError, Pid, Reply, Route, Term};
+use libprocess_wire::{Answer, AskError, Incarnation, Pid, Reply, Route, Term};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     Actor, Context, Exit, Inspection, Spawn, SpawnError,
     actor::{
-        lifecycle::KeptMailbox,
+        lifecycle::{KeptMailbox, after_success},
         message_context::{self, MessageContext, TraceContext},
         spawn::typed,
     },
@@ -54,6 +54,71 @@ pub trait History: Any + Send + Sync {
     fn discard_replies(&self);
     /// Each piped future of the actor holds a clone of this.
     fn job_token(&self) -> Arc<()>;
+    /// Follows the work for a message with this tag beyond its first handler.
+    fn on_progress(&self, tag: u32, progress: Progress);
+}
+
+/// How the work for a message outlasts its handler.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Detour {
+    Pipe,
+    Stash,
+}
+
+/// Each `Left` is followed by a `Resumed` and a `Returned`, unless the actor exits first.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Progress {
+    Left(Detour),
+    /// A handler has got the detour's message, or its future has panicked.
+    Resumed,
+    /// That handler has succeeded.
+    Returned(Detour),
+}
+
+/// Does nothing for a message without a tag.
+pub(crate) fn report(head: &Head, tag: u32, progress: Progress) {
+    if tag != 0
+        && let Some(history) = history_of(head)
+    {
+        history.on_progress(tag, progress);
+    }
+}
+
+/// Call it before the handler of a message with a tag.
+pub(crate) fn resume(head: &Head, incarnation: Incarnation, msg_context: MessageContext) {
+    let detour = match msg_context {
+        MessageContext { is_stashed: true, .. } => Detour::Stash,
+        MessageContext { is_piped: true, .. } => Detour::Pipe,
+        _ => return,
+    };
+    let Some(history) = history_of(head) else { return };
+    history.on_progress(msg_context.tag, Progress::Resumed);
+    after_success(incarnation, move || history.on_progress(msg_context.tag, Progress::Returned(detour)));
+}
+
+/// While it exists, an incarnation takes no further messages.
+pub struct Pause {
+    slot: Arc<dyn AnySlot>,
+    counter: u64,
+}
+
+impl Pause {
+    /// Pauses the hosted actor whose code runs on this thread. `None` if there is none, or it is paused or suspended already.
+    pub fn of_current() -> Option<Pause> {
+        let (counter, slot) = current_slot()?;
+        if slot.head().is_suspended() || history_of(slot.head()).is_none() {
+            return None;
+        }
+        slot.control(counter, Control::Suspend).ok()?;
+        Some(Pause { slot, counter })
+    }
+}
+
+impl Drop for Pause {
+    fn drop(&mut self) {
+        // It fails only if the incarnation has exited.
+        let _ = self.slot.control(self.counter, Control::Resume);
+    }
 }
 
 /// An incarnation. After its exit, queued messages stay for the next one until this is dropped.
@@ -94,6 +159,11 @@ impl Hosted {
     /// Call it once, after the exit.
     pub fn had_started(&mut self) -> bool {
         matches!((&mut self.started).now_or_never(), Some(Ok(Ok(()))))
+    }
+
+    /// After the exit, drops the queued messages with these tags, and returns the tags that it has found.
+    pub fn discard_tagged(&self, tags: &[u32]) -> Vec<u32> {
+        self.slot.discard_tagged(tags)
     }
 
     pub fn has_messages(&self) -> bool {

@@ -88,6 +88,10 @@ pub mod proxy {
     pub use crate::http::proxy::*;
 }
 
+pub mod stories {
+    pub use crate::testing::stories::*;
+}
+
 pub mod subscriber {
     pub use crate::logging::subscriber::*;
 }
@@ -129,6 +133,8 @@ expose_methods! {
         fn remove_member(&self, member: SocketAddr) -> impl Future<Output = Result<(), ClusterError>> + Send;
         fn peer_role(&self, peer: std::net::SocketAddr) -> Option<crate::Role>;
         fn redial_if_silent(&self, peer: std::net::SocketAddr);
+        fn unsent_bytes(&self, peer: std::net::SocketAddr) -> usize;
+        fn blocking_actors(&self, min: Duration) -> Vec<(String, Duration)>;
         fn is_connected(&self, peer: std::net::SocketAddr) -> bool;
         fn announced_heartbeats(&self) -> Vec<(std::net::SocketAddr, Duration)>;
         fn limit_heartbeats(&self, per_second: usize);

@@ -210,6 +210,8 @@ pub(crate) trait AnySlot: Send + Sync + 'static {
     fn end_and_keep(&self, why: &Exit);
     /// Turns those messages into dead letters, unless an incarnation has begun.
     fn discard_kept(&self, why: &Exit);
+    /// Drops those of the kept messages that have one of these tags, and returns their tags.
+    fn discard_tagged(&self, tags: &[u32]) -> Vec<u32>;
     /// Queues a control message for that incarnation. Returns the message if it has exited.
     fn control(&self, counter: u64, control: Control) -> Result<(), Control>;
     /// Ends that incarnation without its cooperation.

@@ -31,8 +31,8 @@ pub(crate) use self::{
     ports::Ports,
     sender::{
         AsSender, MessageFlags, converse, current_name, current_sender, current_slot, enter_worker, has_context, has_turn,
-        in_turn, leave_worker, local_sender, sender_and_traced, set_has_context, with_handler, with_sender, with_worker,
-        works_at,
+        in_turn, leave_worker, local_sender, sender_and_traced, set_has_context, with_current, with_handler, with_sender,
+        with_worker, works_at,
     },
     shutdown::ShutdownState,
 };
@@ -213,6 +213,23 @@ impl Node {
         if let Some(transport) = self.core.transport() {
             transport.redial_if_silent(peer, self.core.clock.now());
         }
+    }
+
+    /// The bytes of replies, and of large messages, that `peer` has yet to get.
+    pub(crate) fn unsent_bytes(&self, peer: std::net::SocketAddr) -> usize {
+        self.core.transport().map_or(0, |transport| transport.unsent_bytes(peer))
+    }
+
+    /// The actors that have kept their threads from other actors for at least `min`, and for how long.
+    pub(crate) fn blocking_actors(&self, min: Duration) -> Vec<(String, Duration)> {
+        let mut turns = Vec::new();
+        self.core.engine.scan_workers(&mut |worker| {
+            let running = worker.running.load(std::sync::atomic::Ordering::Acquire);
+            if let Some(turn) = worker.turn_of(running).filter(|turn| *turn >= min) {
+                turns.push((running, turn));
+            }
+        });
+        turns.into_iter().map(|(running, turn)| (self.core.sender_name(running), turn)).collect()
     }
 
     /// Whether a connection to `peer` is established now.

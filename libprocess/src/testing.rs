@@ -37,6 +37,7 @@ mod probe;
 mod run;
 mod shrink;
 mod sim;
+pub(crate) mod stories;
 
 pub use disk::DiskFaults;
 pub use faults::Faults;

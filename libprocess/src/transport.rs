@@ -81,6 +81,8 @@ pub(crate) trait Transport: Send + Sync + 'static {
     fn peer_role(&self, address: SocketAddr) -> Option<crate::Role>;
     /// Whether there is an established link to this peer.
     fn is_linked(&self, address: SocketAddr) -> bool;
+    /// See [`outbox::Outbox::unsent_bytes`].
+    fn unsent_bytes(&self, address: SocketAddr) -> usize;
     /// See [`peer::Peer::redial_if_silent`].
     fn redial_if_silent(&self, address: SocketAddr, now: std::time::Duration);
     /// The underlying carrier.

@@ -23,7 +23,7 @@ pub use self::timers::{Key, TimerName};
 use crate::{
     actor::{
         Actor, Exit,
-        lifecycle::panic_text,
+        lifecycle::{note_unanswered, panic_text},
         message_context::{self, MessageContext, with_context},
         port::{self, Sender},
         recent_messages::RecentMessages,
@@ -34,7 +34,7 @@ use crate::{
         handles::{Clock, Random},
         time_slice::SliceUsage,
     },
-    hosted,
+    hosted::{self, Detour, Progress},
     inspect::{observers::Observation, preview::Variants},
     mailbox::{AnySlot, Body, Control, Head, LocalActor, Parent, Slot},
     node::{Node, NodeCore, role::Role},
@@ -188,9 +188,9 @@ impl<A: Actor> Context<A> {
     }
 
     /// The deadline of the current message on the node's clock, if it is a request or was caused by one. Nested requests
-    /// inherit it, including those of piped futures.
+    /// inherit it, including those of piped futures, until this actor has replied.
     pub fn deadline(&self) -> Option<Duration> {
-        message_context::current()?.deadline
+        message_context::deadline()
     }
 
     /// Time until [`Context::deadline`], or zero once it has passed.
@@ -295,7 +295,7 @@ impl<A: Actor> Context<A> {
 
     fn comes_back(&mut self, message: impl Future<Output = A::Message> + Send + 'static) -> Arc<Job> {
         let (weak, counter) = (self.slot.me.clone(), self.counter);
-        self.any().job(Box::pin(message.map(move |message| {
+        self.any().pipe(Box::pin(message.map(move |message| {
             if let Some(slot) = weak.upgrade() {
                 slot.deliver_reserved(counter, Body::own(message, message_context::going_on()));
             }
@@ -360,6 +360,20 @@ impl<'a> AnyContext<'a> {
         self.rare().job_token.get_or_insert_with(look_up).upgrade()
     }
 
+    /// Starts a job that continues the current message's work, and ends by sending the actor a message.
+    fn pipe(&mut self, future: Pin<Box<dyn Future<Output = ()> + Send>>) -> Arc<Job> {
+        let head = self.slot.head();
+        if let Some(msg_context) = message_context::current() {
+            if let Some(deadline) = msg_context.deadline
+                && !msg_context.is_piped
+            {
+                note_unanswered(head, deadline);
+            }
+            hosted::report(head, msg_context.tag, Progress::Left(Detour::Pipe));
+        }
+        self.job(future)
+    }
+
     fn job(&mut self, future: Pin<Box<dyn Future<Output = ()> + Send>>) -> Arc<Job> {
         let sender = (self.counter, self.slot.arc());
         let (weak, counter) = (Arc::downgrade(&sender.1), self.counter);
@@ -369,6 +383,7 @@ impl<'a> AnyContext<'a> {
             let Err(payload) = AssertUnwindSafe(future).catch_unwind().await else { return };
             // The job's result will never arrive, so its panic fails the incarnation.
             if let Some(slot) = weak.upgrade() {
+                hosted::report(slot.head(), hosted::current_tag(), Progress::Resumed);
                 let _over = slot.control(counter, Control::Stop(Exit::Panic(panic_text(&*payload))));
             }
         };

@@ -10,11 +10,12 @@ mod kept_mailbox;
 mod links;
 mod stopping;
 mod turn;
+mod unanswered;
 mod watchers;
 
 use std::{
     any::Any,
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     future::Future,
     pin::Pin,
     sync::{Arc, Weak, atomic::Ordering},
@@ -37,6 +38,7 @@ pub(crate) use self::{
     links::{linked_as, untie, with_links},
     stopping::{limit_start, set_stop_cause},
     turn::turn,
+    unanswered::{is_answered, note_answer, note_unanswered},
     watchers::{Watcher, watch, when_ended},
 };
 pub use self::{current_message::after_success, stopping::StopCause};
@@ -48,6 +50,7 @@ use crate::{
         recent_messages::Handled,
     },
     engine::Fire,
+    hosted,
     inspect::{
         handler_times::Times,
         observers,
@@ -90,6 +93,8 @@ pub(crate) struct Relations {
     succeeded: Vec<Box<dyn FnOnce() + Send>>,
     /// Requests that the current handler dropped without replying.
     let_go: Vec<LetGo>,
+    /// The deadlines that piped futures inherit.
+    unanswered: BTreeSet<Duration>,
     /// Set if it is not the default.
     pub(crate) shutdown: Option<Shutdown>,
     pub(crate) kept_mailbox: Weak<KeptMailbox>,
@@ -226,7 +231,10 @@ impl<A: Actor> Context<A> {
             return None;
         }
         // Enter the context before observing the message, so that its span joins the right trace.
-        message_context::enter(MessageContext { from, ..msg_context });
+        message_context::enter(MessageContext { from, is_stashed: false, ..msg_context });
+        if msg_context.tag != 0 {
+            hosted::resume(&self.slot.head, self.incarnation(), msg_context);
+        }
         let step = self.begin(message, from, sent_ms);
         // Force the slow path before the next message, to clear this context.
         self.pace.stand();

@@ -14,7 +14,10 @@
 use std::{cell::Cell, time::Duration};
 
 pub(crate) use crate::node::has_context;
-use crate::node::{MessageFlags, sender_and_traced, set_has_context};
+use crate::{
+    actor::lifecycle::{is_answered, note_answer},
+    node::{MessageFlags, sender_and_traced, set_has_context},
+};
 
 /// A position in a trace, as in W3C `traceparent`. Its alignment is reduced because 16-byte aligned allocations take twice
 /// as long.
@@ -42,6 +45,10 @@ pub(crate) struct MessageContext {
     pub(crate) from: u64,
     /// How the parent of a hosted actor knows the message, or 0. Piped futures keep it, and other messages do not inherit it.
     pub(crate) tag: u32,
+    /// True in a piped future, and for its result. Its deadline holds only until the actor has replied.
+    pub(crate) is_piped: bool,
+    /// True for a message in the stash, or on its way back from there.
+    pub(crate) is_stashed: bool,
 }
 
 /// A message and its context, as boxed by `Body::WithContext`.
@@ -52,7 +59,7 @@ pub(crate) struct WithContext<M> {
 
 thread_local! {
     /// Valid only while the context flag in the sender id is set.
-    static CURRENT: Cell<MessageContext> = const { Cell::new(MessageContext { deadline: None, asked: false, trace: None, from: 0, tag: 0 }) };
+    static CURRENT: Cell<MessageContext> = const { Cell::new(MessageContext::NONE) };
 }
 
 /// The context of the message that this thread is handling.
@@ -61,9 +68,27 @@ pub(crate) fn current() -> Option<MessageContext> {
     has_context().then(|| CURRENT.get())
 }
 
-/// The context for a message that continues the current work, whether or not the caller still waits.
+/// The context for a future or a message that continues the current work, whether or not the caller still waits.
 pub(crate) fn going_on() -> Option<MessageContext> {
-    current().map(|msg_context| MessageContext { asked: false, ..msg_context })
+    current().map(|msg_context| MessageContext { asked: false, is_piped: true, ..msg_context })
+}
+
+/// The deadline that requests from this thread inherit.
+#[inline]
+pub(crate) fn deadline() -> Option<Duration> {
+    let msg_context = current()?;
+    let deadline = msg_context.deadline?;
+    if msg_context.is_piped && is_answered(deadline) { None } else { Some(deadline) }
+}
+
+/// Call it when this thread has replied to a request with that deadline. Later work serves no caller, and inherits nothing.
+pub(crate) fn on_reply(deadline: Duration) {
+    if let Some(msg_context) = current()
+        && msg_context.deadline == Some(deadline)
+    {
+        CURRENT.set(MessageContext { deadline: None, ..msg_context });
+    }
+    note_answer(deadline);
 }
 
 /// Runs `f` with the given message context.
@@ -98,6 +123,9 @@ const DEADLINE: u8 = 1;
 const TRACE: u8 = 2;
 
 impl MessageContext {
+    const NONE: MessageContext =
+        MessageContext { deadline: None, asked: false, trace: None, from: 0, tag: 0, is_piped: false, is_stashed: false };
+
     pub(crate) fn is_nothing(&self) -> bool {
         self.deadline.is_none() && self.trace.is_none() && self.tag == 0
     }
@@ -109,7 +137,7 @@ impl MessageContext {
     /// The context for a message sent from this thread. `ends` is the deadline of a request.
     pub(crate) fn going(ends: Option<Duration>) -> Option<MessageContext> {
         let trace = current().and_then(|msg_context| msg_context.trace);
-        let msg_context = MessageContext { deadline: ends, asked: ends.is_some(), trace, from: 0, tag: 0 };
+        let msg_context = MessageContext { deadline: ends, asked: ends.is_some(), trace, ..MessageContext::NONE };
         (!msg_context.is_nothing()).then_some(msg_context)
     }
 
@@ -163,7 +191,7 @@ impl MessageContext {
 
 /// The nearer of a deadline and that of the current message, whose node's clock reads `theirs` when ours reads `ours`.
 pub(crate) fn nearer(ends: Duration, ours: Duration, theirs: impl FnOnce() -> Duration) -> Duration {
-    match current().and_then(|msg_context| msg_context.deadline) {
+    match deadline() {
         Some(deadline) => ends.min(ours.saturating_add(deadline.saturating_sub(theirs()))),
         None => ends,
     }
@@ -192,14 +220,14 @@ mod tests {
         ) {
             let (here, there) = (Duration::from_secs(7), Duration::from_secs(1_000));
             let trace = trace.map(|(trace, span, flags)| TraceContext { trace, span, flags });
-            let msg_context = MessageContext { deadline: left.map(|left| here + Duration::from_micros(left)), asked: left.is_some(), trace, from: 0, tag: 0 };
+            let msg_context = MessageContext { deadline: left.map(|left| here + Duration::from_micros(left)), asked: left.is_some(), trace, ..MessageContext::NONE };
             let mut bytes = Vec::new();
             msg_context.encode(here, &mut bytes);
             let written = bytes.len();
             prop_assert!(written <= CONTEXT_MAX);
             bytes.extend(tail);
             let deadline = left.map(|left| there + Duration::from_micros(left));
-            prop_assert_eq!(MessageContext::decode(&bytes, there), Some((MessageContext { deadline, asked: left.is_some(), trace, from: 0, tag: 0 }, written)));
+            prop_assert_eq!(MessageContext::decode(&bytes, there), Some((MessageContext { deadline, asked: left.is_some(), trace, ..MessageContext::NONE }, written)));
             prop_assert_eq!(MessageContext::decode(&bytes[..written - 1], there), None);
         }
 
@@ -214,7 +242,7 @@ mod tests {
     #[test]
     fn what_is_carried_ends_with_the_code_that_carries_it() {
         let trace = Some(TraceContext { trace: 1, span: 2, flags: 1 });
-        let outer = MessageContext { deadline: Some(Duration::from_secs(5)), asked: true, trace, from: 0, tag: 0 };
+        let outer = MessageContext { deadline: Some(Duration::from_secs(5)), asked: true, trace, ..MessageContext::NONE };
         assert_eq!(current(), None);
         with_context(outer, || {
             assert_eq!(current(), Some(outer));

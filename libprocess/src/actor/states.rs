@@ -6,7 +6,8 @@ use parking_lot::Mutex;
 
 use crate::{
     Actor, Context, Exit, Key,
-    actor::message_context,
+    actor::message_context::{self, MessageContext},
+    hosted::{self, Detour, Progress},
     mailbox::{Body, Envelope, Slot},
 };
 
@@ -110,7 +111,9 @@ impl<A: Actor> Context<A> {
         if stash.len() >= bound {
             return Err(message);
         }
-        stash.push_back(Envelope { body: Body::new(message, message_context::current()), from: 0, sent_ms: 0 });
+        let msg_context = message_context::current().map(|current| MessageContext { is_stashed: true, ..current });
+        stash.push_back(Envelope { body: Body::new(message, msg_context), from: 0, sent_ms: 0 });
+        hosted::report(&self.slot.head, hosted::current_tag(), Progress::Left(Detour::Stash));
         Ok(())
     }
 

@@ -16,10 +16,11 @@ use std::{
 };
 
 use libprocess_wire::{
-    Address, AskError, Dropped, Pid, Reply, dropping_because,
+    Address, AskError, Dropped, Pid, Runtime, Term, dropping_because,
     internal::{
         JsonReply,
         layout::{Interface, Method},
+        reply_until,
     },
 };
 use parking_lot::RwLock;
@@ -53,7 +54,7 @@ pub struct Call {
     pub idempotency_key: Option<String>,
     /// The principal. Empty if there is none.
     pub caller: String,
-    timeout: Duration,
+    term: Term,
 }
 
 /// Explains the error of a call that was sent, if more is known about it than that it may have been handled.
@@ -96,7 +97,7 @@ impl Default for Calls {
 impl Node {
     /// Lets callers with write access send `M` to this node's actor `name` as JSON, at `POST /call/NAME/VARIANT`.
     ///
-    /// Only the variants that hold one [`Reply`] and no [`Pid`] can be called. `/call/openapi.json` describes them.
+    /// Only the variants that hold one [`Reply`](crate::Reply) and no [`Pid`] can be called. `/call/openapi.json` describes them.
     ///
     /// # Errors
     /// `M` has no such variant, or a part of it cannot be described.
@@ -116,7 +117,7 @@ pub fn add<M: Wire>(
     let deliver = move |node: &Node, call: &Call, method: &Method, body, reply| {
         let (pid, diagnosis) = find(node, call)?;
         let mut message = Some(decode::message::<M>(method, body, reply)?);
-        let sent = pid.route().ask(None, &mut message, pid.route().runtime().term(call.timeout));
+        let sent = pid.route().ask(None, &mut message, call.term);
         dropping_because(Dropped::TakenBack, || drop(message));
         sent.map(|()| diagnosis).map_err(Failure::not_sent)
     };
@@ -160,11 +161,14 @@ pub fn listen(node: &Node, address: SocketAddr, authenticator: impl Authenticato
     Ok(())
 }
 
+pub(super) fn is_call(path: &str) -> bool {
+    path.strip_prefix(ROUTE).is_some_and(|rest| rest.starts_with('/'))
+}
+
 /// Gives a refusal from before the call's route, such as that of a wrong token, the form that the OpenAPI document states.
 pub(super) fn with_json_error(core: &NodeCore, path: &str, response: Response) -> Response {
-    let is_call = path.strip_prefix(ROUTE).is_some_and(|rest| rest.starts_with('/'));
     let takes_calls = || core.gateway().is_some() || !core.http().calls.targets.read().is_empty();
-    if !is_call || response.status < 400 || !response.content_type.starts_with("text/plain") || !takes_calls() {
+    if !is_call(path) || response.status < 400 || !response.content_type.starts_with("text/plain") || !takes_calls() {
         return response;
     }
     let message = String::from_utf8_lossy(&response.body).trim().to_owned();
@@ -231,12 +235,12 @@ async fn serve(core: Arc<NodeCore>, request: Request) -> Result<Response, Failur
     let (target, rest) = calls.find(path)?;
     let (key, method_name) = rest.rsplit_once('/').map_or((None, rest), |(key, name)| (Some(key), name));
     let method = target.method(method_name)?;
-    let call = target.parse_call(key, &request)?;
+    let call = target.parse_call(key, &request, &*core)?;
     let body = decode::body(&request.body)?;
 
-    let (reply, answer) = Reply::pair();
+    let (reply, answer) = reply_until(Some(call.term.ends));
     let diagnosis = (target.deliver)(&Node::from_core(core.clone()), &call, method, body, reply)?;
-    match within(&core, call.timeout, answer).await {
+    match within(&core, call.term.ends.saturating_sub(call.term.asked), answer).await {
         Ok(Ok(text)) => Ok(json_text(text)),
         Ok(Err(cause)) => {
             Err(Failure::maybe_handled(500, format!("the call was handled, but its reply is not JSON: {cause}")))
@@ -275,7 +279,7 @@ impl Target {
         })
     }
 
-    fn parse_call(&self, key_in_path: Option<&str>, request: &Request) -> Result<Call, Failure> {
+    fn parse_call(&self, key_in_path: Option<&str>, request: &Request, runtime: &dyn Runtime) -> Result<Call, Failure> {
         let invalid = |why: String| Err(Failure::not_handled(400, why));
         let name = &self.name;
         if let Some(unknown) = request.query.keys().find(|parameter| !matches!(parameter.as_str(), "key" | "timeout")) {
@@ -297,6 +301,6 @@ impl Target {
         }
         let principal = request.principal.as_ref().and_then(|principal| principal.value.as_deref());
         let caller = principal.or(request.peer_principal()).unwrap_or_default().to_owned();
-        Ok(Call { key, idempotency_key, caller, timeout: timeout_of(request)? })
+        Ok(Call { key, idempotency_key, caller, term: runtime.term(timeout_of(request)?) })
     }
 }

@@ -65,7 +65,7 @@ fn client_uid(stream: &TcpStream) -> Option<u32> {
     stream.peer_addr().is_ok().then_some(uid)
 }
 
-/// A connection's descriptor. The server keeps it open for as long as it polls a response body.
+/// A connection's descriptor. The server keeps it open for as long as it polls a request's handler or a response body.
 #[derive(Clone, Copy)]
 pub(super) struct Socket(RawFd);
 

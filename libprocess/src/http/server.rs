@@ -215,12 +215,27 @@ async fn answer(
                         .body(format!("{why}\n"))
                 });
             }
-            let served = serve(core.clone(), head, anonymous, body, &bodies, &mut outdated).await;
+            let served = serve(core.clone(), head, anonymous, body, &bodies, &mut outdated);
+            let served = match calls::is_call(request.path()) {
+                true => while_connected(connection.socket, served).await,
+                false => served.await,
+            };
             calls::with_json_error(&core, request.path(), served.unwrap_or_else(|refused| refused))
         }
     };
     let accepted = request.headers().get(ACCEPT).and_then(|kinds| kinds.to_str().ok()).unwrap_or_default();
     write(page::shown(request.path(), accepted, response), &request, connection.socket, outdated).await
+}
+
+/// A call that waits counts against its actor's limits, so it ends with its client.
+async fn while_connected(
+    socket: Socket,
+    served: impl Future<Output = Result<Response, Response>>,
+) -> Result<Response, Response> {
+    match select(pin!(served), pin!(socket.closed())).await {
+        Either::Left((served, _)) => served,
+        Either::Right(_) => Err(Response::error(504, "the client has closed its side of the connection; keep it open")),
+    }
 }
 
 /// Completes when a streamed response must end.

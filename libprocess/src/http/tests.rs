@@ -166,7 +166,7 @@ fn http(address: std::net::SocketAddr, request: &str) -> String {
     answer
 }
 
-fn listen(node: &Node, anonymous: AnonymousAccess) -> std::net::SocketAddr {
+pub(super) fn listen(node: &Node, anonymous: AnonymousAccess) -> std::net::SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     let server = server::start(&node.core, listener, anonymous).unwrap();

@@ -53,6 +53,14 @@ impl<M> Body<M> {
         }
     }
 
+    /// See [`MessageContext::tag`].
+    pub(super) fn tag(&self) -> u32 {
+        match self {
+            Body::WithContext(contextual) | Body::Own(contextual) => contextual.msg_context.tag,
+            _ => 0,
+        }
+    }
+
     /// True for ordinary messages, the only entries that the overflow policy may drop.
     pub(super) fn is_sent(&self) -> bool {
         matches!(self, Body::Message(_) | Body::WithContext(_))

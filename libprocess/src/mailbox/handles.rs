@@ -90,6 +90,15 @@ impl<M: Debug + Send + 'static> AnySlot for Slot<M> {
         self.drop_entries(kept, Vec::new(), why);
     }
 
+    fn discard_tagged(&self, tags: &[u32]) -> Vec<u32> {
+        let mut batch = self.batch.lock();
+        let (discarded, kept): (VecDeque<_>, _) = batch.drain(..).partition(|envelope| tags.contains(&envelope.body.tag()));
+        *batch = kept;
+        self.head.remaining.store(batch.len() as u32, Ordering::Release);
+        drop(batch);
+        discarded.iter().map(|envelope| envelope.body.tag()).collect()
+    }
+
     fn control(&self, counter: u64, control: Control) -> Result<(), Control> {
         let mut senders = self.senders.lock();
         if counter == 0 || self.counter() != counter {

@@ -121,6 +121,7 @@ impl NodeCore {
         crate::panics::install_hook();
         libprocess_wire::internal::waits::set_recorder(crate::actor::awaited::record_for_route);
         libprocess_wire::WireType::set_logger(|warning| tracing::warn!("{warning}"));
+        libprocess_wire::internal::observe_replies(message_context::on_reply);
         let incarnation = engine.random();
         let simulated = engine.main_worker().trace.is_some();
         let core = Arc::new_cyclic(|me| NodeCore {

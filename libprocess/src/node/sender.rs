@@ -73,7 +73,7 @@ pub(crate) fn set_has_context(said: MessageFlags) -> MessageFlags {
 }
 
 /// Calls `ask` with the actor that is running on this thread.
-fn with_current<R>(ask: impl FnOnce(u64, &dyn AnySlot) -> R) -> Option<R> {
+pub(crate) fn with_current<R>(ask: impl FnOnce(u64, &dyn AnySlot) -> R) -> Option<R> {
     // Also `None` during thread teardown, when no actor runs.
     CURRENT.try_with(|current| current.with(|slot| ask(current_sender(), slot))).ok()?
 }
@@ -173,7 +173,7 @@ pub(crate) struct AsSender<F> {
 
 impl<F: Future> AsSender<F> {
     pub(crate) fn new(sender: (u64, Arc<dyn AnySlot>), future: F) -> Self {
-        let msg_context = message_context::current().map(Box::new);
+        let msg_context = message_context::going_on().map(Box::new);
         AsSender { sender: (sender.0, Arc::downgrade(&sender.1)), msg_context, future: Box::pin(future) }
     }
 }

@@ -438,6 +438,11 @@ impl Transport for Network {
         Some(peer.role())
     }
 
+    fn unsent_bytes(&self, address: SocketAddr) -> usize {
+        let peer = self.peers.lock().get(&address).cloned();
+        peer.map_or(0, |peer| peer.target().outbox.unsent_bytes())
+    }
+
     fn redial_if_silent(&self, address: SocketAddr, now: Duration) {
         let peer = self.peers.lock().get(&address).cloned();
         if let Some(peer) = peer {

@@ -235,12 +235,19 @@ impl Outbox {
                 Ok(body) if body.len() > PASSED_MAX && out.streams.bytes() <= LARGE_MAX => {
                     return out.streams.answer(question, incarnation, body.to_vec());
                 }
-                Ok(body) if body.len() > PASSED_MAX || waiting > ANSWERS_MAX => Err(AskError::Full),
+                // `Full` would claim that the request was not handled.
+                Ok(body) if body.len() > PASSED_MAX || waiting > ANSWERS_MAX => Err(AskError::TooLarge),
                 result => result,
             };
             frame::put_answer(&mut out.control, question, incarnation, result);
             out.control_number += 1;
         })
+    }
+
+    /// The bytes of replies, and of large messages, that the peer has yet to get.
+    pub(crate) fn unsent_bytes(&self) -> usize {
+        let out = self.out.lock();
+        out.control.len() + self.control_kept.load(Ordering::Relaxed) + out.streams.bytes()
     }
 
     /// Whether the negotiated frame version is at least `version`.

@@ -43,6 +43,10 @@ enum Message {
     /// Tells another to note whether its message has a deadline.
     TellOn(Pid<Message>, Reply<()>),
     Note,
+    /// Pipes work that notes its deadline after 1 s and after 3 s, and replies after this long.
+    Background(Duration, Reply<()>),
+    Answer(Reply<()>),
+    NoteLater,
 }
 
 struct Worker {
@@ -129,6 +133,22 @@ impl Actor for Worker {
                 to.tell(Message::Note)?;
                 reply.send(());
             }
+            Message::Background(time, reply) => {
+                let node = self.node.clone();
+                ctx.pipe(async move { node.sleep(secs(1)).await }, |()| Message::NoteLater);
+                if time.is_zero() {
+                    reply.send(());
+                    assert_eq!(ctx.deadline(), None);
+                } else {
+                    ctx.after(time, Key("answer"), Message::Answer(reply));
+                }
+            }
+            Message::Answer(reply) => reply.send(()),
+            Message::NoteLater => {
+                self.journal.note(format_args!("{} has {:?}", ctx.name(), ctx.deadline()));
+                let node = self.node.clone();
+                ctx.pipe(async move { node.sleep(secs(2)).await }, |()| Message::Note);
+            }
             Message::Note => self.journal.note(format_args!("{} has {:?}", ctx.name(), ctx.deadline())),
         }
         Ok(())
@@ -166,6 +186,19 @@ fn a_question_whose_asker_gave_up_before_its_handler_begins_is_not_handled() {
         assert_eq!(metrics.get("libprocess/asks_given_up"), Some(&1.0));
         assert_eq!(metrics.get("libprocess/unanswered"), Some(&0.0));
     });
+}
+
+#[test]
+fn piped_work_inherits_the_deadline_until_the_reply() {
+    let cases = [(0, ["has None", "has None"]), (2, ["has Some(9s)", "has None"]), (4, ["has Some(9s)", "has Some(9s)"])];
+    for (seconds, expected) in cases {
+        simulate(seeds(3), async |sim| {
+            let (_node, journal, a, _b) = two(&sim).await;
+            a.ask(|reply| Message::Background(secs(seconds), reply), secs(9)).await.unwrap();
+            sim.clock().advance(secs(5)).await;
+            assert_eq!(journal.of("a"), expected, "with a reply after {seconds} s");
+        });
+    }
 }
 
 #[test]

@@ -98,7 +98,7 @@ pub enum AskError {
     /// The receiver does not accept this message type, or decoding failed.
     #[error("the message is not understood")]
     NotUnderstood,
-    /// The request or reply exceeds the size limit.
+    /// The request or reply exceeds the size limit, or the reply does not fit beside those that the caller has yet to read.
     #[error("the message is too large")]
     TooLarge,
 }

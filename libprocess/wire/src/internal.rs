@@ -1,9 +1,9 @@
 //! What only the other crates of this workspace may use. It can change in any release.
 
-use std::{borrow::Cow, sync::Arc};
+use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use crate::{
-    Protocol,
+    Answer, Protocol, Reply,
     address::AddressError,
     codec::CodecError,
     layout::{Layout, LayoutError, Layouts},
@@ -13,6 +13,7 @@ pub use crate::{
     conversions::{Down, Unconverted},
     reply::{
         json::{JsonReply, with_json_reply},
+        observe_replies,
         relayed::{EncodedReply, relay},
     },
 };
@@ -35,6 +36,10 @@ pub mod waits {
 
 pub fn describe<M: crate::Wire>() -> WireType {
     WireType::describe::<M>()
+}
+
+pub fn reply_until<T: Send + 'static>(deadline: Option<Duration>) -> (Reply<T>, Answer<T>) {
+    Reply::pair_until(deadline)
 }
 
 pub fn decode<M: crate::Wire>(version: u16, bytes: &[u8]) -> Result<M, CodecError> {

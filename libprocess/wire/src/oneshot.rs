@@ -6,6 +6,7 @@ use std::{
     pin::Pin,
     sync::{Arc, Weak},
     task::{Context, Poll, Waker},
+    time::Duration,
 };
 
 use crate::{AskError, lock::Lock, scope::Scope};
@@ -28,16 +29,20 @@ struct Inner<T> {
 }
 
 /// The only foreign code called under the lock is a waker's `clone`, which increments a reference count.
-pub(crate) struct OneShot<T>(Lock<Inner<T>>);
+pub(crate) struct OneShot<T> {
+    inner: Lock<Inner<T>>,
+    /// The caller's, if it has one.
+    pub(crate) deadline: Option<Duration>,
+}
 
 impl<T> OneShot<T> {
-    pub(crate) fn new() -> Arc<Self> {
-        Arc::new(OneShot(Lock::new(Inner { state: State::Empty, worker: None, away: None })))
+    pub(crate) fn new(deadline: Option<Duration>) -> Arc<Self> {
+        Arc::new(OneShot { inner: Lock::new(Inner { state: State::Empty, worker: None, away: None }), deadline })
     }
 
     /// The first result counts; later ones are dropped.
     pub(crate) fn complete(&self, result: Result<T, AskError>) {
-        let mut inner = self.0.lock();
+        let mut inner = self.inner.lock();
         let waiting = match &inner.state {
             State::Empty | State::Waiting(_) => std::mem::replace(&mut inner.state, State::Done(result)),
             State::Done(_) | State::Taken | State::Unwanted => return,
@@ -53,7 +58,7 @@ impl<T> OneShot<T> {
     }
 
     fn poll(&self, cx: &mut Context<'_>) -> Poll<Result<T, AskError>> {
-        let mut inner = self.0.lock();
+        let mut inner = self.inner.lock();
         match std::mem::replace(&mut inner.state, State::Taken) {
             State::Done(result) => Poll::Ready(result),
             State::Waiting(waker) if waker.will_wake(cx.waker()) => {
@@ -73,12 +78,12 @@ impl<T> OneShot<T> {
 
     /// Whether the caller is still waiting for the result.
     pub(crate) fn is_wanted(&self) -> bool {
-        matches!(self.0.lock().state, State::Empty | State::Waiting(_))
+        matches!(self.inner.lock().state, State::Empty | State::Waiting(_))
     }
 
     /// Ready once the caller has stopped waiting.
     pub(crate) fn poll_unwanted(&self, cx: &mut Context<'_>) -> Poll<()> {
-        let mut inner = self.0.lock();
+        let mut inner = self.inner.lock();
         if !matches!(inner.state, State::Empty | State::Waiting(_)) {
             return Poll::Ready(());
         }
@@ -88,12 +93,12 @@ impl<T> OneShot<T> {
 
     /// Records that `node` exported the request under this id.
     pub(crate) fn goes_away(&self, node: Weak<dyn Scope>, question: u64) {
-        self.0.lock().away = Some((node, question));
+        self.inner.lock().away = Some((node, question));
     }
 
     /// Cancels the request.
     fn give_up(&self) {
-        let mut inner = self.0.lock();
+        let mut inner = self.inner.lock();
         let before = match inner.state {
             State::Empty | State::Waiting(_) | State::Done(_) => std::mem::replace(&mut inner.state, State::Unwanted),
             State::Taken | State::Unwanted => return,

@@ -201,9 +201,9 @@ impl<M: 'static> Pid<M> {
         timeout: Duration,
         put: impl FnOnce(&mut Option<M>, Term) -> Result<Arc<dyn Route<M>>, AskError>,
     ) -> Ask<M, T> {
-        let (reply, answer) = Reply::pair();
-        let mut message = Some(question(reply));
         let term = self.route.runtime().term(timeout);
+        let (reply, answer) = Reply::pair_until(Some(term.ends));
+        let mut message = Some(question(reply));
         let (route, failed) = match put(&mut message, term) {
             Ok(route) => (route, None),
             Err(cause) => (self.route.clone(), Some(cause)),

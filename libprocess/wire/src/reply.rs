@@ -11,7 +11,7 @@ use std::{
     marker::PhantomData,
     net::SocketAddr,
     pin::{Pin, pin},
-    sync::Arc,
+    sync::{Arc, OnceLock},
     task::{Context, Poll},
     time::Duration,
 };
@@ -32,6 +32,13 @@ use crate::{
     oneshot::{Answer, Dropped, OneShot, dropped},
     scope::{self, Asked, Exported, Scope},
 };
+
+static OBSERVER: OnceLock<fn(Duration)> = OnceLock::new();
+
+/// From now on, the thread that replies to a request calls `observer` with that request's deadline.
+pub fn observe_replies(observer: fn(Duration)) {
+    OBSERVER.get_or_init(|| observer);
+}
 
 /// Identifies a pending request, for routing its reply.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
@@ -79,6 +86,15 @@ impl<T> Port<T> {
         }
     }
 
+    /// An adapted reply leaves this to the original.
+    fn deadline(&self) -> Option<Duration> {
+        match self {
+            Port::Local(shot) => shot.deadline,
+            Port::Far(far) => far.deadline,
+            Port::Adapted(_) => None,
+        }
+    }
+
     fn is_wanted(&self) -> bool {
         match self {
             Port::Local(shot) => shot.is_wanted(),
@@ -91,7 +107,12 @@ impl<T> Port<T> {
 impl<T: Send + 'static> Reply<T> {
     /// Creates a reply, and the future that receives its value.
     pub fn pair() -> (Reply<T>, Answer<T>) {
-        let shot = OneShot::new();
+        Reply::pair_until(None)
+    }
+
+    /// Like [`Reply::pair`], for a request whose message has this deadline.
+    pub(crate) fn pair_until(deadline: Option<Duration>) -> (Reply<T>, Answer<T>) {
+        let shot = OneShot::new(deadline);
         (Reply { port: Cell::new(Some(Port::Local(shot.clone()))) }, Answer::of(shot))
     }
 
@@ -152,6 +173,9 @@ impl<T: Send + 'static> Reply<T> {
 
     fn finish(&self, result: Result<T, AskError>) {
         if let Some(port) = self.port.take() {
+            if let (Some(deadline), Some(observer)) = (port.deadline(), OBSERVER.get()) {
+                observer(deadline);
+            }
             port.finish(result);
         }
     }

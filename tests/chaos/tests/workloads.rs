@@ -1,7 +1,7 @@
 //! Generated stories about a stack, two apps and two jobs, on the real schedulers and three masters.
 //!
 //! A seed chooses the [`steps`]. They are sent as the commands send them, and are judged by a [`model`] of the manual: at all
-//! times for [`safety`], and after the faults for [`progress`]. A failure prints its story, and then [`shrink`]s it to the steps
+//! times for [`safety`], and after the faults for [`progress`]. A failure prints its story, and then shrinks it to the steps
 //! that it needs. Keep those in [`stories`]. A few stories also run on [`real`] processes.
 
 mod faults;
@@ -13,20 +13,19 @@ mod real;
 mod requests;
 mod safety;
 mod secrets;
-mod shrink;
 mod steps;
 mod stories;
 mod world;
 mod worlds;
 
 use std::{
-    cell::RefCell,
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
 use libprocess::{
-    testing::{Seeds, Sim, seeds},
+    internal::stories::{explore, story_seeds},
+    testing::Sim,
     time::secs,
 };
 use mesos_protocol::ids::TaskId;
@@ -179,20 +178,7 @@ async fn tell(sim: &Sim, shape: Shape, steps: &[Step]) {
     story.apply(Step::Settle).await;
 }
 
-/// The seeds are fixed, so that a rare find blocks no unrelated change. `tests/chaos/run` draws fresh ones.
 #[test]
 fn generated_stories() {
-    let is_exploring = ["MESOS_TEST_FULL", "MESOS_SEED"].iter().any(|name| std::env::var_os(name).is_some());
-    let chosen = if is_exploring { seeds(50) } else { Seeds::of(1..=8) };
-    for seed in chosen.once().max_steps(MAX_SIMULATION_STEPS).each() {
-        let generated = RefCell::new(None);
-        let outcome = shrink::failure_of(seed.clone(), async |sim| {
-            let (shape, steps) = steps::generate(&sim.random());
-            generated.replace(Some((shape, steps.clone())));
-            tell(&sim, shape, &steps).await;
-        });
-        if let Some((failure, (shape, steps))) = outcome.zip(generated.take()) {
-            shrink::report(&seed, shape, steps, failure);
-        }
-    }
+    explore(story_seeds(1..=8, 50).max_steps(MAX_SIMULATION_STEPS), steps::generate, tell);
 }

@@ -26,6 +26,9 @@ const LASTS: u8 = 4;
 /// The current handler dropped requests without replying.
 const LETS_GO: u8 = 8;
 
+/// `Relations::unanswered` is not empty.
+pub(super) const HAS_UNANSWERED: u8 = 16;
+
 /// Runs `then` after the given incarnation's current handler returns `Ok`.
 ///
 /// A message can call this from its `Drop`, for example to acknowledge itself. `then` is dropped without running if the

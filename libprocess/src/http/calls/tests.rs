@@ -266,3 +266,50 @@ fn mutated_bodies_are_decoded_or_refused() {
         }
     });
 }
+
+#[derive(Debug, Serialize, Deserialize)]
+enum LongPoll {
+    Wait(Reply<()>),
+}
+
+impl Wire for LongPoll {
+    const NAME: &'static str = "calls.long_poll";
+    const VERSION: u16 = 1;
+}
+
+/// Hands each reply to the test.
+struct Waiting(tokio::sync::mpsc::Sender<Reply<()>>);
+
+impl Actor for Waiting {
+    type Args = tokio::sync::mpsc::Sender<Reply<()>>;
+    type Message = LongPoll;
+
+    async fn start(replies: Self::Args, _: &mut Context<Self>) -> Result<Self, Exit> {
+        Ok(Waiting(replies))
+    }
+
+    async fn handle(&mut self, LongPoll::Wait(reply): LongPoll, _: &mut Context<Self>) -> Result<(), Exit> {
+        Ok(self.0.try_send(reply)?)
+    }
+}
+
+#[tokio::test]
+async fn call_ends_with_its_client() {
+    let node = Node::builder().threads(1).start().await.unwrap();
+    let (sender, mut replies) = tokio::sync::mpsc::channel(1);
+    node.spawn::<Waiting>("waiting", sender).await.unwrap();
+    node.accept_json::<LongPoll>("waiting").unwrap();
+    let address = crate::http::tests::listen(&node, AnonymousAccess::All);
+    let mut client = std::net::TcpStream::connect(address).unwrap();
+    let head = format!("POST /call/waiting/Wait?timeout=25 HTTP/1.1\r\nHost: {address}\r\nContent-Length: 0\r\n\r\n");
+    io::Write::write_all(&mut client, head.as_bytes()).unwrap();
+    let reply = replies.recv().await.unwrap();
+    assert!(reply.is_wanted());
+
+    // It is a close for the server, and the client can still read why its call has ended.
+    client.shutdown(std::net::Shutdown::Write).unwrap();
+    reply.unwanted().await;
+    let response = io::read_to_string(client).unwrap();
+    assert!(response.contains("the client has closed"), "{response}");
+    node.shut_down(secs(1)).await;
+}

@@ -164,7 +164,11 @@ impl NodeCore {
         Arc::new(move |request, reply: Reply<Response>| {
             let core = me.upgrade().ok_or(AskError::NoSuchActor)?;
             let worker = core.inspection_worker();
-            Job::start(&worker, async move { reply.send(answer(core, request).await) });
+            Job::start(&worker, async move {
+                if let Some(response) = reply.while_wanted(answer(core, request)).await {
+                    reply.send(response);
+                }
+            });
             Ok(())
         })
     }

@@ -272,7 +272,9 @@ fn large_messages_come_once_whole_and_in_order_over_links_that_break() {
         let asks = async {
             for _ in 0..3 {
                 let echo = there.ask(|reply| Word::Echo { text: text.clone(), reply }, secs(60)).await;
-                assert!(matches!(&echo, Ok(echo) if *echo == text) || echo == Err(AskError::Full));
+                assert!(
+                    matches!(&echo, Ok(echo) if *echo == text) || matches!(echo, Err(AskError::Full | AskError::TooLarge))
+                );
             }
         };
         let breaks = async {
