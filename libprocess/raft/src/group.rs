@@ -50,9 +50,14 @@ use crate::{
 pub(crate) enum Call {
     Propose(Command),
     Barrier,
+    /// Its output is the index of the last committed entry.
+    CommittedIndex,
     Add(String),
     Remove(String),
-    Move { from: String, to: String },
+    Move {
+        from: String,
+        to: String,
+    },
     Transfer(Option<String>),
 }
 
@@ -199,6 +204,10 @@ impl Group {
             Call::Barrier => {
                 let read = self.raft.ensure_linearizable(ReadPolicy::ReadIndex).boxed();
                 race(read.map(|result| result.map_err(|_| Error::NotLeader)), self.deposed(term).map(Err)).await?;
+            }
+            Call::CommittedIndex => {
+                let index = self.store.contents.lock().state.committed.map_or(0, |committed| committed.index);
+                return Ok(Output { value: Some(Mutex::new(Box::new(index))) });
             }
             Call::Add(address) => race(self.add(&address).boxed(), self.deposed(term).map(Err)).await?,
             Call::Remove(address) => {

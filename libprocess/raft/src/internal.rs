@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use libprocess::{Exit, wire::expose_methods};
 
-use crate::{StateMachine, config::Config, replica::Replica};
+use crate::{Error, StateMachine, config::Config, replica::Replica};
 
 pub mod table {
     pub use crate::{
@@ -27,5 +27,6 @@ expose_methods! {
     pub trait ReplicaInternal for Replica<S> where [S: StateMachine] {
         fn failure(&self) -> Option<&Exit>;
         fn leading_term(&self) -> Option<u64>;
+        fn committed_index(&self) -> impl Future<Output = Result<u64, Error>> + Send;
     }
 }

@@ -130,7 +130,9 @@ impl Network {
     /// Fails the requests that send entries up to `index`. openraft purges no entry that is in flight, and a silent member would
     /// keep it so for many seconds, in which the log grows beyond its budget.
     pub(crate) fn abandon_entries(&self, index: u64) {
-        *self.purging.lock() = Some(index);
+        let mut purging = self.purging.lock();
+        *purging = Some(index).max(*purging);
+        drop(purging);
         self.purging_changed.notify_waiters();
     }
 

@@ -90,6 +90,12 @@ impl<S: StateMachine> Replica<S> {
         self.handle.call(Call::Barrier).await.map(drop)
     }
 
+    /// No command that has been applied has a higher index. Leader only.
+    pub(crate) async fn committed_index(&self) -> Result<u64, Error> {
+        let output = self.handle.call(Call::CommittedIndex).await?.value;
+        Ok(*output.and_then(|output| output.into_inner().downcast().ok()).expect("the output is an index"))
+    }
+
     /// Reads the local state, which may be stale. No command is applied while `f` runs.
     pub fn read<R>(&self, f: impl FnOnce(&S) -> R) -> R {
         f(&self.state.read())

@@ -55,6 +55,8 @@ use crate::{
 };
 
 const LOG: &str = "log";
+/// It exists only while the log is rewritten.
+const LOG_DRAFT: &str = "log-draft";
 const SNAPSHOT: &str = "snapshot";
 
 #[derive(Default)]

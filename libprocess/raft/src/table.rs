@@ -25,7 +25,7 @@ use self::export::Exports;
 pub use self::{
     budget::{Budget, Charge, Pool},
     export::{Batch, Export},
-    space::Space,
+    space::{Erasure, Space},
 };
 use crate::storage::{Base, Image};
 

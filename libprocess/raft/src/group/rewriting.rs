@@ -1,4 +1,4 @@
-//! Copies the own table into a new file, which returns the space of deleted rows to the disk.
+//! Copies the own table into a new file, which returns the space of deleted rows to the disk. An erasure also rewrites the log.
 //!
 //! The copy follows the writes to the old file, as one for another member does. Only its last step holds those writes up.
 
@@ -23,24 +23,46 @@ impl Group {
         let Some(table) = &self.store.table else { return pending().await };
         loop {
             table.config.space.rewrite_requested().await;
-            self.rewrite_table(&table.config.budget).await?;
+            match table.config.space.erasure().running {
+                Some(index) => table.config.space.end_erasure(self.erase(index, &table.config.budget).await?),
+                None => _ = self.rewrite_table(&table.config.budget).await?,
+            }
         }
     }
 
-    /// A failed copy changes nothing, and is only logged.
-    async fn rewrite_table(&self, budget: &Budget) -> io::Result<()> {
+    /// True if no file has anything left of what the commands up to `index` have deleted.
+    async fn erase(&self, index: u64, budget: &Budget) -> io::Result<bool> {
+        if self.metrics().last_applied.is_none_or(|applied| applied.index < index) {
+            return Ok(false);
+        }
+        let unfinished_copy = self.incoming.lock().await.take();
+        self.end_copy(unfinished_copy).await;
+        if !self.rewrite_table(budget).await? {
+            return Ok(false);
+        }
+        while self.store.contents.lock().state.purged.is_none_or(|purged| purged.index < index) {
+            self.raft.trigger().purge_log(index).await.map_err(io::Error::other)?;
+            self.network.abandon_entries(index);
+            sleep(FLUSH_CHECK_INTERVAL).await;
+        }
+        self.store.rewrite_log().await?;
+        Ok(true)
+    }
+
+    /// False if the copy has failed. That changes nothing, and is only logged.
+    async fn rewrite_table(&self, budget: &Budget) -> io::Result<bool> {
         self.flush_table().await?;
         let _second_copy = budget.second_copy.acquire().await;
         let turn = budget.incoming_copies.acquire().await;
-        let Some(old) = self.store.current_table() else { return Ok(()) };
+        let Some(old) = self.store.current_table() else { return Ok(false) };
         let mut export = None;
         self.shared.machine.with_table(&mut |table| export = Some(table.export(budget)));
-        let Some(export) = export else { return Ok(()) };
+        let Some(export) = export else { return Ok(false) };
         let mut writer = match self.store.create_table().await {
             Ok(file) => CopyWriter::new(file),
             Err(error) => {
                 warn(&error);
-                return Ok(());
+                return Ok(false);
             }
         };
 
@@ -49,12 +71,16 @@ impl Group {
             let pause = self.store.pause_snapshots().await;
             Ok((self.copy_until_current(&export, &mut writer, budget).await?, pause))
         };
+        let mut is_rewritten = true;
         match copy.await {
             Ok((image, pause)) => {
                 let base = self.store.adopt_table(writer.file(), &image, &pause).await?;
                 self.shared.machine.with_table(&mut |table| table.on_rewritten(base.clone(), image.clone()));
             }
-            Err(error) => warn(&error),
+            Err(error) => {
+                warn(&error);
+                is_rewritten = false;
+            }
         }
         drop(export);
         let new = writer.abandon().await;
@@ -64,9 +90,10 @@ impl Group {
         for file in [old, new] {
             if let Err(error) = self.store.discard_table(file).await {
                 warn(&error);
+                is_rewritten = false;
             }
         }
-        Ok(())
+        Ok(is_rewritten)
     }
 
     /// Waits until the file has the applied commands, since the deletions among them are what makes the copy smaller.

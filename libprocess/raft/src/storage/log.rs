@@ -32,6 +32,8 @@ pub(super) struct Batch {
     changes: Changes,
     bytes: usize,
     callbacks: Vec<Box<dyn FnOnce() + Send>>,
+    /// The whole log is to be written into new files.
+    is_rewrite: bool,
 }
 
 impl Store {
@@ -51,12 +53,17 @@ impl Store {
             if let Some(directory) = &self.directory {
                 let state = self.contents.lock().state.clone();
                 let end = self.contents.lock().end();
+                let all_entries = batch.is_rewrite.then(|| self.all_entries());
                 if let Err(error) = self.save_layouts().await {
                     return error;
                 }
                 let commit = || async {
                     directory.watermark.allow(end).await?;
-                    directory.log.lock().await.commit(&state, &batch.changes).await
+                    let mut log = directory.log.lock().await;
+                    match &all_entries {
+                        Some(entries) => log.replace(&state, entries).await,
+                        None => log.commit(&state, &batch.changes).await,
+                    }
                 };
                 if let Err(error) = self.until_space(LOG, millis(500), commit).await {
                     return error;
@@ -65,6 +72,16 @@ impl Store {
             }
             batch.callbacks.into_iter().for_each(|callback| callback());
         }
+    }
+
+    fn all_entries(&self) -> Changes {
+        self.contents.lock().entries.iter().map(|(index, entry)| (*index, Some(entry.clone()))).collect()
+    }
+
+    /// Leaves nothing of the deleted entries in the log's files.
+    pub(crate) async fn rewrite_log(&self) -> io::Result<()> {
+        self.pending.lock().is_rewrite = true;
+        self.flush().await
     }
 
     fn when_durable(&self, callback: impl FnOnce() + Send + 'static) {

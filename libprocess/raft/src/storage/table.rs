@@ -17,7 +17,7 @@ use libprocess::{Node, os::files::Io, time::millis};
 use parking_lot::Mutex;
 
 use super::{
-    Base, Directory, Header, Image, Invalid, SNAPSHOT, Store,
+    Base, Directory, Header, Image, Invalid, LOG_DRAFT, SNAPSHOT, Store,
     table_file::{Layout, PREFIX, TableFile},
 };
 use crate::{
@@ -107,7 +107,7 @@ impl Store {
         let current = table.current.lock().as_ref().map(|file| file.path().to_owned());
         for entry in directory.disk.list(&directory.path).await? {
             let path = directory.path.join(&entry.name);
-            if entry.name.starts_with(PREFIX) && Some(&path) != current.as_ref() {
+            if entry.name == LOG_DRAFT || (entry.name.starts_with(PREFIX) && Some(&path) != current.as_ref()) {
                 directory.disk.remove(&path).await?;
             }
         }

@@ -18,7 +18,7 @@ use libprocess::{
 };
 
 use super::{
-    LOG,
+    LOG, LOG_DRAFT,
     database::{Changes, Database, HardState, Mode, Stored},
     file,
     format::{self, Invalid},
@@ -113,6 +113,26 @@ impl LogFiles {
         self.checkpoint(state, Some(generation)).await?;
         self.tail = Some(Tail { offset: segment(generation).start, state: state.clone(), sequence: 0 });
         Ok(())
+    }
+
+    /// Like [`LogFiles::commit`], with all entries. It writes a new database, and zeroes the write-ahead log.
+    pub(super) async fn replace(&mut self, state: &HardState, entries: &Changes) -> io::Result<()> {
+        self.tail = None;
+        self.finish_background().await?;
+        let draft_path = self.path.with_file_name(LOG_DRAFT);
+        self.disk.remove(&draft_path).await?;
+        let (draft, _) = Database::open(&*self.disk, draft_path.clone(), false).await?;
+        draft.commit(state.clone(), None, entries.clone(), Mode::Foreground).await?;
+        draft.close().await?;
+        drop(draft);
+
+        let path = self.path.with_file_name(LOG);
+        self.disk.write_atomic(&path, self.disk.read(&draft_path).await?).await?;
+        self.database = Database::open(&*self.disk, path, true).await?.0;
+        self.generation = None;
+        self.since_checkpoint.clear();
+        self.disk.remove(&draft_path).await?;
+        self.clear().await
     }
 
     /// From now on, each commit leaves a complete and cleanly closed database, which earlier releases can read too.
