@@ -1,4 +1,7 @@
-//! `mesos keys`: lists, shows, exports and deletes the data of keyed actors.
+//! `mesos keys`: lists, shows, exports, imports, deletes and erases the data of keyed actors.
+
+mod erase;
+mod import;
 
 use clap::{Args, Subcommand};
 use libprocess::wire::address::unescape;
@@ -34,6 +37,9 @@ pub(crate) enum KeysCommand {
     /// Print the events, reminders and stored messages of all keys, as JSON Lines. Unlike a backup, it is no snapshot.
     #[command(after_help = "Example:\n  mesos keys export shop/order >orders.jsonl")]
     Export(RangeArgs),
+    /// Store the events and reminders that `mesos keys export` has printed, for example to repair a key. Each key is logged.
+    #[command(after_help = "Example:\n  mesos keys import shop/order repaired.jsonl --destroy-data")]
+    Import(import::ImportArgs),
     /// Delete a key's events and reminders for good. The request is logged.
     #[command(after_help = "Example:\n  mesos keys delete shop/cart 17 --destroy-data")]
     Delete {
@@ -43,6 +49,9 @@ pub(crate) enum KeysCommand {
         #[arg(long, required = true)]
         destroy_data: bool,
     },
+    /// Delete a key with its inbox and stored replies, and rewrite the files of all replicas that had it. The request is logged.
+    #[command(after_help = "Example:\n  mesos keys erase shop/cart 17 --destroy-data")]
+    Erase(erase::EraseArgs),
     /// Delete all data of a type that the program no longer starts. Each instance logs the request.
     #[command(after_help = "Example:\n  mesos keys delete-type shop/coupon --destroy-data")]
     DeleteType {
@@ -52,9 +61,18 @@ pub(crate) enum KeysCommand {
         #[arg(long, required = true)]
         destroy_data: bool,
     },
-    /// Deliver a key's failing or parked message again now.
-    #[command(after_help = "Example:\n  mesos keys retry shop/order 9")]
-    Retry(KeyArgs),
+    /// Try a key's failing or parked messages, its failing reminders, its failed start, or a parked key again now.
+    #[command(after_help = "Examples:\n  mesos keys retry shop/order 9\n  mesos keys retry shop/order --all")]
+    Retry {
+        #[command(flatten)]
+        of: TypeArgs,
+        /// Any text. Put `--` before one that starts with a hyphen.
+        #[arg(value_name = "KEY", required_unless_present = "all")]
+        key_text: Option<String>,
+        /// Retry all keys of the type.
+        #[arg(long, conflicts_with = "key_text")]
+        all: bool,
+    },
     /// Delete a key's failing or parked message, so that its later ones are delivered. The request is logged.
     #[command(after_help = "Example:\n  mesos keys drop shop/order 9")]
     Drop {
@@ -125,8 +143,15 @@ pub(super) fn run(command: KeysCommand, as_json: bool) -> Result<(), Failure> {
         KeysCommand::Show(args) => return args.of.with(async |cluster, keyed| show(cluster, keyed, &args, as_json).await),
         KeysCommand::DeleteType { of, .. } => return delete_type(&of, as_json),
         KeysCommand::Delete { key, .. } => ("delete", key, "deleted", "has no events or reminders"),
-        KeysCommand::Retry(key) => {
-            ("retry", key, "retrying the first stored message of", "has no failing or parked message")
+        KeysCommand::Erase(args) => {
+            return args.key.of.with(async |cluster, keyed| erase::run(cluster, keyed, &args, as_json).await);
+        }
+        KeysCommand::Import(args) => return args.of.with(async |_, keyed| import::run(keyed, &args, as_json).await),
+        KeysCommand::Retry { of, key_text: None, .. } => {
+            return of.with(async |_, keyed| retry_all(keyed, &of, as_json).await);
+        }
+        KeysCommand::Retry { of, key_text: Some(key_text), .. } => {
+            ("retry", KeyArgs { of, key_text }, "retrying", "has no failing or parked message, reminder or start")
         }
         KeysCommand::Drop { key, all: true } => ("drop-all", key, "dropping the inbox of", "has an empty inbox"),
         KeysCommand::Drop { key, all: false } => {
@@ -135,7 +160,7 @@ pub(super) fn run(command: KeysCommand, as_json: bool) -> Result<(), Failure> {
     };
     let key = args.of.decode(&args.key_text)?;
     let actor = format!("{}/{}", args.of.name, shown(&key));
-    args.of.with(async |_, keyed| match keyed.change(action, &key).await? {
+    args.of.with(async |_, keyed| match keyed.change(action, &key, String::new()).await? {
         false => Err(Failure::new(format!("{actor} {missing}; `mesos keys list {}` shows the keys", args.of.name))),
         true if as_json => output::json(&json!({ "key": key, "action": action })),
         true => {
@@ -147,6 +172,14 @@ pub(super) fn run(command: KeysCommand, as_json: bool) -> Result<(), Failure> {
             output::line(format!("{done} {actor}"))
         }
     })
+}
+
+async fn retry_all(keyed: &KeyedType<'_>, of: &TypeArgs, as_json: bool) -> Result<(), Failure> {
+    let keys = keyed.post("retry-all", String::new()).await?["keys"].take();
+    if as_json {
+        return output::json(&json!({ "keys": keys, "action": "retry" }));
+    }
+    output::line(printable(&format!("retrying {keys} keys of {}", of.name)))
 }
 
 fn delete_type(of: &TypeArgs, as_json: bool) -> Result<(), Failure> {
@@ -269,6 +302,11 @@ async fn show(cluster: &Remote, keyed: &KeyedType<'_>, args: &KeyArgs, as_json: 
         (_, state) => state.to_string(),
     };
     output::line(printable(&format!("State: {state}")))?;
+    if let Some(reason) = description["last_failure"]["reason"].as_str() {
+        let time = description["last_failure"]["time_ms"].as_f64().unwrap_or(0.0) / 1000.0;
+        let age = table::since((cluster.node.clock().since_epoch().as_secs_f64() - time).max(0.0));
+        output::line(printable(&format!("Last failure: {age} ago, {reason}")))?;
+    }
     output::line(format!("Events: {}", events.len()))?;
     for event in events {
         output::line(printable(&format!("  {event}")))?;
@@ -286,6 +324,7 @@ pub(super) fn show_stored(cluster: &Remote, description: &Value) -> Result<(), F
     for entry in list(description, "inbox") {
         let status = match entry["failures"].as_u64().unwrap_or(0) {
             _ if entry["is_parked"] == true => "parked".to_owned(),
+            _ if entry["is_held"] == true => "stashed or piped".to_owned(),
             0 => "waiting".to_owned(),
             failures => format!("failed {failures} times"),
         };
@@ -300,6 +339,10 @@ pub(super) fn show_stored(cluster: &Remote, description: &Value) -> Result<(), F
     for entry in list(description, "reminders") {
         let left = entry["due_ms"].as_f64().unwrap_or(0.0) / 1000.0 - now;
         let status = if left > 0.0 { format!("due in {}", table::since(left)) } else { "due".to_owned() };
+        let status = match entry["failures"].as_u64() {
+            Some(failures) => format!("failed {failures} times, {status}"),
+            None => status,
+        };
         add("reminder", text(entry, "name"), status, entry);
     }
     if table.is_empty() { Ok(()) } else { output::line(table.text(table::colours())) }

@@ -15,8 +15,8 @@ use crate::{
     table::printable,
 };
 
-/// Reads go on through the loss of an instance, and the election after it.
-const READ_ATTEMPTS: u32 = 4;
+/// Requests go on through the loss of an instance, and the election after it.
+const ATTEMPTS: u32 = 4;
 const RETRY_DELAY: Duration = secs(1);
 
 pub(crate) struct KeyedType<'a> {
@@ -73,11 +73,21 @@ impl<'a> KeyedType<'a> {
     /// Returns the body of `/inspect/keys/TYPE` with this suffix.
     pub(crate) async fn read(&self, suffix: &str) -> Result<String, Failure> {
         let path = format!("/inspect/keys/{}{suffix}", escaped(&self.name));
+        let response = self.with_retries(async || self.cluster.get(self.instance.get(), &path).await).await?;
+        Ok(String::from_utf8_lossy(&response.body).into_owned())
+    }
+
+    /// Like [`KeyedType::post`], for a request that is safe to repeat.
+    pub(crate) async fn post_repeatable(&self, suffix: &str) -> Result<Value, Failure> {
+        self.with_retries(async || self.post(suffix, String::new()).await).await
+    }
+
+    async fn with_retries<T>(&self, request: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
         let mut attempts = 1;
         loop {
-            match self.cluster.get(self.instance.get(), &path).await {
-                Ok(response) => return Ok(String::from_utf8_lossy(&response.body).into_owned()),
-                Err(failure) if attempts == READ_ATTEMPTS => return Err(failure),
+            match request().await {
+                Ok(response) => return Ok(response),
+                Err(failure) if attempts == ATTEMPTS => return Err(failure),
                 Err(_) => attempts += 1,
             }
             self.cluster.node.sleep(RETRY_DELAY).await;
@@ -93,10 +103,15 @@ impl<'a> KeyedType<'a> {
     }
 
     /// False if there was nothing to change.
-    pub(crate) async fn change(&self, action: &str, key: &str) -> Result<bool, Failure> {
-        let path = format!("/operate/keys/{}/{action}?key={}", escaped(&self.name), escaped(key));
-        let request = Request { method: "POST".to_owned(), ..Request::get(&path) };
-        Ok(self.cluster.ask(self.instance.get(), request).await?["found"] == true)
+    pub(crate) async fn change(&self, action: &str, key: &str, body: String) -> Result<bool, Failure> {
+        Ok(self.post(&format!("{action}?key={}", escaped(key)), body).await?["found"] == true)
+    }
+
+    /// Posts to `/operate/keys/TYPE/` with this suffix.
+    pub(crate) async fn post(&self, suffix: &str, body: String) -> Result<Value, Failure> {
+        let path = format!("/operate/keys/{}/{suffix}", escaped(&self.name));
+        let request = Request { method: "POST".to_owned(), body: body.into_bytes(), ..Request::get(&path) };
+        self.cluster.ask(self.instance.get(), request).await
     }
 }
 
@@ -141,13 +156,16 @@ pub(crate) fn has_data(description: &Value) -> bool {
     events.len() + reminders.len() + inbox.len() + outbox.len() > 0
 }
 
-/// The description of a keyed actor that has data or cannot get messages, without waking it. Its mailbox can be inspected even if
+/// The description of a keyed actor that has data or a problem, without waking it. Its mailbox can be inspected even if
 /// this fails.
 pub(crate) async fn stored_data(cluster: &Remote, actor: &str) -> Option<Value> {
     let (keyed, key) = KeyedType::of_actor(cluster, actor).await?;
     let path = format!("/inspect/keys/{}?key={}&state=false&brief=true", escaped(&keyed.name), escaped(&key));
     match cluster.json(keyed.instance.get(), &path).await {
-        Ok(description) => Some(description).filter(|stored| has_data(stored) || stored["inbox_problem"].is_string()),
+        Ok(description) => {
+            let has_problem = description["inbox_problem"].is_string() || description["last_failure"].is_object();
+            (has_data(&description) || has_problem).then_some(description)
+        }
         Err(failure) => {
             eprintln!("{}", printable(&format!("warning: cannot read the stored messages of {actor}: {}", failure.why)));
             None

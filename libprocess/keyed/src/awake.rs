@@ -2,13 +2,14 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicBool, Ordering::Relaxed},
+    atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
 };
 
+use libprocess::AskError;
 use libprocess_raft::internal::table::Charge;
 use parking_lot::Mutex;
 
-use crate::{owner::Tenure, state::Extent};
+use crate::{budget::SMALL_KEY_BYTES, owner::Tenure, state::Extent};
 
 /// What an actor counts beside its events: its mailbox, its future and the owner's entry.
 const ACTOR_BYTES: u64 = 1536;
@@ -18,9 +19,14 @@ pub(crate) struct Awake {
     extent: Mutex<Option<Extent>>,
     /// Against the node's budget, and against the partition's part of it.
     charges: [Charge; 2],
+    small_key_charge: Charge,
     /// Each of its piped futures holds a clone.
     pub(crate) jobs: Arc<()>,
     pub(crate) discards_replies: AtomicBool,
+    /// Its last write was refused for a reason that passes by itself, or with a larger volume.
+    pub(crate) is_pushed_back: AtomicBool,
+    /// The calls that it has refused with `Full` after such a write, and whose callers are yet to be told.
+    pub(crate) refusals: AtomicU32,
 }
 
 impl Awake {
@@ -28,8 +34,11 @@ impl Awake {
         Arc::new(Awake {
             extent: Mutex::default(),
             charges: [tenure.keyed.budget.awake.charge(0), tenure.awake.charge(0)],
+            small_key_charge: tenure.keyed.budget.small_keys.charge(0),
             jobs: Arc::default(),
             discards_replies: AtomicBool::new(false),
+            is_pushed_back: AtomicBool::new(false),
+            refusals: AtomicU32::new(0),
         })
     }
 
@@ -51,13 +60,23 @@ impl Awake {
         for charge in &self.charges {
             charge.set(bytes);
         }
+        self.small_key_charge.set(if bytes <= ACTOR_BYTES + SMALL_KEY_BYTES as u64 { bytes } else { 0 });
     }
 
     pub(crate) fn has_jobs(&self) -> bool {
         Arc::strong_count(&self.jobs) > 1
     }
 
-    pub(crate) fn may_reply(&self) -> bool {
-        !self.discards_replies.load(Relaxed)
+    /// What the caller gets for the actor's reply.
+    pub(crate) fn vet<T>(&self, result: Result<T, AskError>) -> Result<T, AskError> {
+        match result {
+            _ if self.discards_replies.load(Relaxed) => Err(AskError::HandlerFailed),
+            Err(AskError::Full) if self.refusals.fetch_update(Relaxed, Relaxed, |count| count.checked_sub(1)).is_ok() => {
+                result
+            }
+            // From the actor, these errors do not prove that nothing was stored.
+            Err(AskError::Full | AskError::NoSuchActor) => Err(AskError::HandlerFailed),
+            result => result,
+        }
     }
 }

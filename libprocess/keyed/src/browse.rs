@@ -10,7 +10,7 @@ use crate::{
     Keys,
     config::MAX_KEY_BYTES,
     keys::Gateway,
-    protocol::{Control, KeyRange},
+    protocol::{Control, KeyRange, partition_of},
 };
 
 pub(crate) const MAX_PAGE_KEYS: usize = 1000;
@@ -19,7 +19,7 @@ const EXPORT_KEYS: usize = 200;
 const EXPORT_BYTES: u64 = 1 << 20;
 /// It also ends after this time, so that busy instances make pages shorter, and not fail.
 const EXPORT_TIME: Duration = secs(2);
-const EXPORT_CONCURRENCY: usize = 8;
+const CONCURRENCY: usize = 8;
 
 /// Some keys, in the order of their bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,7 +113,7 @@ impl<M: Wire> Keys<M> {
         self.browser(timeout).ask(key.as_ref(), Control::Delete).await
     }
 
-    /// Delivers the key's failing or parked message again now. False if it has none.
+    /// Tries the key's failing or parked messages, its failing reminders, or its failed start again now. False if it has none.
     pub async fn retry_parked(&self, key: impl AsRef<str>, timeout: Duration) -> Result<bool, Exit> {
         self.browser(timeout).ask(key.as_ref(), Control::RetryParked).await
     }
@@ -155,6 +155,20 @@ impl Browser {
         codec::decode::<Result<T, String>>(&bytes)?.map_err(Exit::failed)
     }
 
+    /// Returns the number of keys that have had failures.
+    pub(crate) async fn retry_all(&self, partitions: u32) -> Result<u64, Exit> {
+        let mut keys = BTreeMap::new();
+        for number in 0_u64.. {
+            keys.entry(partition_of(&number.to_string(), partitions)).or_insert(number);
+            if keys.len() == partitions as usize {
+                break;
+            }
+        }
+        let retry = |number: u64| async move { self.ask::<u64>(&number.to_string(), Control::RetryAll).await };
+        let counts: Vec<_> = stream::iter(keys.into_values()).map(retry).buffered(CONCURRENCY).collect().await;
+        counts.into_iter().sum()
+    }
+
     pub(crate) async fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<KeyPage, Exit> {
         if prefix.len().max(after.map_or(0, str::len)) > MAX_KEY_BYTES {
             return Err(Exit::failed(format!("a key has at most {MAX_KEY_BYTES} bytes")));
@@ -176,7 +190,7 @@ impl Browser {
         let describe = |summary: KeySummary| async move {
             self.ask(&summary.key, Control::Describe { with_state: false, is_brief: false }).await
         };
-        let mut descriptions = stream::iter(page.keys.clone()).map(describe).buffered(EXPORT_CONCURRENCY);
+        let mut descriptions = stream::iter(page.keys.clone()).map(describe).buffered(CONCURRENCY);
         let mut lines = Vec::new();
         while let Some(line) = descriptions.next().await {
             lines.push(line?);

@@ -1,12 +1,19 @@
 //! Stores events, messages to other keys, reminders and a reply in one write.
 
-use std::{sync::Arc, time::Duration};
+mod refusal;
+
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use libprocess::{Durable, WireType, codec, internal::hosted, journal::JournalError, prelude::*};
 
+pub use self::refusal::{CommitError, CommitErrorKind};
 use crate::{
     config::{MAX_KEY_BYTES, MAX_STORED_REPLY_BYTES},
-    context::{Storage, convert, encode_stored, error, reminder_name, sealed::Sealed},
+    context::{Storage, convert, encode_stored, reminder_name, sealed::Sealed},
+    errors::StoreError,
     formats::{Encoded, Format},
     state::{
         Change,
@@ -15,7 +22,7 @@ use crate::{
     },
 };
 
-const MAX_SENDS: usize = 1024;
+pub(crate) const MAX_SENDS: usize = 1024;
 
 /// What a keyed actor stores with [`CommitContext::commit`]: all of it, or nothing.
 ///
@@ -45,7 +52,7 @@ struct Parts {
     reminders: Vec<ReminderPart>,
     reply: Option<PendingReply>,
     /// The first mistake, which fails the commit.
-    error: Option<JournalError>,
+    error: Option<StoreError>,
 }
 
 struct StoredMessage {
@@ -63,7 +70,8 @@ enum ReminderPart {
 struct PendingReply {
     /// `None` if it is too large to store.
     bytes: Option<Vec<u8>>,
-    send: Box<dyn FnOnce() + Send>,
+    /// `None` if the commit's caller sends it.
+    send: Option<Box<dyn FnOnce() + Send>>,
 }
 
 impl<A: Durable<Message: Wire>> Default for Commit<A> {
@@ -124,26 +132,33 @@ impl<A: Durable<Message: Wire>> Commit<A> {
     ///
     /// If the call has an idempotency key, a value of up to 64 KiB is stored too, and each repeat of the call gets it.
     pub fn reply<T: Serialize + Send + 'static>(mut self, reply: Reply<T>, value: T) -> Self {
-        let bytes = codec::encode(&value).ok().filter(|bytes| bytes.len() <= MAX_STORED_REPLY_BYTES);
-        if self.parts.reply.replace(PendingReply { bytes, send: Box::new(move || reply.send(value)) }).is_some() {
-            self.parts.fail(error("a commit has at most one reply; send the others after it"));
-        }
+        let bytes = storable(&value);
+        self.parts.set_reply(PendingReply { bytes, send: Some(Box::new(move || reply.send(value))) });
         self
     }
 }
 
+fn storable(reply: &impl Serialize) -> Option<Vec<u8>> {
+    codec::encode(reply).ok().filter(|bytes| bytes.len() <= MAX_STORED_REPLY_BYTES)
+}
+
 impl Parts {
-    fn fail(&mut self, cause: JournalError) {
+    fn fail(&mut self, cause: StoreError) {
         self.error.get_or_insert(cause);
     }
 
-    async fn take_effects(&mut self, storage: &Storage) -> Result<Effects, JournalError> {
+    fn set_reply(&mut self, reply: PendingReply) {
+        if self.reply.replace(reply).is_some() {
+            self.fail(StoreError::SecondReply);
+        }
+    }
+
+    async fn take_effects(&mut self, storage: &Storage) -> Result<Effects, StoreError> {
         if let Some(cause) = self.error.take() {
             return Err(cause);
         }
         if self.messages.len() > MAX_SENDS {
-            let count = self.messages.len();
-            return Err(error(format!("a commit has {count} messages, and the limit is {MAX_SENDS}; send them in steps")));
+            return Err(StoreError::TooManyMessages(self.messages.len()));
         }
         let tenure = &storage.tenure;
         let span = hosted::current_span();
@@ -151,11 +166,11 @@ impl Parts {
         let mut effects = Effects::default();
         for StoredMessage { type_name, key, wire, mut bytes } in std::mem::take(&mut self.messages) {
             if key.len() > MAX_KEY_BYTES {
-                return Err(error(format!("a key of {type_name} has {} bytes; shorten it to {MAX_KEY_BYTES}", key.len())));
+                return Err(StoreError::LongKey { type_name, bytes: key.len() });
             }
             let target = storage.await_type(&type_name).await?;
             if !std::ptr::eq(target.types.message, wire) {
-                return Err(error(format!("{type_name} takes {:?}, not {wire:?}; send that type", target.types.message)));
+                return Err(StoreError::WrongType { type_name, expected: target.types.message, given: wire });
             }
             let common = target.overview.lock().common.message;
             let wire = convert(wire, common, std::slice::from_mut(&mut bytes))?;
@@ -186,9 +201,32 @@ pub trait CommitContext<A: Durable>: Sealed {
     /// Stores `commit`, applies its events to `actor`, and sends its reply. If that fails, nothing is stored.
     ///
     /// # Errors
-    /// As for [`Context::persist`]. The kind of the error is `QuotaExceeded` if the commit has messages, and the partition's
-    /// outbox is full.
+    /// As for [`Context::persist`]. The kind of the error is `QuotaExceeded` if the commit has messages, and earlier ones
+    /// pile up. The handler of a stored message never gets that.
     fn commit(&mut self, actor: &mut A, commit: Commit<A>) -> impl Future<Output = Result<(), JournalError>>;
+
+    /// Like [`CommitContext::commit`] with [`Commit::reply`], but an error returns `reply`. So the actor can go on, and tell its
+    /// caller that nothing was stored.
+    ///
+    /// ```
+    /// # use libprocess::{Durable, prelude::*};
+    /// # use libprocess_keyed::{Commit, CommitContext, CommitErrorKind};
+    /// # async fn example<A>(document: &mut A, ctx: &mut Context<A>, edit: A::Event, reply: Reply<bool>) -> Result<(), Exit>
+    /// # where A: Durable<Message: Wire> {
+    /// match ctx.commit_and_reply(document, Commit::new().event(edit), reply, true).await {
+    ///     Ok(()) => {}
+    ///     Err(error) if error.kind() == CommitErrorKind::TooLarge => error.into_reply().send(false),
+    ///     Err(error) => error.push_back()?,
+    /// }
+    /// # Ok(()) }
+    /// ```
+    fn commit_and_reply<T: Serialize + Send + 'static>(
+        &mut self,
+        actor: &mut A,
+        commit: Commit<A>,
+        reply: Reply<T>,
+        value: T,
+    ) -> impl Future<Output = Result<(), CommitError<T>>>;
 
     /// 32 hexadecimal digits that are the same whenever the current message is handled again. Give them to an outside service
     /// as its idempotency key.
@@ -203,10 +241,30 @@ impl<A: Durable<Message: Wire>> CommitContext<A> for Context<A> {
         let effects = parts.take_effects(&storage).await?;
         let _attached = storage.attach(effects);
         self.persist_all(actor, events).await?;
-        if let Some(reply) = parts.reply {
-            (reply.send)();
+        if let Some(send) = parts.reply.and_then(|reply| reply.send) {
+            send();
         }
         Ok(())
+    }
+
+    async fn commit_and_reply<T: Serialize + Send + 'static>(
+        &mut self,
+        actor: &mut A,
+        mut commit: Commit<A>,
+        reply: Reply<T>,
+        value: T,
+    ) -> Result<(), CommitError<T>> {
+        commit.parts.set_reply(PendingReply { bytes: storable(&value), send: None });
+        let Err(cause) = self.commit(actor, commit).await else {
+            reply.send(value);
+            return Ok(());
+        };
+        let awake = Storage::of(self).ok().map(|storage| storage.awake.clone());
+        if let Some(awake) = &awake {
+            // The actor may have applied the events, and then exits after this handler. Its caller must still learn the outcome.
+            awake.discards_replies.store(false, Relaxed);
+        }
+        Err(CommitError { reply, cause, awake })
     }
 
     fn message_id(&self) -> Option<String> {

@@ -4,6 +4,8 @@ use std::{fmt::Debug, ops::RangeInclusive, path::PathBuf, time::Duration};
 
 use libprocess::{prelude::*, time::hours};
 
+use crate::state::mail::Count;
+
 pub(crate) const REPLICAS: u32 = 3;
 /// Also for a reminder's name.
 pub(crate) const MAX_KEY_BYTES: usize = 128;
@@ -23,6 +25,8 @@ pub struct SiteConfig {
     pub(crate) max_state_bytes: u64,
     pub(crate) memory_bytes: Option<u64>,
     pub(crate) disk_bytes: Option<u64>,
+    /// Gets the name of an actor that has blocked a thread, once the node has given its partitions away.
+    pub(crate) exit_when_blocked: Option<fn(&str) -> !>,
 }
 
 impl SiteConfig {
@@ -36,6 +40,7 @@ impl SiteConfig {
             max_state_bytes: u64::MAX,
             memory_bytes: None,
             disk_bytes: None,
+            exit_when_blocked: None,
         }
     }
 
@@ -65,6 +70,11 @@ impl SiteConfig {
         self
     }
 
+    pub(crate) fn exit_when_blocked(mut self, exit: fn(&str) -> !) -> Self {
+        self.exit_when_blocked = Some(exit);
+        self
+    }
+
     pub(crate) fn validate(&self) -> Result<(), Exit> {
         check_range("instance", self.instance, 0..=63)?;
         for (setting, bytes) in [("memory_bytes", self.memory_bytes), ("disk_bytes", self.disk_bytes)] {
@@ -88,6 +98,29 @@ pub struct Config {
     pub(crate) handover_timeout: Duration,
     pub(crate) keep_idempotency_keys: Duration,
     pub(crate) stored_as: Option<String>,
+    pub(crate) limits: Limits,
+}
+
+/// The limits of a partition that only tests change.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    /// Above this, only the handlers of stored messages may send more.
+    pub(crate) outbox: Count,
+    /// Without the backlogs of keys whose handlers fail or are slow.
+    pub(crate) inbox: Count,
+    /// Piped futures keep an actor awake for at most this long after its last call, because some never end.
+    pub(crate) job_time: Duration,
+    /// A key that blocks its thread for this long is parked.
+    pub(crate) block_time: Duration,
+}
+
+impl Limits {
+    pub(crate) const DEFAULT: Limits = Limits {
+        outbox: Count { rows: 4096, bytes: 4 << 20 },
+        inbox: Count { rows: 8192, bytes: 4 << 20 },
+        job_time: mins(10),
+        block_time: mins(1),
+    };
 }
 
 impl Default for Config {
@@ -101,6 +134,7 @@ impl Default for Config {
             handover_timeout: secs(3),
             keep_idempotency_keys: hours(24),
             stored_as: None,
+            limits: Limits::DEFAULT,
         }
     }
 }

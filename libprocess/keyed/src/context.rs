@@ -2,7 +2,6 @@
 
 use std::{
     any::Any,
-    io,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -11,7 +10,7 @@ use futures_util::future::BoxFuture;
 use libprocess::wire::internal::WireTypeInternal;
 use libprocess::{
     WireType, codec,
-    internal::hosted::{self, Event, History, Write, Written},
+    internal::hosted::{self, Event, History, Progress, Write, Written},
     journal::JournalError,
     prelude::*,
 };
@@ -22,21 +21,27 @@ use crate::{
     awake::Awake,
     budget::SMALL_BYTES,
     config::{MAX_KEY_BYTES, MAX_VALUE_BYTES},
+    errors::StoreError,
     formats::Encoded,
     keyed::KeyedType,
     owner::{Message, PendingWrite, Tenure},
+    protocol::actor_name,
     state::{
-        Change, Extent, MAX_HISTORY_BYTES, MAX_REMINDERS, Outcome,
-        batch::{Effects, OUTBOX_LIMIT, Operation},
+        Change, Extent, MAX_HISTORY_BYTES, Outcome,
+        batch::{Effects, Operation},
         events_of, rows,
     },
-    tags::Delivery,
+    tags::{Cause, Delivery},
 };
 
 /// How long a key that wakes waits for others to go to sleep.
 const MEMORY_TIMEOUT: Duration = secs(10);
+/// It doubles up to the maximum.
 const MEMORY_CHECK_INTERVAL: Duration = millis(5);
-/// A key above this size neither wakes nor compacts early while awake actors use all their memory.
+const MAX_MEMORY_CHECK_INTERVAL: Duration = millis(100);
+/// After this wait, the node reports a lack of memory.
+const WARN_AFTER: Duration = secs(2);
+/// A key above this size does not compact early while awake actors use all their memory.
 const LARGE_KEY_BYTES: usize = 128 << 10;
 /// How long a commit waits for what a node's start brings: the other types, and a new partition's move to disk.
 const START_TIMEOUT: Duration = secs(10);
@@ -73,50 +78,35 @@ impl<A: Actor<Message: Wire>> KeyedContext<A::Message> for Context<A> {
             let bytes = encode_stored(&message)?;
             let storage = Storage::of(self)?;
             let (change, wire) = storage.reminder(name?, delay, bytes)?;
-            storage.commit(change, Some(wire), None).await.map(drop)
+            storage.commit(change, Some(wire), None).await?;
+            Ok(())
         })
     }
 
     fn cancel_reminder(&mut self, name: &str) -> BoxFuture<'_, Result<(), JournalError>> {
         let name = reminder_name(name);
-        Box::pin(async move { Storage::of(self)?.commit(Change::Cancel { name: name? }, None, None).await.map(drop) })
+        Box::pin(async move {
+            Storage::of(self)?.commit(Change::Cancel { name: name? }, None, None).await?;
+            Ok(())
+        })
     }
 }
 
 /// Encodes a reminder or a stored message.
-pub(crate) fn encode_stored<M: Wire>(message: &M) -> Result<Vec<u8>, JournalError> {
+pub(crate) fn encode_stored<M: Wire>(message: &M) -> Result<Vec<u8>, StoreError> {
     let bytes = match libprocess::wire::internal::relay(None, || codec::encode(message)) {
-        (encoded, None) => encoded.map_err(|cause| error(format!("cannot encode the message: {cause}")))?,
-        (_, Some(_)) => return Err(error("a reminder or a stored message cannot hold a Reply; use a message without one")),
+        (encoded, None) => encoded.map_err(StoreError::Unencodable)?,
+        (_, Some(_)) => return Err(StoreError::HoldsReply),
     };
-    libprocess::internal::check_round_trip::<M>(&bytes).map_err(error)?;
+    libprocess::internal::check_round_trip::<M>(&bytes).map_err(StoreError::Undecodable)?;
     Ok(bytes)
 }
 
-pub(crate) fn reminder_name(name: &str) -> Result<Arc<str>, JournalError> {
+pub(crate) fn reminder_name(name: &str) -> Result<Arc<str>, StoreError> {
     if name.len() > MAX_KEY_BYTES {
-        return Err(error(format!("a reminder's name has {} bytes; shorten it to {MAX_KEY_BYTES}", name.len())));
+        return Err(StoreError::LongReminderName(name.len()));
     }
     Ok(name.into())
-}
-
-pub(crate) fn error(text: impl Into<String>) -> JournalError {
-    io::Error::other(text.into()).into()
-}
-
-fn history_full() -> JournalError {
-    let text = format!(
-        "the key's events would exceed {MAX_HISTORY_BYTES} bytes; implement Durable::compact, or split the data over keys"
-    );
-    io::Error::new(hosted::HISTORY_FULL, text).into()
-}
-
-fn damaged() -> JournalError {
-    error("the key's stored data is damaged; restore a backup")
-}
-
-fn deposed() -> JournalError {
-    error("this node no longer owns the key; a write may still take effect")
 }
 
 /// Converts values to the version that all instances read, and returns the type that they then have.
@@ -124,11 +114,10 @@ pub(crate) fn convert(
     wire: &'static WireType,
     version: u16,
     values: &mut [Vec<u8>],
-) -> Result<&'static WireType, JournalError> {
+) -> Result<&'static WireType, StoreError> {
     let Some(down) = wire.down_to(version) else { return Ok(wire) };
     for value in values {
-        *value = (down.transcode)(value)
-            .map_err(|cause| error(format!("cannot store {wire:?} yet: {cause}; upgrade all instances first")))?;
+        *value = (down.transcode)(value).map_err(|cause| StoreError::Unconverted(wire, cause.to_string()))?;
     }
     Ok(down.older)
 }
@@ -153,9 +142,9 @@ impl Drop for Attached<'_> {
 }
 
 impl Storage {
-    pub(crate) fn of<A: Actor>(ctx: &Context<A>) -> Result<Arc<Storage>, JournalError> {
+    pub(crate) fn of<A: Actor>(ctx: &Context<A>) -> Result<Arc<Storage>, StoreError> {
         let storage = hosted::history(ctx).and_then(|history| (history as Arc<dyn Any + Send + Sync>).downcast().ok());
-        storage.ok_or_else(|| error("only a keyed actor has reminders and commits; start this one with Keyed::start"))
+        storage.ok_or(StoreError::NotKeyed)
     }
 
     /// The change that sets a reminder, and the type that its message is stored in.
@@ -164,7 +153,7 @@ impl Storage {
         name: Arc<str>,
         delay: Duration,
         mut bytes: Vec<u8>,
-    ) -> Result<(Change, &'static WireType), JournalError> {
+    ) -> Result<(Change, &'static WireType), StoreError> {
         let keyed = &self.tenure.keyed;
         let common = keyed.overview.lock().common.message;
         let wire = convert(keyed.types.message, common, std::slice::from_mut(&mut bytes))?;
@@ -186,20 +175,20 @@ impl Storage {
         true
     }
 
-    pub(crate) async fn await_type(&self, name: &str) -> Result<Arc<KeyedType>, JournalError> {
+    pub(crate) async fn await_type(&self, name: &str) -> Result<Arc<KeyedType>, StoreError> {
         let keyed = &self.tenure.keyed;
         self.await_start(self.tenure.began, || keyed.sibling_called(name).is_some()).await;
         keyed.sibling_called(name).ok_or_else(|| {
-            let cause = format!("this node has no keyed type {name:?}; call Keyed::start for it");
+            let cause = StoreError::UnknownType(name.into());
             // After a wait, the caller has probably timed out, and will not see the error.
             tracing::warn!("cannot send a stored message: {cause}");
-            error(cause)
+            cause
         })
     }
 
     /// The delivery of the current message, if no write has recorded it yet.
     fn unrecorded(&self) -> Option<Arc<Delivery>> {
-        self.tenure.tags.current().filter(|delivery| !delivery.is_recorded.load(Relaxed))
+        self.tenure.tags.current().filter(|delivery| !delivery.is_recorded())
     }
 
     /// Makes `effects` part of the next write of events.
@@ -226,79 +215,88 @@ impl Storage {
         change: Change,
         wire: Option<&'static WireType>,
         effects: Option<Arc<Effects>>,
-    ) -> Result<Outcome, JournalError> {
+    ) -> Result<Outcome, StoreError> {
         let is_state = matches!(change, Change::Replace { .. });
         let state_size = if is_state { change.size() } else { 0 };
         let size = change.size() + effects.as_ref().map_or(0, |effects| effects.size());
         if state_size > MAX_HISTORY_BYTES {
-            return Err(history_full());
+            return Err(StoreError::HistoryFull);
         }
         if size - state_size > MAX_VALUE_BYTES {
-            return Err(error(format!(
-                "a write has {size} bytes, and the limit is {MAX_VALUE_BYTES}; split the data over keys"
-            )));
+            return Err(StoreError::WriteTooLarge(size));
         }
         if effects.is_some() && !self.await_start(self.tenure.node.clock().now(), || self.tenure.is_on_disk()).await {
-            return Err(error(
-                "stored messages need the partition on disk; start all instances, with release 0.5.0 or later, and with volumes \
-                 that have the capacity for it",
-            ));
+            return Err(StoreError::NotOnDisk);
         }
         let budget = &self.tenure.keyed.budget;
-        // The actor holds the values and their encoding while it waits.
-        let _charge = (size > SMALL_BYTES).then(|| budget.awake.charge(2 * size as u64));
-        let _permit = budget.admit_write(size).await;
-        let (reply, outcome) = Reply::pair();
         let operation = Operation::Change { key: self.key.clone(), change, effects };
+        let weight = operation.weight();
+        // The actor holds the values and their encoding while it waits.
+        let _charge = (weight > SMALL_BYTES).then(|| budget.awake.charge(2 * weight as u64));
+        let _permit = budget.admit_write(weight).await;
+        let (reply, outcome) = Reply::pair();
         let write = PendingWrite { operation, wire, awake: Some(self.awake.clone()), reply: Some(reply) };
-        self.owner.send(Message::Write(write)).await.map_err(|_| deposed())?;
-        match outcome.await.map_err(|_| deposed())? {
-            Outcome::PartitionFull => {
-                budget.refused_writes.increment();
-                Err(io::Error::new(io::ErrorKind::StorageFull, self.tenure.limit().explain()).into())
-            }
-            Outcome::HistoryFull => Err(history_full()),
-            Outcome::TooManyReminders => Err(error(format!("a key may have {MAX_REMINDERS} reminders; cancel one first"))),
-            Outcome::Damaged => Err(damaged()),
-            Outcome::OutboxFull => {
-                let text = format!(
-                    "the partition's outbox has reached its limit of {} messages or {} MiB; see why they wait with \
-                     `mesos partitions`, and try again later",
-                    OUTBOX_LIMIT.rows,
-                    OUTBOX_LIMIT.bytes >> 20
-                );
-                Err(io::Error::new(io::ErrorKind::QuotaExceeded, text).into())
-            }
-            Outcome::Repeated => Err(error("an earlier attempt of this call has taken effect")),
-            outcome @ (Outcome::Done | Outcome::ShouldCompact | Outcome::Received(_)) => Ok(outcome),
-        }
+        self.owner.send(Message::Write(write)).await.map_err(|_| StoreError::Deposed)?;
+        let result = self.tenure.check_outcome(outcome.await.map_err(|_| StoreError::Deposed)?);
+        self.awake.is_pushed_back.store(result.as_ref().is_err_and(StoreError::is_temporary), Relaxed);
+        result
     }
 
+    /// Waits until the key fits into the memory, which only reading it shows.
     async fn read_events(&self) -> Result<Vec<Event>, JournalError> {
         let Tenure { keyed, node, .. } = &*self.tenure;
-        let deadline = node.clock().now() + MEMORY_TIMEOUT;
-        let _waking = keyed.budget.waking.charge(1);
-        let _permit = keyed.budget.reads.acquire().await;
-        let row = loop {
-            if !keyed.budget.awake.is_exceeded() {
+        let budget = &keyed.budget;
+        let began = node.clock().now();
+        let waking = budget.waking.charge(1);
+        let mut size = 0;
+        let mut interval = MEMORY_CHECK_INTERVAL;
+        loop {
+            let permit = budget.reads.acquire().await;
+            if budget.may_wake(size) {
                 let row = self.tenure.read(vec![rows::history(&self.key)]).await?.pop().flatten();
-                // Keys that were read at the same time may have taken the memory.
-                if row.as_ref().is_none_or(|row| row.len() <= LARGE_KEY_BYTES) || !keyed.budget.awake.is_exceeded() {
-                    break row;
+                let extent = Extent::of(row.as_deref());
+                size = extent.len;
+                if budget.may_wake(size) {
+                    // After the first read, the owner keeps the extent current.
+                    if self.awake.extent().is_none() {
+                        self.awake.set_extent(extent);
+                    }
+                    return Ok(events_of(&row.unwrap_or_default()).ok_or(StoreError::Damaged)?);
                 }
             }
-            if node.clock().now() >= deadline {
-                return Err(error(
-                    "busy keys use all the memory for awake keys; raise the service's mem (without Mesos, memory_bytes)",
-                ));
+            drop(permit);
+            let now = node.clock().now();
+            if now >= began + WARN_AFTER {
+                budget.note_shortage(actor_name(&keyed.public_name, &self.key), now);
             }
-            node.sleep(MEMORY_CHECK_INTERVAL).await;
-        };
-        // After the first read, the owner keeps the extent current.
-        if self.awake.extent().is_none() {
-            self.awake.set_extent(Extent::of(row.as_deref()));
+            if now >= began + MEMORY_TIMEOUT {
+                return Err(StoreError::NoMemory.into());
+            }
+            // While small keys fit, those that do not must not keep calls from starting them.
+            waking.set(u64::from(!budget.may_wake(0) || interval < MAX_MEMORY_CHECK_INTERVAL));
+            node.sleep(interval).await;
+            interval = MAX_MEMORY_CHECK_INTERVAL.min(2 * interval);
         }
-        events_of(&row.unwrap_or_default()).ok_or_else(damaged)
+    }
+}
+
+impl Tenure {
+    pub(crate) fn check_outcome(&self, outcome: Outcome) -> Result<Outcome, StoreError> {
+        Err(match outcome {
+            Outcome::Done | Outcome::ShouldCompact | Outcome::Received(_) => return Ok(outcome),
+            Outcome::PartitionFull => {
+                self.keyed.budget.refused_writes.increment();
+                let receipt_bytes = self.replica.read(|state| state.summary.totals.large_receipts());
+                StoreError::StorageFull { limit: self.limit(), receipt_bytes }
+            }
+            Outcome::HistoryFull => StoreError::HistoryFull,
+            Outcome::TooManyReminders => StoreError::TooManyReminders,
+            Outcome::Damaged => StoreError::Damaged,
+            Outcome::OutboxFull => StoreError::OutboxFull(self.keyed.config.limits.outbox),
+            Outcome::Congested => StoreError::Congested,
+            Outcome::Occupied => StoreError::Occupied,
+            Outcome::Repeated => StoreError::Repeated,
+        })
     }
 }
 
@@ -313,6 +311,13 @@ impl History for Storage {
 
     fn job_token(&self) -> Arc<()> {
         self.awake.jobs.clone()
+    }
+
+    fn on_progress(&self, tag: u32, progress: Progress) {
+        // A call's tag outlives the incarnation that has counted its work, and nothing needs that count.
+        if let Some(delivery) = self.tenure.tags.get(tag).filter(|delivery| !matches!(delivery.cause, Cause::Call { .. })) {
+            delivery.on_progress(progress);
+        }
     }
 
     fn write(&self, mut events: Vec<Vec<u8>>, kind: Write) -> BoxFuture<'_, Result<Written, JournalError>> {

@@ -1,5 +1,6 @@
 //! The host of a keyed type on one node. At each tick it compares the instances' reports with its own replicas, and acts.
 
+mod blocking;
 mod leadership;
 mod manifest;
 mod overview;
@@ -22,19 +23,20 @@ use libprocess::{
 use libprocess_raft::StateMachine;
 use serde_bytes::ByteBuf;
 
-pub(crate) use self::{manifest::Manifest, overview::Overview, placement::nearest_instance};
 use self::{
+    blocking::Blocker,
     manifest::Restore,
     peers::Peers,
     replicas::{Damaged, Partition},
 };
+pub(crate) use self::{manifest::Manifest, overview::Overview, placement::nearest_instance};
 use crate::{
     Site,
     backup::{self, Seeds},
     formats::Format,
     keyed::KeyedType,
     needs::Needs,
-    protocol::{GetUsage, Location, POLL_INTERVAL, ROUTE_LIFETIME, Report, ToHost, Usage},
+    protocol::{GetUsage, Location, POLL_INTERVAL, Parking, ROUTE_LIFETIME, Report, Rewrite, ToHost, Usage},
     state::State,
 };
 
@@ -48,10 +50,18 @@ const OTHER_TYPES_DELAY: Duration = secs(2);
 pub(crate) enum Message {
     Request(ToHost),
     GetUsage(Reply<Usage>),
+    Rewrite(Rewrite),
+    Parking(Parking),
+    /// The instances have had the time to park a key that blocks a thread here.
+    Parked,
     Reported(Address, Result<Report, AskError>),
     UsageReported(Address, Result<Usage, AskError>),
     LeadershipChanged(u32),
-    Claimed { partition: u32, term: u64, epoch: Result<u64, libprocess_raft::Error> },
+    Claimed {
+        partition: u32,
+        term: u64,
+        epoch: Result<u64, libprocess_raft::Error>,
+    },
     Transferred(u32),
     MembersChanged(u32),
     Exported,
@@ -79,6 +89,7 @@ pub(crate) struct Host {
     stays_in_memory_until: Duration,
     /// One of the node's conditions, which the partitions that it leads show.
     condition: Option<String>,
+    blocker: Option<Blocker>,
     _disk_monitor: MonitorGuard,
     is_stopping: bool,
     /// The node's shutdown, and when it may go on.
@@ -96,6 +107,7 @@ impl Actor for Host {
             Restore::None | Restore::Done => Seeds::default(),
         };
         manifest.save(&*ctx.disk(), &keyed).await?;
+        keyed.parked.lock().clone_from(&manifest.parked);
         let mut host = Host {
             instance: manifest.instance,
             manifest,
@@ -108,6 +120,7 @@ impl Actor for Host {
             small_volume: None,
             stays_in_memory_until: Duration::ZERO,
             condition: None,
+            blocker: None,
             _disk_monitor: Monitor::new(ctx.node(), Some(keyed.directory()), &[]).spawn(),
             is_stopping: false,
             shutdown: None,
@@ -119,6 +132,8 @@ impl Actor for Host {
         }
         host.tick(ctx).await?;
         ctx.port(|_, GetUsage(reply)| Message::GetUsage(reply));
+        ctx.port(|_, request| Message::Rewrite(request));
+        ctx.port(|_, request| Message::Parking(request));
         ctx.port(|_, request| Message::Request(request));
         ctx.join_group(host.peers.group.clone()).await?;
         ctx.join_shutdown(Phase::StopAccepting, Message::Stop);
@@ -139,6 +154,11 @@ impl Actor for Host {
             Message::Request(ToHost::Locate(formats, reply)) => reply.send(self.locate(&formats)),
             Message::Request(ToHost::Export(partition, reply)) => self.export(partition, reply, ctx),
             Message::GetUsage(reply) => reply.send(self.keyed.budget.usage()),
+            Message::Rewrite(Rewrite { partition, index, may_start, reply }) => {
+                reply.send((self.instance, self.rewrite(partition, index, may_start)));
+            }
+            Message::Parking(request) => self.serve_parking(request),
+            Message::Parked => self.on_parked(ctx.clock().now()),
             Message::UsageReported(address, result) => self.peers.on_usage(&address, result, ctx.clock().now()),
             Message::Reported(address, result) => self.peers.on_report(address, result, ctx.clock().now()),
             Message::LeadershipChanged(partition) => {
@@ -181,6 +201,7 @@ impl Host {
         for partition in self.partitions.values() {
             self.update_limit(partition);
         }
+        self.check_blocking(ctx);
         self.update_conditions(&ctx.node());
         // These two are shown only with the partitions that they concern.
         let mut conditions = ctx.node().conditions().list();

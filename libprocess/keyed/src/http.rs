@@ -17,14 +17,17 @@ use crate::{
     Site,
     browse::{Browser, MAX_PAGE_KEYS},
     config::MAX_KEY_BYTES,
-    protocol::Control,
+    erasure,
+    protocol::{Cleared, Control, partition_of},
     removed::{self, DeleteTypeError},
+    site::Started,
+    state::batch::Overwrite,
 };
 
 pub(crate) const READ_ROUTE: &str = "/inspect/keys";
 pub(crate) const READ_HELP: &str = "the keyed types; over QUIC only, /<type>?prefix=&after=&limit= lists keys, /<type>/export?prefix=&after= their data, /<type>?key=&state=&brief= shows one";
 pub(crate) const WRITE_ROUTE: &str = "/operate/keys";
-pub(crate) const WRITE_HELP: &str = "over QUIC only, POST /<type>/<delete, retry, drop or drop-all>?key=: deletes a key, or settles its stored messages; /<type>/delete-type deletes a removed type";
+pub(crate) const WRITE_HELP: &str = "over QUIC only, POST /<type>/<delete, import, replace, retry, drop or drop-all>?key=: changes a key, or settles its failures; /<type>/retry-all retries all keys; /<type>/erase?key= and then /<type>/rewrite?key=&index= erase a key, each repeated until it waits for nothing; /<type>/delete-type deletes a removed type";
 
 /// A relaying agent waits for 7 s.
 const TIMEOUT: Duration = secs(5);
@@ -50,7 +53,8 @@ pub(crate) async fn serve(site: Site, request: Request) -> Result<Response, Resp
     }
     let unknown =
         || Response::error(404, &format!("there is no keyed type {name:.100?}; the types are {}", names.join(", ")));
-    let gateway = site.started.lock().get(name).ok_or_else(unknown)?.gateway.clone();
+    let Started { gateway, keyed } = site.started.lock().get(name).cloned().ok_or_else(unknown)?;
+    let partitions = keyed.config.partitions;
     let on_behalf_of = caller(&request).to_owned();
     let browser = Browser { gateway, on_behalf_of, timeout: TIMEOUT };
 
@@ -81,7 +85,22 @@ pub(crate) async fn serve(site: Site, request: Request) -> Result<Response, Resp
             text.map(|text| Response::bytes("application/json", text.into_bytes()))
         }
         (true, "delete", Some(key)) => change(key, Control::Delete).await,
+        (true, "erase", Some(key)) => browser.ask(key, Control::Erase).await.map(describe_clearing),
+        (true, "rewrite", Some(key)) => {
+            let index = parameter("index").and_then(|text| text.parse().ok());
+            let index = index.ok_or_else(|| Response::error(400, "`index` must be the number that `erase` has returned"))?;
+            let waiting_for = erasure::rewrite(&site, &keyed, partition_of(key, partitions), index).await;
+            Ok(Response::json(&json!({ "waiting_for": waiting_for })))
+        }
         (true, "retry", Some(key)) => change(key, Control::RetryParked).await,
+        (true, "retry-all", None) => {
+            browser.retry_all(partitions).await.map(|keys| Response::json(&json!({ "keys": keys })))
+        }
+        (true, "import" | "replace", Some(key)) => {
+            let line = str::from_utf8(&request.body).map_err(|_| Response::error(400, "the line is not UTF-8"))?.into();
+            let overwrite = if action == "replace" { Overwrite::Replace } else { Overwrite::Refuse };
+            change(key, Control::Import { line, overwrite }).await
+        }
         (true, "drop", Some(key)) => change(key, Control::DropParked).await,
         (true, "drop-all", Some(key)) => change(key, Control::DropAll).await,
         _ => return Err(Response::error(400, if is_write { WRITE_HELP } else { READ_HELP })),
@@ -90,6 +109,18 @@ pub(crate) async fn serve(site: Site, request: Request) -> Result<Response, Resp
         Exit::Failed(cause) => Response::error(500, &cause),
         error => Response::error(500, &error.to_string()),
     })
+}
+
+fn describe_clearing(cleared: Cleared) -> Response {
+    let cause = match cleared {
+        Cleared::Done { index } => return Response::json(&json!({ "index": index, "waiting_for": [] })),
+        Cleared::AwaitsInbox => "its inbox is being dropped, which ends only if other keys stop sending to it",
+        Cleared::AwaitsReplies => "its stored replies are being deleted",
+        Cleared::AwaitsOutbox => {
+            "messages that it has sent are not delivered yet; `mesos partitions` shows what holds them up"
+        }
+    };
+    Response::json(&json!({ "waiting_for": [cause] }))
 }
 
 fn caller(request: &Request) -> &str {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use libprocess::wire::expose_methods;
 
-use crate::Site;
 pub use crate::needs::Needs;
+use crate::{Site, SiteConfig};
 
 /// The version of each kind of stored data, by a name such as "account events".
 pub type DataVersions = BTreeMap<String, u16>;
@@ -14,6 +14,10 @@ pub type DataVersions = BTreeMap<String, u16>;
 pub const PARTITIONS: &str = "partitions";
 
 expose_methods! {
+    pub trait SiteConfigInternal for SiteConfig {
+        fn exit_when_blocked(self, exit: fn(&str) -> !) -> Self;
+    }
+
     pub trait SiteInternal for Site {
         fn readable_versions(&self) -> DataVersions;
         fn stored_versions(&self) -> DataVersions;

@@ -3,7 +3,7 @@
 mod alias;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
     path::PathBuf,
     sync::{Arc, Weak},
@@ -39,7 +39,7 @@ use crate::{
     keys::Gateway,
     needs::Needs,
     owner::Owner,
-    protocol::actor_name,
+    protocol::{Parking, actor_name},
     router::{self, Router},
     site::Started,
     state::v1,
@@ -122,6 +122,7 @@ fn start<'a>(
             types,
             factory,
             overview: Mutex::new(Overview::starting()),
+            parked: Mutex::default(),
             siblings: Arc::downgrade(&site.started),
         });
         check_names_are_free(&site, &keyed)?;
@@ -198,6 +199,8 @@ pub(crate) struct KeyedType {
     pub(crate) types: Types,
     pub(crate) factory: Box<dyn Factory>,
     pub(crate) overview: Mutex<Overview>,
+    /// The keys that have blocked a thread, and do not run until an operator retries them.
+    pub(crate) parked: Mutex<BTreeSet<Arc<str>>>,
     siblings: Weak<Mutex<BTreeMap<String, Started>>>,
 }
 
@@ -221,6 +224,22 @@ impl KeyedType {
     /// The node that leads a partition, as far as this one knows.
     pub(crate) fn leader_of(&self, partition: u32) -> Option<SocketAddr> {
         self.overview.lock().partitions.get(partition as usize)?.node
+    }
+
+    /// Of the instances that answer, including this one.
+    pub(crate) fn hosts(&self, node: &Node) -> Vec<Pid<Parking>> {
+        self.overview.lock().nodes.iter().map(|at| node.pid(&Address::new(&*self.name, *at))).collect()
+    }
+
+    /// False if the key is not parked. An instance that misses this shows the key as parked again when it leads.
+    pub(crate) fn unpark(&self, node: &Node, key: &Arc<str>) -> bool {
+        let was_parked = self.parked.lock().remove(key);
+        if was_parked {
+            for host in self.hosts(node) {
+                let _ = host.tell(Parking::Unpark(key.clone()));
+            }
+        }
+        was_parked
     }
 
     pub(crate) fn directory(&self) -> PathBuf {
@@ -279,6 +298,8 @@ pub(crate) trait Factory: Send + Sync {
     fn is_running(&self, node: &Node, type_name: &str, key: &str) -> bool;
     fn event_as_json(&self, version: u16, bytes: &[u8]) -> String;
     fn message_as_json(&self, message: &Encoded) -> String;
+    fn event_from_json(&self, text: &str) -> Result<Vec<u8>, json::ValueError>;
+    fn message_from_json(&self, text: &str) -> Result<Vec<u8>, json::ValueError>;
 }
 
 struct Typed<A: Actor> {
@@ -333,5 +354,13 @@ impl<A: Durable<Message: Wire>> Factory for Typed<A> {
 
     fn message_as_json(&self, message: &Encoded) -> String {
         json::stored::<A::Message>(message.version, &message.bytes)
+    }
+
+    fn event_from_json(&self, text: &str) -> Result<Vec<u8>, json::ValueError> {
+        json::to_stored::<A::Event>(text)
+    }
+
+    fn message_from_json(&self, text: &str) -> Result<Vec<u8>, json::ValueError> {
+        json::to_stored::<A::Message>(text)
     }
 }

@@ -17,6 +17,8 @@ mod budget;
 mod commit;
 mod config;
 mod context;
+mod erasure;
+mod errors;
 mod formats;
 mod host;
 mod http;
@@ -38,7 +40,7 @@ mod tags;
 mod tests;
 
 pub use browse::{ExportPage, KeyPage, KeySummary};
-pub use commit::{Commit, CommitContext};
+pub use commit::{Commit, CommitContext, CommitError, CommitErrorKind};
 pub use config::{Config, SiteConfig};
 pub use context::KeyedContext;
 pub use keyed::Keyed;

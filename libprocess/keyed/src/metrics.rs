@@ -27,7 +27,7 @@ pub(crate) fn register(node: &Node, site: &Site) {
             figures as f64
         });
     };
-    let sums: [(&str, Figure); 10] = [
+    let sums: [(&str, Figure); 12] = [
         ("keyed/replicas", |overview| overview.replicas as u64),
         ("keyed/leaders", |overview| overview.led().count() as u64),
         ("keyed/partitions_without_leader", |overview| overview.without_leader() as u64),
@@ -38,6 +38,8 @@ pub(crate) fn register(node: &Node, site: &Site) {
         ("keyed/outbox_messages", |overview| overview.messages.outbox),
         ("keyed/inbox_messages", |overview| overview.messages.inbox),
         ("keyed/parked_messages", |overview| overview.messages.parked),
+        ("keyed/idempotency_keys", |overview| overview.messages.receipts.rows),
+        ("keyed/idempotency_key_bytes", |overview| overview.messages.receipts.bytes),
     ];
     for (name, figure) in sums {
         over_types(name, figure, u64::saturating_add);

@@ -2,11 +2,16 @@
 
 mod activations;
 mod commit;
+mod congestion;
 mod control;
 mod deferred;
 mod description;
+mod erasure;
+mod expiry;
 mod exports;
+mod failures;
 mod handover;
+mod import;
 mod inbox;
 mod listing;
 mod mail;
@@ -14,11 +19,13 @@ mod outbox;
 mod queue;
 mod receipts;
 mod reminders;
+mod replies;
 mod rounds;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
+    net::SocketAddr,
     ops::Range,
     sync::{
         Arc,
@@ -29,6 +36,7 @@ use std::{
 
 use hashlink::LinkedHashMap;
 use libprocess::{
+    Sender,
     internal::hosted::{self, ParentSpan},
     os::files::Io,
     prelude::*,
@@ -44,21 +52,30 @@ use serde_bytes::ByteBuf;
 use self::{
     activations::Activation,
     commit::Committed,
+    congestion::Congestion,
     deferred::Deferred,
+    expiry::{Expired, Expiry},
     exports::Exports,
+    failures::Failures,
     handover::Handover,
     inbox::Inbox,
-    outbox::{LaneId, Outbox},
+    outbox::{Addressed, LaneId, Outbox, ShipError},
     receipts::{CallId, Receipts},
     reminders::Reminders,
+    replies::{Answer, Caller, Unsent},
     rounds::Rounds,
 };
 pub(crate) use self::{handover::Urgency, mail::Backlog, rounds::PendingWrite};
 use crate::{
     budget::{Limit, SMALL_BYTES},
+    errors::ReadError,
     keyed::KeyedType,
-    protocol::{Deliver, DeliverExtended, Envelope, Scan, Ship, ToExporter},
-    state::{Outcome, State, mail::Incoming, rows::Reminder},
+    protocol::{Congested, Deliver, DeliverExtended, Envelope, Scan, Ship, ToExporter, partition_of},
+    state::{
+        State,
+        mail::Incoming,
+        rows::{IndexEntry, Reminder},
+    },
     tags::Tags,
 };
 
@@ -110,6 +127,11 @@ impl Tenure {
         }
     }
 
+    fn parked_keys(&self) -> BTreeSet<Arc<str>> {
+        let is_own = |key: &&Arc<str>| partition_of(key, self.keyed.config.partitions) == self.partition;
+        self.keyed.parked.lock().iter().filter(is_own).cloned().collect()
+    }
+
     pub(crate) fn has_lease(&self) -> bool {
         self.replica.leading_term() == Some(self.term) || is_fence_disabled()
     }
@@ -124,36 +146,6 @@ fn is_fence_disabled() -> bool {
 #[cfg(not(test))]
 fn is_fence_disabled() -> bool {
     false
-}
-
-/// The reply to a router. If the owner exits, it says whether the call may be repeated.
-#[derive(Debug)]
-pub(crate) struct Caller {
-    reply: Option<Reply<ByteBuf>>,
-    is_delivered: bool,
-    /// For a large message.
-    charge: Option<Charge>,
-}
-
-impl Caller {
-    fn finish(mut self, result: Result<Vec<u8>, AskError>) {
-        match (self.reply.take(), result) {
-            (Some(reply), Ok(bytes)) => reply.send(bytes.into()),
-            // From the actor, these errors do not prove that nothing was handled.
-            (Some(reply), Err(AskError::NoSuchActor)) => reply.refuse(AskError::HandlerFailed),
-            (Some(reply), Err(AskError::Full)) if self.is_delivered => reply.refuse(AskError::HandlerFailed),
-            (Some(reply), Err(cause)) => reply.refuse(cause),
-            (None, _) => {}
-        }
-    }
-}
-
-impl Drop for Caller {
-    fn drop(&mut self) {
-        if let Some(reply) = self.reply.take() {
-            reply.refuse(if self.is_delivered { AskError::ConnectionLost } else { AskError::NoSuchActor });
-        }
-    }
 }
 
 /// The message context of a request.
@@ -171,26 +163,14 @@ struct Request {
     tag: Option<u32>,
 }
 
-/// An actor's reply, which leaves once a later round than `delivered_in` has succeeded.
-pub(crate) struct Answer {
-    caller: Caller,
-    result: Result<Vec<u8>, AskError>,
-    delivered_in: u64,
-}
-
-impl std::fmt::Debug for Answer {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{:?}", self.result.as_ref().map(Vec::len))
-    }
-}
-
 #[derive(Debug)]
 pub(crate) enum Message {
-    Deliver(Deliver),
-    /// With the principal of its sender.
-    DeliverExtended(String, DeliverExtended),
+    /// With the node of its sender.
+    Deliver(Option<SocketAddr>, Deliver),
+    DeliverExtended(Sender, DeliverExtended),
     WakeDeferred,
     Answered(Answer),
+    SendReplies,
     Write(PendingWrite),
     StartRound,
     RoundEnded(Result<Committed, libprocess_raft::Error>),
@@ -199,15 +179,19 @@ pub(crate) enum Message {
         serial: u64,
         is_handled: bool,
     },
-    RemindersRead(io::Result<Vec<Reminder>>),
-    MailLoaded(Result<Box<(Inbox, Rows)>, String>),
+    RemindersRead(Result<Vec<Reminder>, ReadError>),
+    /// Those that are to be tried again now.
+    FailingRemindersRead(Result<Vec<(Arc<str>, IndexEntry)>, ReadError>),
+    MailLoaded(Result<Box<(Inbox, Rows)>, ReadError>),
+    OutboxScanned(Range<u64>, Option<Vec<Addressed>>),
+    Congested(Congested),
     Ship(Ship),
-    Shipped(LaneId, Result<u64, String>),
+    Shipped(LaneId, Result<u64, ShipError>),
     Received {
         is_full: bool,
     },
-    StoredRead(Vec<Arc<str>>, Result<Vec<Incoming>, String>),
-    BacklogRead(Arc<str>, Result<Vec<queue::Entry>, String>),
+    StoredRead(Vec<(Arc<str>, u64)>, Result<Vec<Incoming>, ReadError>),
+    BacklogRead(Arc<str>, Result<Vec<queue::Entry>, ReadError>),
     PageDropped(Arc<str>),
     StoredHandled {
         key: Arc<str>,
@@ -217,14 +201,15 @@ pub(crate) enum Message {
     ReceiptsRead(Vec<CallId>, io::Result<Vec<Option<Vec<u8>>>>),
     CallEnded(CallId, Result<ByteBuf, AskError>),
     ReplyStored(CallId),
-    ExpiredRead(Result<Vec<CallId>, String>),
+    ExpiredRead(Result<Expired, ReadError>),
     Expired {
         has_more: bool,
     },
     Export(ToExporter),
     Scan(Scan),
     Inspect(Arc<str>, Reply<Inspection>),
-    Delete(Arc<str>, Reply<Outcome>),
+    /// An operator's write, which waits until the key's actor has stopped.
+    Overwrite(Arc<str>, PendingWrite),
     /// A [`Control`](crate::protocol::Control) has its reply.
     Controlled,
     /// Another request that was served by a future has its reply.
@@ -246,12 +231,18 @@ pub(crate) struct Owner {
     /// Requests that the actors have and have not answered.
     unanswered: usize,
     rounds: Rounds,
+    unsent: Unsent,
+    failures: Failures,
+    /// Those of this partition that have blocked a thread.
+    parked_keys: BTreeSet<Arc<str>>,
     reminders: Reminders,
     outbox: Outbox,
     inbox: Inbox,
-    /// These two are being read.
+    /// The inbox is being read.
     is_loading: bool,
+    congestion: Congestion,
     receipts: Receipts,
+    expiry: Expiry,
     /// The requests about stored data that are in progress.
     controls: usize,
     exports: Exports,
@@ -264,26 +255,32 @@ impl Actor for Owner {
     type Message = Message;
 
     async fn start(tenure: Arc<Tenure>, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.port(|_, deliver| Message::Deliver(deliver));
+        ctx.port(|sender, deliver| Message::Deliver(sender.address, deliver));
         ctx.port(|_, request| Message::Export(request));
-        ctx.port(|sender, request| Message::DeliverExtended(sender.principal().unwrap_or_default().to_owned(), request));
+        ctx.port(Message::DeliverExtended);
         ctx.port(|_, ship| Message::Ship(ship));
+        ctx.port(|_, notice| Message::Congested(notice));
         ctx.port(|_, scan| Message::Scan(scan));
         hosted::hide_spans(ctx);
         ctx.every(TICK_INTERVAL, Key("tick"), || Message::Tick);
         let mut owner = Owner {
             _counted: tenure.keyed.budget.owners.charge(1),
+            outbox: Outbox::new(&tenure),
+            parked_keys: tenure.parked_keys(),
             tenure,
             actors: LinkedHashMap::new(),
             stopping: 0,
             deferred: Deferred::new(),
             unanswered: 0,
             rounds: Rounds::default(),
+            unsent: Unsent::new(),
+            failures: Failures::default(),
             reminders: Reminders::default(),
-            outbox: Outbox::default(),
             inbox: Inbox::default(),
             is_loading: false,
+            congestion: Congestion::default(),
             receipts: Receipts::default(),
+            expiry: Expiry::default(),
             controls: 0,
             exports: Exports::default(),
             handover: None,
@@ -317,6 +314,9 @@ impl Actor for Owner {
             activation.abort(ctx);
         }
         self.rounds.abandon();
+        for answer in self.unsent.drain(..) {
+            answer.send();
+        }
     }
 
     fn inspect(&self) -> Inspection {
@@ -336,8 +336,8 @@ impl Actor for Owner {
 impl Owner {
     fn dispatch(&mut self, message: Message, origin: Origin, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match message {
-            Message::Deliver(Deliver { epoch, envelope, reply }) => {
-                let request = self.admit(envelope, reply, origin);
+            Message::Deliver(node, Deliver { epoch, envelope, reply }) => {
+                let request = self.admit(envelope, reply, node, origin);
                 self.check_lease()?;
                 match (request.filter(|_| epoch == self.tenure.epoch), &mut self.handover) {
                     (Some(request), Some(handover)) => handover.hold(request),
@@ -345,7 +345,7 @@ impl Owner {
                     (None, _) => {}
                 }
             }
-            Message::DeliverExtended(caller, request) => self.accept_extended(&caller, request, origin, ctx)?,
+            Message::DeliverExtended(sender, request) => self.accept_extended(&sender, request, origin, ctx)?,
             Message::WakeDeferred => {
                 self.check_lease()?;
                 self.wake_deferred(ctx);
@@ -358,12 +358,16 @@ impl Owner {
                     self.stop_unused(ctx);
                 }
             }
+            Message::SendReplies => self.send_replies(ctx),
             Message::Write(write) => self.write(write, ctx),
             Message::StartRound => self.start_round(ctx)?,
             Message::RoundEnded(result) => self.end_round(result, ctx)?,
             Message::Reminded { key, serial, is_handled } => self.on_reminded(&key, serial, is_handled, ctx),
             Message::RemindersRead(result) => self.on_reminders_read(result, ctx)?,
             Message::MailLoaded(result) => self.on_mail_loaded(result, ctx)?,
+            Message::FailingRemindersRead(result) => self.on_failing_reminders_read(result, ctx),
+            Message::OutboxScanned(serials, page) => self.on_outbox_scanned(serials, page, ctx),
+            Message::Congested(notice) => self.congestion.on_notice(notice, ctx.clock().now()),
             Message::Ship(ship) => self.receive(ship, ctx),
             Message::Shipped(lane, result) => self.on_shipped(lane, result, ctx),
             Message::Received { is_full } => self.on_received(is_full),
@@ -385,7 +389,7 @@ impl Owner {
             Message::Export(request) => self.serve_export(request, ctx)?,
             Message::Scan(scan) => self.serve_scan(scan, ctx),
             Message::Inspect(key, reply) => self.inspect_actor(&key, reply, ctx),
-            Message::Delete(key, reply) => self.delete(&key, reply, ctx),
+            Message::Overwrite(key, write) => self.overwrite(&key, write, ctx),
             Message::Controlled => self.controls -= 1,
             Message::Served => {}
             Message::EndHold => self.end_hold(ctx)?,
@@ -395,7 +399,9 @@ impl Owner {
             Message::ContinueHandover => self.continue_handover(ctx)?,
             Message::Tick => {
                 self.check_lease()?;
+                self.update_parked_keys();
                 self.stop_unused(ctx);
+                self.release_all_reminders(ctx);
                 self.read_due_reminders(ctx);
                 self.tick_mail(ctx);
                 self.exports.expire(ctx.clock().now());
@@ -409,7 +415,7 @@ impl Owner {
     }
 
     /// Refuses a large request while those use all their memory.
-    fn admit(&self, envelope: Envelope, reply: Reply<ByteBuf>, origin: Origin) -> Option<Request> {
+    fn admit(&self, envelope: Envelope, reply: Reply<ByteBuf>, node: Option<SocketAddr>, origin: Origin) -> Option<Request> {
         let requests = &self.tenure.keyed.budget.requests;
         let size = envelope.message.bytes.len();
         if size > SMALL_BYTES && requests.is_exceeded() {
@@ -417,7 +423,7 @@ impl Owner {
             return None;
         }
         let charge = (size > SMALL_BYTES).then(|| requests.charge(size as u64));
-        let caller = Caller { reply: Some(reply), is_delivered: false, charge };
+        let caller = Caller { reply: Some(reply), node, is_delivered: false, charge };
         Some(Request { envelope, origin, caller, tag: None })
     }
 

@@ -14,7 +14,10 @@ use serde_bytes::ByteBuf;
 use crate::{
     KeyPage,
     formats::{Encoded, Format, Formats, Versions},
-    state::mail::{Fingerprint, Incoming},
+    state::{
+        batch::Overwrite,
+        mail::{Fingerprint, Incoming},
+    },
 };
 
 /// A router sends only to an owner that it has heard of within this time.
@@ -99,6 +102,65 @@ pub(crate) enum Control {
     List(KeyRange),
     /// Replies whether the key has stored messages, which may not all be deleted yet.
     DropAll,
+    /// Replies with the number of the partition's keys that have had failures, whatever its key.
+    RetryAll,
+    /// Replies whether the key has changed.
+    Import {
+        /// As from [`Control::Describe`].
+        line: Arc<str>,
+        overwrite: Overwrite,
+    },
+    /// Replies with [`Cleared`].
+    Erase,
+}
+
+/// How far the owner has come with deleting all rows of a key.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Cleared {
+    AwaitsInbox,
+    AwaitsReplies,
+    AwaitsOutbox,
+    /// The log has the deletions up to this index.
+    Done {
+        index: u64,
+    },
+}
+
+/// Asks a host whether its files are free of what a partition has deleted up to a log index. The reply has its instance.
+/// Releases before 0.6.0 lack this protocol.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Rewrite {
+    pub(crate) partition: u32,
+    pub(crate) index: u64,
+    pub(crate) may_start: bool,
+    pub(crate) reply: Reply<(u32, RewriteStage)>,
+}
+
+impl Wire for Rewrite {
+    const NAME: &'static str = "libprocess.keyed.rewrite";
+    const VERSION: u16 = 1;
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum RewriteStage {
+    /// Its replica has not applied the index.
+    Behind,
+    Pending,
+    Running,
+    /// Also if it has no replica.
+    Done,
+}
+
+/// To all hosts of a type, about a key that has blocked a thread. Releases before 0.6.0 lack this protocol.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Parking {
+    Park(Arc<str>, Reply<()>),
+    Unpark(Arc<str>),
+}
+
+impl Wire for Parking {
+    const NAME: &'static str = "libprocess.keyed.parking";
+    const VERSION: u16 = 1;
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -130,6 +192,15 @@ pub(crate) struct Ship(pub(crate) Shipment, pub(crate) Reply<Result<u64, String>
 
 impl Wire for Ship {
     const NAME: &'static str = "libprocess.keyed.ship";
+    const VERSION: u16 = 1;
+}
+
+/// From an owner to those that ship to it: their callers must send nothing new for this long. Release 0.5.0 lacks this protocol.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Congested(pub(crate) Duration);
+
+impl Wire for Congested {
+    const NAME: &'static str = "libprocess.keyed.congested";
     const VERSION: u16 = 1;
 }
 

@@ -23,7 +23,7 @@ pub(crate) use self::{
     changes::{Change, Editor, MAX_HISTORY_BYTES, MAX_REMINDERS, Outcome},
     history::{Extent, events_of},
 };
-use crate::formats::Formats;
+use crate::{budget::large_part, formats::Formats};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Command {
@@ -75,6 +75,16 @@ pub(crate) struct Totals {
 impl Totals {
     pub(crate) fn bytes(&self) -> u64 {
         self.history_bytes + self.reminder_bytes + self.mail.bytes()
+    }
+
+    /// No message in the outbox has a higher serial. `None` if that is empty.
+    pub(crate) fn newest_in_outbox(&self) -> Option<u64> {
+        (self.mail.outbox.rows > 0).then_some(self.last_serial)
+    }
+
+    /// The size of the idempotency keys, if they are a large part of all.
+    pub(crate) fn large_receipts(&self) -> Option<u64> {
+        large_part(self.mail.receipts.bytes, self.bytes())
     }
 
     pub(crate) fn reminders(&self) -> u64 {

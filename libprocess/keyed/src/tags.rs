@@ -1,8 +1,17 @@
 //! Tells a write which message its handler has. The owner tags the messages that must take effect only once.
 
-use std::sync::{Arc, atomic::AtomicBool};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
-use libprocess::internal::{collections::LookupMap, hosted};
+use libprocess::internal::{
+    collections::LookupMap,
+    hosted::{self, Detour, Progress},
+};
 use parking_lot::Mutex;
 
 use crate::{formats::Encoded, state::mail::Fingerprint};
@@ -28,9 +37,77 @@ pub(crate) struct Delivery {
     /// The same in all attempts.
     pub(crate) id: u128,
     /// Set once a write with the cause is part of a round. If that round fails, the owner exits.
-    pub(crate) is_recorded: AtomicBool,
+    is_recorded: AtomicBool,
     /// What that write has put into the receipt.
     pub(crate) stored_reply: Mutex<Option<Encoded>>,
+    work: Mutex<Work>,
+}
+
+/// What the actor still has to do for a message, beyond its first handler.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Work {
+    pub(crate) piped: u32,
+    stashed: u32,
+    /// A handler has taken a part of it, and has not succeeded yet.
+    pub(crate) is_running: bool,
+}
+
+impl Work {
+    fn count(&mut self, detour: Detour) -> &mut u32 {
+        match detour {
+            Detour::Pipe => &mut self.piped,
+            Detour::Stash => &mut self.stashed,
+        }
+    }
+}
+
+impl Delivery {
+    pub(crate) fn record(&self) {
+        self.is_recorded.store(true, Relaxed);
+    }
+
+    pub(crate) fn is_recorded(&self) -> bool {
+        self.is_recorded.load(Relaxed)
+    }
+
+    pub(crate) fn work(&self) -> Work {
+        *self.work.lock()
+    }
+
+    pub(crate) fn on_progress(&self, progress: Progress) {
+        let mut work = self.work.lock();
+        match progress {
+            Progress::Left(detour) => *work.count(detour) += 1,
+            Progress::Resumed => work.is_running = true,
+            Progress::Returned(detour) => {
+                *work.count(detour) -= 1;
+                work.is_running = false;
+            }
+        }
+    }
+
+    /// Whether the message is stashed or has piped work, and nothing has been written for it.
+    pub(crate) fn is_unfinished(&self) -> bool {
+        let work = self.work();
+        work.piped + work.stashed > 0 && !self.is_recorded()
+    }
+
+    /// Whether a message that was delivered so long ago is unfinished. Piped work counts for at most `job_time`, since some never
+    /// ends. Then this warns, and the caller must remove the message.
+    pub(crate) fn must_be_kept(&self, key: &str, age: Duration, job_time: Duration) -> bool {
+        if !self.is_unfinished() {
+            return false;
+        }
+        if age < job_time || self.work().stashed > 0 {
+            return true;
+        }
+        tracing::warn!(
+            ?key,
+            "a stored message or reminder counts as handled, though the work that it has piped goes on after {job_time:?}; \
+             write an event before such work, or split it into steps with reminders"
+        );
+        false
+    }
 }
 
 #[derive(Default)]
@@ -44,7 +121,13 @@ struct Table {
 
 impl Tags {
     pub(crate) fn add(self: &Arc<Self>, cause: Cause, id: u128) -> Tag {
-        let delivery = Arc::new(Delivery { cause, id, is_recorded: false.into(), stored_reply: Mutex::default() });
+        let delivery = Arc::new(Delivery {
+            cause,
+            id,
+            is_recorded: false.into(),
+            stored_reply: Mutex::default(),
+            work: Mutex::default(),
+        });
         let mut table = self.0.lock();
         table.last += 1;
         // A message has the lower bits, and 0 means that it has no tag.
@@ -60,12 +143,16 @@ impl Tags {
     pub(crate) fn current(&self) -> Option<Arc<Delivery>> {
         match hosted::current_tag() {
             0 => None,
-            number => self.0.lock().deliveries.get(&number).cloned(),
+            number => self.get(number),
         }
+    }
+
+    pub(crate) fn get(&self, number: u32) -> Option<Arc<Delivery>> {
+        self.0.lock().deliveries.get(&number).cloned()
     }
 }
 
-/// Keep it until the handler has ended, or its message is dropped.
+/// Keep it until the handler and its work have ended, or its message is dropped.
 pub(crate) struct Tag {
     tags: Arc<Tags>,
     /// Later tags have higher ones.

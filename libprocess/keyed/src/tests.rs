@@ -3,15 +3,19 @@
 mod account;
 mod actors;
 mod backups;
+mod blocking;
 mod browsing;
 mod chaos;
 mod commits;
 mod disk;
+mod erasure;
+mod generated;
 mod life_cycle;
 mod parts;
 mod program;
 mod removed;
 mod renaming;
+mod repairs;
 mod storage;
 
 use std::{cell::Cell, time::Duration};

@@ -6,7 +6,7 @@ use std::{net::SocketAddr, path::PathBuf};
 
 use libprocess::{Durable, prelude::*};
 use libprocess_keyed::SiteConfig;
-use mesos_keyed::{Commit, CommitContext, Keyed, KeyedContext, Keys, Site};
+use mesos_keyed::{Commit, CommitContext, CommitErrorKind, Keyed, KeyedContext, Keys, Site};
 
 #[derive(Debug, Serialize, Deserialize)]
 enum Message {
@@ -71,6 +71,17 @@ impl Actor for Account {
             }
             Message::Credit(amount) => ctx.persist(self, Event::Credited(amount)).await?,
             Message::Balance(_) | Message::AddInterest => {}
+        }
+        Ok(())
+    }
+}
+
+impl Account {
+    async fn push_back(&mut self, commit: Commit<Self>, reply: Reply<bool>, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        match ctx.commit_and_reply(self, commit, reply, true).await {
+            Ok(()) => {}
+            Err(error) if error.kind() == CommitErrorKind::TooLarge => error.into_reply().send(false),
+            Err(error) => error.push_back()?,
         }
         Ok(())
     }

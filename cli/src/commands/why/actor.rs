@@ -18,7 +18,7 @@ use crate::{
 
 pub(super) async fn explain(cluster: &Remote, args: &ActorArgs, as_json: bool) -> Result<(), Failure> {
     let stored = stored_data(cluster, &args.actor).await.unwrap_or_default();
-    let explanations = [explain_inbox, explain_outbox, explain_full_inbox];
+    let explanations = [explain_start, explain_inbox, explain_reminder, explain_outbox, explain_full_inbox];
     if let Some((cause, fix)) = explanations.iter().find_map(|explain| explain(&args.actor, &stored)) {
         let lines = [cause.clone(), format!("fix: {fix}")].map(|line| printable(&line));
         let report =
@@ -32,6 +32,9 @@ pub(super) async fn explain(cluster: &Remote, args: &ActorArgs, as_json: bool) -
              something holds them up",
             args.actor
         )))?;
+    }
+    if !as_json && let Some(reason) = stored["last_failure"]["reason"].as_str() {
+        output::line(printable(&format!("the last failure of {} was: {reason}", args.actor)))?;
     }
     let (address, name) = cluster.locate_actor(&args.actor).await?;
     // A report omits idle actors, so only this tells whether the actor exists.
@@ -48,17 +51,45 @@ pub(super) async fn explain(cluster: &Remote, args: &ActorArgs, as_json: bool) -
     if as_json { output::json(&serde_json::json!(explanation)) } else { output::line(text(&explanation)) }
 }
 
-/// The cause and the fix, if the key's first stored message has failed.
+/// The cause and the fix, if the key's last start has failed.
+fn explain_start(actor: &str, stored: &Value) -> Option<(String, String)> {
+    let starts = stored["last_failure"]["failed_starts"].as_u64().filter(|starts| *starts > 0)?;
+    let cause = format!("{actor} has failed {starts} times to start{}", last_failure(stored));
+    let fix = "deploy a fix; or remove the cause, and use `mesos keys retry`; or repair its events with `mesos keys export` and \
+               `mesos keys import`";
+    Some((cause, fix.to_owned()))
+}
+
+/// The end of a sentence. Release 0.5.0 keeps no failures.
+fn last_failure(stored: &Value) -> String {
+    let reason = stored["last_failure"]["reason"].as_str();
+    reason.map(|reason| format!("; its last failure was: {reason}")).unwrap_or_default()
+}
+
+/// The same, if one of its reminders has failed.
+fn explain_reminder(actor: &str, stored: &Value) -> Option<(String, String)> {
+    let reminder = list(stored, "reminders").find(|reminder| reminder["failures"].is_number())?;
+    let cause = format!(
+        "{actor} has failed {} times to handle the reminder {}{}",
+        reminder["failures"],
+        reminder["name"],
+        last_failure(stored)
+    );
+    Some((cause, "remove the cause or deploy a fix, and then use `mesos keys retry`".to_owned()))
+}
+
+/// The same, if one of its stored messages has failed.
 fn explain_inbox(actor: &str, stored: &Value) -> Option<(String, String)> {
-    let first = list(stored, "inbox").next().filter(|first| first["failures"] != 0)?;
+    let first = list(stored, "inbox").find(|first| first["failures"] != 0)?;
     let is_parked = first["is_parked"] == true;
     let cause = format!(
-        "{actor} has failed {} times to handle {} from {}; it is {}, and holds up {} more stored messages",
+        "{actor} has failed {} times to handle {} from {}; it is {}, and holds up {} more stored messages{}",
         first["failures"],
         shorten(&first["message"].to_string(), 200),
         first["from"].as_str().unwrap_or_default(),
         if is_parked { "parked" } else { "tried again" },
         inbox_length(stored) - 1,
+        last_failure(stored),
     );
     let fix = "find the handler's error with `mesos exits` or `mesos logs`, and then deploy a fix, or use `mesos keys retry` \
                or `mesos keys drop [--all]`";
@@ -107,6 +138,17 @@ mod tests {
         stored["outbox_problem"] = "it has no leader".into();
         assert!(explain_inbox("a", &stored).unwrap().0.ends_with("holds up 8999 more stored messages"));
         assert_eq!(explain_outbox("a", &stored).unwrap().0, "a has 2 messages in its outbox; it has no leader");
+    }
+
+    #[test]
+    fn failed_start_and_reminder_name_the_last_failure() {
+        let mut stored =
+            json!({ "reminders": [{ "name": "fee" }], "last_failure": { "reason": "boom", "failed_starts": 0 } });
+        assert_eq!((explain_start("a", &stored), explain_reminder("a", &stored)), (None, None));
+        stored["reminders"][0]["failures"] = 2.into();
+        stored["last_failure"]["failed_starts"] = 3.into();
+        assert_eq!(explain_start("a", &stored).unwrap().0, "a has failed 3 times to start; its last failure was: boom");
+        assert!(explain_reminder("a", &stored).unwrap().0.ends_with("\"fee\"; its last failure was: boom"));
     }
 
     #[test]

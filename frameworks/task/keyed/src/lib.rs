@@ -18,8 +18,8 @@ mod revisions;
 pub mod testing;
 
 pub use libprocess_keyed::{
-    CallError, Commit, CommitContext, Config, DeleteTypeError, ExportPage, KeyPage, KeySummary, Keyed, KeyedContext, Keys,
-    Site,
+    CallError, Commit, CommitContext, CommitError, CommitErrorKind, Config, DeleteTypeError, ExportPage, KeyPage,
+    KeySummary, Keyed, KeyedContext, Keys, Site,
 };
 pub use mesos_task::{Client, Error};
 

@@ -3,7 +3,7 @@
 use std::{env, path::PathBuf, process::ExitCode};
 
 use libprocess::prelude::*;
-use libprocess_keyed::{Site, SiteConfig};
+use libprocess_keyed::{Site, SiteConfig, internal::SiteConfigInternal};
 use mesos_protocol::internal::task_nodes::keyed::{DIRECTORY, SETTINGS_FILE};
 
 use crate::{
@@ -49,6 +49,13 @@ pub fn return_large_blocks() {
     }
 }
 
+/// Only a restart frees the thread. A graceful shutdown would wait for it.
+fn exit_blocked(actor: &str) -> ! {
+    tracing::error!("exiting, because {actor:?} blocks a thread");
+    libprocess::internal::subscriber::flush();
+    std::process::exit(1)
+}
+
 pub(crate) async fn start_instance(
     node: &Node,
     sandbox: PathBuf,
@@ -58,7 +65,7 @@ pub(crate) async fn start_instance(
     let settings = read_settings(node, &sandbox).await?;
     let directory = volume.join(DIRECTORY);
     let revisions = Revisions::open(&*node.disk(), &directory, settings.revision.unwrap_or(0)).await?;
-    let mut config = SiteConfig::new(settings.instance, settings.instances, directory);
+    let mut config = SiteConfig::new(settings.instance, settings.instances, directory).exit_when_blocked(exit_blocked);
     config = match settings.resources {
         Some(resources) => config.memory_bytes(resources.memory_bytes).disk_bytes(resources.volume_bytes),
         None => config.max_state_bytes(settings.max_state_bytes),

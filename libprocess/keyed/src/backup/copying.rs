@@ -226,7 +226,7 @@ impl<'a> PartitionCopy<'a> {
         let pulled = self.file.pull(source.owner.address().node, source.export, !source.has_begun).await;
         let pulled = pulled.map_err(Failure::Depot)?.map_err(Failure::Source)?;
         source.has_begun = true;
-        self.marks.note(&pulled.marks).map_err(Failure::Source)?;
+        self.marks.note(&pulled.marks).map_err(|damage| Failure::Source(damage.to_string()))?;
         Ok(pulled.is_complete)
     }
 

@@ -17,7 +17,10 @@ use libprocess_raft::internal::table::Rows;
 use serde_bytes::ByteBuf;
 
 use super::{holders::Holders, outboxes::Arrived};
-use crate::{formats::Formats, state::v1};
+use crate::{
+    errors::Damage,
+    {formats::Formats, state::v1},
+};
 
 const WHOLE_FORMAT: u32 = 1;
 const FORMAT: u32 = 2;
@@ -32,7 +35,7 @@ pub(crate) enum FileError {
     #[error("it is damaged; use another backup")]
     Damaged,
     #[error("it is damaged ({0}); use another backup")]
-    InvalidRow(String),
+    InvalidRow(Damage),
     #[error("it is damaged, or belongs to another partition; use another backup")]
     OutOfOrder,
     #[error("it ends early; use a complete backup")]
@@ -126,6 +129,15 @@ pub(super) async fn has_format_1(location: &Location) -> bool {
 }
 
 impl Reader {
+    /// Of the next record. A file of format 1 has no positions, and no stored messages that would need them.
+    pub(super) fn position(&self) -> u64 {
+        self.offset
+    }
+
+    pub(super) fn seek(&mut self, position: u64) {
+        self.offset = position;
+    }
+
     /// Reads [`Record::Start`], and also returns the backup's number of partitions.
     pub(crate) async fn open(location: Location, expected: u32) -> Result<(Reader, u32), FileError> {
         let converted = match (location.format().await?, &location) {

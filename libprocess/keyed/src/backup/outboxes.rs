@@ -3,13 +3,14 @@
 //! Serials and marks belong to pairs of partitions. So each file says how far its outbox has arrived at each receiver. A restore
 //! keeps only the later messages, gives them new serials, and drops all marks.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use libprocess::prelude::*;
 use libprocess_raft::internal::table::{RowChange, Rows};
 use serde_bytes::ByteBuf;
 
 use crate::{
+    errors::Damage,
     protocol::partition_of,
     state::mail::{self, OutboxKey, Outgoing},
 };
@@ -19,7 +20,7 @@ use crate::{
 pub(super) struct Marks(BTreeMap<ByteBuf, u64>);
 
 impl Marks {
-    pub(super) fn note(&mut self, rows: &Rows) -> Result<(), String> {
+    pub(super) fn note(&mut self, rows: &Rows) -> Result<(), Damage> {
         for (row, change) in rows.iter().filter(|(row, _)| row.first() == Some(&mail::MARK)) {
             self.0.insert(row.clone(), mail::decode(change.bytes())?);
         }
@@ -54,45 +55,58 @@ impl Arrived {
     }
 }
 
-/// Collects the outbox of the file that is being restored.
+/// What a first pass over a file learns of its outbox, which may be larger than the memory. A second pass restores it.
+///
+/// Deletions need no attention, because a message is deleted only after it has arrived.
 #[derive(Default)]
-pub(super) struct Outboxes {
-    /// Messages and their formats.
-    rows: BTreeMap<Vec<u8>, RowChange>,
-    last_serial: u64,
+pub(super) struct Outbox {
+    formats: BTreeMap<ByteBuf, RowChange>,
+    /// The lowest and the highest serial. `None` if there are no messages.
+    serials: Option<(u64, u64)>,
+    pub(super) arrived: Arrived,
 }
 
-impl Outboxes {
+impl Outbox {
     /// Takes the rows that belong to a partition, and leaves those that belong to a key.
-    pub(super) fn take_from(&mut self, rows: &mut Rows) {
+    pub(super) fn take_from(&mut self, rows: &mut Rows) -> Result<(), Damage> {
         for (row, change) in
             rows.extract_if(.., |(row, _)| matches!(row.first(), Some(&(mail::OUTBOX | mail::FORMAT | mail::MARK))))
         {
-            if change == RowChange::Delete || row.first() == Some(&mail::MARK) {
-                self.rows.remove(row.as_slice());
-            } else {
-                self.rows.insert(row.into_vec(), change);
+            if row.first() == Some(&mail::FORMAT) {
+                self.formats.insert(row, change);
+            } else if is_message(&row, &change) {
+                let serial = OutboxKey::decode(&row)?.serial;
+                let (lowest, highest) = self.serials.unwrap_or((serial, serial));
+                self.serials = Some((lowest.min(serial), highest.max(serial)));
             }
         }
+        Ok(())
     }
 
-    /// At the end of a file, returns the rows that each sending key needs in its partition.
-    pub(super) fn settle(&mut self, arrived: &Arrived) -> Result<Vec<(String, Rows)>, String> {
-        let rows = std::mem::take(&mut self.rows);
+    /// The number of new serials that its messages take.
+    pub(super) fn span(&self) -> u64 {
+        self.serials.map_or(0, |(lowest, highest)| highest - lowest + 1)
+    }
+
+    /// Returns the rows that each sending key needs in its partition. Their serials are above `base`, and keep their order.
+    pub(super) fn settle(&self, rows: Rows, base: u64) -> Result<Vec<(Arc<str>, Rows)>, Damage> {
+        let Some((lowest, _)) = self.serials else { return Ok(Vec::new()) };
         let mut settled = Vec::new();
-        for (row, value) in rows.range(mail::all(mail::OUTBOX)) {
-            let message = OutboxKey::decode(row)?;
-            if arrived.has(&message) {
+        for (row, value) in rows.into_iter().filter(|(row, change)| is_message(row, change)) {
+            let message = OutboxKey::decode(&row)?;
+            if self.arrived.has(&message) {
                 continue;
             }
             let outgoing: Outgoing = mail::decode(value.bytes())?;
-            let format_row = mail::format_row(outgoing.format);
-            let format = rows.get(&format_row).ok_or("the format of a stored message is missing")?;
-            self.last_serial += 1;
-            let row = OutboxKey { serial: self.last_serial, ..message }.encode();
-            settled
-                .push((outgoing.from.to_string(), vec![(format_row.into(), format.clone()), (row.into(), value.clone())]));
+            let format_row = ByteBuf::from(mail::format_row(outgoing.format));
+            let format = self.formats.get(&format_row).ok_or(Damage::Missing)?.clone();
+            let row = OutboxKey { serial: base + 1 + (message.serial - lowest), ..message }.encode();
+            settled.push((outgoing.from, vec![(format_row, format), (row.into(), value)]));
         }
         Ok(settled)
     }
+}
+
+fn is_message(row: &[u8], change: &RowChange) -> bool {
+    row.first() == Some(&mail::OUTBOX) && *change != RowChange::Delete
 }

@@ -156,7 +156,7 @@ impl<'a> RemovedType<'a> {
                 Record::Rows(rows) => {
                     let bytes = rows.iter().map(|(row, change)| row_size(row, change)).sum();
                     self.site.budget.tables.pace_transfer(&self.site.node, bytes).await;
-                    marks.note(rows).map_err(unreadable)?;
+                    marks.note(rows).map_err(|damage| unreadable(damage.to_string()))?;
                 }
                 Record::Start { .. } | Record::Arrived(_) => {}
             }

@@ -19,7 +19,7 @@ use super::{
     depot::{file_numbers, id_of_parts},
     file::{self, FileError, Location, Reader, Record},
     holders::Holders,
-    outboxes::{Arrived, Outboxes},
+    outboxes::Outbox,
 };
 use crate::{
     Site,
@@ -59,12 +59,13 @@ struct Targets {
     partitions: u32,
     tables: BTreeMap<u32, (SeedTable, Rows)>,
     buffered: usize,
-    outboxes: Outboxes,
+    /// The outboxes of the earlier files have the serials up to this.
+    last_serial: u64,
 }
 
 impl Targets {
     fn new(partitions: u32) -> Targets {
-        Targets { partitions, tables: BTreeMap::new(), buffered: 0, outboxes: Outboxes::default() }
+        Targets { partitions, tables: BTreeMap::new(), buffered: 0, last_serial: 0 }
     }
 
     fn push(&mut self, partition: u32, row: ByteBuf, change: RowChange) {
@@ -74,8 +75,8 @@ impl Targets {
         }
     }
 
-    fn settle_outbox(&mut self, arrived: &Arrived) -> Result<(), FileError> {
-        for (key, rows) in self.outboxes.settle(arrived).map_err(FileError::InvalidRow)? {
+    fn add_messages(&mut self, rows: Rows, outbox: &Outbox) -> Result<(), FileError> {
+        for (key, rows) in outbox.settle(rows, self.last_serial).map_err(FileError::InvalidRow)? {
             for (row, change) in rows {
                 self.push(partition_of(&key, self.partitions), row, change);
             }
@@ -83,8 +84,8 @@ impl Targets {
         Ok(())
     }
 
-    fn add(&mut self, mut rows: Rows) -> Result<(), FileError> {
-        self.outboxes.take_from(&mut rows);
+    fn add(&mut self, mut rows: Rows, outbox: &mut Outbox) -> Result<(), FileError> {
+        outbox.take_from(&mut rows).map_err(FileError::InvalidRow)?;
         for (row, change) in rows {
             let key = rows::actor_key(&row).map_err(FileError::InvalidRow)?;
             self.push(partition_of(key, self.partitions), row, change);
@@ -150,16 +151,29 @@ impl Files {
     async fn read(&self, number: u32, keyed: &KeyedType, targets: &mut Targets) -> Result<Formats, RestoreError> {
         let failed = |cause| self.fail(number, cause);
         let (mut reader, _) = self.reader(number).await?;
+        let mut outbox = Outbox::default();
+        let mut first_message = reader.position();
         let formats = loop {
+            if outbox.span() == 0 {
+                first_message = reader.position();
+            }
             match reader.next().await.map_err(failed)? {
-                Record::Rows(rows) => targets.add(rows).map_err(failed)?,
-                Record::Arrived(arrived) => targets.settle_outbox(&arrived).map_err(failed)?,
+                Record::Rows(rows) => targets.add(rows, &mut outbox).map_err(failed)?,
+                Record::Arrived(arrived) => outbox.arrived = arrived,
                 Record::End(formats) => break formats,
                 Record::Start { .. } => return Err(failed(FileError::OutOfOrder)),
             }
             targets.write_if_full().await?;
         };
         formats.check(keyed.types).map_err(|cause| RestoreError::OtherProgram { name: keyed.public_name.clone(), cause })?;
+        if outbox.span() > 0 {
+            reader.seek(first_message);
+            while let Record::Rows(rows) = reader.next().await.map_err(failed)? {
+                targets.add_messages(rows, &outbox).map_err(failed)?;
+                targets.write_if_full().await?;
+            }
+            targets.last_serial += outbox.span();
+        }
         Ok(formats)
     }
 }

@@ -32,6 +32,9 @@ pub(crate) struct Manifest {
     pub(super) restore: Restore,
     /// Of the local replicas, so that a program that cannot read them fails at its start.
     pub(super) formats: Formats,
+    /// The keys that have [blocked a thread](super::blocking). Release 0.5.0 ignores them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) parked: BTreeSet<Arc<str>>,
 }
 
 /// Why a type cannot use its directory.
@@ -88,6 +91,7 @@ impl Manifest {
             formed: BTreeSet::new(),
             restore: if has_backup && (instance == 0 || has_part) { Restore::Begun } else { Restore::None },
             formats: Formats::default(),
+            parked: BTreeSet::new(),
         });
         if stored.instance != instance {
             return Err(ManifestError::OtherInstance { stored: stored.instance, own: instance });
@@ -126,6 +130,7 @@ impl Host {
     pub(super) async fn update_manifest(&mut self, overview: &Overview, ctx: &mut Context<Self>) -> Result<(), Exit> {
         let mut manifest = self.manifest.clone();
         manifest.formed.extend(self.peers.live().flat_map(|peer| &peer.report.formed));
+        manifest.parked.clone_from(&self.keyed.parked.lock());
         // Only replicas that have caught up show that a backup was adopted, or that old reminders are gone.
         if overview.waiting_for.is_none() {
             manifest.formats.reminders.clear();

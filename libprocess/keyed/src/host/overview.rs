@@ -10,7 +10,7 @@ use crate::{
     formats::Versions,
     needs::Needs,
     protocol::{Led, Member, Report},
-    state::Summary,
+    state::{Summary, mail::Count},
 };
 
 /// Longer than forming a partition, or restarting its instances.
@@ -58,6 +58,8 @@ pub(crate) struct MessageCounts {
     pub(crate) outbox: u64,
     pub(crate) inbox: u64,
     pub(crate) parked: u64,
+    /// Of the calls with an idempotency key.
+    pub(crate) receipts: Count,
 }
 
 impl Overview {
@@ -72,6 +74,12 @@ impl Overview {
     /// The partitions that this node leads.
     pub(crate) fn led(&self) -> impl Iterator<Item = &Led> {
         self.partitions.iter().filter(|view| view.leader == Some(self.instance)).map(|view| &view.led)
+    }
+
+    /// A partition's leader and members. `None` if it has no leader.
+    pub(crate) fn members_of(&self, partition: u32) -> Option<(u32, Vec<u32>)> {
+        let view = self.partitions.get(partition as usize)?;
+        Some((view.leader?, view.led.replicas.iter().map(|member| member.instance).collect()))
     }
 
     pub(crate) fn starting() -> Overview {
@@ -190,6 +198,7 @@ impl Host {
             tenure.replica.read(|state| {
                 counts.outbox += state.summary.totals.mail.outbox.rows;
                 counts.inbox += state.summary.totals.mail.inbox.rows;
+                counts.receipts += state.summary.totals.mail.receipts;
             });
             counts.parked += tenure.backlog.lock().parked;
         }

@@ -13,7 +13,9 @@ use libprocess::{
 use super::{Host, peers::instance_of, replicas::Partition};
 use crate::{
     budget::{Limit, LimitCause, REPLICA_DISK_BYTES, Stored},
+    errors::explain_receipts,
     needs::Needs,
+    protocol::RewriteStage,
 };
 
 /// All types report the volume under one source, and the memory under another.
@@ -57,6 +59,7 @@ impl Host {
         for (number, partition) in &self.partitions {
             let bytes = partition.bytes().max(self.peers.leader_of(*number).map_or(0, |(_, led)| led.bytes));
             stored.total += REPLICA_DISK_BYTES + bytes.max(partition.file_share());
+            stored.receipts += partition.replica.read(|state| state.summary.totals.mail.receipts.bytes);
             stored.largest = stored.largest.max(bytes);
         }
         self.keyed.budget.set_stored(&self.keyed.name, stored);
@@ -78,6 +81,27 @@ impl Host {
         }
     }
 
+    /// See [`Rewrite`](crate::protocol::Rewrite).
+    pub(super) fn rewrite(&self, number: u32, index: u64, may_start: bool) -> RewriteStage {
+        if self.damage(number).is_some() {
+            return RewriteStage::Behind;
+        }
+        let Some(Partition { replica, space, .. }) = self.partitions.get(&number) else { return RewriteStage::Done };
+        let erasure = space.erasure();
+        if erasure.done >= index {
+            RewriteStage::Done
+        } else if erasure.running.is_some() {
+            RewriteStage::Running
+        } else if replica.status().applied < index {
+            RewriteStage::Behind
+        } else if may_start {
+            space.request_erasure(index);
+            RewriteStage::Running
+        } else {
+            RewriteStage::Pending
+        }
+    }
+
     /// Compares the memory and the volume with this instance's share of the replicas, which new types and scaling change.
     pub(super) fn check_needs(&mut self, node: &Node) {
         let Some(needs) = self.keyed.needs() else { return };
@@ -87,7 +111,7 @@ impl Host {
         // This has no kind of its own, because masters and clients of release 0.5.0 reject a report with an unknown kind.
         let condition = match memory_bytes {
             Some(bytes) if bytes < needs.memory_bytes => Some(Condition::new(Kind::StorageLow, needs.explain_memory(bytes))),
-            _ => None,
+            _ => self.keyed.budget.explain_shortage(node.clock().now()).map(|text| Condition::new(Kind::StorageLow, text)),
         };
         node.conditions().set(MEMORY_SOURCE, condition);
     }
@@ -132,7 +156,9 @@ impl Host {
             }
             LimitCause::InMemory | LimitCause::MaxStateBytes => is_near(partition.bytes(), limit.bytes),
         };
-        is_near.then(|| limit.explain())
+        is_near.then(|| {
+            limit.explain() + &explain_receipts(partition.replica.read(|state| state.summary.totals.large_receipts()))
+        })
     }
 
     fn is_volume_low(&self) -> bool {
@@ -146,7 +172,8 @@ impl Host {
         }
         let usage = self.keyed.budget.usage();
         let advice = Limit { bytes: usage.capacity, cause: LimitCause::Volume(self.instance) }.explain();
-        Some(format!("keyed actors use {} of their {} MiB: {advice}", usage.used >> 20, usage.capacity >> 20))
+        let receipts = explain_receipts(self.keyed.budget.large_receipts());
+        Some(format!("keyed actors use {} of their {} MiB: {advice}{receipts}", usage.used >> 20, usage.capacity >> 20))
     }
 
     pub(super) fn update_conditions(&self, node: &Node) {

@@ -1,6 +1,10 @@
 //! Starts a key's actor for its first message, restarts it with its queued messages, and stops it when it is unused.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::VecDeque,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use libprocess::{
     internal::hosted::{Hosted, with_span},
@@ -8,21 +12,17 @@ use libprocess::{
     wire::Term,
 };
 
-use super::{Answer, Message, Owner, PendingWrite, Request, reminders::Firing};
-use crate::{
-    awake::Awake,
-    context::Storage,
-    protocol::actor_name,
-    state::{Change, Outcome, batch::Operation},
-    tags::Tag,
+use super::{
+    Answer, Message, Owner, PendingWrite, Request,
+    reminders::{Blame, Firing},
+    replies::counted_reply,
 };
+use crate::{awake::Awake, context::Storage, protocol::actor_name, tags::Tag};
 
 /// Busy actors cannot be stopped, so a partition may exceed its share of `max_active` by this many.
 const MAX_EXCESS: usize = 16_384;
 /// One search for unused actors passes over this many busy ones.
 const MAX_SKIPPED: usize = 8;
-/// Piped futures keep an actor awake for at most this long after its last call, because some never end.
-const MAX_JOB_TIME: Duration = mins(10);
 
 #[derive(PartialEq)]
 enum Stage {
@@ -30,6 +30,20 @@ enum Stage {
     Stopping,
     /// The next incarnation waits for this one's writes, since it must recover them.
     Exited(Exit),
+}
+
+/// How an incarnation has ended.
+#[derive(Clone, Copy)]
+pub(super) struct Ending {
+    pub(super) has_failed: bool,
+    /// The owner had not told it to stop.
+    pub(super) is_own: bool,
+    /// It has failed after a write was refused for lack of capacity.
+    pub(super) is_pushed_back: bool,
+}
+
+impl Ending {
+    pub(super) const FAILURE: Ending = Ending { has_failed: true, is_own: true, is_pushed_back: false };
 }
 
 pub(super) struct Activation {
@@ -50,8 +64,11 @@ pub(super) struct Activation {
     pub(super) reminder: Option<Firing>,
     /// Of the last answered call with an idempotency key.
     pub(super) last_call: Option<Tag>,
-    /// Requests to delete the key once this incarnation has exited.
-    deletions: Vec<Reply<Outcome>>,
+    /// Whether this incarnation has been told to stop.
+    is_finished: bool,
+    is_overwritten: bool,
+    /// An operator's deletions and imports, which wait until this incarnation has exited.
+    overwrites: VecDeque<PendingWrite>,
 }
 
 impl Activation {
@@ -76,6 +93,7 @@ impl Activation {
     /// The actor handles its queued messages first.
     pub(super) fn finish(&mut self, ctx: &mut Context<Owner>) {
         self.stage = Stage::Stopping;
+        self.is_finished = true;
         self.awake.release();
         ctx.finish_child(&self.actor.untyped());
     }
@@ -120,6 +138,9 @@ impl Owner {
     pub(super) fn activate(&mut self, key: &Arc<str>, ctx: &mut Context<Self>) -> Result<&mut Activation, AskError> {
         let now = ctx.clock().now();
         if !self.actors.contains_key(key) {
+            if self.parked_keys.contains(key) {
+                return Err(AskError::HandlerFailed);
+            }
             self.stop_unused(ctx);
             if self.actors.len() >= self.max_active() + MAX_EXCESS {
                 return Err(AskError::Full);
@@ -137,9 +158,12 @@ impl Owner {
                 restarts_left: 0,
                 reminder: None,
                 last_call: None,
-                deletions: Vec::new(),
+                is_finished: false,
+                is_overwritten: false,
+                overwrites: VecDeque::new(),
             };
             self.actors.insert(key.clone(), activation);
+            self.inbox.end_rest(key, now);
         }
         let activation = self.actors.to_back(key).expect("the key is active");
         activation.last_used = now;
@@ -160,7 +184,7 @@ impl Owner {
         let delivered = if is_paused || !activation.is_running() || !activation.waiting.is_empty() {
             Err(AskError::NoSuchActor)
         } else if envelope.has_reply {
-            let (reply, awaited) = Reply::pair();
+            let (reply, awaited) = counted_reply(keyed.budget.clone(), origin.deadline);
             answer = Some(awaited);
             let term = origin.deadline.map(|ends| Term { asked: activation.last_used, ends });
             with_span(origin.span, || keyed.factory.deliver(&activation.actor, &envelope.message, Some(reply), term, *tag))
@@ -184,8 +208,7 @@ impl Owner {
         self.unanswered += 1;
         ctx.pipe(reply.while_wanted(answer), move |result| {
             drop(open);
-            let result =
-                if awake.may_reply() { result.unwrap_or(Err(AskError::TimedOut)) } else { Err(AskError::HandlerFailed) };
+            let result = awake.vet(result.unwrap_or(Err(AskError::TimedOut)));
             Message::Answered(Answer { caller, result, delivered_in })
         });
     }
@@ -193,6 +216,7 @@ impl Owner {
     /// Stops the actors that have been idle for long, and the least recently used ones above the limits.
     pub(super) fn stop_unused(&mut self, ctx: &mut Context<Self>) {
         let now = ctx.clock().now();
+        let job_time = self.tenure.keyed.config.limits.job_time;
         let mut skipped = 0;
         while skipped < MAX_SKIPPED
             && let Some((key, oldest)) = self.actors.front()
@@ -204,10 +228,10 @@ impl Owner {
             let activation = self.actors.to_back(&key).expect("the key is active");
             activation.last_used = now;
             let has_jobs = activation.awake.has_jobs();
-            let awaits_jobs = has_jobs && now < activation.last_message + MAX_JOB_TIME;
+            let awaits_jobs = has_jobs && now < activation.last_message + job_time;
             if activation.may_stop() && activation.actor.is_idle() && !awaits_jobs {
                 if has_jobs {
-                    tracing::warn!(?key, "an actor goes to sleep after {MAX_JOB_TIME:?}, which cancels its piped futures");
+                    tracing::warn!(?key, "an actor goes to sleep after {job_time:?}, which cancels its piped futures");
                 }
                 activation.finish(ctx);
                 self.stopping += 1;
@@ -217,17 +241,20 @@ impl Owner {
         }
     }
 
-    /// Stops the key's actor first. Until the deletion is stored, its activation holds new requests back.
-    pub(super) fn delete(&mut self, key: &Arc<str>, reply: Reply<Outcome>, ctx: &mut Context<Self>) {
+    /// Stops the key's actor first. Until the write is stored, its activation holds new requests back.
+    pub(super) fn overwrite(&mut self, key: &Arc<str>, write: PendingWrite, ctx: &mut Context<Self>) {
         if self.handover.is_some() {
-            return reply.refuse(AskError::NoSuchActor);
+            return write.refuse(AskError::NoSuchActor);
+        }
+        if self.parked_keys.contains(key) && !self.actors.contains_key(key) {
+            return self.write(write, ctx);
         }
         let activation = match self.activate(key, ctx) {
             Ok(activation) => activation,
-            Err(cause) => return reply.refuse(cause),
+            Err(cause) => return write.refuse(cause),
         };
-        activation.deletions.retain(Reply::is_wanted);
-        activation.deletions.push(reply);
+        activation.overwrites.retain(|write| write.reply.as_ref().is_some_and(Reply::is_wanted));
+        activation.overwrites.push_back(write);
         if activation.is_running() {
             activation.finish(ctx);
             self.stopping += 1;
@@ -255,38 +282,44 @@ impl Owner {
 
     fn restart_or_remove(&mut self, key: Arc<str>, ctx: &mut Context<Self>) {
         if let Some(activation) = self.actors.get_mut(&key)
-            && let Some(reply) = activation.deletions.pop()
+            && let Some(write) = activation.overwrites.pop_front()
         {
-            let operation = Operation::Change { key, change: Change::Forget, effects: None };
+            activation.is_overwritten = true;
             let awake = Some(activation.awake.clone());
-            return self.write(PendingWrite { operation, wire: None, awake, reply: Some(reply) }, ctx);
+            return self.write(PendingWrite { awake, ..write }, ctx);
         }
         let Some(mut activation) = self.actors.remove(&key) else { return };
         self.stopping -= 1;
-        let has_failed = !matches!(&activation.stage, Stage::Exited(reason) if reason.is_orderly());
+        let had_started = activation.actor.had_started();
+        let ending = self.record_exit(&key, &activation, had_started, ctx);
+        self.return_held(&key, &activation.actor, ending, ctx);
+        self.return_held_reminders(&key, &mut activation, ending, ctx);
+
         let has_messages = activation.actor.has_messages();
-        let may_restart = activation.actor.had_started() && activation.restarts_left > 0;
+        // An incarnation that failed to start has left its messages to one that gets the operator's data.
+        let may_restart = (had_started || activation.is_overwritten) && activation.restarts_left > 0;
         let next = if has_messages && may_restart { self.spawn(&key, ctx).ok() } else { None };
-        if has_failed {
-            activation.actor.count_restart();
-        }
         match (activation.reminder.take(), &next) {
             // The reminder may still be in the mailbox.
             (Some(mut firing), Some((actor, _))) => {
-                firing.has_failed |= has_failed;
+                firing.has_failed |= ending.has_failed;
                 activation.reminder = Some(firing.watch(actor, ctx));
             }
-            (Some(firing), _) if firing.has_failed || has_failed || has_messages => self.postpone_reminder(firing, ctx),
+            (Some(firing), _) if firing.has_failed || ending.has_failed || has_messages => {
+                self.postpone_reminder(firing, Blame::of(ending), ctx);
+            }
             (Some(firing), _) => self.complete_reminder(firing, ctx),
             (None, _) => {}
         }
-        self.on_stored_exit(&key, has_failed, has_messages, next.as_ref().map(|(actor, _)| actor), ctx);
+        self.on_stored_exit(&key, ending, has_messages, next.as_ref().map(|(actor, _)| actor), ctx);
         let waiting = std::mem::take(&mut activation.waiting);
         match next {
             Some((actor, awake)) => {
                 activation.actor = actor;
                 activation.awake = awake;
                 activation.stage = Stage::Running;
+                activation.is_finished = false;
+                activation.is_overwritten = false;
                 activation.restarts_left -= 1;
                 self.actors.insert(key, activation);
             }
@@ -296,5 +329,22 @@ impl Owner {
         for request in waiting {
             self.deliver(request, ctx);
         }
+        // Only now, so that no delivery finds the key between two incarnations.
+        self.advance_inbox(ctx);
+    }
+
+    fn record_exit(&mut self, key: &Arc<str>, activation: &Activation, had_started: bool, ctx: &Context<Self>) -> Ending {
+        let Stage::Exited(reason) = &activation.stage else { return Ending::FAILURE };
+        let has_failed = !reason.is_orderly();
+        if has_failed {
+            activation.actor.count_restart();
+        }
+        if activation.is_overwritten {
+            self.failures.forget(key);
+        } else {
+            self.failures.on_exit(key, reason, had_started, ctx.clock().since_epoch());
+        }
+        let is_pushed_back = has_failed && activation.awake.is_pushed_back.load(Relaxed);
+        Ending { has_failed, is_own: !activation.is_finished, is_pushed_back }
     }
 }

@@ -4,21 +4,32 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use libprocess_raft::{
     Error,
-    internal::table::{RowChange, Rows, Table},
+    internal::table::{RowChange, Rows, Table, row_size},
 };
 
 use super::{Tenure, mail::is_tracked};
 use crate::{
     awake::Awake,
+    errors::ReadError,
     formats::Formats,
     state::{
         Applied, Change, Command, Extent, Outcome,
-        batch::{Batch, Operation},
-        mail::Count,
+        batch::{Batch, Exempt, Operation},
         rows::{self, IndexEntry},
         v1,
     },
 };
+
+/// A command ends with the write that exceeds this size. A round's rows can be far larger than its writes suggest.
+const COMMAND_BYTES: usize = 2 << 20;
+
+pub(super) struct Round {
+    pub(super) writes: Vec<Write>,
+    pub(super) new_formats: Formats,
+    /// See [`Batch`].
+    pub(super) exempt: Exempt,
+    pub(super) is_congested: bool,
+}
 
 pub(super) struct Write {
     pub(super) operation: Operation,
@@ -36,7 +47,7 @@ pub(crate) struct Committed {
 /// The row of the events that the operation deletes. An operator can delete a key whose actor has not read them.
 fn forgotten_row(operation: &Operation) -> Option<Vec<u8>> {
     match operation {
-        Operation::Change { key, change: Change::Forget, .. } => Some(rows::history(key)),
+        Operation::Change { key, .. } if operation.clears_key() => Some(rows::history(key)),
         _ => None,
     }
 }
@@ -51,12 +62,7 @@ impl Tenure {
     }
 
     /// Without writes, it only confirms the leadership.
-    pub(super) async fn commit(
-        &self,
-        writes: Vec<Write>,
-        new_formats: Formats,
-        backlogs: Count,
-    ) -> Result<Committed, Error> {
+    pub(super) async fn commit(&self, round: Round) -> Result<Committed, Error> {
         if self.should_move_to_disk() {
             match self.propose(Command::MoveToDisk { epoch: self.epoch }).await {
                 // A refusal means that Raft has not heard from all members yet.
@@ -64,12 +70,12 @@ impl Tenure {
                 Err(error) => return Err(error),
             }
         }
-        if writes.is_empty() {
+        if round.writes.is_empty() {
             self.replica.barrier().await.map(|()| Committed::default())
         } else if self.is_on_disk() {
-            self.commit_rows(writes, new_formats, backlogs).await
+            self.commit_rows(round).await
         } else {
-            Ok(Committed { outcomes: self.commit_v1(writes, new_formats).await?, tracked: Rows::new() })
+            Ok(Committed { outcomes: self.commit_v1(round.writes, round.new_formats).await?, tracked: Rows::new() })
         }
     }
 
@@ -78,35 +84,49 @@ impl Tenure {
         if applied.epoch == self.epoch { Ok(applied) } else { Err(Error::NotLeader) }
     }
 
-    async fn commit_rows(&self, writes: Vec<Write>, new_formats: Formats, backlogs: Count) -> Result<Committed, Error> {
+    async fn commit_rows(&self, Round { writes, new_formats, exempt, is_congested }: Round) -> Result<Committed, Error> {
         let mut batch = Batch {
-            table: self.read_rows(&writes).await.map_err(Error::Refused)?,
+            table: self.read_rows(&writes).await.map_err(|cause| Error::Refused(cause.to_string()))?,
             totals: self.replica.read(|state| state.summary.totals.clone()),
             rows: Rows::with_capacity(writes.len()),
             max_bytes: self.limit().bytes,
-            backlogs,
+            limits: self.keyed.config.limits,
+            exempt,
+            is_congested,
             now: self.node.clock().since_epoch(),
             receipt_lifetime: self.keyed.config.keep_idempotency_keys,
         };
-        let mut outcomes = Vec::with_capacity(writes.len());
+        let mut committed = Committed { outcomes: Vec::with_capacity(writes.len()), tracked: Rows::new() };
+        let mut bytes = 0;
         for Write { operation, awake } in writes {
+            if bytes >= COMMAND_BYTES {
+                self.propose_rows(&mut batch, new_formats.clone(), &mut committed).await?;
+                bytes = 0;
+            }
+            let first_row = batch.rows.len();
             let known = awake.as_ref().and_then(|awake| awake.extent());
             let stored = || Some(Extent::of(batch.table.in_memory(&forgotten_row(&operation)?)));
             let mut extent = known.or_else(stored).unwrap_or_default();
-            outcomes.push(batch.apply(operation, &mut extent));
+            committed.outcomes.push(batch.apply(operation, &mut extent));
+            bytes += batch.rows[first_row..].iter().map(|(row, change)| row_size(row, change)).sum::<usize>();
             // An actor can set reminders before it has read its events. If the round fails, the owner exits with its actors.
             if let (Some(awake), Some(_)) = (awake, known) {
                 awake.set_extent(extent);
             }
         }
-        let Batch { totals, rows, .. } = batch;
-        let tracked = rows.iter().filter(|row| is_tracked(row)).cloned().collect();
-        self.propose(Command::Update { epoch: self.epoch, new_formats, totals, rows }).await?;
-        Ok(Committed { outcomes, tracked })
+        self.propose_rows(&mut batch, new_formats, &mut committed).await?;
+        Ok(committed)
+    }
+
+    async fn propose_rows(&self, batch: &mut Batch, new_formats: Formats, committed: &mut Committed) -> Result<(), Error> {
+        let rows = std::mem::take(&mut batch.rows);
+        committed.tracked.extend(rows.iter().filter(|row| is_tracked(row)).cloned());
+        self.propose(Command::Update { epoch: self.epoch, new_formats, totals: batch.totals.clone(), rows }).await?;
+        Ok(())
     }
 
     /// A table in memory with the rows that a [`Batch`] needs for these writes.
-    async fn read_rows(&self, writes: &[Write]) -> Result<Table, String> {
+    async fn read_rows(&self, writes: &[Write]) -> Result<Table, ReadError> {
         let mut table = Table::default();
         self.read_into(&mut table, writes.iter().flat_map(|write| write.operation.reads()).collect()).await?;
         let unread = writes.iter().filter(|write| write.awake.as_ref().is_none_or(|awake| awake.extent().is_none()));
@@ -124,12 +144,12 @@ impl Tenure {
         Ok(table)
     }
 
-    async fn read_into(&self, table: &mut Table, rows: BTreeSet<Vec<u8>>) -> Result<(), String> {
+    async fn read_into(&self, table: &mut Table, rows: BTreeSet<Vec<u8>>) -> Result<(), ReadError> {
         if rows.is_empty() {
             return Ok(());
         }
         let reading = self.replica.read(|state| state.table.get(rows.iter().cloned().collect()));
-        let values = reading.await.map_err(|error| error.to_string())?;
+        let values = reading.await?;
         table.apply(
             rows.into_iter().zip(values).filter_map(|(row, value)| Some((row.into(), RowChange::put(value?)))).collect(),
         );

@@ -47,7 +47,7 @@ impl Owner {
         for _ in 0..count {
             let Some((_, requests)) = self.deferred.pop_front() else { return };
             for (request, _) in requests {
-                if request.caller.reply.as_ref().is_some_and(Reply::is_wanted) {
+                if request.caller.is_waiting() {
                     self.deliver_now(request, ctx);
                 }
             }

@@ -1,18 +1,19 @@
 //! Shows all data of one key as JSON. It is built as text, since a tree of many small events would take much more memory.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use libprocess::prelude::*;
 use libprocess_raft::internal::table::ScanLimit;
 use serde_json::{Value, json};
 
-use super::{Message, Owner, Tenure, inbox::QueueView, queue::PAGE};
+use super::{Message, Owner, Tenure, control::ControlError, inbox::QueueView, queue::PAGE};
 use crate::{
     budget::SMALL_BYTES,
+    config::Limits,
+    errors::{Damage, ReadError},
     keyed::KeyedType,
     protocol::actor_name,
     state::{
-        batch::INBOX_LIMIT,
         events_of,
         mail::{self, Incoming, OutboxKey, Outgoing},
         rows::{self, IndexEntry, Reminder},
@@ -21,7 +22,8 @@ use crate::{
 
 const STATE_TIMEOUT: Duration = secs(2);
 /// As many messages as an inbox holds without backlogs.
-const INBOX_SHOWN: ScanLimit = ScanLimit { rows: INBOX_LIMIT.rows as usize, bytes: INBOX_LIMIT.bytes as usize };
+const INBOX_SHOWN: ScanLimit =
+    ScanLimit { rows: Limits::DEFAULT.inbox.rows as usize, bytes: Limits::DEFAULT.inbox.bytes as usize };
 
 /// Adds a member whose value is JSON text to an object that has others.
 fn with_member(object: String, name: &str, value: &str) -> String {
@@ -39,14 +41,17 @@ impl Owner {
         with_state: bool,
         is_brief: bool,
         ctx: &Context<Self>,
-    ) -> impl Future<Output = Result<String, String>> + use<> {
+    ) -> impl Future<Output = Result<String, ControlError>> + use<> {
         let tenure = self.tenure.clone();
         let owner = ctx.me().pin();
         let was_awake = self.actors.contains_key(&key);
         let queue = self.inbox.view(&key);
         let outbox_rows = self.outbox.rows_from(&key);
         let outbox_problem = self.outbox.problem_of(&key, ctx.clock().now());
-        let inbox_problem = self.inbox.blockage.clone();
+        let inbox_problem = self.explain_parked(&key).or_else(|| self.inbox.blockage.clone());
+        // An export has only what is stored.
+        let last_failure = if with_state || is_brief { self.failures.describe(&key) } else { None };
+        let reminder_failures = self.reminders.failures_of(&key);
         async move {
             let events = tenure.describe_events(&key).await?;
             let mut head = json!({ "key": key });
@@ -61,6 +66,9 @@ impl Owner {
                 head["state_error"] = json!(state.as_ref().err());
                 head["state"] = state.unwrap_or_default();
             }
+            if let Some(failure) = last_failure {
+                head["last_failure"] = failure;
+            }
             if let Some(problem) = outbox_problem {
                 head["outbox_problem"] = problem.into();
             }
@@ -73,7 +81,7 @@ impl Owner {
                 head["inbox_length"] = length.into();
             }
             let mut text = with_member(head.to_string(), "events", &array(events));
-            text = with_member(text, "reminders", &array(tenure.describe_reminders(&key).await?));
+            text = with_member(text, "reminders", &array(tenure.describe_reminders(&key, reminder_failures).await?));
             text = with_member(text, "inbox", &array(inbox));
             Ok(with_member(text, "outbox", &array(tenure.describe_outbox(outbox_rows).await?)))
         }
@@ -108,8 +116,8 @@ async fn state_of(key: &Arc<str>, owner: &Pid<Message>) -> Result<Value, &'stati
 
 impl Tenure {
     /// The rows that still exist, with their values.
-    async fn read_existing(&self, rows: Vec<Vec<u8>>) -> Result<Vec<(Vec<u8>, Vec<u8>)>, String> {
-        let values = self.read(rows.clone()).await.map_err(|error| format!("cannot read the key: {error}"))?;
+    async fn read_existing(&self, rows: Vec<Vec<u8>>) -> Result<Vec<(Vec<u8>, Vec<u8>)>, ControlError> {
+        let values = self.read(rows.clone()).await.map_err(ReadError::from)?;
         Ok(rows.into_iter().zip(values).filter_map(|(row, value)| Some((row, value?))).collect())
     }
 
@@ -117,50 +125,60 @@ impl Tenure {
     async fn render(
         &self,
         rows: Vec<(Vec<u8>, Vec<u8>)>,
-        describe: impl Fn(&KeyedType, &[u8], &[u8]) -> Result<String, String> + Send + 'static,
-    ) -> Result<Vec<String>, String> {
+        describe: impl Fn(&KeyedType, &[u8], &[u8]) -> Result<String, Damage> + Send + 'static,
+    ) -> Result<Vec<String>, ControlError> {
         let is_small = rows.iter().map(|(_, value)| value.len()).sum::<usize>() <= SMALL_BYTES;
         let keyed = self.keyed.clone();
-        let work = move || rows.iter().map(|(row, value)| describe(&keyed, row, value)).collect();
-        if is_small { work() } else { self.node.offload(work).await.map_err(|error| error.to_string())? }
+        let work = move || rows.iter().map(|(row, value)| Ok(describe(&keyed, row, value)?)).collect();
+        if is_small { work() } else { self.node.offload(work).await.map_err(|_| ControlError::Interrupted)? }
     }
 
     /// All events are in one row, so the result has at most one text, in which commas separate them.
-    async fn describe_events(&self, key: &str) -> Result<Vec<String>, String> {
+    async fn describe_events(&self, key: &str) -> Result<Vec<String>, ControlError> {
         let describe = |keyed: &KeyedType, _: &[u8], history: &[u8]| {
-            let events = events_of(history).ok_or("the key's events are damaged; restore a backup")?;
+            let events = events_of(history).ok_or(Damage::Events)?;
             Ok(Vec::from_iter(events.iter().map(|(version, bytes)| keyed.factory.event_as_json(*version, bytes))).join(","))
         };
         self.render(self.read_existing(vec![rows::history(key)]).await?, describe).await
     }
 
-    async fn describe_reminders(&self, key: &str) -> Result<Vec<String>, String> {
+    async fn describe_reminders(&self, key: &str, failures: BTreeMap<Arc<str>, u32>) -> Result<Vec<String>, ControlError> {
         let index = self.read_existing(vec![rows::index(key)]).await?.pop().map(|(_, value)| value);
         let rows = IndexEntry::decode_all(index.as_deref())?.iter().map(|entry| entry.row_key(key)).collect();
-        let describe = |keyed: &KeyedType, row: &[u8], value: &[u8]| {
-            let Reminder { name, due_ms, message, .. } = Reminder::decode(row, value)?;
-            let head = json!({ "name": name, "due_ms": due_ms });
+        let describe = move |keyed: &KeyedType, row: &[u8], value: &[u8]| {
+            let Reminder { name, due_ms, message, stamp, .. } = Reminder::decode(row, value)?;
+            let mut head = json!({ "name": name, "due_ms": due_ms });
+            if let Some(stamp) = stamp {
+                head["id"] = stamp.id_text().into();
+            }
+            if let Some(failures) = failures.get(&name) {
+                head["failures"] = (*failures).into();
+            }
             Ok(with_member(head.to_string(), "message", &keyed.factory.message_as_json(&message)))
         };
         self.render(self.read_existing(rows).await?, describe).await
     }
 
     /// The first messages, and whether they have reached the limit.
-    async fn describe_inbox(&self, queue: QueueView, limit: ScanLimit) -> Result<(Vec<String>, bool), String> {
+    async fn describe_inbox(&self, queue: QueueView, limit: ScanLimit) -> Result<(Vec<String>, bool), ControlError> {
         let limit = ScanLimit { rows: limit.rows.min(queue.len as usize), ..limit };
         let (rows, has_reached_limit) = self.scan_up_to(queue.rows.clone(), limit).await?;
         let describe = move |keyed: &KeyedType, row: &[u8], value: &[u8]| {
             let Incoming { from, stamp, message } = mail::decode(value)?;
-            let is_first = row == queue.rows.start;
-            let failures = if is_first { queue.failures } else { 0 };
-            let is_parked = is_first && queue.is_parked;
-            let head = json!({ "from": from, "id": stamp.id_text(), "failures": failures, "is_parked": is_parked });
+            let (_, serial) = mail::decode_inbox_row(row)?;
+            let failing = queue.failing.iter().find(|entry| entry.serial == serial);
+            let failures = failing.map_or(0, |entry| entry.failed_attempts());
+            let is_parked = failing.is_some_and(|entry| entry.is_parked());
+            let mut head = json!({ "from": from, "id": stamp.id_text(), "failures": failures, "is_parked": is_parked });
+            if queue.held.contains(&serial) {
+                head["is_held"] = true.into();
+            }
             Ok(with_member(head.to_string(), "message", &keyed.factory.message_as_json(&message)))
         };
         Ok((self.render(Vec::from_iter(rows), describe).await?, has_reached_limit))
     }
 
-    async fn describe_outbox(&self, rows: Vec<Vec<u8>>) -> Result<Vec<String>, String> {
+    async fn describe_outbox(&self, rows: Vec<Vec<u8>>) -> Result<Vec<String>, ControlError> {
         let describe = |keyed: &KeyedType, row: &[u8], value: &[u8]| {
             let OutboxKey { type_name, key, .. } = OutboxKey::decode(row)?;
             let Outgoing { stamp, message, .. } = mail::decode(value)?;

@@ -6,10 +6,11 @@ use futures_util::{StreamExt, stream};
 use libprocess::prelude::*;
 use libprocess_raft::internal::table::{ScanLimit, key_after};
 
-use super::{Owner, Tenure};
+use super::{Owner, Tenure, control::ControlError};
 use crate::{
     KeyPage, KeySummary,
     browse::MAX_PAGE_KEYS,
+    errors::{Damage, ReadError},
     protocol::{KeyRange, Scan, owner_name},
     state::{
         Extent,
@@ -32,7 +33,7 @@ impl KeyRange {
 
 impl Owner {
     /// The first keys of this partition.
-    pub(super) fn scan(&self, range: KeyRange) -> impl Future<Output = Result<KeyPage, String>> + use<> {
+    pub(super) fn scan(&self, range: KeyRange) -> impl Future<Output = Result<KeyPage, ReadError>> + use<> {
         let limit = range.limit.clamp(1, MAX_PAGE_KEYS);
         let [inbox, outbox] =
             [self.inbox.summaries(&range), self.outbox.summaries(&range)].map(|keys| KeyPage { keys, next: None });
@@ -64,8 +65,8 @@ impl Tenure {
         row_of: fn(&str) -> Vec<u8>,
         range: &KeyRange,
         limit: usize,
-        summarise: fn(&mut KeySummary, &[u8]) -> Result<(), String>,
-    ) -> Result<KeyPage, String> {
+        summarise: fn(&mut KeySummary, &[u8]) -> Result<(), Damage>,
+    ) -> Result<KeyPage, ReadError> {
         let first = row_of(&range.prefix);
         // No text has this byte.
         let end = [first.as_slice(), &[0xff]].concat();
@@ -88,10 +89,10 @@ impl Tenure {
         &self,
         mut range: Range<Vec<u8>>,
         mut left: ScanLimit,
-    ) -> Result<(BTreeMap<Vec<u8>, Vec<u8>>, bool), String> {
+    ) -> Result<(BTreeMap<Vec<u8>, Vec<u8>>, bool), ReadError> {
         let mut rows = BTreeMap::new();
         while range.start < range.end && left.rows > 0 && left.bytes > 0 {
-            let mut page = self.scan(range.clone(), left).await.map_err(|error| error.to_string())?;
+            let mut page = self.scan(range.clone(), left).await?;
             let Some((last, _)) = page.last_key_value() else { break };
             range.start = key_after(last);
             left.rows = left.rows.saturating_sub(page.len());
@@ -101,7 +102,7 @@ impl Tenure {
         Ok((rows, left.rows == 0 || left.bytes == 0))
     }
 
-    pub(super) async fn list(self: Arc<Self>, range: KeyRange) -> Result<KeyPage, String> {
+    pub(super) async fn list(self: Arc<Self>, range: KeyRange) -> Result<KeyPage, ControlError> {
         let limit = range.limit.clamp(1, MAX_PAGE_KEYS);
         let partitions = self.keyed.config.partitions;
         // Keys spread evenly, so this nearly always fills the page.
@@ -115,7 +116,7 @@ impl Tenure {
         Ok(merged)
     }
 
-    async fn ask_for_keys(self: Arc<Self>, partition: u32, range: KeyRange) -> Result<KeyPage, String> {
+    async fn ask_for_keys(self: Arc<Self>, partition: u32, range: KeyRange) -> Result<KeyPage, ControlError> {
         let clock = self.node.clock();
         let deadline = clock.now() + TIMEOUT;
         loop {
@@ -128,7 +129,7 @@ impl Tenure {
                 None => Err("it has no leader".to_owned()),
             };
             if result.is_ok() || clock.now() + RETRY_DELAY >= deadline {
-                return result.map_err(|cause| format!("cannot list partition {partition}: {cause}"));
+                return result.map_err(|cause| ControlError::Unlisted(partition, cause));
             }
             self.node.sleep(RETRY_DELAY).await;
         }

@@ -1,21 +1,28 @@
 //! Moves committed messages to the partitions of their receivers.
 //!
-//! A *lane* has the messages for one partition, in the order of their serials, and ships its first ones until they are
-//! confirmed. The receiver keeps the last serial from each partition, and so ignores a message that comes again.
+//! Each [lane](lanes) ships its first messages until they are confirmed. The receiver keeps the last serial from each partition,
+//! and so ignores a message that comes again.
+
+mod lanes;
 
 use std::{
-    collections::{BTreeMap, VecDeque, btree_map},
+    collections::{BTreeMap, btree_map},
+    ops::Range,
     sync::Arc,
     time::Duration,
 };
 
 use libprocess::prelude::*;
+use libprocess_raft::internal::table::ScanLimit;
 
+pub(super) use self::lanes::{Addressed, LaneId};
+use self::lanes::{Entry, Lane, Lanes, UNROUTED};
 use super::{Message, Owner, PendingWrite, Tenure};
 use crate::{
     KeySummary,
+    errors::{Damage, ReadError},
     formats::Format,
-    protocol::{KeyRange, Parcel, Ship, Shipment, actor_name, owner_name, partition_of},
+    protocol::{KeyRange, Parcel, Ship, Shipment, actor_name, owner_name},
     state::{
         batch::{Effects, Operation},
         mail::{self, Incoming, OutboxKey, Outgoing},
@@ -29,62 +36,75 @@ const SHIPMENT_BYTES: usize = 256 << 10;
 const TIMEOUT: Duration = secs(3);
 /// Longer than an election.
 const WARN_AFTER: Duration = secs(10);
+/// The lanes hold this many times the messages that callers may put into the outbox.
+const LANES_FACTOR: u64 = 4;
+const SCAN_LIMIT: ScanLimit = ScanLimit { rows: 4096, bytes: 1 << 20 };
+const SCAN_RETRY_DELAY: Duration = secs(1);
 
-/// A keyed type and one of its partitions.
-pub(super) type LaneId = (Arc<str>, u32);
+/// Why messages have not arrived at a partition.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ShipError {
+    #[error("the type has stopped")]
+    Stopped,
+    #[error("it has no leader")]
+    NoLeader,
+    #[error("its inbox or its volume is full; see its own problem")]
+    Full,
+    /// In the receiver's words.
+    #[error("{0}")]
+    Refused(String),
+    #[error(transparent)]
+    Unanswered(#[from] AskError),
+    #[error(transparent)]
+    Unread(#[from] ReadError),
+}
 
-#[derive(Default)]
 pub(super) struct Outbox {
     /// Those that are stored, or queued to be.
     formats: BTreeMap<u32, Format>,
-    /// By type, the messages that have no lane yet. They stay while this node has not started the type.
-    unrouted: BTreeMap<Arc<str>, Vec<Entry>>,
-    lanes: BTreeMap<LaneId, Lane>,
+    lanes: Lanes,
+    is_scanning: bool,
 }
 
-struct Entry {
-    row: Vec<u8>,
-    serial: u64,
-    size: usize,
-    from: Arc<str>,
-}
-
-#[derive(Default)]
-struct Lane {
-    entries: VecDeque<Entry>,
-    /// The number of messages in flight.
-    shipping: usize,
-    /// Since when no shipment has arrived whole, and why. After one of which nothing arrives, it waits for the next tick.
-    stalled: Option<(Duration, String)>,
+impl Addressed {
+    fn decode(row: &[u8], value: &[u8]) -> Result<Addressed, Damage> {
+        let OutboxKey { serial, type_name, key } = OutboxKey::decode(row)?;
+        let Outgoing { from, .. } = mail::decode(value)?;
+        let entry = Entry { row: row.to_vec(), serial, size: value.len(), from };
+        Ok(Addressed { type_name: type_name.into(), key: key.to_owned(), entry })
+    }
 }
 
 impl Outbox {
-    /// Takes note of a committed row, in the order of the serials.
-    pub(super) fn add_row(&mut self, row: &[u8], value: &[u8]) -> Result<(), String> {
-        if let [mail::FORMAT, id @ ..] = row {
-            self.formats.insert(u32::from_be_bytes(id.try_into().map_err(|_| "a format has no id")?), mail::decode(value)?);
-        } else {
-            let OutboxKey { serial, type_name, .. } = OutboxKey::decode(row)?;
-            let Outgoing { from, .. } = mail::decode(value)?;
-            let entry = Entry { row: row.to_vec(), serial, size: value.len(), from };
-            self.unrouted.entry(type_name.into()).or_default().push(entry);
-        }
+    pub(super) fn new(tenure: &Tenure) -> Outbox {
+        let capacity = tenure.keyed.config.limits.outbox.rows * LANES_FACTOR;
+        let newest = tenure.replica.read(|state| state.summary.totals.newest_in_outbox());
+        Outbox { formats: BTreeMap::new(), lanes: Lanes::new(capacity as usize, newest), is_scanning: false }
+    }
+
+    /// False until the messages of earlier owners have been scanned once.
+    pub(super) fn is_loaded(&self) -> bool {
+        self.lanes.has_seen_all()
+    }
+
+    pub(super) fn add_format(&mut self, id: &[u8], value: &[u8]) -> Result<(), Damage> {
+        self.formats.insert(u32::from_be_bytes(id.try_into().map_err(|_| Damage::Key)?), mail::decode(value)?);
         Ok(())
     }
 
-    /// The limit of the outbox bounds this.
+    /// Those that are in memory.
     fn entries(&self) -> impl Iterator<Item = &Entry> {
-        self.lanes.values().flat_map(|lane| &lane.entries).chain(self.unrouted.values().flatten())
+        self.lanes.by_id.values().flat_map(|lane| &lane.entries)
     }
 
-    /// The rows of one key's messages, oldest first.
+    /// The rows of one key's first messages, oldest first.
     pub(super) fn rows_from(&self, key: &str) -> Vec<Vec<u8>> {
         let mut rows = Vec::from_iter(self.entries().filter(|entry| *entry.from == *key).map(|entry| entry.row.clone()));
         rows.sort();
         rows
     }
 
-    /// One for each message.
+    /// One for each of the first messages.
     pub(super) fn summaries(&self, range: &KeyRange) -> Vec<KeySummary> {
         let summarise =
             |entry: &Entry| KeySummary { key: entry.from.to_string(), stored_messages: 1, ..KeySummary::default() };
@@ -92,28 +112,23 @@ impl Outbox {
     }
 
     pub(super) fn problem(&self, now: Duration) -> Option<String> {
-        self.find_problem(now, &|_| true)
+        self.lanes.by_id.iter().find_map(|(id, lane)| explain(id, lane, now))
     }
 
     /// Why messages of this key do not arrive.
     pub(super) fn problem_of(&self, key: &str, now: Duration) -> Option<String> {
-        self.find_problem(now, &|entry| *entry.from == *key)
+        let mut lanes = self.lanes.by_id.iter().filter(|(_, lane)| lane.entries.iter().any(|entry| *entry.from == *key));
+        lanes.find_map(|(id, lane)| explain(id, lane, now))
     }
+}
 
-    fn find_problem(&self, now: Duration, is_of_interest: &dyn Fn(&Entry) -> bool) -> Option<String> {
-        if let Some((name, entries)) = self.unrouted.iter().find(|(_, entries)| entries.iter().any(is_of_interest)) {
-            return Some(format!(
-                "{} stored messages wait for the keyed type {name}; start it in this program",
-                entries.len()
-            ));
-        }
-        self.lanes.iter().find_map(|((name, partition), lane)| {
-            let (_, cause) = lane.stalled.as_ref().filter(|(since, _)| now >= *since + WARN_AFTER)?;
-            let problem =
-                format!("{} stored messages wait for partition {partition} of {name}: {cause}", lane.entries.len());
-            lane.entries.iter().any(is_of_interest).then_some(problem)
-        })
+fn explain((name, partition): &LaneId, lane: &Lane, now: Duration) -> Option<String> {
+    let count = format!("{}{}", if lane.has_unread() { "at least " } else { "" }, lane.entries.len());
+    if *partition == UNROUTED {
+        return Some(format!("{count} stored messages wait for the keyed type {name}; start it in this program"));
     }
+    let (_, cause) = lane.stalled.as_ref().filter(|(since, _)| now >= *since + WARN_AFTER)?;
+    Some(format!("{count} stored messages wait for partition {partition} of {name}: {cause}"))
 }
 
 impl Owner {
@@ -130,39 +145,70 @@ impl Owner {
         }
     }
 
-    /// Puts new messages into their lanes, and ships them.
-    pub(super) fn route_outbox(&mut self, ctx: &mut Context<Self>) {
-        for (name, entries) in std::mem::take(&mut self.outbox.unrouted) {
-            let Some(target) = self.tenure.keyed.sibling(&name) else {
-                self.outbox.unrouted.insert(name, entries);
-                continue;
-            };
-            let mut started = Vec::new();
-            for entry in entries {
-                let key = OutboxKey::decode(&entry.row).expect("the row was decoded before").key;
-                let id = (name.clone(), partition_of(key, target.config.partitions));
-                let lane = self.outbox.lanes.entry(id.clone()).or_default();
-                if lane.entries.is_empty() {
-                    started.push(id);
-                }
-                lane.entries.push_back(entry);
-            }
-            for id in started {
-                self.ship(id, ctx);
-            }
+    /// Takes note of a committed message, in the order of the serials. Returns its lane if that has to start shipping.
+    pub(super) fn add_outgoing(&mut self, row: &[u8], value: &[u8]) -> Result<Option<LaneId>, Damage> {
+        let message = Addressed::decode(row, value)?;
+        self.route(&message.type_name);
+        Ok(self.outbox.lanes.push(message))
+    }
+
+    fn route(&mut self, type_name: &Arc<str>) {
+        if !self.outbox.lanes.is_routed(type_name)
+            && let Some(target) = self.tenure.keyed.sibling(type_name)
+        {
+            self.outbox.lanes.route(type_name, target.config.partitions);
         }
     }
 
     pub(super) fn retry_outbox(&mut self, ctx: &mut Context<Self>) {
-        self.route_outbox(ctx);
-        for id in Vec::from_iter(self.outbox.lanes.keys().cloned()) {
+        self.outbox.lanes.remove_empty();
+        for id in Vec::from_iter(self.outbox.lanes.by_id.keys().cloned()) {
+            self.route(&id.0);
             self.ship(id, ctx);
         }
+        self.scan_outbox(ctx);
     }
 
-    fn ship(&mut self, id: LaneId, ctx: &mut Context<Self>) {
-        let Some(lane) = self.outbox.lanes.get_mut(&id) else { return };
-        if lane.shipping > 0 || self.handover.is_some() {
+    pub(super) fn scan_outbox(&mut self, ctx: &mut Context<Self>) {
+        if self.outbox.is_scanning || self.is_loading || self.handover.is_some() {
+            return;
+        }
+        let Some(serials) = self.outbox.lanes.next_scan() else { return };
+        self.outbox.is_scanning = true;
+        let reading = self.tenure.scan(mail::outbox_rows(serials.clone()), SCAN_LIMIT);
+        let node = ctx.node();
+        let read = async move {
+            let decode = async {
+                Ok(reading.await?.iter().map(|(row, value)| Addressed::decode(row, value)).collect::<Result<_, _>>()?)
+            };
+            let page: Result<_, ReadError> = decode.await;
+            if let Err(cause) = &page {
+                tracing::warn!("cannot read the outbox: {cause}; will retry");
+                node.sleep(SCAN_RETRY_DELAY).await;
+            }
+            page.ok()
+        };
+        ctx.pipe(read, move |page| Message::OutboxScanned(serials, page));
+    }
+
+    /// `page` is `None` if the scan has failed.
+    pub(super) fn on_outbox_scanned(&mut self, serials: Range<u64>, page: Option<Vec<Addressed>>, ctx: &mut Context<Self>) {
+        self.outbox.is_scanning = false;
+        let Some(page) = page else { return };
+        for message in &page {
+            self.route(&message.type_name);
+        }
+        self.outbox.lanes.refill(serials, page);
+        let flowing = self.outbox.lanes.by_id.iter().filter(|(_, lane)| lane.stalled.is_none());
+        for id in Vec::from_iter(flowing.map(|(id, _)| id.clone())) {
+            self.ship(id, ctx);
+        }
+        self.scan_outbox(ctx);
+    }
+
+    pub(super) fn ship(&mut self, id: LaneId, ctx: &mut Context<Self>) {
+        let Some(lane) = self.outbox.lanes.by_id.get_mut(&id) else { return };
+        if lane.shipping > 0 || lane.entries.is_empty() || id.1 == UNROUTED || self.handover.is_some() {
             return;
         }
         let mut rows = Vec::new();
@@ -180,46 +226,54 @@ impl Owner {
     }
 
     /// `result` has the last serial that the receiver has.
-    pub(super) fn on_shipped(&mut self, id: LaneId, result: Result<u64, String>, ctx: &mut Context<Self>) {
-        let Some(lane) = self.outbox.lanes.get_mut(&id) else { return };
+    pub(super) fn on_shipped(&mut self, id: LaneId, result: Result<u64, ShipError>, ctx: &mut Context<Self>) {
+        let Some(lane) = self.outbox.lanes.by_id.get_mut(&id) else { return };
         let shipped = std::mem::take(&mut lane.shipping);
         let arrived = result.as_ref().map_or(0, |mark| lane.entries.partition_point(|entry| entry.serial <= *mark));
         let since = lane.stalled.take().map_or(ctx.clock().now(), |(since, _)| since);
         if arrived < shipped {
-            let cause = result.err().unwrap_or_else(|| "its inbox or its volume is full; see its own problem".to_owned());
-            lane.stalled = Some((since, cause));
+            lane.stalled = Some((since, result.err().unwrap_or(ShipError::Full)));
         }
         if arrived == 0 {
             return;
         }
         let rows = lane.entries.drain(..arrived).map(|entry| entry.row).collect();
-        if lane.entries.is_empty() {
-            self.outbox.lanes.remove(&id);
-        }
+        let has_unread = lane.has_unread();
         self.write(PendingWrite::own(Operation::Remove(rows)), ctx);
         self.ship(id, ctx);
+        if has_unread {
+            self.scan_outbox(ctx);
+        }
     }
 }
 
 impl Tenure {
-    async fn ship(self: Arc<Self>, lane: LaneId, rows: Vec<Vec<u8>>, formats: BTreeMap<u32, Format>) -> Result<u64, String> {
+    async fn ship(
+        self: Arc<Self>,
+        lane: LaneId,
+        rows: Vec<Vec<u8>>,
+        formats: BTreeMap<u32, Format>,
+    ) -> Result<u64, ShipError> {
         let (type_name, partition) = lane;
-        let target = self.keyed.sibling(&type_name).ok_or("the type has stopped")?;
-        let leader = target.leader_of(partition).ok_or("it has no leader")?;
+        let target = self.keyed.sibling(&type_name).ok_or(ShipError::Stopped)?;
+        let leader = target.leader_of(partition).ok_or(ShipError::NoLeader)?;
+        let shipment = self.read_shipment(rows, &formats).await?;
+        let owner = self.node.pid(&Address::new(owner_name(&type_name, partition), leader));
+        owner.ask(|reply| Ship(shipment, reply), TIMEOUT).await?.map_err(ShipError::Refused)
+    }
 
-        let values = self.read(rows.clone()).await.map_err(|error| error.to_string())?;
+    async fn read_shipment(&self, rows: Vec<Vec<u8>>, formats: &BTreeMap<u32, Format>) -> Result<Shipment, ReadError> {
+        let values = self.read(rows.clone()).await?;
         let mut used = BTreeMap::new();
         let mut parcels = Vec::new();
         for (row, value) in rows.iter().zip(values) {
             let OutboxKey { serial, key, .. } = OutboxKey::decode(row)?;
-            let Outgoing { from, stamp, format, message } = mail::decode(&value.unwrap_or_default())?;
-            used.insert(format, formats.get(&format).ok_or("the format of a message is missing")?);
-            let incoming = Incoming { from: actor_name(&self.keyed.name, &from), stamp, message };
+            let Outgoing { from, stamp, format, message } = mail::decode(&value.ok_or(Damage::Missing)?)?;
+            used.insert(format, formats.get(&format).ok_or(Damage::Missing)?);
+            let incoming = Incoming { from: actor_name(&self.keyed.public_name, &from), stamp, message };
             parcels.push(Parcel { serial, key: key.into(), incoming });
         }
         let formats = used.into_values().cloned().collect();
-        let shipment = Shipment { type_name: self.keyed.name.clone(), partition: self.partition, formats, parcels };
-        let owner = self.node.pid(&Address::new(owner_name(&type_name, partition), leader));
-        owner.ask(|reply| Ship(shipment, reply), TIMEOUT).await.unwrap_or_else(|cause| Err(cause.to_string()))
+        Ok(Shipment { type_name: self.keyed.name.clone(), partition: self.partition, formats, parcels })
     }
 }

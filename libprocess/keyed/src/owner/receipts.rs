@@ -5,21 +5,20 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     io,
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
+    sync::Arc,
 };
 
 use futures_util::{
     FutureExt,
     future::{AbortHandle, abortable},
 };
-use libprocess::{WireType, internal::NodeInternal, prelude::*, wire::internal::WireTypeInternal};
-use libprocess_raft::internal::table::ScanLimit;
+use libprocess::{WireType, prelude::*, wire::internal::WireTypeInternal};
 use serde_bytes::ByteBuf;
 
 use super::{Activation, Message, Owner, Request, Tenure};
 use crate::{
     config::MAX_STORED_REPLY_BYTES,
+    errors::ReadError,
     formats::Encoded,
     protocol::Verdict,
     state::{
@@ -34,8 +33,6 @@ const MAX_CALLS: usize = 16_384;
 const MAX_WAITING: usize = 16;
 /// The receipts in one read. Each may hold a reply of 64 KiB.
 const MAX_READ: usize = 64;
-const EXPIRY_INTERVAL: Duration = secs(1);
-const EXPIRY_LIMIT: ScanLimit = ScanLimit { rows: 256, bytes: 1 << 20 };
 
 /// The key of a receipt's row.
 pub(super) type CallId = Vec<u8>;
@@ -46,8 +43,6 @@ pub(super) struct Receipts {
     /// The calls whose receipts the next read gets. One read runs at a time, since each costs a change of threads.
     unread: Vec<CallId>,
     is_reading: bool,
-    /// `Duration::MAX` while receipts are being deleted.
-    next_expiry: Duration,
 }
 
 impl Receipts {
@@ -192,17 +187,20 @@ impl Owner {
     ) {
         let mut values = result.map(Vec::into_iter);
         for id in ids {
-            let value = values.as_mut().map(|values| values.next().flatten()).map_err(|error| error.to_string());
+            let value = match &mut values {
+                Ok(values) => Ok(values.next().flatten()),
+                Err(error) => Err(io::Error::new(error.kind(), error.to_string()).into()),
+            };
             self.on_receipt_read(id, value, ctx);
         }
         self.receipts.is_reading = false;
         self.read_receipts(ctx);
     }
 
-    fn on_receipt_read(&mut self, id: CallId, receipt: Result<Option<Vec<u8>>, String>, ctx: &mut Context<Self>) {
+    fn on_receipt_read(&mut self, id: CallId, receipt: Result<Option<Vec<u8>>, ReadError>, ctx: &mut Context<Self>) {
         let Some(attempt) = self.receipts.calls.get_mut(&id).and_then(|call| call.waiting.pop_front()) else { return };
         let has_random_order = || self.tenure.keyed.factory.has_random_order(&attempt.request.envelope.message);
-        match receipt.and_then(|value| value.as_deref().map(mail::decode::<Receipt>).transpose()) {
+        match receipt.and_then(|value| Ok(value.as_deref().map(mail::decode::<Receipt>).transpose()?)) {
             // An actor here may be waiting for a nested call. The others go to the next owner.
             Ok(None) if self.handover.is_some() && !attempt.request.envelope.is_nested => drop(attempt),
             Ok(None) => return self.run_call(id, attempt, ctx),
@@ -263,9 +261,7 @@ impl Owner {
             stored.as_ref().is_some_and(|stored| stored.version != version || *stored.bytes == *bytes)
         };
         let missing = match &result {
-            Ok(bytes)
-                if delivery.is_recorded.load(Relaxed) && bytes.len() <= MAX_STORED_REPLY_BYTES && !is_stored(bytes) =>
-            {
+            Ok(bytes) if delivery.is_recorded() && bytes.len() <= MAX_STORED_REPLY_BYTES && !is_stored(bytes) => {
                 Some(self.tenure.storable_reply(&delivery.cause, Encoded::new(version, bytes.to_vec())))
             }
             _ => None,
@@ -290,46 +286,5 @@ impl Owner {
             }
             running.was_abandoned = is_abandoned;
         }
-    }
-
-    pub(super) fn expire_receipts(&mut self, ctx: &mut Context<Self>) {
-        if ctx.clock().now() < self.receipts.next_expiry
-            || self.handover.is_some()
-            || self.tenure.replica.read(|state| state.summary.totals.mail.receipts.rows == 0)
-        {
-            return;
-        }
-        // The condition may be a wrong clock.
-        if !ctx.node().conditions().is_healthy() {
-            self.receipts.next_expiry = ctx.clock().now() + EXPIRY_INTERVAL;
-            return;
-        }
-        self.receipts.next_expiry = Duration::MAX;
-        let expired = vec![mail::EXPIRY]..mail::expiry_row(ctx.clock().since_epoch().as_millis() as u64, &[]);
-        let scan = self.tenure.replica.read(|state| state.table.scan(expired, EXPIRY_LIMIT));
-        let read = async {
-            let rows = scan.await.map_err(|error| error.to_string())?;
-            rows.keys().map(|row| mail::expiring_receipt(row).map(<[u8]>::to_vec)).collect()
-        };
-        ctx.pipe(read, Message::ExpiredRead);
-    }
-
-    pub(super) fn on_expired_read(&mut self, result: Result<Vec<CallId>, String>, ctx: &mut Context<Self>) {
-        let rows = result.unwrap_or_else(|cause| {
-            tracing::warn!("cannot delete old idempotency keys: {cause}; will retry");
-            Vec::new()
-        });
-        if rows.is_empty() {
-            return self.on_expired(false, ctx);
-        }
-        let has_more = rows.len() == EXPIRY_LIMIT.rows;
-        let outcome = self.write_own(Operation::Remove(rows), ctx);
-        ctx.pipe(outcome, move |outcome| Message::Expired { has_more: has_more && outcome.is_ok_and(|it| it.is_success()) });
-    }
-
-    pub(super) fn on_expired(&mut self, has_more: bool, ctx: &mut Context<Self>) {
-        let pause = if has_more { Duration::ZERO } else { EXPIRY_INTERVAL };
-        self.receipts.next_expiry = ctx.clock().now() + pause;
-        self.expire_receipts(ctx);
     }
 }

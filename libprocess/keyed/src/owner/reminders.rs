@@ -2,10 +2,12 @@
 //!
 //! A message cannot be taken out of a mailbox. So a reminder waits until its actor is idle, since an earlier handler may cancel it.
 
+mod held;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io, mem,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    mem,
+    sync::Arc,
     time::Duration,
 };
 
@@ -15,13 +17,14 @@ use libprocess::{
 };
 use libprocess_raft::internal::table::ScanLimit;
 
-use super::{Message, Owner, PendingWrite};
+use super::{Message, Owner, PendingWrite, activations::Ending};
 use crate::{
+    errors::ReadError,
     protocol::actor_name,
     state::{
         Change,
         batch::Operation,
-        rows::{self, Reminder},
+        rows::{self, IndexEntry, Reminder},
     },
     tags::{Cause, Tag},
 };
@@ -56,6 +59,22 @@ pub(super) struct Reminders {
     outdated: Option<BTreeSet<ReminderName>>,
     /// How often reminders have failed under this owner.
     failures: BTreeMap<ReminderName, u32>,
+    /// See [`held`].
+    held: BTreeMap<Arc<str>, Vec<Firing>>,
+}
+
+/// Why a reminder is sent again.
+#[derive(Clone, Copy)]
+pub(super) enum Blame {
+    Handler,
+    /// A lack of capacity, or the exit of an actor that held it. That does not count as a failure.
+    Circumstances,
+}
+
+impl Blame {
+    pub(super) fn of(ending: Ending) -> Blame {
+        if ending.is_pushed_back { Blame::Circumstances } else { Blame::Handler }
+    }
 }
 
 /// What a write does to reminders.
@@ -86,7 +105,19 @@ impl Reminders {
     pub(super) fn problem(&self, type_name: &str) -> Option<String> {
         let ((key, name), failures) = self.failures.iter().find(|(_, failures)| **failures >= WARN_AFTER)?;
         let (actor, name) = (actor_name(type_name, key), name.as_deref().unwrap_or_default());
-        Some(format!("the reminder {name:?} of {actor:?} has failed {failures} times; see the log, and deploy a fix"))
+        Some(format!(
+            "the reminder {name:?} of {actor:?} has failed {failures} times; see the log, and then deploy a fix, or use `mesos keys retry`"
+        ))
+    }
+
+    pub(super) fn failing_keys(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.failures.keys().map(|(key, _)| key)
+    }
+
+    /// How often each of the key's reminders has failed, by name.
+    pub(super) fn failures_of(&self, key: &Arc<str>) -> BTreeMap<Arc<str>, u32> {
+        let of_key = self.failures.range((key.clone(), None)..).take_while(|((other, _), _)| other == key);
+        of_key.filter_map(|((_, name), failures)| Some((name.clone()?, *failures))).collect()
     }
 
     /// Counts a failure, and returns the time until the next attempt.
@@ -123,6 +154,7 @@ pub(super) struct Firing {
     serial: u64,
     /// For one that was set in a commit.
     tag: Option<Tag>,
+    began: Duration,
     /// The actor has failed since, perhaps on an earlier message.
     pub(super) has_failed: bool,
 }
@@ -152,16 +184,16 @@ impl Owner {
         }
         self.reminders.next_due_ms = now_ms + LOOKAHEAD_MS;
         self.reminders.outdated = Some(BTreeSet::new());
-        let scan = self.tenure.replica.read(|state| state.table.scan(rows::due_before(now_ms + LOOKAHEAD_MS), SCAN_LIMIT));
-        let read = async {
-            scan.await?.iter().map(|(row, value)| Reminder::decode(row, value).map_err(io::Error::other)).collect()
-        };
+        // Those that were sent are still due, and must not hide the others.
+        let limit = ScanLimit { rows: SCAN_LIMIT.rows + self.reminders.firing.len(), ..SCAN_LIMIT };
+        let scan = self.tenure.replica.read(|state| state.table.scan(rows::due_before(now_ms + LOOKAHEAD_MS), limit));
+        let read = async { scan.await?.iter().map(|(row, value)| Ok(Reminder::decode(row, value)?)).collect() };
         ctx.pipe(read, Message::RemindersRead);
     }
 
     pub(super) fn on_reminders_read(
         &mut self,
-        result: io::Result<Vec<Reminder>>,
+        result: Result<Vec<Reminder>, ReadError>,
         ctx: &mut Context<Self>,
     ) -> Result<(), Exit> {
         self.check_lease()?;
@@ -213,16 +245,19 @@ impl Owner {
     fn fire(&mut self, Reminder { key, name, serial, message, stamp, .. }: Reminder, ctx: &mut Context<Self>) {
         let keyed = self.tenure.keyed.clone();
         let tag = stamp.map(|stamp| self.tenure.tags.add(Cause::Reminder { name: name.clone(), serial }, stamp.id));
-        let Ok(activation) = self.activate(&key, ctx) else { return };
-        let firing = Firing { key: key.clone(), name, serial, tag, has_failed: false };
-        let deliver =
-            || keyed.factory.deliver(&activation.actor, &message, None, None, firing.tag.as_ref().map(Tag::number));
-        match with_span(stamp.and_then(|stamp| stamp.span), deliver) {
-            Ok(()) => activation.reminder = Some(firing.watch(&activation.actor, ctx)),
+        let began = ctx.clock().now();
+        let firing = Firing { key: key.clone(), name, serial, tag, began, has_failed: false };
+        let delivered = self.activate(&key, ctx).and_then(|activation| {
+            let deliver =
+                || keyed.factory.deliver(&activation.actor, &message, None, None, firing.tag.as_ref().map(Tag::number));
+            with_span(stamp.and_then(|stamp| stamp.span), deliver).map(|()| activation)
+        });
+        match delivered {
+            Ok(activation) => activation.reminder = Some(firing.watch(&activation.actor, ctx)),
             Err(AskError::Full | AskError::NoSuchActor) => return,
             Err(cause) => {
                 tracing::warn!(?key, name = ?firing.name, "cannot send a reminder: {cause}; will retry");
-                self.postpone_reminder(firing, ctx);
+                self.postpone_reminder(firing, Blame::Handler, ctx);
             }
         }
         self.reminders.firing.insert((key, serial));
@@ -234,7 +269,13 @@ impl Owner {
             && let Some(activation) = self.actors.get_mut(key)
             && let Some(firing) = activation.reminder.take_if(|firing| firing.serial == serial)
         {
-            if firing.has_failed { self.postpone_reminder(firing, ctx) } else { self.complete_reminder(firing, ctx) }
+            if firing.is_unfinished() {
+                self.reminders.held.entry(key.clone()).or_default().push(firing);
+            } else if firing.has_failed {
+                self.postpone_reminder(firing, Blame::Handler, ctx);
+            } else {
+                self.complete_reminder(firing, ctx);
+            }
         }
     }
 
@@ -242,13 +283,55 @@ impl Owner {
         self.settle_reminder(firing, None, ctx);
     }
 
-    pub(super) fn postpone_reminder(&mut self, firing: Firing, ctx: &mut Context<Self>) {
-        if firing.tag.as_ref().is_some_and(|tag| tag.delivery.is_recorded.load(Relaxed)) {
+    pub(super) fn postpone_reminder(&mut self, firing: Firing, blame: Blame, ctx: &mut Context<Self>) {
+        if firing.tag.as_ref().is_some_and(|tag| tag.delivery.is_recorded()) {
             return self.complete_reminder(firing, ctx);
         }
-        let retry_at =
-            ctx.clock().since_epoch() + self.reminders.on_failure((firing.key.clone(), Some(firing.name.clone())));
+        let delay = match blame {
+            Blame::Handler => self.reminders.on_failure((firing.key.clone(), Some(firing.name.clone()))),
+            Blame::Circumstances => RETRY_DELAY,
+        };
+        let retry_at = ctx.clock().since_epoch() + delay;
         self.settle_reminder(firing, Some(retry_at.as_millis() as u64), ctx);
+    }
+
+    /// Makes the failing reminders of these keys due now. Returns the keys that have any.
+    pub(super) fn retry_reminders(&mut self, keys: &BTreeSet<Arc<str>>, ctx: &mut Context<Self>) -> BTreeSet<Arc<str>> {
+        let names = BTreeSet::from_iter(self.reminders.failures.keys().filter(|(key, _)| keys.contains(key)).cloned());
+        self.reminders.failures.retain(|name, _| !names.contains(name));
+        let retried = BTreeSet::from_iter(names.iter().map(|(key, _)| key.clone()));
+        let reading = self.tenure.read(retried.iter().map(|key| rows::index(key)).collect());
+        let keys = retried.clone();
+        let read = async move {
+            let mut failing = Vec::new();
+            for (key, index) in keys.into_iter().zip(reading.await?) {
+                let mut entries = IndexEntry::decode_all(index.as_deref())?;
+                entries.retain(|entry| names.contains(&(key.clone(), Some(entry.name.clone()))));
+                failing.extend(entries.into_iter().map(|entry| (key.clone(), entry)));
+            }
+            Ok(failing)
+        };
+        ctx.pipe(read, Message::FailingRemindersRead);
+        retried
+    }
+
+    pub(super) fn on_failing_reminders_read(
+        &mut self,
+        result: Result<Vec<(Arc<str>, IndexEntry)>, ReadError>,
+        ctx: &mut Context<Self>,
+    ) {
+        let failing = result.unwrap_or_else(|cause| {
+            tracing::warn!("cannot read the failing reminders: {cause}; they keep their times");
+            Vec::new()
+        });
+        let now_ms = now_ms(ctx);
+        for (key, IndexEntry { name, serial, .. }) in failing {
+            // Marked as sent, it is not sent under its old serial, which its handler's write would then fail to remove.
+            if self.reminders.firing.insert((key.clone(), serial)) {
+                let change = Change::Fired { name, serial, retry_at_ms: Some(now_ms) };
+                self.write(PendingWrite::own(Operation::Change { key, change, effects: None }), ctx);
+            }
+        }
     }
 
     fn settle_reminder(

@@ -15,7 +15,7 @@ use libprocess_raft::Error;
 
 use super::{
     Answer, Message, Owner,
-    commit::{Committed, Write},
+    commit::{Committed, Round, Write},
     is_fence_disabled,
     reminders::ReminderChange,
 };
@@ -42,6 +42,12 @@ pub(crate) struct PendingWrite {
 impl PendingWrite {
     pub(super) fn own(operation: Operation) -> PendingWrite {
         PendingWrite { operation, wire: None, awake: None, reply: None }
+    }
+
+    pub(super) fn refuse(self, cause: AskError) {
+        if let Some(reply) = self.reply {
+            reply.refuse(cause);
+        }
     }
 
     /// The key of the actor that waits for it.
@@ -73,7 +79,7 @@ impl PendingWrite {
 
 impl fmt::Debug for PendingWrite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} bytes for {:?}", self.operation.size(), self.writer().map_or("the partition", |key| key))
+        write!(f, "{} bytes for {:?}", self.operation.weight(), self.writer().map_or("the partition", |key| key))
     }
 }
 
@@ -143,10 +149,13 @@ impl Rounds {
         {
             write.add_formats(stored, &mut new_formats);
             if let Operation::Change { key, change, effects } = &write.operation {
+                if write.operation.clears_key() {
+                    self.reminder_changes.extend(ReminderChange::of(key, &Change::Forget));
+                }
                 let of_commit = effects.iter().flat_map(|effects| &effects.reminders).map(|(change, _)| change);
                 self.reminder_changes.extend(of_commit.chain([change]).filter_map(|change| ReminderChange::of(key, change)));
             }
-            bytes += write.operation.size() + 3 * MAX_KEY_BYTES;
+            bytes += write.operation.weight() + 3 * MAX_KEY_BYTES;
             self.writers.push(Writer { key: write.writer().cloned(), reply: write.reply });
             writes.push(Write { operation: write.operation, awake: write.awake });
         }
@@ -174,7 +183,7 @@ impl Owner {
 
     pub(super) fn release(&mut self, answer: Answer, ctx: &mut Context<Self>) {
         if self.rounds.confirmed > answer.delivered_in || is_fence_disabled() {
-            return answer.caller.finish(answer.result);
+            return self.send_reply(answer, ctx);
         }
         self.rounds.answers.push(answer);
         self.rounds.schedule(ctx);
@@ -191,8 +200,9 @@ impl Owner {
         self.rounds.began = ctx.clock().now();
         let tenure = self.tenure.clone();
         let (writes, new_formats) = tenure.replica.read(|state| self.rounds.take_batch(&state.summary.formats));
-        let backlogs = self.inbox.backlogs;
-        ctx.pipe(async move { tenure.commit(writes, new_formats, backlogs).await }, Message::RoundEnded);
+        let is_congested = self.congestion.is_downstream(ctx.clock().now());
+        let round = Round { writes, new_formats, exempt: self.inbox.exempt, is_congested };
+        ctx.pipe(async move { tenure.commit(round).await }, Message::RoundEnded);
         Ok(())
     }
 

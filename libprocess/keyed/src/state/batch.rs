@@ -1,11 +1,11 @@
 //! Turns the operations of one round into rows, for a partition on disk. Each operation applies whole, or not at all.
 
-use std::{
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use libprocess::WireType;
+use libprocess::{
+    WireType,
+    prelude::{Deserialize, Serialize},
+};
 use libprocess_raft::internal::table::{RowChange, Rows, Table};
 
 use super::{
@@ -14,17 +14,34 @@ use super::{
     rows::{self, encode},
 };
 use crate::{
+    config::Limits,
+    errors::Damage,
     formats::Encoded,
-    protocol::Shipment,
+    protocol::{Parcel, Shipment},
     tags::{Cause, Delivery},
 };
 
-/// Above this, only the handlers of stored messages may send more.
-pub(crate) const OUTBOX_LIMIT: Count = Count { rows: 4096, bytes: 4 << 20 };
-/// Without the backlogs of keys whose handlers fail or are slow.
-pub(crate) const INBOX_LIMIT: Count = Count { rows: 8192, bytes: 4 << 20 };
-/// With them. It bounds the time in which a new owner counts them.
+/// It bounds the time in which a new owner counts the keys' backlogs.
 const INBOX_LIMIT_WITH_BACKLOGS: Count = Count { rows: 1_000_000, bytes: 256 << 20 };
+/// An inbox takes this much even on a full volume, since handling messages may be what frees it.
+const INBOX_RESERVE: Count = Count { rows: 64, bytes: 64 << 10 };
+/// More than the row of a stored message or a receipt takes beside the user's data and keys.
+const ROW_OVERHEAD: usize = 160;
+
+/// The parts of an inbox that do not count against its limit.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Exempt {
+    pub(crate) backlogs: Count,
+    /// The messages that actors have stashed, or whose work they have piped. They may be waiting for later ones.
+    pub(crate) held: Count,
+}
+
+/// What an import does if its key has events or reminders.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Overwrite {
+    Refuse,
+    Replace,
+}
 
 pub(crate) enum Operation {
     Change {
@@ -58,6 +75,8 @@ pub(crate) struct Effects {
     pub(crate) delivery: Option<Arc<Delivery>>,
     /// For its receipt.
     pub(crate) reply: Option<Encoded>,
+    /// For an import, which leaves nothing of the key's events and reminders.
+    pub(crate) overwrite: Option<Overwrite>,
 }
 
 pub(crate) struct Send {
@@ -73,24 +92,40 @@ impl Effects {
         sends.chain(self.reminders.iter().map(|(change, _)| change.size())).sum()
     }
 
+    /// The approximate size of its rows.
+    pub(crate) fn weight(&self) -> usize {
+        let senders: usize = self.sends.iter().map(|send| send.outgoing.from.len()).sum();
+        let reply = self.reply.as_ref().map_or(0, |reply| reply.bytes.len());
+        self.size() + senders + reply + (self.sends.len() + self.reminders.len()) * ROW_OVERHEAD
+    }
+
     fn affects_reminders(&self) -> bool {
         let is_reminded = self.delivery.as_ref().is_some_and(|delivery| matches!(delivery.cause, Cause::Reminder { .. }));
-        is_reminded || !self.reminders.is_empty()
+        is_reminded || !self.reminders.is_empty() || self.overwrite.is_some()
     }
 }
 
 impl Operation {
-    /// The approximate size of the user's data.
-    pub(crate) fn size(&self) -> usize {
+    /// The approximate size of its rows.
+    pub(crate) fn weight(&self) -> usize {
         match self {
             Operation::Change { change, effects, .. } => {
-                change.size() + effects.as_ref().map_or(0, |effects| effects.size())
+                change.size() + effects.as_ref().map_or(0, |effects| effects.weight())
             }
-            Operation::Receive(shipment) => shipment.parcels.iter().map(|parcel| parcel.incoming.message.bytes.len()).sum(),
+            Operation::Receive(shipment) => {
+                let weight = |parcel: &Parcel| parcel.incoming.message.bytes.len() + parcel.key.len() + ROW_OVERHEAD;
+                shipment.parcels.iter().map(weight).sum()
+            }
             Operation::Remove(rows) => rows.iter().map(Vec::len).sum(),
             Operation::SetReply { reply, .. } => reply.bytes.len(),
             Operation::Put { value, .. } => value.bytes().len(),
         }
+    }
+
+    /// Whether it deletes all events and reminders of a key.
+    pub(crate) fn clears_key(&self) -> bool {
+        let Operation::Change { change, effects, .. } = self else { return false };
+        matches!(change, Change::Forget) || effects.as_ref().is_some_and(|effects| effects.overwrite.is_some())
     }
 
     /// The rows that a [`Batch`] must have for it, apart from those of postponed reminders.
@@ -132,8 +167,10 @@ pub(crate) struct Batch {
     pub(crate) totals: Totals,
     pub(crate) rows: Rows,
     pub(crate) max_bytes: u64,
-    /// The part of the inbox that is in the keys' backlogs.
-    pub(crate) backlogs: Count,
+    pub(crate) limits: Limits,
+    pub(crate) exempt: Exempt,
+    /// Whether a partition that this one ships to, directly or not, has a congested outbox.
+    pub(crate) is_congested: bool,
     /// Since the Unix epoch.
     pub(crate) now: Duration,
     pub(crate) receipt_lifetime: Duration,
@@ -144,7 +181,9 @@ impl Batch {
     pub(crate) fn apply(&mut self, operation: Operation, extent: &mut Extent) -> Outcome {
         let first_row = self.rows.len();
         let outcome = match operation {
-            Operation::Change { key, change, effects: None } => self.editor(&key, extent, None).apply(change),
+            Operation::Change { key, change, effects: None } => {
+                self.editor(&key, extent, None, self.max_bytes).apply(change)
+            }
             operation => self.apply_whole(operation, extent),
         };
         let may_be_read = self.rows[first_row..].iter().filter(|(row, _)| row.first() != Some(&rows::HISTORY));
@@ -170,20 +209,27 @@ impl Batch {
         outcome
     }
 
-    fn editor<'a>(&'a mut self, key: &'a Arc<str>, extent: &'a mut Extent, table: Option<&'a Table>) -> Editor<'a> {
+    fn editor<'a>(
+        &'a mut self,
+        key: &'a Arc<str>,
+        extent: &'a mut Extent,
+        table: Option<&'a Table>,
+        max_bytes: u64,
+    ) -> Editor<'a> {
         Editor {
             key,
             extent,
             totals: &mut self.totals,
-            max_bytes: self.max_bytes,
+            max_bytes,
             table: table.unwrap_or(&self.table),
             rows: &mut self.rows,
             stamp: None,
         }
     }
 
-    fn commit(&mut self, key: &Arc<str>, change: Change, effects: &Effects, extent: &mut Extent) -> Result<Outcome, String> {
-        let bytes_before = self.totals.bytes();
+    fn commit(&mut self, key: &Arc<str>, change: Change, effects: &Effects, extent: &mut Extent) -> Result<Outcome, Damage> {
+        // On a full volume, a handler may still use the space of the message that it removes.
+        let max_bytes = self.totals.bytes().max(self.max_bytes);
         let may_exceed_limit = matches!(change, Change::Forget);
         let mut changes = Vec::new();
         let cause = effects.delivery.as_ref().map(|delivery| &delivery.cause);
@@ -196,13 +242,25 @@ impl Batch {
             Some(Cause::Call { .. }) | None => {}
         }
         let is_draining = matches!(cause, Some(Cause::Stored { .. }));
-        if !effects.sends.is_empty() && !is_draining && self.totals.mail.outbox.reaches(OUTBOX_LIMIT) {
-            return Ok(Outcome::OutboxFull);
+        if !effects.sends.is_empty() && !is_draining {
+            if self.totals.mail.outbox.reaches(self.limits.outbox) {
+                return Ok(Outcome::OutboxFull);
+            }
+            if self.is_congested {
+                return Ok(Outcome::Congested);
+            }
+        }
+        match effects.overwrite {
+            Some(Overwrite::Replace) => changes.push((Change::Forget, None)),
+            Some(Overwrite::Refuse) if extent.len > 0 || self.table.in_memory(&rows::index(key)).is_some() => {
+                return Ok(Outcome::Occupied);
+            }
+            Some(Overwrite::Refuse) | None => {}
         }
 
         changes.push((change, None));
         changes.extend(effects.reminders.iter().cloned());
-        let outcome = self.apply_changes(key, changes, extent);
+        let outcome = self.apply_changes(key, changes, extent, max_bytes);
         if !outcome.is_success() {
             return Ok(outcome);
         }
@@ -212,37 +270,48 @@ impl Batch {
         }
         if let Some(Cause::Call { row, fingerprint, .. }) = cause {
             let expires_ms = (self.now + self.receipt_lifetime).as_millis() as u64;
-            self.put(mail::expiry_row(expires_ms, row), RowChange::put(vec![0]))?;
+            self.put(mail::expiry_row(expires_ms, row), RowChange::put(mail::expiry_value(self.now)))?;
             self.put(row.clone(), encode(&Receipt { expires_ms, fingerprint: *fingerprint, reply: effects.reply.clone() }))?;
         }
-        if !may_exceed_limit && self.totals.bytes() > bytes_before.max(self.max_bytes) {
+        if !may_exceed_limit && self.totals.bytes() > max_bytes {
             return Ok(Outcome::PartitionFull);
         }
         if let Some(delivery) = &effects.delivery {
-            delivery.is_recorded.store(true, Relaxed);
+            delivery.record();
             *delivery.stored_reply.lock() = effects.reply.clone();
         }
         Ok(outcome)
     }
 
     /// Each change sees the reminders that the earlier ones have left. The table must not, until all have succeeded.
-    fn apply_changes(&mut self, key: &Arc<str>, changes: Vec<(Change, Option<Stamp>)>, extent: &mut Extent) -> Outcome {
+    fn apply_changes(
+        &mut self,
+        key: &Arc<str>,
+        changes: Vec<(Change, Option<Stamp>)>,
+        extent: &mut Extent,
+        max_bytes: u64,
+    ) -> Outcome {
         let index_row = rows::index(key);
         let mut index = Table::default();
         if let Some(value) = self.table.in_memory(&index_row) {
             index.apply(vec![(index_row.clone().into(), RowChange::put(value.to_vec()))]);
         }
         let mut combined = Outcome::Done;
+        let mut last_index = None;
         for (change, stamp) in changes {
             let first_row = self.rows.len();
-            let editor = Editor { stamp, ..self.editor(key, extent, Some(&index)) };
+            let editor = Editor { stamp, ..self.editor(key, extent, Some(&index), max_bytes) };
             match editor.apply(change) {
                 Outcome::Done => {}
                 Outcome::ShouldCompact => combined = Outcome::ShouldCompact,
                 refusal => return refusal,
             }
-            index.apply(self.rows[first_row..].iter().filter(|(row, _)| **row == index_row).cloned().collect());
+            if let Some(changed) = self.rows.extract_if(first_row.., |(row, _)| **row == index_row).last() {
+                index.apply(vec![changed.clone()]);
+                last_index = Some(changed);
+            }
         }
+        self.rows.extend(last_index);
         combined
     }
 
@@ -252,7 +321,7 @@ impl Batch {
         self.totals.last_serial
     }
 
-    fn receive(&mut self, shipment: Shipment) -> Result<Outcome, String> {
+    fn receive(&mut self, shipment: Shipment) -> Result<Outcome, Damage> {
         let mark_row = mail::mark_row(&shipment.type_name, shipment.partition);
         let old_mark = self.table.in_memory(&mark_row).map_or(Ok(0), mail::decode)?;
         let mut mark = old_mark;
@@ -273,16 +342,17 @@ impl Batch {
     fn is_inbox_full(&self) -> bool {
         let inbox = self.totals.mail.inbox;
         let free = self.max_bytes.saturating_sub(self.totals.bytes());
-        let mut limit = INBOX_LIMIT;
+        let mut limit = self.limits.inbox;
+        limit += self.exempt.held;
         // Backlogs must not fill the volume, which would stop the writes of all keys.
         if inbox.bytes < free {
-            limit += self.backlogs;
+            limit += self.exempt.backlogs;
         }
-        free == 0 || inbox.reaches(limit) || inbox.reaches(INBOX_LIMIT_WITH_BACKLOGS)
+        (free == 0 && inbox.reaches(INBOX_RESERVE)) || inbox.reaches(limit) || inbox.reaches(INBOX_LIMIT_WITH_BACKLOGS)
     }
 
     /// Without the space for it, the receipt stays as it is.
-    fn set_reply(&mut self, row: &[u8], reply: Encoded) -> Result<Outcome, String> {
+    fn set_reply(&mut self, row: &[u8], reply: Encoded) -> Result<Outcome, Damage> {
         let Some(value) = self.table.in_memory(row) else { return Ok(Outcome::Done) };
         if self.totals.bytes() >= self.max_bytes {
             return Ok(Outcome::PartitionFull);
@@ -293,13 +363,13 @@ impl Batch {
         Ok(Outcome::Done)
     }
 
-    fn put(&mut self, row: Vec<u8>, value: RowChange) -> Result<(), String> {
+    fn put(&mut self, row: Vec<u8>, value: RowChange) -> Result<(), Damage> {
         self.totals.mail.count(&row, value.bytes(), 1)?;
         self.rows.push((row.into(), value));
         Ok(())
     }
 
-    fn remove(&mut self, row: &[u8]) -> Result<(), String> {
+    fn remove(&mut self, row: &[u8]) -> Result<(), Damage> {
         let Some(value) = self.table.in_memory(row) else { return Ok(()) };
         if row.first() == Some(&mail::RECEIPT) {
             let expiry = mail::expiry_row(mail::decode::<Receipt>(value)?.expires_ms, row);

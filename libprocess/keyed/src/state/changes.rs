@@ -13,7 +13,7 @@ use super::{
     mail::Stamp,
     rows::{self, IndexEntry, Reminder},
 };
-use crate::formats::Encoded;
+use crate::{errors::Damage, formats::Encoded};
 
 pub(crate) const MAX_HISTORY_BYTES: usize = 4 << 20;
 pub(crate) const MAX_REMINDERS: usize = 64;
@@ -74,6 +74,10 @@ pub(crate) enum Outcome {
     /// A row cannot be decoded.
     Damaged,
     OutboxFull,
+    /// A partition that this one ships to, directly or not, has a congested outbox.
+    Congested,
+    /// The key of an import has data.
+    Occupied,
     /// Another attempt of the call has taken effect.
     Repeated,
     /// For a shipment, the last serial that has arrived from its sender.
@@ -184,7 +188,7 @@ impl Editor<'_> {
         Outcome::Done
     }
 
-    fn change_reminders(&mut self, change: Change) -> Result<Outcome, String> {
+    fn change_reminders(&mut self, change: Change) -> Result<Outcome, Damage> {
         let mut index = IndexEntry::decode_all(self.table.in_memory(&rows::index(self.key)))?;
         let had_reminders = !index.is_empty();
         match change {

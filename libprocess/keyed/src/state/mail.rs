@@ -7,17 +7,18 @@
 //! | `m` PARTITION TYPE | The last serial that has arrived from that partition (u64) |
 //! | `n` KEY FF SERIAL | An [`Incoming`] message, in the inbox until it is handled |
 //! | `r` KEY FF CALLER FF ID | The [`Receipt`] of a call |
-//! | `x` TIME, and the key of a receipt | Nothing. It says when the receipt expires. |
+//! | `x` TIME, and the key of a receipt | When the receipt was written (u64), or a 0 from release 0.5.0. `TIME` is its expiry. |
 
 use std::{
     collections::BTreeMap,
     ops::{AddAssign, Range, SubAssign},
     sync::Arc,
+    time::Duration,
 };
 
 use libprocess::{codec, internal::hosted::ParentSpan, prelude::*};
 
-use crate::{formats::Encoded, tags};
+use crate::{errors::Damage, formats::Encoded, tags};
 
 pub(crate) const OUTBOX: u8 = b'o';
 pub(crate) const FORMAT: u8 = b'f';
@@ -29,34 +30,33 @@ const SEPARATOR: u8 = 0xff;
 
 /// What a row counts beside its own bytes.
 const OVERHEAD_BYTES: usize = 64;
-const INVALID_KEY: &str = "a row has an invalid key";
 
 /// All rows of a kind.
 pub(crate) fn all(kind: u8) -> Range<Vec<u8>> {
     vec![kind]..vec![kind + 1]
 }
 
-fn text(bytes: &[u8]) -> Result<&str, String> {
-    str::from_utf8(bytes).map_err(|_| INVALID_KEY.to_owned())
+fn text(bytes: &[u8]) -> Result<&str, Damage> {
+    str::from_utf8(bytes).map_err(|_| Damage::Key)
 }
 
 /// The text before the first separator, and the bytes after it.
-fn split(bytes: &[u8]) -> Result<(&str, &[u8]), String> {
-    let at = bytes.iter().position(|byte| *byte == SEPARATOR).ok_or(INVALID_KEY)?;
+fn split(bytes: &[u8]) -> Result<(&str, &[u8]), Damage> {
+    let at = bytes.iter().position(|byte| *byte == SEPARATOR).ok_or(Damage::Key)?;
     Ok((text(&bytes[..at])?, &bytes[at + 1..]))
 }
 
 /// The key of the actor that an inbox row, a receipt or its expiry belongs to.
-pub(super) fn actor_key(row: &[u8]) -> Result<&str, String> {
+pub(super) fn actor_key(row: &[u8]) -> Result<&str, Damage> {
     match row {
         [INBOX | RECEIPT, rest @ ..] => Ok(split(rest)?.0),
         [EXPIRY, ..] => actor_key(expiring_receipt(row)?),
-        _ => Err(INVALID_KEY.to_owned()),
+        _ => Err(Damage::Key),
     }
 }
 
-pub(crate) fn decode<T: serde::de::DeserializeOwned>(value: &[u8]) -> Result<T, String> {
-    codec::decode(value).map_err(|error| format!("a stored message or reply is damaged: {error}"))
+pub(crate) fn decode<T: serde::de::DeserializeOwned>(value: &[u8]) -> Result<T, Damage> {
+    codec::decode(value).map_err(Damage::Mail)
 }
 
 /// What a commit gives each of its messages and reminders.
@@ -87,8 +87,8 @@ impl<'a> OutboxKey<'a> {
         [&[OUTBOX][..], &self.serial.to_be_bytes(), self.type_name.as_bytes(), &[SEPARATOR], self.key.as_bytes()].concat()
     }
 
-    pub(crate) fn decode(row: &'a [u8]) -> Result<OutboxKey<'a>, String> {
-        let (serial, rest) = row.get(1..).and_then(<[u8]>::split_first_chunk).ok_or(INVALID_KEY)?;
+    pub(crate) fn decode(row: &'a [u8]) -> Result<OutboxKey<'a>, Damage> {
+        let (serial, rest) = row.get(1..).and_then(<[u8]>::split_first_chunk).ok_or(Damage::Key)?;
         let (type_name, key) = split(rest)?;
         Ok(OutboxKey { serial: u64::from_be_bytes(*serial), type_name, key: text(key)? })
     }
@@ -108,6 +108,11 @@ impl Wire for Outgoing {
     const VERSION: u16 = 2;
 }
 
+pub(crate) fn outbox_rows(serials: Range<u64>) -> Range<Vec<u8>> {
+    let first_row = |serial: u64| [&[OUTBOX][..], &serial.to_be_bytes()].concat();
+    first_row(serials.start)..first_row(serials.end)
+}
+
 pub(crate) fn format_row(id: u32) -> Vec<u8> {
     [&[FORMAT][..], &id.to_be_bytes()].concat()
 }
@@ -120,10 +125,15 @@ pub(crate) fn inbox_row(key: &str, serial: u64) -> Vec<u8> {
     [&[INBOX][..], key.as_bytes(), &[SEPARATOR], &serial.to_be_bytes()].concat()
 }
 
+/// The rows of the key's messages from this serial on.
+pub(crate) fn inbox_rows(key: &str, first_serial: u64) -> Range<Vec<u8>> {
+    inbox_row(key, first_serial)..inbox_row(key, u64::MAX)
+}
+
 /// The actor's key, and the serial.
-pub(crate) fn decode_inbox_row(row: &[u8]) -> Result<(&str, u64), String> {
-    let (key, serial) = split(row.get(1..).ok_or(INVALID_KEY)?)?;
-    Ok((key, u64::from_be_bytes(serial.try_into().map_err(|_| INVALID_KEY)?)))
+pub(crate) fn decode_inbox_row(row: &[u8]) -> Result<(&str, u64), Damage> {
+    let (key, serial) = split(row.get(1..).ok_or(Damage::Key)?)?;
+    Ok((key, u64::from_be_bytes(serial.try_into().map_err(|_| Damage::Key)?)))
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -143,13 +153,31 @@ pub(crate) fn receipt_row(key: &str, caller: &str, id: &str) -> Vec<u8> {
     [&[RECEIPT][..], key.as_bytes(), &[SEPARATOR], caller.as_bytes(), &[SEPARATOR], id.as_bytes()].concat()
 }
 
+/// The receipts of all calls to a key.
+pub(crate) fn receipt_rows(key: &str) -> Range<Vec<u8>> {
+    let prefix = [&[RECEIPT][..], key.as_bytes(), &[SEPARATOR]].concat();
+    // An empty caller is followed by a separator, and the id never is one.
+    let end = [&prefix[..], &[SEPARATOR, SEPARATOR]].concat();
+    prefix..end
+}
+
 pub(crate) fn expiry_row(time_ms: u64, receipt: &[u8]) -> Vec<u8> {
     [&[EXPIRY][..], &time_ms.to_be_bytes(), receipt].concat()
 }
 
+/// The value of an expiry row. `written` is since the Unix epoch.
+pub(crate) fn expiry_value(written: Duration) -> Vec<u8> {
+    (written.as_millis() as u64).to_be_bytes().to_vec()
+}
+
+/// The time in the value of an expiry row, if it has one.
+pub(crate) fn receipt_time(value: &[u8]) -> Option<Duration> {
+    Some(Duration::from_millis(u64::from_be_bytes(value.try_into().ok()?)))
+}
+
 /// The key of the receipt that an expiry row names.
-pub(crate) fn expiring_receipt(row: &[u8]) -> Result<&[u8], String> {
-    row.get(9..).filter(|receipt| receipt.first() == Some(&RECEIPT)).ok_or_else(|| INVALID_KEY.to_owned())
+pub(crate) fn expiring_receipt(row: &[u8]) -> Result<&[u8], Damage> {
+    row.get(9..).filter(|receipt| receipt.first() == Some(&RECEIPT)).ok_or(Damage::Key)
 }
 
 /// Identifies a message as its caller has encoded it.
@@ -243,7 +271,7 @@ impl MailTotals {
     }
 
     /// Adds a row, or subtracts it if `sign` is -1.
-    pub(super) fn count(&mut self, row: &[u8], value: &[u8], sign: i64) -> Result<(), String> {
+    pub(super) fn count(&mut self, row: &[u8], value: &[u8], sign: i64) -> Result<(), Damage> {
         let mut size = size_of(row, value);
         let count = match row.first() {
             Some(&OUTBOX) => &mut self.outbox,
@@ -281,6 +309,8 @@ mod tests {
             let row = inbox_row(&key, serial);
             prop_assert_eq!(decode_inbox_row(&row), Ok((key.as_str(), serial)));
             let receipt = receipt_row(&key, &other, "id");
+            prop_assert!(receipt_rows(&key).contains(&receipt));
+            prop_assert_eq!(receipt_rows(&other).contains(&receipt), key == other);
             let expiry = expiry_row(serial, &receipt);
             prop_assert_eq!(expiring_receipt(&expiry), Ok(receipt.as_slice()));
             for row in [&row, &receipt, &expiry] {

@@ -13,7 +13,7 @@ use libprocess_raft::internal::table::RowChange;
 use serde_bytes::ByteBuf;
 
 use super::{Extent, Totals, mail};
-use crate::formats::Encoded;
+use crate::{errors::Damage, formats::Encoded};
 
 pub(super) const HISTORY: u8 = b'h';
 pub(super) const INDEX: u8 = b'i';
@@ -41,25 +41,25 @@ pub(crate) fn all() -> Range<Vec<u8>> {
 }
 
 /// The key of the actor that a row belongs to.
-pub(crate) fn actor_key(row: &[u8]) -> Result<&str, String> {
+pub(crate) fn actor_key(row: &[u8]) -> Result<&str, Damage> {
     let key = match row {
         [HISTORY | INDEX, key @ ..] => Some(key),
         [DUE, rest @ ..] => rest.get(16..),
         _ => return mail::actor_key(row),
     };
-    key.and_then(|key| str::from_utf8(key).ok()).ok_or_else(|| "a row has an invalid key".to_owned())
+    key.and_then(|key| str::from_utf8(key).ok()).ok_or(Damage::Key)
 }
 
 pub(crate) fn encode(value: &impl Serialize) -> RowChange {
     RowChange::put(codec::encode(value).expect("a row is far smaller than the codec's limit"))
 }
 
-fn decode<T: serde::de::DeserializeOwned>(value: &[u8]) -> Result<T, String> {
-    codec::decode(value).map_err(|error| format!("a reminder is damaged: {error}"))
+fn decode<T: serde::de::DeserializeOwned>(value: &[u8]) -> Result<T, Damage> {
+    codec::decode(value).map_err(Damage::Reminder)
 }
 
 /// A reminder without its message.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct IndexEntry {
     pub(crate) name: Arc<str>,
     pub(crate) due_ms: u64,
@@ -69,7 +69,7 @@ pub(crate) struct IndexEntry {
 }
 
 impl IndexEntry {
-    pub(crate) fn decode_all(row: Option<&[u8]>) -> Result<Vec<IndexEntry>, String> {
+    pub(crate) fn decode_all(row: Option<&[u8]>) -> Result<Vec<IndexEntry>, Damage> {
         row.map_or(Ok(Vec::new()), decode)
     }
 
@@ -97,10 +97,10 @@ pub(crate) struct Reminder {
 }
 
 impl Reminder {
-    pub(crate) fn decode(row: &[u8], value: &[u8]) -> Result<Reminder, String> {
+    pub(crate) fn decode(row: &[u8], value: &[u8]) -> Result<Reminder, Damage> {
         let key = actor_key(row)?.into();
         let number = |at: usize| row.get(at..)?.first_chunk().copied().map(u64::from_be_bytes);
-        let (due_ms, serial) = number(1).zip(number(9)).ok_or("a reminder has an invalid key")?;
+        let (due_ms, serial) = number(1).zip(number(9)).ok_or(Damage::Key)?;
         let (name, message, stamp) = decode(value)?;
         Ok(Reminder { key, name, due_ms, serial, message, stamp })
     }
@@ -122,7 +122,7 @@ impl Reminder {
 
 impl Totals {
     /// Counts a stored row.
-    pub(crate) fn add_row(&mut self, row: &[u8], value: &[u8]) -> Result<(), String> {
+    pub(crate) fn add_row(&mut self, row: &[u8], value: &[u8]) -> Result<(), Damage> {
         match row.first() {
             Some(&HISTORY) => self.resize_history(actor_key(row)?, 0, Extent::of(Some(value)).len),
             Some(&INDEX) => {

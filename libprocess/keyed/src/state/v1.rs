@@ -10,7 +10,10 @@ use super::{
     Change, Editor, Extent, Outcome, Summary, Totals, history,
     rows::{self, IndexEntry},
 };
-use crate::formats::{Encoded, Formats};
+use crate::{
+    errors::Damage,
+    formats::{Encoded, Formats},
+};
 
 /// A snapshot must fit in one message.
 pub(crate) const MAX_PARTITION_BYTES: u64 = 60 << 20;
@@ -88,7 +91,7 @@ struct Reminder {
 }
 
 impl State {
-    pub(super) fn of(state: &super::State) -> Result<State, String> {
+    pub(super) fn of(state: &super::State) -> Result<State, Damage> {
         let mut histories = BTreeMap::new();
         let mut all = BTreeMap::new();
         for (row, value) in state.table.all_in_memory() {
@@ -110,9 +113,8 @@ impl State {
         Ok(State { epoch: *epoch, formats: formats.clone(), histories, history_bytes: totals.history_bytes, reminders })
     }
 
-    pub(crate) fn decode(snapshot: &[u8]) -> Result<(Summary, Rows), String> {
-        let State { epoch, formats, histories, reminders, .. } =
-            codec::decode(snapshot).map_err(|error| error.to_string())?;
+    pub(crate) fn decode(snapshot: &[u8]) -> Result<(Summary, Rows), Damage> {
+        let State { epoch, formats, histories, reminders, .. } = codec::decode(snapshot).map_err(Damage::Snapshot)?;
         let mut totals = Totals { last_serial: reminders.last_serial, ..Totals::default() };
         let mut rows = Rows::new();
         for (key, History { bytes, compacted_len }) in histories {

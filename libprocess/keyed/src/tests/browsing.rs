@@ -14,11 +14,11 @@ use crate::{Commit, CommitContext, Keyed};
 
 const ODD_KEYS: [&str; 6] = ["", "a/", "../x", "a\0b", "ü?&=%", "k@host:80"];
 
-async fn describe(keys: &Keys<Request>, key: &str) -> Value {
+pub(super) async fn describe(keys: &Keys<Request>, key: &str) -> Value {
     serde_json::from_str(&keys.describe(key, secs(5)).await.unwrap()).unwrap()
 }
 
-async fn serve(node: &Node, request: http::Request) -> (u16, Value) {
+pub(super) async fn serve(node: &Node, request: http::Request) -> (u16, Value) {
     let response = node.serve(request).await;
     (response.status, serde_json::from_slice(&response.body).unwrap_or_default())
 }

@@ -115,8 +115,8 @@ fn large_keys_wake_in_turn() {
 fn burst_for_sleeping_keys_starts_few_actors_at_once() {
     simulate(few_seeds(), async |sim| {
         let (program, keys) = Program::running(&sim, 1, Config::new().partitions(1)).await;
-        let awake = program.site(0).budget.awake.clone();
-        let other_actors = awake.charge(awake.limit + 1);
+        let budget = program.site(0).budget.clone();
+        let other_actors = [&budget.awake, &budget.small_keys].map(|pool| pool.charge(pool.limit + 1));
         let names = Vec::from_iter((0..1500).map(|number| number.to_string()));
         let calls =
             join_all(names.iter().map(|key| join(call(&keys, key, Action::Add(1)), call(&keys, key, Action::Add(2)))));
@@ -171,7 +171,8 @@ fn empty_instance_copies_several_partitions_at_once() {
         fill_large(&keys, 0..120).await;
         program.wipe(2).await;
         program.wait(secs(5)).await;
-        sim.network().delay(millis(50)..=millis(50));
+        // A copy must last longer than the leaders need to notice the instance, each at its own tick.
+        sim.network().delay(millis(120)..=millis(120));
         program.start(2).await.unwrap();
         for partition in 0..3 {
             let directory = Path::new("/data/account").join(partition.to_string());

@@ -16,6 +16,8 @@ pub(super) enum Release {
     Unconverted,
     UpOnly,
     UpAndDown,
+    /// The types interpret scripts.
+    Scripted,
 }
 
 pub(super) struct Program {
@@ -88,6 +90,7 @@ impl Program {
             Release::Unconverted => self.start_type::<Noted<UNCONVERTED>>(&node).await,
             Release::UpOnly => self.start_type::<Noted<UP_ONLY>>(&node).await,
             Release::UpAndDown => self.start_type::<Noted<UP_AND_DOWN>>(&node).await,
+            Release::Scripted => super::generated::start_types(&node, self.types, &self.config).await,
         };
         if started.is_err() {
             self.stop(instance).await;

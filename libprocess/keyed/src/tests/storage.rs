@@ -210,6 +210,9 @@ fn layouts_are_unchanged() {
     pin_layout::<protocol::DeliverExtended>(&file);
     pin_layout::<protocol::Ship>(&file);
     pin_layout::<protocol::Scan>(&file);
+    pin_layout::<protocol::Congested>(&file);
+    pin_layout::<protocol::Rewrite>(&file);
+    pin_layout::<protocol::Parking>(&file);
     pin_layout::<crate::backup::ToDepot>(&file);
     pin_layout::<crate::removed::ToKeeper>(&file);
     pin_layout::<crate::keyed::GetStoredName>(&file);

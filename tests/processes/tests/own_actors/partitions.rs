@@ -126,6 +126,15 @@ fn check_calls_and_data(cluster: &Cluster) {
         Vec::from_iter(lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["key"].take()))
     };
     assert_eq!(listed("list bank/account --prefix 1 --json"), ["17", "17/", "18"]);
+    let exported = cluster.expect("keys export bank/account --prefix 18", 0, &[]);
+    // Larger than a body may be over HTTP.
+    let padded = exported.replace(r#""Credited":2"#, &format!(r#""Credited":{}7"#, " ".repeat(5 << 20)));
+    fs::write(cluster.testbed.path("18.jsonl"), padded).unwrap();
+    cluster.expect("keys import bank/account 18.jsonl", 1, &["line 1", "--destroy-data"]);
+    cluster.expect("keys import bank/account 18.jsonl --destroy-data", 0, &["imported 1 keys"]);
+    cluster.expect("keys import bank/account 18.jsonl", 0, &["1 had that data already"]);
+    assert_eq!(cluster.expect("call bank/account/18 Balance", 0, &[]), "7\n");
+    cluster.expect("keys retry bank/account --all", 0, &["retrying 0 keys"]);
     cluster.expect("keys delete bank/account 17%2F --percent-encoded", 2, &["--destroy-data"]);
     cluster.expect("keys delete bank/account 17%2F --percent-encoded --destroy-data", 0, &["deleted"]);
     cluster.expect("keys drop bank/account 17", 1, &["no failing or parked message"]);

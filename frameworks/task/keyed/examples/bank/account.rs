@@ -1,8 +1,10 @@
 use libprocess::{Durable, prelude::*};
-use mesos_keyed::{Commit, CommitContext, Keyed};
+use mesos_keyed::{Commit, CommitContext, Config, Keyed};
 
 pub(crate) async fn start(node: &Node) -> Result<(), Exit> {
-    Keyed::<Account>::start(node, "account").await?.accept_json()
+    // Each idempotency key takes about 300 bytes for this long. So the volume holds those of 100 calls a second.
+    let config = Config::new().keep_idempotency_keys(mins(60));
+    Keyed::<Account>::start_with(node, "account", (), config).await?.accept_json()
 }
 
 #[derive(Debug, Serialize, Deserialize)]

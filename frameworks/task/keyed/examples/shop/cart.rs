@@ -1,5 +1,5 @@
 use libprocess::{Durable, prelude::*};
-use mesos_keyed::{Commit, CommitContext};
+use mesos_keyed::{Commit, CommitContext, CommitError};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Message {
@@ -39,7 +39,9 @@ impl Actor for Cart {
             Message::Checkout(reply) => {
                 let id = format!("{:016x}", ctx.random().bits());
                 let emptied = Commit::new().event(Cart::default()).cancel_reminder("expire");
-                emptied.send("order", &id, crate::order::Message::Place(self.0.clone())).reply(reply, Some(id))
+                let placed = emptied.send("order", &id, crate::order::Message::Place(self.0.clone()));
+                // While orders pile up, the customer is told to try again later.
+                return Ok(ctx.commit_and_reply(self, placed, reply, Some(id)).await.or_else(CommitError::push_back)?);
             }
             Message::Expire => Commit::new().event(Cart::default()),
         };

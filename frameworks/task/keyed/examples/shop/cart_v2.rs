@@ -1,7 +1,7 @@
 //! For the tests: the next version of the cart, whose message has another layout.
 
 use libprocess::{Conversions, Durable, prelude::*};
-use mesos_keyed::{Commit, CommitContext};
+use mesos_keyed::{Commit, CommitContext, CommitError};
 
 use crate::{cart as v1, order};
 
@@ -60,7 +60,9 @@ impl Actor for Cart {
             Message::Checkout(reply) => {
                 let id = format!("{:016x}", ctx.random().bits());
                 let emptied = Commit::new().event(v1::Cart::default()).cancel_reminder("expire");
-                emptied.send("order", &id, order::Message::Place(self.0.clone())).reply(reply, Some(id))
+                let placed = emptied.send("order", &id, order::Message::Place(self.0.clone()));
+                // While orders pile up, the customer is told to try again later.
+                return Ok(ctx.commit_and_reply(self, placed, reply, Some(id)).await.or_else(CommitError::push_back)?);
             }
             Message::Expire => Commit::new().event(v1::Cart::default()),
         };

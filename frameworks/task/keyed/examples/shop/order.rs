@@ -6,9 +6,14 @@ pub(crate) type Payments = std::sync::Arc<dyn Fn(http::Request) -> http::Decidin
 
 pub(crate) fn payments_at(url: String) -> Result<Payments, Exit> {
     let client = http::Client::start()?;
+    // Further orders wait here, where they do not time out. That slows their inboxes down, and in the end the checkouts.
+    let slots = std::sync::Arc::new(tokio::sync::Semaphore::new(16));
     Ok(std::sync::Arc::new(move |request| {
-        let (client, url) = (client.clone(), url.clone());
-        Box::pin(async move { Ok(client.send(&url, request, secs(10)).await?.status) })
+        let (client, url, slots) = (client.clone(), url.clone(), slots.clone());
+        Box::pin(async move {
+            let _slot = slots.acquire().await;
+            Ok(client.send(&url, request, secs(10)).await?.status)
+        })
     }))
 }
 

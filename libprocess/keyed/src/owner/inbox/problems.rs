@@ -4,14 +4,11 @@ use std::{sync::Arc, time::Duration};
 
 use libprocess::prelude::*;
 
-use super::{Inbox, MAX_ATTEMPTS};
+use super::{Inbox, Stage, delivery::MAX_ATTEMPTS};
 use crate::{
     owner::{Message, Owner},
     protocol::actor_name,
-    state::{
-        batch::{INBOX_LIMIT, Operation},
-        mail::Count,
-    },
+    state::{batch::Operation, mail::Count},
 };
 
 /// A message needs attention after this many failures, which take about 8 s.
@@ -21,10 +18,10 @@ const WARN_LONG_AFTER: Duration = secs(10);
 
 impl Inbox {
     /// Call it at each tick. `stored` counts all messages of the inbox.
-    pub(in crate::owner) fn check(&mut self, type_name: &str, stored: Count, now: Duration) -> Option<String> {
-        self.long_since = if stored.times(2).reaches(INBOX_LIMIT) { self.long_since.or(Some(now)) } else { None };
+    pub(in crate::owner) fn check(&mut self, type_name: &str, stored: Count, limit: Count, now: Duration) -> Option<String> {
+        self.long_since = if stored.times(2).reaches(limit) { self.long_since.or(Some(now)) } else { None };
         let length = self.explain_length(type_name, stored, now);
-        self.blockage = length.clone().filter(|_| self.is_full);
+        self.blockage = if self.is_full { length.clone() } else { None };
         match (self.explain_failure(type_name), length) {
             (Some(failure), Some(length)) => Some(format!("{failure}; and {length}")),
             (failure, length) => failure.or(length),
@@ -35,7 +32,7 @@ impl Inbox {
         if now < self.long_since? + WARN_LONG_AFTER {
             return None;
         }
-        let (key, longest) = self.recipients.iter().max_by_key(|(_, recipient)| recipient.queue.len())?;
+        let (key, longest) = self.recipients.iter().max_by_key(|(_, recipient)| recipient.len())?;
         let advice = if longest.to_drop > 0 {
             "they are being dropped"
         } else {
@@ -45,14 +42,14 @@ impl Inbox {
             "{} stored messages wait in the {}inbox, {} of them for {:?}; {advice}",
             stored.rows,
             if self.is_full { "full " } else { "" },
-            longest.queue.len(),
+            longest.len(),
             actor_name(type_name, key)
         ))
     }
 
     fn explain_failure(&self, type_name: &str) -> Option<String> {
         let Some(first) = self.parked.first() else {
-            let (_, key) = self.delayed.iter().find(|(_, key)| self.failures(key) >= WARN_AFTER)?;
+            let key = self.failing.iter().find(|key| self.failures(key) >= WARN_AFTER)?;
             let (actor, failures) = (actor_name(type_name, key), self.failures(key));
             return Some(format!(
                 "{actor:?} has failed {failures} times to handle a stored message; see the log, and then deploy a fix, or use \
@@ -68,75 +65,75 @@ impl Inbox {
     }
 
     fn failures(&self, key: &str) -> u32 {
-        self.recipients.get(key).map_or(0, |recipient| recipient.failures)
+        let tried = self.recipients.get(key).into_iter().flat_map(|recipient| recipient.queue.tried());
+        tried.map(|entry| entry.failed_attempts()).max().unwrap_or(0)
     }
 
-    /// Takes a key out of those that are parked, or that wait after a failure. False if it is neither.
-    fn take_failing(&mut self, key: &Arc<str>) -> bool {
-        let waiting = self.delayed.len();
-        if self.failures(key) > 0 {
-            self.delayed.retain(|(_, delayed)| delayed != key);
+    pub(in crate::owner) fn failing_keys(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.failing.iter()
+    }
+
+    /// False if the key has no failing or parked message.
+    pub(in crate::owner) fn retry(&mut self, key: &Arc<str>, now: Duration) -> bool {
+        let Some(recipient) = self.recipients.get_mut(key).filter(|recipient| recipient.failing().is_some()) else {
+            return false;
+        };
+        for entry in recipient.queue.tried_mut() {
+            entry.failures = 0;
+            entry.interruptions = 0;
+            entry.retry_at = Duration::ZERO;
         }
-        self.parked.remove(key) || self.delayed.len() < waiting
+        self.end_rest(key, now);
+        true
     }
 }
 
 impl Owner {
-    /// False if the key has no failing or parked message.
-    pub(in crate::owner) fn retry_parked(&mut self, key: &Arc<str>, ctx: &mut Context<Self>) -> bool {
-        if !self.inbox.take_failing(key) {
-            return false;
-        }
-        if let Some(recipient) = self.inbox.recipients.get_mut(key) {
-            recipient.failures = 0;
-        }
-        self.inbox.ready.push_back(key.clone());
-        self.advance_inbox(ctx);
-        true
-    }
-
-    /// False if the key has no failing or parked message.
+    /// False if the key has no failing or parked message, or its actor has that now.
     pub(in crate::owner) fn drop_parked(&mut self, key: &Arc<str>, caller: &str, ctx: &mut Context<Self>) -> bool {
-        if !self.inbox.take_failing(key) {
+        let Some(recipient) = self.inbox.recipients.get_mut(key) else { return false };
+        let Some(failing) = recipient.failing() else { return false };
+        let is_first = recipient.queue.first().is_some_and(|first| first.serial == failing.serial);
+        if recipient.to_drop > 0 || (is_first && recipient.stage == Stage::InFlight) {
             return false;
         }
-        tracing::info!(target: "audit", caller, actor = ?actor_name(&self.tenure.keyed.name, key), "drop a parked message");
-        self.remove_stored(key.clone(), ctx);
+        tracing::info!(target: "audit", caller, actor = ?actor_name(&self.tenure.keyed.public_name, key), "drop a parked message");
+        recipient.queue.remove(failing.serial);
+        let row = self.inbox.forget(key, failing);
+        self.remove_stored(vec![row], ctx);
+        self.inbox.schedule(key, ctx.clock().now());
         self.advance_inbox(ctx);
         true
     }
 
     /// Starts to delete the messages that the key has now. False if it has none.
     pub(in crate::owner) fn drop_all(&mut self, key: &Arc<str>, caller: &str, ctx: &mut Context<Self>) -> bool {
-        let Some(recipient) = self.inbox.recipients.get_mut(key) else { return false };
+        let Some(recipient) = self.inbox.recipients.get_mut(key).filter(|recipient| recipient.len() > 0) else {
+            return false;
+        };
+        let actor = actor_name(&self.tenure.keyed.public_name, key);
+        tracing::info!(target: "audit", caller, ?actor, count = recipient.len(), "drop all stored messages");
         recipient.to_drop = recipient.queue.len();
-        let actor = actor_name(&self.tenure.keyed.name, key);
-        tracing::info!(target: "audit", caller, ?actor, count = recipient.to_drop, "drop all stored messages");
-        let ready = self.inbox.ready.len();
-        self.inbox.ready.retain(|other| other != key);
-        if self.inbox.ready.len() < ready || self.inbox.take_failing(key) {
-            self.inbox.make_ready(key.clone());
-            self.advance_inbox(ctx);
-        }
+        let held = std::mem::take(&mut recipient.held);
+        let rows = held.into_iter().map(|held| self.inbox.forget(key, held.entry)).collect();
+        self.remove_stored(rows, ctx);
+        self.inbox.schedule(key, ctx.clock().now());
+        self.advance_inbox(ctx);
         true
     }
 
-    /// The key stays in flight until the write has ended. Its queue keeps the page's last message for that time.
+    /// The key stays in flight until the write has ended.
     pub(super) fn drop_page(&mut self, key: Arc<str>, ctx: &mut Context<Self>) {
-        let Some(recipient) = self.inbox.recipients.get_mut(&key) else { return };
-        let mut rows = Vec::from_iter(recipient.queue.first_row(&key));
-        let in_memory = recipient.queue.len() - recipient.queue.backlog_len();
-        for _ in 1..in_memory.min(recipient.to_drop) {
-            recipient.pop();
-            rows.extend(recipient.queue.first_row(&key));
+        let mut rows = Vec::new();
+        while self.inbox.recipients.get(&key).is_some_and(|it| it.to_drop > 0 && it.queue.first().is_some()) {
+            rows.extend(self.inbox.pop(&key));
         }
         let written = self.write_own(Operation::Remove(rows), ctx);
         ctx.pipe(written, move |_| Message::PageDropped(key));
     }
 
     pub(in crate::owner) fn on_page_dropped(&mut self, key: Arc<str>, ctx: &mut Context<Self>) {
-        self.inbox.in_flight -= 1;
-        self.inbox.pop(key);
+        self.inbox.land(&key, ctx.clock().now());
         self.advance_inbox(ctx);
     }
 }

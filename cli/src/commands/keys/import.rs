@@ -1,0 +1,132 @@
+//! `mesos keys import`: stores the lines that `mesos keys export` has written, one key at a time.
+
+use std::{
+    fs::File,
+    io::{self, BufRead, BufReader, Read},
+    path::PathBuf,
+};
+
+use clap::Args;
+use serde::{Deserialize, de::IgnoredAny};
+use serde_json::json;
+
+use super::{TypeArgs, shown};
+use crate::{failure::Failure, keyed::data::KeyedType, output, table::printable};
+
+const MAX_LINE_BYTES: u64 = 60 << 20;
+
+#[derive(Args, Debug)]
+pub(crate) struct ImportArgs {
+    #[command(flatten)]
+    pub(super) of: TypeArgs,
+    /// A file with lines of `mesos keys export`, or - for the standard input.
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// Replace the events and reminders of the keys that have any. Without it, the import stops at such a key.
+    #[arg(long)]
+    destroy_data: bool,
+}
+
+/// What this command needs of a line. The program reads the rest.
+#[derive(Debug, Deserialize)]
+struct Line {
+    key: String,
+    #[serde(default)]
+    inbox: Vec<IgnoredAny>,
+    #[serde(default)]
+    outbox: Vec<IgnoredAny>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum LineError {
+    #[error("{0}")]
+    Unread(#[from] io::Error),
+    #[error("it has more than {} MiB", MAX_LINE_BYTES >> 20)]
+    TooLong,
+    #[error("it is not UTF-8; save the file as UTF-8")]
+    NotText,
+    #[error("it is not a line of `mesos keys export`, which has all of one key: {0}")]
+    Syntax(#[from] serde_json::Error),
+}
+
+/// The next line without its end. `None` after the last.
+fn read_line(input: &mut dyn BufRead) -> Result<Option<String>, LineError> {
+    let mut bytes = Vec::new();
+    match input.take(MAX_LINE_BYTES + 1).read_until(b'\n', &mut bytes)? as u64 {
+        0 => return Ok(None),
+        1..=MAX_LINE_BYTES => {}
+        _ => return Err(LineError::TooLong),
+    }
+    let text = str::from_utf8(&bytes).map_err(|_| LineError::NotText)?;
+    Ok(Some(text.trim_start_matches('\u{feff}').trim().to_owned()))
+}
+
+#[derive(Default)]
+struct Counts {
+    imported: u64,
+    unchanged: u64,
+    messages: usize,
+}
+
+pub(super) async fn run(keyed: &KeyedType<'_>, args: &ImportArgs, as_json: bool) -> Result<(), Failure> {
+    let name = args.file.display();
+    let mut input: Box<dyn BufRead> = if args.file.as_os_str() == "-" {
+        Box::new(io::stdin().lock())
+    } else {
+        let file =
+            File::open(&args.file).map_err(|error| Failure::new(printable(&format!("cannot open {name}: {error}"))))?;
+        Box::new(BufReader::new(file))
+    };
+    let mut counts = Counts::default();
+    for number in 1_u64.. {
+        let stopped = |cause: String| {
+            let done = format!("{} keys were imported before it, and repeating the command skips them", counts.imported);
+            Failure::new(printable(&format!("line {number} of {name}: {cause} ({done})")))
+        };
+        let Some(text) = read_line(&mut input).map_err(|error| stopped(error.to_string()))? else { break };
+        if text.is_empty() {
+            continue;
+        }
+        let line: Line = serde_json::from_str(&text).map_err(|error| stopped(LineError::from(error).to_string()))?;
+        let action = if args.destroy_data { "replace" } else { "import" };
+        let imported = keyed.change(action, &line.key, text).await;
+        match imported.map_err(|failure| stopped(format!("cannot import {}: {}", shown(&line.key), failure.why)))? {
+            true => counts.imported += 1,
+            false => counts.unchanged += 1,
+        }
+        counts.messages += line.inbox.len() + line.outbox.len();
+    }
+    let Counts { imported, unchanged, messages } = counts;
+    if messages > 0 {
+        eprintln!(
+            "note: the {messages} stored messages in {name} were left out, since they may have been delivered already"
+        );
+    }
+    if as_json {
+        return output::json(&json!({ "imported": imported, "unchanged": unchanged, "skipped_messages": messages }));
+    }
+    output::line(printable(&format!("imported {imported} keys into {}; {unchanged} had that data already", args.of.name)))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn saved_file_has_the_same_keys(keys: Vec<String>, has_mark: bool, end in "\r?\n(\r?\n)?") {
+            let lines = Vec::from_iter(keys.iter().map(|key| json!({ "key": key }).to_string()));
+            let file = format!("{}{}", if has_mark { "\u{feff}" } else { "" }, lines.join(&end));
+            let mut input = file.as_bytes();
+            let mut read = Vec::new();
+            while let Some(text) = read_line(&mut input).unwrap() {
+                if !text.is_empty() {
+                    read.push(serde_json::from_str::<Line>(&text).unwrap().key);
+                }
+            }
+            prop_assert_eq!(read, keys);
+        }
+    }
+}

@@ -1,0 +1,253 @@
+//! A keyed actor that interprets scripts, and stores the id of each.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use libprocess::{Durable, prelude::*};
+use parking_lot::Mutex;
+use serde_bytes::ByteBuf;
+
+use super::{
+    TYPES,
+    script::{Detour, Ending, Job, Target, Write},
+};
+use crate::{Commit, CommitContext, KeyedContext, Keys};
+
+pub(super) const PANIC: &str = "the script panics";
+const REQUEST_TIMEOUT: Duration = secs(3);
+const BACKGROUND_TIMEOUT: Duration = secs(30);
+
+/// What the handlers do outside their keys. No crash or restore takes it back.
+#[derive(Default)]
+pub(super) struct Outside {
+    /// When each job first reached a handler.
+    pub(super) begun: BTreeMap<u64, Duration>,
+    /// The jobs that have passed all their detours.
+    pub(super) finished: BTreeSet<u64>,
+    /// The jobs whose commits were refused, and whose callers were told so.
+    pub(super) refused: BTreeSet<u64>,
+    /// The jobs that went on early, because the stash was full.
+    pub(super) unstashed: BTreeSet<u64>,
+    /// The keys and sizes of the replies that handlers have sent, and callers still await.
+    pub(super) replies: BTreeMap<u64, (Target, usize)>,
+    pub(super) violations: Vec<String>,
+    pub(super) is_fixed: bool,
+    /// How often a handler has got a job.
+    pub(super) runs: u64,
+    /// By job and detour.
+    failures: BTreeMap<(u64, usize), u32>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Message {
+    Run(Job, Option<Reply<ByteBuf>>),
+    /// The reply has the stored ids, oldest first.
+    List(Reply<Vec<u64>>),
+    Ping(Reply<()>),
+    Unstash,
+    Ignore,
+    /// Stores the text.
+    Note(String, Reply<()>),
+}
+
+impl Wire for Message {
+    const NAME: &'static str = "test.scripted.message";
+    const VERSION: u16 = 1;
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum Event {
+    Ran(u64),
+    Padded(ByteBuf),
+}
+
+impl Wire for Event {
+    const NAME: &'static str = "test.scripted.event";
+    const VERSION: u16 = 1;
+}
+
+pub(super) struct Interpreter {
+    ids: Vec<u64>,
+    padding: usize,
+    outside: Arc<Mutex<Outside>>,
+}
+
+fn bytes(size: usize) -> ByteBuf {
+    vec![7; size].into()
+}
+
+impl Durable for Interpreter {
+    type Event = Event;
+
+    fn apply(&mut self, event: &Event) {
+        match event {
+            Event::Ran(id) => self.ids.push(*id),
+            Event::Padded(padding) => self.padding = padding.len(),
+        }
+    }
+
+    fn compact(&self) -> Option<Vec<Event>> {
+        Some(self.ids.iter().map(|id| Event::Ran(*id)).chain([Event::Padded(bytes(self.padding))]).collect())
+    }
+}
+
+impl Actor for Interpreter {
+    type Args = Arc<Mutex<Outside>>;
+    type Message = Message;
+
+    async fn start(outside: Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        ctx.recover(Interpreter { ids: Vec::new(), padding: 0, outside }).await
+    }
+
+    async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        match message {
+            Message::Run(job, reply) => return self.run(job, reply, ctx).await,
+            Message::List(reply) => reply.send(self.ids.clone()),
+            Message::Ping(reply) => reply.send(()),
+            Message::Unstash => ctx.unstash_all(),
+            Message::Ignore => {}
+            Message::Note(text, reply) => {
+                ctx.commit(self, Commit::new().event(Event::Padded(text.into_bytes().into())).reply(reply, ())).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn pid_of(target: Target, node: &Node) -> Result<Pid<Message>, Exit> {
+    Ok(Keys::local(node, TYPES[target.kind]).await?.pid(target.name()))
+}
+
+impl Interpreter {
+    async fn run(&mut self, mut job: Job, reply: Option<Reply<ByteBuf>>, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        let node = ctx.node();
+        let now = ctx.clock().since_epoch();
+        self.outside.lock().runs += 1;
+        let begun = *self.outside.lock().begun.entry(job.id).or_insert(now);
+        if job.awaits.is_some_and(|id| !self.ids.contains(&id)) && self.may_stash(&job, ctx) {
+            return ctx.stash(Message::Run(job, reply)).map_err(|_| Exit::failed("the stash is full"));
+        }
+        while let Some(detour) = job.script.detours.get(job.position).copied() {
+            if let Detour::Stash(time) = detour
+                && now < begun + time
+                && self.may_stash(&job, ctx)
+            {
+                ctx.after(begun + time - now, ("unstash", job.id), Message::Unstash);
+                return ctx.stash(Message::Run(job, reply)).map_err(|_| Exit::failed("the stash is full"));
+            }
+            job.position += 1;
+            match detour {
+                Detour::Sleep(time) => node.sleep(time).await,
+                Detour::Pipe(time) => {
+                    ctx.pipe(async move { node.sleep(time).await }, |()| Message::Run(job, reply));
+                    return Ok(());
+                }
+                Detour::Offload => {
+                    ctx.pipe(node.offload(|| ()), |_| Message::Run(job, reply));
+                    return Ok(());
+                }
+                Detour::Request(target) => {
+                    let pid = pid_of(target, &node).await?;
+                    ctx.request(&pid, Message::Ping, REQUEST_TIMEOUT, |_| Message::Run(job, reply));
+                    return Ok(());
+                }
+                Detour::Fail(times) if self.count_failure(&job) <= times => return Err(Exit::failed("the script fails")),
+                Detour::Panic(times) if self.count_failure(&job) <= times => panic!("{PANIC}"),
+                Detour::FailUntilFixed if !self.outside.lock().is_fixed => return Err(Exit::failed("the script has a bug")),
+                Detour::Stash(_) | Detour::Fail(_) | Detour::Panic(_) | Detour::FailUntilFixed => {}
+            }
+        }
+        self.outside.lock().finished.insert(job.id);
+        self.write(&job, reply, ctx).await?;
+        self.end(&job, ctx).await
+    }
+
+    fn may_stash(&self, job: &Job, ctx: &Context<Self>) -> bool {
+        let has_capacity = ctx.stashed() < super::MIN_CAPACITY;
+        if !has_capacity {
+            self.outside.lock().unstashed.insert(job.id);
+        }
+        has_capacity
+    }
+
+    fn count_failure(&self, job: &Job) -> u32 {
+        let mut outside = self.outside.lock();
+        let failures = outside.failures.entry((job.id, job.position)).or_default();
+        *failures += 1;
+        *failures
+    }
+
+    async fn write(&mut self, job: &Job, mut reply: Option<Reply<ByteBuf>>, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        let reminder_name = job.id.to_string();
+        let reminded = job.reminded().map(|job| Message::Run(job, None));
+        match &job.script.write {
+            Write::Read { .. } => {}
+            Write::Persist => ctx.persist(self, Event::Ran(job.id)).await?,
+            Write::Pad(size) => ctx.persist_all(self, vec![Event::Ran(job.id), Event::Padded(bytes(*size))]).await?,
+            Write::Commit { reminder, reply: size, .. } => {
+                let mut commit = Commit::new().event(Event::Ran(job.id));
+                for (to, sent) in job.sent() {
+                    commit = commit.send(TYPES[to.kind], to.name(), Message::Run(sent, None));
+                }
+                if let (Some(reminder), Some(message)) = (reminder, reminded) {
+                    commit = commit.remind(&reminder_name, reminder.delay, message);
+                    if reminder.is_cancelled {
+                        commit = commit.cancel_reminder(&reminder_name);
+                    }
+                }
+                match reply.take() {
+                    None => ctx.commit(self, commit).await?,
+                    Some(reply) if job.id.is_multiple_of(3) => ctx.commit(self, commit.reply(reply, bytes(*size))).await?,
+                    Some(reply) => {
+                        if let Err(error) = ctx.commit_and_reply(self, commit, reply, bytes(*size)).await {
+                            self.outside.lock().refused.insert(job.id);
+                            error.push_back()?;
+                        }
+                    }
+                }
+            }
+            Write::Remind(delay) => ctx.remind(&reminder_name, *delay, reminded.expect("the job has a reminder")).await?,
+            Write::Forget => {
+                ctx.forget().await?;
+                ctx.exit(Exit::Normal);
+            }
+        }
+        if let Some(reply) = reply {
+            if let Some((_, size)) = self.outside.lock().replies.get_mut(&job.id) {
+                *size = job.script.reply_size();
+            }
+            reply.send(bytes(job.script.reply_size()));
+        }
+        ctx.unstash_all();
+        Ok(())
+    }
+
+    async fn end(&mut self, job: &Job, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        match job.script.ending {
+            Ending::Stay => {}
+            Ending::Exit => ctx.exit(Exit::Normal),
+            Ending::Panic => panic!("{PANIC}"),
+            Ending::Background(delay, target) => {
+                let node = ctx.node();
+                let pid = pid_of(target, &node).await?;
+                let outside = self.outside.clone();
+                let id = job.id;
+                let work = async move {
+                    node.sleep(delay).await;
+                    let began = node.clock().now();
+                    let result = pid.ask(Message::Ping, BACKGROUND_TIMEOUT).await;
+                    let waited = node.clock().now() - began;
+                    if result == Err(AskError::TimedOut) && waited < BACKGROUND_TIMEOUT / 2 {
+                        let violation = format!("background work timed out early; after {waited:?}, in job {id}");
+                        outside.lock().violations.push(violation);
+                    }
+                };
+                ctx.pipe(work, |()| Message::Ignore);
+            }
+        }
+        Ok(())
+    }
+}

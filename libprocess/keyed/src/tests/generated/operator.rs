@@ -1,0 +1,215 @@
+//! Injects faults, makes planned changes, and at the end does what `mesos status` advises.
+
+use std::path::{Path, PathBuf};
+
+use libprocess::internal::NodeInternal;
+
+use super::*;
+use crate::tests::{
+    erasure::{erase, files_with},
+    storage::put,
+};
+
+/// If no handler finishes for this long, a problem must be reported. It covers the first three attempts of a reminder.
+const MAX_SILENCE: Duration = secs(100);
+/// Longer than any detour, since a call's work may outlast its caller. The figures are samples too.
+const DRAINED_FOR: Duration = secs(6);
+
+pub(super) struct Backup {
+    began: Duration,
+    files: Vec<(PathBuf, Vec<u8>)>,
+}
+
+impl Story {
+    fn instances(&self) -> std::ops::Range<u32> {
+        0..self.program.count.get()
+    }
+
+    pub(super) async fn disturb(&mut self, step: &Step) {
+        let program = &self.program;
+        let sim = &program.sim;
+        let count = program.count.get();
+        match *step {
+            Step::Crash(instance, time) => {
+                program.crash(instance % count);
+                program.wait(time).await;
+                program.start(instance % count).await.unwrap();
+            }
+            Step::Wipe(instance) if count > 1 => {
+                program.wipe(instance % count).await;
+                program.start(instance % count).await.unwrap();
+            }
+            Step::Pause(instance, time) => {
+                let node = program.node(instance % count);
+                sim.pause(&node);
+                program.wait(time).await;
+                sim.resume(&node);
+                program.wait(secs(1)).await;
+            }
+            Step::CutOff(instance, time) => {
+                sim.network().cut(&program.node(instance % count));
+                program.wait(time).await;
+                sim.network().heal();
+                program.wait(secs(3)).await;
+            }
+            Step::StallDisk(instance, time) => {
+                let disk = sim.disk(&program.node(instance % count));
+                disk.stall(true);
+                program.wait(time).await;
+                disk.stall(false);
+                program.wait(secs(1)).await;
+            }
+            Step::PowerCut => {
+                for instance in self.instances() {
+                    program.crash(instance);
+                }
+                program.start_all().await;
+            }
+            Step::Update => self.update().await,
+            // With few partitions, a new instance may get no replica.
+            Step::Scale(instances) if instances > count => {
+                program.resize(instances);
+                for instance in count..instances {
+                    program.start(instance).await.unwrap();
+                }
+            }
+            Step::Scale(instances) => program.scale(instances).await,
+            Step::Restore(partitions) => self.restore(partitions).await,
+            Step::Erase(crash) => self.erase(crash).await,
+            Step::Wipe(_) | Step::Call(_) | Step::Wait(_) | Step::BackUp => {}
+        }
+    }
+
+    async fn update(&self) {
+        for instance in self.instances() {
+            self.program.restart(instance).await;
+        }
+    }
+
+    pub(super) async fn erase(&self, crash: Option<(u32, Duration)>) {
+        let program = &self.program;
+        let key = format!("private-{}.", self.log.len());
+        // A call that has failed may take effect after the erasure.
+        if self.client.types[0].call(&key, &key, |reply| actor::Message::Note(key.clone(), reply), secs(10)).await.is_err() {
+            return;
+        }
+        let fault = async {
+            if let Some((instance, delay)) = crash
+                && program.count.get() > 1
+            {
+                let instance = 1 + instance % (program.count.get() - 1);
+                program.wait(delay).await;
+                program.crash(instance);
+                program.start(instance).await.unwrap();
+            }
+        };
+        if let (Err(cause), ()) = futures_util::future::join(erase(program, &key), fault).await {
+            self.fail(&format!("an erasure does not end; {cause}"));
+        }
+        for instance in self.instances() {
+            if let Some(file) = files_with(program, instance, &key).await.pop() {
+                self.fail(&format!("a file has an erased key; {} of instance {instance}", file.display()));
+            }
+        }
+    }
+
+    pub(super) async fn back_up(&mut self) {
+        let root = Path::new("/backup");
+        let began = self.now();
+        let disk = self.program.node(0).disk();
+        disk.remove(root).await.unwrap();
+        if let Err(error) = self.program.site(0).back_up(root).await {
+            self.fail(&format!("a backup fails; {error}"));
+        }
+        let mut files = Vec::new();
+        let mut directories = vec![PathBuf::new()];
+        while let Some(directory) = directories.pop() {
+            for entry in disk.list(&root.join(&directory)).await.unwrap() {
+                let path = directory.join(entry.name);
+                if entry.is_dir {
+                    directories.push(path);
+                } else {
+                    let bytes = disk.read(&root.join(&path)).await.unwrap();
+                    files.push((path, bytes));
+                }
+            }
+        }
+        self.backup = Some(Backup { began, files });
+    }
+
+    async fn restore(&mut self, partitions: u32) {
+        let Some(Backup { began, files }) = &self.backup else { return };
+        for instance in self.instances() {
+            self.program.wipe(instance).await;
+        }
+        // The replies that are on their way arrive first.
+        self.program.wait(secs(1)).await;
+        self.client.model.lock().restore(*began);
+        for (path, bytes) in files {
+            put(&self.program.node(0), Path::new("/data").join(path), bytes.clone()).await;
+        }
+        self.program.config.partitions = partitions;
+        self.program.start_all().await;
+    }
+
+    /// The stored messages and reminders of all partitions.
+    fn pending_work(&self) -> u64 {
+        let figures = ["outbox_messages", "inbox_messages", "reminders", "partitions_without_leader"];
+        let of_instance = |instance| {
+            let metrics = self.program.node(instance).metrics().snapshot();
+            figures.iter().map(|name| metrics[&format!("keyed/{name}")] as u64).sum::<u64>()
+        };
+        self.instances().map(of_instance).sum()
+    }
+
+    pub(super) fn problems(&self, kind: Kind) -> Vec<String> {
+        let conditions = self.instances().flat_map(|instance| self.program.node(instance).conditions().list());
+        conditions.filter(|condition| condition.kind == kind).map(|condition| condition.message).collect()
+    }
+
+    /// Waits until all accepted work is done. What stops it must be reported, and must go on once its cause is removed.
+    pub(super) async fn drain(&mut self) {
+        let mut progress = (0, 0);
+        let mut runs = 0;
+        let mut last_progress = self.now();
+        let mut last_work = self.now();
+        while self.now() < last_work + DRAINED_FOR {
+            self.program.wait(CHECK_INTERVAL).await;
+            self.check_violations();
+            let work = self.pending_work();
+            let earlier_runs = std::mem::replace(&mut runs, self.client.outside.lock().runs);
+            if work > 0 || runs > earlier_runs {
+                last_work = self.now();
+            }
+            let current = (work, self.client.outside.lock().finished.len());
+            if current != progress {
+                progress = current;
+                last_progress = self.now();
+            }
+            if self.now() >= last_progress + secs(10) && self.follow_advice().await {
+                last_progress = self.now();
+                last_work = self.now();
+            }
+            if self.now() >= last_progress + MAX_SILENCE {
+                self.fail(&format!(
+                    "accepted work does not drain; {work} are left: {:?}",
+                    self.problems(Kind::MessagesStuck)
+                ));
+            }
+        }
+    }
+
+    /// False if no problem is reported that an operator has yet to remove.
+    async fn follow_advice(&mut self) -> bool {
+        let has_failures = self.problems(Kind::MessagesStuck).iter().any(|problem| problem.contains("deploy a fix"));
+        if self.program.max_state_bytes < u64::MAX && !self.problems(Kind::StorageLow).is_empty() {
+            self.program.max_state_bytes = u64::MAX;
+        } else if has_failures && !self.client.outside.lock().is_fixed {
+            self.client.outside.lock().is_fixed = true;
+        } else {
+            return false;
+        }
+        self.apply(&Step::Update).await;
+        true
+    }
+}

@@ -1,0 +1,137 @@
+//! Short stories that have failed, and checks that the model does not make.
+
+use super::{
+    script::{Detour, Ending, Reminder, Script, Send, Spread, Target, Write},
+    steps::Calls,
+    *,
+};
+
+const SHAPE: Shape = Shape {
+    instances: 1,
+    partitions: 1,
+    outbox: 8,
+    idle_after: mins(2),
+    max_active: 32_768,
+    capacity: 512,
+    memory_mebibytes: 24,
+    max_state_bytes: u64::MAX,
+};
+
+fn key(key: u32) -> Target {
+    Target { kind: 0, key }
+}
+
+fn doing(write: Write) -> Script {
+    Script { write, ..Script::default() }
+}
+
+fn after(detour: Detour) -> Script {
+    Script { detours: vec![detour], ..Script::default() }
+}
+
+fn sending(to: Target, count: u32, spread: Spread, script: Script) -> Script {
+    doing(Write::Commit { sends: vec![Send { to, count, spread, script }], reminder: None, reply: 0 })
+}
+
+fn calls(to: Target, count: u32, spread: Spread, script: Script) -> Calls {
+    Calls { to, count, spread, script, has_idempotency_key: false, timeout: secs(30) }
+}
+
+fn call(script: Script) -> Step {
+    Step::Call(calls(key(0), 1, Spread::OneKey, script))
+}
+
+fn check(shape: Shape, steps: &[Step]) {
+    simulate(few_seeds().max_steps(MAX_SIMULATION_STEPS), async |sim| tell(&sim, shape, steps).await);
+}
+
+fn metric(story: &Story, name: &str) -> u64 {
+    story.program.node(0).metrics().snapshot()[name] as u64
+}
+
+#[test]
+fn fan_out_beyond_both_boxes_drains() {
+    let post = sending(key(1), 8, Spread::ManyKeys, sending(key(100), 40, Spread::ManyKeys, Script::default()));
+    check(SHAPE, &[call(post), Step::Wait(millis(30)), Step::PowerCut]);
+}
+
+#[test]
+fn stashed_messages_survive_sleep_and_fill_no_inbox() {
+    let gated = sending(key(1), 2, Spread::Gated, Script::default());
+    let stashed = sending(key(10), 40, Spread::ManyKeys, after(Detour::Stash(secs(5))));
+    check(Shape { idle_after: millis(300), ..SHAPE }, &[call(stashed), Step::Wait(secs(1)), call(gated)]);
+}
+
+#[test]
+fn piped_work_survives_a_crash() {
+    let reminder = Reminder { delay: Duration::ZERO, script: after(Detour::Pipe(secs(2))).into(), is_cancelled: false };
+    let reminding = doing(Write::Commit { sends: Vec::new(), reminder: Some(reminder), reply: 0 });
+    let piping = sending(key(1), 3, Spread::OneKey, after(Detour::Pipe(secs(2))));
+    check(SHAPE, &[call(reminding), call(piping), Step::Wait(secs(1)), Step::PowerCut]);
+}
+
+#[test]
+fn background_work_outlasts_its_call() {
+    let script = Script { ending: Ending::Background(secs(4), key(1)), ..Script::default() };
+    check(SHAPE, &[Step::Call(Calls { timeout: secs(2), ..calls(key(0), 1, Spread::OneKey, script) })]);
+}
+
+#[test]
+fn large_replies_stay_within_the_budget() {
+    let stored = doing(Write::Commit { sends: Vec::new(), reminder: None, reply: 60_000 });
+    let steps = [
+        Step::Call(calls(key(0), 100, Spread::OneKey, doing(Write::Read { reply: 300_000 }))),
+        Step::Call(Calls { has_idempotency_key: true, ..calls(key(1), 200, Spread::ManyKeys, stored) }),
+    ];
+    check(SHAPE, &steps);
+}
+
+#[test]
+fn busy_large_keys_are_named_and_hold_no_small_one_up() {
+    simulate(few_seeds(), async |sim| {
+        let mut story = Story::begin(&sim, SHAPE).await;
+        story.apply(&Step::Call(calls(key(0), 6, Spread::ManyKeys, doing(Write::Pad(1_000_000))))).await;
+        story.apply(&Step::Wait(secs(1))).await;
+        story.apply(&Step::PowerCut).await;
+        story.apply(&Step::Wait(secs(3))).await;
+        story.apply(&Step::Call(calls(key(0), 6, Spread::ManyKeys, after(Detour::Sleep(secs(5)))))).await;
+        story.apply(&Step::Wait(secs(4))).await;
+        assert_mentions(story.problems(Kind::StorageLow), "busy keys use all 3 MiB for awake keys");
+        story.finish().await;
+    });
+}
+
+#[test]
+fn endless_work_releases_its_message() {
+    simulate(few_seeds(), async |sim| {
+        let mut story = Story::begin(&sim, SHAPE).await;
+        story.apply(&call(sending(key(1), 1, Spread::OneKey, after(Detour::Pipe(mins(60)))))).await;
+        story.apply(&Step::Wait(secs(55))).await;
+        assert_mentions(story.client.types[0].describe("1", secs(5)).await, r#"\"is_held\":true"#);
+        story.apply(&Step::Wait(secs(10))).await;
+        assert_eq!(metric(&story, "keyed/inbox_messages"), 0);
+        assert_eq!(story.client.outside.lock().runs, 2);
+    });
+}
+
+/// Only the second type's outbox fills, and the callers of the first must notice.
+#[test]
+fn lasting_overload_pushes_back_on_callers() {
+    simulate(few_seeds(), async |sim| {
+        let mut story = Story::begin(&sim, SHAPE).await;
+        let (relay, slow) = (Target { kind: 1, key: 0 }, after(Detour::Sleep(secs(5))));
+        let mut largest = 0;
+        for number in 0..300 {
+            let payment = sending(key(1000 + 2 * number), 2, Spread::ManyKeys, slow.clone());
+            story.apply(&call(sending(relay, 1, Spread::OneKey, payment))).await;
+            story.apply(&Step::Wait(millis(50))).await;
+            largest = largest.max(metric(&story, "keyed/outbox_messages"));
+        }
+        assert!((3 * SHAPE.outbox..6 * SHAPE.outbox).contains(&largest), "{largest} messages were in the outboxes");
+        assert!(!story.client.outside.lock().refused.is_empty());
+        story.drain().await;
+        story.apply(&call(sending(relay, 1, Spread::OneKey, Script::default()))).await;
+        story.finish().await;
+        assert!(matches!(story.client.model.lock().calls.last().unwrap().outcome, model::Outcome::Acknowledged(_)));
+    });
+}
