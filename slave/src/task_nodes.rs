@@ -235,7 +235,7 @@ impl Relay {
         });
     }
 
-    fn relay_inspection(&self, request: http::Request, reply: Reply<http::Response>, node: &Node) {
+    fn relay_inspection(&self, mut request: http::Request, reply: Reply<http::Response>, node: &Node) {
         let (address, path) = match self.target(&request) {
             Ok((Some(address), path)) => (address, path),
             Ok((None, _)) => return reply.send(http::Response::error(502, NOT_CONNECTED)),
@@ -246,6 +246,7 @@ impl Relay {
             method: request.method.clone(),
             path: format!("/{path}"),
             query: request.query.clone(),
+            body: std::mem::take(&mut request.body),
             ..Default::default()
         };
         let relay = node.clone();

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
 use libprocess::wire::internal::{EncodedReply, WireTypeInternal, relay};
-use libprocess::{WireType, prelude::*, wire::internal::layout::Layout};
+use libprocess::{WireType, prelude::*, wire::internal::layout::{Layout, LayoutError}};
 use serde_bytes::ByteBuf;
 
 /// A message without its reply.
@@ -68,6 +68,21 @@ pub(crate) struct Format {
     layout: Option<String>,
 }
 
+/// Why a program cannot read a [`Format`].
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FormatError {
+    #[error("its actors take {own}, not {sent}; use that message type")]
+    OtherSentType { sent: String, own: &'static str },
+    #[error("{stored} is stored, but this program has {own}; restore the type's NAME")]
+    OtherStoredType { stored: String, own: &'static str },
+    #[error("{name} version {stored} is stored, but this program has {own}; run the newer program")]
+    Newer { name: &'static str, stored: u16, own: u16 },
+    #[error(transparent)]
+    Layout(#[from] LayoutError),
+    #[error("in a reminder or a stored message: {0}")]
+    InMessage(Box<FormatError>),
+}
+
 fn layout_text(wire: &WireType) -> Option<&str> {
     wire.layout().ok().map(|layout| layout.text())
 }
@@ -89,25 +104,24 @@ impl Format {
         (&*self.name, self.version) == wire.protocol() && self.layout.as_deref() == layout_text(wire)
     }
 
-    pub(crate) fn check_sent(&self, reader: &WireType) -> Result<(), String> {
+    pub(crate) fn check_sent(&self, reader: &WireType) -> Result<(), FormatError> {
         if self.name != reader.name() {
-            return Err(format!("its actors take {}, not {}; use that message type", reader.name(), self.name));
+            return Err(FormatError::OtherSentType { sent: self.name.clone(), own: reader.name() });
         }
-        let layout = self.layout.as_deref().map(Layout::parse).transpose();
-        layout.and_then(|layout| reader.check_sent(self.version, layout.as_deref())).map_err(|error| error.to_string())
+        let layout = self.layout.as_deref().map(Layout::parse).transpose()?;
+        Ok(reader.check_sent(self.version, layout.as_deref())?)
     }
 
-    pub(crate) fn check_stored(&self, reader: &WireType) -> Result<(), String> {
+    pub(crate) fn check_stored(&self, reader: &WireType) -> Result<(), FormatError> {
         let Format { version, name, layout } = self;
         if name != reader.name() {
-            return Err(format!("{name} is stored, but this program has {}; restore the type's NAME", reader.name()));
+            return Err(FormatError::OtherStoredType { stored: name.clone(), own: reader.name() });
         }
         if *version > reader.version() {
-            let own = reader.version();
-            return Err(format!("{name} version {version} is stored, but this program has {own}; run the newer program"));
+            return Err(FormatError::Newer { name: reader.name(), stored: *version, own: reader.version() });
         }
-        let layouts = layout.as_deref().unwrap_or_default().parse();
-        layouts.and_then(|layouts| reader.check_stored(*version, &layouts)).map_err(|error| error.to_string())
+        let layouts = layout.as_deref().unwrap_or_default().parse()?;
+        Ok(reader.check_stored(*version, &layouts)?)
     }
 }
 
@@ -131,12 +145,12 @@ impl Formats {
         Versions { event, message }
     }
 
-    pub(crate) fn check(&self, types: Types) -> Result<(), String> {
+    pub(crate) fn check(&self, types: Types) -> Result<(), FormatError> {
         for format in &self.events {
             format.check_stored(types.event)?;
         }
         for format in &self.reminders {
-            format.check_stored(types.message).map_err(|cause| format!("in a reminder or a stored message: {cause}"))?;
+            format.check_stored(types.message).map_err(|cause| FormatError::InMessage(cause.into()))?;
         }
         Ok(())
     }

@@ -234,7 +234,7 @@ impl Host {
     fn locate(&self, formats: &[Format]) -> Location {
         let reader = self.keyed.types.message;
         let version = match formats.iter().find(|format| reader.accepts(format.version)).or(formats.first()) {
-            Some(format) => format.check_sent(reader).map(|()| format.version),
+            Some(format) => format.check_sent(reader).map(|()| format.version).map_err(|error| error.to_string()),
             None => Err("the request names no message type".to_owned()),
         };
         let tenures = self.partitions.iter().filter_map(|(number, partition)| Some((*number, partition.tenure()?)));

@@ -96,6 +96,9 @@ pub(crate) async fn serve(site: Site, request: Request) -> Result<Response, Resp
         (true, "retry-all", None) => {
             browser.retry_all(partitions).await.map(|keys| Response::json(&json!({ "keys": keys })))
         }
+        (true, "import" | "replace", Some(_)) if request.body.is_empty() => {
+            return Err(Response::error(400, "the request has no line; masters and agents pass it on from release 0.6.0"));
+        }
         (true, "import" | "replace", Some(key)) => {
             let line = str::from_utf8(&request.body).map_err(|_| Response::error(400, "the line is not UTF-8"))?.into();
             let overwrite = if action == "replace" { Overwrite::Replace } else { Overwrite::Refuse };

@@ -123,7 +123,8 @@ pub(super) async fn relay(node: Node, agent: SocketAddr, mut request: Request) -
         }
     };
     let path = format!("{AGENT_ROUTE}/{rest}");
-    let inner = Request { method: request.method.clone(), path, query: request.query.clone(), ..Request::default() };
+    let body = std::mem::take(&mut request.body);
+    let inner = Request { method: request.method.clone(), path, query: request.query.clone(), body, ..Request::default() };
     let mut response = node.relay_inspection(agent, view, inner.on_behalf_of(&request)).await;
     // The relay declares every body as JSON.
     if view == "metrics" && response.is_success() {

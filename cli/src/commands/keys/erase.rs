@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use libprocess::time::{millis, secs};
+use libprocess::time::secs;
 use serde_json::{Value, json};
 
 use super::{KeyArgs, shown};
@@ -16,7 +16,7 @@ use crate::{
     table::printable,
 };
 
-const POLL_INTERVAL: Duration = millis(500);
+const POLL_INTERVAL: Duration = secs(1);
 
 #[derive(Args, Debug)]
 pub(crate) struct EraseArgs {

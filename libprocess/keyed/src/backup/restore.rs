@@ -24,7 +24,7 @@ use super::{
 use crate::{
     Site,
     budget::Limit,
-    formats::Formats,
+    formats::{FormatError, Formats},
     host::nearest_instance,
     keyed::KeyedType,
     protocol::partition_of,
@@ -40,7 +40,7 @@ pub(crate) enum RestoreError {
     File { path: PathBuf, cause: FileError },
     /// The cause says what to change in the program.
     #[error("cannot restore the keyed type {name}: {cause}")]
-    OtherProgram { name: Arc<str>, cause: String },
+    OtherProgram { name: Arc<str>, cause: FormatError },
     #[error("cannot restore the backup: {}", .0.explain())]
     TooLarge(Limit),
     #[error(

@@ -10,7 +10,7 @@ use std::{
 use libprocess::{internal::checked_json, os::files::Disk, prelude::*};
 
 use super::{Host, Overview};
-use crate::{backup, formats::Formats, keyed::KeyedType, removed};
+use crate::{backup, formats::{FormatError, Formats}, keyed::KeyedType, removed};
 
 const FORMAT: u32 = 1;
 
@@ -58,8 +58,8 @@ pub(crate) enum ManifestError {
          stored name, as with Config::new().stored_as(\"{0}-2\")"
     )]
     Deleted(Arc<str>),
-    #[error("{0}")]
-    Unreadable(String),
+    #[error(transparent)]
+    Unreadable(#[from] FormatError),
     #[error(transparent)]
     Disk(#[from] io::Error),
 }
@@ -102,7 +102,7 @@ impl Manifest {
         if has_backup && stored.restore == Restore::None {
             return Err(ManifestError::MisplacedBackup);
         }
-        stored.formats.check(keyed.types).map_err(ManifestError::Unreadable)?;
+        stored.formats.check(keyed.types)?;
         Ok(Manifest { partitions, ..stored })
     }
 

@@ -162,6 +162,7 @@ impl Host {
                 problem: formats
                     .check(self.keyed.types)
                     .err()
+                    .map(|error| error.to_string())
                     .or(status.disk_full)
                     .or(damage)
                     .or(self.condition.clone())

@@ -24,6 +24,7 @@ use super::{
 use crate::{
     KeySummary,
     errors::Damage,
+    formats::FormatError,
     protocol::{KeyRange, Ship, Shipment, partition_of},
     state::{
         Outcome,
@@ -126,9 +127,8 @@ enum Refusal {
     Busy,
     #[error("the instances disagree on its number of partitions; use one number")]
     OtherPartitions,
-    /// With the difference between the types.
-    #[error("{0}")]
-    Unreadable(String),
+    #[error(transparent)]
+    Unreadable(#[from] FormatError),
     #[error("it cannot store them")]
     NotStored,
 }
@@ -265,8 +265,7 @@ impl Owner {
             Err(Refusal::OtherPartitions)
         } else {
             let mut others = shipment.formats.iter().filter(|format| !format.describes(keyed.types.message));
-            let checked = others.try_for_each(|format| format.check_stored(keyed.types.message));
-            checked.map_err(|cause| Refusal::Unreadable(cause.to_string()))
+            Ok(others.try_for_each(|format| format.check_stored(keyed.types.message))?)
         }
     }
 

@@ -139,4 +139,7 @@ fn check_calls_and_data(cluster: &Cluster) {
     cluster.expect("keys delete bank/account 17%2F --percent-encoded --destroy-data", 0, &["deleted"]);
     cluster.expect("keys drop bank/account 17", 1, &["no failing or parked message"]);
     assert_eq!(listed("export bank/account --prefix 1"), ["17", "18"]);
+    cluster.expect("call bank/account/17/ Deposit amount=6 --idempotency-key 1", 1, &["another message"]);
+    cluster.expect("keys erase bank/account 17/ --destroy-data", 0, &["is rewriting its files", "erased", "backups"]);
+    cluster.expect("call bank/account/17/ Deposit amount=6 --idempotency-key 1", 0, &["6"]);
 }
