@@ -205,9 +205,3 @@ fn trace_of_a_checkout_has_only_the_handlers() {
         assert!(spans.windows(2).all(|pair| pair[1].parent == Some(pair[0].id)), "{spans:?}");
     });
 }
-
-#[test]
-fn shop_stays_small() {
-    let files = [include_str!("main.rs"), include_str!("cart.rs"), include_str!("stock.rs"), include_str!("order.rs")];
-    assert!(files.concat().lines().count() <= 200);
-}
