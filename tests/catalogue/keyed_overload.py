@@ -1,7 +1,7 @@
 """Keyed programs accept more work than they can do at once, and finish all of it exactly once.
 
-One post fans out to KEYED_FOLLOWERS keys while instances are killed. Then the example `shop` takes checkouts for SHOP_SECONDS,
-faster than its payment service charges them. The programs are in tests/bank/src/overload.rs.
+One post fans out to KEYED_FOLLOWERS keys while instances are killed. Then the example `shop` takes checkouts for
+SHOP_SECONDS, faster than its payment service charges them. The programs are in tests/bank/src/overload.rs.
 """
 
 import json
@@ -63,7 +63,8 @@ def deploy(name, program, env):
 
 
 def partitions(stack):
-    return [each for keyed in json.loads(cluster.mesos("partitions", stack, "--json"))["types"] for each in keyed["partitions"]]
+    types = json.loads(cluster.mesos("partitions", stack, "--json"))["types"]
+    return [partition for keyed in types for partition in keyed["partitions"]]
 
 
 def reached_followers():
@@ -97,7 +98,8 @@ def fan_out():
 
 
 def stock_left():
-    return sum(int(cluster.mesos("call", f"shop/stock/article-{number}", "Restock", "count=0")) for number in range(ARTICLES))
+    articles = [f"shop/stock/article-{number}" for number in range(ARTICLES)]
+    return sum(int(cluster.mesos("call", article, "Restock", "count=0")) for article in articles)
 
 
 def overload_the_shop():

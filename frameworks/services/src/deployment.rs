@@ -276,6 +276,9 @@ impl Deployment {
         if self.state.is_kept || !self.services.get(name).is_some_and(is_empty) {
             return false;
         }
+        if destroys_data && !self.services[name].release_all_lost_volumes(step) {
+            return false;
+        }
         if let Some(service) = self.services.remove(name) {
             step.delete(storage::service(&service.spec.group()));
             service.replicas.remove(destroys_data, step);

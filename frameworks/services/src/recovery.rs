@@ -259,7 +259,21 @@ impl Service {
 
     /// Records that an instance's lost volumes are not wanted.
     pub(crate) fn release_lost_volumes(&self, index: u32, step: &mut Step) {
-        for volume in lost_volumes(&format!("{}.{index}", self.spec.group()), step) {
+        self.release_lost_volumes_of(&format!("{}.{index}", self.spec.group()), step);
+    }
+
+    /// Keeps a later stack with this name from using the lost volumes. False until the master has listed them.
+    pub(crate) fn release_all_lost_volumes(&self, step: &mut Step) -> bool {
+        let group = self.spec.group();
+        if self.spec.service.volume.is_some() && !step.await_volumes(&group, self.search.ticket) {
+            return false;
+        }
+        self.release_lost_volumes_of(&group, step);
+        true
+    }
+
+    fn release_lost_volumes_of(&self, name: &str, step: &mut Step) {
+        for volume in lost_volumes(name, step) {
             if volume.offer.role == self.spec.stack.role && self.spec.stack.matches(&volume) {
                 step.release_volume(&volume.reserved.owner);
             }

@@ -6,7 +6,7 @@ use std::{net::SocketAddr, path::PathBuf};
 
 use libprocess::{Durable, prelude::*};
 use libprocess_keyed::SiteConfig;
-use mesos_keyed::{Commit, CommitContext, CommitErrorKind, Keyed, KeyedContext, Keys, Site};
+use mesos_keyed::{Commit, CommitContext, CommitErrorKind, Config, Keyed, KeyedContext, Keys, Site};
 
 #[derive(Debug, Serialize, Deserialize)]
 enum Message {
@@ -74,6 +74,11 @@ impl Actor for Account {
         }
         Ok(())
     }
+}
+
+async fn renamed(node: &Node) -> Result<(), Exit> {
+    Keyed::<Account>::start_with(node, "wallet", (), Config::new().stored_as("account")).await?;
+    Ok(())
 }
 
 impl Account {

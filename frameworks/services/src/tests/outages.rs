@@ -2,7 +2,6 @@
 
 use mesos_framework::internal::inventory::ActiveTask;
 use mesos_protocol::{
-    container::DiscoveryInfo,
     ids::{AgentId, FrameworkId, OfferId},
     offer::Offer,
     status::{Source, TaskStatus},
@@ -118,7 +117,7 @@ fn task_that_returns_after_a_restore_is_preferred_to_a_successor_that_is_not_up(
             started: Some(secs(started)),
             offer: Offer { role: "eng".parse().unwrap(), ..offer },
             reservation: None,
-            discovery: successor.discovery.as_ref().map(|discovery| DiscoveryInfo::clone(discovery)),
+            discovery: successor.discovery.as_deref().cloned(),
         }
     };
     let returning = TaskId::new("returning").unwrap();

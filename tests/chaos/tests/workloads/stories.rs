@@ -69,6 +69,14 @@ fn tasks_that_are_newer_than_the_backup_serve_while_their_agents_are_away() {
 }
 
 #[test]
+fn destroyed_stack_does_not_return_with_a_volume_that_is_newer_than_the_backup() {
+    let changes = [Deploy(Web, Good), Settle, BackUpMasters, Replace { index: 0, destroys_data: true }];
+    let remove = |destroys_data| Remove { workload: Shop, destroys_data };
+    let rest = [remove(false), Wait(1), RestoreMasters, Wait(60), remove(true)];
+    check(Shape { db_instances: 2, ..Shape::default() }, &[&changes[..], &rest].concat());
+}
+
+#[test]
 fn release_that_is_newer_than_the_backup_serves_until_it_is_replaced() {
     let deploy = [BackUpMasters, Deploy(Web, Good), Deploy(Service::Api, Good), Settle];
     for absence in [&[][..], &[Away(Agents::One(3), Killed)]] {
