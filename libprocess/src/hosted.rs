@@ -214,6 +214,11 @@ pub fn current_tag() -> u32 {
     message_context::current().map_or(0, |msg_context| msg_context.tag)
 }
 
+/// The name of the actor whose code runs on this thread. A signal handler may call it.
+pub fn current_actor() -> Option<libprocess_wire::Name> {
+    crate::node::current_name()
+}
+
 /// Whether the caller is a hosted actor, or one of its futures.
 pub fn is_running() -> bool {
     current_slot().is_some_and(|(_, slot)| history_of(slot.head()).is_some())

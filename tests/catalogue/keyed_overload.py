@@ -1,7 +1,8 @@
 """Keyed programs accept more work than they can do at once, and finish all of it exactly once.
 
-One post fans out to KEYED_FOLLOWERS keys while instances are killed. Then the example `shop` takes checkouts for
-SHOP_SECONDS, faster than its payment service charges them. The programs are in tests/bank/src/overload.rs.
+One post fans out to KEYED_FOLLOWERS keys while instances are killed, and messages that crash or block their instances are
+parked. Then the example `shop` takes checkouts for SHOP_SECONDS, faster than its payment service charges them. The programs
+are in tests/bank/src/overload.rs.
 """
 
 import json
@@ -94,7 +95,17 @@ def fan_out():
     # Keys that have only stored messages are listed too, with the size 0.
     wait_for("empty boxes", lambda: list(json.loads(client("count"))["keys_by_size"].values()) == [FOLLOWERS], timeout=LONG)
     assert len(json.loads(cluster.mesos("keys", "show", "feed/user", "0", "--json"))["events"]) == 1
-    cluster.mesos("service", "down", "feed", "--destroy-data", "--wait")
+
+
+def poison(kind):
+    step(f"send a message that takes its instance down: {kind}")
+    client("poison", kind)
+    parked = f'"user/{kind}" is parked'
+    wait_for("the parked key", lambda: parked in cluster.mesos("status") and has_all_replicas(), timeout=600, interval=2)
+    wait_for("the drop", lambda: cluster.mesos("keys", "drop", "feed/user", kind), interval=1)
+    cluster.wait_ready("feed")
+    wait_for("the end of all warnings", lambda: not any(each["problem"] for each in partitions("feed")), interval=2)
+    assert reached_followers() == FOLLOWERS
 
 
 def stock_left():
@@ -131,4 +142,7 @@ def overload_the_shop():
 
 with Cluster(agents=3) as cluster:
     fan_out()
+    for kind in ("Abort", "Overflow", "Block"):
+        poison(kind)
+    cluster.mesos("service", "down", "feed", "--destroy-data", "--wait")
     overload_the_shop()

@@ -73,7 +73,7 @@ pub(crate) enum KeysCommand {
         #[arg(long, conflicts_with = "key_text")]
         all: bool,
     },
-    /// Delete a key's failing or parked message, so that its later ones are delivered. The request is logged.
+    /// Delete a key's failing or parked message, so that its later ones are delivered, or else a failing reminder. The request is logged.
     #[command(after_help = "Example:\n  mesos keys drop shop/order 9")]
     Drop {
         #[command(flatten)]
@@ -155,7 +155,7 @@ pub(super) fn run(command: KeysCommand, as_json: bool) -> Result<(), Failure> {
         }
         KeysCommand::Drop { key, all: true } => ("drop-all", key, "dropping the inbox of", "has an empty inbox"),
         KeysCommand::Drop { key, all: false } => {
-            ("drop", key, "dropped the first stored message of", "has no failing or parked message")
+            ("drop", key, "dropped the failing message or reminder of", "has no failing or parked message or reminder")
         }
     };
     let key = args.of.decode(&args.key_text)?;

@@ -53,10 +53,12 @@ impl<'a> KeyedType<'a> {
     async fn among(cluster: &'a Remote, nodes: Vec<SocketAddr>, name: &str) -> Result<KeyedType<'a>, Failure> {
         let (instance, names) = find_instance(cluster, &nodes).await?;
         if !names.iter().any(|known| known == name) {
-            let why = format!(
-                "name a keyed type, as in STACK/TYPE, and give a key separately; the types are {}",
-                names.join(", ")
-            );
+            let cause = if name.is_empty() || name.contains('/') {
+                "name a keyed type, as in STACK/TYPE, and give a key separately".to_owned()
+            } else {
+                format!("the program does not start a keyed type {name}")
+            };
+            let why = format!("{cause}; the types are {}", names.join(", "));
             return Err(Failure::new(printable(&why)).with_code(2));
         }
         Ok(KeyedType { cluster, nodes, instance: instance.into(), name: name.to_owned() })

@@ -43,7 +43,7 @@ pub struct KeySummary {
     pub reminders: u64,
     /// The number of messages in its inbox and its outbox.
     pub stored_messages: u64,
-    /// Whether the first message of its inbox is parked.
+    /// Whether the key itself, or the first message of its inbox, is parked.
     pub is_parked: bool,
     /// Whether its actor is running.
     pub is_awake: bool,
@@ -118,7 +118,8 @@ impl<M: Wire> Keys<M> {
         self.browser(timeout).ask(key.as_ref(), Control::RetryParked).await
     }
 
-    /// Deletes the key's failing or parked message, so that its later ones are delivered. False if it has none. The leader's
+    /// Deletes the key's failing or parked message, so that its later ones are delivered, or else a failing reminder. False if
+    /// it has neither. The leader's
     /// log records the request.
     pub async fn drop_parked(&self, key: impl AsRef<str>, timeout: Duration) -> Result<bool, Exit> {
         self.browser(timeout).ask(key.as_ref(), Control::DropParked).await

@@ -27,6 +27,8 @@ pub struct SiteConfig {
     pub(crate) disk_bytes: Option<u64>,
     /// Gets the name of an actor that has blocked a thread, once the node has given its partitions away.
     pub(crate) exit_when_blocked: Option<fn(&str) -> !>,
+    /// The actor that has crashed the previous process, until its type has counted that.
+    pub(crate) crashed_actor: Option<String>,
 }
 
 impl SiteConfig {
@@ -41,6 +43,7 @@ impl SiteConfig {
             memory_bytes: None,
             disk_bytes: None,
             exit_when_blocked: None,
+            crashed_actor: None,
         }
     }
 
@@ -67,6 +70,11 @@ impl SiteConfig {
     /// third of it.
     pub fn disk_bytes(mut self, bytes: u64) -> Self {
         self.disk_bytes = Some(bytes);
+        self
+    }
+
+    pub(crate) fn after_crash_in(mut self, actor: Option<String>) -> Self {
+        self.crashed_actor = actor;
         self
     }
 

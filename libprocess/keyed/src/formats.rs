@@ -3,7 +3,11 @@
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
 use libprocess::wire::internal::{EncodedReply, WireTypeInternal, relay};
-use libprocess::{WireType, prelude::*, wire::internal::layout::{Layout, LayoutError}};
+use libprocess::{
+    WireType,
+    prelude::*,
+    wire::internal::layout::{Layout, LayoutError},
+};
 use serde_bytes::ByteBuf;
 
 /// A message without its reply.

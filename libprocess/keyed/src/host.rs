@@ -4,6 +4,7 @@ mod blocking;
 mod leadership;
 mod manifest;
 mod overview;
+mod parking;
 mod peers;
 mod placement;
 mod replicas;
@@ -26,6 +27,7 @@ use serde_bytes::ByteBuf;
 use self::{
     blocking::Blocker,
     manifest::Restore,
+    parking::Announcement,
     peers::Peers,
     replicas::{Damaged, Partition},
 };
@@ -54,6 +56,7 @@ pub(crate) enum Message {
     Parking(Parking),
     /// The instances have had the time to park a key that blocks a thread here.
     Parked,
+    Announced,
     Reported(Address, Result<Report, AskError>),
     UsageReported(Address, Result<Usage, AskError>),
     LeadershipChanged(u32),
@@ -90,6 +93,7 @@ pub(crate) struct Host {
     /// One of the node's conditions, which the partitions that it leads show.
     condition: Option<String>,
     blocker: Option<Blocker>,
+    announcement: Option<Announcement>,
     _disk_monitor: MonitorGuard,
     is_stopping: bool,
     /// The node's shutdown, and when it may go on.
@@ -101,7 +105,8 @@ impl Actor for Host {
     type Message = Message;
 
     async fn start(keyed: Arc<KeyedType>, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        let manifest = Manifest::open(&*ctx.disk(), &keyed).await?;
+        let mut manifest = Manifest::open(&*ctx.disk(), &keyed).await?;
+        let announcement = manifest.count_crash(&keyed, ctx.clock().now());
         let seeds = match manifest.restore {
             Restore::Begun => backup::restore(&Site::of(&ctx.node()).await?, &keyed, &manifest.formed).await?,
             Restore::None | Restore::Done => Seeds::default(),
@@ -121,6 +126,7 @@ impl Actor for Host {
             stays_in_memory_until: Duration::ZERO,
             condition: None,
             blocker: None,
+            announcement,
             _disk_monitor: Monitor::new(ctx.node(), Some(keyed.directory()), &[]).spawn(),
             is_stopping: false,
             shutdown: None,
@@ -168,7 +174,7 @@ impl Actor for Host {
             Message::Claimed { partition, term, epoch } => self.on_claimed(partition, term, epoch, ctx).await?,
             Message::Transferred(partition) => self.on_transferred(partition, ctx),
             Message::MembersChanged(partition) => self.on_members_changed(partition),
-            Message::Exported => {}
+            Message::Exported | Message::Announced => {}
             Message::Tick => self.tick(ctx).await?,
             Message::Stop(reply) => {
                 self.is_stopping = true;
@@ -202,6 +208,7 @@ impl Host {
             self.update_limit(partition);
         }
         self.check_blocking(ctx);
+        self.announce_parked(ctx);
         self.update_conditions(&ctx.node());
         // These two are shown only with the partitions that they concern.
         let mut conditions = ctx.node().conditions().list();

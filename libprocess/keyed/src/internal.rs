@@ -13,9 +13,13 @@ pub type DataVersions = BTreeMap<String, u16>;
 /// The name of the partitions' own format, which has version 1 in memory.
 pub const PARTITIONS: &str = "partitions";
 
+/// The stored version of a type whose data was deleted. No program that starts the type can use the volume.
+pub const DELETED: u16 = u16::MAX;
+
 expose_methods! {
     pub trait SiteConfigInternal for SiteConfig {
         fn exit_when_blocked(self, exit: fn(&str) -> !) -> Self;
+        fn after_crash_in(self, actor: Option<String>) -> Self;
     }
 
     pub trait SiteInternal for Site {

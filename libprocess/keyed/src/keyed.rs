@@ -199,7 +199,7 @@ pub(crate) struct KeyedType {
     pub(crate) types: Types,
     pub(crate) factory: Box<dyn Factory>,
     pub(crate) overview: Mutex<Overview>,
-    /// The keys that have blocked a thread, and do not run until an operator retries them.
+    /// The keys that have blocked a thread or crashed the process. They do not run until an operator has acted.
     pub(crate) parked: Mutex<BTreeSet<Arc<str>>>,
     siblings: Weak<Mutex<BTreeMap<String, Started>>>,
 }

@@ -101,6 +101,8 @@ pub(crate) struct Tenure {
     pub(crate) disk_limit: Arc<Mutex<Limit>>,
     pub(crate) tags: Arc<Tags>,
     pub(crate) backlog: Mutex<Backlog>,
+    /// When a write was last refused for lack of space.
+    pub(crate) last_refusal: Mutex<Option<Duration>>,
 }
 
 impl Tenure {
@@ -233,7 +235,7 @@ pub(crate) struct Owner {
     rounds: Rounds,
     unsent: Unsent,
     failures: Failures,
-    /// Those of this partition that have blocked a thread.
+    /// Those of [`KeyedType::parked`] that belong to this partition.
     parked_keys: BTreeSet<Arc<str>>,
     reminders: Reminders,
     outbox: Outbox,

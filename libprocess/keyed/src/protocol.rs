@@ -151,7 +151,7 @@ pub(crate) enum RewriteStage {
     Done,
 }
 
-/// To all hosts of a type, about a key that has blocked a thread. Releases before 0.6.0 lack this protocol.
+/// To all hosts of a type, about a key that has blocked a thread or crashed a process. Releases before 0.6.0 lack this protocol.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Parking {
     Park(Arc<str>, Reply<()>),

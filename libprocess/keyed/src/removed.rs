@@ -34,10 +34,11 @@ pub(crate) const NAME: &str = "keyed.keeper";
 const CHECK_INTERVAL: Duration = secs(15);
 /// A partition that no backup has read for this long is closed.
 const CLOSE_AFTER: Duration = mins(1);
+const TOMBSTONE_EXTENSION: &str = "deleted";
 
 /// The file that marks a directory as deleted. Deleting the directory itself is not atomic.
 pub(crate) fn tombstone(directory: &Path) -> PathBuf {
-    directory.with_extension("deleted")
+    directory.with_extension(TOMBSTONE_EXTENSION)
 }
 
 #[derive(Debug)]
@@ -67,6 +68,12 @@ impl Actor for Keeper {
         ctx.port(|_, request| Message::Request(request));
         ctx.every(CHECK_INTERVAL, Key("check"), || Message::Check);
         let directory = site.config.lock().directory.clone();
+        // The hosts report a failing disk.
+        for entry in ctx.disk().list(&directory).await.unwrap_or_default() {
+            if let Some((name, TOMBSTONE_EXTENSION)) = entry.name.rsplit_once('.') {
+                site.deleted_types.lock().insert(name.to_owned());
+            }
+        }
         Ok(Keeper { site, directory, reading: None })
     }
 
@@ -134,10 +141,15 @@ impl Keeper {
         // This has no kind of its own, because masters and clients of release 0.5.0 reject a report with an unknown kind.
         let condition = listing.removed.keys().next().map(|name| {
             let all = Vec::from_iter(listing.removed.keys().map(String::as_str)).join(", ");
-            let message = format!(
-                "the volume has data of keyed types that this program does not start: {all}; if you renamed one, start it \
-                 with Config::new().stored_as(\"{name}\"); otherwise run `mesos keys delete-type STACK/{name} --destroy-data`"
-            );
+            let mut message = format!("the volume has data of keyed types that this program does not start: {all}; ");
+            if let Some(renamed) = self.site.started.lock().get(name) {
+                let stored = &renamed.keyed.name;
+                message +=
+                    &format!("{name} uses the data of {stored}, and not what it has stored before it got `stored_as`; ");
+            } else {
+                message += &format!("if you renamed one, start it with Config::new().stored_as(\"{name}\"); ");
+            }
+            message += "to delete the unused data, use `mesos keys delete-type`";
             Condition::new(Kind::StorageLow, message)
         });
         self.site.node.conditions().set(NAME, condition);
@@ -163,7 +175,9 @@ impl Keeper {
         tracing::info!(target: "audit", caller, name, "delete a keyed type");
         let disk = self.site.node.disk();
         disk.create_dir_all(&self.directory).await?;
-        disk.write_atomic(&tombstone(&self.directory.join(name)), Vec::new()).await
+        disk.write_atomic(&tombstone(&self.directory.join(name)), Vec::new()).await?;
+        self.site.deleted_types.lock().insert(name.to_owned());
+        Ok(())
     }
 
     async fn open(&mut self, id: u64, name: &str, partition: u32, now: Duration) -> Result<Option<Opened>, String> {

@@ -24,7 +24,7 @@ use crate::{
     config::check_range,
     formats::Versions,
     http,
-    internal::{DataVersions, PARTITIONS},
+    internal::{DELETED, DataVersions, PARTITIONS},
     keyed::KeyedType,
     keys::Gateway,
     metrics,
@@ -46,6 +46,8 @@ pub struct Site {
     /// By the names that the program uses.
     pub(crate) started: Arc<Mutex<BTreeMap<String, Started>>>,
     pub(crate) backups: Arc<depot::Sessions>,
+    /// The stored names of the types whose data was deleted.
+    pub(crate) deleted_types: Arc<Mutex<BTreeSet<String>>>,
 }
 
 #[derive(Clone)]
@@ -67,6 +69,7 @@ impl Site {
             budget,
             started: Arc::default(),
             backups: Arc::default(),
+            deleted_types: Arc::default(),
         };
         site.resize(instances)?;
         let supervisor = node.supervisor("keyed.supervisor").start().await?;
@@ -165,7 +168,10 @@ impl Site {
     /// The newest versions that this node has stored.
     pub(crate) fn stored_versions(&self) -> DataVersions {
         let has_moved = self.types().iter().any(|keyed| keyed.overview.lock().has_moved);
-        self.data_versions(if has_moved { Command::VERSION } else { 1 }, |keyed| keyed.overview.lock().stored)
+        let mut versions =
+            self.data_versions(if has_moved { Command::VERSION } else { 1 }, |keyed| keyed.overview.lock().stored);
+        versions.extend(self.deleted_types.lock().iter().map(|name| (format!("{name} events"), DELETED)));
+        versions
     }
 
     fn data_versions(&self, partitions: u16, of_type: fn(&KeyedType) -> Versions) -> DataVersions {

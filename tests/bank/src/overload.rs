@@ -1,7 +1,8 @@
 //! A feed whose posts fan out, and the clients of `tests/catalogue/keyed_overload.py`. Without arguments, it is an instance of the feed.
 //!
 //! `post FOLLOWERS` publishes one post, and `count` prints how many keys have got it how often. `check-out` makes checkouts in
-//! the example `shop` until the file `stop` exists, and prints the id of each order, and `refused` for each refusal.
+//! the example `shop` until the file `stop` exists, and prints the id of each order, and `refused` for each refusal. `poison KIND`
+//! gives the key `KIND` a stored message whose handler takes its instance down.
 
 #![expect(dead_code, reason = "a client needs only the messages of the shop")]
 
@@ -25,7 +26,7 @@ use std::{collections::BTreeMap, error::Error, ops::Range, path::Path, process::
 
 use futures_util::future::try_join_all;
 use libprocess::{Durable, os::blocking, prelude::*};
-use mesos_keyed::{CallError, Client, Commit, CommitContext, Keyed, Keys};
+use mesos_keyed::{CallError, Client, Commit, CommitContext, Keyed, KeyedContext, Keys};
 use serde_json::json;
 
 const TYPE: &str = "user";
@@ -39,8 +40,34 @@ enum Message {
     /// To the followers with these numbers.
     Post(Range<u32>, Option<Reply<()>>),
     Deliver,
+    /// Sends itself `Poisoned`.
+    Poison(Poison, Reply<()>),
+    Poisoned(Poison),
 }
 wire!(Message, "feed.message");
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+enum Poison {
+    Abort,
+    Overflow,
+    Block,
+}
+
+impl Poison {
+    fn take(self) {
+        match self {
+            Poison::Abort => std::process::abort(),
+            Poison::Overflow => {
+                let frame = std::hint::black_box([self; 1000]);
+                frame[0].take();
+                std::hint::black_box(&frame);
+            }
+            Poison::Block => loop {
+                std::thread::park();
+            },
+        }
+    }
+}
 
 #[derive(Serialize, Deserialize)]
 struct Delivered;
@@ -64,7 +91,18 @@ impl Actor for User {
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
-        let Message::Post(followers, reply) = message else { return Ok(ctx.persist(self, Delivered).await?) };
+        let (followers, reply) = match message {
+            Message::Post(followers, reply) => (followers, reply),
+            Message::Deliver => return Ok(ctx.persist(self, Delivered).await?),
+            Message::Poison(poison, reply) => {
+                let commit = Commit::new().send(TYPE, ctx.key(), Message::Poisoned(poison)).reply(reply, ());
+                return Ok(ctx.commit(self, commit).await?);
+            }
+            Message::Poisoned(poison) => {
+                poison.take();
+                return Ok(());
+            }
+        };
         let mut commit = Commit::new();
         if followers.len() <= FAN_OUT as usize {
             for follower in followers {
@@ -126,12 +164,17 @@ async fn run_client(arguments: &[&str]) -> Result<(), Box<dyn Error>> {
             let users = mesos_keyed::connect(&client, "feed/user").await?;
             users.call("author", "post", |reply| Message::Post(followers.clone(), Some(reply)), TIMEOUT).await?;
         }
+        ["poison", name] => {
+            let poison = serde_json::from_value(json!(name))?;
+            let users = mesos_keyed::connect(&client, "feed/user").await?;
+            users.call(name, "poison", |reply| Message::Poison(poison, reply), TIMEOUT).await?;
+        }
         ["count"] => count(&mesos_keyed::connect(&client, "feed/user").await?).await?,
         ["check-out"] => {
             let carts = mesos_keyed::connect(&client, "shop/cart").await?;
             try_join_all((0..CUSTOMERS).map(|customer| check_out(client.node(), &carts, customer))).await?;
         }
-        _ => return Err("usage: keyed-overload [post FOLLOWERS|count|check-out]".into()),
+        _ => return Err("usage: keyed-overload [post FOLLOWERS|poison KIND|count|check-out]".into()),
     }
     client.node().shut_down(secs(1)).await;
     Ok(())

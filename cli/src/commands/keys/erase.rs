@@ -10,7 +10,7 @@ use super::{KeyArgs, shown};
 use crate::{
     commands::list,
     failure::Failure,
-    keyed::data::KeyedType,
+    keyed::data::{KeyedType, has_data, parse},
     output,
     remote::{Remote, escaped},
     table::printable,
@@ -34,13 +34,19 @@ pub(super) async fn run(cluster: &Remote, keyed: &KeyedType<'_>, args: &EraseArg
     let key = args.key.of.decode(&args.key.key_text)?;
     let query = format!("?key={}", escaped(&key));
     let timeout = secs(args.stall_timeout.into());
+    // A damaged key cannot be described, and is erased all the same.
+    if keyed.describe(&key, false).await.and_then(|text| parse(&text)).is_ok_and(|description| !has_data(&description)) {
+        eprintln!("note: {} has no events, reminders or messages; erasing what is left of it, if it had any", shown(&key));
+    }
     let deleted = complete(cluster, keyed, &format!("erase{query}"), timeout).await?;
     complete(cluster, keyed, &format!("rewrite{query}&index={}", deleted["index"]), timeout).await?;
     if as_json {
         return output::json(&json!({ "key": key, "action": "erase" }));
     }
     let actor = format!("{}/{}", args.key.of.name, shown(&key));
-    output::line(format!("erased {actor} from all replicas; backups, logs and the messages that it has sent are not erased"))
+    output::line(format!(
+        "erased {actor} from all replicas; backups, logs and other keys' copies of its messages are not erased"
+    ))
 }
 
 /// Returns the step's last response.

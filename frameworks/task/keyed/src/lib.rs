@@ -13,6 +13,7 @@
 mod backups;
 mod client;
 mod control;
+mod crashes;
 mod program;
 mod revisions;
 pub mod testing;

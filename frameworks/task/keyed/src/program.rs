@@ -9,6 +9,7 @@ use mesos_protocol::internal::task_nodes::keyed::{DIRECTORY, SETTINGS_FILE};
 use crate::{
     backups,
     control::{Control, read_settings},
+    crashes,
     revisions::Revisions,
 };
 
@@ -33,7 +34,13 @@ pub fn main(start: impl AsyncFnOnce(&Node) -> Result<(), Exit>) -> ExitCode {
         eprintln!("error: {NOT_KEYED}");
         return ExitCode::FAILURE;
     };
-    mesos_task::main(async |node| start_instance(node, sandbox, volume, start).await)
+    mesos_task::main(async |node| {
+        let crashed_actor = crashes::record_in(&volume.join(DIRECTORY)).unwrap_or_else(|error| {
+            tracing::warn!("cannot record crashes in the volume: {error}; a key that causes them will not be parked");
+            None
+        });
+        start_instance(node, sandbox, volume, crashed_actor, start).await
+    })
 }
 
 /// Makes glibc return freed blocks of 512 KiB or more to the system. By default it raises that threshold to the size of a
@@ -60,12 +67,15 @@ pub(crate) async fn start_instance(
     node: &Node,
     sandbox: PathBuf,
     volume: PathBuf,
+    crashed_actor: Option<String>,
     start: impl AsyncFnOnce(&Node) -> Result<(), Exit>,
 ) -> Result<(), Exit> {
     let settings = read_settings(node, &sandbox).await?;
     let directory = volume.join(DIRECTORY);
     let revisions = Revisions::open(&*node.disk(), &directory, settings.revision.unwrap_or(0)).await?;
-    let mut config = SiteConfig::new(settings.instance, settings.instances, directory).exit_when_blocked(exit_blocked);
+    let mut config = SiteConfig::new(settings.instance, settings.instances, directory)
+        .exit_when_blocked(exit_blocked)
+        .after_crash_in(crashed_actor);
     config = match settings.resources {
         Some(resources) => config.memory_bytes(resources.memory_bytes).disk_bytes(resources.volume_bytes),
         None => config.max_state_bytes(settings.max_state_bytes),

@@ -8,7 +8,7 @@ use std::{
 };
 
 use libprocess::{os::files::Disk, prelude::*};
-use libprocess_keyed::internal::{DataVersions, PARTITIONS};
+use libprocess_keyed::internal::{DELETED, DataVersions, PARTITIONS};
 
 const FILE: &str = "revisions-1.json";
 /// More than the scheduler keeps.
@@ -60,7 +60,11 @@ impl Revisions {
         self.readable.iter().rev().find_map(|(revision, readable)| {
             let (name, version) =
                 stored.iter().find(|(name, version)| readable.get(*name).is_some_and(|own| own < version))?;
-            Some((*revision, format!("{name} of version {version}")))
+            let what = match *version {
+                DELETED => format!("a record that the {name} were deleted"),
+                version => format!("{name} of version {version}"),
+            };
+            Some((*revision, what))
         })
     }
 }

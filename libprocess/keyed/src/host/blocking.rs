@@ -1,6 +1,6 @@
 //! Finds a key whose actor blocks its thread, and with it the other actors and the partitions on that thread.
 //!
-//! Nothing can interrupt it. So all instances *park* the key, which keeps it from blocking the next leader, and this one gives
+//! Nothing can interrupt it. So all instances [park](super::parking) the key, which keeps it from blocking the next leader, and this one gives
 //! its partitions away.
 
 use std::{sync::Arc, time::Duration};
@@ -19,7 +19,6 @@ use crate::protocol::{POLL_INTERVAL, POLL_TIMEOUT, Parking, actor_name};
 
 /// A shorter turn is not looked at.
 const MIN_TURN: Duration = secs(1);
-const MAX_PARKED: usize = 256;
 /// The time for handing the partitions over, before the process may exit.
 const HANDOVER_TIME: Duration = secs(5);
 
@@ -67,9 +66,9 @@ impl Host {
                 Stage::Watched | Stage::Parking => {}
                 Stage::ParkedAt(time) => {
                     let actor = actor_name(&self.keyed.public_name, &blocker.key);
-                    let message =
-                        format!("{actor:?} has blocked a thread for {limit:?}, and is parked; restart this instance");
                     let exit = self.keyed.site.lock().exit_when_blocked;
+                    let remedy = if exit.is_some() { "this instance restarts" } else { "restart this instance" };
+                    let message = format!("{actor:?} has blocked a thread for {limit:?}, and is parked; {remedy}");
                     if let Some(exit) = exit
                         && ctx.clock().now() >= time + HANDOVER_TIME
                     {
@@ -86,20 +85,6 @@ impl Host {
     pub(super) fn on_parked(&mut self, now: Duration) {
         if let Some(Blocker { stage: stage @ Stage::Parking, .. }) = &mut self.blocker {
             *stage = Stage::ParkedAt(now);
-        }
-    }
-
-    /// The next tick stores the change in the manifest.
-    pub(super) fn serve_parking(&self, request: Parking) {
-        let mut parked = self.keyed.parked.lock();
-        match request {
-            Parking::Park(key, reply) => {
-                if parked.len() < MAX_PARKED {
-                    parked.insert(key);
-                }
-                reply.send(());
-            }
-            Parking::Unpark(key) => _ = parked.remove(&key),
         }
     }
 }

@@ -151,6 +151,7 @@ impl Host {
             disk_limit: partition.limit.clone(),
             tags: Arc::default(),
             backlog: Default::default(),
+            last_refusal: Default::default(),
         });
         let spawn = ctx.spawn::<Owner>(owner_name(&self.keyed.name, number), tenure.clone());
         partition.ownership = Ownership::Owned(spawn.capacity(owner::CAPACITY).spread().await?, tenure);

@@ -10,7 +10,12 @@ use std::{
 use libprocess::{internal::checked_json, os::files::Disk, prelude::*};
 
 use super::{Host, Overview};
-use crate::{backup, formats::{FormatError, Formats}, keyed::KeyedType, removed};
+use crate::{
+    backup,
+    formats::{FormatError, Formats},
+    keyed::KeyedType,
+    removed,
+};
 
 const FORMAT: u32 = 1;
 
@@ -32,9 +37,12 @@ pub(crate) struct Manifest {
     pub(super) restore: Restore,
     /// Of the local replicas, so that a program that cannot read them fails at its start.
     pub(super) formats: Formats,
-    /// The keys that have [blocked a thread](super::blocking). Release 0.5.0 ignores them.
+    /// See [`parking`](super::parking). Release 0.5.0 ignores these two.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) parked: BTreeSet<Arc<str>>,
+    /// The checksums of the keys that have crashed the process, newest first. Their names would outlast an erasure.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) suspects: Vec<u32>,
 }
 
 /// Why a type cannot use its directory.
@@ -92,6 +100,7 @@ impl Manifest {
             restore: if has_backup && (instance == 0 || has_part) { Restore::Begun } else { Restore::None },
             formats: Formats::default(),
             parked: BTreeSet::new(),
+            suspects: Vec::new(),
         });
         if stored.instance != instance {
             return Err(ManifestError::OtherInstance { stored: stored.instance, own: instance });

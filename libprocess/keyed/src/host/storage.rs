@@ -26,6 +26,8 @@ const MEMORY_SOURCE: &str = "keyed memory";
 const FILE_BYTES_PER_FOUR: u64 = 9;
 /// What a file may take beyond that: redb's own pages, and those of its last transactions.
 const FILE_BASE_BYTES: u64 = 2 << 20;
+/// A refused write is reported for this long, which is more than the time until a refused stored message is tried again.
+const REFUSAL_LIFETIME: Duration = secs(15);
 const REWRITE_INTERVAL: Duration = mins(1);
 
 /// Four fifths, as for the volumes of other services.
@@ -40,6 +42,12 @@ pub(super) fn share_of_file(file_bytes: u64) -> u64 {
 impl Partition {
     pub(super) fn is_on_disk(&self) -> bool {
         self.replica.read(|state| state.table.is_on_disk())
+    }
+
+    /// A large commit may not fit although the partition is far from its limit.
+    fn has_refused_writes(&self) -> bool {
+        let Some(tenure) = self.tenure() else { return false };
+        tenure.last_refusal.lock().is_some_and(|time| tenure.node.clock().now() < time + REFUSAL_LIFETIME)
     }
 
     fn bytes(&self) -> u64 {
@@ -156,7 +164,7 @@ impl Host {
             }
             LimitCause::InMemory | LimitCause::MaxStateBytes => is_near(partition.bytes(), limit.bytes),
         };
-        is_near.then(|| {
+        (is_near || partition.has_refused_writes()).then(|| {
             limit.explain() + &explain_receipts(partition.replica.read(|state| state.summary.totals.large_receipts()))
         })
     }
@@ -193,7 +201,8 @@ impl Host {
             let mut led = self.partitions.iter().filter(|(_, partition)| partition.is_owned());
             led.find_map(|(number, partition)| {
                 // Each instance warns of its own volume.
-                if partition.is_on_disk() && matches!(partition.limit.lock().cause, LimitCause::Volume(_)) {
+                let is_volume = partition.is_on_disk() && matches!(partition.limit.lock().cause, LimitCause::Volume(_));
+                if is_volume && (self.is_volume_low() || !partition.has_refused_writes()) {
                     return None;
                 }
                 let message = format!("partition {number} of {name}: {}", self.explain_nearly_full(partition)?);

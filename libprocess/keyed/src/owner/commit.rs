@@ -115,6 +115,9 @@ impl Tenure {
             }
         }
         self.propose_rows(&mut batch, new_formats, &mut committed).await?;
+        if committed.outcomes.iter().any(|outcome| matches!(outcome, Outcome::PartitionFull)) {
+            *self.last_refusal.lock() = Some(self.node.clock().now());
+        }
         Ok(committed)
     }
 

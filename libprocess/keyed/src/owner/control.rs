@@ -76,7 +76,7 @@ impl Owner {
                 self.after_next_round(count, ctx)
             }
             Control::DropParked => {
-                let was_parked = self.drop_parked(&key, caller, ctx);
+                let was_parked = self.drop_failing(&key, caller, ctx);
                 self.after_next_round(was_parked, ctx)
             }
             Control::DropAll => {
@@ -131,14 +131,16 @@ impl Tenure {
         Ok(true)
     }
 
-    /// Stops the key's actor, and then writes.
+    /// Stops the key's actor, and then writes. With its new data, a parked key may run again.
     pub(super) async fn overwrite(
         &self,
         key: Arc<str>,
         write: PendingWrite,
         owner: &Pid<Message>,
     ) -> Result<(), ControlError> {
-        self.submit(write, |write| Message::Overwrite(key, write), owner).await
+        self.submit(write, |write| Message::Overwrite(key.clone(), write), owner).await?;
+        self.keyed.unpark(&self.node, &key);
+        Ok(())
     }
 
     /// Sends a write to the owner, and waits until it is stored.

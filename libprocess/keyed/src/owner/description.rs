@@ -45,6 +45,7 @@ impl Owner {
         let tenure = self.tenure.clone();
         let owner = ctx.me().pin();
         let was_awake = self.actors.contains_key(&key);
+        let is_parked = self.parked_keys.contains(&key);
         let queue = self.inbox.view(&key);
         let outbox_rows = self.outbox.rows_from(&key);
         let outbox_problem = self.outbox.problem_of(&key, ctx.clock().now());
@@ -57,7 +58,9 @@ impl Owner {
             let mut head = json!({ "key": key });
             if with_state {
                 // Waking a key without events could create some.
-                let state = if was_awake || events.iter().any(|text| !text.is_empty()) {
+                let state = if is_parked {
+                    Err("the key is parked; see `mesos status`")
+                } else if was_awake || events.iter().any(|text| !text.is_empty()) {
                     state_of(&key, &owner).await
                 } else {
                     Ok(Value::Null)

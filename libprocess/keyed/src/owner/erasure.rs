@@ -47,7 +47,6 @@ impl Tenure {
         if self.has_sent_messages(&key).await? {
             return Ok(Cleared::AwaitsOutbox);
         }
-        self.keyed.unpark(&self.node, &key);
         let index = self.replica.committed_index().await.map_err(|_| ControlError::Moving)?;
         Ok(Cleared::Done { index })
     }

@@ -3,12 +3,13 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use libprocess::prelude::*;
-use libprocess_raft::internal::table::Export;
+use libprocess_raft::internal::table::{Batch, Export, RowChange};
 
 use super::{Message, Owner};
 use crate::{
     formats::Formats,
     protocol::{HOLD_TIMEOUT, ToExporter},
+    state::mail,
 };
 
 const HOLD_TIMER: Key = Key("hold");
@@ -50,6 +51,12 @@ impl Exports {
     }
 }
 
+/// A restore finds the messages that have arrived by their serials. Their deletions would only name keys that may be erased.
+fn without_sent(mut batch: Batch) -> Batch {
+    batch.rows.retain(|(row, change)| row.first() != Some(&mail::OUTBOX) || *change != RowChange::Delete);
+    batch
+}
+
 impl Owner {
     pub(super) fn serve_export(&mut self, request: ToExporter, ctx: &mut Context<Self>) -> Result<(), Exit> {
         self.check_lease()?;
@@ -62,7 +69,9 @@ impl Owner {
                     self.exports.open.insert(id, (export, now));
                 }
                 match self.exports.get(id, now) {
-                    Some(export) => ctx.pipe(async move { reply.send(export.next().await) }, |()| Message::Served),
+                    Some(export) => {
+                        ctx.pipe(async move { reply.send(export.next().await.map(without_sent)) }, |()| Message::Served)
+                    }
                     None => reply.send(Err(ENDED.to_owned())),
                 }
             }

@@ -87,6 +87,15 @@ impl Owner {
         retried.len() as u64
     }
 
+    /// Gives up the key's failing message, or else a failing reminder. False if it has neither.
+    pub(super) fn drop_failing(&mut self, key: &Arc<str>, caller: &str, ctx: &mut Context<Self>) -> bool {
+        let is_dropped = self.drop_parked(key, caller, ctx) || self.drop_failing_reminder(key, caller, ctx);
+        if is_dropped {
+            self.tenure.keyed.unpark(&self.tenure.node, key);
+        }
+        is_dropped
+    }
+
     pub(super) fn failing_keys(&self) -> BTreeSet<Arc<str>> {
         let failing = self.failures.0.keys().chain(self.inbox.failing_keys()).chain(self.reminders.failing_keys());
         failing.chain(&self.parked_keys).cloned().collect()
@@ -103,10 +112,9 @@ impl Owner {
         let keyed = &self.tenure.keyed;
         self.parked_keys.contains(key).then(|| {
             format!(
-                "{:?} is parked, because it has blocked its thread for {:?}; move slow work to `offload`, or drop the cause with \
-                 `mesos keys drop`, and then use `mesos keys retry`",
-                actor_name(&keyed.public_name, key),
-                keyed.config.limits.block_time
+                "{:?} is parked, because it has blocked its thread or crashed the process; deploy a fix and use `mesos keys \
+                 retry`, or give up its failing message or reminder with `mesos keys drop`",
+                actor_name(&keyed.public_name, key)
             )
         })
     }

@@ -51,6 +51,7 @@ impl Owner {
             });
             let mut page = page.merge(reminders.await?, limit);
             for summary in &mut page.keys {
+                summary.is_parked |= tenure.keyed.parked.lock().contains(summary.key.as_str());
                 summary.is_awake = tenure.keyed.factory.is_running(&tenure.node, &tenure.keyed.public_name, &summary.key);
             }
             Ok(page)

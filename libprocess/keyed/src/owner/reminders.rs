@@ -106,7 +106,8 @@ impl Reminders {
         let ((key, name), failures) = self.failures.iter().find(|(_, failures)| **failures >= WARN_AFTER)?;
         let (actor, name) = (actor_name(type_name, key), name.as_deref().unwrap_or_default());
         Some(format!(
-            "the reminder {name:?} of {actor:?} has failed {failures} times; see the log, and then deploy a fix, or use `mesos keys retry`"
+            "the reminder {name:?} of {actor:?} has failed {failures} times; see the log, and then deploy a fix, or use `mesos keys \
+             retry` or `mesos keys drop`"
         ))
     }
 
@@ -313,6 +314,17 @@ impl Owner {
         };
         ctx.pipe(read, Message::FailingRemindersRead);
         retried
+    }
+
+    /// False if none of the key's reminders has failed.
+    pub(super) fn drop_failing_reminder(&mut self, key: &Arc<str>, caller: &str, ctx: &mut Context<Self>) -> bool {
+        let failing = self.reminders.failures_of(key).into_iter().max_by_key(|(_, failures)| *failures);
+        let Some((name, _)) = failing else { return false };
+        let actor = actor_name(&self.tenure.keyed.public_name, key);
+        tracing::info!(target: "audit", caller, ?actor, ?name, "drop a failing reminder");
+        let operation = Operation::Change { key: key.clone(), change: Change::Cancel { name }, effects: None };
+        self.write(PendingWrite::own(operation), ctx);
+        true
     }
 
     pub(super) fn on_failing_reminders_read(

@@ -30,6 +30,8 @@ pub(super) struct Program {
     pub(super) disk_bytes: Cell<Option<u64>>,
     pub(super) count: Cell<u32>,
     pub(super) release: Cell<Release>,
+    /// For the next start.
+    pub(super) crashed_actor: Cell<Option<String>>,
     nodes: RefCell<BTreeMap<u32, Node>>,
     sites: RefCell<BTreeMap<u32, Site>>,
 }
@@ -53,6 +55,7 @@ impl Program {
             disk_bytes: None.into(),
             count: count.into(),
             release: Release::First.into(),
+            crashed_actor: Cell::default(),
             nodes: RefCell::default(),
             sites: RefCell::default(),
         }
@@ -83,7 +86,7 @@ impl Program {
         node.join(addresses())?;
         let config = SiteConfig::new(instance, self.count.get(), "/data").max_state_bytes(self.max_state_bytes);
         let config = SiteConfig { memory_bytes: self.memory_bytes, disk_bytes: self.disk_bytes.get(), ..config };
-        let site = Site::open(&node, config).await?;
+        let site = Site::open(&node, config.after_crash_in(self.crashed_actor.take())).await?;
         self.sites.borrow_mut().insert(instance, site);
         let started = match self.release.get() {
             Release::First => self.start_type::<Added>(&node).await,

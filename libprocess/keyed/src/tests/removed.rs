@@ -99,6 +99,10 @@ fn removed_type_is_backed_up_from_a_majority_and_deleted_on_all_instances() {
             assert!(!program.node(instance).disk().exists(Path::new("/data/loan")).await.unwrap());
             assert!(program.node(instance).conditions().list().is_empty());
         }
+        program.restart(1).await;
+        for instance in 0..3 {
+            assert_eq!(program.site(instance).stored_versions()["loan events"], crate::internal::DELETED);
+        }
 
         // Under its old stored name, a new type's first message would count as one that has arrived.
         let start =

@@ -101,13 +101,41 @@ fn parked_key_stays_parked_through_restarts_and_can_be_repaired() {
         assert_mentions(problems(&program), "is parked, because it has blocked its thread");
         assert_eq!(keys.delete("bob", secs(5)).await, Ok(true));
 
-        assert_eq!(operate(&program, "retry-all", "").await, Ok(json!({ "keys": 2 })));
+        assert_eq!(operate(&program, "retry-all", "").await, Ok(json!({ "keys": 1 })));
         await_balance(&program, &keys, "ann", 115).await;
         for instance in 0..3 {
             program.restart(instance).await;
         }
         assert_eq!(call(&keys, "bob", Action::Read).await, Ok(0));
         assert_eq!(program.total("keys"), 1);
+        assert_eq!(problems(&program), [""; 0]);
+    });
+}
+
+#[test]
+fn second_crash_parks_a_key_until_its_reminder_is_dropped() {
+    simulate(few_seeds(), async |sim| {
+        let (program, keys) = Program::running(&sim, 3, two_partitions()).await;
+        let steps = vec![Step::Add(5), Step::Remind("fee".into(), secs(40), Action::Add(10))];
+        call(&keys, "ann", Action::Commit(steps)).await.unwrap();
+        let follower = (program.leader_of("ann") + 1) % 3;
+        for expected in [Ok(5), Err(AskError::HandlerFailed)] {
+            program.crash(follower);
+            program.crashed_actor.set(Some("account/ann".to_owned()));
+            program.start(follower).await.unwrap();
+            program.wait(secs(10)).await;
+            assert_eq!(call(&keys, "ann", Action::Read).await, expected);
+        }
+        let manifest = program.node(follower).disk().read("/data/account/manifest.json".as_ref()).await.unwrap();
+        let manifest: Value = serde_json::from_slice(&manifest).unwrap();
+        assert_eq!([&manifest["parked"], &manifest["suspects"]], [&json!(["ann"]), &json!([crc32fast::hash(b"ann")])]);
+        assert!(keys.list("ann", None, secs(5)).await.unwrap().keys[0].is_parked);
+        assert_mentions(&describe(&keys, "ann").await["state_error"], "is parked");
+
+        program.wait(secs(25)).await;
+        assert_eq!(keys.drop_parked("ann", secs(5)).await, Ok(true));
+        program.wait(secs(60)).await;
+        assert_eq!(call(&keys, "ann", Action::Read).await, Ok(5));
         assert_eq!(problems(&program), [""; 0]);
     });
 }

@@ -26,9 +26,10 @@ impl Failure {
     /// No handler has got the message.
     pub fn not_sent(cause: AskError) -> Failure {
         match cause {
-            AskError::Full => {
-                Failure::not_handled(429, "too many calls await the actor's replies, or its mailbox is full; retry later")
-            }
+            AskError::Full => Failure::not_handled(
+                429,
+                "the actor is overloaded: its mailbox is full, too many calls wait, or it pushes back; retry later",
+            ),
             AskError::NoSuchActor => Failure::not_handled(503, "the actor is not running; retry later"),
             AskError::TooLarge => Failure::not_handled(413, "the message is too large; split it"),
             cause => Failure::not_handled(500, cause.to_string()),

@@ -57,7 +57,7 @@ async fn service(sim: &Sim, count: u8) -> Vec<Node> {
             Keyed::<Idle>::start_with(node, "idle", (), Config::new().partitions(2)).await?;
             Ok(())
         };
-        start_instance(node, SANDBOX.into(), "/volume".into(), start).await.unwrap();
+        start_instance(node, SANDBOX.into(), "/volume".into(), None, start).await.unwrap();
     }
     sim.clock().advance(secs(20)).await;
     nodes
@@ -113,6 +113,9 @@ fn revision_that_cannot_read_the_volume_is_reported() {
         assert_eq!(open().await.last_outdated(&stored), None);
         stored.insert("idle events".to_owned(), 2);
         assert_eq!(open().await.last_outdated(&stored), Some((5, "idle events of version 2".to_owned())));
+
+        stored.insert("idle events".to_owned(), libprocess_keyed::internal::DELETED);
+        assert_eq!(open().await.last_outdated(&stored), Some((5, "a record that the idle events were deleted".to_owned())));
 
         // As release 0.4.0 leaves a volume.
         node.disk().remove(Path::new("/volume/keyed/revisions-1.json")).await.unwrap();

@@ -48,16 +48,20 @@ impl Inbox {
     }
 
     fn explain_failure(&self, type_name: &str) -> Option<String> {
+        let others = if self.failing.len() > 1 {
+            format!(" ({} keys have failing messages)", self.failing.len())
+        } else {
+            String::new()
+        };
         let Some(first) = self.parked.first() else {
             let key = self.failing.iter().find(|key| self.failures(key) >= WARN_AFTER)?;
             let (actor, failures) = (actor_name(type_name, key), self.failures(key));
             return Some(format!(
-                "{actor:?} has failed {failures} times to handle a stored message; see the log, and then deploy a fix, or use \
+                "{actor:?} has failed {failures} times to handle a stored message{others}; see the log, and then deploy a fix, or use \
                  `mesos keys drop`"
             ));
         };
         let first = actor_name(type_name, first);
-        let others = if self.parked.len() > 1 { format!(" ({} keys have one)", self.parked.len()) } else { String::new() };
         Some(format!(
             "{first:?} has a parked message, whose handler has failed {MAX_ATTEMPTS} times{others}; see the log, and then \
              deploy a fix, or use `mesos keys retry` or `mesos keys drop`"

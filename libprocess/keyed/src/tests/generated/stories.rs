@@ -45,6 +45,12 @@ fn check(shape: Shape, steps: &[Step]) {
     simulate(few_seeds().max_steps(MAX_SIMULATION_STEPS), async |sim| tell(&sim, shape, steps).await);
 }
 
+#[test]
+fn commit_that_does_not_fit_an_empty_volume_is_reported() {
+    let fan_out = sending(key(2), 200, Spread::ManyKeys, Script::default());
+    check(Shape { max_state_bytes: 20_000, ..SHAPE }, &[call(sending(key(1), 1, Spread::OneKey, fan_out))]);
+}
+
 fn metric(story: &Story, name: &str) -> u64 {
     story.program.node(0).metrics().snapshot()[name] as u64
 }
