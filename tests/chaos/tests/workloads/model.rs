@@ -147,6 +147,8 @@ pub(super) struct Data {
     pub(super) db: BTreeMap<u32, String>,
     /// The host of each volume that an instance of `Store` has run on, also of those that scaling has stopped.
     pub(super) store: BTreeMap<String, String>,
+    /// Those that a user has destroyed.
+    pub(super) destroyed_store: BTreeSet<String>,
     /// The instances of `Store` that start empty, because their hosts are gone.
     pub(super) store_losses: usize,
     /// The records of each instance of `Db` in its last backup.

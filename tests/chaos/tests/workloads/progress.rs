@@ -45,7 +45,9 @@ impl Story {
 
         let mut quiet_since = (self.world.now(), Vec::new());
         while quiet_since.1.is_empty() || self.world.now() < quiet_since.0 + QUIET_TIME {
-            if !self.gone_hosts.is_empty() {
+            let may_lack_volumes =
+                self.model.workload(Workload::Store).is_unknown && !self.model.data.destroyed_store.is_empty();
+            if !self.gone_hosts.is_empty() || may_lack_volumes {
                 self.give_up_lost_volumes().await;
             }
             let (endings, problem) = match self.endings().await {

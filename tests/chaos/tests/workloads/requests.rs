@@ -282,7 +282,10 @@ impl Story {
         let is_accepted = self.request(workload, "DELETE", &path, Value::Null).await.is_some();
         if destroys_data && (is_accepted || self.model.workload(workload).is_unknown) {
             self.model.data.destroy(|_, volume| volume.service.workload() == workload);
-            self.model.data.store.retain(|_, _| workload != Workload::Store);
+            if workload == Workload::Store {
+                let data = &mut self.model.data;
+                data.destroyed_store.extend(std::mem::take(&mut data.store).into_keys());
+            }
         }
         if !is_accepted {
             return;
@@ -336,7 +339,7 @@ impl Story {
         }
     }
 
-    /// Gives up the volumes on hosts that are lost for good, as the manual says.
+    /// Gives up the volumes that are lost for good, as the manual says.
     pub(super) async fn give_up_lost_volumes(&mut self) {
         let listing = self.world.get(Scheduler::Services, "/v1/volumes").await.unwrap_or_default();
         for volume in listing["volumes"].as_array().into_iter().flatten() {
@@ -352,7 +355,12 @@ impl Story {
         }
         let listing = self.world.get(Scheduler::Marathon, "/v2/volumes").await.unwrap_or_default();
         for instance in listing["volumes"].as_array().into_iter().flatten() {
-            if self.is_gone(&instance["host"]) && !["unknown", "destroying"].contains(&instance["state"].as_str().unwrap()) {
+            // A restore brings back an instance whose volume was destroyed since. `mesos status` gives this advice.
+            let id = instance["persistenceIds"][0].as_str().unwrap_or_default();
+            let is_missing = self.world.complete_agent_list().await.is_some_and(|agents| !agents.contains(id));
+            let was_destroyed = is_missing && self.model.data.destroyed_store.contains(id);
+            let is_lost = was_destroyed || self.is_gone(&instance["host"]);
+            if is_lost && !["unknown", "destroying"].contains(&instance["state"].as_str().unwrap()) {
                 let path = format!("/v2/volumes/{}?force=true", instance["instanceId"].as_str().unwrap());
                 self.request(Workload::Store, "DELETE", &path, Value::Null).await;
                 self.model.note_change(Workload::Store);

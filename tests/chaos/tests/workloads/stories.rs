@@ -77,6 +77,12 @@ fn destroyed_stack_does_not_return_with_a_volume_that_is_newer_than_the_backup()
 }
 
 #[test]
+fn app_whose_volume_was_destroyed_after_the_backup_starts_on_the_advice_of_status() {
+    let remove = Remove { workload: Workload::Store, destroys_data: true };
+    check(Shape::default(), &[Deploy(Service::Store, Good), Settle, BackUpMasters, remove, Wait(20), RestoreMasters]);
+}
+
+#[test]
 fn release_that_is_newer_than_the_backup_serves_until_it_is_replaced() {
     let deploy = [BackUpMasters, Deploy(Web, Good), Deploy(Service::Api, Good), Settle];
     for absence in [&[][..], &[Away(Agents::One(3), Killed)]] {
