@@ -101,8 +101,8 @@ pub(crate) struct Tenure {
     pub(crate) disk_limit: Arc<Mutex<Limit>>,
     pub(crate) tags: Arc<Tags>,
     pub(crate) backlog: Mutex<Backlog>,
-    /// When a write was last refused for lack of space.
-    pub(crate) last_refusal: Mutex<Option<Duration>>,
+    /// When a write was last refused for lack of space, and how many bytes were free.
+    pub(crate) last_refusal: Mutex<Option<(Duration, u64)>>,
 }
 
 impl Tenure {

@@ -26,8 +26,6 @@ const MEMORY_SOURCE: &str = "keyed memory";
 const FILE_BYTES_PER_FOUR: u64 = 9;
 /// What a file may take beyond that: redb's own pages, and those of its last transactions.
 const FILE_BASE_BYTES: u64 = 2 << 20;
-/// A refused write is reported for this long, which is more than the time until a refused stored message is tried again.
-const REFUSAL_LIFETIME: Duration = secs(15);
 const REWRITE_INTERVAL: Duration = mins(1);
 
 /// Four fifths, as for the volumes of other services.
@@ -44,10 +42,8 @@ impl Partition {
         self.replica.read(|state| state.table.is_on_disk())
     }
 
-    /// A large commit may not fit although the partition is far from its limit.
     fn has_refused_writes(&self) -> bool {
-        let Some(tenure) = self.tenure() else { return false };
-        tenure.last_refusal.lock().is_some_and(|time| tenure.node.clock().now() < time + REFUSAL_LIFETIME)
+        self.tenure().is_some_and(|tenure| tenure.has_refused_writes())
     }
 
     fn bytes(&self) -> u64 {

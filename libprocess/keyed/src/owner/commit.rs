@@ -1,6 +1,6 @@
 //! Commits the writes of one round. Rounds do not overlap, so the rows and totals that one reads are those that it changes.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use libprocess_raft::{
     Error,
@@ -22,6 +22,8 @@ use crate::{
 
 /// A command ends with the write that exceeds this size. A round's rows can be far larger than its writes suggest.
 const COMMAND_BYTES: usize = 2 << 20;
+/// A refused write is reported for this long, which is more than the time until a refused stored message is tried again.
+const REFUSAL_LIFETIME: Duration = Duration::from_secs(15);
 
 pub(super) struct Round {
     pub(super) writes: Vec<Write>,
@@ -55,6 +57,16 @@ fn forgotten_row(operation: &Operation) -> Option<Vec<u8>> {
 impl Tenure {
     pub(crate) fn is_on_disk(&self) -> bool {
         self.replica.read(|state| state.table.is_on_disk())
+    }
+
+    fn free_bytes(&self) -> u64 {
+        self.limit().bytes.saturating_sub(self.replica.read(|state| state.summary.totals.bytes()))
+    }
+
+    /// A large commit may not fit although the partition is far from its limit.
+    pub(crate) fn has_refused_writes(&self) -> bool {
+        let Some((time, free_bytes)) = *self.last_refusal.lock() else { return false };
+        self.node.clock().now() < time + REFUSAL_LIFETIME && self.free_bytes() <= free_bytes
     }
 
     pub(super) fn should_move_to_disk(&self) -> bool {
@@ -116,7 +128,7 @@ impl Tenure {
         }
         self.propose_rows(&mut batch, new_formats, &mut committed).await?;
         if committed.outcomes.iter().any(|outcome| matches!(outcome, Outcome::PartitionFull)) {
-            *self.last_refusal.lock() = Some(self.node.clock().now());
+            *self.last_refusal.lock() = Some((self.node.clock().now(), self.free_bytes()));
         }
         Ok(committed)
     }

@@ -103,7 +103,10 @@ fn failing_message_is_parked_and_holds_up_only_its_key() {
         await_balance(&program, &keys, "free", 1).await;
         assert_eq!(keys.drop_parked("free", secs(5)).await, Ok(false));
         program.wait(mins(10)).await;
-        assert_mentions(problems(&program), "has a parked message, whose handler has failed 12 times (2 keys have one)");
+        assert_mentions(
+            problems(&program),
+            "has a parked message, whose handler has failed 12 times (2 keys have failing messages)",
+        );
 
         // Each message has kept its id. The reminder has failed after 1, 11, 31, 71, 151 and 311 s.
         let mut attempts = Vec::from_iter(FAILED_IDS.take().into_values());

@@ -139,5 +139,5 @@ async fn tell(sim: &Sim, shape: Shape, steps: &[Step]) {
 
 #[test]
 fn generated_programs() {
-    explore(story_seeds(1..=8, 50).max_steps(MAX_SIMULATION_STEPS), steps::generate, tell);
+    explore(story_seeds(1001..=1011, 50).max_steps(MAX_SIMULATION_STEPS), steps::generate, tell);
 }
