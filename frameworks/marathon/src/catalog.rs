@@ -108,6 +108,11 @@ impl Catalog {
         self.versions(id).find(|old| version.parse() == Ok(old.version)).ok_or_else(|| Error::no_version(kind, id, version))
     }
 
+    /// Whether the current version only repeats the one before it, as when a stuck deployment is forced again.
+    pub(crate) fn is_repeat(&self, current: &Definition) -> bool {
+        self.previous(&current.id).is_some_and(|old| old.spec == current.spec && old.generation == current.generation)
+    }
+
     /// The definition that the newest version replaced or removed.
     pub(crate) fn previous(&self, id: &Id) -> Option<&Arc<Definition>> {
         self.history(id).iter().nth_back(1).filter(|definition| !definition.is_removed())

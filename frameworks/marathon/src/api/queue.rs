@@ -123,6 +123,7 @@ impl Call {
         }
         explanation["warnings"] = warnings.into();
         explanation["isRollback"] = definition.restores.is_some().into();
+        explanation["isRepeat"] = self.state.catalog.is_repeat(definition).into();
         explanation["rollbackVersion"] = json!(self.state.catalog.rollback_target(definition));
         let mut counts = self.state.catalog.versions(id).map(|version| version.spec.instances());
         explanation["lastInstances"] = json!(counts.find(|count| *count > 0));

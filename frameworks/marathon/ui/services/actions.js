@@ -126,9 +126,9 @@ export const rollBack = (service, definition) =>
 /** Reverts the running deployment, or else goes back one version.
  * @param {Row} service */
 export async function rollBackOnce(service) {
-  const { deployment, isRollback, rollbackVersion } = await explain(service);
-  // Reverting a rollback would deploy the broken version again.
-  if (deployment && !isRollback) return endDeployment({ id: deployment }, true);
+  const { deployment, isRollback, isRepeat, rollbackVersion } = await explain(service);
+  // Reverting a rollback or a repeated deployment would deploy the broken version again.
+  if (deployment && !isRollback && !isRepeat) return endDeployment({ id: deployment }, true);
   if (!rollbackVersion) throw new Error(`${service.id} has no earlier version to return to.`);
   const { data } = await request("GET", `${apiPath(service, "versions")}/${encodeURIComponent(rollbackVersion)}`);
   return rollBack(service, data);

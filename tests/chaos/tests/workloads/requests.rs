@@ -224,7 +224,10 @@ impl Story {
         let name = workload.name();
         let Some(state) = self.world.get(Scheduler::Marathon, &format!("/v2/why/{name}")).await else { return };
         let before = self.model.workload(workload).history.last().cloned();
-        if let Some(deployment) = state["deployment"].as_str().filter(|_| state["isRollback"] != true) {
+        if let Some(deployment) = state["deployment"].as_str()
+            && state["isRollback"] != true
+            && state["isRepeat"] != true
+        {
             if self.request(workload, "DELETE", &format!("/v2/deployments/{deployment}"), Value::Null).await.is_none() {
                 return;
             }

@@ -83,6 +83,12 @@ fn app_whose_volume_was_destroyed_after_the_backup_starts_on_the_advice_of_statu
 }
 
 #[test]
+fn rollback_leaves_a_broken_app_that_was_deployed_twice() {
+    let deploys = [Deploy(Service::Store, Good), Deploy(Service::Store, Crashes), DeployUnchanged(Workload::Store)];
+    check(Shape::default(), &[&deploys[..], &[Rollback(Workload::Store)]].concat());
+}
+
+#[test]
 fn release_that_is_newer_than_the_backup_serves_until_it_is_replaced() {
     let deploy = [BackUpMasters, Deploy(Web, Good), Deploy(Service::Api, Good), Settle];
     for absence in [&[][..], &[Away(Agents::One(3), Killed)]] {

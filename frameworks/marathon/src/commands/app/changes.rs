@@ -236,8 +236,8 @@ async fn start(rest: &Rest, id: &str, change: Change, flags: &ChangeFlags) -> Re
         Change::Restart => {
             ("POST", format!("{}?{}", urls.below("restart"), flags.query()), None, changes::restarting(name, state.wanted))
         }
-        // Reverting a rollback would deploy the broken version again.
-        Change::Rollback(None) if state.deployment.is_some() && !state.is_rollback => {
+        // Reverting a rollback or a repeated deployment would deploy the broken version again.
+        Change::Rollback(None) if state.deployment.is_some() && !state.is_rollback && !state.is_repeat => {
             let running = state.deployment.unwrap_or_default();
             let effect = format!("rolling {name} back to what it was before the running deployment {running}");
             ("DELETE", format!("/v2/deployments/{running}"), None, effect)

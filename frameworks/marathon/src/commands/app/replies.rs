@@ -24,6 +24,7 @@ pub(super) struct AppState {
     pub(super) deployment: Option<String>,
     pub(super) is_failing: bool,
     pub(super) is_rollback: bool,
+    pub(super) is_repeat: bool,
     /// Marathon 0.2.0 lacks the member. It is null if there is no version to return to.
     #[serde(deserialize_with = "present")]
     pub(super) rollback_version: Option<Option<String>>,
