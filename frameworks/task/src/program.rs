@@ -193,6 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[expect(clippy::disallowed_methods, reason = "users call it, and it must work")]
     fn server_that_the_closure_starts_outlives_it() {
         let mut address = None;
         let start = async || {

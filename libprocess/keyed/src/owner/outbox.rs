@@ -31,6 +31,7 @@ use crate::{
 };
 
 const MAX_PARCELS: usize = 512;
+const MIN_PARCELS: usize = 16;
 /// A shipment ends with the message that exceeds this size.
 const SHIPMENT_BYTES: usize = 256 << 10;
 const TIMEOUT: Duration = secs(3);
@@ -213,7 +214,7 @@ impl Owner {
         }
         let mut rows = Vec::new();
         let mut bytes = 0;
-        for entry in lane.entries.iter().take(MAX_PARCELS) {
+        for entry in lane.entries.iter().take(lane.window.unwrap_or(MAX_PARCELS)) {
             rows.push(entry.row.clone());
             bytes += entry.size;
             if bytes >= SHIPMENT_BYTES {
@@ -233,6 +234,9 @@ impl Owner {
         let since = lane.stalled.take().map_or(ctx.clock().now(), |(since, _)| since);
         if arrived < shipped {
             lane.stalled = Some((since, result.err().unwrap_or(ShipError::Full)));
+            lane.window = Some(arrived.max(MIN_PARCELS));
+        } else {
+            lane.window = lane.window.map(|window| 2 * window).filter(|window| *window < MAX_PARCELS);
         }
         if arrived == 0 {
             return;

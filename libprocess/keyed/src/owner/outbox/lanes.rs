@@ -42,6 +42,9 @@ pub(super) struct Lane {
     unread_from: Option<u64>,
     /// The number of messages in flight.
     pub(super) shipping: usize,
+    /// The most to ship next, after the receiver has taken only a part. Reading and sending the rest again and again would
+    /// take the time in which the receiver could handle its messages.
+    pub(super) window: Option<usize>,
     /// Since when no shipment has arrived whole, and why. After one of which nothing arrives, it waits for the next tick.
     pub(super) stalled: Option<(Duration, ShipError)>,
 }
