@@ -160,10 +160,16 @@ impl Call {
             || Error::Status(404, format!("No app has the instance '{instance}'; `mesos app volumes` lists them."));
         let (app, _) = self.owner(instance).await?.ok_or_else(unknown)?;
         self.control_app(&app, |reply| app::Message::Release(instance.to_owned(), reply)).await?;
-        if self.owner(instance).await?.is_some() {
-            return Err(conflict("The instance is not retired. Scale the app down first.".into()));
+        match self.owner(instance).await? {
+            Some((_, owner)) if owner.kill_at.is_some() && owner.unreachable_since.is_some() => Err(conflict(format!(
+                "The instance may still run on {}, which is unreachable. Repeat this once that has returned. If it is lost for \
+                 good, first run `mesos drain mark-gone {}`.",
+                owner.host(),
+                owner.agent_id
+            ))),
+            Some(_) => Err(conflict("The instance is not retired. Scale the app down first.".into())),
+            None => ok(json!({ "instanceId": instance, "appId": app, "state": "unknown" })),
         }
-        ok(json!({ "instanceId": instance, "appId": app, "state": "unknown" }))
     }
 
     async fn destroy_volumes(&self, instance: &str) -> Result<Response> {

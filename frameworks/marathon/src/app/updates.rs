@@ -162,12 +162,13 @@ impl AppActor {
         });
     }
 
-    /// Forgets a retired instance. Its volumes are unknown from then on, and can be adopted.
+    /// Forgets a retired instance whose tasks have ended. Its volumes are unknown from then on, and can be adopted. A task that
+    /// returned with them would be left running, so an unreachable one has not ended.
     pub(super) fn release(&mut self, id: &str) {
         let is_retired = |instance: &Instance| {
             let is_kept =
                 instance.reservation.as_ref().is_some_and(|volumes| !volumes.is_in_service() && !volumes.is_wiped());
-            is_kept && (!instance.is_live() || instance.unreachable_since.is_some())
+            is_kept && !instance.is_live()
         };
         if self.state.instances.get(id).is_some_and(is_retired) {
             self.state.instances.remove(id);
