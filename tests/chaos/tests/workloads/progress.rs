@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::{
     Story,
     model::{Instances, Presence, Volume},
+    requests::STACK,
     steps::{AGENTS, Job, Quality, Service, Workload},
     world::{Scheduler, Task},
 };
@@ -118,7 +119,7 @@ impl Story {
                 let listing = self.world.get(scheduler, &format!("/framework/list?name={}", workload.name())).await;
                 row = listing.ok_or("a scheduler does not answer")?["rows"][0].clone();
             }
-            let ending = match self.ending(workload, &row) {
+            let ending = match self.ending(workload, &row, self.hidden_revision(workload).await) {
                 Err(_) if self.has_lost_volumes(workload).await => Ending::NeedsAttention,
                 other => other.map_err(|problem| format!("{problem}; {} is listed as {row}", workload.name()))?,
             };
@@ -141,7 +142,16 @@ impl Story {
         lost["volumes"].as_array().is_some_and(|volumes| !volumes.is_empty())
     }
 
-    fn ending(&self, workload: Workload, row: &Value) -> Result<Ending, String> {
+    /// The stack's revision, while a service has no task that would show whether an update was given up.
+    async fn hidden_revision(&self, workload: Workload) -> Option<u64> {
+        let has_idle_service = workload.services().iter().any(|service| self.model.wanted(*service) == 0);
+        if workload != Workload::Shop || !has_idle_service || !self.schedulers.contains(&Scheduler::Services) {
+            return None;
+        }
+        self.world.get(Scheduler::Services, STACK).await?["revision"].as_u64()
+    }
+
+    fn ending(&self, workload: Workload, row: &Value, hidden_revision: Option<u64>) -> Result<Ending, String> {
         let deployed = &self.model.definitions.workloads[&workload];
         let name = workload.name();
         if deployed.presence != Presence::Running {
@@ -162,6 +172,9 @@ impl Story {
                 .iter()
                 .try_for_each(|service| self.check_service(*service, version.releases[service].number))
             {
+                Ok(()) if !version.is_certain && hidden_revision.is_some_and(|current| current < version.revision) => {
+                    problem = format!("{name} has given an update up");
+                }
                 Ok(()) if ["running", "stopped"].contains(&row["state"].as_str().unwrap_or_default()) => {
                     return Ok(Ending::Runs(first + offset));
                 }

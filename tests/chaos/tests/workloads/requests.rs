@@ -11,7 +11,7 @@ use super::{
     world::{Answer, Scheduler, ip_of},
 };
 
-const STACK: &str = "/v1/stacks/shop";
+pub(super) const STACK: &str = "/v1/stacks/shop";
 
 impl Story {
     /// Returns the reply to a request that was accepted. Like the commands, it first looks the workload up.

@@ -182,3 +182,18 @@ fn successor_keeps_serving_when_its_predecessor_returns_with_a_restore() {
     let outage = [Away(Agents::AllBut(3), CutFromMasters), Wait(90), Heal, RestoreMasters, Wait(30)];
     check_all_workloads(shape, &[&[BackUpMasters][..], &outage].concat());
 }
+
+#[test]
+fn app_that_is_removed_in_an_outage_leaves_no_task_on_its_kept_volumes() {
+    let remove = Remove { workload: Workload::Store, destroys_data: false };
+    check(
+        Shape::default(),
+        &[Deploy(Service::Store, Good), Settle, Away(Agents::All, Paused), Wait(200), remove, Settle, remove],
+    );
+}
+
+#[test]
+fn update_that_was_given_up_stays_so_at_a_scale_of_0() {
+    let shape = Shape { web_instances: 1, web_surges: false, ..Shape::default() };
+    check(shape, &[Deploy(Web, Good), Settle, Deploy(Web, NeverReady), Wait(90), Scale(Web, 0), Settle, Rollback(Shop)]);
+}
