@@ -75,12 +75,14 @@ impl Story {
     pub(super) async fn take_away(&mut self, agents: Agents, absence: Absence) {
         let (leaving, staying): (Vec<_>, Vec<_>) =
             (0..AGENTS).filter(|agent| self.world.is_present(*agent)).partition(|agent| agents.contains(*agent));
+        // An earlier handover may have brought these back.
+        let may_have_returned = (0..AGENTS).any(|agent| self.world.absence(agent) == Some(Absence::CutFromLeader));
         for agent in leaving {
             let host = self.world.host(agent);
             if absence == Absence::PowerCut {
                 self.excuse_host(&host);
             }
-            self.lose_contact(&host, !staying.is_empty());
+            self.lose_contact(&host, !staying.is_empty() || may_have_returned);
             self.world.take_away(agent, absence).await;
         }
         // After a handover, those that are cut off only from the leader take the replacements for the others.

@@ -197,3 +197,9 @@ fn update_that_was_given_up_stays_so_at_a_scale_of_0() {
     let shape = Shape { web_instances: 1, web_surges: false, ..Shape::default() };
     check(shape, &[Deploy(Web, Good), Settle, Deploy(Web, NeverReady), Wait(90), Scale(Web, 0), Settle, Rollback(Shop)]);
 }
+
+#[test]
+fn agents_that_a_handover_has_brought_back_take_replacements() {
+    let cuts = [Away(Agents::AllBut(3), CutFromLeader), Wait(200), Away(Agents::AllBut(1), CutFromLeader), Wait(60)];
+    check_all_workloads(Shape::default(), &cuts);
+}
