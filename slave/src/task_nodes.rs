@@ -231,7 +231,9 @@ impl Relay {
         };
         let relay = node.clone();
         node.spawn_future(async move {
-            reply.send(calls::relay(&relay, address, path, &request, CALL_GRACE).await.unwrap_or_else(Into::into));
+            if let Some(result) = reply.while_wanted(calls::relay(&relay, address, path, &request, CALL_GRACE)).await {
+                reply.send(result.unwrap_or_else(Into::into));
+            }
         });
     }
 

@@ -37,7 +37,9 @@ impl Server {
         };
         let node = self.node.clone();
         self.node.spawn_future(async move {
-            reply.send(forward(&node, candidates, &path, &request).await.unwrap_or_else(Response::from));
+            if let Some(result) = reply.while_wanted(forward(&node, candidates, &path, &request)).await {
+                reply.send(result.unwrap_or_else(Response::from));
+            }
             drop(slot);
         });
     }

@@ -1,6 +1,11 @@
 //! The actor nodes of tasks: groups, stable names and their clients. Simulated nodes have no certificates.
 
-use libprocess::{Address, Node, Reply, Wire};
+use std::sync::{
+    Arc,
+    atomic::{AtomicU32, Ordering::Relaxed},
+};
+
+use libprocess::{Address, Node, Reply, Wire, http, internal::within};
 use mesos_node::link::{Link, Stage};
 use mesos_protocol::internal::task_nodes::{ACTOR, Caller, Origin, Refusal, Request, ToMaster};
 use mesos_task::Client;
@@ -185,6 +190,50 @@ fn stopping_copy_fails_no_request() {
         let (queued, ..) = futures_util::future::join3(queued, asking, mesos_task::testing::stop(&one)).await;
         assert!(queued.iter().all(Result::is_ok), "{queued:?}");
         assert_eq!(echo.pids().await.len(), 1);
+    });
+}
+
+/// Keeps each request until its caller has left, and then counts it.
+struct Listener(Arc<AtomicU32>);
+
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
+enum Listen {
+    Wait(Reply<()>),
+}
+
+impl Wire for Listen {
+    const NAME: &'static str = "test.listen";
+    const VERSION: u16 = 1;
+}
+
+impl Actor for Listener {
+    type Args = Arc<AtomicU32>;
+    type Message = Listen;
+
+    async fn start(left: Arc<AtomicU32>, _: &mut Context<Self>) -> Result<Self, Exit> {
+        Ok(Listener(left))
+    }
+
+    async fn handle(&mut self, Listen::Wait(reply): Listen, _: &mut Context<Self>) -> Result<(), Exit> {
+        reply.unwanted().await;
+        self.0.fetch_add(1, Relaxed);
+        Ok(())
+    }
+}
+
+#[test]
+fn call_through_the_master_ends_with_its_client() {
+    simulate(seeds(5).quick(1), async |sim| {
+        let scene = Scene::start(&sim).await;
+        let node = scene.copy("one", in_group("one", "shop.web")).await;
+        let left = Arc::<AtomicU32>::default();
+        node.spawn::<Listener>("listener", left.clone()).await.unwrap();
+        node.accept_json::<Listen>("listener").unwrap();
+        let request = http::Request::post("/call/shop/listener/Wait?timeout=25", &serde_json::json!({}));
+        let response = within(sim.test_node(), secs(2), scene.cluster.master().serve(request)).await;
+        assert!(response.is_none(), "{response:?}");
+        scene.sleep(2).await;
+        assert_eq!(left.load(Relaxed), 1);
     });
 }
 
