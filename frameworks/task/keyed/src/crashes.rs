@@ -30,12 +30,15 @@ struct Recorder {
 
 static RECORDER: OnceLock<Recorder> = OnceLock::new();
 
+fn read(directory: &Path) -> Option<String> {
+    fs::read_to_string(directory.join(FILE)).ok().filter(|name| !name.is_empty())
+}
+
 /// Returns the actor that has crashed the previous process.
 pub(crate) fn record_in(directory: &Path) -> io::Result<Option<String>> {
     fs::create_dir_all(directory)?;
-    let path = directory.join(FILE);
-    let previous = fs::read_to_string(&path).ok().filter(|name| !name.is_empty());
-    let file = File::create(&path)?;
+    let previous = read(directory);
+    let file = File::create(directory.join(FILE))?;
 
     // SAFETY: zeros are a valid `sigaction`, and the pointers are valid or null. The handler only makes calls that are safe there.
     unsafe {
@@ -73,5 +76,16 @@ extern "C" fn on_signal(signal: c_int, info: *mut libc::siginfo_t, _: *mut libc:
         if (*info).si_code <= 0 {
             libc::raise(signal);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_record_opens() {
+        let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures");
+        assert_eq!(read(&fixtures).as_deref(), Some("account/zoë"));
     }
 }

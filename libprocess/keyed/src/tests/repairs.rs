@@ -10,9 +10,12 @@ use super::{
     account::{POISON, Step},
     browsing::{describe, serve},
     commits::await_balance,
+    storage::put,
     *,
 };
 use crate::protocol::Parking;
+
+const PARKED_MANIFEST: &[u8] = include_bytes!("../../fixtures/v2/parked-manifest.json");
 
 pub(super) async fn operate(program: &Program, action: &str, body: &str) -> Result<Value, String> {
     let path = format!("/operate/keys/account/{action}");
@@ -127,8 +130,9 @@ fn second_crash_parks_a_key_until_its_reminder_is_dropped() {
             assert_eq!(call(&keys, "ann", Action::Read).await, expected);
         }
         let manifest = program.node(follower).disk().read("/data/account/manifest.json".as_ref()).await.unwrap();
-        let manifest: Value = serde_json::from_slice(&manifest).unwrap();
-        assert_eq!([&manifest["parked"], &manifest["suspects"]], [&json!(["ann"]), &json!([crc32fast::hash(b"ann")])]);
+        let written: Value = serde_json::from_slice(&manifest).unwrap();
+        let stored: Value = serde_json::from_slice(PARKED_MANIFEST).unwrap();
+        assert_eq!([&written["parked"], &written["suspects"]], [&stored["parked"], &stored["suspects"]]);
         assert!(keys.list("ann", None, secs(5)).await.unwrap().keys[0].is_parked);
         assert_mentions(&describe(&keys, "ann").await["state_error"], "is parked");
 
@@ -137,6 +141,18 @@ fn second_crash_parks_a_key_until_its_reminder_is_dropped() {
         program.wait(secs(60)).await;
         assert_eq!(call(&keys, "ann", Action::Read).await, Ok(5));
         assert_eq!(problems(&program), [""; 0]);
+    });
+}
+
+#[test]
+fn stored_manifest_parks_its_key() {
+    simulate(seeds(1).once(), async |sim| {
+        let (program, keys) = Program::running(&sim, 1, Config::new().partitions(1)).await;
+        program.stop(0).await;
+        put(&program.node(0), "/data/account/manifest.json".into(), PARKED_MANIFEST.to_vec()).await;
+        program.start_all().await;
+        assert_eq!(call(&keys, "bob", Action::Read).await, Ok(0));
+        assert_eq!(call(&keys, "ann", Action::Read).await, Err(AskError::HandlerFailed));
     });
 }
 
