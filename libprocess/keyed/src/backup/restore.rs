@@ -23,7 +23,6 @@ use super::{
 };
 use crate::{
     Site,
-    budget::Limit,
     formats::{FormatError, Formats},
     host::nearest_instance,
     keyed::KeyedType,
@@ -41,8 +40,6 @@ pub(crate) enum RestoreError {
     /// The cause says what to change in the program.
     #[error("cannot restore the keyed type {name}: {cause}")]
     OtherProgram { name: Arc<str>, cause: FormatError },
-    #[error("cannot restore the backup: {}", .0.explain())]
-    TooLarge(Limit),
     #[error(
         "cannot restore the backup: instance 0 needs a volume of {} MiB for it, and has {}; raise the service's volume (without \
          Mesos, disk_bytes)",
@@ -205,12 +202,9 @@ pub(crate) async fn restore(site: &Site, keyed: &KeyedType, formed: &BTreeSet<u3
             formats.extend(&files.read(number, keyed, &mut targets).await?);
         }
     }
-    let limit = keyed.type_limit();
+    // A partition may start above its limit, as stored messages or another number of partitions can make it. It then refuses new data.
     for (partition, (table, rest)) in targets.tables {
         let summary = summarise(&table, rest, &formats).await?;
-        if summary.totals.bytes() > limit.bytes {
-            return Err(RestoreError::TooLarge(limit));
-        }
         seeds.by_partition.insert(partition, codec::encode(&summary).map_err(io::Error::other)?);
     }
     Ok(seeds)
