@@ -153,6 +153,7 @@ fn task_manifest(name: &str, library: &str, directory: &str, sources: &Sources) 
         name = name,
         libprocess = sources.dependency("libprocess"),
         library = library,
+        optimised = if library == "mesos-keyed" { include_str!("new/keyed/profile.toml.in") } else { "" },
         path = sources.dependency(directory),
     ))
 }

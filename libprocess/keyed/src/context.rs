@@ -31,7 +31,7 @@ use crate::{
         batch::{Effects, Operation},
         events_of, rows,
     },
-    tags::{Cause, Delivery},
+    tags::Delivery,
 };
 
 /// How long a key that wakes waits for others to go to sleep.
@@ -314,8 +314,7 @@ impl History for Storage {
     }
 
     fn on_progress(&self, tag: u32, progress: Progress) {
-        // A call's tag outlives the incarnation that has counted its work, and nothing needs that count.
-        if let Some(delivery) = self.tenure.tags.get(tag).filter(|delivery| !matches!(delivery.cause, Cause::Call { .. })) {
+        if let Some(delivery) = self.tenure.tags.get(tag) {
             delivery.on_progress(progress);
         }
     }

@@ -19,6 +19,7 @@ mod outbox;
 mod queue;
 mod receipts;
 mod reminders;
+mod renewals;
 mod replies;
 mod rounds;
 
@@ -62,6 +63,7 @@ use self::{
     outbox::{Addressed, LaneId, Outbox, ShipError},
     receipts::{CallId, Receipts},
     reminders::Reminders,
+    renewals::Renewals,
     replies::{Answer, Caller, Unsent},
     rounds::Rounds,
 };
@@ -230,6 +232,7 @@ pub(crate) struct Owner {
     /// How many of them are stopping, or have exited.
     stopping: usize,
     deferred: Deferred,
+    renewals: Renewals,
     /// Requests that the actors have and have not answered.
     unanswered: usize,
     rounds: Rounds,
@@ -273,6 +276,7 @@ impl Actor for Owner {
             actors: LinkedHashMap::new(),
             stopping: 0,
             deferred: Deferred::new(),
+            renewals: Renewals::default(),
             unanswered: 0,
             rounds: Rounds::default(),
             unsent: Unsent::new(),
@@ -401,6 +405,7 @@ impl Owner {
             Message::ContinueHandover => self.continue_handover(ctx)?,
             Message::Tick => {
                 self.check_lease()?;
+                self.watch_renewals(ctx.clock().now());
                 self.update_parked_keys();
                 self.stop_unused(ctx);
                 self.release_all_reminders(ctx);

@@ -1,6 +1,6 @@
 //! What only the other crates of this workspace may use. It can change in any release.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, time::Duration};
 
 use libprocess::{Exit, wire::expose_methods};
 
@@ -27,6 +27,7 @@ expose_methods! {
     pub trait ReplicaInternal for Replica<S> where [S: StateMachine] {
         fn failure(&self) -> Option<&Exit>;
         fn leading_term(&self) -> Option<u64>;
+        fn lease_left(&self) -> Option<Duration>;
         fn committed_index(&self) -> impl Future<Output = Result<u64, Error>> + Send;
     }
 }

@@ -1,6 +1,6 @@
 //! The application's handle to a replica.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use libprocess::{Exit, Node, Pid, SpawnError, Supervisor, Wire, codec, internal::NewChildInternal};
@@ -119,6 +119,11 @@ impl<S: StateMachine> Replica<S> {
     /// The term in which this node is leading.
     pub(crate) fn leading_term(&self) -> Option<u64> {
         self.handle.shared.status.leading_term()
+    }
+
+    /// `None` if there is no leader, or its lease has no end.
+    pub(crate) fn lease_left(&self) -> Option<Duration> {
+        self.handle.shared.status.lease_left()
     }
 
     /// Waits until `leading`, `term`, `leader`, `formed` or the member list differs from `seen`.

@@ -1,6 +1,6 @@
 //! What a replica reports about itself and its group.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, time::Duration};
 
 use libprocess::Clock;
 use parking_lot::{Mutex, MutexGuard};
@@ -97,6 +97,12 @@ impl Published {
     pub(crate) fn leading_term(&self) -> Option<u64> {
         let (status, _) = &*self.lock();
         status.leading.then_some(status.term)
+    }
+
+    /// `None` if there is no leader, or its lease has no end.
+    pub(crate) fn lease_left(&self) -> Option<Duration> {
+        let end = self.current.lock().1?;
+        Some(end - Instant::of(&self.clock))
     }
 
     pub(crate) fn set(&self, status: Status, lease_end: Option<Instant>) {

@@ -15,8 +15,7 @@ use serde_json::json;
 const TYPES: [&str; 3] = ["cart", "order", "stock"];
 const RECORD_BYTES: u64 = 1000;
 const CHAINS: u64 = 8;
-/// On a shared core, an unoptimised instance takes longer than its lease to work through the larger number.
-const MAX_IN_FLIGHT: usize = if cfg!(debug_assertions) { 128 } else { 1024 };
+const MAX_IN_FLIGHT: usize = 1024;
 const TIMEOUT: Duration = secs(30);
 const SLOW: Duration = millis(400);
 

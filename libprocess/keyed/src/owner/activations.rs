@@ -64,6 +64,8 @@ pub(super) struct Activation {
     pub(super) reminder: Option<Firing>,
     /// Of the last answered call with an idempotency key.
     pub(super) last_call: Option<Tag>,
+    /// Of the calls that have ended, while their messages are stashed or have piped work. Their writes must store receipts too.
+    pub(super) unfinished_calls: Vec<Tag>,
     /// Whether this incarnation has been told to stop.
     is_finished: bool,
     is_overwritten: bool,
@@ -96,6 +98,14 @@ impl Activation {
         self.is_finished = true;
         self.awake.release();
         ctx.finish_child(&self.actor.untyped());
+    }
+
+    /// Call it when the actor has exited. Nobody waits for these messages, so the next incarnation does not get them.
+    fn discard_unfinished_calls(&mut self) {
+        if !self.unfinished_calls.is_empty() {
+            self.actor.discard_tagged(&Vec::from_iter(self.unfinished_calls.iter().map(Tag::number)));
+            self.unfinished_calls.clear();
+        }
     }
 
     pub(super) fn abort(&self, ctx: &mut Context<Owner>) {
@@ -158,6 +168,7 @@ impl Owner {
                 restarts_left: 0,
                 reminder: None,
                 last_call: None,
+                unfinished_calls: Vec::new(),
                 is_finished: false,
                 is_overwritten: false,
                 overwrites: VecDeque::new(),
@@ -294,6 +305,7 @@ impl Owner {
         let ending = self.record_exit(&key, &activation, had_started, ctx);
         self.return_held(&key, &activation.actor, ending, ctx);
         self.return_held_reminders(&key, &mut activation, ending, ctx);
+        activation.discard_unfinished_calls();
 
         let has_messages = activation.actor.has_messages();
         // An incarnation that failed to start has left its messages to one that gets the operator's data.
@@ -321,14 +333,12 @@ impl Owner {
                 activation.is_finished = false;
                 activation.is_overwritten = false;
                 activation.restarts_left -= 1;
-                self.actors.insert(key, activation);
+                self.actors.insert(key.clone(), activation);
             }
             // This fails the queued messages, which a new activation would otherwise inherit.
             None => drop(activation),
         }
-        for request in waiting {
-            self.deliver(request, ctx);
-        }
+        self.deliver_again(&key, waiting, ctx);
         // Only now, so that no delivery finds the key between two incarnations.
         self.advance_inbox(ctx);
     }

@@ -139,6 +139,17 @@ impl Tenure {
     }
 }
 
+impl Activation {
+    /// Keeps the tag of a call that has ended, for as long as the actor may still write for it. A handler may write after its
+    /// reply, and has ended once the reply to a later message has come.
+    fn keep_tag(&mut self, tag: Tag) {
+        let is_newest = self.last_call.as_ref().is_none_or(|last| last.serial < tag.serial);
+        let earlier = if is_newest { self.last_call.replace(tag) } else { Some(tag) };
+        self.unfinished_calls.extend(earlier);
+        self.unfinished_calls.retain(|tag| tag.delivery.is_unfinished());
+    }
+}
+
 impl Owner {
     pub(super) fn accept_call(&mut self, id: CallId, attempt: Attempt, ctx: &mut Context<Self>) {
         let calls = &mut self.receipts.calls;
@@ -249,12 +260,10 @@ impl Owner {
         let Some(running) = self.receipts.calls.get_mut(&id).and_then(|call| call.running.take()) else { return };
         let Running { key, version, tag, reply, .. } = running;
         let delivery = tag.delivery.clone();
-        // A handler may write after its reply. It has ended once the reply to a later message has come.
         if let Some(activation) = self.actors.get_mut(&key)
             && !matches!(result, Err(AskError::Full | AskError::NotUnderstood))
-            && activation.last_call.as_ref().is_none_or(|last| last.serial < tag.serial)
         {
-            activation.last_call = Some(tag);
+            activation.keep_tag(tag);
         }
         let is_stored = |bytes: &ByteBuf| {
             let stored = delivery.stored_reply.lock();
@@ -279,8 +288,12 @@ impl Owner {
 
     /// Ends the calls whose callers have gone, if their actors only hold their replies.
     pub(super) fn abandon_calls(&mut self) {
-        for running in self.receipts.calls.values_mut().filter_map(|call| call.running.as_mut()) {
-            let is_abandoned = !running.reply.is_wanted() && self.actors.get(&running.key).is_none_or(Activation::is_idle);
+        for Call { running, waiting } in self.receipts.calls.values_mut() {
+            let Some(running) = running else { continue };
+            // A stashed message may still write, and a repeat then gets its result.
+            let is_awaited = running.reply.is_wanted()
+                || (running.tag.delivery.is_unfinished() && waiting.iter().any(|repeat| repeat.reply.is_wanted()));
+            let is_abandoned = !is_awaited && self.actors.get(&running.key).is_none_or(Activation::is_idle);
             if is_abandoned && running.was_abandoned {
                 running.abort.abort();
             }

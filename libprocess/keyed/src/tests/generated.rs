@@ -20,7 +20,7 @@ use libprocess::internal::{
 use parking_lot::Mutex;
 
 use self::{
-    actor::{Interpreter, Outside},
+    actor::{Environment, Interpreter, Outside},
     client::Client,
     operator::Backup,
     steps::{Shape, Step},
@@ -29,6 +29,7 @@ use super::*;
 use crate::{Keyed, config::Limits, state::mail::Count};
 
 const TYPES: [&str; 2] = ["account", "loan"];
+const RENAMED_TYPES: [&str; 2] = ["account", "credit"];
 /// Of a mailbox, and so of a stash.
 const MIN_CAPACITY: usize = 16;
 const CHECK_INTERVAL: Duration = millis(250);
@@ -38,9 +39,12 @@ thread_local! {
     static OUTSIDE: RefCell<Arc<Mutex<Outside>>> = RefCell::default();
 }
 
-pub(super) async fn start_types(node: &Node, names: &[&str], config: &Config) -> Result<(), Exit> {
-    for name in names {
-        Keyed::<Interpreter>::start_with(node, name, OUTSIDE.with_borrow(Arc::clone), config.clone()).await?;
+pub(super) async fn start_types(node: &Node, config: &Config) -> Result<(), Exit> {
+    let outside = OUTSIDE.with_borrow(Arc::clone);
+    let type_names = if outside.lock().is_renamed { RENAMED_TYPES } else { TYPES };
+    for (name, stored_name) in type_names.into_iter().zip(TYPES) {
+        let config = if name == stored_name { config.clone() } else { config.clone().stored_as(stored_name) };
+        Keyed::<Interpreter>::start_with(node, name, Environment { outside: outside.clone(), type_names }, config).await?;
     }
     Ok(())
 }
@@ -70,7 +74,6 @@ impl Story {
             .max_active(shape.max_active)
             .capacity(shape.capacity);
         let mut program = Program::new(sim, shape.instances, config);
-        program.types = &TYPES;
         program.release.set(Release::Scripted);
         program.memory_bytes = Some(shape.memory_mebibytes << 20);
         program.max_state_bytes = shape.max_state_bytes;
@@ -102,6 +105,7 @@ impl Story {
             Step::Wait(time) => self.program.wait(*time).await,
             Step::BackUp => self.back_up().await,
             Step::Erase(None) => self.erase(None).await,
+            Step::Import(target) => self.import(*target).await,
             change => {
                 self.client.begin_disturbance();
                 self.disturb(change).await;

@@ -93,7 +93,7 @@ impl Program {
             Release::Unconverted => self.start_type::<Noted<UNCONVERTED>>(&node).await,
             Release::UpOnly => self.start_type::<Noted<UP_ONLY>>(&node).await,
             Release::UpAndDown => self.start_type::<Noted<UP_AND_DOWN>>(&node).await,
-            Release::Scripted => super::generated::start_types(&node, self.types, &self.config).await,
+            Release::Scripted => super::generated::start_types(&node, &self.config).await,
         };
         if started.is_err() {
             self.stop(instance).await;
@@ -129,6 +129,13 @@ impl Program {
     pub(super) async fn wipe(&self, instance: u32) {
         self.crash(instance);
         self.node(instance).disk().remove(Path::new("/data")).await.unwrap();
+    }
+
+    /// A new deployment also lacks the volumes of instances that were scaled away.
+    pub(super) async fn wipe_all(&self) {
+        for instance in Vec::from_iter(self.nodes.borrow().keys().copied()) {
+            self.wipe(instance).await;
+        }
     }
 
     pub(super) async fn restart(&self, instance: u32) {

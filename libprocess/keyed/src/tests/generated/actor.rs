@@ -10,10 +10,7 @@ use libprocess::{Durable, prelude::*};
 use parking_lot::Mutex;
 use serde_bytes::ByteBuf;
 
-use super::{
-    TYPES,
-    script::{Detour, Ending, Job, Target, Write},
-};
+use super::script::{Detour, Ending, Job, Target, Write};
 use crate::{Commit, CommitContext, KeyedContext, Keys};
 
 pub(super) const PANIC: &str = "the script panics";
@@ -35,8 +32,12 @@ pub(super) struct Outside {
     pub(super) replies: BTreeMap<u64, (Target, usize)>,
     pub(super) violations: Vec<String>,
     pub(super) is_fixed: bool,
+    /// For the instances that start from now on.
+    pub(super) is_renamed: bool,
     /// How often a handler has got a job.
     pub(super) runs: u64,
+    /// How often a script has failed on purpose, in a way that ends by itself.
+    pub(super) transient_failures: u64,
     /// By job and detour.
     failures: BTreeMap<(u64, usize), u32>,
 }
@@ -69,10 +70,18 @@ impl Wire for Event {
     const VERSION: u16 = 1;
 }
 
+#[derive(Clone)]
+pub(super) struct Environment {
+    pub(super) outside: Arc<Mutex<Outside>>,
+    /// Those that this instance's program uses.
+    pub(super) type_names: [&'static str; 2],
+}
+
 pub(super) struct Interpreter {
     ids: Vec<u64>,
     padding: usize,
     outside: Arc<Mutex<Outside>>,
+    type_names: [&'static str; 2],
 }
 
 fn bytes(size: usize) -> ByteBuf {
@@ -95,11 +104,11 @@ impl Durable for Interpreter {
 }
 
 impl Actor for Interpreter {
-    type Args = Arc<Mutex<Outside>>;
+    type Args = Environment;
     type Message = Message;
 
-    async fn start(outside: Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.recover(Interpreter { ids: Vec::new(), padding: 0, outside }).await
+    async fn start(Environment { outside, type_names }: Environment, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        ctx.recover(Interpreter { ids: Vec::new(), padding: 0, outside, type_names }).await
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
@@ -117,11 +126,11 @@ impl Actor for Interpreter {
     }
 }
 
-async fn pid_of(target: Target, node: &Node) -> Result<Pid<Message>, Exit> {
-    Ok(Keys::local(node, TYPES[target.kind]).await?.pid(target.name()))
-}
-
 impl Interpreter {
+    async fn pid_of(&self, target: Target, node: &Node) -> Result<Pid<Message>, Exit> {
+        Ok(Keys::local(node, self.type_names[target.kind]).await?.pid(target.name()))
+    }
+
     async fn run(&mut self, mut job: Job, reply: Option<Reply<ByteBuf>>, ctx: &mut Context<Self>) -> Result<(), Exit> {
         let node = ctx.node();
         let now = ctx.clock().since_epoch();
@@ -150,12 +159,12 @@ impl Interpreter {
                     return Ok(());
                 }
                 Detour::Request(target) => {
-                    let pid = pid_of(target, &node).await?;
+                    let pid = self.pid_of(target, &node).await?;
                     ctx.request(&pid, Message::Ping, REQUEST_TIMEOUT, |_| Message::Run(job, reply));
                     return Ok(());
                 }
-                Detour::Fail(times) if self.count_failure(&job) <= times => return Err(Exit::failed("the script fails")),
-                Detour::Panic(times) if self.count_failure(&job) <= times => panic!("{PANIC}"),
+                Detour::Fail(times) if self.fails(&job, times) => return Err(Exit::failed("the script fails")),
+                Detour::Panic(times) if self.fails(&job, times) => panic!("{PANIC}"),
                 Detour::FailUntilFixed if !self.outside.lock().is_fixed => return Err(Exit::failed("the script has a bug")),
                 Detour::Stash(_) | Detour::Fail(_) | Detour::Panic(_) | Detour::FailUntilFixed => {}
             }
@@ -173,11 +182,16 @@ impl Interpreter {
         has_capacity
     }
 
-    fn count_failure(&self, job: &Job) -> u32 {
+    /// True for the first `times` attempts at the job's current detour.
+    fn fails(&self, job: &Job, times: u32) -> bool {
         let mut outside = self.outside.lock();
         let failures = outside.failures.entry((job.id, job.position)).or_default();
+        if *failures == times {
+            return false;
+        }
         *failures += 1;
-        *failures
+        outside.transient_failures += 1;
+        true
     }
 
     async fn write(&mut self, job: &Job, mut reply: Option<Reply<ByteBuf>>, ctx: &mut Context<Self>) -> Result<(), Exit> {
@@ -190,7 +204,7 @@ impl Interpreter {
             Write::Commit { reminder, reply: size, .. } => {
                 let mut commit = Commit::new().event(Event::Ran(job.id));
                 for (to, sent) in job.sent() {
-                    commit = commit.send(TYPES[to.kind], to.name(), Message::Run(sent, None));
+                    commit = commit.send(self.type_names[to.kind], to.name(), Message::Run(sent, None));
                 }
                 if let (Some(reminder), Some(message)) = (reminder, reminded) {
                     commit = commit.remind(&reminder_name, reminder.delay, message);
@@ -232,7 +246,7 @@ impl Interpreter {
             Ending::Panic => panic!("{PANIC}"),
             Ending::Background(delay, target) => {
                 let node = ctx.node();
-                let pid = pid_of(target, &node).await?;
+                let pid = self.pid_of(target, &node).await?;
                 let outside = self.outside.clone();
                 let id = job.id;
                 let work = async move {

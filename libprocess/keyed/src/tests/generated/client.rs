@@ -10,7 +10,7 @@ use super::{
     TYPES,
     actor::{Message, Outside},
     model::{Model, Outcome, Stored},
-    script::{Job, Spread, Target},
+    script::{Job, Script, Spread, Target},
     steps::Calls,
 };
 use crate::{CallError, Keys, tests::program::addresses};
@@ -86,14 +86,18 @@ impl Client {
         }
     }
 
+    pub(super) fn new_job(&self, script: Script) -> Job {
+        let mut progress = self.progress.lock();
+        let job = Job::new(progress.next_id, script);
+        progress.next_id += job.script.size();
+        job
+    }
+
     pub(super) fn call(&self, calls: &Calls) {
         for number in 0..calls.count {
             let to = if calls.spread == Spread::ManyKeys { calls.to.offset(number) } else { calls.to };
-            let mut progress = self.progress.lock();
-            let job = Job::new(progress.next_id, calls.script.clone());
-            progress.next_id += job.script.size();
-            progress.open_calls += 1;
-            drop(progress);
+            let job = self.new_job(calls.script.clone());
+            self.progress.lock().open_calls += 1;
             self.node.spawn_future(self.clone().run(to, job, calls.has_idempotency_key, calls.timeout));
         }
     }

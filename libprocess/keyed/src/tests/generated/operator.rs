@@ -4,9 +4,14 @@ use std::path::{Path, PathBuf};
 
 use libprocess::internal::NodeInternal;
 
-use super::*;
+use super::{
+    model::Outcome,
+    script::{Script, Target, Write},
+    *,
+};
 use crate::tests::{
     erasure::{erase, files_with},
+    repairs::operate,
     storage::put,
 };
 
@@ -65,7 +70,19 @@ impl Story {
                 }
                 program.start_all().await;
             }
+            Step::CrashIn(instance, target) => {
+                for _ in 0..2 {
+                    program.crash(instance % count);
+                    program.crashed_actor.set(Some(format!("{}/{}", TYPES[target.kind], target.name())));
+                    program.start(instance % count).await.unwrap();
+                    program.ready().await;
+                }
+            }
             Step::Update => self.update().await,
+            Step::Rename => {
+                self.client.outside.lock().is_renamed ^= true;
+                self.update().await;
+            }
             // With few partitions, a new instance may get no replica.
             Step::Scale(instances) if instances > count => {
                 program.resize(instances);
@@ -76,7 +93,7 @@ impl Story {
             Step::Scale(instances) => program.scale(instances).await,
             Step::Restore(partitions) => self.restore(partitions).await,
             Step::Erase(crash) => self.erase(crash).await,
-            Step::Wipe(_) | Step::Call(_) | Step::Wait(_) | Step::BackUp => {}
+            Step::Wipe(_) | Step::Call(_) | Step::Wait(_) | Step::BackUp | Step::Import(_) => {}
         }
     }
 
@@ -113,6 +130,20 @@ impl Story {
         }
     }
 
+    /// For the model, it is a call that makes the key forget.
+    pub(super) async fn import(&self, target: Target) {
+        let job = self.client.new_job(Script { write: Write::Forget, ..Script::default() });
+        self.client.outside.lock().finished.insert(job.id);
+        let position = self.client.model.lock().add_call(target, job, self.now());
+        let line = r#"{"events": [{"Padded": [7]}], "reminders": []}"#;
+        match operate(&self.program, &format!("replace?key={}", target.name()), line).await {
+            Ok(_) => self.client.model.lock().calls[position].outcome = Outcome::Acknowledged(self.now()),
+            // It waits for the key's queued messages, and needs space.
+            Err(cause) if ["timed out", "near its limit"].iter().any(|words| cause.contains(words)) => {}
+            Err(cause) => self.fail(&format!("an import is refused; {cause}")),
+        }
+    }
+
     pub(super) async fn back_up(&mut self) {
         let root = Path::new("/backup");
         let began = self.now();
@@ -139,9 +170,7 @@ impl Story {
 
     async fn restore(&mut self, partitions: u32) {
         let Some(Backup { began, files }) = &self.backup else { return };
-        for instance in self.instances() {
-            self.program.wipe(instance).await;
-        }
+        self.program.wipe_all().await;
         // The replies that are on their way arrive first.
         self.program.wait(secs(1)).await;
         self.client.model.lock().restore(*began);
@@ -167,9 +196,13 @@ impl Story {
         conditions.filter(|condition| condition.kind == kind).map(|condition| condition.message).collect()
     }
 
+    fn has_parked_key(&self) -> bool {
+        self.problems(Kind::MessagesStuck).iter().any(|problem| problem.contains("is parked, because"))
+    }
+
     /// Waits until all accepted work is done. What stops it must be reported, and must go on once its cause is removed.
     pub(super) async fn drain(&mut self) {
-        let mut progress = (0, 0);
+        let mut progress = (0, 0, 0);
         let mut runs = 0;
         let mut last_progress = self.now();
         let mut last_work = self.now();
@@ -178,10 +211,12 @@ impl Story {
             self.check_violations();
             let work = self.pending_work();
             let earlier_runs = std::mem::replace(&mut runs, self.client.outside.lock().runs);
-            if work > 0 || runs > earlier_runs {
+            if work > 0 || runs > earlier_runs || self.has_parked_key() {
                 last_work = self.now();
             }
-            let current = (work, self.client.outside.lock().finished.len());
+            // Each failure interrupts the key's other work, so much of that may finish only after the last one.
+            let failures = self.client.outside.lock().transient_failures;
+            let current = (work, failures, self.client.outside.lock().finished.len());
             if current != progress {
                 progress = current;
                 last_progress = self.now();
@@ -201,6 +236,10 @@ impl Story {
 
     /// False if no problem is reported that an operator has yet to remove.
     async fn follow_advice(&mut self) -> bool {
+        if self.has_parked_key() {
+            self.log.push(format!("{:>7} ms retry all keys", self.now().as_millis()));
+            return operate(&self.program, "retry-all", "").await.is_ok();
+        }
         let has_failures = self.problems(Kind::MessagesStuck).iter().any(|problem| problem.contains("deploy a fix"));
         if self.program.max_state_bytes < u64::MAX && !self.problems(Kind::StorageLow).is_empty() {
             self.program.max_state_bytes = u64::MAX;

@@ -47,12 +47,18 @@ pub(super) enum Step {
     StallDisk(u32, Duration),
     PowerCut,
     Update,
+    /// An update that gives the second type its other name.
+    Rename,
     Scale(u32),
     BackUp,
     /// The last backup, into so many partitions.
     Restore(u32),
     /// Writes to a new key, and erases it. Meanwhile, an instance other than the first may crash after this time.
     Erase(Option<(u32, Duration)>),
+    /// Replaces the data of a forgetful key with a line that has no id.
+    Import(Target),
+    /// This key of the first type crashes an instance twice, and is parked.
+    CrashIn(u32, Target),
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -76,9 +82,11 @@ enum Feature {
     Changes,
     Backups,
     Erasures,
+    Imports,
+    Parking,
 }
 
-const FEATURES: [Feature; 19] = {
+const FEATURES: [Feature; 21] = {
     use Feature::*;
     [
         FanOut,
@@ -100,6 +108,8 @@ const FEATURES: [Feature; 19] = {
         Changes,
         Backups,
         Erasures,
+        Imports,
+        Parking,
     ]
 };
 
@@ -179,13 +189,23 @@ impl Generator<'_> {
             };
         }
         if self.uses(Feature::Changes, 12) {
-            return if self.one_in(2) { Step::Update } else { Step::Scale(self.pick(&[3, 4, 5])) };
+            return match self.random.below(4) {
+                0 => Step::Update,
+                1 => Step::Rename,
+                _ => Step::Scale(self.pick(&[3, 4, 5])),
+            };
         }
         if self.uses(Feature::Backups, 7) {
             return if self.one_in(2) { Step::BackUp } else { Step::Restore(self.pick(&[1, 2, 3])) };
         }
         if self.uses(Feature::Erasures, 20) {
             return Step::Erase(self.uses(Feature::Faults, 1).then(|| (instance, self.random.duration(secs(15)))));
+        }
+        if self.uses(Feature::Imports, 10) {
+            return Step::Import(self.forgetful().0);
+        }
+        if self.uses(Feature::Parking, 30) {
+            return Step::CrashIn(instance, Target { kind: 0, ..self.target() });
         }
         if self.one_in(3) { Step::Wait(self.time()) } else { Step::Call(self.calls()) }
     }

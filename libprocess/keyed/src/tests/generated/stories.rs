@@ -51,6 +51,12 @@ fn commit_that_does_not_fit_an_empty_volume_is_reported() {
     check(Shape { max_state_bytes: 20_000, ..SHAPE }, &[call(sending(key(1), 1, Spread::OneKey, fan_out))]);
 }
 
+#[test]
+fn backup_restores_into_partitions_that_it_overfills() {
+    let fill = Step::Call(calls(key(0), 1, Spread::OneKey, doing(Write::Pad(14_000))));
+    check(Shape { max_state_bytes: 20_000, ..SHAPE }, &[fill, Step::Wait(secs(1)), Step::BackUp, Step::Restore(2)]);
+}
+
 fn metric(story: &Story, name: &str) -> u64 {
     story.program.node(0).metrics().snapshot()[name] as u64
 }
@@ -74,6 +80,13 @@ fn piped_work_survives_a_crash() {
     let reminding = doing(Write::Commit { sends: Vec::new(), reminder: Some(reminder), reply: 0 });
     let piping = sending(key(1), 3, Spread::OneKey, after(Detour::Pipe(secs(2))));
     check(SHAPE, &[call(reminding), call(piping), Step::Wait(secs(1)), Step::PowerCut]);
+}
+
+#[test]
+fn stashed_call_takes_effect_once_although_its_caller_has_left() {
+    let script = Script { detours: vec![Detour::Pipe(millis(20)), Detour::Stash(secs(5))], ..Script::default() };
+    let impatient = Calls { has_idempotency_key: true, timeout: secs(1), ..calls(key(0), 1, Spread::OneKey, script) };
+    check(SHAPE, &[Step::Call(impatient)]);
 }
 
 #[test]
