@@ -245,7 +245,12 @@ impl Host {
             return view.led.problem.clone();
         }
         if !view.led.involves(self.instance) {
-            return None;
+            // A leader that has not heard from a new instance may yet give it a replica.
+            let (leader, _) = self.peers.leader_of(view.partition)?;
+            let own_node = self.peers.get(self.instance)?.address.node;
+            let is_known = leader.report.hosts.iter().any(|host| host.node == own_node);
+            return (!is_known)
+                .then(|| format!("its leader, instance {}, has not heard from this one", leader.report.instance));
         }
         if let Some(path) = self.damage(view.partition) {
             return Some(format!("{path} is damaged, and is copied again once two other replicas are healthy"));

@@ -72,6 +72,28 @@ fn lost_majority_waits_for_a_restore() {
 }
 
 #[test]
+fn new_instances_are_ready_only_with_their_replicas() {
+    simulate(seeds(20).quick(6), async |sim| {
+        let program = Program::new(&sim, 1, Config::new().partitions(2));
+        program.start_all().await;
+        program.resize(3);
+        for instance in 1..3 {
+            program.start(instance).await.unwrap();
+        }
+        while (1..3).any(|instance| program.site(instance).waiting_for().is_some()) {
+            for instance in 1..3 {
+                let site = program.site(instance);
+                assert!(site.waiting_for().is_some() || site.replicas() >= 2, "instance {instance} is ready too early");
+            }
+            program.wait(millis(10)).await;
+        }
+        program.wipe(0).await;
+        program.start(0).await.unwrap();
+        program.ready().await;
+    });
+}
+
+#[test]
 fn dead_instance_keeps_its_place_until_it_is_scaled_away() {
     simulate(few_seeds(), async |sim| {
         let (program, keys) = Program::running(&sim, 1, two_partitions()).await;
