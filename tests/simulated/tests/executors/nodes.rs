@@ -5,7 +5,10 @@ use std::sync::{
     atomic::{AtomicU32, Ordering::Relaxed},
 };
 
-use libprocess::{Address, Node, Reply, Wire, http, internal::within};
+use libprocess::{
+    Address, Node, Reply, Role, Wire, http,
+    internal::{NodeInternal, within},
+};
 use mesos_node::link::{Link, Stage};
 use mesos_protocol::internal::task_nodes::{ACTOR, Caller, Origin, Refusal, Request, ToMaster};
 use mesos_task::Client;
@@ -229,6 +232,8 @@ fn call_through_the_master_ends_with_its_client() {
         let left = Arc::<AtomicU32>::default();
         node.spawn::<Listener>("listener", left.clone()).await.unwrap();
         node.accept_json::<Listen>("listener").unwrap();
+        // A real node knows its agent by the certificate.
+        node.admit_key_holders("/call", Role::Agent);
         let request = http::Request::post("/call/shop/listener/Wait?timeout=25", &serde_json::json!({}));
         let response = within(sim.test_node(), secs(2), scene.cluster.master().serve(request)).await;
         assert!(response.is_none(), "{response:?}");
