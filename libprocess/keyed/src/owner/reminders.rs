@@ -36,6 +36,8 @@ const LOOKAHEAD_MS: u64 = 1000;
 /// It doubles with each failure of a reminder.
 const RETRY_DELAY: Duration = secs(10);
 const MAX_RETRY_DELAY: Duration = mins(10);
+/// A longer delay is stored in steps of this length. So a new leader, which may have a fix and knows of no failures, tries soon.
+const MAX_STORED_DELAY: Duration = mins(1);
 /// A reminder needs attention after this many failures.
 const WARN_AFTER: u32 = 3;
 /// Beyond this number of failing reminders, the others get the longest delay at once.
@@ -57,10 +59,23 @@ pub(super) struct Reminders {
     next_due_ms: u64,
     /// While a scan runs, the reminders that have changed since it began.
     outdated: Option<BTreeSet<ReminderName>>,
-    /// How often reminders have failed under this owner.
-    failures: BTreeMap<ReminderName, u32>,
+    /// The reminders that have failed under this owner.
+    failures: BTreeMap<ReminderName, Failures>,
     /// See [`held`].
     held: BTreeMap<Arc<str>, Vec<Firing>>,
+}
+
+#[derive(Default)]
+struct Failures {
+    count: u32,
+    /// Since the epoch.
+    retry_at: Duration,
+}
+
+impl Failures {
+    fn stored_time(&self, now: Duration) -> Duration {
+        self.retry_at.min(now + MAX_STORED_DELAY)
+    }
 }
 
 /// Why a reminder is sent again.
@@ -103,10 +118,11 @@ impl Reminders {
     }
 
     pub(super) fn problem(&self, type_name: &str) -> Option<String> {
-        let ((key, name), failures) = self.failures.iter().find(|(_, failures)| **failures >= WARN_AFTER)?;
+        let ((key, name), Failures { count, .. }) =
+            self.failures.iter().find(|(_, failures)| failures.count >= WARN_AFTER)?;
         let (actor, name) = (actor_name(type_name, key), name.as_deref().unwrap_or_default());
         Some(format!(
-            "the reminder {name:?} of {actor:?} has failed {failures} times; see the log, and then deploy a fix, or use `mesos keys \
+            "the reminder {name:?} of {actor:?} has failed {count} times; see the log, and then deploy a fix, or use `mesos keys \
              retry` or `mesos keys drop`"
         ))
     }
@@ -118,17 +134,24 @@ impl Reminders {
     /// How often each of the key's reminders has failed, by name.
     pub(super) fn failures_of(&self, key: &Arc<str>) -> BTreeMap<Arc<str>, u32> {
         let of_key = self.failures.range((key.clone(), None)..).take_while(|((other, _), _)| other == key);
-        of_key.filter_map(|((_, name), failures)| Some((name.clone()?, *failures))).collect()
+        of_key.filter_map(|((_, name), failures)| Some((name.clone()?, failures.count))).collect()
     }
 
-    /// Counts a failure, and returns the time until the next attempt.
-    fn on_failure(&mut self, name: ReminderName) -> Duration {
+    /// Counts a failure, and returns the time to store for the reminder.
+    fn on_failure(&mut self, name: ReminderName, now: Duration) -> Duration {
         if self.failures.len() >= MAX_FAILING && !self.failures.contains_key(&name) {
-            return MAX_RETRY_DELAY;
+            return now + MAX_RETRY_DELAY;
         }
         let failures = self.failures.entry(name).or_default();
-        *failures += 1;
-        RETRY_DELAY.saturating_mul(2_u32.saturating_pow(*failures - 1)).min(MAX_RETRY_DELAY)
+        failures.retry_at = now + RETRY_DELAY.saturating_mul(2_u32.saturating_pow(failures.count)).min(MAX_RETRY_DELAY);
+        failures.count += 1;
+        failures.stored_time(now)
+    }
+
+    /// The next time to store for a due reminder, if its delay after a failure has not ended.
+    fn rest_of_delay(&self, reminder: &Reminder, now: Duration) -> Option<Duration> {
+        let failures = self.failures.get(&(reminder.key.clone(), Some(reminder.name.clone())))?;
+        (now < failures.retry_at).then(|| failures.stored_time(now))
     }
 
     pub(super) fn on_committed(&mut self, ReminderChange { name, due_ms, fired_serial }: ReminderChange) {
@@ -222,6 +245,10 @@ impl Owner {
         let now = ctx.clock().now();
         let mut were_paused = mem::take(&mut self.reminders.paused);
         for reminder in due {
+            if let Some(time) = self.reminders.rest_of_delay(&reminder, ctx.clock().since_epoch()) {
+                self.move_reminder(reminder.key, reminder.name, reminder.serial, time.as_millis() as u64, ctx);
+                continue;
+            }
             let since = were_paused.get(&reminder.key).copied().unwrap_or(now);
             match self.actors.get(&reminder.key) {
                 Some(activation) if activation.reminder.is_some() || !activation.is_running() => {}
@@ -288,11 +315,11 @@ impl Owner {
         if firing.tag.as_ref().is_some_and(|tag| tag.delivery.is_recorded()) {
             return self.complete_reminder(firing, ctx);
         }
-        let delay = match blame {
-            Blame::Handler => self.reminders.on_failure((firing.key.clone(), Some(firing.name.clone()))),
-            Blame::Circumstances => RETRY_DELAY,
+        let now = ctx.clock().since_epoch();
+        let retry_at = match blame {
+            Blame::Handler => self.reminders.on_failure((firing.key.clone(), Some(firing.name.clone())), now),
+            Blame::Circumstances => now + RETRY_DELAY,
         };
-        let retry_at = ctx.clock().since_epoch() + delay;
         self.settle_reminder(firing, Some(retry_at.as_millis() as u64), ctx);
     }
 
@@ -338,11 +365,16 @@ impl Owner {
         });
         let now_ms = now_ms(ctx);
         for (key, IndexEntry { name, serial, .. }) in failing {
-            // Marked as sent, it is not sent under its old serial, which its handler's write would then fail to remove.
-            if self.reminders.firing.insert((key.clone(), serial)) {
-                let change = Change::Fired { name, serial, retry_at_ms: Some(now_ms) };
-                self.write(PendingWrite::own(Operation::Change { key, change, effects: None }), ctx);
-            }
+            self.move_reminder(key, name, serial, now_ms, ctx);
+        }
+    }
+
+    /// Gives a reminder another time, unless it has been sent.
+    fn move_reminder(&mut self, key: Arc<str>, name: Arc<str>, serial: u64, due_ms: u64, ctx: &mut Context<Self>) {
+        // Marked as sent, it is not sent under its old serial, which its handler's write would then fail to remove.
+        if self.reminders.firing.insert((key.clone(), serial)) {
+            let change = Change::Fired { name, serial, retry_at_ms: Some(due_ms) };
+            self.write(PendingWrite::own(Operation::Change { key, change, effects: None }), ctx);
         }
     }
 

@@ -133,7 +133,8 @@ impl Program {
 
     /// A new deployment also lacks the volumes of instances that were scaled away.
     pub(super) async fn wipe_all(&self) {
-        for instance in Vec::from_iter(self.nodes.borrow().keys().copied()) {
+        let instances = Vec::from_iter(self.nodes.borrow().keys().copied());
+        for instance in instances {
             self.wipe(instance).await;
         }
     }

@@ -211,7 +211,8 @@ impl Story {
             self.check_violations();
             let work = self.pending_work();
             let earlier_runs = std::mem::replace(&mut runs, self.client.outside.lock().runs);
-            if work > 0 || runs > earlier_runs || self.has_parked_key() {
+            let has_background_work = Arc::strong_count(&self.client.outside.lock().background) > 1;
+            if work > 0 || runs > earlier_runs || has_background_work || self.has_parked_key() {
                 last_work = self.now();
             }
             // Each failure interrupts the key's other work, so much of that may finish only after the last one.

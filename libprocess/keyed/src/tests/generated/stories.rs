@@ -52,6 +52,13 @@ fn commit_that_does_not_fit_an_empty_volume_is_reported() {
 }
 
 #[test]
+fn fix_soon_reaches_a_reminder_that_has_failed_for_long() {
+    let reminder = Reminder { delay: secs(1), script: after(Detour::FailUntilFixed).into(), is_cancelled: false };
+    let reminding = doing(Write::Commit { sends: Vec::new(), reminder: Some(reminder), reply: 0 });
+    check(SHAPE, &[call(reminding), Step::Wait(secs(330))]);
+}
+
+#[test]
 fn backup_restores_into_partitions_that_it_overfills() {
     let fill = Step::Call(calls(key(0), 1, Spread::OneKey, doing(Write::Pad(14_000))));
     check(Shape { max_state_bytes: 20_000, ..SHAPE }, &[fill, Step::Wait(secs(1)), Step::BackUp, Step::Restore(2)]);
