@@ -406,7 +406,7 @@ impl Owner {
             Message::Tick => {
                 self.check_lease()?;
                 self.watch_renewals(ctx.clock().now());
-                self.update_parked_keys();
+                self.update_parked_keys(ctx);
                 self.stop_unused(ctx);
                 self.release_all_reminders(ctx);
                 self.read_due_reminders(ctx);

@@ -82,7 +82,7 @@ impl Owner {
                 retried.insert(key);
             }
         }
-        self.update_parked_keys();
+        self.update_parked_keys(ctx);
         self.advance_inbox(ctx);
         retried.len() as u64
     }
@@ -101,10 +101,18 @@ impl Owner {
         failing.chain(&self.parked_keys).cloned().collect()
     }
 
-    pub(super) fn update_parked_keys(&mut self) {
+    pub(super) fn update_parked_keys(&mut self, ctx: &mut Context<Self>) {
         // An operator's write to a parked key has no activation that would hold its next actor back.
-        if self.controls == 0 {
-            self.parked_keys = self.tenure.parked_keys();
+        if self.controls > 0 {
+            return;
+        }
+        self.parked_keys = self.tenure.parked_keys();
+        // The key may have woken here since it took another instance down.
+        for key in &self.parked_keys {
+            if let Some(activation) = self.actors.get_mut(key).filter(|activation| activation.is_running()) {
+                activation.finish(ctx);
+                self.stopping += 1;
+            }
         }
     }
 

@@ -121,6 +121,8 @@ fn second_crash_parks_a_key_until_its_reminder_is_dropped() {
         let (program, keys) = Program::running(&sim, 3, two_partitions()).await;
         let steps = vec![Step::Add(5), Step::Remind("fee".into(), secs(40), Action::Add(10))];
         call(&keys, "ann", Action::Commit(steps)).await.unwrap();
+        // With balanced leaders, the key stays awake through the crashes.
+        program.wait(secs(10)).await;
         let follower = (program.leader_of("ann") + 1) % 3;
         for expected in [Ok(5), Err(AskError::HandlerFailed)] {
             program.crash(follower);
