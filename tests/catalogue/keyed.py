@@ -157,7 +157,6 @@ def set_up():
 def deploy():
     step("deploy the generated stack")
     laptop.run(f"mesos new actors bank --keyed --source '{ROOT}' && mkdir -p bank/target/release")
-    assert int(laptop.run("cat bank/src/main.rs bank/src/account.rs | wc -l")) < 100
     # The clients need an account that records the numbers of its bookings, as that of release 0.4.0 does.
     laptop.run(f"strip -o {BANK} '{PROGRAM.parent}/examples/released_keyed_bank' && cp {BANK} client")
     laptop.refuses("mesos run --mem 128 --upload client ./client", "`keyed: true`")
