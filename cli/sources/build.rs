@@ -16,12 +16,15 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 const ROOTS: [&str; 2] = ["frameworks/task/keyed", "tests/kit"];
 /// Doc comments include some of the examples.
 const PARTS_OF_A_LIBRARY: [&str; 5] = ["README.md", "docs", "examples", "src", "ui"];
-const OTHER_FILES: [&str; 13] = [
+const OTHER_FILES: [&str; 16] = [
     ".rustfmt.toml",
     "Cargo.lock",
     "LICENSE",
     "docs/actor-guide.md",
     "docs/keyed-actors.md",
+    "docs/keyed-concepts.md",
+    "docs/keyed-messages.md",
+    "docs/keyed-reference.md",
     "docs/modules.md",
     "docs/writing-a-framework.md",
     "docs/your-actors.md",

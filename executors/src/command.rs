@@ -44,11 +44,11 @@ const TIDY_EVERY: Duration = secs(10);
 /// The executor exits if a connected agent does not acknowledge the final update within this time.
 pub const ACKNOWLEDGE_MAX: Duration = secs(60);
 
-const RESEND: Key = Key("resend");
-const TIDY: Key = Key("tidy");
-const GRACE: Key = Key("grace");
-const COMPLETION: Key = Key("completion");
-const LAST: Key = Key("last");
+const RESEND: &str = "resend";
+const TIDY: &str = "tidy";
+const GRACE: &str = "grace";
+const COMPLETION: &str = "completion";
+const LAST: &str = "last";
 
 /// What an executor needs to start.
 #[derive(Clone)]

@@ -19,7 +19,7 @@ use crate::command::REGISTER_EVERY;
 /// Messages that wait for the agent's mailbox. Updates beyond this are resent later.
 const WAITING_MAX: usize = 256;
 
-const REGISTER: Key = Key("register");
+const REGISTER: &str = "register";
 
 pub(crate) const ABANDONED: &str = "the agent did not return within --recovery_timeout";
 

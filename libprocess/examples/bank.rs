@@ -30,25 +30,17 @@ struct Bank {
     done: BTreeMap<u64, Transfer>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "example.bank.happened", version = 1)]
 enum Happened {
     Transferred(u64, Transfer),
 }
 
-impl Wire for Happened {
-    const NAME: &'static str = "example.bank.happened";
-    const VERSION: u16 = 1;
-}
-
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "example.bank.counter", version = 1)]
 enum Counter {
     Transfer { number: u64, transfer: Transfer, reply: Reply<Result<i64, String>> },
     Statement { reply: Reply<BTreeMap<String, i64>> },
-}
-
-impl Wire for Counter {
-    const NAME: &'static str = "example.bank.counter";
-    const VERSION: u16 = 1;
 }
 
 impl Bank {
@@ -85,7 +77,7 @@ impl Actor for Bank {
     type Message = Counter;
 
     async fn start(_: (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.serve();
+        ctx.accept_remote();
         ctx.drain_at_shutdown();
         ctx.recover(Bank::default()).await
     }

@@ -13,28 +13,20 @@ use std::{collections::BTreeMap, io::BufRead, process::ExitCode};
 use libprocess::prelude::*;
 
 /// What guests tell a room.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "example.chat.room", version = 1)]
 enum ToRoom {
     Join { name: String, ear: Pid<ToGuest> },
     Say(String),
 }
 
-impl Wire for ToRoom {
-    const NAME: &'static str = "example.chat.room";
-    const VERSION: u16 = 1;
-}
-
 /// What a room tells its guests.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "example.chat.guest", version = 1)]
 enum ToGuest {
     Said { name: String, text: String },
     Came(String),
     Left(String),
-}
-
-impl Wire for ToGuest {
-    const NAME: &'static str = "example.chat.guest";
-    const VERSION: u16 = 1;
 }
 
 #[derive(Default)]

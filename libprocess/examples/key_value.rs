@@ -28,28 +28,20 @@ const STORE: &str = "key-value";
 /// The group of those who want to know of changes.
 const LISTENERS: &str = "key-value.listeners";
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "example.key-value.changed", version = 1)]
 struct Changed {
     key: String,
     value: String,
 }
 
-impl Wire for Changed {
-    const NAME: &'static str = "example.key-value.changed";
-    const VERSION: u16 = 1;
-}
-
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "example.key-value.request", version = 1)]
 enum Request {
     Set { key: String, value: String, reply: Reply<()> },
     Get { key: String, reply: Reply<Option<String>> },
     List { reply: Reply<BTreeMap<String, String>> },
     Panic,
-}
-
-impl Wire for Request {
-    const NAME: &'static str = "example.key-value.request";
-    const VERSION: u16 = 1;
 }
 
 #[derive(Debug)]
@@ -116,7 +108,7 @@ impl Actor for Listener {
     type Message = Changed;
 
     async fn start(_: (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.serve();
+        ctx.accept_remote();
         ctx.join_group(LISTENERS).await?;
         Ok(Listener)
     }

@@ -57,7 +57,7 @@ enum Think {
 
 impl Philosopher {
     fn think(&self, ctx: &mut Context<Self>) {
-        ctx.after(ctx.random().duration(millis(5)), Key("hungry"), Think::Hungry);
+        ctx.after(ctx.random().duration(millis(5)), "hungry", Think::Hungry);
     }
 
     fn reach(&self, which: usize, ctx: &mut Context<Self>) {
@@ -83,7 +83,7 @@ impl Actor for Philosopher {
             Think::Hungry if self.meals == 0 => ctx.exit(Exit::Normal),
             Think::Hungry => self.reach(0, ctx),
             Think::First(true) => self.reach(1, ctx),
-            Think::Second(true) => ctx.after(millis(2), Key("eating"), Think::Full),
+            Think::Second(true) => ctx.after(millis(2), "eating", Think::Full),
             Think::First(false) => self.think(ctx),
             Think::Second(false) => {
                 self.forks[0].tell(Touch::PutBack)?;

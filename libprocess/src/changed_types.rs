@@ -27,15 +27,11 @@ macro_rules! release {
 release!(Counted, Swapped<1>, Swapped<2>, Converted, Miscopied);
 
 /// The first release.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "test.counted", version = 1)]
 pub(crate) struct Counted {
     count: u64,
     micros: u64,
-}
-
-impl Wire for Counted {
-    const NAME: &'static str = "test.counted";
-    const VERSION: u16 = 1;
 }
 
 /// The fields have swapped places, and nothing converts them.

@@ -3,13 +3,16 @@
 use std::{fmt::Debug, io, net::SocketAddr, ops::RangeInclusive, time::Duration};
 
 use crate::{
-    Act, Actor, Builder, CapacityNotice, Context, Exit, Incarnation, Name, Node, NodeIncarnation, Outbox, Pid, Wire,
-    http::Request,
-    logging::Change,
-    membership::{ClusterError, Seed},
-    os::process::{ProcessInfo, Signal},
-    pool::Pool,
-    reliable::{Incoming, Numbered, Outgoing, Taken},
+    Actor, ActorInfo, AuditRecord, Builder, CapacityNotice, Context, Exit, Incarnation, Name, Node, NodeIncarnation, Outbox,
+    Pid, TimerName, Wire,
+    cluster::membership::{ClusterError, Seed},
+    management::http::{Request, Response},
+    network::reliable::{Incoming, Numbered, Outgoing, Taken},
+    runtime::{
+        logging::Change,
+        os::process::{ProcessInfo, Signal},
+        pool::Pool,
+    },
     testing::{Heard, Network, NodeSpec, Probe, Seeds, Sim},
 };
 
@@ -27,9 +30,51 @@ pub type Supervising = crate::SupervisorBuilder;
 
 #[doc(hidden)]
 #[deprecated(since = "0.5.0", note = "use `PoolBuilder`")]
-pub type Pooling<A> = crate::pool::PoolBuilder<A>;
+pub type Pooling<A> = crate::runtime::pool::PoolBuilder<A>;
+
+#[doc(hidden)]
+#[deprecated(since = "0.6.0", note = "use `AuditRecord`")]
+pub type Act = AuditRecord;
+
+#[doc(hidden)]
+#[deprecated(since = "0.6.0", note = "use `QueuedMessage`")]
+pub type Waiting = crate::QueuedMessage;
+
+#[doc(hidden)]
+#[deprecated(since = "0.6.0", note = "use `BoxedFuture`")]
+pub type Deciding<T> = crate::http::BoxedFuture<T>;
+
+#[doc(hidden)]
+#[deprecated(since = "0.6.0", note = "name the timer with the string itself")]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct Key(pub &'static str);
+
+#[allow(deprecated, reason = "released names must keep working")]
+impl From<Key> for TimerName {
+    fn from(key: Key) -> Self {
+        key.0.into()
+    }
+}
 
 impl Node {
+    #[doc(hidden)]
+    #[deprecated(since = "0.6.0", note = "use `list_actors`")]
+    pub fn top(&self) -> Vec<ActorInfo> {
+        self.list_actors()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.6.0", note = "use `whereis_untyped`")]
+    pub fn holder(&self, name: &str) -> Option<Pid> {
+        self.whereis_untyped(name)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.6.0", note = "use `handle_request`")]
+    pub async fn serve(&self, request: Request) -> Response {
+        self.handle_request(request).await
+    }
+
     #[doc(hidden)]
     #[deprecated(since = "0.5.0", note = "use `incarnation`")]
     pub fn life(&self) -> NodeIncarnation {
@@ -66,7 +111,7 @@ impl Node {
 
     #[doc(hidden)]
     #[deprecated(since = "0.5.0", note = "use `audit_log`")]
-    pub fn acts(&self) -> Vec<Act> {
+    pub fn acts(&self) -> Vec<AuditRecord> {
         self.audit_log()
     }
 
@@ -146,6 +191,15 @@ impl Builder {
 }
 
 impl<A: Actor> Context<A> {
+    #[doc(hidden)]
+    #[deprecated(since = "0.6.0", note = "use `accept_remote`")]
+    pub fn serve(&mut self)
+    where
+        A::Message: Wire,
+    {
+        self.accept_remote()
+    }
+
     #[doc(hidden)]
     #[deprecated(since = "0.5.0", note = "use `incarnation`")]
     pub fn life(&self) -> Incarnation {
@@ -314,19 +368,43 @@ pub async fn run_all_until_told<E: From<Exit>>(
 #[doc(hidden)]
 #[deprecated(since = "0.5.0", note = "use `revert`")]
 pub fn take_back(old: Change) {
-    crate::logging::revert(old)
+    crate::runtime::logging::revert(old)
 }
 
 #[doc(hidden)]
 #[deprecated(since = "0.5.0", note = "use `block`")]
 pub fn hold_back(signals: &[Signal]) -> io::Result<()> {
-    crate::os::signals::block(signals)
+    crate::runtime::os::signals::block(signals)
 }
 
 #[doc(hidden)]
 #[deprecated(since = "0.5.0", note = "use `look_up`")]
 pub fn look(pid: i32) -> io::Result<Option<ProcessInfo>> {
-    crate::os::process::look_up(pid)
+    crate::runtime::os::process::look_up(pid)
+}
+
+/// The modules that release 0.5.0 had at the top of this crate, by their layers.
+const MOVED_MODULES: [(&str, &[&str]); 5] = [
+    ("runtime", &["actor", "engine", "logging", "mailbox", "metrics", "os", "panics", "pool", "router", "supervisor"]),
+    ("network", &["keys", "reliable", "transport"]),
+    ("cluster", &["groups", "membership", "names", "topics"]),
+    ("storage", &["durable", "hosted", "journal"]),
+    ("management", &["conditions", "http", "identity", "inspect", "spans", "ui"]),
+];
+
+/// Extends a log filter such as `libprocess::transport=debug` to the module's present path, which is the target of its events.
+pub(crate) fn with_moved_targets(filter: &str) -> String {
+    let mut extended = filter.to_owned();
+    for directive in filter.split(',') {
+        let Some(path) = directive.trim().strip_prefix("libprocess::") else { continue };
+        let module = path.split([':', '=']).next().unwrap_or(path);
+        if let Some((layer, _)) = MOVED_MODULES.iter().find(|(_, modules)| modules.contains(&module))
+            && !path.contains('[')
+        {
+            extended += &format!(",libprocess::{layer}::{path}");
+        }
+    }
+    extended
 }
 
 #[cfg(test)]
@@ -341,7 +419,7 @@ mod tests {
 
     /// Each of these only forwards, so the compiler's check of its path and its signature is the test.
     #[allow(dead_code, reason = "it only has to compile")]
-    async fn use_released_names<A: Actor>(
+    async fn use_released_names<A: Actor<Message: Wire>>(
         sim: Sim,
         ctx: &mut Context<A>,
         mut outbox: Outbox<A, u8>,
@@ -356,13 +434,18 @@ mod tests {
         let _: (Vec<Act>, bool) = (node.acts(), node.refused_for_dates(node.address()));
 
         let _: (Life, usize) = (ctx.life(), ctx.on_own_time(|ctx| ctx.waiting()));
+        ctx.serve();
+        ctx.cancel(Key("timer"));
+        let _: (Vec<ActorInfo>, Option<Pid>, Option<Vec<crate::Waiting>>) =
+            (node.top(), node.holder("a"), node.mailbox("a"));
+        let _response: crate::http::Deciding<Response> = Box::pin(std::future::ready(node.serve(Request::get("/")).await));
         ctx.join("group").await?;
         ctx.leave("group").await?;
         outbox.point_at(None);
-        let _ = |notice: crate::Room, _: crate::ReceiverRoom, _: crate::pool::Pooling<A>| outbox.go_on(notice, ctx);
+        let _ = |notice: crate::Room, _: crate::ReceiverRoom, _: crate::runtime::pool::Pooling<A>| outbox.go_on(notice, ctx);
         pool.end(secs(1)).await;
 
-        let mut probe = Probe::<crate::http::Piece>::at_door(&node, "probe").await;
+        let mut probe = Probe::<crate::management::http::Piece>::at_door(&node, "probe").await;
         let _: Heard<_> = probe.next_heard(secs(1)).await;
         let _: Exit = node.ended(&probe.pid()).await;
         let _: crate::Address = probe.pid().address().with_life(None);
@@ -374,9 +457,16 @@ mod tests {
         let _: fn(&mut Outgoing<u8>, u64) = Outgoing::begin_anew;
         let _: fn(&Incoming, &Numbered<u8>) -> Taken = Incoming::look;
         let _: fn(&mut Incoming, u64, u64) = Incoming::took;
-        let _: fn(Change) = crate::logging::take_back;
-        let _: Option<ProcessInfo> = crate::os::process::look(1)?;
-        Ok(crate::os::signals::hold_back(&[])?)
+        let _: fn(Change) = crate::runtime::logging::take_back;
+        let _: Option<ProcessInfo> = crate::runtime::os::process::look(1)?;
+        Ok(crate::runtime::os::signals::hold_back(&[])?)
+    }
+
+    #[test]
+    fn released_log_targets_select_the_moved_modules() {
+        let filter = "warn,libprocess::transport::peer=debug,libprocess::node=info,libprocess::journal=off";
+        let added = ",libprocess::network::transport::peer=debug,libprocess::storage::journal=off";
+        assert_eq!(with_moved_targets(filter), format!("{filter}{added}"));
     }
 
     #[test]

@@ -6,86 +6,95 @@ use libprocess_wire::expose_methods;
 
 use crate::{
     Sender,
-    actor::{Actor, Exit},
-    conditions::Conditions,
-    http::{Jwt, Principal, Request, Response, tls::Https},
-    identity::tasks::Candidate,
-    keys::{ClusterKey, ExecutorCredential},
-    membership::ClusterError,
-    node::{Node, builder::Builder, exits::Exits, role::Role},
-    supervisor::{NewChild, SupervisorBuilder},
+    cluster::membership::ClusterError,
+    management::{
+        conditions::Conditions,
+        http::{Jwt, Principal, Request, Response, tls::Https},
+        identity::tasks::Candidate,
+    },
+    network::{
+        keys::{ClusterKey, ExecutorCredential},
+        transport::quic::ProbeSockets,
+    },
+    node::{Node, builder::Builder, exits::Exits},
+    runtime::{
+        actor::{Actor, Exit, certificate::TaskClaims},
+        role::Role,
+        supervisor::{NewChild, SupervisorBuilder},
+    },
     testing::disk::DiskFaults,
-    transport::{quic::ProbeSockets, tls::certificate::TaskClaims},
 };
 pub use crate::{
-    durable::round_trip::check as check_round_trip,
-    engine::threads::SharedThread,
-    http::{gateway::Gateway, relay::RelayUrl},
-    identity::enrolment::EnrolmentError,
-    identity::login::MasterAddress,
-    inspect::types::TypeStats,
-    os::files::replacement::{Durability, FileAccess, replace as replace_file, replace_via as replace_file_via},
-    panics::quietly as without_panic_messages,
-    transport::{
-        quic::relayed::ClientPath,
-        virtual_address::{RELAYING_MASTER, is_virtual},
+    management::{http::gateway::Gateway, identity::enrolment::EnrolmentError, inspect::types::TypeStats},
+    network::{
+        relay::{MasterAddress, RelayUrl},
+        transport::{
+            quic::relayed::ClientPath,
+            virtual_address::{RELAYING_MASTER, is_virtual},
+        },
     },
+    runtime::{
+        engine::threads::SharedThread,
+        os::files::replacement::{Durability, FileAccess, replace as replace_file, replace_via as replace_file_via},
+        panics::quietly as without_panic_messages,
+    },
+    storage::durable::round_trip::{RoundTripError, check as check_round_trip},
 };
 
 pub mod tasks {
-    pub use crate::identity::tasks::*;
+    pub use crate::management::identity::tasks::*;
 }
 
 pub mod waits {
-    pub use crate::inspect::waits::*;
+    pub use crate::management::inspect::waits::*;
 }
 
 pub mod batches {
-    pub use crate::journal::batches::*;
+    pub use crate::storage::journal::batches::*;
 }
 
 /// Like [`Node::offload`], on the threads of journals and Raft stores, which the program's work cannot occupy.
 pub fn offload_for_store<T: Send + 'static>(
     node: &Node,
     work: impl FnOnce() -> T + Send + 'static,
-) -> crate::os::files::Io<T> {
+) -> crate::runtime::os::files::Io<T> {
     node.offload_for_store(work)
 }
 
 pub mod layouts {
-    pub use crate::journal::layouts::*;
+    pub use crate::storage::journal::layouts::*;
 }
 
 pub mod watermark {
-    pub use crate::journal::watermark::*;
+    pub use crate::storage::journal::watermark::*;
 }
 
 pub mod advice {
-    pub use crate::advice::*;
+    pub use crate::runtime::advice::*;
 }
 
 pub mod backoff {
-    pub use crate::backoff::*;
+    pub use crate::runtime::backoff::*;
 }
 
 pub mod calls {
-    pub use crate::http::calls::*;
+    pub use crate::management::http::calls::*;
 }
 
 pub mod collections {
-    pub use crate::collections::*;
+    pub use crate::runtime::collections::*;
 }
 
 pub mod conditions {
-    pub use crate::conditions::*;
+    pub use crate::management::conditions::*;
 }
 
 pub mod hosted {
-    pub use crate::hosted::*;
+    pub use crate::storage::hosted::*;
 }
 
 pub mod proxy {
-    pub use crate::http::proxy::*;
+    pub use crate::network::proxy::*;
 }
 
 pub mod stories {
@@ -93,15 +102,15 @@ pub mod stories {
 }
 
 pub mod subscriber {
-    pub use crate::logging::subscriber::*;
+    pub use crate::runtime::logging::subscriber::*;
 }
 
 pub mod checked_json {
-    pub use crate::os::files::checked_json::*;
+    pub use crate::runtime::os::files::checked_json::*;
 }
 
 pub fn lasting_executor_credential(node: &Node, executor: &str) -> io::Result<ExecutorCredential> {
-    crate::keys::lasting_executor_credential(node, executor)
+    crate::network::keys::lasting_executor_credential(node, executor)
 }
 
 /// The result of `work`, unless it takes longer than `timeout` on the node's clock.

@@ -16,8 +16,6 @@ pub(crate) mod registry;
 pub(crate) mod remote_senders;
 mod resolve;
 pub(crate) mod restarts;
-pub(crate) mod role;
-mod sender;
 mod shutdown;
 mod signals;
 
@@ -29,11 +27,6 @@ pub(crate) use self::{
     core::{Extension, NodeCore, Options, Parts, nowhere, tell_of_nobody, tell_watcher},
     exits::Evidence,
     ports::Ports,
-    sender::{
-        AsSender, MessageFlags, converse, current_name, current_sender, current_slot, enter_worker, has_context, has_turn,
-        in_turn, leave_worker, local_sender, sender_and_traced, set_has_context, with_current, with_handler, with_sender,
-        with_worker, works_at,
-    },
     shutdown::ShutdownState,
 };
 pub use self::{
@@ -42,14 +35,17 @@ pub use self::{
     signals::run_all_until_signal,
 };
 use crate::{
-    actor::Inspection,
-    engine::{
-        Job,
-        handles::{Clock, Random},
+    node::dead_letters::DeadLetters,
+    runtime::{
+        actor::Inspection,
+        engine::{
+            Job,
+            handles::{Clock, Random},
+        },
+        mailbox::Control,
+        os::files::Disk,
+        role::Role,
     },
-    mailbox::Control,
-    node::{dead_letters::DeadLetters, role::Role},
-    os::files::Disk,
 };
 
 /// A runtime instance that hosts actors. Cheap to clone. Stop it with [`Node::shut_down`].
@@ -98,7 +94,7 @@ impl Node {
     ///
     /// # Errors
     /// When `work` panics, or no thread can be started.
-    pub fn offload<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> crate::os::files::Io<T> {
+    pub fn offload<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> crate::runtime::os::files::Io<T> {
         with_result(work, |job| self.core.engine.offload_for_program(job))
     }
 
@@ -106,7 +102,7 @@ impl Node {
     pub(crate) fn offload_for_store<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
-    ) -> crate::os::files::Io<T> {
+    ) -> crate::runtime::os::files::Io<T> {
         with_result(work, |job| self.core.engine.offload_for_store(job))
     }
 
@@ -120,7 +116,7 @@ impl Node {
 fn with_result<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
     start: impl FnOnce(Box<dyn FnOnce() + Send>),
-) -> crate::os::files::Io<T> {
+) -> crate::runtime::os::files::Io<T> {
     let (sender, result) = tokio::sync::oneshot::channel();
     start(Box::new(move || drop(sender.send(work()))));
     Box::pin(async { result.await.map_err(|_| std::io::Error::other("background work panicked or could not start")) })
@@ -156,7 +152,7 @@ impl Node {
     }
 
     /// The node's metric registry.
-    pub fn metrics(&self) -> &crate::metrics::Metrics {
+    pub fn metrics(&self) -> &crate::runtime::metrics::Metrics {
         &self.core.metrics
     }
 
@@ -165,7 +161,7 @@ impl Node {
     /// # Errors
     /// The actor has exited or does not reply in time.
     pub async fn inspect<M: 'static>(&self, pid: &Pid<M>, timeout: Duration) -> Result<Inspection, AskError> {
-        let (slot, counter) = crate::actor::context::local(&pid.erase()).ok_or(AskError::NoSuchActor)?;
+        let (slot, counter) = crate::runtime::actor::context::local(&pid.erase()).ok_or(AskError::NoSuchActor)?;
         let (reply, answer) = Reply::pair();
         slot.control(counter, Control::Inspect(reply)).map_err(|_| AskError::NoSuchActor)?;
         within(&self.core, timeout, answer).await
@@ -183,7 +179,7 @@ impl Node {
 
     /// The connections to other nodes, including broken ones.
     pub fn connections(&self) -> Vec<crate::ConnectionInfo> {
-        crate::transport::connections::connections(&self.core)
+        crate::network::transport::connections::connections(&self.core)
     }
 
     /// The interval of [`Builder::heartbeat`](crate::Builder::heartbeat); `None` for a node without an address.
@@ -240,7 +236,7 @@ impl Node {
     /// On a master, its connected agents, and on an agent, its connected masters, each with the interval of its heartbeats.
     /// Peers of releases before 0.3.0 announce no interval, and are left out.
     pub(crate) fn announced_heartbeats(&self) -> Vec<(std::net::SocketAddr, Duration)> {
-        let peers = crate::transport::connections::peers(&self.core);
+        let peers = crate::network::transport::connections::peers(&self.core);
         let linked = peers.iter().filter(|peer| peer.is_linked());
         linked.filter_map(|peer| Some((peer.address, peer.announced_interval()?))).collect()
     }

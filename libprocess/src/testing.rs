@@ -30,7 +30,6 @@
 
 mod deadlocks;
 pub(crate) mod disk;
-mod faults;
 mod layouts;
 mod network;
 mod probe;
@@ -40,7 +39,6 @@ mod sim;
 pub(crate) mod stories;
 
 pub use disk::DiskFaults;
-pub use faults::Faults;
 pub use layouts::pin_layout;
 pub use network::{Network, Passing, Verdict};
 pub use probe::{Heard, Probe};
@@ -48,6 +46,8 @@ pub use probe::{Heard, Probe};
 pub(crate) use run::found;
 pub use run::{Report, Run, Seeds, record, seeds, simulate, skip};
 pub use sim::{Clock, NodeSpec, Sim};
+
+pub use crate::runtime::engine::faults::Faults;
 
 #[cfg(test)]
 mod tests;

@@ -115,14 +115,10 @@ fn chat_is_heard_by_the_others_and_tells_who_left() {
 }
 
 /// A copy of the bank example's protocol.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "example.bank.counter", version = 1)]
 enum Counter {
     Transfer { number: u64, transfer: Transfer, reply: Reply<Result<i64, String>> },
-}
-
-impl Wire for Counter {
-    const NAME: &'static str = "example.bank.counter";
-    const VERSION: u16 = 1;
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

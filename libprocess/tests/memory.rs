@@ -11,7 +11,8 @@ const BYTES: usize = 64 << 10;
 /// The memory limit for both receivers together.
 const MOST: usize = 64 << 20;
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "test.load", version = 1)]
 enum Load {
     Bytes(#[serde(with = "serde_bytes")] Vec<u8>),
     Count {
@@ -19,11 +20,6 @@ enum Load {
     },
     /// Sends messages to this actor forever.
     Flood(Pid<Load>),
-}
-
-impl Wire for Load {
-    const NAME: &'static str = "test.load";
-    const VERSION: u16 = 1;
 }
 
 /// Counts messages, or floods another actor.
@@ -34,7 +30,7 @@ impl Actor for Worker {
     type Message = Load;
 
     async fn start((): (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.serve();
+        ctx.accept_remote();
         Ok(Worker(0))
     }
 

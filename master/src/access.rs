@@ -138,7 +138,7 @@ impl Actor for Server {
         }
         node.admit_enrolled("/master/secrets/put", libprocess::Role::Framework);
         node.admit_key_holders("/master/secrets/put", libprocess::Role::Framework);
-        ctx.every(secs(1), Key("refresh"), || Message::RefreshDue);
+        ctx.every(secs(1), "refresh", || Message::RefreshDue);
         let publisher = Publisher::new(&Security::of(&node), root_submissions);
         let vault = secrets::Vault::new(node.clone(), replica.clone());
         let token_writer = Arc::new(Mutex::new(RecordWriter::new(&node, replica.clone(), call_tokens::NAMESPACE)));

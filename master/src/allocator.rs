@@ -158,7 +158,7 @@ impl Actor for Allocator {
         let (master, started) = (args.master.clone(), master_actor::Message::AllocatorStarted { allocator: ctx.me() });
         // Wait for mailbox capacity in the background. If the master is gone, this incarnation stops with it.
         ctx.pipe(async move { master.send(started).await.is_ok() }, Message::Told);
-        ctx.every(args.options.allocation_interval.max(Duration::from_millis(1)), Key("batch"), || Message::Batch);
+        ctx.every(args.options.allocation_interval.max(Duration::from_millis(1)), "batch", || Message::Batch);
         let (node, me) = (ctx.node(), ctx.me());
         let metrics = node.metrics();
         let timer = |name| metrics.timer(&format!("allocator/mesos/{name}"), TIMES_WINDOW, node.clock());
@@ -248,7 +248,7 @@ fn read_whitelist(args: &Args, ctx: &mut Context<Allocator>) {
 
 impl Allocator {
     fn on_whitelist(&mut self, hostnames: Result<BTreeSet<String>, String>, ctx: &mut Context<Self>) {
-        ctx.after(WHITELIST_INTERVAL, Key("whitelist"), Message::WhitelistDue);
+        ctx.after(WHITELIST_INTERVAL, "whitelist", Message::WhitelistDue);
         match hostnames {
             Ok(hostnames) => self.args.options.whitelist = Some(hostnames),
             Err(error) => tracing::warn!("{error}; keeping the previous list"),

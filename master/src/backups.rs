@@ -20,7 +20,7 @@ use crate::replicated::{Replica, Replicated, backup_file};
 const PAUSE: Duration = mins(1);
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 const FAILURES: &str = "registrar/backup_failures";
-const DUE: Key = Key("backup");
+const DUE: &str = "backup";
 
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {

@@ -26,22 +26,18 @@ pub(crate) const MAX_CONDITIONS: usize = 16;
 pub(crate) const MAX_MESSAGE_CHARS: usize = 1000;
 
 const CENTRAL_ACTORS: &[&str] = &["allocator", leadership::ACTOR, "master", "registrar", state::ACTOR];
-const NEXT_TICK: Key = Key("tick");
+const NEXT_TICK: &str = "tick";
 const MAX_NAMED: usize = 5;
 const TIMEOUT: Duration = secs(2);
 
 /// Sent by position: add variants at the end, and change none.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "mesos.conditions.masters", version = 1)]
 pub(crate) enum Request {
     /// Asks for the time since the Unix epoch, and the conditions. The next tick repeats it.
     Poll(Reply<(Duration, Vec<Condition>)>),
     /// Why the sender is about to exit. If it is lost, the sender is only shown as unreachable.
     Exiting(Condition, Reply<()>),
-}
-
-impl Wire for Request {
-    const NAME: &'static str = "mesos.conditions.masters";
-    const VERSION: u16 = 1;
 }
 
 /// The last known conditions of each member, by its `host:port`.

@@ -48,15 +48,11 @@ impl Lineage {
     }
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "mesos.fencing", version = 1)]
 pub(crate) enum Request {
     /// The sender's lineage, for the receiver's. The next round repeats a request that was lost.
     Compare(Lineage, Reply<Option<Lineage>>),
-}
-
-impl Wire for Request {
-    const NAME: &'static str = "mesos.fencing";
-    const VERSION: u16 = 1;
 }
 
 #[derive(Clone)]

@@ -36,8 +36,8 @@ const ENTRY_BYTES: usize = 512 << 10;
 /// take turns, which doubles the number of disk syncs.
 const BATCH_DELAY: Duration = millis(1);
 
-const BATCH: Key = Key("batch");
-const STALLED: Key = Key("stalled");
+const BATCH: &str = "batch";
+const STALLED: &str = "stalled";
 
 #[derive(Debug)]
 pub(crate) enum Message {

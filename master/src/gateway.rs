@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
-use libprocess::http::Deciding;
+use libprocess::http::BoxedFuture;
 use libprocess::internal::{Gateway, NodeInternal, RelayUrl, is_virtual};
 use libprocess::prelude::*;
 use mesos_protocol::internal::task_nodes;
@@ -33,13 +33,9 @@ fn parse_network(text: &str) -> Result<IpNet, std::io::Error> {
 
 /// Asks the leader whether the cluster has a node at this address. The reply is `None` while nodes are still registering. The
 /// client's next datagram repeats it.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "mesos.is_node", version = 1)]
 pub(crate) struct IsNode(pub(crate) SocketAddr, pub(crate) Reply<Option<bool>>);
-
-impl Wire for IsNode {
-    const NAME: &'static str = "mesos.is_node";
-    const VERSION: u16 = 1;
-}
 
 /// Such a node's certificate vouches for its address.
 pub(crate) fn is_connected_daemon(node: &Node, address: SocketAddr) -> bool {
@@ -57,7 +53,7 @@ impl Gateway for MasterGateway {
         self.replica.status().leader
     }
 
-    fn is_node(&self, node: Node, address: SocketAddr) -> Deciding<Option<bool>> {
+    fn is_node(&self, node: Node, address: SocketAddr) -> BoxedFuture<Option<bool>> {
         let replica = self.replica.clone();
         Box::pin(async move {
             if is_connected_daemon(&node, address) {

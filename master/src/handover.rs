@@ -87,7 +87,7 @@ impl Actor for Handover {
 
     async fn start(replica: Replica, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.port_for(&[Role::Master], |_, probe| Message::Probe(probe));
-        ctx.after(CHECK_INTERVAL, Key("check"), Message::CheckDue);
+        ctx.after(CHECK_INTERVAL, "check", Message::CheckDue);
         Ok(Handover { replica, observations: Observations::default(), probes: 0 })
     }
 
@@ -96,7 +96,7 @@ impl Actor for Handover {
             Message::CheckDue => ctx.pipe(check(ctx.node(), self.replica.clone(), self.observations), Message::Checked),
             Message::Checked(observations) => {
                 self.observations = observations;
-                ctx.after(CHECK_INTERVAL, Key("check"), Message::CheckDue);
+                ctx.after(CHECK_INTERVAL, "check", Message::CheckDue);
             }
             Message::Probe(probe) if self.probes < MAX_PROBES && self.can_take_over(&ctx.node()) => {
                 self.probes += 1;

@@ -55,7 +55,7 @@ impl Actor for Server {
         ctx.route("/master/identities/disown", Access::Write, help, |request, reply| {
             Message::Edit("namespace", |namespace, _| Ok(Edit::Disown { namespace }), request, reply)
         });
-        ctx.every(secs(1), Key("enforce"), || Message::EnforceDue);
+        ctx.every(secs(1), "enforce", || Message::EnforceDue);
         enforce(&ctx.node(), &replica);
         Ok(Server { replica, running: 0 })
     }

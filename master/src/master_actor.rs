@@ -251,9 +251,9 @@ impl Actor for Leader {
         );
         ctx.join_shutdown(Phase::StopAccepting, |done| Message::StopAccepting { done });
         ctx.join_shutdown(Phase::Drain, |done| Message::Drain { done });
-        ctx.every(HEARTBEAT, Key("heartbeat"), || Message::HeartbeatDue);
-        ctx.every(args.flags.registry_gc_interval, Key("registry gc"), || Message::RegistryGcDue);
-        ctx.every(LEVELS_EVERY, Key("levels"), || Message::LevelsDue);
+        ctx.every(HEARTBEAT, "heartbeat", || Message::HeartbeatDue);
+        ctx.every(args.flags.registry_gc_interval, "registry gc", || Message::RegistryGcDue);
+        ctx.every(LEVELS_EVERY, "levels", || Message::LevelsDue);
         let mut leader = Leader {
             args,
             master,

@@ -54,7 +54,7 @@ pub(crate) struct Registrar {
     queued: Gauge,
 }
 
-const OVERDUE: Key = Key("store");
+const OVERDUE: &str = "store";
 
 impl Actor for Registrar {
     type Args = Args;

@@ -60,7 +60,8 @@ pub(crate) struct Recovery {
 }
 
 /// A log entry. It is stored by position: add variants at the end, and change none.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "mesos.master-log", version = 1)]
 pub(crate) enum Command {
     /// Starts a new Mesos term. The first such entry creates the registry with this id.
     Lead(ClusterId),
@@ -69,11 +70,6 @@ pub(crate) enum Command {
     Identities(Edit),
     /// Propose it only through [`crate::access::log::commit`].
     Access(Encoded),
-}
-
-impl Wire for Command {
-    const NAME: &'static str = "mesos.master-log";
-    const VERSION: u16 = 1;
 }
 
 /// One result for each change or operation of a command.

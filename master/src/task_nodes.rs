@@ -260,7 +260,7 @@ impl Server {
         let now = ctx.clock().now();
         if now >= self.next_sweep {
             self.next_sweep = now + SWEEP_INTERVAL;
-            ctx.after(SWEEP_INTERVAL, Key("sweep"), Message::SweepDue);
+            ctx.after(SWEEP_INTERVAL, "sweep", Message::SweepDue);
             self.sweep(&view, now);
         }
         for relayed in requests {

@@ -41,8 +41,8 @@ use replication::Repair;
 const MAX_RUNNING: usize = 64;
 const MAINTENANCE_INTERVAL: Duration = secs(10);
 const MASTER_ACTOR_TIMEOUT: Duration = secs(5);
-const EXPIRY: Key = Key("expiry");
-const REPAIR: Key = Key("repair");
+const EXPIRY: &str = "expiry";
+const REPAIR: &str = "repair";
 const NO_DIRECTORY: &str = "the master has no directory for uploads; start it with --work_dir";
 
 #[derive(Clone, Debug)]

@@ -83,7 +83,7 @@ impl Actor for Server {
                     Ok(()) => replies.into_iter().for_each(|reply| reply.send(())),
                     Err(error) => tracing::warn!(error, "cannot store usage; the agents will report it again"),
                 }
-                ctx.after(COMMIT_INTERVAL, Key("commit"), Message::CommitDue);
+                ctx.after(COMMIT_INTERVAL, "commit", Message::CommitDue);
             }
             Message::CommitDue => self.may_commit = true,
         }

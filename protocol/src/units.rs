@@ -65,7 +65,7 @@ fn display(value: u64, units: &[Unit]) -> String {
 fn parse(text: &str, units: &[Unit], what: &str, advice: &str) -> Result<u64, String> {
     let refusal = |why: &str| format!("{:?} is not a {what}: {why}; {advice}", text.trim());
     let (number, unit) = units::split(text);
-    let value = units::convert(number, unit, units).map_err(|why| refusal(&why))?;
+    let value = units::convert(number, unit, units).map_err(|why| refusal(&why.to_string()))?;
     u64::try_from(value).map_err(|_| refusal("it is too large"))
 }
 

@@ -88,9 +88,9 @@ const RESEND_EVERY: Duration = secs(5);
 /// Maximum tasks, and maximum executors, listed when the actor is inspected.
 const SHOWN_MAX: usize = 20;
 
-const REGISTER: Key = Key("register");
-const SILENCE: Key = Key("silence");
-const RESEND: Key = Key("resend");
+const REGISTER: &str = "register";
+const SILENCE: &str = "silence";
+const RESEND: &str = "resend";
 
 #[derive(Clone)]
 pub(crate) struct Args {

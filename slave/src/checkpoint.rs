@@ -28,7 +28,8 @@ use mesos_protocol::{
 use crate::{agent, status_updates::TaskKey};
 
 /// The stored format. Append new variants, and never change a field.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Wire)]
+#[wire(name = "mesos.agent.checkpoint", version = 1)]
 pub(crate) enum Event {
     Registered(Identity),
     /// The agent has left the cluster. Its remaining containers are orphans.
@@ -42,11 +43,6 @@ pub(crate) enum Event {
     ExecutorExited(ContainerId),
     /// A launched task belongs to the group that starts with the second task.
     Grouped(TaskKey, TaskId),
-}
-
-impl Wire for Event {
-    const NAME: &'static str = "mesos.agent.checkpoint";
-    const VERSION: u16 = 1;
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -24,7 +24,7 @@ use crate::agent;
 pub(crate) const ACTOR: &str = "agent-conditions";
 
 const CENTRAL_ACTORS: &[&str] = &["agent", "containerizer", "status_updates"];
-const NEXT_TICK: Key = Key("tick");
+const NEXT_TICK: &str = "tick";
 /// A jump of the clock is noticed without asking, so this only has to find drift.
 const CLOCK_INTERVAL: Duration = hours(1);
 

@@ -61,7 +61,7 @@ impl GarbageCollector {
         node.metrics().counter("gc/path_removals_succeeded").add(collected.removed);
         node.metrics().counter("gc/path_removals_failed").add(collected.failed);
         node.metrics().gauge("gc/path_removals_pending").set(collected.pending as f64);
-        ctx.after(self.flags.disk_watch_interval.min(self.flags.gc_delay.max(secs(1))), Key("collect"), Message::Collect);
+        ctx.after(self.flags.disk_watch_interval.min(self.flags.gc_delay.max(secs(1))), "collect", Message::Collect);
     }
 }
 

@@ -27,7 +27,7 @@ const WAITING_MAX: usize = 100_000;
 /// Timeout for delivering pending updates at shutdown: half of the two seconds in which the agent's tasks must terminate.
 pub(crate) const DRAIN_MAX: Duration = secs(1);
 
-const DRAIN: Key = Key("drain");
+const DRAIN: &str = "drain";
 
 #[derive(Debug)]
 pub(crate) enum Message {

@@ -175,8 +175,8 @@ impl Accountant {
 
     fn schedule(&mut self, round: Round, ctx: &mut Context<Self>) {
         let (delay, key) = match round {
-            Round::Regular => (self.args.report_interval / SAMPLES_PER_REPORT, Key("sample")),
-            Round::AfterChange => (CHANGE_DELAY, Key("change")),
+            Round::Regular => (self.args.report_interval / SAMPLES_PER_REPORT, "sample"),
+            Round::AfterChange => (CHANGE_DELAY, "change"),
         };
         if self.rounds.insert(round) {
             ctx.without_deadline(|ctx| ctx.after(delay, key, Message::Due(round)));

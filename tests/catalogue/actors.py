@@ -34,13 +34,17 @@ def counter(name):
     return json.loads(as_user("ann", f"mesos state {name}/counter"))
 
 
+def peers(name):
+    return json.loads(as_user("ann", f"mesos state {name}/pinger"))["peers"]
+
+
 def await_group(size):
     """Waits until each copy gets answers from exactly the others."""
 
     def is_complete():
         ready = nodes()
         expected = set(ready.values())
-        return len(ready) == size and all({own, *counter(name)["peers"]} == expected for name, own in ready.items())
+        return len(ready) == size and all({own, *peers(name)} == expected for name, own in ready.items())
 
     wait_for(f"a group of {size}", is_complete, timeout=120)
 
@@ -123,7 +127,7 @@ def call_from_another_stack():
     service = {"upload": [PING], "command": command, "actors": True, "depends_on": ["ping.node"]}
     (laptop.disk / "ann/web.yaml").write_text(json.dumps({"name": "web", "services": {"front": service}}))
     as_user("ann", "mesos service up web.yaml --wait")
-    assert counter("web.front-0")["peers"] == []
+    assert peers("web.front-0") == []
     as_user("ann", "mesos service down web")
 
 

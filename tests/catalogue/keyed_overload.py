@@ -35,7 +35,8 @@ class Payments(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
     def do_POST(self):
-        charge, order, _ = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        charge, order = body["id"], body["order_id"]
         with cashier:
             if is_slow:
                 time.sleep(1 / CHARGES_PER_SECOND)
@@ -110,7 +111,7 @@ def poison(kind):
 
 def stock_left():
     articles = [f"shop/stock/article-{number}" for number in range(ARTICLES)]
-    return sum(int(cluster.mesos("call", article, "Restock", "count=0")) for article in articles)
+    return sum(int(cluster.mesos("call", article, "Get")) for article in articles)
 
 
 def overload_the_shop():

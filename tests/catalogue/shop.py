@@ -34,7 +34,8 @@ class Payments(BaseHTTPRequestHandler):
     """Declines some charges, and drops the first reply of some others."""
 
     def do_POST(self):
-        charge, order, _ = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        charge, order = body["id"], body["order_id"]
         is_new = charge not in charges
         charges[charge] = (order, not charge.endswith("0"))
         if not (is_new and charge.endswith("1")):
@@ -172,11 +173,11 @@ def back_up():
 
 
 def export(name):
-    """The last event of each key, or `None` while stored messages wait."""
+    """The events of each key, or `None` while stored messages wait."""
     keys = [json.loads(line) for line in laptop.run(f"mesos keys export {name}", timeout=LONG).splitlines()]
     if any(key["inbox"] or key["outbox"] for key in keys):
         return None
-    return {key["key"]: key["events"][-1] for key in keys}
+    return {key["key"]: key["events"] for key in keys}
 
 
 def settled_orders(stack):
@@ -186,21 +187,25 @@ def settled_orders(stack):
         if any(export(f"{stack}/{name}") is None for name in ("cart", "stock")):
             return None
         orders = export(f"{stack}/order")
-        return orders and all(order["is_paid"] is not None for order in orders.values()) and orders
+        return orders and all(events[-1] in ("Paid", "Declined", "SoldOut") for events in orders.values()) and orders
 
-    orders = wait_for("the orders", finished, timeout=LONG, interval=3)
+    orders = {}
+    for order, events in wait_for("the orders", finished, timeout=LONG, interval=3).items():
+        orders[order] = {"items": [[item["article"], item["count"]] for item in events[0]["Placed"]], "status": events[-1]}
     expected = Counter(STOCK)
     for order in orders.values():
-        for article, count in order["items"] if order["is_paid"] else []:
+        for article, count in order["items"] if order["status"] == "Paid" else []:
             expected[article] -= count
-    assert wait_for("the stock", lambda: export(f"{stack}/stock")) == dict(expected)
+    for article, events in wait_for("the stock", lambda: export(f"{stack}/stock")).items():
+        assert sum(event.get("Added", 0) - event.get("Removed", 0) for event in events) == expected.pop(article), article
+    assert not expected
     return orders
 
 
 def test():
     global client
     for article, count in STOCK.items():
-        assert laptop.run(f"mesos call shop/stock/{article} Restock count={count}") == "0\n"
+        assert laptop.run(f"mesos call shop/stock/{article} Restock count={count}") == f"{count}\n"
     step("generate the client")
     (home / "openapi.json").write_text(laptop.run(f"curl -sSfk {bearer(token)} {THROUGH_MASTER}/openapi.json"))
     generate = "openapi-python-client generate --path openapi.json --meta none --output-path shop_api --fail-on-warning"
@@ -227,7 +232,7 @@ def test():
     orders = settled_orders("shop")
     assert {order: state["items"] for order, state in orders.items()} == {one["order"]: one["items"] for one in checkouts()}
     assert len(orders) == CHECKOUTS
-    charged = [(order, state["is_paid"]) for order, state in orders.items() if state["reserved"] == len(state["items"])]
+    charged = [(order, state["status"] == "Paid") for order, state in orders.items() if state["status"] != "SoldOut"]
     assert sorted(charges.values()) == sorted(charged)
     step(f"  {sum(paid for _, paid in charged)} paid, {len(charged)} charged, {CHECKOUTS - len(charged)} sold out")
 

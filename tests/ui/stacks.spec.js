@@ -332,7 +332,7 @@ test("a keyed stack shows its partitions, keys and actors, and takes calls", asy
     const partitions = page.locator(".card", { hasText: "Partitions of account" });
     // The leaders spread soon after the start, and a move puts the partition's actors to sleep.
     await expect(partitions.locator("td:nth-child(2)", { hasText: "node-0" })).toHaveCount(4, { timeout: 90_000 });
-    await promisify(execFile)(bank, ["bank/account", "deposit", key, "1"], { env });
+    await promisify(execFile)(bank, ["bank", "deposit", key, "1"], { env });
     await expect(partitions).toContainText("1 key ");
     await expect(partitions.locator(".badge.good")).toHaveCount(16);
     await checkLayout(page, "stack-partitions");

@@ -16,8 +16,8 @@ const HINT_AFTER: Duration = secs(10);
 
 const TEARDOWN_TIMEOUT: Duration = secs(2);
 
-const HINT: Key = Key("hint");
-const KILL: Key = Key("kill");
+const HINT: &str = "hint";
+const KILL: &str = "kill";
 
 pub(super) fn run(args: &ExecuteArgs, as_json: bool) -> Result<(), Failure> {
     let mut plan = args.plan(as_json).map_err(Failure::new)?;

@@ -119,7 +119,7 @@ async fn serve(cluster: &Embedded, args: &LocalArgs, as_json: bool) -> Result<()
     run_all_until_signal(&Vec::from_iter(nodes.cloned()), SHUTDOWN_TIMEOUT, async {
         for framework in &frameworks {
             // Any API request waits until the framework leads. After a crash, its old lease has to expire first.
-            framework.node.serve(Request::get(framework.kind.routes()[0])).await;
+            framework.node.handle_request(Request::get(framework.kind.routes()[0])).await;
         }
         tell(cluster, &frameworks, as_json)?;
         let failures = frameworks.iter().map(|Framework { kind, node, top }| async move {

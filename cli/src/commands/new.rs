@@ -165,9 +165,11 @@ fn actor_files(name: &str, sources: &Sources) -> Result<Files, Failure> {
         (format!("{name}.yaml"), include_str!("new/actors/stack.yaml.in").replace("{name}", name)),
         (".gitignore".to_owned(), "/journal\n/target\n".to_owned()),
     ];
-    for file in ["main.rs", "actors.rs", "client.rs", "tests.rs", "request.layout"] {
-        let text = sources.read(&format!("{ACTORS_EXAMPLE}/{file}"))?;
-        let text = text.replace("ping.request", &format!("{name}.request")).replace("/examples/ping/", "/src/");
+    for file in ["main.rs", "counter.rs", "pinger.rs", "client.rs", "tests.rs", "request.layout"] {
+        let mut text = sources.read(&format!("{ACTORS_EXAMPLE}/{file}"))?.replace("/examples/ping/", "/src/");
+        for wire_type in ["peers", "request"] {
+            text = text.replace(&format!("ping.{wire_type}"), &format!("{name}.{wire_type}"));
+        }
         files.push((format!("src/{file}"), text));
     }
     Ok(files)

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use libprocess::{Actor, Context, Exit, Key, Pid, os::process::Signal, time::secs};
+use libprocess::{Actor, Context, Exit, Pid, os::process::Signal, time::secs};
 use mesos_driver::{
     Driver, Event, Update,
     placement::{Available, Needs},
@@ -150,8 +150,8 @@ pub(super) struct Run {
     done: bool,
 }
 
-const EXPLAIN: Key = Key("explain");
-const GRACE_OVER: Key = Key("grace");
+const EXPLAIN: &str = "explain";
+const GRACE_OVER: &str = "grace";
 
 impl Actor for Run {
     type Args = Order;

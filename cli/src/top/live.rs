@@ -8,7 +8,7 @@ use std::{
 };
 
 use libprocess::{
-    Actor, Context, Exit, Key, Pid,
+    Actor, Context, Exit, Pid,
     http::{Reader, Request},
     os::blocking,
     time::secs,
@@ -140,7 +140,7 @@ impl Actor for Top {
         let terminal = Terminal::new(CrosstermBackend::new(io::stdout()))?;
         let mut top = Top { cluster, screen, terminal, before: None, asking: false, trace: None, traces: 0 };
         top.on_tick(ctx);
-        ctx.every(EVERY, Key("tick"), || Message::Tick);
+        ctx.every(EVERY, "tick", || Message::Tick);
         Ok(top)
     }
 

@@ -44,9 +44,9 @@ const SHUTDOWN_ACKNOWLEDGE_TIMEOUT: Duration = secs(1);
 const IDLE_TIMEOUT: Duration = secs(60);
 const READ_FILE_RETRY: Duration = secs(2);
 
-const REPORT: Key = Key("report");
-const READ_FILE: Key = Key("read file");
-const IDLE: Key = Key("idle");
+const REPORT: &str = "report";
+const READ_FILE: &str = "read file";
+const IDLE: &str = "idle";
 const ACKNOWLEDGE: &str = "acknowledge";
 
 #[derive(Debug)]

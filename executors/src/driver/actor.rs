@@ -24,7 +24,7 @@ const QUEUE_MAX: usize = 100_000;
 /// How long a repeated launch may still be in the network.
 const LATE_LAUNCH: Duration = secs(60);
 
-const DRAIN: Key = Key("drain");
+const DRAIN: &str = "drain";
 
 #[derive(Debug)]
 pub(crate) enum Message {
@@ -62,7 +62,7 @@ impl<M: From<Event> + Debug + Send + 'static> Actor for DriverActor<M> {
 
     async fn start((identity, environment, agent): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.port(Message::Agent);
-        ctx.every(RESEND_EVERY, Key("resend"), || Message::Resend);
+        ctx.every(RESEND_EVERY, "resend", || Message::Resend);
         let ids = (identity.framework_id, identity.executor_id, identity.container_id);
         Ok(DriverActor {
             session: Session::<Self>::new(ids, &environment, agent, || Message::Register, Message::AgentCapacity)?,
@@ -215,7 +215,7 @@ impl<M: From<Event> + Debug + Send + 'static> DriverActor<M> {
         if self.abandoned.is_none() {
             self.abandoned = Some(cause.clone());
             self.executor.post(Event::Shutdown.into(), ctx);
-            ctx.after(self.shutdown_grace_period, Key("shutdown"), Message::GiveUp(cause));
+            ctx.after(self.shutdown_grace_period, "shutdown", Message::GiveUp(cause));
         }
     }
 

@@ -33,8 +33,8 @@ use crate::{
 const LAUNCH_TIMEOUT: Duration = secs(60);
 const REAP_INTERVAL: Duration = secs(10);
 
-const IDLE: Key = Key("idle");
-const NEXT_RUN: Key = Key("next run");
+const IDLE: &str = "idle";
+const NEXT_RUN: &str = "next run";
 
 #[derive(Debug)]
 pub(super) enum Message {
@@ -111,7 +111,7 @@ impl Actor for ThermosExecutor {
     async fn start((driver, mut environment, host): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         let host = host.lock().take().ok_or_else(|| Exit::failed("the Thermos executor cannot restart"))?;
         environment.retain(|(name, _)| name != "MESOS_EXECUTOR_TYPE");
-        ctx.every(REAP_INTERVAL, Key("reap"), || Message::Reap);
+        ctx.every(REAP_INTERVAL, "reap", || Message::Reap);
         Ok(ThermosExecutor { driver, environment, host: host.into(), subscription: None, task: None })
     }
 

@@ -23,8 +23,8 @@ pub(super) const REQUEST_TIMEOUT: Duration = secs(1);
 /// Interval for checking whether all processes have exited after SIGTERM.
 const POLL_INTERVAL: Duration = millis(50);
 
-const ESCALATE: Key = Key("escalate");
-const DEADLINE: Key = Key("deadline");
+const ESCALATE: &str = "escalate";
+const DEADLINE: &str = "deadline";
 
 pub(super) struct ShutdownRequest {
     port: u16,

@@ -8,7 +8,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use libprocess::{
-    Actor, AskError, Context, Exit, Key, Node, Pid, Reply,
+    Actor, AskError, Context, Exit, Node, Pid, Reply,
     http::{Request, Response},
     internal::backoff,
     time::{millis, secs},
@@ -33,7 +33,7 @@ const LONG_RETRY: Duration = secs(60);
 /// The agent's limit for one read.
 pub const MAX_PIECE_BYTES: u64 = 65536;
 
-const READ: Key = Key("read");
+const READ: &str = "read";
 
 /// How a tail ended.
 #[derive(Clone, PartialEq, Eq, Debug)]

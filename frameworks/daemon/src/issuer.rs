@@ -22,15 +22,11 @@ pub const CERTIFICATE_LIFETIME: Duration = hours(730 * 24);
 pub const CLUSTER_AUTHORITY: &str = "cluster-authority";
 
 /// Sent by position, like the replies: add variants at the end, and change none.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "mesos.issuer", version = 1)]
 pub enum Request {
     Certificate { public_key: Vec<u8>, hostname: Option<String>, reply: Reply<Result<Signed, String>> },
     MasterKeys { reply: Reply<Result<MasterKeys, String>> },
-}
-
-impl Wire for Request {
-    const NAME: &'static str = "mesos.issuer";
-    const VERSION: u16 = 1;
 }
 
 #[derive(Debug, Serialize, Deserialize)]

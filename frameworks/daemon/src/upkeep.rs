@@ -9,7 +9,7 @@ use std::{
 
 use clap::Args;
 use libprocess::{
-    Actor, Context, Exit, Key, Node, Role,
+    Actor, Context, Exit, Node, Role,
     http::{Https, Request},
     internal::{NodeInternal, backoff},
     time::{hours, millis, mins, secs},
@@ -23,7 +23,7 @@ use super::{
     issuer::{self, CLUSTER_AUTHORITY, HostCertificate, dns_name},
 };
 
-const ROUND: Key = Key("round");
+const ROUND: &str = "round";
 /// The delay between rounds doubles from this value, so that a daemon that has just started catches up soon.
 const FIRST_DELAY: Duration = millis(250);
 const RENEWAL_INTERVAL: Duration = hours(24);

@@ -13,7 +13,7 @@ use crate::{
     upstream::{Body, Kind, Upstream, response_within},
 };
 
-const REFRESH: Key = Key("refresh");
+const REFRESH: &str = "refresh";
 /// A stream without heartbeats for this long is opened again.
 const MAX_SILENCE: Duration = secs(45);
 /// The longest time between snapshots after a failure, and while agents are awaited. No event reports an agent's return.

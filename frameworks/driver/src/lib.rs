@@ -54,8 +54,10 @@ pub use roles::RoleSet;
 /// The types that most frameworks use.
 pub mod prelude {
     pub use crate::{Driver, Event, Update};
+    #[allow(deprecated, reason = "released names must keep working")]
+    pub use libprocess::Key;
     pub use libprocess::{
-        Actor, Context, Exit, ExitNotice, Inspection, Key, Pid, Reply,
+        Actor, Context, Exit, ExitNotice, Inspection, Pid, Reply,
         time::{millis, mins, secs},
     };
     pub use mesos_protocol::constraints::OfferConstraints;

@@ -7,8 +7,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use libprocess::{
-    Actor, Address, CapacityNotice, Context, Exit, ExitNotice, Incarnation, Inspection, Key, Name, Outbox, Pid, Relation,
-    Sender,
+    Actor, Address, CapacityNotice, Context, Exit, ExitNotice, Incarnation, Inspection, Name, Outbox, Pid, Relation, Sender,
     internal::backoff,
     time::{mins, secs},
 };
@@ -61,11 +60,11 @@ const EVENTS_MAX: usize = 10_000;
 /// launches.
 const CALLS_MAX: usize = 10_000;
 
-const SUBSCRIBE: Key = Key("subscribe");
-const RETRY: Key = Key("retry");
-const BEAT: Key = Key("beat");
-const RECONCILE: Key = Key("reconcile");
-const FAREWELL: Key = Key("farewell");
+const SUBSCRIBE: &str = "subscribe";
+const RETRY: &str = "retry";
+const BEAT: &str = "beat";
+const RECONCILE: &str = "reconcile";
+const FAREWELL: &str = "farewell";
 
 #[derive(Debug)]
 pub(crate) enum Message {

@@ -134,7 +134,7 @@ impl Actor for Api {
         );
         ctx.route("/events/openapi.json", Access::Open, "Describes the API.", |_, reply| Message::Describe(reply));
         ctx.join_shutdown(Phase::StopAccepting, Message::StopAccepting);
-        ctx.after(secs(1), Key("file"), Message::ReadFile);
+        ctx.after(secs(1), "file", Message::ReadFile);
         Ok(Api { args, handlers, is_stopping: false })
     }
 
@@ -163,7 +163,7 @@ impl Actor for Api {
                 }
             }
             Message::FileRead(seeds) => {
-                ctx.after(secs(1), Key("file"), Message::ReadFile);
+                ctx.after(secs(1), "file", Message::ReadFile);
                 match seeds {
                     Ok(seeds) if seeds == self.args.seeds => {}
                     Ok(seeds) => {

@@ -45,7 +45,8 @@ impl Session {
     }
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "mesos.events.backend", version = 1)]
 pub(crate) enum ToBackend {
     /// Replies with the number of a topic's partitions.
     Partitions { id: u64, topic: String, create: bool, reply: Outcome<u32> },
@@ -72,32 +73,19 @@ pub(crate) struct Record {
     pub(crate) value: Blob,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "mesos.events.reader", version = 1)]
 pub(crate) enum ToReader {
     Read { offset: u64, max: usize, wait: Duration, reply: Outcome<Vec<Record>> },
     Acknowledge { offset: u64, reply: Outcome<()> },
     Dispose,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "mesos.events.writer", version = 1)]
 pub(crate) enum ToWriter {
     /// The records are numbered from `first`. With `acknowledge`, the reply waits until they and all before them are in Kafka.
     Write { first: u64, records: Vec<Blob>, acknowledge: bool, reply: Outcome<()> },
     /// Ends the session once its buffer is empty.
     Dispose,
-}
-
-impl Wire for ToBackend {
-    const NAME: &'static str = "mesos.events.backend";
-    const VERSION: u16 = 1;
-}
-
-impl Wire for ToReader {
-    const NAME: &'static str = "mesos.events.reader";
-    const VERSION: u16 = 1;
-}
-
-impl Wire for ToWriter {
-    const NAME: &'static str = "mesos.events.writer";
-    const VERSION: u16 = 1;
 }

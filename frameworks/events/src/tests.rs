@@ -285,12 +285,12 @@ fn only_key_holders_are_served_before_the_policy() {
         let node = &rig.apis[0];
         node.set_gate(Security::for_client());
         let allocate = || Request::post("/events/v1/allocate", &json!({ "topic": "orders", "mode": "write" }));
-        assert_eq!(node.serve(allocate()).await.status, 503);
-        assert_eq!(node.serve(Request::get("/events/ready")).await.status, 503);
+        assert_eq!(node.handle_request(allocate()).await.status, 503);
+        assert_eq!(node.handle_request(Request::get("/events/ready")).await.status, 503);
         rig.allocate("write").await;
 
         Security::of(node).set_policy(Default::default());
-        assert_eq!(node.serve(allocate()).await.status, 200);
-        assert_eq!(node.serve(Request::get("/events/ready")).await.status, 200);
+        assert_eq!(node.handle_request(allocate()).await.status, 200);
+        assert_eq!(node.handle_request(Request::get("/events/ready")).await.status, 200);
     });
 }

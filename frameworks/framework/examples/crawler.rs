@@ -15,22 +15,14 @@ const PAUSE: Duration = millis(100);
 const MAX_PAGES: usize = 10_000;
 
 /// A task's result: the page's links within its site, or why it could not be read.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "crawler.found", version = 1)]
 struct Found(Result<BTreeSet<String>, String>);
 
-impl Wire for Found {
-    const NAME: &'static str = "crawler.found";
-    const VERSION: u16 = 1;
-}
-
 /// An executor asks the scheduler how long to wait before its next request.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "crawler.take_turn", version = 1)]
 struct TakeTurn(Reply<Duration>);
-
-impl Wire for TakeTurn {
-    const NAME: &'static str = "crawler.take_turn";
-    const VERSION: u16 = 1;
-}
 
 struct Crawler {
     /// By URL. `None` until the page's task has ended.

@@ -119,11 +119,64 @@ impl Fetched {
     }
 }
 
+/// Why a request has no response. No message contains the request's URL, which may be a secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "the messages explain the fields")]
+pub enum FetchError {
+    /// The URL, the method or a certificate is invalid. Nothing was sent.
+    #[error("{cause}")]
+    Invalid { cause: String },
+    /// No connection could be made. Nothing was sent.
+    #[error("{cause}")]
+    Unreachable { cause: String },
+    /// The server may have handled the request.
+    #[error("{cause}")]
+    TimedOut { cause: String },
+    /// The connection broke. The server may have handled the request.
+    #[error("{cause}")]
+    Broken { cause: String },
+    /// The response's body broke off.
+    #[error("the response with status {status} broke off after {bytes} bytes: {cause}")]
+    Incomplete { status: u16, bytes: usize, cause: String },
+}
+
+impl FetchError {
+    fn invalid(error: impl std::error::Error) -> FetchError {
+        FetchError::Invalid { cause: root_cause(error) }
+    }
+
+    fn of_request(error: reqwest::Error) -> FetchError {
+        let error = error.without_url();
+        let cause = root_cause(&error);
+        if error.is_builder() {
+            FetchError::Invalid { cause }
+        } else if error.is_connect() {
+            FetchError::Unreachable { cause }
+        } else if error.is_timeout() {
+            FetchError::TimedOut { cause }
+        } else {
+            FetchError::Broken { cause }
+        }
+    }
+
+    /// Starts the message with the server's name.
+    fn at(mut self, server: &str) -> FetchError {
+        let (FetchError::Invalid { cause }
+        | FetchError::Unreachable { cause }
+        | FetchError::TimedOut { cause }
+        | FetchError::Broken { cause }
+        | FetchError::Incomplete { cause, .. }) = &mut self;
+        *cause = format!("{server}: {cause}");
+        self
+    }
+}
+
 /// Checks that `text` is an `http://` or `https://` URL.
-pub(crate) fn check_url(text: &str) -> Result<String, String> {
+pub(crate) fn check_url(text: &str) -> Result<String, FetchError> {
     match Url::parse(text) {
         Ok(url) if matches!(url.scheme(), "http" | "https") => Ok(text.to_owned()),
-        _ => Err("expected an http:// or https:// URL".to_owned()),
+        _ => Err(FetchError::Invalid { cause: "expected an http:// or https:// URL".to_owned() }),
     }
 }
 
@@ -149,8 +202,8 @@ impl Fetch {
     /// Sends the request from one of the framework's own actors. Callbacks use [`Step::fetch`](crate::Step::fetch).
     ///
     /// # Errors
-    /// No response arrived, or its body broke off. The message does not contain the URL, which may be a secret.
-    pub async fn send(self) -> Result<Fetched, String> {
+    /// No response arrived, or its body broke off.
+    pub async fn execute(self) -> Result<Fetched, FetchError> {
         let max_bytes = self.max_bytes;
         let accepts_partial_body = self.accepts_partial_body;
         let mut response = self.open().await?;
@@ -160,27 +213,31 @@ impl Fetch {
         response.read(max_bytes).await
     }
 
-    /// Like [`send`](Self::send), but leaves the body to the caller.
-    pub(crate) async fn open(mut self) -> Result<Opened, String> {
+    /// Like [`execute`](Self::execute), with the error as text.
+    pub async fn send(self) -> Result<Fetched, String> {
+        self.execute().await.map_err(|error| error.to_string())
+    }
+
+    /// Like [`execute`](Self::execute), but leaves the body to the caller.
+    pub(crate) async fn open(mut self) -> Result<Opened, FetchError> {
         match self.service.take() {
             Some(service) => service.open(self).await,
             None => self.open_with(&client(self.is_insecure, self.is_http2)?).await,
         }
     }
 
-    async fn open_with(&self, client: &Client) -> Result<Opened, String> {
-        let method = Method::from_bytes(self.method.as_bytes()).map_err(root_cause)?;
+    async fn open_with(&self, client: &Client) -> Result<Opened, FetchError> {
+        let method = Method::from_bytes(self.method.as_bytes()).map_err(FetchError::invalid)?;
         let mut request = client.request(method, &self.url).timeout(self.timeout);
         if let Some(body) = &self.body {
             request = request.header("content-type", self.content_type).json(body);
         }
-        let describe = |error: reqwest::Error| root_cause(error.without_url());
-        let response = request.send().await.map_err(describe)?;
+        let response = request.send().await.map_err(FetchError::of_request)?;
         let content_type = response.headers().get("content-type").and_then(|value| value.to_str().ok());
         Ok(Opened {
             status: response.status().as_u16(),
             content_type: content_type.unwrap_or_default().to_owned(),
-            body: response.bytes_stream().map_ok(Vec::from).map_err(describe).boxed(),
+            body: response.bytes_stream().map_ok(Vec::from).map_err(FetchError::of_request).boxed(),
         })
     }
 }
@@ -189,12 +246,12 @@ fn builder() -> ClientBuilder {
     mesos_http_client::builder(Proxy::None).redirect(Policy::none())
 }
 
-fn client(is_insecure: bool, is_http2: bool) -> Result<Client, String> {
-    static CLIENTS: [[OnceLock<Result<Client, String>>; 2]; 2] = [const { [const { OnceLock::new() }; 2] }; 2];
+fn client(is_insecure: bool, is_http2: bool) -> Result<Client, FetchError> {
+    static CLIENTS: [[OnceLock<Result<Client, FetchError>>; 2]; 2] = [const { [const { OnceLock::new() }; 2] }; 2];
     let build = || {
         let builder = builder().pool_max_idle_per_host(0);
         let builder = if is_http2 { builder.http2_prior_knowledge() } else { builder.http1_only() };
-        builder.tls_danger_accept_invalid_certs(is_insecure).build().map_err(root_cause)
+        builder.tls_danger_accept_invalid_certs(is_insecure).build().map_err(FetchError::invalid)
     };
     CLIENTS[usize::from(is_insecure)][usize::from(is_http2)].get_or_init(build).clone()
 }

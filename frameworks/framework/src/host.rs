@@ -27,7 +27,7 @@ use crate::{
     volumes::inventory::Listing,
 };
 
-const WAKE: Key = Key("wake");
+const WAKE: &str = "wake";
 /// Timers ignore changes of the wall clock, so it is read at least this often.
 const MAX_SLEEP: Duration = secs(1);
 /// Messages that may share one commit.
@@ -109,13 +109,13 @@ impl<F: Framework> Handle<F> {
         ctx: &mut Context<Host<F>>,
         callback: fn(&mut F, &Origin, M, &mut Step),
     ) -> Pid<M> {
-        ctx.after(secs(0), Key("admit"), Message(Input::AdmitTasks));
+        ctx.after(secs(0), "admit", Message(Input::AdmitTasks));
         let node = ctx.node();
         ctx.port_for(&libprocess::Role::ALL, move |sender, message| {
             let admitted = Origin::admit(&node, &F::DESCRIPTOR, sender);
             let change: Change<F> = Box::new(move |framework, step| match admitted {
                 Ok(origin) => callback(framework, &origin, message, step),
-                Err(why) => tracing::info!(target: "audit", protocol = M::NAME, why, "denied"),
+                Err(why) => tracing::info!(target: "audit", protocol = M::NAME, why = why.to_string(), "denied"),
             });
             Message(Input::Apply(Box::new(change)))
         })

@@ -25,7 +25,7 @@ use serde_json::Value;
 use crate::{
     Framework, Step,
     descriptor::Descriptor,
-    fetch::Fetch,
+    fetch::{Fetch, FetchError},
     history::{History, Retention},
     http::ApiError,
     offers::Demand,
@@ -52,7 +52,10 @@ pub use crate::{
         subscription::{RoleChange, Subscription, Work},
     },
     preview::instances::{Effect, Instance, Size},
-    replicas::found::{ActiveTasks, Found},
+    replicas::{
+        found::{ActiveTasks, Found},
+        homes::OtherPorts,
+    },
     sandbox::tail::{Excerpt, File, LastLines},
     ui::SHARED_ASSETS,
     workloads::listing::list_workloads,
@@ -74,7 +77,7 @@ pub mod inventory {
     pub use crate::volumes::inventory::*;
 }
 
-pub fn check_url(text: &str) -> Result<String, String> {
+pub fn check_url(text: &str) -> Result<String, FetchError> {
     crate::fetch::check_url(text)
 }
 
@@ -100,7 +103,7 @@ expose_methods! {
     }
 
     pub trait FetchInternal for Fetch {
-        fn open(self) -> impl Future<Output = Result<Opened, String>> + Send;
+        fn open(self) -> impl Future<Output = Result<Opened, FetchError>> + Send;
     }
 
     pub trait HistoryInternal for History<T> where [T: Serialize + DeserializeOwned] {
@@ -139,7 +142,7 @@ expose_methods! {
         fn stored_size(&self, step: &Step) -> usize;
         fn assigned_agent<'a>(&'a self, index: u32, step: &'a Step) -> Option<(&'a AgentId, &'a str)>;
         fn replace_unknown(&mut self, index: u32, ports: usize, step: &mut Step);
-        fn ports_of(unknown: &Unknown, ports: &[u16]) -> Result<Vec<u16>, String>;
+        fn ports_of(unknown: &Unknown, ports: &[u16]) -> Result<Vec<u16>, OtherPorts>;
         fn disband(&mut self, step: &mut Step);
         fn take_over(&mut self, index: u32, found: Found<'_>, active: &ActiveTasks<'_>, step: &mut Step) -> bool;
         fn has_failed(&self, index: u32) -> bool;

@@ -132,7 +132,7 @@
 mod autoscale;
 mod every_agent;
 pub(crate) mod found;
-mod homes;
+pub(crate) mod homes;
 mod launches;
 mod membership;
 mod plan;

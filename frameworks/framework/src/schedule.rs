@@ -35,28 +35,39 @@ pub struct Cron {
     zone: TimeZone,
 }
 
+#[derive(Debug, thiserror::Error)]
+enum InvalidCron {
+    #[error("it is longer than 4,096 bytes")]
+    TooLong,
+    #[error("{}", .0.to_string().trim_end_matches('.'))]
+    Syntax(CronError),
+    #[error("it matches no future date")]
+    NeverDue,
+}
+
 impl Cron {
     /// Parses five fields, with an optional leading one for seconds.
     ///
     /// # Errors
     /// The expression is invalid, or matches no time after `since`.
     pub fn parse(text: &str, zone: TimeZone, since: i64) -> Result<Cron, String> {
-        Cron::parse_with(CronParser::builder(), text, zone, since)
+        Cron::parse_with(CronParser::builder(), text, zone, since).map_err(|error| error.to_string())
     }
 
     /// Like [`parse`](Self::parse), for Quartz's form: seconds come first, Sunday is 1, and a year may follow.
     pub fn parse_quartz(text: &str, zone: TimeZone, since: i64) -> Result<Cron, String> {
-        Cron::parse_with(CronParser::builder().seconds(Seconds::Required).alternative_weekdays(true), text, zone, since)
+        let parser = CronParser::builder().seconds(Seconds::Required).alternative_weekdays(true);
+        Cron::parse_with(parser, text, zone, since).map_err(|error| error.to_string())
     }
 
-    fn parse_with(parser: CronParserBuilder, text: &str, zone: TimeZone, since: i64) -> Result<Cron, String> {
+    fn parse_with(parser: CronParserBuilder, text: &str, zone: TimeZone, since: i64) -> Result<Cron, InvalidCron> {
         if text.len() > MAX_EXPRESSION_BYTES {
-            return Err("it is longer than 4,096 bytes".into());
+            return Err(InvalidCron::TooLong);
         }
         let parser = parser.sloppy_ranges(true).fixed_time_rule(FixedTimeRule::NoWildcard).build();
-        let cron = parser.parse(text).map_err(|error| error.to_string().trim_end_matches('.').to_owned())?;
+        let cron = parser.parse(text).map_err(InvalidCron::Syntax)?;
         let expression = Cron { cron: Box::new(cron), zone };
-        expression.after(since).map(|_| expression).ok_or_else(|| "it matches no future date".into())
+        expression.after(since).map(|_| expression).ok_or(InvalidCron::NeverDue)
     }
 
     /// The first match later than `time`.

@@ -36,9 +36,9 @@ mod tests {
             blocking::wait(async {
                 let node = Node::builder().threads(1).start().await.unwrap();
                 serve(&node, &descriptor);
-                let page = String::from_utf8(node.serve(Request::get("/")).await.body).unwrap();
+                let page = String::from_utf8(node.handle_request(Request::get("/")).await.body).unwrap();
                 assert!(page.contains(&format!("src=\"/ui/{main}\"")), "{page}");
-                assert_eq!(node.serve(Request::get(&format!("/ui/{main}"))).await.status, 200);
+                assert_eq!(node.handle_request(Request::get(&format!("/ui/{main}"))).await.status, 200);
             });
         }
     }

@@ -136,7 +136,9 @@ impl<S: Sink> Watcher<S> {
         fetch.timeout = secs(WATCH_SECONDS + 30);
         let mut response = fetch.open().await.map_err(Exit::failed)?;
         if response.status != 200 {
-            return client::object(response.read(MAX_OBJECT_BYTES).await).map(|_| None).map_err(Exit::failed);
+            return client::object(response.read(MAX_OBJECT_BYTES).await.map_err(|error| error.to_string()))
+                .map(|_| None)
+                .map_err(Exit::failed);
         }
         self.sink.deliver(self.collection, vec![Change::Watching]).await?;
 

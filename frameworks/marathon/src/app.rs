@@ -182,7 +182,7 @@ impl Actor for AppActor {
             busy: false,
         };
         app.adopt_rules(true);
-        ctx.after(Duration::ZERO, Key("wake"), Message::Wake);
+        ctx.after(Duration::ZERO, "wake", Message::Wake);
         Ok(app)
     }
 
@@ -346,8 +346,8 @@ impl AppActor {
             self.effects.extend(take(&mut self.waiters).into_iter().map(Effect::Reply));
         }
         match [delay, refill, spread_wait].into_iter().filter(|wait| !wait.is_zero()).chain(deadline).min() {
-            Some(delay) => ctx.after(delay + millis(1), Key("wake"), Message::Wake),
-            None => ctx.cancel(Key("wake")),
+            Some(delay) => ctx.after(delay + millis(1), "wake", Message::Wake),
+            None => ctx.cancel("wake"),
         }
         self.committing = take(&mut self.effects);
         ctx.pipe(commit(self.shared.clone(), self.take_writes()), Message::Committed);

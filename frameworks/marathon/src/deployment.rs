@@ -106,7 +106,7 @@ impl Actor for Deployment {
 
     async fn start(deployment: Deployment, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         if let Some(deadline) = deployment.plan.record.deadline {
-            ctx.after(deadline.since(deployment.shared.now()), Key("deadline"), Message::TimedOut);
+            ctx.after(deadline.since(deployment.shared.now()), "deadline", Message::TimedOut);
         }
         ctx.without_deadline(|ctx| ctx.pipe(std::future::ready(0), Message::Begin));
         Ok(deployment)

@@ -115,7 +115,7 @@ impl Actor for Events {
     type Message = Message;
 
     async fn start((config, catalog, has_balancer): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.every(HEARTBEAT, Key("heartbeat"), || Message::Heartbeat);
+        ctx.every(HEARTBEAT, "heartbeat", || Message::Heartbeat);
         let epoch = format!("{:016x}-", ctx.random().bits());
         Ok(Events {
             epoch,

@@ -8,15 +8,11 @@ use libprocess::{prelude::*, time::hours};
 /// A restarted actor does not begin another round.
 static HAS_BEGUN: AtomicBool = AtomicBool::new(false);
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "deadlock.message", version = 1)]
 enum Message {
     Audit,
     Balance { password: String, reply: Reply<u64> },
-}
-
-impl Wire for Message {
-    const NAME: &'static str = "deadlock.message";
-    const VERSION: u16 = 1;
 }
 
 struct Account;
@@ -26,9 +22,9 @@ impl Actor for Account {
     type Message = Message;
 
     async fn start((): (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.serve();
+        ctx.accept_remote();
         ctx.join_group("accounts").await?;
-        ctx.after(millis(100), Key("audit"), Message::Audit);
+        ctx.after(millis(100), "audit", Message::Audit);
         Ok(Account)
     }
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use libprocess::{
-    http::{Authentication, Authenticator, Deciding, Principal, Request},
+    http::{Authentication, Authenticator, BoxedFuture, Principal, Request},
     internal::calls,
     prelude::*,
 };
@@ -59,7 +59,7 @@ impl Authenticator for CallTokens {
         "Bearer".to_owned()
     }
 
-    fn authenticate(&self, request: &Request) -> Deciding<Authentication> {
+    fn authenticate(&self, request: &Request) -> BoxedFuture<Authentication> {
         let tokens = self.0.clone();
         let is_call = request.path.strip_prefix(calls::ROUTE).is_some_and(|rest| rest.starts_with('/'));
         let given = request.headers.get("authorization").and_then(|value| value.split_once(' '));

@@ -26,7 +26,7 @@ fn take_request(file: &Path) -> io::Result<Option<String>> {
 }
 
 async fn sample(node: &Node, wanted: &str) -> io::Result<Sample> {
-    let response = node.serve(Request::get("/inspect/types")).await;
+    let response = node.handle_request(Request::get("/inspect/types")).await;
     let mut listing: serde_json::Value = serde_json::from_slice(&response.body)?;
     let mut types: BTreeMap<String, TypeStats> = serde_json::from_value(listing["types"].take())?;
     types.retain(|name, _| is_named(name, wanted));

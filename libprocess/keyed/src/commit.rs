@@ -11,6 +11,7 @@ use libprocess::{Durable, WireType, codec, internal::hosted, journal::JournalErr
 
 pub use self::refusal::{CommitError, CommitErrorKind};
 use crate::{
+    KeyedName,
     config::{MAX_KEY_BYTES, MAX_STORED_REPLY_BYTES},
     context::{Storage, convert, encode_stored, reminder_name, sealed::Sealed},
     errors::StoreError,
@@ -28,20 +29,20 @@ pub(crate) const MAX_SENDS: usize = 1024;
 ///
 /// ```
 /// # use libprocess::{Durable, prelude::*};
-/// # use libprocess_keyed::{Commit, CommitContext};
-/// # #[derive(Debug, Serialize, Deserialize)] enum Message { Credit(u64) }
-/// # impl Wire for Message { const NAME: &'static str = "message"; const VERSION: u16 = 1; }
-/// # #[derive(Serialize, Deserialize)] struct Debited(u64);
-/// # impl Wire for Debited { const NAME: &'static str = "event"; const VERSION: u16 = 1; }
+/// # use libprocess_keyed::{Commit, CommitContext, KeyedName};
+/// # #[derive(Debug, Serialize, Deserialize, Wire)] #[wire(name = "message", version = 1)] enum Message { Credit(u64) }
+/// # #[derive(Serialize, Deserialize, Wire)] #[wire(name = "event", version = 1)] struct Debited(u64);
+/// # const ACCOUNTS: KeyedName<Message> = KeyedName::new("account");
 /// # async fn example<A>(account: &mut A, ctx: &mut Context<A>, reply: Reply<bool>) -> Result<(), Exit>
 /// # where A: Durable<Event = Debited, Message = Message> {
-/// let transfer = Commit::new().event(Debited(30)).send("account", "bob", Message::Credit(30)).reply(reply, true);
+/// let transfer = Commit::new().event(Debited(30)).send_to(ACCOUNTS, "bob", Message::Credit(30)).reply(reply, true);
 /// ctx.commit(account, transfer).await?;
 /// # Ok(()) }
 /// ```
 #[must_use = "nothing is stored until it is passed to `ctx.commit`"]
 pub struct Commit<A: Durable> {
     events: Vec<A::Event>,
+    forgets: bool,
     parts: Parts,
 }
 
@@ -76,7 +77,7 @@ struct PendingReply {
 
 impl<A: Durable<Message: Wire>> Default for Commit<A> {
     fn default() -> Self {
-        Commit { events: Vec::new(), parts: Parts::default() }
+        Commit { events: Vec::new(), forgets: false, parts: Parts::default() }
     }
 }
 
@@ -92,10 +93,15 @@ impl<A: Durable<Message: Wire>> Commit<A> {
         self
     }
 
-    /// Adds a message to `key` of the keyed type `type_name`, which this program must start. It cannot hold a [`Reply`].
+    /// Adds a message to `key` of the keyed type `name`, which this program must start. It cannot hold a [`Reply`].
     ///
-    /// It is delivered until its handler succeeds, after this key's earlier messages to that key. The handler's first commit
-    /// or write of events also removes it, so it takes effect once.
+    /// The receiver gets it after this key's earlier messages, and gets it again if its handler fails or its host is lost. The
+    /// handler's first write deletes the message in the same step, so the message takes effect once.
+    pub fn send_to<M: Wire>(self, name: KeyedName<M>, key: impl AsRef<str>, message: M) -> Self {
+        self.send(name.as_str(), key, message)
+    }
+
+    /// Like [`Commit::send_to`], for a type whose name is a string. A wrong name or message then fails the commit.
     pub fn send<M: Wire>(mut self, type_name: &str, key: impl AsRef<str>, message: M) -> Self {
         match encode_stored(&message) {
             Ok(bytes) => self.parts.messages.push(StoredMessage {
@@ -109,7 +115,7 @@ impl<A: Durable<Message: Wire>> Commit<A> {
         self
     }
 
-    /// Sets a reminder, as [`KeyedContext::remind`](crate::KeyedContext::remind) does. Like a message of [`Commit::send`], it
+    /// Sets a reminder, as [`KeyedContext::remind`](crate::KeyedContext::remind) does. Like a message of [`Commit::send_to`], it
     /// takes effect once.
     pub fn remind(mut self, name: &str, delay: Duration, message: A::Message) -> Self {
         match (reminder_name(name), encode_stored(&message)) {
@@ -125,6 +131,16 @@ impl<A: Durable<Message: Wire>> Commit<A> {
             Ok(name) => self.parts.reminders.push(ReminderPart::Cancel { name }),
             Err(cause) => self.parts.fail(cause),
         }
+        self
+    }
+
+    /// Deletes all events and reminders of the key, so that it takes no space. The commit may have messages and a reply, but
+    /// it fails if it adds events or reminders.
+    ///
+    /// The actor keeps its old state until the handler returns, and then exits. The key's next message starts a new actor,
+    /// which recovers no events.
+    pub fn forget(mut self) -> Self {
+        self.forgets = true;
         self
     }
 
@@ -145,6 +161,10 @@ fn storable(reply: &impl Serialize) -> Option<Vec<u8>> {
 impl Parts {
     fn fail(&mut self, cause: StoreError) {
         self.error.get_or_insert(cause);
+    }
+
+    fn sets_reminder(&self) -> bool {
+        self.reminders.iter().any(|part| matches!(part, ReminderPart::Set { .. }))
     }
 
     fn set_reply(&mut self, reply: PendingReply) {
@@ -236,11 +256,20 @@ pub trait CommitContext<A: Durable>: Sealed {
 }
 
 impl<A: Durable<Message: Wire>> CommitContext<A> for Context<A> {
-    async fn commit(&mut self, actor: &mut A, Commit { events, mut parts }: Commit<A>) -> Result<(), JournalError> {
+    async fn commit(&mut self, actor: &mut A, commit: Commit<A>) -> Result<(), JournalError> {
+        let Commit { events, forgets, mut parts } = commit;
+        if forgets && (!events.is_empty() || parts.sets_reminder()) {
+            return Err(StoreError::ForgetsAndAdds.into());
+        }
         let storage = Storage::of(self)?;
         let effects = parts.take_effects(&storage).await?;
         let _attached = storage.attach(effects);
-        self.persist_all(actor, events).await?;
+        if forgets {
+            self.forget().await?;
+            self.exit(Exit::Normal);
+        } else {
+            self.persist_all(actor, events).await?;
+        }
         if let Some(send) = parts.reply.and_then(|reply| reply.send) {
             send();
         }

@@ -220,9 +220,19 @@ pub(crate) fn check_range<T: PartialOrd + Debug>(setting: &str, value: T, range:
 }
 
 /// A type's name is part of actors' names and of a path.
+pub(crate) const fn is_valid_name(name: &str) -> bool {
+    let mut rest = name.as_bytes();
+    while let [first, others @ ..] = rest {
+        if !first.is_ascii_alphanumeric() && !matches!(first, b'-' | b'_') {
+            return false;
+        }
+        rest = others;
+    }
+    matches!(name.len(), 1..=64)
+}
+
 pub(crate) fn check_name(name: &str) -> Result<(), Exit> {
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-    if (1..=64).contains(&name.len()) && name.bytes().all(is_allowed) {
+    if is_valid_name(name) {
         return Ok(());
     }
     Err(Exit::failed(format!("invalid name {name:?} for a keyed type; use up to 64 letters, digits, - and _")))

@@ -2,6 +2,7 @@
 
 use std::{
     any::Any,
+    io,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -243,7 +244,7 @@ impl Storage {
     }
 
     /// Waits until the key fits into the memory, which only reading it shows.
-    async fn read_events(&self) -> Result<Vec<Event>, JournalError> {
+    async fn read_events(&self) -> io::Result<Vec<Event>> {
         let Tenure { keyed, node, .. } = &*self.tenure;
         let budget = &keyed.budget;
         let began = node.clock().now();
@@ -301,7 +302,7 @@ impl Tenure {
 }
 
 impl History for Storage {
-    fn read(&self) -> BoxFuture<'_, Result<Vec<Event>, JournalError>> {
+    fn read(&self) -> BoxFuture<'_, io::Result<Vec<Event>>> {
         Box::pin(self.read_events())
     }
 
@@ -319,7 +320,7 @@ impl History for Storage {
         }
     }
 
-    fn write(&self, mut events: Vec<Vec<u8>>, kind: Write) -> BoxFuture<'_, Result<Written, JournalError>> {
+    fn write(&self, mut events: Vec<Vec<u8>>, kind: Write) -> BoxFuture<'_, io::Result<Written>> {
         Box::pin(async move {
             let keyed = &self.tenure.keyed;
             let common = keyed.overview.lock().common.event;

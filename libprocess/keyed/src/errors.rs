@@ -2,7 +2,12 @@
 
 use std::{io, sync::Arc};
 
-use libprocess::{WireType, codec::CodecError, internal::hosted, journal::JournalError};
+use libprocess::{
+    WireType,
+    codec::CodecError,
+    internal::{RoundTripError, hosted},
+    journal::JournalError,
+};
 
 use crate::{
     budget::Limit,
@@ -81,13 +86,16 @@ pub(crate) enum StoreError {
     WrongType { type_name: Arc<str>, expected: &'static WireType, given: &'static WireType },
     #[error("cannot encode the message: {0}")]
     Unencodable(CodecError),
-    /// With libprocess's explanation.
-    #[error("{0}")]
-    Undecodable(String),
+    #[error(transparent)]
+    Undecodable(RoundTripError),
     #[error("a reminder or a stored message cannot hold a Reply; use a message without one")]
     HoldsReply,
     #[error("a commit has at most one reply; send the others after it")]
     SecondReply,
+    #[error(
+        "a commit that forgets its key cannot add events or reminders; to reset the key instead, store an event for that"
+    )]
+    ForgetsAndAdds,
     /// With the conversion's explanation.
     #[error("cannot store {0:?} yet: {1}; upgrade all instances first")]
     Unconverted(&'static WireType, String),
@@ -129,12 +137,18 @@ impl StoreError {
 
 impl From<StoreError> for JournalError {
     fn from(error: StoreError) -> JournalError {
+        io::Error::from(error).into()
+    }
+}
+
+impl From<StoreError> for io::Error {
+    fn from(error: StoreError) -> io::Error {
         let kind = match error {
             StoreError::OutboxFull(_) | StoreError::Congested => io::ErrorKind::QuotaExceeded,
             StoreError::StorageFull { .. } => io::ErrorKind::StorageFull,
             StoreError::HistoryFull => hosted::HISTORY_FULL,
             _ => io::ErrorKind::Other,
         };
-        io::Error::new(kind, error).into()
+        io::Error::new(kind, error)
     }
 }

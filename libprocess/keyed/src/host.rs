@@ -143,7 +143,7 @@ impl Actor for Host {
         ctx.port(|_, request| Message::Request(request));
         ctx.join_group(host.peers.group.clone()).await?;
         ctx.join_shutdown(Phase::StopAccepting, Message::Stop);
-        ctx.every(POLL_INTERVAL, Key("tick"), || Message::Tick);
+        ctx.every(POLL_INTERVAL, "tick", || Message::Tick);
         Ok(host)
     }
 

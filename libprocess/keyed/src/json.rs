@@ -125,13 +125,9 @@ mod tests {
 
     type Fields = (f64, Option<Option<u128>>, String, BTreeMap<(u8, u8), ()>);
 
-    #[derive(Serialize, Deserialize)]
+    #[derive(Serialize, Deserialize, Wire)]
+    #[wire(name = "test.value", version = 1)]
     struct Value(Fields);
-
-    impl Wire for Value {
-        const NAME: &'static str = "test.value";
-        const VERSION: u16 = 1;
-    }
 
     proptest! {
         #[test]

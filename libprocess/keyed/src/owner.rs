@@ -267,7 +267,7 @@ impl Actor for Owner {
         ctx.port(|_, notice| Message::Congested(notice));
         ctx.port(|_, scan| Message::Scan(scan));
         hosted::hide_spans(ctx);
-        ctx.every(TICK_INTERVAL, Key("tick"), || Message::Tick);
+        ctx.every(TICK_INTERVAL, "tick", || Message::Tick);
         let mut owner = Owner {
             _counted: tenure.keyed.budget.owners.charge(1),
             outbox: Outbox::new(&tenure),

@@ -48,7 +48,8 @@ pub(crate) fn actor_name(name: &str, key: &str) -> String {
 }
 
 /// A message for a key's actor. The error `NoSuchActor` proves that it was not delivered.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.keyed.deliver", version = 1)]
 pub(crate) struct Deliver {
     pub(crate) epoch: u64,
     pub(crate) envelope: Envelope,
@@ -56,13 +57,9 @@ pub(crate) struct Deliver {
     pub(crate) reply: Reply<ByteBuf>,
 }
 
-impl Wire for Deliver {
-    const NAME: &'static str = "libprocess.keyed.deliver";
-    const VERSION: u16 = 1;
-}
-
 /// A request for a key that release 0.4.0 lacks. It is safe to repeat, which the error `NoSuchActor` asks for.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.keyed.deliver_extended", version = 1)]
 pub(crate) struct DeliverExtended {
     pub(crate) epoch: u64,
     pub(crate) envelope: Envelope,
@@ -70,11 +67,6 @@ pub(crate) struct DeliverExtended {
     /// The user whose HTTP request this is. It counts only if the sender has no principal of its own.
     pub(crate) on_behalf_of: String,
     pub(crate) reply: Reply<Verdict>,
-}
-
-impl Wire for DeliverExtended {
-    const NAME: &'static str = "libprocess.keyed.deliver_extended";
-    const VERSION: u16 = 1;
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -128,17 +120,13 @@ pub(crate) enum Cleared {
 
 /// Asks a host whether its files are free of what a partition has deleted up to a log index. The reply has its instance.
 /// Releases before 0.6.0 lack this protocol.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.keyed.rewrite", version = 1)]
 pub(crate) struct Rewrite {
     pub(crate) partition: u32,
     pub(crate) index: u64,
     pub(crate) may_start: bool,
     pub(crate) reply: Reply<(u32, RewriteStage)>,
-}
-
-impl Wire for Rewrite {
-    const NAME: &'static str = "libprocess.keyed.rewrite";
-    const VERSION: u16 = 1;
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -152,15 +140,11 @@ pub(crate) enum RewriteStage {
 }
 
 /// To all hosts of a type, about a key that has blocked a thread or crashed a process. Releases before 0.6.0 lack this protocol.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.keyed.parking", version = 1)]
 pub(crate) enum Parking {
     Park(Arc<str>, Reply<()>),
     Unpark(Arc<str>),
-}
-
-impl Wire for Parking {
-    const NAME: &'static str = "libprocess.keyed.parking";
-    const VERSION: u16 = 1;
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -171,13 +155,9 @@ pub(crate) struct KeyRange {
 }
 
 /// From the owner that serves a [`Control::List`] to each other one.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.keyed.scan", version = 1)]
 pub(crate) struct Scan(pub(crate) KeyRange, pub(crate) Reply<Result<KeyPage, String>>);
-
-impl Wire for Scan {
-    const NAME: &'static str = "libprocess.keyed.scan";
-    const VERSION: u16 = 1;
-}
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Verdict {
@@ -187,22 +167,14 @@ pub(crate) enum Verdict {
 }
 
 /// From one owner to another. The reply is the last serial that the receiver has stored from the sender.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.keyed.ship", version = 1)]
 pub(crate) struct Ship(pub(crate) Shipment, pub(crate) Reply<Result<u64, String>>);
 
-impl Wire for Ship {
-    const NAME: &'static str = "libprocess.keyed.ship";
-    const VERSION: u16 = 1;
-}
-
 /// From an owner to those that ship to it: their callers must send nothing new for this long. Release 0.5.0 lacks this protocol.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.keyed.congested", version = 1)]
 pub(crate) struct Congested(pub(crate) Duration);
-
-impl Wire for Congested {
-    const NAME: &'static str = "libprocess.keyed.congested";
-    const VERSION: u16 = 1;
-}
 
 /// The first stored messages that one partition has for another.
 #[derive(Debug, Serialize, Deserialize)]
@@ -230,7 +202,8 @@ pub(crate) struct Envelope {
     pub(crate) is_nested: bool,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.keyed.host", version = 1)]
 pub(crate) enum ToHost {
     Report(Reply<Report>),
     /// Has the formats in which the router can send messages, newest first.
@@ -239,19 +212,10 @@ pub(crate) enum ToHost {
     Export(u32, Reply<Result<ByteBuf, String>>),
 }
 
-impl Wire for ToHost {
-    const NAME: &'static str = "libprocess.keyed.host";
-    const VERSION: u16 = 1;
-}
-
 /// Asks a host how full its node's volume is. Release 0.4.0 lacks this protocol, and cannot keep partitions on disk.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.keyed.usage", version = 1)]
 pub(crate) struct GetUsage(pub(crate) Reply<Usage>);
-
-impl Wire for GetUsage {
-    const NAME: &'static str = "libprocess.keyed.usage";
-    const VERSION: u16 = 1;
-}
 
 /// In counted bytes, for all types.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -272,7 +236,8 @@ impl Usage {
 }
 
 /// From a backup to a partition's owner. The backup chooses the ids.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.keyed.export", version = 1)]
 pub(crate) enum ToExporter {
     Pull {
         export: u64,
@@ -293,11 +258,6 @@ pub(crate) enum ToExporter {
     End {
         export: u64,
     },
-}
-
-impl Wire for ToExporter {
-    const NAME: &'static str = "libprocess.keyed.export";
-    const VERSION: u16 = 1;
 }
 
 /// What a router learns from one instance.

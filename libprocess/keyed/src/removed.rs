@@ -54,6 +54,17 @@ pub(crate) struct Keeper {
     reading: Option<Reading>,
 }
 
+/// Why a removed type cannot be read for a backup. The coordinator gets it as text.
+#[derive(Debug, thiserror::Error)]
+enum KeeperError {
+    #[error("another backup is running")]
+    OtherBackup,
+    #[error(transparent)]
+    Disk(#[from] io::Error),
+    #[error(transparent)]
+    Source(#[from] source::SourceError),
+}
+
 struct Reading {
     id: u64,
     source: Source,
@@ -66,7 +77,7 @@ impl Actor for Keeper {
 
     async fn start(site: Site, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.port(|_, request| Message::Request(request));
-        ctx.every(CHECK_INTERVAL, Key("check"), || Message::Check);
+        ctx.every(CHECK_INTERVAL, "check", || Message::Check);
         let directory = site.config.lock().directory.clone();
         // The hosts report a failing disk.
         for entry in ctx.disk().list(&directory).await.unwrap_or_default() {
@@ -82,9 +93,11 @@ impl Actor for Keeper {
         match message {
             Message::Request(ToKeeper::List(reply)) => reply.send(self.list().await.map_err(|error| error.to_string())),
             Message::Request(ToKeeper::Open { id, name, partition, reply }) => {
-                reply.send(self.open(id, &name, partition, now).await);
+                reply.send(self.open(id, &name, partition, now).await.map_err(|error| error.to_string()));
             }
-            Message::Request(ToKeeper::Read { id, reply }) => reply.send(self.read(id, now).await),
+            Message::Request(ToKeeper::Read { id, reply }) => {
+                reply.send(self.read(id, now).await.map_err(|error| error.to_string()))
+            }
             Message::Request(ToKeeper::Delete { name, caller, reply }) => {
                 reply.send(self.record_deletion(&name, &caller).await.map_err(|error| error.to_string()));
                 self.check(now).await;
@@ -180,19 +193,19 @@ impl Keeper {
         Ok(())
     }
 
-    async fn open(&mut self, id: u64, name: &str, partition: u32, now: Duration) -> Result<Option<Opened>, String> {
+    async fn open(&mut self, id: u64, name: &str, partition: u32, now: Duration) -> Result<Option<Opened>, KeeperError> {
         self.reading = None;
-        let listing = self.list().await.map_err(|error| error.to_string())?;
+        let listing = self.list().await?;
         let Some(kept) = listing.removed.get(name) else { return Ok(None) };
         let opened = Source::open(&self.site.node, &self.directory.join(name), kept, partition).await;
-        let Some((source, opened)) = opened.map_err(|error| error.to_string())? else { return Ok(None) };
+        let Some((source, opened)) = opened? else { return Ok(None) };
         self.reading = Some(Reading { id, source, last_used: now });
         Ok(Some(opened))
     }
 
-    async fn read(&mut self, id: u64, now: Duration) -> Result<Record, String> {
-        let mut reading = self.reading.take_if(|reading| reading.id == id).ok_or("another backup is running")?;
-        let record = reading.source.next().await.map_err(|error| error.to_string())?;
+    async fn read(&mut self, id: u64, now: Duration) -> Result<Record, KeeperError> {
+        let mut reading = self.reading.take_if(|reading| reading.id == id).ok_or(KeeperError::OtherBackup)?;
+        let record = reading.source.next().await?;
         if !matches!(record, Record::End(_)) {
             self.reading = Some(Reading { last_used: now, ..reading });
         }

@@ -266,7 +266,7 @@ impl Router {
             Message::Retry => {
                 self.retry(now, ctx);
                 if !self.stalled.is_empty() {
-                    ctx.after(RETRY_INTERVAL, Key("retry"), Message::Retry);
+                    ctx.after(RETRY_INTERVAL, "retry", Message::Retry);
                 }
             }
             Message::Drain(reply) => self.draining = Some((reply, now + DRAIN_TIMEOUT)),
@@ -278,7 +278,7 @@ impl Router {
 
     fn accept(&mut self, call: Call, now: Duration, ctx: &mut Context<Self>) {
         if self.last_call.replace(now).is_none() {
-            ctx.every(POLL_INTERVAL, Key("poll"), || Message::Poll);
+            ctx.every(POLL_INTERVAL, "poll", || Message::Poll);
         }
         self.calls += 1;
         let key = call.envelope.key.clone();
@@ -332,7 +332,7 @@ impl Router {
 
     fn stall(&mut self, key: Arc<str>, ctx: &mut Context<Self>) {
         if self.stalled.is_empty() {
-            ctx.after(RETRY_INTERVAL, Key("retry"), Message::Retry);
+            ctx.after(RETRY_INTERVAL, "retry", Message::Retry);
         }
         self.stalled.replace(key);
     }
@@ -375,7 +375,7 @@ impl Router {
     fn poll(&mut self, now: Duration, ctx: &mut Context<Self>) {
         if self.lanes.is_empty() && self.last_call.is_none_or(|at| now >= at + IDLE_AFTER) {
             self.last_call = None;
-            return ctx.cancel(Key("poll"));
+            return ctx.cancel("poll");
         }
         self.routes.poll(ctx);
         // The transport takes much longer to give up on a silent node than its partitions take to elect another leader.

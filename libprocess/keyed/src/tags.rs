@@ -78,6 +78,7 @@ impl Delivery {
         let mut work = self.work.lock();
         match progress {
             Progress::Left(detour) => *work.count(detour) += 1,
+            Progress::Cancelled => work.piped -= 1,
             Progress::Resumed => work.is_running = true,
             Progress::Returned(detour) => {
                 *work.count(detour) -= 1;

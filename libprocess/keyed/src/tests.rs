@@ -9,6 +9,7 @@ mod chaos;
 mod commits;
 mod disk;
 mod erasure;
+mod forgetting;
 mod generated;
 mod life_cycle;
 mod parts;

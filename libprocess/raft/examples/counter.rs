@@ -14,13 +14,9 @@ use libprocess_raft::{Config, Replica, StateMachine};
 #[derive(Default)]
 struct Counter(u64);
 
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, Wire)]
+#[wire(name = "example.counter", version = 1)]
 struct Add(u64);
-
-impl Wire for Add {
-    const NAME: &'static str = "example.counter";
-    const VERSION: u16 = 1;
-}
 
 impl StateMachine for Counter {
     type Command = Add;

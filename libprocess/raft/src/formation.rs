@@ -122,8 +122,8 @@ impl Formation {
                     // A table takes long to copy, so the node joins with no entries, and the leader then has it install one.
                     return self.snapshot_of_new_state(Header { origin: image.header.origin, ..Header::default() }).await;
                 }
-                Ok(_) => self.report(conflict(&["this node", &from.to_string()])),
-                Err(cause) => self.report(format!("cannot download the snapshot of {from}: {cause}")),
+                Ok(_) => self.report(CannotForm::Conflict(vec!["this node".to_owned(), from.to_string()])),
+                Err(cause) => self.report(CannotForm::NoSnapshot { from: from.to_string(), cause: cause.to_string() }),
             }
             sleep(self.shared.config.heartbeat()).await;
             self.invitation.lock().take();
@@ -230,15 +230,19 @@ impl Formation {
     }
 
     /// Fails if the group must not start empty, and neither this node nor a peer that answers has anything to start it from.
-    fn check_state_exists(&self, found: &[(&str, Identity)], missing: &[String]) -> Result<(), String> {
+    fn check_state_exists(&self, found: &[(&str, Identity)], missing: &[String]) -> Result<(), CannotForm> {
         let Some(advice) = self.shared.config.missing_state else { return Ok(()) };
         if self.store.origin().is_some() || self.seed.is_some() || found.iter().any(|(_, peer)| holds_state(peer)) {
             return Ok(());
         }
-        Err(if missing.is_empty() { advice.to_owned() } else { format!("waiting for {}: {advice}", missing.join(", ")) })
+        if missing.is_empty() {
+            return Err(CannotForm::NoState { advice });
+        }
+        Err(CannotForm::StateMayBeAway { missing: missing.to_vec(), advice })
     }
 
-    fn report(&self, reason: String) {
+    fn report(&self, reason: CannotForm) {
+        let reason = reason.to_string();
         if self.shared.status.get().waiting_for.as_ref() != Some(&reason) {
             // An application that names the members also adds them, so the advice is not for its user.
             match self.shared.config.resolver {
@@ -254,9 +258,32 @@ fn holds_state(node: &Identity) -> bool {
     node.group.is_some() || node.seed.is_some()
 }
 
-fn conflict(holders: &[&str]) -> String {
-    let holders = holders.join(" and ");
-    format!("refusing to form a group: {holders} each hold their own state; keep one, and move the data of the others away")
+/// Why this node does not form the group now. Nodes are given by their addresses.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+enum CannotForm {
+    #[error("{advice}")]
+    NoState { advice: &'static str },
+    #[error("waiting for {}: {advice}", .missing.join(", "))]
+    StateMayBeAway { missing: Vec<String>, advice: &'static str },
+    #[error("{0} and {1} are the same node, or have copies of one directory; list each node once")]
+    Duplicate(String, String),
+    #[error(
+        "refusing to form a group: {} each hold their own state; keep one, and move the data of the others away",
+        .0.join(" and ")
+    )]
+    Conflict(Vec<String>),
+    #[error("this node ({0}) is not in its list of peers; waiting to be added")]
+    Unlisted(String),
+    #[error("this node ({0}) is not in its list of peers; it holds its own group: list it, or move its data away")]
+    UnlistedWithState(String),
+    #[error("waiting for {}; forming a group needs every listed member", .0.join(", "))]
+    Missing(Vec<String>),
+    #[error("waiting to join the group of {0}; its leader readmits a former member, and a new or removed one must be added")]
+    GroupExists(String),
+    #[error("waiting for {0} to form the group")]
+    OtherFounder(String),
+    #[error("cannot download the snapshot of {from}: {cause}")]
+    NoSnapshot { from: String, cause: String },
 }
 
 /// The members of the group that `me` is to form, or the reason to wait.
@@ -265,13 +292,11 @@ fn decide(
     held: Option<Origin>,
     found: &[(&str, Identity)],
     missing: &[String],
-) -> Result<Membership, String> {
+) -> Result<Membership, CannotForm> {
     let mut members = BTreeMap::new();
     for (address, peer) in found {
         if let Some(alias) = members.insert(peer.id, (*address).to_owned()) {
-            return Err(format!(
-                "{alias} and {address} are the same node, or have copies of one directory; list each node once"
-            ));
+            return Err(CannotForm::Duplicate(alias, (*address).to_owned()));
         }
     }
     let listed = members.contains_key(&me.id);
@@ -280,21 +305,20 @@ fn decide(
     let adopted = |seed| found.iter().any(|(_, peer)| peer.group.is_some() && peer.seed == Some(seed));
     let seeds = found.iter().filter_map(|(_, peer)| peer.seed).filter(|seed| !adopted(*seed)).count();
     if groups.len() + seeds > 1 || (held.is_some() && holders.len() > 1) {
-        return Err(conflict(&holders.iter().map(|(address, _)| *address).collect::<Vec<_>>()));
+        return Err(CannotForm::Conflict(holders.iter().map(|(address, _)| (*address).to_owned()).collect()));
     }
     if !listed && (missing.is_empty() || !groups.is_empty()) {
-        let remedy =
-            if held.is_some() { "it holds its own group: list it, or move its data away" } else { "waiting to be added" };
-        return Err(format!("this node ({}) is not in its list of peers; {remedy}", me.advertised));
+        let own = me.advertised.to_string();
+        return Err(if held.is_some() { CannotForm::UnlistedWithState(own) } else { CannotForm::Unlisted(own) });
     }
     if !missing.is_empty() && (held.is_some() || groups.is_empty()) {
-        return Err(format!("waiting for {}; forming a group needs every listed member", missing.join(", ")));
+        return Err(CannotForm::Missing(missing.to_vec()));
     }
     match holders.into_iter().max_by_key(|(_, peer)| peer.group).or(found.iter().min_by_key(|(_, peer)| peer.advertised)) {
-        Some((address, peer)) if peer.group.is_some() && held.is_none() => Err(format!(
-            "waiting to join the group of {address}; its leader readmits a former member, and a new or removed one must be added"
-        )),
-        Some((address, peer)) if peer.id != me.id => Err(format!("waiting for {address} to form the group")),
+        Some((address, peer)) if peer.group.is_some() && held.is_none() => {
+            Err(CannotForm::GroupExists((*address).to_owned()))
+        }
+        Some((address, peer)) if peer.id != me.id => Err(CannotForm::OtherFounder((*address).to_owned())),
         _ => Ok(Membership::of_voters(members)),
     }
 }

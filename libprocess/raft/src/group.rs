@@ -190,7 +190,7 @@ impl Group {
         match call {
             Call::Propose(command) => {
                 if self.shared.config.checks_commands {
-                    self.shared.machine.check(&command).map_err(Error::Refused)?;
+                    self.shared.machine.check(&command).map_err(|error| Error::Refused(error.to_string()))?;
                 }
                 while !self.store.admit_commands(self.shared.config.election_timeout / 2).await {
                     if self.shared.status.leading_term() != Some(term) {

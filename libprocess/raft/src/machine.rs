@@ -70,6 +70,15 @@ pub trait StateMachine: Default + Send + Sync + 'static {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SnapshotError {
+    /// The text of a [`StateMachine`].
+    #[error("{0}")]
+    Application(String),
+    #[error(transparent)]
+    Conversion(#[from] codec::CodecError),
+}
+
 /// Puts a decoded state in place, and returns the old one.
 type Swap = Box<dyn FnOnce() -> Box<dyn Send> + Send>;
 
@@ -80,10 +89,10 @@ pub(crate) trait Machine: Send + Sync {
     fn await_readers(&self) -> bool;
     fn apply(&self, command: &Command) -> Result<Box<dyn Any + Send>, codec::CodecError>;
     /// Fails for a proposed command that [`apply`](Self::apply) could not decode, which would stop every replica for good.
-    fn check(&self, command: &Command) -> Result<(), String>;
+    fn check(&self, command: &Command) -> Result<(), libprocess::internal::RoundTripError>;
     fn snapshot(&self) -> Result<Vec<u8>, String>;
-    fn decode(self: Arc<Self>, snapshot: &[u8]) -> Result<Swap, String>;
-    fn decode_summary(self: Arc<Self>, summary: &[u8]) -> Result<Swap, String>;
+    fn decode(self: Arc<Self>, snapshot: &[u8]) -> Result<Swap, SnapshotError>;
+    fn decode_summary(self: Arc<Self>, summary: &[u8]) -> Result<Swap, SnapshotError>;
     /// Does nothing if the state has no table.
     fn with_table(&self, access: &mut dyn FnMut(&mut Table));
 }
@@ -106,7 +115,7 @@ impl<S: StateMachine> Machine for RwLock<S> {
         Ok(Box::new(self.write().apply(command)))
     }
 
-    fn check(&self, command: &Command) -> Result<(), String> {
+    fn check(&self, command: &Command) -> Result<(), libprocess::internal::RoundTripError> {
         libprocess::internal::check_round_trip::<S::Command>(&command.bytes)
     }
 
@@ -114,12 +123,12 @@ impl<S: StateMachine> Machine for RwLock<S> {
         self.read().snapshot()
     }
 
-    fn decode(self: Arc<Self>, snapshot: &[u8]) -> Result<Swap, String> {
-        Ok(swap_in(self, S::restore(snapshot)?))
+    fn decode(self: Arc<Self>, snapshot: &[u8]) -> Result<Swap, SnapshotError> {
+        Ok(swap_in(self, S::restore(snapshot).map_err(SnapshotError::Application)?))
     }
 
-    fn decode_summary(self: Arc<Self>, summary: &[u8]) -> Result<Swap, String> {
-        Ok(swap_in(self, S::restore_summary(summary)?))
+    fn decode_summary(self: Arc<Self>, summary: &[u8]) -> Result<Swap, SnapshotError> {
+        Ok(swap_in(self, S::restore_summary(summary).map_err(SnapshotError::Application)?))
     }
 
     fn with_table(&self, access: &mut dyn FnMut(&mut Table)) {
@@ -264,13 +273,13 @@ impl Applier {
         }
     }
 
-    async fn decode(&self, image: Image) -> io::Result<Result<Swap, String>> {
+    async fn decode(&self, image: Image) -> io::Result<Result<Swap, SnapshotError>> {
         let machine = self.machine.clone();
         let is_table = self.store.is_table(&image.header);
         let decode = move || match machine.types().snapshot {
             _ if is_table => machine.decode_summary(image.state()),
             Some(wire) => {
-                let state = wire.transcode(image.header.schema.version, image.state()).map_err(|error| error.to_string())?;
+                let state = wire.transcode(image.header.schema.version, image.state())?;
                 machine.decode(&state)
             }
             None => machine.decode(image.state()),

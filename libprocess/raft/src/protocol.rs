@@ -11,7 +11,8 @@ use crate::{
     types::{Entry, LogId, Origin, Schema, Vote},
 };
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.raft", version = 1)]
 pub(crate) enum Rpc {
     Identify(Reply<Identity>),
     /// Reads part of the snapshot file.
@@ -28,28 +29,15 @@ pub(crate) enum Rpc {
     },
 }
 
-impl Wire for Rpc {
-    const NAME: &'static str = "libprocess.raft";
-    const VERSION: u16 = 1;
-}
-
 /// Asks for the text of the layouts of a replica's commands and snapshots. Releases before 0.4.0 lack this protocol.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.raft.layouts", version = 1)]
 pub(crate) struct GetLayouts(pub(crate) Reply<String>);
 
-impl Wire for GetLayouts {
-    const NAME: &'static str = "libprocess.raft.layouts";
-    const VERSION: u16 = 1;
-}
-
 /// Asks for a digest of the state at the next membership entry. Releases before 0.5.0 lack this protocol.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.raft.digest", version = 1)]
 pub(crate) struct GetDigest(pub(crate) Reply<Digest>);
-
-impl Wire for GetDigest {
-    const NAME: &'static str = "libprocess.raft.digest";
-    const VERSION: u16 = 1;
-}
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Digest {
@@ -61,15 +49,11 @@ pub(crate) struct Digest {
 }
 
 /// Like [`GetDigest`], but also for some rows of the table, from a key on. Releases before 0.6.0 lack this protocol.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.raft.table_digest", version = 1)]
 pub(crate) struct GetTableDigest {
     pub(crate) start: ByteBuf,
     pub(crate) reply: Reply<TableDigest>,
-}
-
-impl Wire for GetTableDigest {
-    const NAME: &'static str = "libprocess.raft.table_digest";
-    const VERSION: u16 = 1;
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -80,15 +64,11 @@ pub(crate) struct TableDigest {
 }
 
 /// Copies a replica's table. The member that copies chooses the id. Releases before 0.5.0 lack this protocol.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.raft.table", version = 1)]
 pub(crate) enum CopyTable {
     Pull { id: u64, is_first: bool, reply: Reply<Result<Pulled, Rejection>> },
     End { id: u64 },
-}
-
-impl Wire for CopyTable {
-    const NAME: &'static str = "libprocess.raft.table";
-    const VERSION: u16 = 1;
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -24,7 +24,7 @@ use serde_bytes::ByteBuf;
 use self::export::Exports;
 pub use self::{
     budget::{Budget, Charge, Pool},
-    export::{Batch, Export},
+    export::{Batch, Export, ExportError},
     space::{Erasure, Space},
 };
 use crate::storage::{Base, Image};
@@ -282,7 +282,7 @@ impl Table {
     }
 
     /// The rest of a copy of the rows as they are now. `export` must have completed once. It is not affected.
-    pub fn capture(&self, export: &Export) -> Result<Export, String> {
+    pub fn capture(&self, export: &Export) -> Result<Export, ExportError> {
         export.fork(self.frozen.iter().cloned().chain([Arc::new(self.active.clone())]))
     }
 

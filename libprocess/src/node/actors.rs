@@ -2,14 +2,16 @@
 
 use super::{ConnectError, Node};
 use crate::{
-    actor::{
-        Actor, Exit,
-        lifecycle::{Watcher, watch},
-        spawn::Spawn,
-    },
-    mailbox::{Control, Mark},
     node::builder::Builder,
-    supervisor::{Shutdown, SupervisorBuilder, end_and_wait},
+    runtime::{
+        actor::{
+            Actor, Exit,
+            lifecycle::{Watcher, watch},
+            spawn::Spawn,
+        },
+        mailbox::{Control, Mark},
+        supervisor::{Shutdown, SupervisorBuilder, end_and_wait},
+    },
 };
 use libprocess_wire::{Address, AskError, Name, Pid, Route, Wire};
 use std::{any::TypeId, fmt::Debug, sync::Arc, time::Duration};
@@ -17,8 +19,7 @@ use std::{any::TypeId, fmt::Debug, sync::Arc, time::Duration};
 /// # Starting actors
 /// ```
 /// # use libprocess::prelude::*;
-/// # #[derive(Debug, Clone, Serialize, Deserialize)] struct Order;
-/// # impl Wire for Order { const NAME: &'static str = "order"; const VERSION: u16 = 1; }
+/// # #[derive(Debug, Clone, Serialize, Deserialize, Wire)] #[wire(name = "order", version = 1)] struct Order;
 /// # async fn example<Shop: Actor<Args = (), Message = Order>>(node: Node) -> Result<(), Exit> {
 /// let node = Node::builder().start().await?;
 /// let supervisor = node.supervisor("top").start().await?;
@@ -46,8 +47,7 @@ impl Node {
 /// # Finding actors
 /// ```
 /// # use libprocess::prelude::*;
-/// # #[derive(Debug, Clone, Serialize, Deserialize)] struct Order;
-/// # impl Wire for Order { const NAME: &'static str = "order"; const VERSION: u16 = 1; }
+/// # #[derive(Debug, Clone, Serialize, Deserialize, Wire)] #[wire(name = "order", version = 1)] struct Order;
 /// # async fn example(node: Node) -> Result<(), Exit> {
 /// let local = node.find::<Order>("shop");
 /// let remote = node.connect::<Order>("shop@10.0.0.2:5050").await?;
@@ -98,8 +98,7 @@ impl Node {
 /// # Stopping actors
 /// ```
 /// # use libprocess::prelude::*;
-/// # #[derive(Debug, Clone, Serialize, Deserialize)] struct Order;
-/// # impl Wire for Order { const NAME: &'static str = "order"; const VERSION: u16 = 1; }
+/// # #[derive(Debug, Clone, Serialize, Deserialize, Wire)] #[wire(name = "order", version = 1)] struct Order;
 /// # async fn example<Shop: Actor<Args = (), Message = Order>>(node: Node) -> Result<(), Exit> {
 /// let shop = node.spawn::<Shop>("shop", ()).await?;
 /// node.stop(&shop, secs(5)).await;
@@ -108,7 +107,7 @@ impl Node {
 impl Node {
     /// Stops a local actor and waits for its exit. Kills it after `timeout`.
     pub async fn stop<M: 'static>(&self, pid: &Pid<M>, timeout: Duration) {
-        if let Some((slot, counter)) = crate::actor::context::local(&pid.erase()) {
+        if let Some((slot, counter)) = crate::runtime::actor::context::local(&pid.erase()) {
             let _ = end_and_wait(&self.core, &slot, counter, Shutdown::Within(timeout)).await;
         }
     }
@@ -117,7 +116,7 @@ impl Node {
     /// [requests](crate::Context::request). It keeps handling messages while it waits for those replies. Piped futures and
     /// stashed messages are not awaited.
     pub fn finish<M: 'static>(&self, pid: &Pid<M>) {
-        if let Some((slot, counter)) = crate::actor::context::local(&pid.erase()) {
+        if let Some((slot, counter)) = crate::runtime::actor::context::local(&pid.erase()) {
             // An error means that the incarnation has already exited.
             let _over = slot.mark(counter, Mark::Stop(Exit::Shutdown));
         }
@@ -125,7 +124,7 @@ impl Node {
 
     /// Kills a local actor without calling its `stop`.
     pub fn kill<M: 'static>(&self, pid: &Pid<M>) {
-        if let Some((slot, counter)) = crate::actor::context::local(&pid.erase()) {
+        if let Some((slot, counter)) = crate::runtime::actor::context::local(&pid.erase()) {
             slot.kill(counter);
         }
     }
@@ -134,7 +133,7 @@ impl Node {
     pub async fn wait_for_exit<M: 'static>(&self, pid: &Pid<M>) -> Exit {
         let pid = pid.erase();
         let (watcher, ended) = Watcher::outside();
-        match crate::actor::context::local(&pid) {
+        match crate::runtime::actor::context::local(&pid) {
             Some((slot, counter)) => {
                 if watch(&slot, counter, watcher).is_err() {
                     return Exit::NoSuchActor;
@@ -148,6 +147,7 @@ impl Node {
     /// Suspends or resumes a local actor.
     pub fn suspend<M: 'static>(&self, pid: &Pid<M>, suspended: bool) -> bool {
         let control = if suspended { Control::Suspend } else { Control::Resume };
-        crate::actor::context::local(&pid.erase()).is_some_and(|(slot, counter)| slot.control(counter, control).is_ok())
+        crate::runtime::actor::context::local(&pid.erase())
+            .is_some_and(|(slot, counter)| slot.control(counter, control).is_ok())
     }
 }

@@ -5,23 +5,30 @@ use std::{collections::BTreeMap, io, net::SocketAddr, path::PathBuf, sync::Arc, 
 use futures_util::future::BoxFuture;
 
 use crate::{
-    advice::Tool,
-    engine::{
-        threads::{Idling, SharedThread, Threads, cores},
-        time_slice::Slice,
+    cluster::membership::Seed,
+    management::{
+        http::{self, RateLimit, routes::AnonymousAccess},
+        identity::{self, Identity, JoinToken, Stored},
     },
-    http::{self, RateLimit, routes::AnonymousAccess},
-    identity::{self, Identity, JoinToken, Stored},
-    keys::{ClusterKey, ExecutorCredential},
-    membership::Seed,
-    node::{Node, NodeCore, Options, Parts, role::Role},
-    transport::{
-        bind::{Bound, adopt, anywhere, bind},
-        interval::IntervalRole,
-        network::{Network, Settings},
-        quic::{ProbeSockets, Quic, Sockets, relayed::ClientPath},
-        renewal,
-        tls::{self, Trust},
+    network::{
+        keys::{ClusterKey, ExecutorCredential},
+        transport::{
+            bind::{Bound, adopt, anywhere, bind},
+            interval::IntervalRole,
+            network::{Network, Settings},
+            quic::{ProbeSockets, Quic, Sockets, relayed::ClientPath},
+            renewal,
+            tls::{self, Trust},
+        },
+    },
+    node::{Node, NodeCore, Options, Parts},
+    runtime::{
+        advice::Tool,
+        engine::{
+            threads::{Idling, SharedThread, Threads, cores},
+            time_slice::Slice,
+        },
+        role::Role,
     },
 };
 
@@ -31,10 +38,11 @@ const SNAPSHOT_LIMIT: &str = "LIBPROCESS_METRICS_SNAPSHOT_ENDPOINT_RATE_LIMIT";
 /// The most I/O threads that a master starts by default. The first receives all datagrams, which limits what more can add.
 const IO_THREADS_MAX: usize = 8;
 
-fn snapshot_limit(text: &str) -> Result<Option<RateLimit>, String> {
+fn snapshot_limit(text: &str) -> io::Result<Option<RateLimit>> {
+    let invalid = |why| io::Error::new(io::ErrorKind::InvalidInput, format!("invalid {SNAPSHOT_LIMIT}: {why}"));
     match text.trim() {
         "" => Ok(None),
-        text => text.parse().map(Some).map_err(|why| format!("invalid {SNAPSHOT_LIMIT}: {why}")),
+        text => text.parse().map(Some).map_err(invalid),
     }
 }
 
@@ -367,8 +375,7 @@ impl Builder {
             if !self.snapshots_set
                 && let Ok(text) = std::env::var(SNAPSHOT_LIMIT)
             {
-                self.http.snapshots =
-                    snapshot_limit(&text).map_err(|why| io::Error::new(io::ErrorKind::InvalidInput, why))?;
+                self.http.snapshots = snapshot_limit(&text)?;
             }
             let bound = match self.socket.take() {
                 Some(socket) => Some(adopt(socket, self.advertise)?),
@@ -406,13 +413,13 @@ impl Builder {
             self.http.runs_task = self.identity.is_task && !self.minimal;
             let leave = {
                 let threads = threads.clone();
-                Box::new(move |worker: &crate::engine::Worker| threads.leave(worker))
+                Box::new(move |worker: &crate::runtime::engine::Worker| threads.leave(worker))
             };
             let parts = Parts {
                 role,
                 clock: threads.clock().clone(),
                 engine: threads.clone(),
-                disk: Arc::new(crate::os::files::RealDisk::default()),
+                disk: Arc::new(crate::runtime::os::files::RealDisk::default()),
                 options: self.options,
                 leave,
             };
@@ -525,8 +532,8 @@ mod tests {
 
     #[test]
     fn the_limit_of_snapshots_is_read_as_mesos_writes_it() {
-        assert_eq!(snapshot_limit(" "), Ok(None));
-        assert_eq!(snapshot_limit("5/1secs"), Ok(Some(RateLimit { count: 5, period: Duration::from_secs(1) })));
-        assert!(snapshot_limit("often").unwrap_err().contains(SNAPSHOT_LIMIT));
+        assert_eq!(snapshot_limit(" ").unwrap(), None);
+        assert_eq!(snapshot_limit("5/1secs").unwrap(), Some(RateLimit { count: 5, period: Duration::from_secs(1) }));
+        assert!(snapshot_limit("often").unwrap_err().to_string().contains(SNAPSHOT_LIMIT));
     }
 }

@@ -17,19 +17,23 @@ use libprocess_wire::{
     Runtime, Scope, Term, TimerKey, Token, Wire, internal::WireTypeInternal, with_scope,
 };
 
-use super::{Exits, Ports, ShutdownState, sender};
+use super::{Exits, Ports, ShutdownState};
 use crate::{
-    actor::{
-        Exit, ExitNotice, Relation,
-        lifecycle::{Watcher, linked_as},
-        message_context,
+    network::transport::Transport,
+    node::{cancellations, dead_letters::DeadLetters, pending_requests::Pending, registry::Registry},
+    runtime::{
+        actor::{
+            Exit, ExitNotice, Relation,
+            lifecycle::{Watcher, linked_as},
+            message_context,
+        },
+        current,
+        engine::{ClockSource, Engine, Fire, Worker, time_slice::Slice},
+        mailbox::AnySlot,
+        observers::preview::VariantNames,
+        os::files::Disk,
+        role::Role,
     },
-    engine::{ClockSource, Engine, Fire, Worker, time_slice::Slice},
-    inspect::preview::VariantNames,
-    mailbox::AnySlot,
-    node::{cancellations, dead_letters::DeadLetters, pending_requests::Pending, registry::Registry, role::Role},
-    os::files::Disk,
-    transport::Transport,
 };
 
 /// Life cycle hooks for the endpoint layer, so that the core does not depend on it.
@@ -54,27 +58,27 @@ pub(crate) struct NodeCore {
     pub(crate) dead_letters: DeadLetters,
     pub(crate) exits: Exits,
     pub(crate) restarts: super::restarts::Restarts,
-    pub(crate) type_totals: crate::inspect::types::TypeTotals,
+    pub(crate) type_totals: crate::management::inspect::types::TypeTotals,
     pub(crate) variants: VariantNames,
-    pub(crate) observers: crate::inspect::observers::Observers,
+    pub(crate) observers: crate::runtime::observers::Observers,
     pub(crate) remote_senders: crate::node::remote_senders::RemoteSenders,
     pub(crate) pending: Pending,
     /// Requests that remote callers have cancelled.
     pub(crate) cancellations: crate::node::cancellations::Cancellations,
     /// Members, names and groups of the cluster.
-    pub(crate) directory: crate::membership::directory::Directory,
-    pub(crate) conditions: crate::conditions::Table,
-    pub(crate) metrics: crate::metrics::Metrics,
+    pub(crate) directory: crate::cluster::membership::directory::Directory,
+    pub(crate) conditions: crate::management::conditions::Table,
+    pub(crate) metrics: crate::runtime::metrics::Metrics,
     pub(crate) unanswered: AtomicU64,
     /// Number of requests dropped because their callers had given up.
     pub(crate) given_up: AtomicU64,
     /// Peers that were refused.
-    pub(crate) refusals: crate::transport::refusals::Refusals,
+    pub(crate) refusals: crate::network::transport::refusals::Refusals,
     /// Signs executor certificates.
-    pub(crate) issuer: parking_lot::Mutex<Option<Arc<crate::transport::tls::Issuer>>>,
+    pub(crate) issuer: parking_lot::Mutex<Option<Arc<crate::network::transport::tls::Issuer>>>,
     /// Set when the node is bound to real sockets.
-    pub(crate) identity: OnceLock<Arc<crate::identity::Identity>>,
-    pub(crate) task_peers: crate::identity::tasks::TaskPeers,
+    pub(crate) identity: OnceLock<Arc<crate::management::identity::Identity>>,
+    pub(crate) task_peers: crate::management::identity::tasks::TaskPeers,
     address: OnceLock<SocketAddr>,
     transport: OnceLock<Arc<dyn Transport>>,
     counter: AtomicU64,
@@ -118,8 +122,8 @@ impl NodeCore {
     pub(crate) fn new(parts: Parts) -> Arc<NodeCore> {
         let Parts { role, clock, engine, disk, options, leave } = parts;
         let Options { capacity, slice, when_idle, ends_with_top } = options;
-        crate::panics::install_hook();
-        libprocess_wire::internal::waits::set_recorder(crate::actor::awaited::record_for_route);
+        crate::runtime::panics::install_hook();
+        libprocess_wire::internal::waits::set_recorder(crate::runtime::actor::awaited::record_for_route);
         libprocess_wire::WireType::set_logger(|warning| tracing::warn!("{warning}"));
         libprocess_wire::internal::observe_replies(message_context::on_reply);
         let incarnation = engine.random();
@@ -136,16 +140,16 @@ impl NodeCore {
             restarts: Default::default(),
             type_totals: Default::default(),
             variants: VariantNames::default(),
-            observers: crate::inspect::observers::Observers::new(simulated),
+            observers: crate::runtime::observers::Observers::new(simulated),
             remote_senders: crate::node::remote_senders::RemoteSenders::default(),
             pending: Pending::default(),
             cancellations: crate::node::cancellations::Cancellations::default(),
-            directory: crate::membership::directory::Directory::default(),
+            directory: crate::cluster::membership::directory::Directory::default(),
             conditions: Default::default(),
-            metrics: crate::metrics::Metrics::default(),
+            metrics: crate::runtime::metrics::Metrics::default(),
             unanswered: AtomicU64::new(0),
             given_up: AtomicU64::new(0),
-            refusals: crate::transport::refusals::Refusals::new(clock.clone()),
+            refusals: crate::network::transport::refusals::Refusals::new(clock.clone()),
             issuer: parking_lot::Mutex::default(),
             identity: OnceLock::new(),
             task_peers: Default::default(),
@@ -330,14 +334,14 @@ impl Runtime for NodeCore {
     }
 
     fn arm(&self, at: Duration, waker: Waker) -> TimerKey {
-        sender::with_worker(|here| match here.filter(|worker| self.has_worker(worker)) {
+        current::with_worker(|here| match here.filter(|worker| self.has_worker(worker)) {
             Some(worker) => worker.arm_here(at, Fire::Wake(waker)),
             None => self.engine.main_worker().arm(at, Fire::Wake(waker)),
         })
     }
 
     fn disarm(&self, key: TimerKey) {
-        sender::with_worker(|here| match here.filter(|worker| worker.index == key.home && self.has_worker(worker)) {
+        current::with_worker(|here| match here.filter(|worker| worker.index == key.home && self.has_worker(worker)) {
             Some(worker) => worker.disarm(key),
             None => {
                 if let Some(worker) = self.engine.by_index(key.home) {
@@ -350,7 +354,7 @@ impl Runtime for NodeCore {
     fn term(&self, timeout: Duration) -> Term {
         let (asked, ends) = self.clock.after(timeout);
         // The caller may be on another node of this process, with a different clock.
-        let theirs = || sender::with_current_node(|node| if std::ptr::eq(node, self) { asked } else { node.clock.now() });
+        let theirs = || current::with_current_node(|node| if std::ptr::eq(node, self) { asked } else { node.clock.now() });
         let theirs = || theirs().unwrap_or(asked);
         Term { asked, ends: message_context::nearer(ends, asked, theirs) }
     }
@@ -436,8 +440,8 @@ impl Scope for NodeCore {
     }
 
     fn let_go(&self, question: LetGo) {
-        if let Some(question) = crate::actor::lifecycle::let_go(question) {
-            self.unanswered(question, sender::current_name().as_ref());
+        if let Some(question) = crate::runtime::actor::lifecycle::let_go(question) {
+            self.unanswered(question, current::current_name().as_ref());
         }
     }
 }

@@ -14,7 +14,10 @@ use libprocess_wire::Name;
 use parking_lot::{Mutex, RwLock};
 use serde::Serialize;
 
-use crate::{actor::Exit, engine::ClockSource, inspect::preview, node::NodeCore, sync::ring_buffer::RingBuffer};
+use crate::{
+    node::NodeCore,
+    runtime::{actor::Exit, engine::ClockSource, observers::preview, sync::ring_buffer::RingBuffer},
+};
 
 /// Maximum number of retained samples.
 const SAMPLES_MAX: usize = 100;

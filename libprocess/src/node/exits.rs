@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::{NodeCore, remote_senders::ELSEWHERE};
-use crate::{
+use crate::runtime::{
     actor::{
         Exit,
         recent_messages::{Handled, RecentMessages},
@@ -66,7 +66,7 @@ impl Evidence {
     pub(crate) fn collect(core: &NodeCore, exit: &Exit, recent: &RecentMessages) -> Evidence {
         let location = match exit {
             Exit::Normal | Exit::Shutdown => return Evidence::default(),
-            Exit::Panic(text) => crate::panics::location_of(text),
+            Exit::Panic(text) => crate::runtime::panics::location_of(text),
             _ => None,
         };
         let with_name = |message: Handled| (message, (message.from >= ELSEWHERE).then(|| core.sender_name(message.from)));

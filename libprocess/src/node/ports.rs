@@ -8,7 +8,7 @@ use std::{
 use dashmap::DashMap;
 use libprocess_wire::Name;
 
-use crate::{actor::port::Entry, node::role::Role};
+use crate::runtime::{actor::port::Entry, role::Role};
 
 /// The ports of a node's actors, by name of the actor.
 #[derive(Default)]

@@ -14,7 +14,7 @@ use hashbrown::{DefaultHashBuilder, HashTable};
 use libprocess_wire::Name;
 use parking_lot::Mutex;
 
-use crate::mailbox::AnySlot;
+use crate::runtime::mailbox::AnySlot;
 
 /// Number of separately locked shards of the name table. Nothing depends on their order.
 const SHARDS: usize = 16;
@@ -210,7 +210,7 @@ impl Registry {
 mod tests {
     use super::*;
     use crate::{
-        mailbox::Slot,
+        runtime::mailbox::Slot,
         testing::{Probe, seeds, simulate},
         time::secs,
     };
@@ -240,7 +240,7 @@ mod tests {
             let new = Slot::<u8>::new("a".into(), node.core.clone(), worker, || "next", false);
             node.stop(&known, secs(1)).await;
             let holder = registry.hold(new).unwrap();
-            let (former, _) = crate::actor::context::local(&known.erase()).unwrap();
+            let (former, _) = crate::runtime::actor::context::local(&known.erase()).unwrap();
             assert!(std::ptr::addr_eq(Arc::as_ptr(&holder), Arc::as_ptr(&former)));
         });
     }

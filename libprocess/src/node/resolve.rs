@@ -4,7 +4,7 @@ use futures_util::future::BoxFuture;
 use libprocess_wire::{Address, AddressError, internal::AddressErrorInternal};
 
 use super::Node;
-use crate::{membership::Seed, os::names::addresses_of};
+use crate::{cluster::membership::Seed, runtime::os::names::addresses_of};
 
 impl Node {
     /// Parses an address. Of a host's addresses, it prefers the first in this node's IP version.

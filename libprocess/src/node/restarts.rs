@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use libprocess_wire::Name;
 use parking_lot::Mutex;
 
-use crate::mailbox::AnySlot;
+use crate::runtime::mailbox::AnySlot;
 
 #[derive(Clone)]
 pub(crate) struct PendingRestart {

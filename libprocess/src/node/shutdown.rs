@@ -24,14 +24,16 @@ use parking_lot::Mutex;
 use super::{Node, NodeCore};
 use crate::{
     Actor, Context,
-    actor::{
-        Exit, ExitNotice, Relation,
-        lifecycle::{Watcher, present, watch},
+    runtime::{
+        actor::{
+            Exit, ExitNotice, Relation,
+            lifecycle::{Watcher, present, watch},
+        },
+        mailbox::{AnySlot, Body, Mark},
+        observers::spans::LAST_WITHIN,
+        supervisor::{Shutdown, end_and_wait},
     },
-    journal::is_journal,
-    mailbox::{AnySlot, Body, Mark},
-    spans::LAST_WITHIN,
-    supervisor::{Shutdown, end_and_wait},
+    storage::journal::is_journal,
 };
 
 /// A shutdown phase. Its participants are notified together, and the next phase starts when all are done.
@@ -220,7 +222,7 @@ impl ShutdownState {
 impl NodeCore {
     /// Watches a top-level supervisor, if the node is configured to shut down when one fails.
     pub(crate) fn watch_top(self: &Arc<Self>, top: &Pid) {
-        let (Some(timeout), Some((slot, counter))) = (self.ends_with_top, crate::actor::context::local(top)) else {
+        let (Some(timeout), Some((slot, counter))) = (self.ends_with_top, crate::runtime::actor::context::local(top)) else {
             return;
         };
         let me = self.me.clone();
@@ -458,8 +460,7 @@ impl Node {
 /// # Shutdown of the node
 /// ```
 /// # use libprocess::prelude::*;
-/// # #[derive(Debug, Clone, Serialize, Deserialize)] struct Order;
-/// # impl Wire for Order { const NAME: &'static str = "order"; const VERSION: u16 = 1; }
+/// # #[derive(Debug, Clone, Serialize, Deserialize, Wire)] #[wire(name = "order", version = 1)] struct Order;
 /// # async fn example<Shop: Actor<Args = (), Message = Order>>(ctx: &mut Context<Shop>) -> Result<(), Exit> {
 /// ctx.drain_at_shutdown();
 /// # Ok(()) }

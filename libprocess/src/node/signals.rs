@@ -5,7 +5,7 @@ use std::{future::Future, slice, time::Duration};
 use libprocess_wire::Reply;
 
 use super::Node;
-use crate::{
+use crate::runtime::{
     actor::Exit,
     os::{blocking, signals},
 };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::{
     Node,
-    inspect::waits::{Cause, DEADLOCK_MS, Graph, report},
+    management::inspect::waits::{Cause, DEADLOCK_MS, Graph, report},
 };
 
 /// The least virtual time between two checks.

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::Faults;
-use crate::os::files::simulated::SimDisk;
+use crate::runtime::os::files::simulated::SimDisk;
 
 /// Fault injection and counters for a simulated disk.
 pub struct DiskFaults {

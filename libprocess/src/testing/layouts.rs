@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use libprocess_wire::{Wire, WireType, internal::WireTypeInternal};
 
-use crate::journal::layouts;
+use crate::storage::journal::layouts;
 
 /// Checks `M` and the older types in its [`Wire::conversions`] against the layouts in a file. Commit that file.
 ///
@@ -71,6 +71,6 @@ mod tests {
         assert!(error(WireType::of::<Swapped<1>>(), Update::Write).contains("written as `count`, but is `micros`"));
         assert!(error(WireType::of::<Miscopied>(), Update::Write).contains("to what it was in version 1"));
         pin(WireType::of::<Converted>(), &file, Update::Write).unwrap();
-        assert_eq!(fs::read_to_string(&file).unwrap(), include_str!("../journal/layouts.txt"));
+        assert_eq!(fs::read_to_string(&file).unwrap(), include_str!("../storage/journal/layouts.txt"));
     }
 }

@@ -8,11 +8,11 @@ use parking_lot::Mutex;
 use super::Faults;
 use crate::{
     Node,
-    engine::Rng,
-    transport::{
+    network::transport::{
         carrier::{Filter, FilterVerdict},
         sim::SimNet,
     },
+    runtime::engine::Rng,
 };
 
 /// A message on its way to another node, as a filter sees it.
@@ -127,7 +127,7 @@ pub struct Network {
 
 impl Network {
     /// The default latency: 50 to 500 µs.
-    pub const DELAY: RangeInclusive<Duration> = Duration::from_micros(50)..=Duration::from_micros(500);
+    pub const DELAY: RangeInclusive<Duration> = crate::network::transport::sim::DELAY;
 
     /// Sets the latency range, sampled for each chunk of a stream. Default: [`Network::DELAY`].
     pub fn delay(&self, range: RangeInclusive<Duration>) {

@@ -8,10 +8,13 @@ use std::{
     time::Duration,
 };
 
-use super::{Faults, Sim, faults::Allowed, shrink};
-use crate::{
+use super::{Faults, Sim, shrink};
+use crate::runtime::{
     actor::lifecycle::panic_text,
-    engine::sim::{Limits, Stuck},
+    engine::{
+        faults::Allowed,
+        sim::{Limits, Stuck},
+    },
     panics,
 };
 
@@ -53,7 +56,7 @@ pub fn seeds(n: u64) -> Seeds {
     let (seeds, spare) = match chosen {
         Some(seed) => (vec![seed], Vec::new()),
         None => {
-            let mut rng = crate::engine::Rng::new(read("MESOS_SEED_BASE").unwrap_or(BASE), "seeds");
+            let mut rng = crate::runtime::engine::Rng::new(read("MESOS_SEED_BASE").unwrap_or(BASE), "seeds");
             let seeds = (0..n).map(|_| rng.bits()).collect();
             (seeds, (0..SPARE_SEEDS).map(|_| rng.bits()).collect())
         }
@@ -67,7 +70,7 @@ fn parse(text: &str) -> u64 {
         Some(hex) => u64::from_str_radix(hex, 16),
         None => text.parse(),
     };
-    number.unwrap_or_else(|_| crate::engine::Rng::new(0, text).bits())
+    number.unwrap_or_else(|_| crate::runtime::engine::Rng::new(0, text).bits())
 }
 
 impl Seeds {

@@ -1,7 +1,8 @@
 //! Shrinks a failing run to the faults that it needs.
 
-use super::{Faults, faults::Allowed};
-use crate::panics::quietly;
+use super::Faults;
+use crate::runtime::engine::faults::Allowed;
+use crate::runtime::panics::quietly;
 
 /// Maximum number of runs spent on shrinking.
 const RUNS_MAX: u32 = 40;

@@ -12,16 +12,18 @@ use super::{
 };
 use crate::{
     Node, Role,
-    engine::{
-        ClockSource, Worker,
-        handles::Random,
-        sim::{Limits, SimEngine, World},
-    },
-    http::routes::AnonymousAccess,
-    mailbox::Control,
+    management::http::routes::AnonymousAccess,
+    network::transport::{network::Settings, sim::SimNet},
     node::{NodeCore, Options, Parts},
-    os::files::simulated::SimDisk,
-    transport::{network::Settings, sim::SimNet},
+    runtime::{
+        engine::{
+            ClockSource, Worker,
+            handles::Random,
+            sim::{Limits, SimEngine, World},
+        },
+        mailbox::Control,
+        os::files::simulated::SimDisk,
+    },
 };
 
 /// The address of the node that runs the test body.
@@ -169,7 +171,7 @@ impl Sim {
 
     /// Makes an actor's next handler panic with this text, without failing the run. Returns false if the actor has exited.
     pub fn panic<M: 'static>(&self, pid: &Pid<M>, text: &str) -> bool {
-        let Some((slot, counter)) = crate::actor::context::local(&pid.erase()) else { return false };
+        let Some((slot, counter)) = crate::runtime::actor::context::local(&pid.erase()) else { return false };
         let planted = slot.control(counter, Control::Panic(text.into())).is_ok();
         if planted {
             self.0.world.trace.event(&format!("panic planted in {}", slot.head().name));
@@ -288,7 +290,7 @@ impl Sim {
     /// Lists the actors with suspended handlers, for a stuck run's error message.
     pub(crate) fn who_waits(&self) -> String {
         let nodes = self.running_nodes();
-        let busy = nodes.iter().flat_map(|node| node.top()).filter_map(|actor| {
+        let busy = nodes.iter().flat_map(|node| node.list_actors()).filter_map(|actor| {
             let message = actor.current?;
             Some(format!("\n  {} waits in {message}, {} messages behind it", actor.pid, actor.queue))
         });
@@ -385,8 +387,8 @@ impl NodeSpec {
 fn connect(core: &Arc<NodeCore>, address: SocketAddr, network: &Network) {
     let carrier = network.net.station(address, core.role, core.engine.main_worker());
     let settings =
-        Settings { interval_role: crate::transport::interval::IntervalRole::of(core.role), ..Settings::default() };
-    let way = crate::transport::network::Network::start(core, carrier, settings);
+        Settings { interval_role: crate::network::transport::interval::IntervalRole::of(core.role), ..Settings::default() };
+    let way = crate::network::transport::network::Network::start(core, carrier, settings);
     way.set_filter(Arc::new(FilterOf { filters: network.filters.clone(), node: address }));
     core.bind(address, way);
 }

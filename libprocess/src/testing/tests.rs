@@ -88,7 +88,7 @@ fn what_does_not_come_from_the_seed_is_found_and_named() {
             sim.settle().await;
         })
     }));
-    let text = crate::actor::lifecycle::panic_text(&*found.unwrap_err());
+    let text = crate::runtime::actor::lifecycle::panic_text(&*found.unwrap_err());
     assert!(text.contains("ran differently the second time") && text.contains("handles"), "{text}");
 }
 
@@ -150,7 +150,7 @@ fn a_run_that_never_ends_passes_a_limit() {
     };
     let limited = |seeds: Seeds| {
         let failed = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| simulate(seeds.must_fail(), busy)));
-        crate::actor::lifecycle::panic_text(&*failed.unwrap_err()).to_string()
+        crate::runtime::actor::lifecycle::panic_text(&*failed.unwrap_err()).to_string()
     };
     let text = limited(Seeds::of([1]).max_steps(1000));
     assert!(text.contains("limit of 1000 steps"), "{text}");
@@ -158,7 +158,7 @@ fn a_run_that_never_ends_passes_a_limit() {
         let seeds = Seeds::of([1]).max_time(secs(60)).must_fail();
         simulate(seeds, async |sim: Sim| sim.clock().advance(secs(61)).await)
     });
-    let text = crate::actor::lifecycle::panic_text(&*idle.unwrap_err());
+    let text = crate::runtime::actor::lifecycle::panic_text(&*idle.unwrap_err());
     assert!(text.contains("limit of virtual time"), "{text}");
 }
 
@@ -405,7 +405,7 @@ fn a_test_fails_if_a_kind_of_fault_that_it_asked_for_never_happened() {
         })
     };
     assert!(asks(0.0).is_ok());
-    let text = crate::actor::lifecycle::panic_text(&*asks(0.5).unwrap_err()).to_string();
+    let text = crate::runtime::actor::lifecycle::panic_text(&*asks(0.5).unwrap_err()).to_string();
     assert!(text.contains("never happened in any of its 2 runs: failed reads, messages lost"), "{text}");
 }
 

@@ -15,16 +15,12 @@ use crate::real::{block_on, until};
 /// Sums the numbers that it receives.
 struct Sum(Arc<AtomicU64>);
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "test.number", version = 1)]
 enum Number {
     Add(u64),
     #[serde(skip)]
     Lost(NameLost),
-}
-
-impl Wire for Number {
-    const NAME: &'static str = "test.number";
-    const VERSION: u16 = 1;
 }
 
 impl Actor for Sum {
@@ -32,7 +28,7 @@ impl Actor for Sum {
     type Message = Number;
 
     async fn start(sum: Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.serve();
+        ctx.accept_remote();
         Ok(Sum(sum))
     }
 

@@ -140,7 +140,7 @@ impl Actor for Worker {
                     reply.send(());
                     assert_eq!(ctx.deadline(), None);
                 } else {
-                    ctx.after(time, Key("answer"), Message::Answer(reply));
+                    ctx.after(time, "answer", Message::Answer(reply));
                 }
             }
             Message::Answer(reply) => reply.send(()),

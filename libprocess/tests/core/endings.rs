@@ -201,7 +201,7 @@ fn a_start_that_fails_or_panics_is_told_to_the_spawner() {
         assert_eq!(error, SpawnError::Failed(Exit::failed("no luck")));
         let error = node.spawn::<Broken>("broken", true).await.unwrap_err();
         assert!(matches!(error, SpawnError::Failed(_)), "{error}");
-        assert_eq!(node.top().iter().filter(|actor| actor.id == "broken").count(), 0);
+        assert_eq!(node.list_actors().iter().filter(|actor| actor.id == "broken").count(), 0);
     });
 }
 
@@ -282,7 +282,7 @@ fn handled_request_is_never_reported_as_undelivered() {
             match work {
                 Work::Begin(Place::PipedFuture, reply) => ctx.pipe(std::future::pending(), |()| Work::Continue(reply)),
                 Work::Begin(Place::PipedResult, reply) => ctx.pipe(async {}, |()| Work::Continue(reply)),
-                Work::Begin(Place::Timer, reply) => ctx.after(millis(1), Key("continue"), Work::Continue(reply)),
+                Work::Begin(Place::Timer, reply) => ctx.after(millis(1), "continue", Work::Continue(reply)),
                 Work::Begin(Place::OwnMailbox, reply) => ctx.me().tell(Work::Continue(reply)).unwrap(),
                 Work::Begin(Place::OtherMailbox, reply) => self.0.tell(Do::Answer(reply)).unwrap(),
                 Work::Continue(reply) => reply.send(0),

@@ -40,9 +40,9 @@ fn links_and_monitors_show_at_both_ends() {
             ("partner", json!([row("linked", "subject")])),
             ("target", json!([row("monitored by", "subject")])),
         ] {
-            let response = node.serve(Request::get(&format!("/inspect/relations/{name}"))).await;
+            let response = node.handle_request(Request::get(&format!("/inspect/relations/{name}"))).await;
             assert_eq!(serde_json::from_slice::<Value>(&response.body).unwrap()["rows"], expected, "{name}");
         }
-        assert_eq!(node.serve(Request::get("/inspect/relations/unknown")).await.status, 404);
+        assert_eq!(node.handle_request(Request::get("/inspect/relations/unknown")).await.status, 404);
     });
 }

@@ -81,13 +81,9 @@ pub(crate) enum Do {
 }
 
 /// Never sent. A port for it lets failures propagate over links that remote actors initiate.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "test.knock", version = 1)]
 pub(crate) struct Knock;
-
-impl Wire for Knock {
-    const NAME: &'static str = "test.knock";
-    const VERSION: u16 = 1;
-}
 
 pub(crate) struct Puppet {
     name: Name,
@@ -163,9 +159,9 @@ impl Actor for Puppet {
                 Ok(_) => self.note("got an answer"),
                 Err(error) => self.note(format_args!("got: {error}")),
             },
-            Do::After(delay, key, n) => ctx.after(delay, Key(key), Do::Note(n)),
-            Do::Every(period, key, n) => ctx.every(period, Key(key), move || Do::Note(n)),
-            Do::Cancel(key) => ctx.cancel(Key(key)),
+            Do::After(delay, key, n) => ctx.after(delay, key, Do::Note(n)),
+            Do::Every(period, key, n) => ctx.every(period, key, move || Do::Note(n)),
+            Do::Cancel(key) => ctx.cancel(key),
             Do::Spawn(name) => drop(ctx.spawn::<Puppet>(name, self.script.clone()).await?),
         }
         Ok(())
@@ -199,7 +195,7 @@ pub(crate) async fn puppet(node: &Node, name: &'static str, journal: &Journal) -
 pub(crate) const NODE: &str = "10.0.0.1:5050";
 
 pub(crate) async fn get(node: &Node, path: &str) -> String {
-    String::from_utf8(node.serve(libprocess::http::Request::get(path)).await.body).unwrap()
+    String::from_utf8(node.handle_request(libprocess::http::Request::get(path)).await.body).unwrap()
 }
 
 pub(crate) async fn view(node: &Node, path: &str) -> serde_json::Value {

@@ -11,6 +11,7 @@ mod kit;
 mod mailboxes;
 mod names;
 mod overflow;
+mod pipes;
 mod ports;
 mod real;
 mod relations;

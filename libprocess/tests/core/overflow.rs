@@ -27,7 +27,7 @@ async fn held(sim: &Sim, capacity: usize, overflow: Overflow) -> (Node, Journal,
 }
 
 fn dropped(node: &Node) -> (u64, u64, f64) {
-    let displaced = node.top().iter().find(|actor| actor.id == "a").map_or(0, |actor| actor.displaced);
+    let displaced = node.list_actors().iter().find(|actor| actor.id == "a").map_or(0, |actor| actor.displaced);
     (node.dead_letters().total(), displaced, node.metrics().snapshot()["libprocess/messages_displaced"])
 }
 
@@ -133,7 +133,7 @@ fn what_is_handled_and_what_is_dropped_is_together_what_was_sent() {
         sim.settle().await;
         let handled: Vec<u64> = journal.of("a").iter().filter_map(|line| line.parse().ok()).collect();
         assert!(handled.is_sorted() && handled.last() == Some(&9_999), "{handled:?}");
-        let actor = node.top().into_iter().find(|actor| actor.id == "a").unwrap();
+        let actor = node.list_actors().into_iter().find(|actor| actor.id == "a").unwrap();
         assert_eq!(actor.handled, handled.len() as u64);
         assert_eq!(actor.displaced, node.dead_letters().total());
     });

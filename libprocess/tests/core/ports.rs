@@ -8,26 +8,17 @@ use libprocess::{
 
 use crate::kit::NODE;
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "test.greet", version = 1)]
 struct Greet(String);
-impl Wire for Greet {
-    const NAME: &'static str = "test.greet";
-    const VERSION: u16 = 1;
-}
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "test.count", version = 1)]
 struct Count(u64);
-impl Wire for Count {
-    const NAME: &'static str = "test.count";
-    const VERSION: u16 = 1;
-}
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "test.unknown", version = 1)]
 struct Unknown;
-impl Wire for Unknown {
-    const NAME: &'static str = "test.unknown";
-    const VERSION: u16 = 1;
-}
 
 #[derive(Debug)]
 enum Heard {

@@ -10,7 +10,8 @@ use libprocess::{
 use crate::kit::Journal;
 
 /// The remote actor's protocol.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "test.say", version = 1)]
 enum Say {
     Number(u64),
     Echo(u64, Reply<u64>),
@@ -22,11 +23,6 @@ enum Say {
     Fail,
 }
 
-impl Wire for Say {
-    const NAME: &'static str = "test.say";
-    const VERSION: u16 = 1;
-}
-
 struct Listener(Journal);
 
 impl Actor for Listener {
@@ -34,7 +30,7 @@ impl Actor for Listener {
     type Message = Say;
 
     async fn start(journal: Journal, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.serve();
+        ctx.accept_remote();
         Ok(Listener(journal))
     }
 

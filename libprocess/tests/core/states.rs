@@ -70,7 +70,7 @@ impl Actor for Door {
             }
             Message::WaitForEvent(seconds) => ctx.event_timeout(secs(seconds), Message::EventTimeout),
             Message::EventTimeout => self.journal.note(format_args!("event time-out at {:?}", ctx.clock().now())),
-            Message::Named(seconds, name, n) => ctx.after(secs(seconds), Key(name), Message::Knock(n)),
+            Message::Named(seconds, name, n) => ctx.after(secs(seconds), name, Message::Knock(n)),
             Message::Fail => return Err(Exit::failed("planted")),
         }
         Ok(())

@@ -201,7 +201,7 @@ fn children_end_in_reverse_order_and_one_that_does_not_end_is_killed_in_its_time
         node.stop(&top.pid(), mins(20)).await;
         assert_eq!(journal.take(), ["b stop: shutdown", "a stop: shutdown"]);
         assert_eq!(sim.clock().now(), secs(3));
-        assert_eq!(node.top().iter().filter(|actor| actor.id != "http").count(), 0);
+        assert_eq!(node.list_actors().iter().filter(|actor| actor.id != "http").count(), 0);
     });
 }
 

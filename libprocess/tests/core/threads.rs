@@ -83,7 +83,7 @@ fn a_handler_that_blocks_its_thread_is_counted_and_its_mailbox_stays_readable() 
         assert_eq!((waiting.len(), waiting[0].text.as_str()), (1, "Receiver { .. }"));
         let held = || node.metrics().counter("libprocess/handlers_held_thread").value();
         until("the warning", || held() == 1);
-        let busy_ms = node.top().iter().find(|actor| actor.id == "blocks").unwrap().busy_ms;
+        let busy_ms = node.list_actors().iter().find(|actor| actor.id == "blocks").unwrap().busy_ms;
         assert!(busy_ms >= 1000, "{busy_ms} ms, before the turn has ended");
         drop(holds);
         until("the end of the handler", || node.mailbox("blocks").is_some_and(|waiting| waiting.is_empty()));
@@ -166,7 +166,7 @@ fn a_handler_that_starts_ends_and_awaits_another_actor_leaves_the_only_thread_fr
         let foreman = node.spawn::<Foreman>("foreman", (third, journal.clone())).await.unwrap();
         assert_eq!(foreman.ask(|reply| reply, mins(1)).await, Ok(()));
         assert_eq!(journal.lines(), ["third start", "answered: true"]);
-        assert!(node.top().iter().all(|actor| actor.id != "other"), "it has ended");
+        assert!(node.list_actors().iter().all(|actor| actor.id != "other"), "it has ended");
         node.shut_down(secs(1)).await;
     });
 }
@@ -181,7 +181,7 @@ fn a_blocking_actor_may_block() {
         node.sleep(millis(1800)).await;
         drop(holds);
         blocks.tell(channel().1).unwrap();
-        until("the end of both", || node.top().iter().any(|actor| actor.id == "blocks" && actor.handled == 2));
+        until("the end of both", || node.list_actors().iter().any(|actor| actor.id == "blocks" && actor.handled == 2));
         assert_eq!(node.metrics().counter("libprocess/handlers_held_thread").value(), 0);
         node.shut_down(Duration::from_secs(1)).await;
     });
@@ -280,7 +280,7 @@ impl Actor for Keeper {
 fn a_thread_of_ones_own_stays_so_when_a_neighbour_ends_and_is_used_again_when_its_owner_is_gone() {
     block_on(async {
         let node = Node::builder().threads(1).start().await.unwrap();
-        let thread = |name: &str| node.top().into_iter().find(|actor| actor.id == name).unwrap().thread;
+        let thread = |name: &str| node.list_actors().into_iter().find(|actor| actor.id == name).unwrap().thread;
         let keeper = node.spawn::<Keeper>("keeper", ()).pinned().await.unwrap();
         let child = node.find::<Receiver<()>>("child").unwrap();
         assert_eq!(thread("child"), thread("keeper"));
@@ -329,7 +329,7 @@ fn after_the_end_of_many_actors_each_thread_gives_back_what_it_can() {
         assert!(matches!(known.tell(channel().1), Err(TellError::NoSuchActor(_))));
         node.spawn::<Blocks>("idle-7", ()).await.unwrap();
         known.tell(channel().1).unwrap();
-        until("the message", || node.top().iter().any(|actor| actor.id == "idle-7" && actor.handled == 1));
+        until("the message", || node.list_actors().iter().any(|actor| actor.id == "idle-7" && actor.handled == 1));
         node.shut_down(Duration::from_secs(1)).await;
     });
 }

@@ -16,7 +16,8 @@ use crate::{
     real::{block_on, until},
 };
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "test.work", version = 1)]
 enum Work {
     /// Asks the first of these actors to do the same with the others.
     Chain(Vec<Pid<Work>>, Reply<()>),
@@ -27,11 +28,6 @@ enum Work {
     Flood(Pid<Work>),
     Store,
     Noise,
-}
-
-impl Wire for Work {
-    const NAME: &'static str = "test.work";
-    const VERSION: u16 = 1;
 }
 
 struct Relay;
@@ -47,7 +43,7 @@ impl Actor for Relay {
     type Message = Work;
 
     async fn start((): (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.serve();
+        ctx.accept_remote();
         Ok(Relay)
     }
 

@@ -19,7 +19,8 @@ use libprocess::{internal::HANG_TIMEOUT, prelude::*};
 const ROLE: &str = "LIBPROCESS_TEST_ROLE";
 
 /// The protocol of these tests.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "test.note", version = 1)]
 pub(crate) enum Note {
     /// The next number.
     Number(u64),
@@ -27,11 +28,6 @@ pub(crate) enum Note {
     Sum { reply: Reply<(u64, u64)> },
     /// A number with a large payload.
     Heavy(u64, Vec<u8>),
-}
-
-impl Wire for Note {
-    const NAME: &'static str = "test.note";
-    const VERSION: u16 = 1;
 }
 
 /// Counts all numbers, and those that are out of order.
@@ -45,7 +41,7 @@ impl Actor for Counter {
     type Message = Note;
 
     async fn start((): (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.serve();
+        ctx.accept_remote();
         Ok(Counter { next: 0, wrong: 0 })
     }
 

@@ -16,6 +16,7 @@ pub(crate) mod tracer;
 
 use std::{collections::BTreeMap, fmt, str::FromStr, sync::Arc};
 
+pub use self::explorer::TraceError;
 pub use self::interface::{Interface, Method};
 use crate::{
     WireType,
@@ -63,7 +64,7 @@ pub(crate) struct Shape {
 pub(crate) struct Traced {
     pub(crate) shape: Shape,
     /// Why a part may be [`UNKNOWN`].
-    pub(crate) gap: Option<String>,
+    pub(crate) gap: Option<TraceError>,
     /// Why the codec cannot read some values of the type.
     pub(crate) defect: Option<String>,
 }

@@ -47,11 +47,21 @@ pub use wire_type::WireType;
 pub use crate::compat::{Life, NodeLife};
 use serde::{Serialize, de::DeserializeOwned};
 
-/// A message type that can cross the network.
+/// A type that can cross the network, or be stored. With `libprocess`, derive it:
 ///
-/// A protocol is identified by its name and version. Variants are encoded by position, so add new ones at the end. An older
-/// peer treats an unknown variant as a dead letter. After any other change, data of the old type is refused unless
+/// ```text
+/// #[derive(Serialize, Deserialize, Wire)]
+/// #[wire(name = "shop.cart.message", version = 1)]
+/// ```
+///
+/// Other nodes and stored data know the type by that name and version. Variants are encoded by position, so add new ones at the
+/// end. An older peer treats an unknown variant as a dead letter. After any other change, data of the old type is refused unless
 /// [`Wire::conversions`] converts it.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot be sent to another node or stored, because it does not implement `Wire`",
+    note = "add `#[derive(Serialize, Deserialize, Wire)]` and `#[wire(name = \"myapp.message\", version = 1)]` to it, or \
+            wrap it in a struct that has them"
+)]
 pub trait Wire: Serialize + DeserializeOwned + std::marker::Send + 'static {
     /// Name of the protocol, unique in a cluster: `mesos.agent-to-master`.
     const NAME: &'static str;

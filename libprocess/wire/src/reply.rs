@@ -5,13 +5,15 @@ pub(crate) mod json;
 pub(crate) mod relayed;
 
 use std::{
-    cell::Cell,
     fmt,
     future::{Future, poll_fn},
     marker::PhantomData,
     net::SocketAddr,
     pin::{Pin, pin},
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     task::{Context, Poll},
     time::Duration,
 };
@@ -53,9 +55,50 @@ pub struct Token {
 
 enum Port<T> {
     Local(Arc<OneShot<T>>),
-    /// Boxed, so that a reply takes two words in a message.
-    Far(Box<FarPort<T>>),
-    Adapted(Box<AdaptedPort<T>>),
+    Far(FarPort<T>),
+    Adapted(AdaptedPort<T>),
+}
+
+/// Holds a [`Port`] in two words. Serialising a reply must take the port out through a shared reference.
+enum Slot<T> {
+    Empty,
+    /// The common case, which needs neither an allocation nor a lock.
+    Local {
+        shot: Arc<OneShot<T>>,
+        is_taken: AtomicBool,
+    },
+    Boxed(Box<Mutex<Option<Port<T>>>>),
+}
+
+impl<T> Slot<T> {
+    #[inline]
+    fn into_port(self) -> Option<Port<T>> {
+        match self {
+            Slot::Empty => None,
+            Slot::Local { shot, is_taken } => (!is_taken.into_inner()).then_some(Port::Local(shot)),
+            Slot::Boxed(port) => port.into_inner().unwrap_or_else(PoisonError::into_inner),
+        }
+    }
+
+    fn take_shared(&self) -> Option<Port<T>> {
+        match self {
+            Slot::Empty => None,
+            Slot::Local { shot, is_taken } => (!is_taken.swap(true, Ordering::Relaxed)).then(|| Port::Local(shot.clone())),
+            Slot::Boxed(port) => lock(port).take(),
+        }
+    }
+
+    fn with_port<R>(&self, read: impl FnOnce(&Port<T>) -> R) -> Option<R> {
+        match self {
+            Slot::Local { shot, is_taken } if !is_taken.load(Ordering::Relaxed) => Some(read(&Port::Local(shot.clone()))),
+            Slot::Boxed(port) => lock(port).as_ref().map(read),
+            Slot::Empty | Slot::Local { .. } => None,
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 struct FarPort<T> {
@@ -69,9 +112,9 @@ struct FarPort<T> {
 /// Sends the reply to one request. Dropping it unused logs a warning, and the caller gets an error when the handler next
 /// awaits or returns.
 ///
-/// It can be sent to other actors and nodes, and still reaches the original caller.
+/// It can be sent to other actors and nodes, and still reaches the original caller. It is `Send` and `Sync`, and takes two words.
 pub struct Reply<T: Send + 'static> {
-    port: Cell<Option<Port<T>>>,
+    slot: Slot<T>,
 }
 
 impl<T> Port<T> {
@@ -113,7 +156,7 @@ impl<T: Send + 'static> Reply<T> {
     /// Like [`Reply::pair`], for a request whose message has this deadline.
     pub(crate) fn pair_until(deadline: Option<Duration>) -> (Reply<T>, Answer<T>) {
         let shot = OneShot::new(deadline);
-        (Reply { port: Cell::new(Some(Port::Local(shot.clone()))) }, Answer::of(shot))
+        (Reply::new(Port::Local(shot.clone())), Answer::of(shot))
     }
 
     /// Sends the reply. Does nothing if the caller has stopped waiting.
@@ -133,29 +176,23 @@ impl<T: Send + 'static> Reply<T> {
     ///
     /// A request forwarded across several nodes detects only the timeout.
     pub fn is_wanted(&self) -> bool {
-        let port = self.port.take();
-        let wanted = port.as_ref().is_some_and(Port::is_wanted);
-        self.port.set(port);
-        wanted
+        self.slot.with_port(Port::is_wanted).unwrap_or(false)
     }
 
     /// Resolves when [`Reply::is_wanted`] becomes false.
     pub fn unwanted(&self) -> Unwanted<T> {
-        let port = self.port.take();
-        let unwanted = match &port {
-            Some(Port::Local(shot)) => Watch::Local(shot.clone()),
-            Some(Port::Far(far)) => Watch::Far {
+        let watch = self.slot.with_port(|port| match port {
+            Port::Local(shot) => Watch::Local(shot.clone()),
+            Port::Far(far) => Watch::Far {
                 scope: far.scope.clone(),
                 asked: far.asked,
                 deadline: far.deadline,
                 timer: None,
                 attended: None,
             },
-            Some(Port::Adapted(adapted)) => Watch::Adapted(adapted.0.unwanted()),
-            None => Watch::Over,
-        };
-        self.port.set(port);
-        Unwanted(unwanted)
+            Port::Adapted(adapted) => Watch::Adapted(adapted.0.unwanted()),
+        });
+        Unwanted(watch.unwrap_or(Watch::Over))
     }
 
     /// Runs `work`, or cancels it and returns `None` if the caller stops waiting.
@@ -171,8 +208,22 @@ impl<T: Send + 'static> Reply<T> {
         }
     }
 
-    fn finish(&self, result: Result<T, AskError>) {
-        if let Some(port) = self.port.take() {
+    #[inline]
+    fn new(port: Port<T>) -> Reply<T> {
+        let slot = match port {
+            Port::Local(shot) => Slot::Local { shot, is_taken: AtomicBool::new(false) },
+            port => Slot::Boxed(Box::new(Mutex::new(Some(port)))),
+        };
+        Reply { slot }
+    }
+
+    #[inline]
+    fn take_port(&mut self) -> Option<Port<T>> {
+        std::mem::replace(&mut self.slot, Slot::Empty).into_port()
+    }
+
+    fn finish(mut self, result: Result<T, AskError>) {
+        if let Some(port) = self.take_port() {
             if let (Some(deadline), Some(observer)) = (port.deadline(), OBSERVER.get()) {
                 observer(deadline);
             }
@@ -183,7 +234,7 @@ impl<T: Send + 'static> Reply<T> {
 
 impl<T: Send + 'static> Drop for Reply<T> {
     fn drop(&mut self) {
-        let Some(port) = self.port.take() else { return };
+        let Some(port) = self.take_port() else { return };
         let why = match dropped() {
             Dropped::Unanswered if port.is_wanted() => {
                 return scope::let_go(LetGo {
@@ -315,17 +366,15 @@ impl<T: DeserializeOwned + Send> Exported for Pending<T> {
 
 impl<T: Serialize + DeserializeOwned + Send + 'static> Serialize for Reply<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let token = match self.port.take() {
-            port @ Some(_) if relayed::is_active() => {
-                relayed::put(Reply { port: Cell::new(port) }).map_err(S::Error::custom)?
-            }
+        let token = match self.slot.take_shared() {
+            Some(port) if relayed::is_active() => relayed::put(Reply::new(port)).map_err(S::Error::custom)?,
             Some(Port::Local(shot)) => {
                 let (node, token) = scope::export(Box::new(Pending(shot.clone()))).map_err(S::Error::custom)?;
                 shot.goes_away(node, token.id);
                 token
             }
             Some(Port::Far(far)) => far.asked.token,
-            Some(Port::Adapted(adapted)) => scope::export(adapted).map_err(S::Error::custom)?.1,
+            Some(Port::Adapted(adapted)) => scope::export(Box::new(adapted)).map_err(S::Error::custom)?.1,
             None => return Err(S::Error::custom("a reply can be serialised only once")),
         };
         token.serialize(serializer)
@@ -349,7 +398,7 @@ impl<'de, T: Serialize + DeserializeOwned + Send + 'static> serde::de::Visitor<'
     }
 
     fn visit_none<E>(self) -> Result<Reply<T>, E> {
-        Ok(Reply { port: Cell::new(None) })
+        Ok(Reply { slot: Slot::Empty })
     }
 
     fn visit_some<D: Deserializer<'de>>(self, tracer: D) -> Result<Reply<T>, D::Error> {
@@ -386,6 +435,33 @@ impl<T: Serialize + Send + 'static> Reply<T> {
             let bytes = result.and_then(|answer| encode_answer(&answer));
             answers.answer(token, bytes);
         };
-        Ok(Reply { port: Cell::new(Some(Port::Far(Box::new(FarPort { asked, deadline, scope, send: Box::new(send) })))) })
+        Ok(Reply::new(Port::Far(FarPort { asked, deadline, scope, send: Box::new(send) })))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[test]
+    fn reply_is_two_words_and_can_be_shared_by_threads() {
+        assert_eq!(size_of::<Reply<[u64; 8]>>(), 2 * size_of::<usize>());
+        // Its value need not be `Sync`.
+        let (reply, answer) = Reply::<Cell<u8>>::pair();
+        std::thread::scope(|scope| assert!(scope.spawn(|| reply.is_wanted()).join().unwrap()));
+        drop(answer);
+        assert!(!reply.is_wanted());
+    }
+
+    #[test]
+    fn only_one_of_two_threads_serialises_a_reply() {
+        for _ in 0..100 {
+            let (reply, _answer) = Reply::<u8>::pair();
+            let encode = || relayed::relay(None, || codec::encode(&reply)).1.map(|encoded| encoded.send(vec![7]));
+            let sent = std::thread::scope(|scope| [scope.spawn(encode), scope.spawn(encode)].map(|thread| thread.join()));
+            assert_eq!(sent.into_iter().filter_map(Result::unwrap).count(), 1);
+        }
     }
 }

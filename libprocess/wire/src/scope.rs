@@ -104,10 +104,19 @@ pub(crate) fn current() -> Result<Arc<dyn Scope>, &'static str> {
         .ok_or("a pid or a reply can be encoded and decoded only by a running node")
 }
 
+/// Why a reply cannot be encoded.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ExportError {
+    #[error("{0}")]
+    NoScope(&'static str),
+    #[error(transparent)]
+    Refused(AskError),
+}
+
 /// Exports a request through the current scope, and returns that scope and the request's token.
-pub(crate) fn export(question: Box<dyn Exported>) -> Result<(Weak<dyn Scope>, Token), String> {
-    let node = current().map_err(str::to_owned)?;
-    let token = node.export(question).map_err(|error| error.to_string())?;
+pub(crate) fn export(question: Box<dyn Exported>) -> Result<(Weak<dyn Scope>, Token), ExportError> {
+    let node = current().map_err(ExportError::NoScope)?;
+    let token = node.export(question).map_err(ExportError::Refused)?;
     Ok((Arc::downgrade(&node), token))
 }
 

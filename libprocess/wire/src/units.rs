@@ -23,25 +23,41 @@ pub fn split(text: &str) -> (&str, &str) {
     text.split_at(text.find(|c: char| !c.is_ascii_digit() && !matches!(c, '.' | '-' | '+')).unwrap_or(text.len()))
 }
 
+/// Why a text is no quantity.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "internal")]
+pub enum QuantityError {
+    #[error("it does not begin with a number")]
+    NoNumber,
+    #[error("it has no unit")]
+    NoUnit,
+    #[error("{0:?} is not a valid unit")]
+    UnknownUnit(String),
+    #[error("it is negative")]
+    Negative,
+    #[error("{0:?} is not a number")]
+    InvalidNumber(String),
+}
+
 /// Converts a number, which may have decimals, to the smallest of `units`. The result saturates.
-pub fn convert(number: &str, unit: &str, units: &[Unit]) -> Result<u128, String> {
+pub fn convert(number: &str, unit: &str, units: &[Unit]) -> Result<u128, QuantityError> {
     if number.is_empty() {
-        return Err("it does not begin with a number".into());
+        return Err(QuantityError::NoNumber);
     }
     if unit.is_empty() {
-        return Err("it has no unit".into());
+        return Err(QuantityError::NoUnit);
     }
     let Some(&(_, multiple)) = units.iter().find(|(names, _)| names.contains(&unit)) else {
-        return Err(format!("{unit:?} is not a valid unit"));
+        return Err(QuantityError::UnknownUnit(unit.to_owned()));
     };
     if number.starts_with('-') {
-        return Err("it is negative".into());
+        return Err(QuantityError::Negative);
     }
     // Only decimals go through floating point, so that whole numbers are exact.
     if let Ok(whole) = number.parse::<u128>() {
         return Ok(whole.saturating_mul(multiple.into()));
     }
-    let decimal: f64 = number.parse().map_err(|_| format!("{number:?} is not a number"))?;
+    let decimal: f64 = number.parse().map_err(|_| QuantityError::InvalidNumber(number.to_owned()))?;
     Ok((decimal * multiple as f64).round() as u128)
 }
 

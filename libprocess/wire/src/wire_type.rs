@@ -12,7 +12,7 @@ use crate::{
     Protocol, Wire,
     codec::CodecError,
     conversions::{Down, Up},
-    layout::{Layout, LayoutError, Layouts, Traced, tracer},
+    layout::{Layout, LayoutError, Layouts, TraceError, Traced, tracer},
 };
 
 /// Maximum size of a layout's text. It must fit in a control frame.
@@ -28,12 +28,22 @@ pub struct WireType {
     name: &'static str,
     version: u16,
     rust_name: &'static str,
-    trace: fn() -> Result<Traced, String>,
+    trace: fn() -> Result<Traced, TraceError>,
     layout: OnceLock<Result<Arc<Layout>, LayoutError>>,
     /// The layout of a type that is not fit to be stored or sent. The data that the type reads is still checked against it.
     read_only_layout: OnceLock<Arc<Layout>>,
     ups: Vec<Up>,
     downs: Vec<Down>,
+}
+
+/// Why a type has no layout.
+#[derive(Debug, thiserror::Error)]
+enum Untraceable {
+    #[error(transparent)]
+    Trace(#[from] TraceError),
+    /// The codec cannot read some of its values.
+    #[error("{0}")]
+    Defect(String),
 }
 
 impl fmt::Debug for WireType {
@@ -90,7 +100,7 @@ impl WireType {
         self.version
     }
 
-    fn trace_layout(&self) -> Result<Arc<Layout>, String> {
+    fn trace_layout(&self) -> Result<Arc<Layout>, Untraceable> {
         let Traced { shape, gap, mut defect } = (self.trace)()?;
         let layout = Arc::new(Layout::new(self.name, self.version, shape));
         if layout.text().len() > TEXT_MAX {
@@ -98,7 +108,7 @@ impl WireType {
         }
         if let Some(defect) = defect {
             self.read_only_layout.get_or_init(|| layout);
-            return Err(defect);
+            return Err(Untraceable::Defect(defect));
         }
         if let Some(gap) = gap
             && let Some(warn) = WARN.get()

@@ -21,17 +21,13 @@ const MASTER_TIMEOUT: Duration = secs(4);
 
 /// From the leader: asks another master to probe the agents that are connected to it. The next check repeats it. It is sent
 /// by position and must not change.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "mesos.handover.probe", version = 1)]
 pub(crate) struct Probe {
     /// A master with fewer agents probes none.
     min_agents: u64,
     /// `None` from a master that has too few agents, or that cannot take over.
     reply: Reply<Option<Sample>>,
-}
-
-impl Wire for Probe {
-    const NAME: &'static str = "mesos.handover.probe";
-    const VERSION: u16 = 1;
 }
 
 #[derive(Debug, Serialize, Deserialize)]

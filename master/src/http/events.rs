@@ -72,7 +72,7 @@ impl Actor for Events {
             Message::Subscribe { format, views, reply } => self.subscribe(format, views, reply, ctx).await?,
             Message::Polled(Ok(batch)) => {
                 self.publish(batch, &ctx.node()).await;
-                ctx.after(POLL_INTERVAL, Key("poll"), Message::PollDue);
+                ctx.after(POLL_INTERVAL, "poll", Message::PollDue);
             }
             // The master has exited, so the supervisor stops this actor next.
             Message::Polled(Err(_)) => {}
@@ -278,7 +278,7 @@ impl Stream {
             }
         };
         ctx.pipe(closed, |()| StreamMessage::Closed);
-        ctx.every(HEARTBEAT, Key("heartbeat"), || StreamMessage::HeartbeatDue);
+        ctx.every(HEARTBEAT, "heartbeat", || StreamMessage::HeartbeatDue);
         self.write(subscribed.bytes()).await?;
         self.heartbeat().await
     }

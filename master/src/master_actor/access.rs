@@ -33,7 +33,7 @@ impl Leader {
             ownership.has_principals = state.identities != Identities::default();
         });
         self.master.enforcing_agents = self.args.enforcing_agents.clone();
-        ctx.every(INTERVAL, Key("access"), || Message::AccessDue);
+        ctx.every(INTERVAL, "access", || Message::AccessDue);
     }
 
     pub(super) fn on_access_due(&mut self, ctx: &mut Context<Self>) {

@@ -19,7 +19,7 @@ const WINDOW: usize = 128;
 /// An agent may never respond, so half of the window is written off after this long without a response.
 const WRITE_OFF_INTERVAL: Duration = millis(100);
 
-const TIMER: Key = Key("invitations");
+const TIMER: &str = "invitations";
 
 #[derive(Default)]
 pub(super) struct Invitations {

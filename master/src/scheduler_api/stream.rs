@@ -52,7 +52,7 @@ impl Actor for Stream {
     async fn start((records, api): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.port_for(&[Role::Master], |_, event| Message::Event(event));
         ctx.pipe(records.closed(), |()| Message::Close);
-        ctx.after(IDLE_CHECK, Key("idle"), Message::CheckIdle);
+        ctx.after(IDLE_CHECK, "idle", Message::CheckIdle);
         Ok(Stream { records, api, master: None, format: Audience::default(), framework: None, idle: true, sent: 0 })
     }
 
@@ -70,7 +70,7 @@ impl Actor for Stream {
             }
             Message::CheckIdle if !self.idle => {
                 self.idle = true;
-                ctx.after(IDLE_CHECK, Key("idle"), Message::CheckIdle);
+                ctx.after(IDLE_CHECK, "idle", Message::CheckIdle);
             }
             Message::CheckIdle | Message::Close => return Err(Exit::Normal),
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use libprocess::http::{Authentication, Authenticator, Credential, Deciding, Principal, Request, Response};
+use libprocess::http::{Authentication, Authenticator, BoxedFuture, Credential, Principal, Request, Response};
 use libprocess::prelude::{Node, secs};
 use libprocess::testing::{Sim, seeds, simulate};
 use mesos_access::security::Security;
@@ -26,7 +26,7 @@ impl Authenticator for ByName {
         "Name".into()
     }
 
-    fn authenticate(&self, request: &Request) -> Deciding<Authentication> {
+    fn authenticate(&self, request: &Request) -> BoxedFuture<Authentication> {
         Box::pin(std::future::ready(match request.headers.get("authorization") {
             Some(name) => Authentication::Principal(Principal { value: Some(name.clone()), ..Principal::default() }),
             None => Authentication::Unauthorized("Name".into()),
@@ -57,7 +57,7 @@ async fn restart(sim: &Sim, stage: Stage, has_credentials: bool) -> Stage {
 }
 
 async fn as_key_holder(stage: &Stage, request: Request) -> Response {
-    let response = stage.node.serve(Request { role: Some(libprocess::Role::Operator), ..request }).await;
+    let response = stage.node.handle_request(Request { role: Some(libprocess::Role::Operator), ..request }).await;
     assert!(response.is_success(), "{}", String::from_utf8_lossy(&response.body));
     response
 }
@@ -77,7 +77,7 @@ async fn replicated(stage: &Stage) -> Replicated {
 }
 
 async fn serve(stage: &Stage, user: &str, request: Request) -> Response {
-    stage.node.serve(signed(request, Some(user))).await
+    stage.node.handle_request(signed(request, Some(user))).await
 }
 
 async fn read(stage: &Stage, user: &str, request: Request) -> String {

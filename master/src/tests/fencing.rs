@@ -43,7 +43,7 @@ async fn group(sim: &Sim) -> (Vec<Node>, Vec<u8>) {
     }
     sim.clock().advance(secs(10)).await;
     let request = Request { method: "POST".into(), ..Request::get("/master/registry/backup") };
-    let backup = leaders(&nodes)[0].serve(request).await.stream.unwrap().read_all(1 << 20).await.unwrap();
+    let backup = leaders(&nodes)[0].handle_request(request).await.stream.unwrap().read_all(1 << 20).await.unwrap();
     (nodes, backup)
 }
 

@@ -187,7 +187,7 @@ impl Stage {
     }
 
     pub(super) async fn read(&self, path: &str) -> serde_json::Value {
-        let response = self.node.serve(Request::get(path)).await;
+        let response = self.node.handle_request(Request::get(path)).await;
         assert!(response.is_success(), "{response:?}");
         serde_json::from_slice(&response.body).unwrap()
     }

@@ -61,7 +61,7 @@ impl Client {
 
     pub(super) async fn send(stage: &Stage, encoding: Encoding, subscription: Request) -> Client {
         let authorization = subscription.headers.get("authorization").cloned();
-        let response = stage.node.serve(subscription).await;
+        let response = stage.node.handle_request(subscription).await;
         assert_eq!((response.status, &*response.content_type), (200, encoding.media_type()));
         let stream_id = response.headers["mesos-stream-id"].clone();
         Client { node: stage.node.clone(), encoding, body: response.stream, stream_id, authorization, id: Value::Null }
@@ -99,7 +99,7 @@ impl Client {
     }
 
     pub(super) async fn call(&self, kind: &str, member: Value) -> u16 {
-        self.node.serve(self.request(kind, member)).await.status
+        self.node.handle_request(self.request(kind, member)).await.status
     }
 
     pub(super) fn framework(&self) -> FrameworkId {
@@ -191,7 +191,7 @@ fn update_framework_reports_its_result() {
             let capabilities = json!([{ "type": "MULTI_ROLE" }]);
             json!({ "framework_info": { "id": client.id, "user": user, "name": "x", "roles": ["a"], "capabilities": capabilities } })
         };
-        assert_refused(&stage.node.serve(client.request("UPDATE_FRAMEWORK", update("other"))).await, 400, "user");
+        assert_refused(&stage.node.handle_request(client.request("UPDATE_FRAMEWORK", update("other"))).await, 400, "user");
         assert_eq!(client.call("UPDATE_FRAMEWORK", update("web")).await, 200);
         stage.admitted("a").await;
         assert_eq!(client.next("OFFERS").await["offers"][0]["allocation_info"]["role"], "a");
@@ -218,7 +218,7 @@ fn refuses_bad_requests() {
             (post(json!({ "type": "REVIVE", "framework_id": client.id })), 400, "should include"),
             (client.request("KILL", json!({})), 400, "task_id"),
         ] {
-            assert_refused(&stage.node.serve(request).await, status, text);
+            assert_refused(&stage.node.handle_request(request).await, status, text);
         }
     });
 }
@@ -229,7 +229,7 @@ fn a_framework_belongs_to_its_principal() {
         let stage = Stage::new(&sim, flags()).await;
         let anonymous = Client::subscribe(&stage, Encoding::Json, &Value::Null).await;
         stage.node.set_authenticator("libprocess-readwrite", Basic::new("test", [("a".into(), "b".into())]));
-        let signed = |request| stage.node.serve(with(request, "authorization", "Basic YTpi"));
+        let signed = |request| stage.node.handle_request(with(request, "authorization", "Basic YTpi"));
         assert_eq!(anonymous.call("REVIVE", Value::Null).await, 401);
         assert_refused(&signed(anonymous.request("REVIVE", Value::Null)).await, 400, "principal");
         let mut call = subscription(&Value::Null);

@@ -48,7 +48,11 @@ fn content(bytes: &[u8]) -> Content {
 }
 
 async fn call(node: &Node, step: &str, role: &str, bytes: &[u8]) -> Response {
-    node.serve(Request::post(&format!("/master/uploads/{step}"), &json!({ "role": role, "files": [content(bytes)] }))).await
+    node.handle_request(Request::post(
+        &format!("/master/uploads/{step}"),
+        &json!({ "role": role, "files": [content(bytes)] }),
+    ))
+    .await
 }
 
 /// The offset at which to resume, or `None` if nothing needs to be sent.
@@ -60,7 +64,7 @@ async fn begin(node: &Node, role: &str, bytes: &[u8]) -> Option<u64> {
 
 async fn append(node: &Node, role: &str, bytes: &[u8], offset: usize, chunk: &[u8]) -> u16 {
     let path = format!("/master/uploads/append?role={role}&file={}&offset={offset}", content(bytes));
-    node.serve(Request { method: "POST".into(), body: chunk.to_vec(), ..Request::get(&path) }).await.status
+    node.handle_request(Request { method: "POST".into(), body: chunk.to_vec(), ..Request::get(&path) }).await.status
 }
 
 /// Returns the status of the commit.
@@ -325,7 +329,7 @@ fn restore_reports_only_the_lost_files_that_are_needed() {
         let current = format!("{REFERENCES_PREFIX}app/current");
         write_state(&node, 10, Write::put(&current, std::fs::read(fixture("current.json")).unwrap())).await;
         let request = Request { method: "POST".into(), ..Request::get("/master/registry/backup") };
-        let backup = node.serve(request).await.stream.unwrap().read_all(1 << 20).await.unwrap();
+        let backup = node.handle_request(request).await.stream.unwrap().read_all(1 << 20).await.unwrap();
         sim.kill(&node);
 
         let node = boot(&sim, 1).await;

@@ -18,7 +18,7 @@ async fn post(stage: &Stage, encoding: Encoding, call: Value) -> Response {
     let mut request = Request::post("/api/v1", &call);
     request.body = encoding.encode(&Encoding::Json.decode::<master::Call>(&request.body).unwrap());
     request.headers.extend(["content-type", "accept"].map(|name| (name.into(), encoding.media_type().into())));
-    stage.node.serve(request).await
+    stage.node.handle_request(request).await
 }
 
 fn decode<M: Message + Default>(encoding: Encoding, bytes: &[u8]) -> Value {
@@ -162,7 +162,7 @@ fn bad_requests_are_refused() {
             (Request::get("/state/other"), 404),
             (Request::get("/files/read?path=/master/log"), 404),
         ] {
-            assert_eq!(stage.node.serve(request.clone()).await.status, status, "{request:?}");
+            assert_eq!(stage.node.handle_request(request.clone()).await.status, status, "{request:?}");
         }
     });
 }
@@ -196,10 +196,10 @@ fn spellings_share_values_and_firewall_rules() {
         ] {
             assert_eq!(stage.read(path).await.pointer(pointer), Some(&expected), "{path} {pointer}");
         }
-        assert!(stage.node.serve(Request::get("/state?jsonp=show")).await.body.starts_with(b"show({"));
+        assert!(stage.node.handle_request(Request::get("/state?jsonp=show")).await.body.starts_with(b"show({"));
         stage.node.install_firewall(vec![Arc::new(DisabledEndpoints::new(["/master/state"]))]);
         for path in ["/state", "/state.json", "/master/state.json"] {
-            assert_eq!(stage.node.serve(Request::get(path)).await.status, 403, "{path}");
+            assert_eq!(stage.node.handle_request(Request::get(path)).await.status, 403, "{path}");
         }
     });
 }

@@ -33,7 +33,7 @@ use crate::{
 /// The format of the stored policy.
 const FORMAT: u32 = 1;
 
-const RETRY: Key = Key("retry");
+const RETRY: &str = "retry";
 const RETRY_DELAY: Duration = millis(1000);
 /// A node without a policy refuses some callers, so it starts with this delay and doubles it.
 const FIRST_RETRY_DELAY: Duration = millis(50);

@@ -30,7 +30,8 @@ pub fn watch_interval(watchers: usize) -> Duration {
 const CHECK_TIMEOUT: Duration = secs(10);
 
 /// Sent by position: add variants at the end, and change none. The caller retries.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "mesos.access", version = 1)]
 #[non_exhaustive]
 pub enum Request {
     /// The leader replies once its policy differs from `known`.
@@ -39,11 +40,6 @@ pub enum Request {
     CheckPassword { name: String, password: Password, source: IpAddr, reply: Reply<Verdict> },
     /// Asks for the newest format of access entries that this master can apply from the log.
     LogFormat { reply: Reply<u32> },
-}
-
-impl Wire for Request {
-    const NAME: &'static str = "mesos.access";
-    const VERSION: u16 = 1;
 }
 
 /// `Debug` hides it.

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::FutureExt;
 use libprocess::http::{
-    Access, Authentication, Authenticator, Credential, Deciding, Gate, Principal, Request, Response, StreamObserver,
+    Access, Authentication, Authenticator, BoxedFuture, Credential, Gate, Principal, Request, Response, StreamObserver,
 };
 use libprocess::internal::conditions::Kind;
 use libprocess::{
@@ -277,11 +277,11 @@ impl Gate for Security {
         self.authorize(node, route, access, request)
     }
 
-    fn delay(&self, node: &Node, route: &str, request: &Request) -> Option<Deciding<Result<(), Response>>> {
+    fn delay(&self, node: &Node, route: &str, request: &Request) -> Option<BoxedFuture<Result<(), Response>>> {
         first_policy::wait(self, node, route, request)
     }
 
-    fn identify_caller(&self, node: &Node, request: &Request) -> Option<Deciding<Result<Principal, Response>>> {
+    fn identify_caller(&self, node: &Node, request: &Request) -> Option<BoxedFuture<Result<Principal, Response>>> {
         identify::by_call_token(node, request).or_else(|| identify::under_policy(self, node, request))
     }
 

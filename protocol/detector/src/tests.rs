@@ -17,7 +17,7 @@ impl Actor for Member {
     type Message = Request;
 
     async fn start(elected: Elected, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.serve();
+        ctx.accept_remote();
         Ok(Member(elected))
     }
 

@@ -7,18 +7,14 @@ use libprocess::prelude::*;
 use mesos_protocol::{container::ImageSource, framework::FrameworkInfo, task::TaskInfo};
 
 /// Asks about one task. The daemon asks again if the module fails before it replies.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "mesos.module.hook", version = 1)]
 #[non_exhaustive]
 pub struct Request {
     /// The task, with the changes of the hooks before this one.
     pub task: Arc<Task>,
     /// The changes to make, or the reason for a refusal. A refusal also ends the other tasks of a group.
     pub reply: Reply<Result<Changes, String>>,
-}
-
-impl Wire for Request {
-    const NAME: &'static str = "mesos.module.hook";
-    const VERSION: u16 = 1;
 }
 
 /// A task that is about to start. It lacks the values of secrets, and the opaque `data` of the task and its executor.

@@ -13,7 +13,8 @@ use mesos_protocol::{
 };
 
 /// A request of the agent. Each may arrive more than once.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "mesos.module.isolator", version = 1)]
 #[non_exhaustive]
 pub enum Request {
     /// A container is about to start. An error fails its launch.
@@ -22,11 +23,6 @@ pub enum Request {
     Check(ContainerId, Reply<Option<String>>),
     /// The container is gone, or has never started. The agent repeats this until it succeeds, also after a restart.
     CleanUp(ContainerId, Reply<Result<(), String>>),
-}
-
-impl Wire for Request {
-    const NAME: &'static str = "mesos.module.isolator";
-    const VERSION: u16 = 1;
 }
 
 /// The container of an executor, a nested container such as a task of a group, or a standalone container.

@@ -14,7 +14,7 @@
 //!     type Message = Request;
 //!
 //!     async fn start((): (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
-//!         ctx.serve();
+//!         ctx.accept_remote();
 //!         Ok(RequireTeam)
 //!     }
 //!

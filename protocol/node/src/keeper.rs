@@ -19,7 +19,7 @@ use crate::admission::Group;
 
 pub(crate) const NAME: &str = "mesos-group";
 
-const RETRY: Key = Key("retry");
+const RETRY: &str = "retry";
 const FIRST_RETRY_DELAY: Duration = millis(50);
 const MAX_RETRY_DELAY: Duration = secs(1);
 
@@ -201,7 +201,7 @@ impl Keeper {
         if let Some(certificate) = roster.certificate.take() {
             // Early, so that new connections still succeed during a long outage of the masters.
             let renewal = node.use_task_certificate(&certificate)? / 3;
-            ctx.after(renewal, Key("renew"), Message::RenewalDue);
+            ctx.after(renewal, "renew", Message::RenewalDue);
         }
         let may_refuse_more = roster.settings.is_some() || roster.members.values().any(Option::is_none);
         if let Some(new) = &roster.settings {

@@ -192,7 +192,7 @@ impl Actor for EventStream {
     type Message = ToExecutor;
 
     async fn start(stream: EventStream, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.every(HEARTBEAT_INTERVAL, Key("heartbeat"), || ToExecutor::Heartbeat);
+        ctx.every(HEARTBEAT_INTERVAL, "heartbeat", || ToExecutor::Heartbeat);
         // Writing this heartbeat fails, which ends the actor.
         ctx.pipe(stream.records.closed(), |()| ToExecutor::Heartbeat);
         Ok(stream)

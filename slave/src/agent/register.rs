@@ -136,7 +136,7 @@ impl Agent {
         if is_search_due && self.args.detector.members().len() > 1 {
             self.search(ctx);
         }
-        ctx.after(next, Key("leader"), Message::CheckLeader(check));
+        ctx.after(next, "leader", Message::CheckLeader(check));
     }
 
     /// Reregisters without the usual backoff, since the leader paces its invitations.

@@ -462,7 +462,7 @@ fn sandboxes_and_state_are_served() {
     simulate(seeds(3), async |sim| {
         let mut bench = Bench::registered(&sim, 100).await;
         let (container, _executor) = bench.running("a").await;
-        let get = async |path: &str| bench.node.serve(Request::get(path)).await;
+        let get = async |path: &str| bench.node.handle_request(Request::get(path)).await;
         let stdout = "/frameworks/c-0001/executors/a/runs/latest/stdout";
         let read = get(&format!("/files/read?path={stdout}&offset=3&length=70000")).await;
         assert_eq!(read.body, br#"{"data":"a Some(3) 65536","offset":3}"#);
@@ -584,7 +584,7 @@ fn the_actors_of_an_agent_show_their_state_in_bounded_size() {
     simulate(seeds(3), async |sim| {
         let bench = Bench::registered(&sim, 100).await;
         let state = async |node: &Node, actor: &str| -> serde_json::Value {
-            let response = node.serve(Request::get(&format!("/inspect/state/{actor}"))).await;
+            let response = node.handle_request(Request::get(&format!("/inspect/state/{actor}"))).await;
             serde_json::from_slice(&response.body).unwrap()
         };
         for n in 0..25 {

@@ -132,7 +132,7 @@ impl Actor for Uploader {
 }
 
 fn scan_after(delay: Duration, ctx: &mut Context<Uploader>) {
-    ctx.after(delay, Key("scan"), Message::Scan);
+    ctx.after(delay, "scan", Message::Scan);
 }
 
 impl Uploader {

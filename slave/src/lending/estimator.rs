@@ -51,7 +51,7 @@ impl Actor for Estimator {
     type Message = Message;
 
     async fn start(args: Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.after(INTERVAL, Key("measure"), Message::Measure);
+        ctx.after(INTERVAL, "measure", Message::Measure);
         Ok(Estimator { args, controller: ctx.node().find(CONTROLLER), meter: Meter::default(), recent: VecDeque::new() })
     }
 
@@ -63,7 +63,7 @@ impl Actor for Estimator {
                     Ok((holdings, measured)) => self.on_measured(holdings, measured),
                     Err(error) => tracing::debug!(%error, "the agent did not list its containers"),
                 }
-                ctx.after(INTERVAL, Key("measure"), Message::Measure);
+                ctx.after(INTERVAL, "measure", Message::Measure);
             }
         }
         Ok(())

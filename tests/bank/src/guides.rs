@@ -6,9 +6,12 @@ use std::{net::SocketAddr, path::PathBuf};
 
 use libprocess::{Durable, prelude::*};
 use libprocess_keyed::SiteConfig;
-use mesos_keyed::{Commit, CommitContext, CommitErrorKind, Config, Keyed, KeyedContext, Keys, Site};
+use mesos_keyed::{Commit, CommitContext, CommitErrorKind, Config, KeyedContext, KeyedName, Site};
 
-#[derive(Debug, Serialize, Deserialize)]
+const ACCOUNTS: KeyedName<Message> = KeyedName::new("account");
+
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "guides.message", version = 1)]
 enum Message {
     Transfer { to: String, amount: u32, reply: Reply<bool> },
     Credit(u32),
@@ -16,30 +19,17 @@ enum Message {
     AddInterest,
 }
 
-impl Wire for Message {
-    const NAME: &'static str = "guides.message";
-    const VERSION: u16 = 1;
-}
-
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, Wire)]
+#[wire(name = "guides.event", version = 1)]
 enum Event {
     Debited(u32),
     Credited(u32),
 }
 
-impl Wire for Event {
-    const NAME: &'static str = "guides.event";
-    const VERSION: u16 = 1;
-}
-
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "guides.request", version = 1)]
 enum Request {
     Ping(Reply<u64>),
-}
-
-impl Wire for Request {
-    const NAME: &'static str = "guides.request";
-    const VERSION: u16 = 1;
 }
 
 struct Account;
@@ -65,7 +55,7 @@ impl Actor for Account {
             Message::Transfer { to, amount, reply } => {
                 let transfer = Commit::new()
                     .event(Event::Debited(amount))
-                    .send("account", to, Message::Credit(amount))
+                    .send_to(ACCOUNTS, to, Message::Credit(amount))
                     .reply(reply, true);
                 ctx.commit(self, transfer).await?;
             }
@@ -77,7 +67,8 @@ impl Actor for Account {
 }
 
 async fn renamed(node: &Node) -> Result<(), Exit> {
-    Keyed::<Account>::start_with(node, "wallet", (), Config::new().stored_as("account")).await?;
+    const WALLETS: KeyedName<Message> = KeyedName::new("wallet");
+    WALLETS.start_with::<Account>(node, (), Config::new().stored_as("account")).await?;
     Ok(())
 }
 
@@ -94,28 +85,14 @@ impl Account {
 
 fn main() -> std::process::ExitCode {
     mesos_keyed::main(async |node| {
-        Keyed::<Account>::start(node, "account").await?;
+        ACCOUNTS.start::<Account>(node).await?;
         Ok(())
     })
 }
 
-mod ping {
-    use super::{Account as Counter, Exit, Node, Request};
-
-    fn main() -> std::process::ExitCode {
-        mesos_task::main(start)
-    }
-
-    async fn start(node: &Node) -> Result<(), Exit> {
-        let supervisor = node.supervisor("top").start().await?;
-        supervisor.child::<Counter>("counter", ()).start().await?;
-        node.accept_json::<Request>("counter")
-    }
-}
-
 async fn accept_json(node: &Node) -> Result<(), Exit> {
     node.accept_json::<Request>("counter")?;
-    Keyed::<Account>::start(node, "account").await?.accept_json()?;
+    ACCOUNTS.start::<Account>(node).await?.accept_json()?;
     Ok(())
 }
 
@@ -125,7 +102,7 @@ async fn clients(to: String, amount: u32) -> Result<(), Exit> {
     let pings = counter.ask(Request::Ping, secs(5)).await?;
 
     let client = mesos_keyed::Client::connect().await?;
-    let accounts = mesos_keyed::connect::<Message>(&client, "bank/account").await?;
+    let accounts = mesos_keyed::connect_to(&client, "bank", ACCOUNTS).await?;
     let balance = accounts.pid("17").ask(Message::Balance, secs(5)).await?;
 
     let done = accounts.call("ann", "invoice-17", |reply| Message::Transfer { to, amount, reply }, secs(10)).await?;
@@ -152,8 +129,8 @@ async fn without_mesos(
     node.join(seeds.clone())?;
     let config = SiteConfig::new(index, 3, directory).memory_bytes(512 << 20).disk_bytes(10 << 30);
     let site = Site::open(&node, config).await?;
-    Keyed::<Account>::start(&node, "account").await?;
+    ACCOUNTS.start::<Account>(&node).await?;
 
-    let accounts = Keys::<Message>::connect(&client_node, "account", seeds).await?;
+    let accounts = ACCOUNTS.connect(&client_node, seeds).await?;
     Ok(())
 }

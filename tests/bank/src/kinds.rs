@@ -141,7 +141,8 @@ macro_rules! kinds {
         kinds! { $($get_field, $put_field: $field_type = $field_samples;)* $($others)* }
     };
     ($($get:ident, $put:ident: $type:ty = $samples:expr;)*) => {
-        #[derive(Debug, Serialize, Deserialize)]
+        #[derive(Debug, Serialize, Deserialize, Wire)]
+        #[wire(name = "kinds.message", version = 1)]
         #[allow(clippy::box_collection, reason = "every value is boxed, for the sake of the large ones")]
         enum Message {
             $($get(Reply<$type>), $put(Box<$type>, Reply<bool>),)*
@@ -224,11 +225,6 @@ kinds! {
         GetLongestUnsigned, PutLongestUnsigned: u64 = [u64::MAX];
         GetLongestPair, PutLongestPair: (String, i64) = [("a".to_owned(), i64::MAX)];
     }
-}
-
-impl Wire for Message {
-    const NAME: &'static str = "kinds.message";
-    const VERSION: u16 = 1;
 }
 
 #[derive(Default)]

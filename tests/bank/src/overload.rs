@@ -6,19 +6,12 @@
 
 #![expect(dead_code, reason = "a client needs only the messages of the shop")]
 
-macro_rules! wire {
-    ($type:ty, $name:literal) => {
-        impl libprocess::Wire for $type {
-            const NAME: &'static str = $name;
-            const VERSION: u16 = 1;
-        }
-    };
-}
-
 #[path = "../../../frameworks/task/keyed/examples/shop/cart.rs"]
 mod cart;
 #[path = "../../../frameworks/task/keyed/examples/shop/order.rs"]
 mod order;
+#[path = "../../../frameworks/task/keyed/examples/shop/payments.rs"]
+mod payments;
 #[path = "../../../frameworks/task/keyed/examples/shop/stock.rs"]
 mod stock;
 
@@ -35,7 +28,8 @@ const CUSTOMERS: u32 = 32;
 const ARTICLES: u64 = 20;
 const TIMEOUT: Duration = secs(30);
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "feed.message", version = 1)]
 enum Message {
     /// To the followers with these numbers.
     Post(Range<u32>, Option<Reply<()>>),
@@ -44,7 +38,6 @@ enum Message {
     Poison(Poison, Reply<()>),
     Poisoned(Poison),
 }
-wire!(Message, "feed.message");
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 enum Poison {
@@ -69,9 +62,9 @@ impl Poison {
     }
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, Wire)]
+#[wire(name = "feed.event", version = 1)]
 struct Delivered;
-wire!(Delivered, "feed.event");
 
 /// It does not compact, so the size of its events tells how often it has got the post.
 struct User;

@@ -19,27 +19,19 @@ const MAX_IN_FLIGHT: usize = 1024;
 const TIMEOUT: Duration = secs(30);
 const SLOW: Duration = millis(400);
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "records.message", version = 1)]
 enum Message {
     Put { record: Record, is_reminded: bool, reply: Reply<()> },
     Get(Reply<Record>),
     Expire,
 }
 
-impl Wire for Message {
-    const NAME: &'static str = "records.message";
-    const VERSION: u16 = 1;
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, Wire)]
+#[wire(name = "records.record", version = 1)]
 struct Record {
     number: u64,
     bytes: ByteBuf,
-}
-
-impl Wire for Record {
-    const NAME: &'static str = "records.record";
-    const VERSION: u16 = 1;
 }
 
 impl Record {

@@ -1,45 +1,52 @@
-//! The next version of the example `shop`. Its cart has another message type, and its handlers pay with reqwest.
+//! The next version of the example `shop`. Its cart has another message type, and its orders pay with reqwest.
 
-macro_rules! wire {
-    ($type:ty, $name:literal) => {
-        impl libprocess::Wire for $type {
-            const NAME: &'static str = $name;
-            const VERSION: u16 = 1;
-        }
-    };
-}
-
+#[expect(dead_code, reason = "the next version needs only its messages and events")]
 #[path = "../../../frameworks/task/keyed/examples/shop/cart.rs"]
 mod cart;
-#[path = "../../../frameworks/task/keyed/examples/shop/cart_v2.rs"]
+#[path = "../../../frameworks/task/keyed/examples/shop/tests/cart_v2.rs"]
 mod cart_v2;
-#[expect(dead_code, reason = "it has another client for payments")]
 #[path = "../../../frameworks/task/keyed/examples/shop/order.rs"]
 mod order;
+#[expect(dead_code, reason = "it has another client for payments")]
+#[path = "../../../frameworks/task/keyed/examples/shop/payments.rs"]
+mod payments;
 #[path = "../../../frameworks/task/keyed/examples/shop/stock.rs"]
 mod stock;
 
-use std::{process::ExitCode, sync::Arc};
+use std::process::ExitCode;
 
-use libprocess::prelude::*;
+use libprocess::{metrics::Counter, prelude::*};
 use mesos_http_client::Proxy;
-use mesos_keyed::{Config, Keyed};
+use mesos_keyed::Config;
 
-fn payments(node: &Node, url: String) -> Result<order::Payments, Exit> {
-    let client = mesos_http_client::builder(Proxy::None).timeout(secs(10)).build()?;
-    let charges = node.metrics().counter("shop/charges");
-    Ok(Arc::new(move |request| {
-        charges.increment();
-        let sending = client.post(format!("{url}{}", request.path)).body(request.body).send();
-        Box::pin(async { Ok(sending.await.map_err(|error| error.to_string())?.status().as_u16()) })
-    }))
+use crate::payments::{Charge, Payments, Verdict};
+
+#[derive(Clone)]
+struct ReqwestPayments {
+    client: reqwest::Client,
+    url: String,
+    charges: Counter,
+}
+
+impl Payments for ReqwestPayments {
+    async fn charge(&self, charge: Charge) -> Result<Verdict, Exit> {
+        self.charges.increment();
+        let response = self.client.post(format!("{}/charges", self.url)).json(&charge).send().await?;
+        if response.status() == 402 {
+            return Ok(Verdict::Declined);
+        }
+        response.error_for_status()?;
+        Ok(Verdict::Accepted)
+    }
 }
 
 fn main() -> ExitCode {
     mesos_keyed::main(async |node| {
-        let payments = payments(node, std::env::var("PAYMENTS_URL")?)?;
-        Keyed::<cart_v2::Cart>::start(node, "cart").await?.accept_json()?;
-        Keyed::<stock::Stock>::start(node, "stock").await?.accept_json()?;
-        Keyed::<order::Clerk>::start_with(node, "order", payments, Config::new()).await?.accept_json()
+        let client = mesos_http_client::builder(Proxy::None).timeout(secs(10)).build()?;
+        let charges = node.metrics().counter("shop/charges");
+        let payments = ReqwestPayments { client, url: std::env::var("PAYMENTS_URL")?, charges };
+        cart_v2::CARTS.start::<cart_v2::Cart>(node).await?.accept_json()?;
+        stock::STOCK.start::<stock::Stock>(node).await?.accept_json()?;
+        order::ORDERS.start_with::<order::Order<ReqwestPayments>>(node, payments, Config::new()).await?.accept_json()
     })
 }

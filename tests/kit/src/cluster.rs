@@ -367,7 +367,7 @@ impl Cluster {
     pub async fn backup(&self) -> Vec<u8> {
         let leader = if self.masters.len() > 1 { self.leader().await } else { None };
         let request = Request { method: "POST".into(), ..with_key("/master/registry/backup") };
-        self.masters[leader.unwrap_or(0)].serve(request).await.stream.unwrap().read_all(usize::MAX).await.unwrap()
+        self.masters[leader.unwrap_or(0)].handle_request(request).await.stream.unwrap().read_all(usize::MAX).await.unwrap()
     }
 
     /// Kills all masters and wipes their work directories, restores a backup on the first, and starts them again.
@@ -572,11 +572,11 @@ fn with_key(path: &str) -> Request {
 }
 
 async fn read(node: &Node, path: &str) -> Value {
-    let mut response = node.serve(with_key(path)).await;
+    let mut response = node.handle_request(with_key(path)).await;
     // A mailbox of capacity 1 may still hold a message of the previous request.
     while response.status == 503 && response.body.starts_with(AskError::Full.to_string().as_bytes()) {
         node.sleep(millis(1)).await;
-        response = node.serve(with_key(path)).await;
+        response = node.handle_request(with_key(path)).await;
     }
     if response.is_success() { serde_json::from_slice(&response.body).unwrap_or_default() } else { Value::Null }
 }

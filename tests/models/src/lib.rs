@@ -11,9 +11,9 @@
 //! ```
 #![cfg(test)]
 
-#[path = "../../../libprocess/src"]
+#[path = "../../../libprocess/src/runtime"]
 mod libprocess {
-    #[allow(dead_code, unreachable_pub, reason = "some of it serves only the rest of libprocess")]
+    #[allow(dead_code, unreachable_pub, unused_imports, reason = "some of it serves only the rest of libprocess")]
     pub(crate) mod mailbox;
     pub(crate) mod sync {
         pub(crate) mod run_state;
@@ -33,10 +33,16 @@ mod wakes;
 
 use std::sync::Arc;
 
-use libprocess::sync;
 use primitives::{lock, model, spawn};
 use spin_lock::Lock;
-use stand_ins::{actor, engine, inspect, node};
+use stand_ins::{actor, engine, node};
+
+mod runtime {
+    pub(crate) use crate::{
+        libprocess::sync,
+        stand_ins::{actor, current, engine, observers},
+    };
+}
 
 #[test]
 fn one_thread_at_a_time_holds_the_lock_and_sees_what_the_last_one_did() {

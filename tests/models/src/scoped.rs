@@ -8,7 +8,7 @@ use std::{
 
 use crate::{
     primitives::{self, Signal, model, spawn},
-    sync::scoped::Scoped,
+    runtime::sync::scoped::Scoped,
 };
 
 primitives::thread_local! {

@@ -219,6 +219,10 @@ pub(crate) mod node {
             false
         }
     }
+}
+
+pub(crate) mod current {
+    use crate::engine::Worker;
 
     pub(crate) fn current_sender() -> u64 {
         0
@@ -233,16 +237,16 @@ pub(crate) mod node {
     }
 }
 
-pub(crate) mod inspect {
+pub(crate) mod observers {
     pub(crate) use super::preview;
 }
 
 pub(crate) mod preview {
     use crate::libprocess::mailbox::Envelope;
 
-    pub(crate) struct Waiting;
+    pub(crate) struct QueuedMessage;
 
-    pub(crate) fn waiting<M>(_envelope: &Envelope<M>, _now_ms: u32) -> Waiting {
-        Waiting
+    pub(crate) fn waiting<M>(_envelope: &Envelope<M>, _now_ms: u32) -> QueuedMessage {
+        QueuedMessage
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::{
     primitives::{AtomicU8, Ordering, model, spawn},
-    sync::run_state::RunState,
+    runtime::sync::run_state::RunState,
 };
 
 #[test]

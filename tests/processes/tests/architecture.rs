@@ -10,7 +10,8 @@ use mesos_conformance::workspace::{self, Package};
 /// Which folder may use which others of ours; a folder that is not here is not part of the architecture.
 const EDGES: &[(&str, &[&str])] = &[
     ("libprocess/wire", &[]),
-    ("libprocess", &["libprocess/wire"]),
+    ("libprocess/derive", &[]),
+    ("libprocess", &["libprocess/derive", "libprocess/wire"]),
     ("libprocess/raft", &["libprocess"]),
     ("libprocess/keyed", &["libprocess/raft", "libprocess"]),
     ("protocol", &["libprocess/wire"]),
@@ -258,13 +259,20 @@ const SINGLES: [Single; 5] = [
     Single {
         crates: &["actix", "actix-rt", "actix-web", "actix-http", "actix-codec", "actix-server", "actix-service"],
         manifest: "libprocess",
-        sources: &["libprocess/src/engine.rs", "libprocess/src/engine/", "libprocess/src/http.rs", "libprocess/src/http/"],
-        why: "the engine hosts actors and the HTTP server serves them; all else knows only the actor trait",
+        sources: &[
+            "libprocess/src/runtime/engine.rs",
+            "libprocess/src/runtime/engine/",
+            "libprocess/src/network/relay.rs",
+            "libprocess/src/network/relay/",
+            "libprocess/src/management/http.rs",
+            "libprocess/src/management/http/",
+        ],
+        why: "the engine hosts actors, and the HTTP server and the relay speak HTTP; all else knows only the actor trait",
     },
     Single {
         crates: &["quinn", "quinn-proto", "quinn-udp"],
         manifest: "libprocess",
-        sources: &["libprocess/src/transport.rs", "libprocess/src/transport/"],
+        sources: &["libprocess/src/network/transport.rs", "libprocess/src/network/transport/"],
         why: "what crosses the network goes through the transport, so that it can be simulated",
     },
     Single {
@@ -435,6 +443,72 @@ fn code_lines(folder: &str) -> Vec<(String, String)> {
     lines
 }
 
+/// The directories of `libprocess/src`, with their layers from the bottom. `node` assembles them, so it may use all of them and
+/// all may use it. `testing` is above them all.
+const LAYERS: [(&str, u8); 6] =
+    [("runtime", 1), ("network", 2), ("cluster", 3), ("storage", 3), ("management", 4), ("testing", 5)];
+
+fn layer_of(directory: &str) -> Option<u8> {
+    LAYERS.iter().find(|(name, _)| *name == directory).map(|(_, layer)| *layer)
+}
+
+/// The first segment of each path that starts with `crate::`, also inside the braces of an import.
+fn names_from_crate_root(code: &str) -> BTreeSet<&str> {
+    let mut names = BTreeSet::new();
+    for rest in code.split("crate::").skip(1) {
+        let mut depth = 0;
+        let mut starts_path = true;
+        for piece in rest.split_inclusive(['{', '}', ',']) {
+            if starts_path && let Some(name) = words(piece).first() {
+                names.insert(*name);
+            }
+            depth += i32::from(piece.ends_with('{')) - i32::from(piece.ends_with('}'));
+            starts_path = depth == 1 && (piece == "{" || piece.ends_with(','));
+            if depth <= 0 || !rest.starts_with('{') {
+                break;
+            }
+        }
+    }
+    names
+}
+
+#[test]
+fn layers_of_libprocess_use_only_lower_ones() {
+    let import = "use crate::{a::{b, c::{d, e}}, F, g::H};\nfn i() { crate::j::k(l, m); }";
+    assert_eq!(Vec::from_iter(names_from_crate_root(import)), ["F", "a", "g", "j"]);
+
+    let mut code_by_file = BTreeMap::<String, String>::new();
+    for (path, line) in code_lines("libprocess/src").into_iter().filter(|(path, _)| !path.contains("/tests/")) {
+        code_by_file.entry(path).or_default().extend([&*line, "\n"]);
+    }
+    // An import from the crate's root counts for the directory that the root exports it from.
+    let mut directories = BTreeMap::from(LAYERS.map(|(name, _)| (name, name)));
+    for export in code_by_file["libprocess/src/lib.rs"].split("pub use ").skip(1) {
+        let (path, _) = export.split_once(';').unwrap();
+        let directory = words(path)[0];
+        let items = path.split_once('{').map_or(path.rsplit("::").next().unwrap(), |(_, items)| items);
+        directories.extend(words(items).into_iter().map(|item| (item, directory)));
+    }
+    assert_eq!([directories["http"], directories["Durable"]], ["management", "storage"]);
+
+    let mut wrong = Vec::new();
+    for (path, code) in &code_by_file {
+        let own = words(path)[2];
+        let Some(own_layer) = layer_of(own) else {
+            let is_known = ["changed_types", "compat", "internal", "lib", "node"].contains(&own);
+            assert!(is_known, "{path} is in no layer; move it into one of {LAYERS:?}");
+            continue;
+        };
+        for name in names_from_crate_root(code) {
+            let Some(used) = directories.get(name).filter(|used| **used != own) else { continue };
+            if layer_of(used).is_some_and(|layer| layer >= own_layer) {
+                wrong.push(format!("{path} uses crate::{name}, of the layer {used}"));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "move the shared type down to the lower layer: {wrong:#?}");
+}
+
 #[test]
 fn only_the_table_names_frameworks() {
     const TABLE: &str = "cli/src/frameworks.rs";
@@ -562,5 +636,5 @@ fn a_wrong_name_is_found_with_its_line() {
     assert!(wrong[0].starts_with("master/src/registrar.rs:3: let bytes = bincode::serialize(&1);"), "{}", wrong[0]);
     assert!(wrong_names("libprocess/wire/src/codec.rs", text).is_empty());
     assert_eq!(wrong_names("libprocess/src/node.rs", "use quinn::Endpoint;\n").len(), 1);
-    assert!(wrong_names("libprocess/src/transport/quic.rs", "use quinn::Endpoint;\n").is_empty());
+    assert!(wrong_names("libprocess/src/network/transport/quic.rs", "use quinn::Endpoint;\n").is_empty());
 }

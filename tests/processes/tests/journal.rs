@@ -7,13 +7,9 @@ use mesos_conformance::{TIMEOUT, Testbed};
 /// Persists one more number in each incarnation.
 struct Keeper;
 
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, Wire)]
+#[wire(name = "conformance.kept", version = 1)]
 struct Kept(u64);
-
-impl Wire for Kept {
-    const NAME: &'static str = "conformance.kept";
-    const VERSION: u16 = 1;
-}
 
 impl Durable for Keeper {
     type Event = Kept;

@@ -42,7 +42,7 @@ fn generated_stack_runs_on_every_agent() {
     cluster.expect("mailbox ping.node-0/counter", 0, &["counter@"]);
     cluster.expect("tree", 0, &["(ping.node-1 on ", "registrar"]);
     cluster.expect("mailbox pong/counter", 1, &["no actor node", "actors: true"]);
-    assert!(testbed.eventually(TIMEOUT, || cluster.expect("state ping.node-1/counter", 0, &[]).contains("127.0.0.1")));
+    assert!(testbed.eventually(TIMEOUT, || cluster.expect("state ping.node-1/pinger", 0, &[]).contains("127.0.0.1")));
 
     let mut client = testbed.command_at(example(testbed, "ping"), &["ping.node/counter"]);
     client.env("MESOS_MASTER", &cluster.master);
@@ -173,13 +173,9 @@ fn crawler_keeps_the_results_that_finish_without_a_scheduler() {
     assert_eq!((site.requests("/slow/"), site.requests("/leaf/")), (4, 4));
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "crawler.take_turn", version = 1)]
 struct TakeTurn(Reply<Duration>);
-
-impl Wire for TakeTurn {
-    const NAME: &'static str = "crawler.take_turn";
-    const VERSION: u16 = 1;
-}
 
 #[test]
 fn typed_messages_to_a_framework_obey_the_policy() {

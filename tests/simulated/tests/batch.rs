@@ -71,14 +71,15 @@ impl Rig {
     async fn upload(&self, job: u64, bytes: &[u8]) {
         for (number, part) in bytes.chunks(mesos_batch::internal::model::INPUT_PART_BYTES).enumerate() {
             let request = Request::post(&format!("/v1/jobs/{job}/input/{number}"), &Value::Null);
-            let response = self.standby.serve(Request { method: "PUT".into(), body: part.to_vec(), ..request }).await;
+            let response =
+                self.standby.handle_request(Request { method: "PUT".into(), body: part.to_vec(), ..request }).await;
             assert!(response.is_success(), "{}", String::from_utf8_lossy(&response.body));
         }
     }
 
     /// Null while there is no leader.
     async fn get(&self, path: &str) -> Value {
-        let response = self.standby.serve(Request::get(&format!("/v1/jobs/{path}"))).await;
+        let response = self.standby.handle_request(Request::get(&format!("/v1/jobs/{path}"))).await;
         serde_json::from_slice(&response.body).ok().filter(|_| response.is_success()).unwrap_or_default()
     }
 

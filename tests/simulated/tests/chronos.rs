@@ -18,7 +18,7 @@ pub(crate) async fn start_chronos(node: Node, cluster: &Cluster) -> Node {
 }
 
 pub(crate) async fn call(node: &Node, method: &str, path: &str, body: Value) -> Value {
-    let response = node.serve(Request { method: method.into(), ..Request::post(path, &body) }).await;
+    let response = node.handle_request(Request { method: method.into(), ..Request::post(path, &body) }).await;
     assert!(response.is_success(), "{method} {path}: {}", String::from_utf8_lossy(&response.body));
     serde_json::from_slice(&response.body).unwrap_or_default()
 }
@@ -141,7 +141,7 @@ fn run_that_a_drain_kills_is_retried() {
         let drain = json!({"type": "DRAIN_AGENT", "drain_agent": {"agent_id": {"value": tasks["tasks"][0]["slave_id"]}}});
         let mut request = Request::post("/api/v1", &drain);
         request.headers.insert("content-type".into(), "application/json".into());
-        assert!(rig.cluster.master().serve(request).await.is_success());
+        assert!(rig.cluster.master().handle_request(request).await.is_success());
         sim.clock().advance(secs(30)).await;
         assert_eq!((rig.statuses("a").await.as_str(), rig.statuses("b").await.as_str()), ("lost success", "success"));
     });

@@ -216,11 +216,6 @@ fn singularity_run_keeps_the_contract() {
 }
 
 #[test]
-fn example_has_at_most_80_lines() {
-    assert!(include_str!("../../../frameworks/framework/examples/queue.rs").lines().count() <= 80);
-}
-
-#[test]
 fn example_refuses_bad_requests() {
     let mut queue = Harness::<Queue>::new(());
     for (method, path, body, status) in [

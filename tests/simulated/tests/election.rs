@@ -52,23 +52,26 @@ fn followers_forward_streams_and_take_over() {
             sim.clock().advance(secs(2)).await;
         }
         let open = async |node: &Node, leader: &Node| {
-            let stream =
-                node.serve(Request { asker: Some("caller".into()), ..Request::get("/api/a") }).await.stream.unwrap();
+            let stream = node
+                .handle_request(Request { asker: Some("caller".into()), ..Request::get("/api/a") })
+                .await
+                .stream
+                .unwrap();
             assert_eq!(stream.read().await.unwrap().unwrap(), format!("{} /a caller", leader.address()).as_bytes());
             stream
         };
         let stream = open(&nodes[1], &nodes[0]).await;
-        assert_eq!(nodes[0].serve(Request::get("/election/forwarded")).await.status, 403);
+        assert_eq!(nodes[0].handle_request(Request::get("/election/forwarded")).await.status, 403);
 
-        nodes[1].serve(Request { method: "DELETE".into(), ..Request::get("/api") }).await;
+        nodes[1].handle_request(Request { method: "DELETE".into(), ..Request::get("/api") }).await;
         assert!(stream.read().await.is_err(), "the stream ends with its leader");
         open(&nodes[0], &nodes[1]).await;
 
         sim.network().cut(&nodes[1]);
         sim.clock().advance(secs(13)).await;
         open(&nodes[0], &nodes[0]).await;
-        assert_eq!(nodes[1].serve(Request::get("/api")).await.status, 503);
-        assert_eq!(nodes[1].serve(Request::get("/ping")).await.body, b"pong");
+        assert_eq!(nodes[1].handle_request(Request::get("/api")).await.status, 503);
+        assert_eq!(nodes[1].handle_request(Request::get("/ping")).await.body, b"pong");
     });
 }
 
@@ -79,13 +82,13 @@ fn stuck_leader_fails_its_probes() {
         let node = sim.node("10.0.2.1:80").role(libprocess::Role::Framework).start().await;
         mesos_driver::join(&node, Flags::of_master(cluster.master_list())).await.unwrap();
         Election::new("streamer", "test").route("/api", "Streams.").start::<Streamer, _>(&node, ()).await.unwrap();
-        node.serve(Request { method: "PUT".into(), ..Request::get("/api") }).await;
+        node.handle_request(Request { method: "PUT".into(), ..Request::get("/api") }).await;
         for (pause, status) in [(15, 200), (10, 503), (40, 200)] {
             sim.clock().advance(secs(pause)).await;
             for path in ["/health", "/ready"] {
-                assert_eq!(node.serve(Request::get(path)).await.status, status, "{path}");
+                assert_eq!(node.handle_request(Request::get(path)).await.status, status, "{path}");
             }
-            let report = node.serve(Request::get(libprocess::internal::waits::ROUTE)).await.body;
+            let report = node.handle_request(Request::get(libprocess::internal::waits::ROUTE)).await.body;
             assert_eq!(String::from_utf8_lossy(&report).contains("actor_stuck"), status == 503);
         }
     });
@@ -113,9 +116,9 @@ fn request_before_the_policy_obeys_it() {
                     sim.clock().advance(secs(1)).await;
                     sim.network().heal();
                 };
-                let (early, ()) = join(node.serve(Request::post("/api", &())), reconnect).await;
+                let (early, ()) = join(node.handle_request(Request::post("/api", &())), reconnect).await;
                 assert_eq!(early.status, status, "{address}");
-                assert_eq!(node.serve(Request::post("/api", &())).await.status, status, "{address}");
+                assert_eq!(node.handle_request(Request::post("/api", &())).await.status, status, "{address}");
             }
         });
     }

@@ -75,7 +75,7 @@ const WORK_DIR: &str = "/var/lib/mesos-master";
 /// Takes a backup, lets three more terms pass, and starts a master from a plain copy of it. A restore would raise its term.
 async fn lead_with_an_old_copy(cluster: &mut Cluster, agents: u64) {
     let request = Request { method: "POST".into(), ..Request::get("/master/registry/backup") };
-    let backup = cluster.master().serve(request).await.stream.unwrap().read_all(1 << 20).await.unwrap();
+    let backup = cluster.master().handle_request(request).await.stream.unwrap().read_all(1 << 20).await.unwrap();
     for _ in 0..3 {
         cluster.kill_master();
         cluster.restart_master().await;

@@ -172,7 +172,7 @@ fn new_leader_waits_while_agents_reregister() {
         cut(&cluster, ALL, &leader);
         cut(&cluster, ALL, &also_cut);
         let transfer = Request::post("/master/masters/transfer", &json!({ "address": leader.address() }));
-        assert_eq!(former.serve(transfer).await.status, 200);
+        assert_eq!(former.handle_request(transfer).await.status, 200);
         assert_takes_over(&sim, &leader, 0, secs(5)).await;
 
         // Each agent that returns shows that reregistration is still under way.
@@ -202,7 +202,7 @@ fn next_handover_waits_ten_minutes_even_after_a_restart() {
         let third = cluster.masters()[index].clone();
         sim.clock().advance(secs(90)).await;
         let transfer = Request::post("/master/masters/transfer", &json!({ "address": third.address() }));
-        assert_eq!(second.serve(transfer).await.status, 200);
+        assert_eq!(second.handle_request(transfer).await.status, 200);
         assert_takes_over(&sim, &third, AGENTS, secs(10)).await;
 
         cut(&cluster, ALL, &second);

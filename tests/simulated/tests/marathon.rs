@@ -119,7 +119,7 @@ impl Marathon {
 
     async fn serve(&self, mut request: Request) -> Response {
         request.headers.extend(self.user.get().map(|user| (access::USER_HEADER.into(), user.into())));
-        self.node.serve(request).await
+        self.node.handle_request(request).await
     }
 
     async fn get(&self, path: &str) -> Value {

@@ -69,15 +69,15 @@ impl Rig {
 
     async fn flex(&self, action: &str, profile: &str, instances: u32) {
         let request = Request::post(&format!("/api/cluster/{action}"), &json!({"profile": profile, "instances": instances}));
-        assert_eq!(self.node.serve(Request { method: "PUT".into(), ..request }).await.status, 202);
+        assert_eq!(self.node.handle_request(Request { method: "PUT".into(), ..request }).await.status, 202);
     }
 
     async fn get(&self, path: &str) -> Value {
-        serde_json::from_slice(&self.node.serve(Request::get(path)).await.body).unwrap()
+        serde_json::from_slice(&self.node.handle_request(Request::get(path)).await.body).unwrap()
     }
 
     async fn tell_master(&self, path: &str, body: Value) {
-        let response = self.cluster.master().serve(Request::post(path, &body)).await;
+        let response = self.cluster.master().handle_request(Request::post(path, &body)).await;
         assert!(response.is_success(), "{}", String::from_utf8_lossy(&response.body));
     }
 

@@ -165,7 +165,7 @@ async fn http(cluster: &Cluster, method: &str, path: &str, body: impl ToString) 
     let leader = cluster.leader().await.unwrap();
     // With a mailbox capacity of 1, the previous request must have left no message.
     cluster.sim().settle().await;
-    let response = cluster.masters()[leader].serve(request).await;
+    let response = cluster.masters()[leader].handle_request(request).await;
     (response.status, String::from_utf8(response.body).unwrap())
 }
 

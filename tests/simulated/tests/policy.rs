@@ -23,7 +23,7 @@ pub(crate) async fn edit(cluster: &Cluster, masters: &[Node], change: &str, body
     let request = Request { role: Some(Role::Operator), ..Request::post(&format!("/master/users/{change}"), &body) };
     let is_accepted = async |_: &Cluster| {
         for master in masters {
-            if master.serve(request.clone()).await.is_success() {
+            if master.handle_request(request.clone()).await.is_success() {
                 return true;
             }
         }
@@ -95,7 +95,7 @@ fn changes_survive_failover_and_partitions() {
         cluster.restart_agent(0).await;
         let nodes = [cluster.agent(0).node.clone(), nodes[1].clone(), nodes[2].clone()];
         assert_users_after(&sim, 120, &nodes, &["ada", "carl", "dora"]).await;
-        assert_eq!(nodes[0].serve(Request::get("/state")).await.status, 401);
+        assert_eq!(nodes[0].handle_request(Request::get("/state")).await.status, 401);
     });
 }
 
@@ -125,7 +125,7 @@ fn agents_follow_a_restored_policy() {
         assert_users_after(&sim, 15, &agent, &["ada"]).await;
         cluster.restore_master(&without_users).await;
         assert_users_after(&sim, 15, &agent, &[]).await;
-        assert_eq!(agent[0].serve(Request::get("/state")).await.status, 200);
+        assert_eq!(agent[0].handle_request(Request::get("/state")).await.status, 200);
     });
 }
 
@@ -144,13 +144,14 @@ fn members_use_only_agents_that_enforce_the_policy() {
 
         let info = json!({ "name": "member", "user": "www", "role": "eng" });
         let subscribe = json!({ "type": "SUBSCRIBE", "subscribe": { "framework_info": info } });
-        let _stream = cluster.master().serve(as_bob(Request::post("/api/v1/scheduler", &subscribe))).await;
+        let _stream = cluster.master().handle_request(as_bob(Request::post("/api/v1/scheduler", &subscribe))).await;
         sim.clock().advance(secs(10)).await;
         let offers = cluster.read("/master/offers").await["offers"].take();
         assert_eq!(Vec::from_iter(offers.as_array().unwrap().iter().map(|offer| &offer["slave_id"])), [new.as_str()]);
 
         for (agent, status) in [(&old, 403), (&new, 200)] {
-            let response = cluster.master().serve(as_bob(Request::get(&format!("/master/agent/{agent}/containers")))).await;
+            let response =
+                cluster.master().handle_request(as_bob(Request::get(&format!("/master/agent/{agent}/containers")))).await;
             assert_eq!(response.status, status, "{}", String::from_utf8_lossy(&response.body));
         }
         let holder = cluster.shop("holder").await;
@@ -165,7 +166,7 @@ fn snapshot_format_6_opens() {
         let mut cluster = Cluster::new(&sim).start().await;
         cluster.restore_master(&fixture("registry-6.backup")).await;
         assert_eq!(users(cluster.master()), ["ada", "bob", "marathon"]);
-        let whoami = cluster.master().serve(as_bob(Request::get("/master/auth/whoami"))).await;
+        let whoami = cluster.master().handle_request(as_bob(Request::get("/master/auth/whoami"))).await;
         let whoami: Value = serde_json::from_slice(&whoami.body).unwrap();
         assert_eq!(whoami["user"]["grants"], json!([{ "level": "member", "role": "eng", "run_as": ["nobody"] }]));
         let again = String::from_utf8_lossy(&cluster.backup().await).into_owned();

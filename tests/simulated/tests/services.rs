@@ -89,7 +89,7 @@ impl Rig {
 
     /// Null while there is no leader.
     async fn get(&self, path: &str) -> Value {
-        let response = self.standby.serve(Request::get(&format!("/v1/{path}"))).await;
+        let response = self.standby.handle_request(Request::get(&format!("/v1/{path}"))).await;
         serde_json::from_slice(&response.body).ok().filter(|_| response.is_success()).unwrap_or_default()
     }
 
@@ -156,7 +156,7 @@ impl Rig {
     async fn call_master(&self, call: &str, members: Value) {
         let mut request = Request::post("/api/v1", &json!({"type": call, call.to_lowercase(): members}));
         request.headers.insert("content-type".into(), "application/json".into());
-        let response = self.cluster.master().serve(request).await;
+        let response = self.cluster.master().handle_request(request).await;
         assert!(response.is_success(), "{}", String::from_utf8_lossy(&response.body));
     }
 

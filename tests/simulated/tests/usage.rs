@@ -152,8 +152,9 @@ fn members_see_their_roles_and_charge_only_themselves() {
         assert_eq!(names(&cluster.read("/master/usage?by=user").await), ["ada", "bob", "zoe"]);
         assert_eq!(names(&cluster.read("/master/usage?by=user&role=ops").await), ["zoe"]);
 
-        let get =
-            async |query: &str| master.serve(crate::policy::as_bob(Request::get(&format!("/master/usage?{query}")))).await;
+        let get = async |query: &str| {
+            master.handle_request(crate::policy::as_bob(Request::get(&format!("/master/usage?{query}")))).await
+        };
         let own: Value = serde_json::from_slice(&get("by=user").await.body).unwrap();
         assert_eq!(names(&own), ["ada", "bob"]);
         assert_seconds(&own, "cpu_hours_allocated", 7200.0);

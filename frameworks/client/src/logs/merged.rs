@@ -31,8 +31,10 @@ impl Reader {
     /// Starts before the last `lines`.
     async fn open(cluster: &Remote, task: &str, file: &str, lines: u64) -> Result<Reader, Failure> {
         let (agent, path) = locate(cluster, &find(cluster, task, None).await?, file).await?;
-        let offset =
-            mesos_framework::internal::File { node: &cluster.node, agent, path: &path }.start_of_last_lines(lines).await?;
+        let offset = mesos_framework::internal::File { node: &cluster.node, agent, path: &path }
+            .start_of_last_lines(lines)
+            .await
+            .map_err(|error| error.to_string())?;
         Ok(Reader { agent, path, offset, pending: Vec::new() })
     }
 

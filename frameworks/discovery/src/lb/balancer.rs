@@ -46,7 +46,7 @@ impl Actor for Balancer {
 
     async fn start(config: Config, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         if config.command.is_none() {
-            ctx.every(secs(1), Key("check"), || Message::CheckProcess);
+            ctx.every(secs(1), "check", || Message::CheckProcess);
         }
         let claims = Claims::load(&config.haproxy_config);
         Ok(Balancer {

@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, iter, marker::PhantomData, net::SocketAddr, pin::Pin, sync::Arc, time::Duration};
 
 use libprocess::{
-    Actor, Context, Exit, ExitNotice, Inspection, Key, Node, Pid, SpawnError,
+    Actor, Context, Exit, ExitNotice, Inspection, Node, Pid, SpawnError,
     http::Access,
     internal::{
         NodeInternal,
@@ -22,7 +22,7 @@ use crate::{
 };
 use mesos_node::until;
 
-const CAMPAIGN: Key = Key("campaign");
+const CAMPAIGN: &str = "campaign";
 const CAMPAIGN_INTERVAL: Duration = millis(250);
 /// Gives the other nodes time to take the lease.
 const ABDICATION_PAUSE: Duration = secs(2);
@@ -155,7 +155,7 @@ impl Actor for Candidate {
         security.trust_handler(sections::ROUTE);
         route(sections::ROUTE, Access::Read, "The frameworks in the web UI's sidebar.", Message::Sections);
         ctx.after(Duration::ZERO, CAMPAIGN, Message::Campaign);
-        ctx.every(secs(1), Key("expire"), || Message::ExpireWaiting);
+        ctx.every(secs(1), "expire", || Message::ExpireWaiting);
         let restarts = Backoff::new(millis(100), 2.0, secs(5));
         let node = ctx.node();
         let serves_all_paths = election.routes.iter().any(|route| route.path == "/");

@@ -23,7 +23,7 @@ const MAX_CHUNKS: usize = 2;
 /// A session without a call for this long gives its buffer's memory back.
 const RELEASE_AFTER: Duration = secs(5);
 
-const DEADLINE: Key = Key("deadline");
+const DEADLINE: &str = "deadline";
 
 pub(super) struct Reader {
     shared: Arc<Shared>,
@@ -70,7 +70,7 @@ impl Actor for Reader {
 
     async fn start((shared, session, position, watcher): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.port(Message::Api);
-        ctx.after(shared.session_timeout(), Key("expire"), Message::Expire);
+        ctx.after(shared.session_timeout(), "expire", Message::Expire);
         position.store(session.first, Relaxed);
         Ok(Reader { shared, session, watcher, position, chunks: VecDeque::new(), fetching: None, call: None })
     }
@@ -102,7 +102,7 @@ impl Actor for Reader {
 
 impl Reader {
     fn serve(&mut self, request: ToReader, ctx: &mut Context<Self>) {
-        ctx.after(self.shared.session_timeout(), Key("expire"), Message::Expire);
+        ctx.after(self.shared.session_timeout(), "expire", Message::Expire);
         // An earlier read has been given up.
         self.reply(Ok(Vec::new()));
         match request {
@@ -111,7 +111,7 @@ impl Reader {
                 self.move_to(offset);
                 self.call = Some(Call { max, reply, is_due: false });
                 ctx.after(wait, DEADLINE, Message::Deadline);
-                ctx.after(wait + RELEASE_AFTER, Key("release"), Message::Release);
+                ctx.after(wait + RELEASE_AFTER, "release", Message::Release);
                 self.advance(ctx);
             }
             ToReader::Acknowledge { offset, reply } => {
@@ -170,7 +170,7 @@ impl Reader {
         drop(memory.split(FETCH_BYTES.saturating_sub(bytes)));
         self.chunks.push_back(Chunk { from, until: last.offset + 1, records, _memory: memory });
         // Kafka may have been slow, and the timer of the call may have fired already.
-        ctx.after(RELEASE_AFTER, Key("release"), Message::Release);
+        ctx.after(RELEASE_AFTER, "release", Message::Release);
         self.advance(ctx);
     }
 

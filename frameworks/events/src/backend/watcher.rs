@@ -38,7 +38,7 @@ impl Actor for Watcher {
     type Message = ToWatcher;
 
     async fn start((log, partition, end): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.after(secs(0), Key("start"), ToWatcher::Start);
+        ctx.after(secs(0), "start", ToWatcher::Start);
         Ok(Watcher { log, partition, end, waiting: BTreeMap::new() })
     }
 
@@ -61,7 +61,7 @@ impl Actor for Watcher {
             }
             ToWatcher::Watched(Err(error)) => {
                 tracing::warn!(partition = %self.partition, %error, "cannot watch the partition; retrying");
-                ctx.after(secs(1), Key("start"), ToWatcher::Start);
+                ctx.after(secs(1), "start", ToWatcher::Start);
             }
         }
         Ok(())

@@ -67,7 +67,7 @@ impl Actor for Writer {
     async fn start((shared, session, buffered): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.port(Message::Api);
         ctx.join_shutdown(Phase::Drain, Message::Drain);
-        ctx.after(shared.session_timeout(), Key("expire"), Message::Expire);
+        ctx.after(shared.session_timeout(), "expire", Message::Expire);
         Ok(Writer {
             shared,
             stored: session.first,
@@ -96,7 +96,7 @@ impl Actor for Writer {
             Message::Appended(Err(error)) => {
                 // `appending` stays set, so nothing is sent before the delay is over.
                 self.failure = Some(error);
-                ctx.after(RETRY_DELAY, Key("retry"), Message::Retry);
+                ctx.after(RETRY_DELAY, "retry", Message::Retry);
             }
             Message::Retry => self.appending = None,
             Message::Deadline => {
@@ -127,7 +127,7 @@ impl Actor for Writer {
 
 impl Writer {
     fn serve(&mut self, request: ToWriter, ctx: &mut Context<Self>) {
-        ctx.after(self.shared.session_timeout(), Key("expire"), Message::Expire);
+        ctx.after(self.shared.session_timeout(), "expire", Message::Expire);
         let ToWriter::Write { first, records, acknowledge, reply } = request else {
             self.is_disposed = true;
             return;
@@ -137,7 +137,7 @@ impl Writer {
             Ok(()) if acknowledge => {
                 self.reply(Err(Error::busy("a later call has replaced this one")));
                 self.call = Some((until, reply));
-                ctx.after(REPLY_TIME, Key("deadline"), Message::Deadline);
+                ctx.after(REPLY_TIME, "deadline", Message::Deadline);
             }
             result => reply.send(result),
         }

@@ -4,14 +4,14 @@ use std::future::ready;
 
 use futures_util::{StreamExt, stream::BoxStream};
 
-use super::Fetched;
+use super::{FetchError, Fetched};
 
 /// A response whose body has not been read.
 #[allow(missing_docs, reason = "internal")]
 pub struct Opened {
     pub status: u16,
     pub content_type: String,
-    pub body: BoxStream<'static, Result<Vec<u8>, String>>,
+    pub body: BoxStream<'static, Result<Vec<u8>, FetchError>>,
 }
 
 impl Opened {
@@ -19,13 +19,15 @@ impl Opened {
     ///
     /// # Errors
     /// The body breaks off before that.
-    pub async fn read(mut self, max_bytes: usize) -> Result<Fetched, String> {
+    pub async fn read(mut self, max_bytes: usize) -> Result<Fetched, FetchError> {
         let mut body = Vec::new();
         while body.len() < max_bytes
             && let Some(chunk) = self.body.next().await
         {
-            let chunk = chunk.map_err(|cause| {
-                format!("the response with status {} broke off after {} bytes: {cause}", self.status, body.len())
+            let chunk = chunk.map_err(|cause| FetchError::Incomplete {
+                status: self.status,
+                bytes: body.len(),
+                cause: cause.to_string(),
             })?;
             body.extend_from_slice(&chunk[..chunk.len().min(max_bytes - body.len())]);
         }

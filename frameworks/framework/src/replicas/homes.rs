@@ -58,7 +58,7 @@ impl Replicas {
     /// The reservation has other ports.
     pub fn adopt(&mut self, index: u32, unknown: &Unknown, ports: &[u16], step: &mut Step) -> Result<(), String> {
         let resources = &unknown.reserved.resources;
-        let assigned = Self::ports_of(unknown, ports)?;
+        let assigned = Self::ports_of(unknown, ports).map_err(|error| error.to_string())?;
         let site = Site::of(&unknown.offer, assigned);
         let role = unknown.offer.role.clone();
         let home = Home::new(unknown.reserved.owner.clone(), site, role, &resources.persistent_volumes());
@@ -73,12 +73,12 @@ impl Replicas {
     }
 
     /// The ports that a replica would have on a reservation, or why it cannot [adopt](Self::adopt) that.
-    pub(crate) fn ports_of(unknown: &Unknown, ports: &[u16]) -> Result<Vec<u16>, String> {
+    pub(crate) fn ports_of(unknown: &Unknown, ports: &[u16]) -> Result<Vec<u16>, OtherPorts> {
         let ranges = unknown.reserved.resources.ranges(&Name::PORTS);
         let reserved: Vec<u16> = ranges.numbers().filter_map(|port| port.try_into().ok()).collect();
         let assigned = assign_ports(ports, &reserved);
         if assigned.len() != ports.len() || assigned.iter().any(|port| !reserved.contains(port)) {
-            return Err(format!("its ports {reserved:?} do not match the service's"));
+            return Err(OtherPorts(reserved));
         }
         Ok(assigned)
     }
@@ -100,6 +100,11 @@ impl Replicas {
         }
     }
 }
+
+/// A reservation has these ports, and a replica needs others.
+#[derive(Debug, thiserror::Error)]
+#[error("its ports {0:?} do not match the service's")]
+pub struct OtherPorts(Vec<u16>);
 
 /// Gives the reserved ports to the zeros in `wanted` in ascending order, so that they can be told from the reservation alone.
 fn assign_ports(wanted: &[u16], reserved: &[u16]) -> Vec<u16> {

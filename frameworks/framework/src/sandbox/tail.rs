@@ -54,7 +54,7 @@ pub struct File<'a> {
 #[allow(missing_docs, reason = "internal")]
 impl File<'_> {
     /// The offset of the last `count` lines.
-    pub async fn start_of_last_lines(&self, count: u64) -> Result<u64, String> {
+    pub async fn start_of_last_lines(&self, count: u64) -> Result<u64, ApiError> {
         let mut search = LastLines::new(0..self.size().await?, count);
         while let Some((offset, length)) = search.next_read() {
             search.scan(offset, &self.read(offset, length).await?);
@@ -62,11 +62,11 @@ impl File<'_> {
         Ok(search.start())
     }
 
-    pub async fn size(&self) -> Result<u64, String> {
+    pub async fn size(&self) -> Result<u64, ApiError> {
         empty_if_missing(super::size(self.node, self.agent, self.path).await)
     }
 
-    async fn read(&self, offset: u64, length: u64) -> Result<Vec<u8>, String> {
+    async fn read(&self, offset: u64, length: u64) -> Result<Vec<u8>, ApiError> {
         empty_if_missing(super::read(self.node, self.agent, self.path, offset, length).await)
     }
 }
@@ -112,9 +112,9 @@ impl LastLines {
     }
 }
 
-fn empty_if_missing<T: Default>(result: Result<T, ApiError>) -> Result<T, String> {
+fn empty_if_missing<T: Default>(result: Result<T, ApiError>) -> Result<T, ApiError> {
     match result {
         Err(error) if error.status == 404 => Ok(T::default()),
-        other => other.map_err(|error| error.message),
+        other => other,
     }
 }

@@ -125,7 +125,7 @@ impl<'a> Log<'a> {
                 Some(lines) => {
                     let file = mesos_framework::internal::File { node, agent: log.source.agent, path: &path };
                     // The file may have grown since its size was read.
-                    file.start_of_last_lines(lines).await.map_err(|why| ApiError::new(502, why))?.min(size)
+                    file.start_of_last_lines(lines).await.map_err(|why| ApiError::new(502, why.to_string()))?.min(size)
                 }
                 None => 0,
             };

@@ -40,7 +40,7 @@ impl Scheduler {
             let read = read_ownerless(self.shared.clone(), self.apps.clone(), framework);
             ctx.without_deadline(|ctx| ctx.pipe(read, Message::Listed));
         } else if let Some(time) = inventory.next_start() {
-            ctx.without_deadline(|ctx| ctx.after(time.saturating_sub(now), Key("inventory"), Message::ListVolumes(None)));
+            ctx.without_deadline(|ctx| ctx.after(time.saturating_sub(now), "inventory", Message::ListVolumes(None)));
         }
     }
 

@@ -31,7 +31,7 @@ impl Scheduler {
             }
         }
         if was_idle && !self.maintenance.is_empty() {
-            ctx.after(RENEWAL_INTERVAL, Key("maintenance"), Message::CheckMaintenance);
+            ctx.after(RENEWAL_INTERVAL, "maintenance", Message::CheckMaintenance);
         }
         self.share_phases(changed);
     }
@@ -40,7 +40,7 @@ impl Scheduler {
         let ended = self.maintenance.expire(ctx.clock().since_epoch());
         self.share_phases(ended);
         if !self.maintenance.is_empty() {
-            ctx.after(RENEWAL_INTERVAL, Key("maintenance"), Message::CheckMaintenance);
+            ctx.after(RENEWAL_INTERVAL, "maintenance", Message::CheckMaintenance);
         }
     }
 

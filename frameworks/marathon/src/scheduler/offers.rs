@@ -125,11 +125,11 @@ impl Scheduler {
             Message::Sweep => {
                 self.queue.sweeping = true;
                 self.queue.needs_revive = true;
-                ctx.after(SWEEP_TIME, Key("sweep"), Queue(Message::SweepOver));
+                ctx.after(SWEEP_TIME, "sweep", Queue(Message::SweepOver));
             }
             Message::SweepOver => {
                 self.queue.sweeping = false;
-                ctx.after(SWEEP_INTERVAL, Key("sweep"), Queue(Message::Sweep));
+                ctx.after(SWEEP_INTERVAL, "sweep", Queue(Message::Sweep));
                 self.unknown_volumes.expire(self.shared.node.clock().since_epoch().saturating_sub(2 * SWEEP_INTERVAL));
                 // Volumes that tasks use are not offered, and would expire.
                 self.shared.volumes.lock().inventory.request();
@@ -176,12 +176,12 @@ impl Scheduler {
         for change in self.subscription.update(Work { used, waiting, new }, ctx.clock().now()) {
             if matches!(change, RoleChange::Revive(_)) {
                 self.queue.revived_recently = true;
-                ctx.after(millis(self.shared.config.min_revive_offers_interval), Key("revive"), Queue(Message::MayRevive));
+                ctx.after(millis(self.shared.config.min_revive_offers_interval), "revive", Queue(Message::MayRevive));
             }
             change.send(&self.shared.driver, &self.info);
         }
         if !self.group_roles.is_subset(self.subscription.roles()) {
-            ctx.without_deadline(|ctx| ctx.after(secs(1), Key("roles"), Queue(Message::RetryRoles)));
+            ctx.without_deadline(|ctx| ctx.after(secs(1), "roles", Queue(Message::RetryRoles)));
         }
     }
 

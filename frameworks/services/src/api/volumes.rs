@@ -117,7 +117,8 @@ pub(super) fn adopt(services: &mut Services, call: &Call<'_>, id: &str, step: &m
                  `mesos service down {stack} --wait`, adopt it again, and run `mesos service up --name {stack}`"
             )));
         }
-        Replicas::ports_of(&unknown, &deployment.services[name].spec.port_numbers()).map_err(refusal)?;
+        Replicas::ports_of(&unknown, &deployment.services[name].spec.port_numbers())
+            .map_err(|error| refusal(error.to_string()))?;
         deployment.switch_to_data_of(&unknown, step);
         services.on_stack_changed(stack);
     } else if !deployment.is_down()

@@ -5,7 +5,7 @@ use std::{error::Error, process::ExitCode};
 use libprocess::{os::blocking, prelude::*};
 use mesos_task::Client;
 
-use crate::actors::Request;
+use crate::counter::Request;
 
 /// Pings the actor with this stable name ten times a second, and prints each reply.
 pub(crate) fn main(name: &str, times: &str) -> ExitCode {

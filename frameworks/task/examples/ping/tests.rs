@@ -8,11 +8,11 @@ use libprocess::{
 };
 use mesos_task::testing;
 
-use crate::actors::{Request, start};
+use crate::{counter::Request, pinger::GetPeers, start};
 
 async fn peers_of(node: &Node) -> Vec<SocketAddr> {
-    let counter = node.pid::<Request>(&Address::new("counter", node.address()));
-    counter.ask(Request::Peers, secs(1)).await.unwrap().into_iter().collect()
+    let pinger = node.pid::<GetPeers>(&Address::new("pinger", node.address()));
+    pinger.ask(GetPeers, secs(1)).await.unwrap().into_iter().collect()
 }
 
 /// Fails if `Request` changes so that running copies would refuse it. Commit the file.

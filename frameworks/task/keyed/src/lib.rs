@@ -4,7 +4,7 @@
 //! ```no_run
 //! fn main() -> std::process::ExitCode {
 //!     mesos_keyed::main(async |_node| {
-//!         // Keyed::<Account>::start(node, "account").await?;
+//!         // ACCOUNTS.start::<Account>(node).await?;
 //!         Ok(())
 //!     })
 //! }
@@ -20,11 +20,11 @@ pub mod testing;
 
 pub use libprocess_keyed::{
     CallError, Commit, CommitContext, CommitError, CommitErrorKind, Config, DeleteTypeError, ExportPage, KeyPage,
-    KeySummary, Keyed, KeyedContext, Keys, Site,
+    KeySummary, Keyed, KeyedContext, KeyedName, Keys, Site,
 };
 pub use mesos_task::{Client, Error};
 
 pub use self::{
-    client::connect,
+    client::{connect, connect_to},
     program::{main, return_large_blocks},
 };

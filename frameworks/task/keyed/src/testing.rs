@@ -9,7 +9,7 @@ use std::{
 };
 
 use libprocess::{prelude::*, testing::Sim};
-use libprocess_keyed::{Keys, Site, SiteConfig};
+use libprocess_keyed::{KeyedName, Keys, Site, SiteConfig};
 pub use mesos_task::testing::stop;
 
 const DIRECTORY: &str = "/keyed";
@@ -69,6 +69,11 @@ impl<S: AsyncFn(&Node) -> Result<(), Exit>> Program<S> {
     }
 
     /// A client of the keyed type `name`, on the test's own node.
+    pub async fn keys_of<M: Wire>(&self, name: KeyedName<M>) -> Keys<M> {
+        self.keys(name.as_str()).await
+    }
+
+    /// Like [`Program::keys_of`], for a type whose name is a string.
     pub async fn keys<M: Wire>(&self, name: &str) -> Keys<M> {
         Keys::connect(self.sim.test_node(), name, self.addresses()).await.expect("cannot connect")
     }

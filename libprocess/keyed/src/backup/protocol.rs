@@ -9,7 +9,8 @@ use serde_bytes::ByteBuf;
 use super::Record;
 
 /// Errors are sent as their texts. Types have their stored names.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.keyed.depot", version = 1)]
 pub(crate) enum ToDepot {
     /// From the coordinator of the backup with this id.
     Save { backup: String, step: Step, reply: Reply<Result<Saved, String>> },
@@ -17,11 +18,6 @@ pub(crate) enum ToDepot {
     List { name: String, reply: Reply<Result<Held, String>> },
     /// Reads one of those.
     Read { name: String, number: u32, offset: u64, length: u32, reply: Reply<Result<ByteBuf, String>> },
-}
-
-impl Wire for ToDepot {
-    const NAME: &'static str = "libprocess.keyed.depot";
-    const VERSION: u16 = 1;
 }
 
 /// A type and one of its partitions.

@@ -5,13 +5,9 @@ use std::sync::Arc;
 use libprocess::prelude::*;
 
 /// A router asks this when the actor with its type's name is no host. Releases before 0.6.0 lack this protocol.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.keyed.stored_name", version = 1)]
 pub(crate) struct GetStoredName(pub(crate) Reply<Arc<str>>);
-
-impl Wire for GetStoredName {
-    const NAME: &'static str = "libprocess.keyed.stored_name";
-    const VERSION: u16 = 1;
-}
 
 pub(super) struct Alias {
     stored_name: Arc<str>,

@@ -9,7 +9,7 @@ use libprocess_raft::internal::table::Charge;
 
 use super::{Message, Owner, Request};
 
-const TIMER: Key = Key("deferred");
+const TIMER: &str = "deferred";
 const INTERVAL: Duration = millis(2);
 /// While renewals are late, CPU time is short.
 const PAUSE_INTERVAL: Duration = millis(50);

@@ -12,7 +12,7 @@ use crate::{
     state::mail,
 };
 
-const HOLD_TIMER: Key = Key("hold");
+const HOLD_TIMER: &str = "hold";
 const MAX_EXPORTS: usize = 8;
 const EXPIRE_AFTER: Duration = mins(1);
 const ENDED: &str = "its copy has ended";
@@ -70,7 +70,8 @@ impl Owner {
                 }
                 match self.exports.get(id, now) {
                     Some(export) => {
-                        ctx.pipe(async move { reply.send(export.next().await.map(without_sent)) }, |()| Message::Served)
+                        let batch = async move { export.next().await.map(without_sent).map_err(|error| error.to_string()) };
+                        ctx.pipe(async move { reply.send(batch.await) }, |()| Message::Served)
                     }
                     None => reply.send(Err(ENDED.to_owned())),
                 }
@@ -96,7 +97,8 @@ impl Owner {
             && let Some(hold) = &mut self.exports.hold
             && let Some(reply) = hold.reply.take()
         {
-            let captured = self.tenure.replica.read(|state| state.table.capture(&hold.export));
+            let captured =
+                self.tenure.replica.read(|state| state.table.capture(&hold.export)).map_err(|error| error.to_string());
             reply.send(captured.map(|rest| drop(self.exports.open.insert(hold.id, (rest, ctx.clock().now())))));
         }
     }

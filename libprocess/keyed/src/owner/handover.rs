@@ -7,7 +7,7 @@ use libprocess::prelude::*;
 
 use super::{Activation, Message, Owner, Request};
 
-const TIMER: Key = Key("handover");
+const TIMER: &str = "handover";
 const CHECK_INTERVAL: Duration = millis(10);
 const OPTIONAL_TIMEOUT: Duration = secs(1);
 /// Beyond the timeout, a handover still waits this long for a round, so that a slow disk fails no call that was handled.

@@ -266,7 +266,7 @@ impl Owner {
             }
         }
         if !self.reminders.paused.is_empty() {
-            ctx.after(IDLE_CHECK_INTERVAL, Key("paused"), Message::Tick);
+            ctx.after(IDLE_CHECK_INTERVAL, "paused", Message::Tick);
         }
     }
 

@@ -121,7 +121,7 @@ impl Owner {
             return answer.send();
         }
         if self.unsent.is_empty() {
-            ctx.after(CHECK_INTERVAL, Key("replies"), Message::SendReplies);
+            ctx.after(CHECK_INTERVAL, "replies", Message::SendReplies);
         }
         self.unsent.push_back(answer);
     }

@@ -219,7 +219,7 @@ impl Owner {
             // One slow heartbeat fails a check of leadership, which is safe to repeat while the lease lasts.
             Err(_) if self.rounds.writers.is_empty() => {
                 self.rounds.is_busy = true;
-                ctx.after(millis(10), Key("round"), Message::StartRound);
+                ctx.after(millis(10), "round", Message::StartRound);
                 self.capture(ctx);
                 return Ok(());
             }

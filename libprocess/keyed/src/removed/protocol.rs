@@ -7,7 +7,8 @@ use libprocess::prelude::*;
 use crate::backup::Record;
 
 /// Errors are sent as their texts. Types have their stored names.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.keyed.removed", version = 1)]
 pub(crate) enum ToKeeper {
     List(Reply<Result<Listing, String>>),
     /// Starts to read a partition, under an id that the sender chooses. `None` if this instance does not have it.
@@ -27,11 +28,6 @@ pub(crate) enum ToKeeper {
         caller: String,
         reply: Reply<Result<(), String>>,
     },
-}
-
-impl Wire for ToKeeper {
-    const NAME: &'static str = "libprocess.keyed.removed";
-    const VERSION: u16 = 1;
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -94,18 +94,14 @@ impl<'a> OutboxKey<'a> {
     }
 }
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.keyed.outgoing", version = 2)]
 pub(crate) struct Outgoing {
     /// The key that has sent it.
     pub(crate) from: Arc<str>,
     pub(crate) stamp: Stamp,
     pub(crate) format: u32,
     pub(crate) message: Encoded,
-}
-
-impl Wire for Outgoing {
-    const NAME: &'static str = "libprocess.keyed.outgoing";
-    const VERSION: u16 = 2;
 }
 
 pub(crate) fn outbox_rows(serials: Range<u64>) -> Range<Vec<u8>> {
@@ -136,17 +132,13 @@ pub(crate) fn decode_inbox_row(row: &[u8]) -> Result<(&str, u64), Damage> {
     Ok((key, u64::from_be_bytes(serial.try_into().map_err(|_| Damage::Key)?)))
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.keyed.incoming", version = 2)]
 pub(crate) struct Incoming {
     /// As `TYPE/KEY`.
     pub(crate) from: String,
     pub(crate) stamp: Stamp,
     pub(crate) message: Encoded,
-}
-
-impl Wire for Incoming {
-    const NAME: &'static str = "libprocess.keyed.incoming";
-    const VERSION: u16 = 2;
 }
 
 pub(crate) fn receipt_row(key: &str, caller: &str, id: &str) -> Vec<u8> {
@@ -208,17 +200,13 @@ impl Fingerprint {
 }
 
 /// Proves that a call has taken effect.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.keyed.receipt", version = 2)]
 pub(crate) struct Receipt {
     pub(crate) expires_ms: u64,
     pub(crate) fingerprint: Fingerprint,
     /// With the version of the message that it answers.
     pub(crate) reply: Option<Encoded>,
-}
-
-impl Wire for Receipt {
-    const NAME: &'static str = "libprocess.keyed.receipt";
-    const VERSION: u16 = 2;
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

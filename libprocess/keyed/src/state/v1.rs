@@ -18,7 +18,8 @@ use crate::{
 /// A snapshot must fit in one message.
 pub(crate) const MAX_PARTITION_BYTES: u64 = 60 << 20;
 
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.keyed.command", version = 1)]
 pub(crate) enum Command {
     /// Begins a new epoch, which fences off the previous owner.
     Claim,
@@ -28,11 +29,6 @@ pub(crate) enum Command {
         new_formats: Formats,
         changes: Vec<(Arc<str>, Change)>,
     },
-}
-
-impl Wire for Command {
-    const NAME: &'static str = "libprocess.keyed.command";
-    const VERSION: u16 = 1;
 }
 
 pub(super) fn write(state: &mut super::State, changes: Vec<(Arc<str>, Change)>, max_bytes: u64) -> Vec<Outcome> {

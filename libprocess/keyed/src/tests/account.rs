@@ -62,27 +62,19 @@ thread_local! {
     pub(super) static FAILED_IDS: RefCell<BTreeMap<Option<String>, u32>> = RefCell::default();
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "test.request", version = 1)]
 pub(super) struct Request {
     pub(super) action: Action,
     pub(super) reply: Option<Reply<i64>>,
 }
 
-impl Wire for Request {
-    const NAME: &'static str = "test.request";
-    const VERSION: u16 = 1;
-}
-
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize, Wire)]
+#[wire(name = "test.added", version = 1)]
 pub(super) struct Added {
     numbers: Vec<u64>,
     amount: i64,
     padding: ByteBuf,
-}
-
-impl Wire for Added {
-    const NAME: &'static str = "test.added";
-    const VERSION: u16 = 1;
 }
 
 pub(super) const UNCONVERTED: u8 = 0;

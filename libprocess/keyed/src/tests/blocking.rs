@@ -16,7 +16,8 @@ use parking_lot::RwLock;
 use super::*;
 use crate::{Commit, CommitContext, Keyed, Site, SiteConfig, config::Limits};
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "test.blocking.message", version = 1)]
 enum Message {
     /// Sends `Block` to the key "stuck".
     Send(Reply<()>),
@@ -24,18 +25,9 @@ enum Message {
     Count(Reply<u32>),
 }
 
-impl Wire for Message {
-    const NAME: &'static str = "test.blocking.message";
-    const VERSION: u16 = 1;
-}
-
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, Wire)]
+#[wire(name = "test.blocking.event", version = 1)]
 struct Counted;
-
-impl Wire for Counted {
-    const NAME: &'static str = "test.blocking.event";
-    const VERSION: u16 = 1;
-}
 
 #[derive(Default)]
 struct Gate {

@@ -19,7 +19,7 @@ pub(super) async fn describe(keys: &Keys<Request>, key: &str) -> Value {
 }
 
 pub(super) async fn serve(node: &Node, request: http::Request) -> (u16, Value) {
-    let response = node.serve(request).await;
+    let response = node.handle_request(request).await;
     (response.status, serde_json::from_slice(&response.body).unwrap_or_default())
 }
 
@@ -123,24 +123,16 @@ fn deletion_falls_between_two_calls() {
     });
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "test.add", version = 1)]
 struct Add {
     amount: u32,
     reply: Reply<u32>,
 }
 
-impl Wire for Add {
-    const NAME: &'static str = "test.add";
-    const VERSION: u16 = 1;
-}
-
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, Wire)]
+#[wire(name = "test.sum", version = 1)]
 struct Sum(u32);
-
-impl Wire for Sum {
-    const NAME: &'static str = "test.sum";
-    const VERSION: u16 = 1;
-}
 
 impl Durable for Sum {
     type Event = Sum;
@@ -192,16 +184,12 @@ fn json_calls_take_effect_once_for_each_user() {
     });
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "test.trouble", version = 1)]
 enum Trouble {
     /// Writes, and then refuses as if a nested call had met a full mailbox.
     WriteAndRefuse(Reply<()>),
     Sleep(Reply<()>),
-}
-
-impl Wire for Trouble {
-    const NAME: &'static str = "test.trouble";
-    const VERSION: u16 = 1;
 }
 
 struct Troubled;

@@ -6,7 +6,8 @@ use serde_bytes::ByteBuf;
 use super::*;
 use crate::Keyed;
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "test.blob.message", version = 1)]
 enum Message {
     /// Replies with the new size, even if storing fails.
     Change(Event, Reply<usize>),
@@ -18,22 +19,13 @@ enum Message {
     Grow,
 }
 
-impl Wire for Message {
-    const NAME: &'static str = "test.blob.message";
-    const VERSION: u16 = 1;
-}
-
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "test.blob.event", version = 1)]
 enum Event {
     Append(ByteBuf),
     /// Leaves the size as it is.
     Touch(ByteBuf),
     Truncate(usize),
-}
-
-impl Wire for Event {
-    const NAME: &'static str = "test.blob.event";
-    const VERSION: u16 = 1;
 }
 
 struct Blob(usize);
@@ -77,7 +69,7 @@ impl Actor for Blob {
                 let node = ctx.node();
                 ctx.pipe(async move { node.sleep(time).await }, |()| Message::Grow);
             }
-            Message::GrowForEver => ctx.every(secs(1), Key("grow"), || Message::Grow),
+            Message::GrowForEver => ctx.every(secs(1), "grow", || Message::Grow),
             Message::Grow => ctx.persist(self, append(1)).await?,
         }
         Ok(())

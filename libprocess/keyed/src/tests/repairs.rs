@@ -20,7 +20,7 @@ const PARKED_MANIFEST: &[u8] = include_bytes!("../../fixtures/v2/parked-manifest
 pub(super) async fn operate(program: &Program, action: &str, body: &str) -> Result<Value, String> {
     let path = format!("/operate/keys/account/{action}");
     let request = HttpRequest { method: "POST".to_owned(), body: body.into(), ..HttpRequest::get(&path) };
-    let response = program.node(0).serve(request).await;
+    let response = program.node(0).handle_request(request).await;
     serde_json::from_slice(&response.body).map_err(|_| String::from_utf8_lossy(&response.body).into_owned())
 }
 

@@ -153,14 +153,10 @@ fn changed_program_is_converted_or_refused() {
 
 #[test]
 fn message_that_cannot_be_decoded_is_named_at_the_start() {
-    #[derive(Debug, Serialize, Deserialize)]
+    #[derive(Debug, Serialize, Deserialize, Wire)]
+    #[wire(name = "test.note", version = 1)]
     struct Note {
         content: serde_json::Value,
-    }
-
-    impl Wire for Note {
-        const NAME: &'static str = "test.note";
-        const VERSION: u16 = 1;
     }
 
     struct Notebook;

@@ -68,7 +68,7 @@ impl Group {
             *last_used = now();
             export.clone()
         };
-        let (batch, image) = export.next_with_image().await.map_err(Rejection::Unavailable)?;
+        let (batch, image) = export.next_with_image().await.map_err(|error| Rejection::Unavailable(error.to_string()))?;
         Ok(Pulled { rows: batch.rows, image: image.map(|image| image.bytes().to_vec().into()) })
     }
 

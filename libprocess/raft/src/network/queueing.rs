@@ -66,13 +66,9 @@ mod tests {
     };
     use serde_bytes::ByteBuf;
 
-    #[derive(Debug, Serialize, Deserialize)]
+    #[derive(Debug, Serialize, Deserialize, Wire)]
+    #[wire(name = "test.measure", version = 1)]
     struct Measure(ByteBuf, Reply<usize>);
-
-    impl Wire for Measure {
-        const NAME: &'static str = "test.measure";
-        const VERSION: u16 = 1;
-    }
 
     struct Receiver;
 
@@ -81,7 +77,7 @@ mod tests {
         type Message = Measure;
 
         async fn start((): (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
-            ctx.serve();
+            ctx.accept_remote();
             Ok(Receiver)
         }
 

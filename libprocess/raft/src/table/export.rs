@@ -42,7 +42,7 @@ struct Progress {
     queue: VecDeque<(Arc<Buffer>, u64)>,
     /// The next key to send of the first of them.
     queue_cursor: Vec<u8>,
-    failure: Option<&'static str>,
+    failure: Option<ExportError>,
 }
 
 struct Shared {
@@ -52,7 +52,7 @@ struct Shared {
 }
 
 impl Shared {
-    fn fail(&self, cause: &'static str) {
+    fn fail(&self, cause: ExportError) {
         *self.progress.lock() = Progress { failure: Some(cause), ..Progress::default() };
         self.update_charge();
     }
@@ -88,7 +88,7 @@ impl Exports {
             // An export that keeps up never fails because of the others.
             if progress.queue.len() > 1 && export.charge.as_ref().is_some_and(Charge::is_pool_exceeded) {
                 drop(progress);
-                export.fail("the state changes faster than it is copied");
+                export.fail(ExportError::Outrun);
                 continue;
             }
             let bytes = changes.iter().map(|(key, change)| row_size(key, change) as u64).sum();
@@ -104,9 +104,22 @@ impl Exports {
 impl Drop for Exports {
     fn drop(&mut self) {
         for export in self.0.get_mut().iter().filter_map(Weak::upgrade) {
-            export.fail("the replica has restarted");
+            export.fail(ExportError::Restarted);
         }
     }
+}
+
+/// Why a copy cannot go on.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum ExportError {
+    #[error("the state changes faster than it is copied")]
+    Outrun,
+    #[error("the replica has restarted")]
+    Restarted,
+    #[error("the copy is not complete")]
+    Incomplete,
+    #[error("{0}")]
+    Disk(Arc<std::io::Error>),
 }
 
 /// One copy in progress. Await each batch before asking for the next, and start a new export after any error.
@@ -114,18 +127,18 @@ impl Drop for Exports {
 pub struct Export(Arc<Shared>);
 
 impl Export {
-    pub async fn next(&self) -> Result<Batch, String> {
+    pub async fn next(&self) -> Result<Batch, ExportError> {
         Ok(self.next_with_image().await?.0)
     }
 
     /// A complete batch comes with the snapshot that the copy then equals.
-    pub(crate) async fn next_with_image(&self) -> Result<(Batch, Option<Image>), String> {
+    pub(crate) async fn next_with_image(&self) -> Result<(Batch, Option<Image>), ExportError> {
         let mut batch = Batch::default();
         let mut bytes = 0;
         let (is_current, stored, cursor) = {
             let mut progress = self.0.progress.lock();
-            if let Some(failure) = progress.failure {
-                return Err(failure.to_owned());
+            if let Some(failure) = &progress.failure {
+                return Err(failure.clone());
             }
             progress.take_changes(&mut batch.rows, &mut bytes);
             (progress.queue.is_empty(), progress.stored.clone(), progress.cursor.clone())
@@ -137,7 +150,10 @@ impl Export {
         }
         let (base, image) = stored.unzip();
         if let (Some(base), Some(cursor)) = (base, cursor) {
-            let page = base.page(cursor, BATCH_BYTES.saturating_sub(bytes)).await.map_err(|error| error.to_string())?;
+            let page = base
+                .page(cursor, BATCH_BYTES.saturating_sub(bytes))
+                .await
+                .map_err(|error| ExportError::Disk(Arc::new(error)))?;
             let mut progress = self.0.progress.lock();
             let current = page.rows.into_iter().filter(|(key, _)| !progress.outdated.contains(key));
             batch.rows.extend(current.map(|(key, value)| (key.into(), RowChange::put(value))));
@@ -151,13 +167,13 @@ impl Export {
         Ok((batch, image))
     }
 
-    pub(super) fn fork(&self, unwritten: impl Iterator<Item = Arc<Buffer>>) -> Result<Export, String> {
+    pub(super) fn fork(&self, unwritten: impl Iterator<Item = Arc<Buffer>>) -> Result<Export, ExportError> {
         let mut progress = Progress { stored: None, ..self.0.progress.lock().clone() };
-        if let Some(failure) = progress.failure {
-            return Err(failure.to_owned());
+        if let Some(failure) = &progress.failure {
+            return Err(failure.clone());
         }
         if progress.cursor.is_some() {
-            return Err("the copy is not complete".to_owned());
+            return Err(ExportError::Incomplete);
         }
         progress.queue.extend(unwritten.map(|changes| (changes, 0)));
         Ok(Export(Arc::new(Shared { progress: progress.into(), charge: None })))

@@ -75,13 +75,9 @@ fn undecodable_command_is_refused() {
     #[derive(Default)]
     struct Count(u8);
 
-    #[derive(Serialize, Deserialize)]
+    #[derive(Serialize, Deserialize, Wire)]
+    #[wire(name = "test.note", version = 1)]
     struct Note(Option<serde_json::Value>);
-
-    impl Wire for Note {
-        const NAME: &'static str = "test.note";
-        const VERSION: u16 = 1;
-    }
 
     impl StateMachine for Count {
         type Command = Note;

@@ -19,13 +19,9 @@ struct Stored {
     is_faulty: AtomicBool,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, Wire)]
+#[wire(name = "test.table", version = 1)]
 struct Update(Rows);
-
-impl Wire for Update {
-    const NAME: &'static str = "test.table";
-    const VERSION: u16 = 1;
-}
 
 impl StateMachine for Stored {
     type Command = Update;

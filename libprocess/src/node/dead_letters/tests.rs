@@ -1,7 +1,7 @@
 //! Dead letter counts, samples and feeds.
 
 use crate::{
-    http::Request,
+    management::http::Request,
     prelude::*,
     testing::{Probe, seeds, simulate},
 };
@@ -31,7 +31,7 @@ fn whoever_follows_dead_letters_gets_each_of_them_with_its_sender() {
         node.kill(&gone);
         sim.settle().await;
         let mut feed = node.dead_letters().follow().unwrap();
-        let lines = node.serve(Request::get("/inspect/deadletters/follow")).await.stream.unwrap();
+        let lines = node.handle_request(Request::get("/inspect/deadletters/follow")).await.stream.unwrap();
         let teller = node.spawn::<Teller>("teller", gone.clone()).await.unwrap();
         for n in 0..500 {
             teller.tell(n).unwrap();

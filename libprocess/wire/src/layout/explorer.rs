@@ -42,6 +42,22 @@ impl serde::de::Error for Stop {
     }
 }
 
+/// Why a type, or a part of it, cannot be traced. A `place` is the path to a field.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "internal")]
+pub enum TraceError {
+    #[error("its `Deserialize` panicked on a sample value; return an error instead")]
+    Panicked,
+    #[error("`{place}` follows a field that can have no value")]
+    Unreachable { place: String },
+    #[error("`{place}` rejects every sample value ({cause}); if it is parsed from text, add a valid text to Wire::SAMPLES")]
+    RejectsSamples { place: String, cause: String },
+    #[error("`{place}` {cause}")]
+    Unsupported { place: String, cause: &'static str },
+    #[error("`{place}` uses #[serde(alias)]; remove that")]
+    Alias { place: String },
+}
+
 /// A node that is being deserialised.
 #[derive(Clone, Copy)]
 struct Frame {
@@ -58,20 +74,23 @@ pub(super) struct Explorer {
     /// The rest of the route, with the target first.
     route: Vec<usize>,
     stack: Vec<Frame>,
-    last_rejection: Option<String>,
+    last_rejection: Option<TraceError>,
     /// Why the type cannot be traced.
-    failure: Option<String>,
+    failure: Option<TraceError>,
     defect: Option<String>,
 }
 
 /// Traces the type that `deserialize` reads.
-pub(super) fn explore(samples: Samples, deserialize: &dyn Fn(&mut Explorer) -> Option<Stop>) -> Result<Traced, String> {
+pub(super) fn explore(samples: Samples, deserialize: &dyn Fn(&mut Explorer) -> Option<Stop>) -> Result<Traced, TraceError> {
     let (explorer, gap) = reach_all(samples, deserialize)?;
     Ok(Traced { shape: render::shape(&explorer.graph), gap, defect: explorer.defect })
 }
 
 /// Like [`explore`], but fails unless every part is reached.
-pub(super) fn explore_whole(samples: Samples, deserialize: &dyn Fn(&mut Explorer) -> Option<Stop>) -> Result<Graph, String> {
+pub(super) fn explore_whole(
+    samples: Samples,
+    deserialize: &dyn Fn(&mut Explorer) -> Option<Stop>,
+) -> Result<Graph, TraceError> {
     match reach_all(samples, deserialize)? {
         (explorer, None) => Ok(explorer.graph),
         (_, Some(gap)) => Err(gap),
@@ -82,7 +101,7 @@ pub(super) fn explore_whole(samples: Samples, deserialize: &dyn Fn(&mut Explorer
 fn reach_all(
     samples: Samples,
     deserialize: &dyn Fn(&mut Explorer) -> Option<Stop>,
-) -> Result<(Explorer, Option<String>), String> {
+) -> Result<(Explorer, Option<TraceError>), TraceError> {
     let mut explorer = Explorer::new(samples);
     let mut target = ROOT;
     let mut gap = None;
@@ -91,8 +110,7 @@ fn reach_all(
         if let Some(failure) = explorer.failure {
             return Err(failure);
         }
-        let panicked = |_| Err("its `Deserialize` panicked on a sample value; return an error instead".to_owned());
-        if let Err(cause) = reached.unwrap_or_else(panicked) {
+        if let Err(cause) = reached.unwrap_or(Err(TraceError::Panicked)) {
             gap.get_or_insert(cause);
         }
         target += 1;
@@ -138,7 +156,7 @@ impl Explorer {
         catch_unwind(AssertUnwindSafe(|| build(self))).ok()?.ok()
     }
 
-    fn reach(&mut self, target: usize, deserialize: &dyn Fn(&mut Explorer) -> Option<Stop>) -> Result<(), String> {
+    fn reach(&mut self, target: usize, deserialize: &dyn Fn(&mut Explorer) -> Option<Stop>) -> Result<(), TraceError> {
         self.last_rejection = None;
         for _ in 0..RUNS_MAX {
             if self.graph.nodes[target].form != Form::Unknown {
@@ -154,7 +172,7 @@ impl Explorer {
                 break;
             }
         }
-        let unreachable = || format!("`{}` follows a field that can have no value", self.graph.place(target));
+        let unreachable = || TraceError::Unreachable { place: self.graph.place(target) };
         Err(self.last_rejection.take().unwrap_or_else(unreachable))
     }
 
@@ -205,8 +223,7 @@ impl Explorer {
 
     fn note_rejection(&mut self, node: usize, cause: &str) -> Stop {
         let place = self.graph.place(node);
-        let fix = "if it is parsed from text, add a valid text to Wire::SAMPLES";
-        self.last_rejection = Some(format!("`{place}` rejects every sample value ({cause}); {fix}"));
+        self.last_rejection = Some(TraceError::RejectsSamples { place, cause: cause.to_owned() });
         self.graph.nodes[node].rejections += 1;
         if self.graph.nodes[node].rejections >= self.samples.max_attempts() {
             return self.choose_other_variants();
@@ -241,8 +258,8 @@ impl Explorer {
     }
 
     /// Gives up on the type because of the current node.
-    fn fail(&mut self, cause: &str) -> Stop {
-        self.failure = Some(format!("`{}` {cause}", self.graph.place(self.top().node)));
+    fn fail(&mut self, cause: &'static str) -> Stop {
+        self.failure = Some(TraceError::Unsupported { place: self.graph.place(self.top().node), cause });
         Stop::Done
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value, json};
 
 use super::{
-    explorer::explore_whole,
+    explorer::{TraceError, explore_whole},
     graph::{Form, Graph, ROOT},
     samples::Samples,
     schema::Schemas,
@@ -43,20 +43,34 @@ enum ReplyPlace {
     Element { position: usize, others: usize },
 }
 
+/// A request's body has another form than its message.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "internal")]
+pub enum BodyError {
+    #[error("it has no fields; send no body")]
+    NoFields,
+    #[error("the field `{0}` is its Reply; leave it out")]
+    HasReply(&'static str),
+    #[error("the body must be a JSON object")]
+    NotObject,
+    #[error("the body must be a JSON array of {0} values")]
+    NotArray(usize),
+}
+
 impl Interface {
     /// Traces `M`. The names of the components start with `prefix`.
     ///
     /// # Errors
     /// A part of the type cannot be traced.
-    pub fn of<M: Wire>(prefix: &str) -> Result<Interface, String> {
+    pub fn of<M: Wire>(prefix: &str) -> Result<Interface, TraceError> {
         let graph = explore_whole(Samples::for_json(M::SAMPLES), &|explorer| M::deserialize(Tracer(explorer)).err())?;
         Interface::from_graph(&graph, prefix)
     }
 
-    fn from_graph(graph: &Graph, prefix: &str) -> Result<Interface, String> {
+    fn from_graph(graph: &Graph, prefix: &str) -> Result<Interface, TraceError> {
         // serde lists aliases among the names, which then do not match their positions.
         if let Some(alias) = graph.nodes.iter().find(|node| node.form == Form::Absent) {
-            return Err(format!("`{}` uses #[serde(alias)]; remove that", graph.place(alias.parent)));
+            return Err(TraceError::Alias { place: graph.place(alias.parent) });
         }
         let root = &graph.nodes[ROOT];
         let messages = match root.form {
@@ -142,24 +156,24 @@ impl Method {
     ///
     /// # Errors
     /// The body has another form than the message.
-    pub fn message(&self, body: Value) -> Result<Value, String> {
+    pub fn message(&self, body: Value) -> Result<Value, BodyError> {
         let reply = json!({});
         let content = match (self.reply, body) {
             (ReplyPlace::Alone, body) if body.is_null() || body == reply => reply,
-            (ReplyPlace::Alone, _) => return Err("it has no fields; send no body".to_owned()),
+            (ReplyPlace::Alone, _) => return Err(BodyError::NoFields),
             (ReplyPlace::Field(name), Value::Null) => json!({ name: reply }),
             (ReplyPlace::Field(name), Value::Object(mut fields)) => {
                 if fields.insert(name.to_owned(), reply).is_some() {
-                    return Err(format!("the field `{name}` is its Reply; leave it out"));
+                    return Err(BodyError::HasReply(name));
                 }
                 fields.into()
             }
-            (ReplyPlace::Field(_), _) => return Err("the body must be a JSON object".to_owned()),
+            (ReplyPlace::Field(_), _) => return Err(BodyError::NotObject),
             (ReplyPlace::Element { position, others }, body) => {
                 let mut elements = match body {
                     body if others == 1 => vec![body],
                     Value::Array(elements) if elements.len() == others => elements,
-                    _ => return Err(format!("the body must be a JSON array of {others} values")),
+                    _ => return Err(BodyError::NotArray(others)),
                 };
                 elements.insert(position, reply);
                 elements.into()

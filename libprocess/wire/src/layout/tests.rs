@@ -148,7 +148,7 @@ fn untraceable_types_name_the_cause() {
     struct Endless(Box<Endless>, u8);
     fn cause<T: DeserializeOwned>() -> String {
         let traced = tracer::trace::<T>(&[]).unwrap();
-        traced.defect.or(traced.gap).unwrap()
+        traced.defect.or(traced.gap.map(|gap| gap.to_string())).unwrap()
     }
     assert!(cause::<Point<Sku>>().starts_with("`Point.x` rejects every sample value (invalid)"));
     assert!(cause::<Point<Untagged>>().starts_with("`Point.x` needs a self-describing format"));

@@ -11,7 +11,7 @@ use serde::de::{
 
 use super::{
     Traced, UNKNOWN,
-    explorer::{Explorer, Stop, explore, find_shifted_variant},
+    explorer::{Explorer, Stop, TraceError, explore, find_shifted_variant},
     graph::{Form, Names, TypeName},
     samples::Samples,
 };
@@ -23,17 +23,17 @@ pub(crate) const PID: &str = "$libprocess::Pid";
 pub(crate) const REPLY: &str = "$libprocess::Reply";
 
 /// Traces `T`, or says why that is impossible.
-pub(crate) fn trace<T: DeserializeOwned>(texts: Names) -> Result<Traced, String> {
+pub(crate) fn trace<T: DeserializeOwned>(texts: Names) -> Result<Traced, TraceError> {
     explore_with_all_texts(texts, &|explorer| T::deserialize(Tracer(explorer)).err())
 }
 
-fn explore_with_all_texts(texts: Names, deserialize: &dyn Fn(&mut Explorer) -> Option<Stop>) -> Result<Traced, String> {
+fn explore_with_all_texts(texts: Names, deserialize: &dyn Fn(&mut Explorer) -> Option<Stop>) -> Result<Traced, TraceError> {
     let traced = explore(Samples::new(texts), deserialize)?;
     if traced.gap.is_some() { explore(Samples::new(texts).with_rare_texts(), deserialize) } else { Ok(traced) }
 }
 
 /// Like [`trace`], but also finds the defect of an enum whose variants would be read as other ones.
-pub(crate) fn trace_wire<M: Wire>() -> Result<Traced, String> {
+pub(crate) fn trace_wire<M: Wire>() -> Result<Traced, TraceError> {
     let mut traced = trace::<M>(M::SAMPLES)?;
     let round_trip = |explorer: &mut Explorer| M::deserialize(Tracer(explorer)).map(|value| codec::variant_index(&value));
     if let Some(name) = find_shifted_variant(Samples::new(M::SAMPLES), &round_trip) {

@@ -1,7 +1,6 @@
 //! A reply that converts its value, and passes it on to a reply of another type.
 
 use std::{
-    cell::Cell,
     panic::{AssertUnwindSafe, catch_unwind},
     pin::Pin,
 };
@@ -64,6 +63,6 @@ impl<T: Send + 'static> Reply<T> {
 
     pub(super) fn try_adapt<U: Send>(self, convert: impl FnOnce(U) -> Result<T, AskError> + Send + 'static) -> Reply<U> {
         let port = AdaptedPort(Box::new(Adapter { original: self, convert }));
-        Reply { port: Cell::new(Some(Port::Adapted(Box::new(port)))) }
+        Reply::new(Port::Adapted(port))
     }
 }

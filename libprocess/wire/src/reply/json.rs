@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::Reply;
 
 /// Gets the text of the value, or why JSON cannot express it.
-pub type JsonReply = Reply<Result<Vec<u8>, String>>;
+pub type JsonReply = Reply<serde_json::Result<Vec<u8>>>;
 
 thread_local! {
     /// `Some` during [`with_json_reply`].
@@ -32,5 +32,5 @@ pub(crate) fn is_active() -> bool {
 
 pub(super) fn take<T: Serialize + Send>() -> Result<Reply<T>, &'static str> {
     let reply = SLOT.replace(Some(None)).flatten().ok_or("a message from JSON may hold only one Reply")?;
-    Ok(reply.adapt(|value: T| serde_json::to_vec(&value).map_err(|error| error.to_string())))
+    Ok(reply.adapt(|value: T| serde_json::to_vec(&value)))
 }

@@ -18,7 +18,7 @@ fn released_agent_refuses_reservations_but_drains() {
         for (name, status, text) in [("reserve_resources", 400, "upgrade it"), ("drain_agent", 200, "")] {
             let mut request = Request::post("/api/v1", &json!({ "type": name.to_uppercase(), name: member }));
             request.headers.insert("content-type".into(), "application/json".into());
-            let response = stage.node.serve(request).await;
+            let response = stage.node.handle_request(request).await;
             assert!(response.status == status && String::from_utf8_lossy(&response.body).contains(text), "{response:?}");
         }
         agent.next("KillTask", killed).await;

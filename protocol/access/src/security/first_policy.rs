@@ -4,7 +4,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use libprocess::{
     Node,
-    http::{Deciding, Request, Response},
+    http::{BoxedFuture, Request, Response},
     time::{millis, secs},
 };
 
@@ -23,7 +23,7 @@ pub(super) fn wait(
     node: &Node,
     route: &str,
     request: &Request,
-) -> Option<Deciding<Result<(), Response>>> {
+) -> Option<BoxedFuture<Result<(), Response>>> {
     let holds_key = request.role.is_some() && request.peer_principal().is_none();
     if !security.waits_for_policy.load(Ordering::Relaxed) || security.has_policy() || holds_key || routes::is_public(route) {
         return None;

@@ -8,7 +8,7 @@ use std::{
 use futures_util::FutureExt;
 use libprocess::{
     Node,
-    http::{Authentication, Deciding, Principal, Request, Response},
+    http::{Authentication, BoxedFuture, Principal, Request, Response},
     internal::calls::Failure,
 };
 use mesos_protocol::internal::task_nodes::MASTER_CALL_ROUTE;
@@ -40,7 +40,7 @@ pub(crate) fn check_password_is_current(request: &Request, user: Option<&User>) 
 }
 
 /// A call token counts only for calls, whose handler checks its scope.
-pub(super) fn by_call_token(node: &Node, request: &Request) -> Option<Deciding<Result<Principal, Response>>> {
+pub(super) fn by_call_token(node: &Node, request: &Request) -> Option<BoxedFuture<Result<Principal, Response>>> {
     let token = call_tokens::bearer(request)?;
     let principal = match request.path.strip_prefix(MASTER_CALL_ROUTE) {
         Some(rest) if rest.starts_with('/') => call_tokens::verify(node, token),
@@ -53,7 +53,7 @@ pub(super) fn under_policy(
     security: &Security,
     node: &Node,
     request: &Request,
-) -> Option<Deciding<Result<Principal, Response>>> {
+) -> Option<BoxedFuture<Result<Principal, Response>>> {
     let policy = security.policy();
     if !policy.enforced || security.has_executor_token(request) {
         return None;

@@ -13,7 +13,7 @@ impl Actor for Policy {
     type Message = Request;
 
     async fn start(registry: String, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.serve();
+        ctx.accept_remote();
         Ok(Policy { prefix: format!("{registry}/") })
     }
 

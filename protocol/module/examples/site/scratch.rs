@@ -14,7 +14,7 @@ impl Actor for Scratch {
     async fn start(root: PathBuf, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         fs::create_dir_all(&root)?;
         fs::set_permissions(&root, PermissionsExt::from_mode(0o700))?; // a container reaches only its own mount
-        ctx.serve();
+        ctx.accept_remote();
         Ok(Scratch(root))
     }
 

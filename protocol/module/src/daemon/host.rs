@@ -38,7 +38,7 @@ const EXIT_DELAY: Duration = secs(1);
 /// A failure needs attention for this long.
 const PROBLEM_LIFETIME: Duration = mins(1);
 
-const START: Key = Key("start");
+const START: &str = "start";
 
 /// Returns the address of the leading master.
 pub type FindLeader = Arc<dyn Fn() -> Option<SocketAddr> + Send + Sync>;
@@ -48,15 +48,11 @@ pub(crate) fn actor_name(module: &str) -> String {
 }
 
 /// From the program, once its actor runs. If it is lost, the program is restarted.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "mesos.module.register", version = 1)]
 pub(crate) struct Register {
     pub(crate) run: String,
     pub(crate) reply: Reply<()>,
-}
-
-impl Wire for Register {
-    const NAME: &'static str = "mesos.module.register";
-    const VERSION: u16 = 1;
 }
 
 /// Starts the modules of one daemon.
@@ -160,7 +156,7 @@ impl<M: Wire + Debug> Actor for Host<M> {
 
     async fn start(args: Args<M>, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.port_for(&[Role::Executor], Message::Register);
-        ctx.every(REPORT_INTERVAL, Key("report"), || Message::Report);
+        ctx.every(REPORT_INTERVAL, "report", || Message::Report);
         args.shared.set_pid(None, ctx.clock().now());
         let mut host =
             Host { args, run: None, waiters: Vec::new(), restart_delay: FIRST_RESTART_DELAY, restarts: 0, problem: None };
@@ -205,7 +201,7 @@ impl<M: Wire + Debug> Actor for Host<M> {
             && run.monitor.map(Relation::Monitor) == Some(notice.relation)
         {
             let why = format!("its node was lost ({}), so its program was killed", notice.reason);
-            ctx.after(EXIT_DELAY, Key("lost"), Message::Ended(run.id.clone(), why));
+            ctx.after(EXIT_DELAY, "lost", Message::Ended(run.id.clone(), why));
         }
         Ok(())
     }

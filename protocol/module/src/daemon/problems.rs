@@ -12,15 +12,11 @@ const REPORT_LIFETIME: Duration = REPORT_INTERVAL.saturating_mul(3);
 const MAX_PROBLEMS: usize = 100;
 
 /// From a daemon to the leader. It is repeated while the problem lasts. A daemon with healthy modules sends nothing.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "mesos.module.problem", version = 1)]
 pub struct Problem {
     pub(super) module: String,
     pub(super) why: String,
-}
-
-impl Wire for Problem {
-    const NAME: &'static str = "mesos.module.problem";
-    const VERSION: u16 = 1;
 }
 
 /// Each reason with its expiry, by daemon and module.

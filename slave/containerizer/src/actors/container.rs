@@ -332,7 +332,7 @@ impl Container {
 
     fn schedule_watch(&self, ctx: &mut Context<Self>) {
         if let Some(interval) = self.client.runtime.watch_interval().filter(|_| self.entry.id.parent().is_none()) {
-            ctx.after(interval, Key("watch"), Message::Watch);
+            ctx.after(interval, "watch", Message::Watch);
         }
     }
 

@@ -135,7 +135,7 @@ impl Actor for Containerizer {
             self.actors.remove(&*name);
         }
         if !matches!(notice.reason, Exit::Normal | Exit::Shutdown) {
-            ctx.after(REVIVE_DELAY, Key("revive"), Command(Inner::Revive));
+            ctx.after(REVIVE_DELAY, "revive", Command(Inner::Revive));
         }
         Ok(())
     }
@@ -206,7 +206,7 @@ impl Containerizer {
             }
             Err(error) => {
                 tracing::warn!(container = %entry.id, %error, "cannot start a container's actor; will retry");
-                ctx.after(REVIVE_DELAY, Key("revive"), Command(Inner::Revive));
+                ctx.after(REVIVE_DELAY, "revive", Command(Inner::Revive));
                 None
             }
         }

@@ -129,7 +129,7 @@ impl Actor for Isolator {
         ctx.disk().create_dir_all(&args.directory).await?;
         let files = ctx.disk().list(&args.directory).await?;
         let ids = files.into_iter().filter_map(|file| file.name.parse().ok());
-        ctx.every(args.module.spec().check_interval, Key("tick"), || Message::Tick);
+        ctx.every(args.module.spec().check_interval, "tick", || Message::Tick);
         let records = ids.map(|id| (id, Record::default())).collect();
         Ok(Isolator { args, records, is_checking: false, paused_until: Duration::ZERO, pause: Duration::ZERO })
     }

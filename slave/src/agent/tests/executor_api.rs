@@ -83,7 +83,7 @@ impl Scene {
         let mut request = request(call);
         request.body = self.encoding.encode(&Encoding::Json.decode::<Call>(&request.body).unwrap());
         request.headers.extend(["content-type", "accept"].map(|name| (name.into(), self.encoding.media_type().into())));
-        self.bench.node.serve(request).await
+        self.bench.node.handle_request(request).await
     }
 
     async fn subscribe(&self, unacknowledged: Value) -> Reader {
@@ -201,7 +201,7 @@ fn bad_calls_are_refused_with_their_cause() {
             (status("source", json!("SOURCE_MASTER")), 400, "SOURCE_EXECUTOR"),
             (status("executor_id", json!({ "value": "x" })), 400, "executor_id"),
         ] {
-            let response = scene.bench.node.serve(request).await;
+            let response = scene.bench.node.handle_request(request).await;
             let text = String::from_utf8(response.body).unwrap();
             assert!(response.status == code && text.contains(cause), "{cause}: {} {text}", response.status);
         }

@@ -359,7 +359,7 @@ impl Bench {
     }
 
     pub(super) async fn metric(&self, name: &str) -> f64 {
-        let response = self.node.serve(Request::get("/metrics/snapshot")).await;
+        let response = self.node.handle_request(Request::get("/metrics/snapshot")).await;
         let values: serde_json::Value = serde_json::from_slice(&response.body).unwrap();
         values[name].as_f64().unwrap_or_else(|| panic!("no metric {name}"))
     }

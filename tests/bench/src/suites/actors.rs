@@ -1,7 +1,10 @@
 //! Users' own actors on three agents. This program also plays the copies, with the actors of `mesos new actors`.
 
-#[path = "../../../../frameworks/task/examples/ping/actors.rs"]
-mod ping;
+#[path = "../../../../frameworks/task/examples/ping"]
+mod ping {
+    pub(super) mod counter;
+    pub(super) mod pinger;
+}
 
 use std::{env, fs, io::Read, net::SocketAddr, path::Path, process::Command, thread::sleep, time::Instant};
 
@@ -50,18 +53,25 @@ fn in_turns(rounds: usize, ours: impl Fn() -> Outcome<f64>, other: impl Fn() -> 
     Ok((median(ours), median(other)))
 }
 
+async fn start_ping(node: &Node) -> Result<(), Exit> {
+    let supervisor = node.supervisor("top").start().await?;
+    supervisor.child::<ping::counter::Counter>("counter", ()).start().await?;
+    supervisor.child::<ping::pinger::Pinger>("pinger", ()).start().await?;
+    Ok(())
+}
+
 /// The programs that the tasks, and the copies outside the cluster, run.
 pub(super) fn round(words: &[String]) -> Option<Result<Vec<f64>, String>> {
     let outcome = match super::words(words)[..] {
         ["start_node"] => wait(mesos_task::node()).map(drop),
         ["ping_in_task"] => wait(async {
             let node = mesos_task::node().await?;
-            ping::start(&node).await?;
+            start_ping(&node).await?;
             mesos_task::serve(&node).await
         }),
         ["ping_with_gossip", address, seed] => wait(async {
             let node = Node::builder().bind(address).seeds([seed.parse::<std::net::SocketAddr>()?]).start().await?;
-            ping::start(&node).await?;
+            start_ping(&node).await?;
             node.wait_for_shutdown().await
         }),
         _ => return None,
@@ -119,15 +129,17 @@ impl Site {
     }
 
     fn nodes(&self, name: &str) -> Vec<SocketAddr> {
-        let Ok(counter) = wait(self.client.actor::<ping::Request>(&format!("{name}/counter"))) else { return Vec::new() };
+        let Ok(counter) = wait(self.client.actor::<ping::counter::Request>(&format!("{name}/counter"))) else {
+            return Vec::new();
+        };
         wait(counter.pids()).iter().map(|pid| pid.address().node).collect()
     }
 
     /// Waits until each copy has had an answer from the others.
     fn await_answers(&self, nodes: impl Fn() -> Vec<SocketAddr>) -> Outcome<Vec<SocketAddr>> {
         let has_all = |node: &&SocketAddr| {
-            let counter = self.client.node().pid(&Address::new("counter", **node));
-            wait(counter.ask(ping::Request::Peers, secs(1))).is_ok_and(|peers| peers.len() == COPIES - 1)
+            let pinger = self.client.node().pid(&Address::new("pinger", **node));
+            wait(pinger.ask(ping::pinger::GetPeers, secs(1))).is_ok_and(|peers| peers.len() == COPIES - 1)
         };
         wait_for("the copies", || Some(nodes()).filter(|nodes| nodes.iter().filter(has_all).count() == COPIES))
     }

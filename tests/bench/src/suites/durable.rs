@@ -109,13 +109,9 @@ struct Counter {
     total: u64,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "bench.added", version = 1)]
 struct Added(u64);
-
-impl Wire for Added {
-    const NAME: &'static str = "bench.added";
-    const VERSION: u16 = 1;
-}
 
 impl Durable for Counter {
     type Event = Added;

@@ -62,7 +62,8 @@ pub(super) async fn round(words: &[String], n: u64) -> Option<Result<Vec<f64>, S
 }
 
 /// What crosses the network: 100 bytes of payload.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "bench", version = 1)]
 enum Message {
     Add { n: u64, more: Payload },
     Total { reply: Reply<u64> },
@@ -71,11 +72,6 @@ enum Message {
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Payload([[u64; 4]; 3]);
-
-impl Wire for Message {
-    const NAME: &'static str = "bench";
-    const VERSION: u16 = 1;
-}
 
 struct Receiver {
     total: u64,
@@ -86,7 +82,7 @@ impl Actor for Receiver {
     type Message = Message;
 
     async fn start((): (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.serve();
+        ctx.accept_remote();
         Ok(Receiver { total: 0 })
     }
 

@@ -46,7 +46,8 @@ struct Speaker {
     heard: u64,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "bench.word", version = 1)]
 enum Word {
     Listeners { near: Pid<Word>, far: Pid<Word> },
     Speak,
@@ -54,17 +55,12 @@ enum Word {
     Count { reply: Reply<u64> },
 }
 
-impl Wire for Word {
-    const NAME: &'static str = "bench.word";
-    const VERSION: u16 = 1;
-}
-
 impl Actor for Speaker {
     type Args = ();
     type Message = Word;
 
     async fn start((): (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.serve();
+        ctx.accept_remote();
         Ok(Speaker { near: None, far: None, said: 0, heard: 0 })
     }
 
@@ -72,7 +68,7 @@ impl Actor for Speaker {
         match word {
             Word::Listeners { near, far } => {
                 (self.near, self.far) = (Some(near), Some(far));
-                ctx.every(millis(1_000 / RATE), Key("speak"), || Word::Speak);
+                ctx.every(millis(1_000 / RATE), "speak", || Word::Speak);
             }
             Word::Speak => {
                 self.said += 1;

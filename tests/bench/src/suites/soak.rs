@@ -52,16 +52,12 @@ struct Player {
 type Throw = usize;
 
 /// The sender of a bad ball detects the crash by the dropped reply.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "bench.ball", version = 1)]
 enum Ball {
     Pass { back: Pid<Ball>, throw: Throw, time: u64, filling: Vec<u8> },
     Bad { _over: Reply<()> },
     Handled { reply: Reply<u64> },
-}
-
-impl Wire for Ball {
-    const NAME: &'static str = "bench.ball";
-    const VERSION: u16 = 1;
 }
 
 impl Actor for Player {
@@ -69,7 +65,7 @@ impl Actor for Player {
     type Message = Ball;
 
     async fn start((): (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.serve();
+        ctx.accept_remote();
         Ok(Player { handled: 0, newest: BTreeMap::new() })
     }
 

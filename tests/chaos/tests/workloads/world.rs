@@ -223,7 +223,7 @@ impl SimulatedCluster {
     pub(super) async fn send(&self, scheduler: Scheduler, method: &str, path: &str, body: Value) -> Answer {
         let Some(node) = self.running_instance(scheduler) else { return Answer::Refused(0, "connection refused".into()) };
         let request = Request { method: method.into(), ..Request::post(path, &body) };
-        answer_of(within(self.sim.test_node(), REQUEST_TIMEOUT, node.serve(request)).await)
+        answer_of(within(self.sim.test_node(), REQUEST_TIMEOUT, node.handle_request(request)).await)
     }
 
     pub(super) async fn get(&self, scheduler: Scheduler, path: &str) -> Option<Value> {
@@ -241,7 +241,9 @@ impl SimulatedCluster {
         let Some(leader) = self.leading_master().await else { return Answer::Refused(0, "no master leads".into()) };
         let mut request = Request::post(path, body);
         request.headers.insert("content-type".into(), "application/json".into());
-        answer_of(within(self.sim.test_node(), REQUEST_TIMEOUT, self.cluster.masters()[leader].serve(request)).await)
+        answer_of(
+            within(self.sim.test_node(), REQUEST_TIMEOUT, self.cluster.masters()[leader].handle_request(request)).await,
+        )
     }
 
     async fn leading_master(&self) -> Option<usize> {

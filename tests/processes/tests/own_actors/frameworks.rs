@@ -11,7 +11,7 @@ fn start(flags: &[&str]) -> (Local, String) {
 /// Waits until each node has been answered by a peer, and can be inspected by its name.
 fn expect_peers(cluster: &Local, nodes: [&str; 2]) {
     for node in nodes {
-        let state = || cluster.start_command(&format!("state {node}/counter")).wait(TIMEOUT);
+        let state = || cluster.start_command(&format!("state {node}/pinger")).wait(TIMEOUT);
         assert!(cluster.testbed.eventually(TIMEOUT, || state().stdout.contains("\"127.0.0.1:")), "{:?}", state());
         cluster.expect(&format!("mailbox {node}/counter"), 0, &["counter@"]);
         cluster.expect("tree", 0, &[&format!("({node} on ")]);

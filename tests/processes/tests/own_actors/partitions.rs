@@ -33,7 +33,7 @@ fn commands_show_partitions_and_find_keys() {
     assert!(testbed.eventually(TIMEOUT, has_preferred_leaders));
 
     for key in KEYS {
-        let mut client = testbed.command_at(example(testbed, "keyed-bank"), &["bank/account", "deposit", key, "1"]);
+        let mut client = testbed.command_at(example(testbed, "keyed-bank"), &["bank", "deposit", key, "1"]);
         client.env("MESOS_MASTER", &cluster.master);
         let ended = testbed.launch(client).wait(TIMEOUT);
         assert_eq!(ended.status, 0, "{ended:?}");

@@ -8,13 +8,9 @@ use mesos_protocol::ids::ContainerId;
 
 use super::*;
 
-#[derive(Debug, serde::Serialize, serde::Deserialize)]
+#[derive(Debug, serde::Serialize, serde::Deserialize, libprocess::Wire)]
+#[wire(name = "test.related.ping", version = 1)]
 struct Ping(Reply<()>);
-
-impl libprocess::Wire for Ping {
-    const NAME: &'static str = "test.related.ping";
-    const VERSION: u16 = 1;
-}
 
 struct Echo;
 
@@ -23,7 +19,7 @@ impl Actor for Echo {
     type Message = Ping;
 
     async fn start((): (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.serve();
+        ctx.accept_remote();
         Ok(Echo)
     }
 

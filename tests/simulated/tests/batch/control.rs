@@ -90,7 +90,7 @@ fn drain_ends_with_the_last_task() {
         rig.started(job, 8).await;
         let agent = rig.cluster.id_of(rig.cluster.agent(0)).await.unwrap();
         let drain = Request::post("/master/drain?deadline=30mins", &json!({"agent_id": {"value": agent}}));
-        assert!(rig.cluster.master().serve(drain).await.is_success());
+        assert!(rig.cluster.master().handle_request(drain).await.is_success());
         sim.clock().advance(secs(10)).await;
         assert!(rig.cluster.read("/slaves").await.to_string().contains("DRAINED"));
         rig.succeeds_once(job, 40).await;

@@ -33,7 +33,7 @@ fn job_runs_once_on_a_cluster() {
         let node = sim.node("10.0.3.1:7100").role(libprocess::Role::Framework).start().await;
         mesos_framework::start::<Queue>(&node, cluster.master_list(), Settings::default(), ()).await.unwrap();
         let request = Request { method: "PUT".into(), ..Request::post("/jobs/a", &json!({"command": "sleep 5"})) };
-        assert!(node.serve(request).await.is_success());
+        assert!(node.handle_request(request).await.is_success());
         sim.clock().advance(secs(10)).await;
         let states: Vec<_> = cluster.tasks().await.into_iter().map(|task| task.state).collect();
         assert_eq!(states, ["TASK_FINISHED"]);

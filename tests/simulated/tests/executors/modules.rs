@@ -43,7 +43,7 @@ impl Actor for Hook {
     type Message = hook::Request;
 
     async fn start(site: Arc<Site>, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.serve();
+        ctx.accept_remote();
         Ok(Hook(site, Vec::new()))
     }
 
@@ -71,7 +71,7 @@ impl Actor for Isolator {
     type Message = isolator::Request;
 
     async fn start(site: Arc<Site>, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.serve();
+        ctx.accept_remote();
         Ok(Isolator(site, Vec::new()))
     }
 

@@ -16,13 +16,9 @@ use mesos_task::internal::ClientInternal;
 
 use super::*;
 
-#[derive(Debug, serde::Serialize, serde::Deserialize)]
+#[derive(Debug, serde::Serialize, serde::Deserialize, Wire)]
+#[wire(name = "test.who", version = 1)]
 struct Who(Reply<String>);
-
-impl Wire for Who {
-    const NAME: &'static str = "test.who";
-    const VERSION: u16 = 1;
-}
 
 /// Replies slowly with the name of its task.
 struct Echo(String);
@@ -32,7 +28,7 @@ impl Actor for Echo {
     type Message = Who;
 
     async fn start(task: String, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.serve();
+        ctx.accept_remote();
         Ok(Echo(task))
     }
 
@@ -199,14 +195,10 @@ fn stopping_copy_fails_no_request() {
 /// Keeps each request until its caller has left, and then counts it.
 struct Listener(Arc<AtomicU32>);
 
-#[derive(Debug, serde::Serialize, serde::Deserialize)]
+#[derive(Debug, serde::Serialize, serde::Deserialize, Wire)]
+#[wire(name = "test.listen", version = 1)]
 enum Listen {
     Wait(Reply<()>),
-}
-
-impl Wire for Listen {
-    const NAME: &'static str = "test.listen";
-    const VERSION: u16 = 1;
 }
 
 impl Actor for Listener {
@@ -235,7 +227,7 @@ fn call_through_the_master_ends_with_its_client() {
         // A real node knows its agent by the certificate.
         node.admit_key_holders("/call", Role::Agent);
         let request = http::Request::post("/call/shop/listener/Wait?timeout=25", &serde_json::json!({}));
-        let response = within(sim.test_node(), secs(2), scene.cluster.master().serve(request)).await;
+        let response = within(sim.test_node(), secs(2), scene.cluster.master().handle_request(request)).await;
         assert!(response.is_none(), "{response:?}");
         scene.sleep(2).await;
         assert_eq!(left.load(Relaxed), 1);

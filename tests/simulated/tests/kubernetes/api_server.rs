@@ -8,7 +8,7 @@ use std::{
 use futures_util::{StreamExt, future::BoxFuture, stream};
 use libprocess::{Reply, http::Request};
 use mesos_framework::{
-    fetch::Fetch,
+    fetch::{Fetch, FetchError},
     internal::{Opened, Service},
 };
 use serde_json::{Value, json};
@@ -144,10 +144,10 @@ impl ApiServer {
 }
 
 impl Service for ApiServer {
-    fn open(&self, fetch: Fetch) -> BoxFuture<'_, Result<Opened, String>> {
+    fn open(&self, fetch: Fetch) -> BoxFuture<'_, Result<Opened, FetchError>> {
         Box::pin(async move {
             if self.lock().is_down {
-                return Err("connection refused".to_owned());
+                return Err(FetchError::Unreachable { cause: "connection refused".to_owned() });
             }
             let request = Request::get(&fetch.url);
             let (status, values) = if request.query.contains_key("watch") {

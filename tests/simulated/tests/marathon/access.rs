@@ -2,7 +2,7 @@
 
 use std::future::ready;
 
-use libprocess::http::{Authentication, Authenticator, Deciding, Principal};
+use libprocess::http::{Authentication, Authenticator, BoxedFuture, Principal};
 use mesos_access::security::Security;
 
 use super::*;
@@ -17,7 +17,7 @@ impl Authenticator for Trusting {
         "Test".into()
     }
 
-    fn authenticate(&self, request: &Request) -> Deciding<Authentication> {
+    fn authenticate(&self, request: &Request) -> BoxedFuture<Authentication> {
         Box::pin(ready(match request.headers.get(USER_HEADER) {
             Some(name) => Authentication::Principal(Principal { value: Some(name.clone()), ..Principal::default() }),
             None => Authentication::Unauthorized(String::new()),
@@ -366,8 +366,8 @@ fn requests_wait_for_the_first_policy() {
         let masters = m.cluster.master().address().to_string();
         mesos_driver::join(&node, mesos_driver::Flags::of_master(&masters)).await.unwrap();
         let started = node.clock().now();
-        assert_eq!(node.serve(Request::get("/metrics/snapshot")).await.status, 503);
+        assert_eq!(node.handle_request(Request::get("/metrics/snapshot")).await.status, 503);
         assert!(node.clock().now() - started >= secs(15));
-        assert_eq!(node.serve(Request::get("/health")).await.status, 200);
+        assert_eq!(node.handle_request(Request::get("/health")).await.status, 200);
     });
 }

@@ -109,7 +109,7 @@ fn refused_requests_change_nothing() {
             [("/metrics", r#""marathon.apps.active":{"value":1.0}"#), ("/metrics/prometheus", "marathon_apps_active 1")]
         {
             let request = Request { headers: [("accept".into(), "application/json".into())].into(), ..Request::get(path) };
-            assert!(String::from_utf8_lossy(&m.node.serve(request).await.body).contains(line), "{path}");
+            assert!(String::from_utf8_lossy(&m.node.handle_request(request).await.body).contains(line), "{path}");
         }
     });
 }

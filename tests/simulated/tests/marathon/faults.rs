@@ -122,7 +122,7 @@ fn a_torn_down_framework_starts_its_apps_again() {
         m.change("PUT", "apps/web", app(json!({}))).await;
         let (old, framework) = (m.live_tasks().await, m.get("info").await["frameworkId"].take());
         let call = json!({ "type": "TEARDOWN", "teardown": { "framework_id": { "value": framework } } });
-        assert!(m.cluster.master().serve(Request::post("/api/v1", &call)).await.is_success());
+        assert!(m.cluster.master().handle_request(Request::post("/api/v1", &call)).await.is_success());
         m.until("why/web", |why| why["ready"] == 1 && why["tasks"][0]["id"] != old[0]).await;
     });
 }

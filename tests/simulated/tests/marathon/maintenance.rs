@@ -6,7 +6,7 @@ impl Marathon {
     async fn operate(&self, path: &str, body: Value) {
         let mut request = Request::post(path, &body);
         request.headers.insert("content-type".into(), "application/json".into());
-        let response = self.cluster.master().serve(request).await;
+        let response = self.cluster.master().handle_request(request).await;
         assert!(response.is_success(), "{}", String::from_utf8_lossy(&response.body));
     }
 

@@ -152,7 +152,7 @@ fn roles_and_maintenance_exclude_agents() {
         assert!(
             m.cluster
                 .master()
-                .serve(Request::post("/master/maintenance/schedule", &json!({ "windows": [window] })))
+                .handle_request(Request::post("/master/maintenance/schedule", &json!({ "windows": [window] })))
                 .await
                 .is_success()
         );

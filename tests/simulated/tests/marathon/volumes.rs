@@ -90,7 +90,7 @@ impl Marathon {
 
     async fn mark_gone(&self, agent: &str) {
         let call = json!({ "type": "MARK_AGENT_GONE", "mark_agent_gone": { "agent_id": { "value": agent } } });
-        self.cluster.master().serve(Request::post("/api/v1", &call)).await;
+        self.cluster.master().handle_request(Request::post("/api/v1", &call)).await;
     }
 
     async fn restore(&mut self, backup: &[u8]) {

@@ -7,7 +7,7 @@ use std::{
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream};
 use mesos_framework::{
-    fetch::Fetch,
+    fetch::{Fetch, FetchError},
     internal::{Opened, Service},
 };
 use serde_json::{Value, json};
@@ -126,10 +126,11 @@ impl Yarn {
 }
 
 impl Service for Yarn {
-    fn open(&self, fetch: Fetch) -> BoxFuture<'_, Result<Opened, String>> {
+    fn open(&self, fetch: Fetch) -> BoxFuture<'_, Result<Opened, FetchError>> {
         let reply = self.state().reply(&fetch);
         async move {
-            let body = reply.ok_or("connection refused")?.to_string().into_bytes();
+            let body =
+                reply.ok_or(FetchError::Unreachable { cause: "connection refused".to_owned() })?.to_string().into_bytes();
             Ok(Opened { status: 200, content_type: "application/json".into(), body: stream::iter([Ok(body)]).boxed() })
         }
         .boxed()

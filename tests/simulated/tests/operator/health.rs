@@ -119,8 +119,8 @@ fn leader_with_a_wrong_clock_or_stalled_disk_hands_over() {
             wait(&cluster, 10).await;
             assert_ne!(cluster.leader().await.unwrap(), old, "{cause}");
             assert_shows(&cluster, "/master/masters", cause).await;
-            assert_eq!(node.serve(Request::get("/ready")).await.status, 503);
-            assert_eq!(node.serve(Request::get("/health")).await.status, 200);
+            assert_eq!(node.handle_request(Request::get("/ready")).await.status, 503);
+            assert_eq!(node.handle_request(Request::get("/health")).await.status, 200);
             sim.set_date(node, now());
         }
     });

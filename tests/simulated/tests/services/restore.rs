@@ -28,7 +28,7 @@ impl Rig {
     }
 
     pub(super) async fn refusal(&self, path: &str, body: Value) -> String {
-        let response = self.standby.serve(Request::post(&format!("/v1/{path}"), &body)).await;
+        let response = self.standby.handle_request(Request::post(&format!("/v1/{path}"), &body)).await;
         assert_eq!(response.status, 409);
         String::from_utf8_lossy(&response.body).into_owned()
     }

@@ -1,13 +1,18 @@
+//! A bank account. There is one actor for each account's name.
+
 use libprocess::{Durable, prelude::*};
-use mesos_keyed::{Commit, CommitContext, Config, Keyed};
+use mesos_keyed::{Commit, CommitContext, Config, KeyedName};
+
+pub(crate) const ACCOUNTS: KeyedName<Message> = KeyedName::new("account");
 
 pub(crate) async fn start(node: &Node) -> Result<(), Exit> {
     // Each idempotency key takes about 300 bytes for this long. So the volume holds those of 100 calls a second.
     let config = Config::new().keep_idempotency_keys(mins(60));
-    Keyed::<Account>::start_with(node, "account", (), config).await?.accept_json()
+    ACCOUNTS.start_with::<Account>(node, (), config).await?.accept_json()
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "bank.message", version = 1)]
 pub(crate) enum Message {
     /// Replies with the new balance.
     Deposit { amount: u32, reply: Reply<u64> },
@@ -19,20 +24,11 @@ pub(crate) enum Message {
     Credit(u32),
 }
 
-impl Wire for Message {
-    const NAME: &'static str = "bank.message";
-    const VERSION: u16 = 1;
-}
-
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "bank.event", version = 1)]
 pub(crate) enum Event {
     Credited(u64),
     Debited(u64),
-}
-
-impl Wire for Event {
-    const NAME: &'static str = "bank.event";
-    const VERSION: u16 = 1;
 }
 
 #[derive(Default, Serialize)]
@@ -50,6 +46,7 @@ impl Durable for Account {
         }
     }
 
+    /// One event replaces a long history.
     fn compact(&self) -> Option<Vec<Event>> {
         Some(vec![Event::Credited(self.balance)])
     }
@@ -64,28 +61,34 @@ impl Actor for Account {
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
-        let commit = match message {
-            Message::Deposit { amount, reply } => {
-                Commit::new().event(Event::Credited(amount.into())).reply(reply, self.balance + u64::from(amount))
-            }
-            Message::Transfer { to, amount, reply } => match self.balance.checked_sub(amount.into()) {
-                Some(rest) => Commit::new()
-                    .event(Event::Debited(amount.into()))
-                    .send("account", to, Message::Credit(amount))
-                    .reply(reply, Some(rest)),
-                // The refusal is stored too, so that a repeated call cannot succeed later.
-                None => Commit::new().reply(reply, None),
-            },
-            Message::Credit(amount) => Commit::new().event(Event::Credited(amount.into())),
-            Message::Balance(reply) => {
-                reply.send(self.balance);
-                return Ok(());
-            }
-        };
-        Ok(ctx.commit(self, commit).await?)
+        match message {
+            Message::Deposit { amount, reply } => ctx.commit(self, self.deposit(amount, reply)).await?,
+            Message::Transfer { to, amount, reply } => ctx.commit(self, self.transfer(&to, amount, reply)).await?,
+            Message::Balance(reply) => reply.send(self.balance),
+            Message::Credit(amount) => ctx.persist(self, Event::Credited(amount.into())).await?,
+        }
+        Ok(())
     }
 
     fn inspect(&self) -> Inspection {
         Inspection::of(self)
+    }
+}
+
+impl Account {
+    fn deposit(&self, amount: u32, reply: Reply<u64>) -> Commit<Self> {
+        let new_balance = self.balance + u64::from(amount);
+        Commit::new().event(Event::Credited(amount.into())).reply(reply, new_balance)
+    }
+
+    fn transfer(&self, to: &str, amount: u32, reply: Reply<Option<u64>>) -> Commit<Self> {
+        let Some(new_balance) = self.balance.checked_sub(amount.into()) else {
+            // The refusal is stored too, so that a repeated call cannot succeed later.
+            return Commit::new().reply(reply, None);
+        };
+        Commit::new()
+            .event(Event::Debited(amount.into()))
+            .send_to(ACCOUNTS, to, Message::Credit(amount))
+            .reply(reply, Some(new_balance))
     }
 }

@@ -8,7 +8,7 @@ use libprocess::{
 };
 use mesos_keyed::{Keys, testing::Program};
 
-use crate::account::{Event, Message, start};
+use crate::account::{ACCOUNTS, Event, Message, start};
 
 async fn deposit(accounts: &Keys<Message>, reference: &str, key: &str, amount: u32) -> u64 {
     accounts.call(key, reference, |reply| Message::Deposit { amount, reply }, mins(1)).await.unwrap()
@@ -33,7 +33,7 @@ fn types_stay_compatible() {
 fn refused_transfer_stays_refused() {
     simulate(seeds(3).quick(1), async |sim| {
         let program = Program::start(&sim, start).await;
-        let accounts = program.keys("account").await;
+        let accounts = program.keys_of(ACCOUNTS).await;
         assert_eq!(transfer(&accounts, "rent", "ann", "bob", 150).await, None);
         assert_eq!(deposit(&accounts, "salary", "ann", 200).await, 200);
         assert_eq!(transfer(&accounts, "rent", "ann", "bob", 150).await, None);
@@ -44,7 +44,7 @@ fn refused_transfer_stays_refused() {
 fn transfers_take_effect_once_through_faults() {
     simulate(seeds(3).quick(1).once(), async |sim| {
         let program = Program::start(&sim, start).await;
-        let accounts = program.keys("account").await;
+        let accounts = program.keys_of(ACCOUNTS).await;
         deposit(&accounts, "opening", "ann", 10_000).await;
         let transfers = Cell::new(0);
         let pay = async || {

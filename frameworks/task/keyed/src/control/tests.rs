@@ -12,13 +12,9 @@ use crate::program::start_instance;
 
 const SANDBOX: &str = "/sandbox";
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "test.idle", version = 1)]
 struct Idle;
-
-impl Wire for Idle {
-    const NAME: &'static str = "test.idle";
-    const VERSION: u16 = 1;
-}
 
 impl Durable for Idle {
     type Event = Idle;

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::{StreamExt, stream};
 use libprocess::{Durable, prelude::*};
 use parking_lot::Mutex;
 use serde_bytes::ByteBuf;
@@ -44,7 +45,8 @@ pub(super) struct Outside {
     failures: BTreeMap<(u64, usize), u32>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "test.scripted.message", version = 1)]
 pub(super) enum Message {
     Run(Job, Option<Reply<ByteBuf>>),
     /// The reply has the stored ids, oldest first.
@@ -54,22 +56,15 @@ pub(super) enum Message {
     Ignore,
     /// Stores the text.
     Note(String, Reply<()>),
+    /// It must never arrive.
+    Cancelled,
 }
 
-impl Wire for Message {
-    const NAME: &'static str = "test.scripted.message";
-    const VERSION: u16 = 1;
-}
-
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, Wire)]
+#[wire(name = "test.scripted.event", version = 1)]
 pub(super) enum Event {
     Ran(u64),
     Padded(ByteBuf),
-}
-
-impl Wire for Event {
-    const NAME: &'static str = "test.scripted.event";
-    const VERSION: u16 = 1;
 }
 
 #[derive(Clone)]
@@ -120,6 +115,7 @@ impl Actor for Interpreter {
             Message::Ping(reply) => reply.send(()),
             Message::Unstash => ctx.unstash_all(),
             Message::Ignore => {}
+            Message::Cancelled => self.outside.lock().violations.push("a cancelled pipe has delivered".to_owned()),
             Message::Note(text, reply) => {
                 ctx.commit(self, Commit::new().event(Event::Padded(text.into_bytes().into())).reply(reply, ())).await?;
             }
@@ -137,6 +133,7 @@ impl Interpreter {
         let node = ctx.node();
         let now = ctx.clock().since_epoch();
         self.outside.lock().runs += 1;
+        let run = self.outside.lock().runs;
         let begun = *self.outside.lock().begun.entry(job.id).or_insert(now);
         if job.awaits.is_some_and(|id| !self.ids.contains(&id)) && self.may_stash(&job, ctx) {
             return ctx.stash(Message::Run(job, reply)).map_err(|_| Exit::failed("the stash is full"));
@@ -154,6 +151,18 @@ impl Interpreter {
                 Detour::Sleep(time) => node.sleep(time).await,
                 Detour::Pipe(time) => {
                     ctx.pipe(async move { node.sleep(time).await }, |()| Message::Run(job, reply));
+                    return Ok(());
+                }
+                Detour::ReplacedPipe(time) => {
+                    ctx.pipe_named(("detour", run), std::future::ready(()), |()| Message::Cancelled);
+                    node.sleep(time / 100).await;
+                    ctx.pipe_named(("detour", run), async move { node.sleep(time).await }, |()| Message::Run(job, reply));
+                    return Ok(());
+                }
+                Detour::Stream(time) => {
+                    let items =
+                        stream::iter([node.clone(), node]).then(move |node| async move { node.sleep(time / 2).await });
+                    ctx.pipe_stream(("detour", run), items, |()| Message::Ignore, Message::Run(job, reply));
                     return Ok(());
                 }
                 Detour::Offload => {
@@ -226,6 +235,13 @@ impl Interpreter {
                 }
             }
             Write::Remind(delay) => ctx.remind(&reminder_name, *delay, reminded.expect("the job has a reminder")).await?,
+            Write::Forget if job.id.is_multiple_of(2) => {
+                let mut commit = Commit::new().forget();
+                if let Some(reply) = reply.take() {
+                    commit = commit.reply(reply, bytes(0));
+                }
+                ctx.commit(self, commit).await?;
+            }
             Write::Forget => {
                 ctx.forget().await?;
                 ctx.exit(Exit::Normal);

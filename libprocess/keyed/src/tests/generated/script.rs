@@ -40,6 +40,10 @@ pub(super) struct Script {
 pub(super) enum Detour {
     Sleep(Duration),
     Pipe(Duration),
+    /// Replaces a named pipe whose result may be queued already.
+    ReplacedPipe(Duration),
+    /// Goes on at the end of a stream.
+    Stream(Duration),
     Offload,
     /// Stashes the message until this long after its first attempt.
     Stash(Duration),
@@ -55,7 +59,15 @@ pub(super) enum Detour {
 impl Detour {
     /// Whether the key's later messages may pass this one.
     pub(super) fn leaves_the_handler(self) -> bool {
-        matches!(self, Detour::Pipe(_) | Detour::Offload | Detour::Stash(_) | Detour::Request(_))
+        matches!(
+            self,
+            Detour::Pipe(_)
+                | Detour::ReplacedPipe(_)
+                | Detour::Stream(_)
+                | Detour::Offload
+                | Detour::Stash(_)
+                | Detour::Request(_)
+        )
     }
 }
 

@@ -306,6 +306,8 @@ impl Generator<'_> {
             let candidates = [
                 (Feature::Sleeps, 8, Detour::Sleep(self.time() / 10)),
                 (Feature::Pipes, 5, Detour::Pipe(self.time())),
+                (Feature::Pipes, 12, Detour::ReplacedPipe(self.time())),
+                (Feature::Pipes, 12, Detour::Stream(self.time())),
                 (Feature::Pipes, 12, Detour::Offload),
                 (Feature::Stashes, 5, Detour::Stash(self.time())),
                 (Feature::Requests, 6, Detour::Request(self.target())),

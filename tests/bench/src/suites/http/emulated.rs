@@ -28,7 +28,7 @@ impl Actor for Agent {
     type Message = ToAgent;
 
     async fn start(master: Address, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.serve();
+        ctx.accept_remote();
         let master = ctx.node().pid(&master);
         let info = Box::new(AgentInfo::named(ctx.name().to_string()).cpus(16).mem(MiB(65_536)).build());
         // With this version, the master sends no messages about operations or custom executors.

@@ -50,7 +50,8 @@ pub(super) async fn serve(arguments: &[String]) -> Outcome<Vec<f64>> {
     std::future::pending().await
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "bench.keyed.message", version = 1)]
 pub(super) enum Message {
     Add(u64, Reply<u64>),
     /// Stores the reply too.
@@ -59,18 +60,9 @@ pub(super) enum Message {
     Credit,
 }
 
-impl Wire for Message {
-    const NAME: &'static str = "bench.keyed.message";
-    const VERSION: u16 = 1;
-}
-
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "bench.keyed.added", version = 1)]
 struct Added(u64, ByteBuf);
-
-impl Wire for Added {
-    const NAME: &'static str = "bench.keyed.added";
-    const VERSION: u16 = 1;
-}
 
 struct Counter {
     total: u64,

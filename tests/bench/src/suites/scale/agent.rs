@@ -28,8 +28,8 @@ use tokio::sync::Semaphore;
 
 use super::{TASKS_PER_AGENT, fleet::Shared};
 
-const REGISTER: Key = Key("register");
-const USAGE: Key = Key("usage");
+const REGISTER: &str = "register";
+const USAGE: &str = "usage";
 const VERSION: &str = "1.11.0";
 
 #[derive(Debug)]
@@ -194,7 +194,7 @@ impl Agent {
         if is_search_due {
             self.search(ctx);
         }
-        ctx.after(next, Key("leader"), Message::CheckLeader(check));
+        ctx.after(next, "leader", Message::CheckLeader(check));
     }
 
     async fn on_found(&mut self, found: Option<SocketAddr>, ctx: &mut Context<Self>) {

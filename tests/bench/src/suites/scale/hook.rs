@@ -17,7 +17,7 @@ impl Actor for AcceptAll {
     type Message = Request;
 
     async fn start((): (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.serve();
+        ctx.accept_remote();
         Ok(AcceptAll)
     }
 

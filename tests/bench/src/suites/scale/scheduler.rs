@@ -54,7 +54,7 @@ impl Actor for Scheduler {
 
     async fn start((detector, seen, info): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.port(|_, event| Message::Master(event));
-        ctx.after(millis(0), Key("search"), Message::Search);
+        ctx.after(millis(0), "search", Message::Search);
         let info = FrameworkInfo { name: ctx.name().to_string(), failover_timeout: mins(60), checkpoint: true, ..info };
         Ok(Scheduler { detector, seen, info, leader: None, launches: 0, starting: BTreeMap::new() })
     }
@@ -65,7 +65,7 @@ impl Actor for Scheduler {
                 let (detector, node) = (self.detector.clone(), ctx.node());
                 ctx.pipe(async move { detector.find(&node).await.ok() }, Message::Found);
             }
-            Message::Found(None) => ctx.after(millis(200), Key("search"), Message::Search),
+            Message::Found(None) => ctx.after(millis(200), "search", Message::Search),
             Message::Found(Some(address)) => {
                 let leader = self.leader.insert(ctx.node().pid(&Address::new("master", address)));
                 ctx.monitor(leader);
@@ -90,7 +90,7 @@ impl Actor for Scheduler {
     }
 
     async fn exited(&mut self, _: ExitNotice, ctx: &mut Context<Self>) -> Result<(), Exit> {
-        ctx.after(millis(0), Key("search"), Message::Search);
+        ctx.after(millis(0), "search", Message::Search);
         Ok(())
     }
 }

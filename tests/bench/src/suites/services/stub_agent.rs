@@ -40,7 +40,7 @@ impl Actor for StubAgent {
     type Message = ToAgent;
 
     async fn start((master, info): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.serve();
+        ctx.accept_remote();
         let master = ctx.node().pid(&Address::new("master", master));
         master.send(ToMaster::Register { info: Box::new(info), version: env!("CARGO_PKG_VERSION").into() }).await?;
         Ok(StubAgent { master, id: None, tasks: BTreeSet::new() })

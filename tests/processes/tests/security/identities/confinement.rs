@@ -15,13 +15,9 @@ use serde::{Deserialize, Serialize};
 use super::*;
 
 /// Stands for any message between the masters' replicas.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.raft", version = 1)]
 struct Raft;
-
-impl Wire for Raft {
-    const NAME: &'static str = "libprocess.raft";
-    const VERSION: u16 = 1;
-}
 
 /// Sends one message, and passes the replies on.
 struct Caller<Q, A>(std::sync::mpsc::Sender<A>, std::marker::PhantomData<Q>);
@@ -125,13 +121,9 @@ fn agent_cannot_launch_tasks_or_read_state() {
     other.wait_for("not from the leading master", TIMEOUT);
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "test.vote", version = 1)]
 struct Vote(Reply<bool>);
-
-impl Wire for Vote {
-    const NAME: &'static str = "test.vote";
-    const VERSION: u16 = 1;
-}
 
 #[test]
 fn agent_cannot_reply_in_place_of_another_node() {
