@@ -1,4 +1,5 @@
-"""Checks that each Rust block of these guides is part of a program that the workspace compiles.
+"""Checks that each Rust block of these guides is part of a program that the workspace compiles, and that the
+README's is a whole file of the program that `mesos new actors` generates.
 
 usage: book_code.py, from the repository's root
 """
@@ -7,7 +8,8 @@ import re
 import sys
 from pathlib import Path
 
-GUIDES = ["your-actors", "keyed-actors", "keyed-messages", "keyed-data", "json-calls", "shop"]
+GUIDES = ["your-actors", "keyed-concepts", "keyed-actors", "keyed-messages", "keyed-data", "json-calls", "shop"]
+README_EXAMPLE = "frameworks/task/examples/ping/counter.rs"
 SOURCES = ["frameworks/task/examples/*/*.rs", "frameworks/task/keyed/examples/*/*.rs", "tests/bank/src/*.rs"]
 
 
@@ -17,13 +19,19 @@ def normalised(code: str) -> str:
     return re.sub(r",([)}])", r"\1", bare.replace("pub(crate)", ""))
 
 
+def rust_blocks(page: str) -> list[str]:
+    return re.findall(r"```rust\n(.*?)```", Path(page).read_text(), re.DOTALL)
+
+
 def main() -> None:
     compiled = [normalised(path.read_text()) for pattern in SOURCES for path in Path().glob(pattern)]
     missing = []
     for guide in GUIDES:
-        for block in re.findall(r"```rust\n(.*?)```", Path(f"docs/{guide}.md").read_text(), re.DOTALL):
+        for block in rust_blocks(f"docs/{guide}.md"):
             if not any(normalised(block) in source for source in compiled):
                 missing.append(f"docs/{guide}.md has code that no program has; add it to tests/bank/src/guides.rs:\n{block}")
+    if rust_blocks("README.md") != [Path(README_EXAMPLE).read_text()]:
+        missing.append(f"README.md must show {README_EXAMPLE}, whole and unchanged")
     sys.exit("\n".join(missing) or None)
 
 
