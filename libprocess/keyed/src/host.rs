@@ -56,7 +56,7 @@ pub(crate) enum Message {
     Parking(Parking),
     /// The instances have had the time to park a key that blocks a thread here.
     Parked,
-    Announced,
+    Announced(std::net::SocketAddr, Result<(), AskError>),
     Reported(Address, Result<Report, AskError>),
     UsageReported(Address, Result<Usage, AskError>),
     LeadershipChanged(u32),
@@ -174,7 +174,8 @@ impl Actor for Host {
             Message::Claimed { partition, term, epoch } => self.on_claimed(partition, term, epoch, ctx).await?,
             Message::Transferred(partition) => self.on_transferred(partition, ctx),
             Message::MembersChanged(partition) => self.on_members_changed(partition),
-            Message::Exported | Message::Announced => {}
+            Message::Announced(node, result) => self.on_announced(node, result),
+            Message::Exported => {}
             Message::Tick => self.tick(ctx).await?,
             Message::Stop(reply) => {
                 self.is_stopping = true;

@@ -176,6 +176,7 @@ fn stream_is_dropped_when_its_actor_exits() {
 fn panic_in_a_stream_fails_its_actor() {
     simulate(seeds(20), async |sim| {
         let (node, relay, _probe) = start(&sim, Duration::ZERO).await;
+        sim.expect_panics("on purpose");
         relay.tell(Message::PanickingStream).unwrap();
         assert!(matches!(node.wait_for_exit(&relay).await, Exit::Panic(text) if text.contains("on purpose")));
     });

@@ -51,9 +51,20 @@ impl Host {
         self.announcement.take_if(|it| now >= it.until || !self.keyed.parked.lock().contains(&it.key));
         let Some(Announcement { key, told, .. }) = &mut self.announcement else { return };
         for host in self.keyed.hosts(&ctx.node()) {
-            if told.insert(host.address().node) {
-                ctx.pipe(host.ask(|reply| Parking::Park(key.clone(), reply), POLL_TIMEOUT), |_| Message::Announced);
+            let node = host.address().node;
+            if told.insert(node) {
+                let request = host.ask(|reply| Parking::Park(key.clone(), reply), POLL_TIMEOUT);
+                ctx.pipe(request, move |result| Message::Announced(node, result));
             }
+        }
+    }
+
+    /// The next tick repeats a request that has failed, unless the instance's release cannot park keys.
+    pub(super) fn on_announced(&mut self, node: SocketAddr, result: Result<(), AskError>) {
+        if let Some(announcement) = &mut self.announcement
+            && result.is_err_and(|cause| cause != AskError::NotUnderstood)
+        {
+            announcement.told.remove(&node);
         }
     }
 

@@ -84,16 +84,18 @@ fn commit_forgets_events_and_reminders_but_keeps_its_message_and_reply() {
     simulate(few_seeds(), async |sim| {
         let (node, purses) = filled_purse(&sim).await;
         let close = async || purses.call("ann", "close", |reply| Message::Close("bob".into(), reply), secs(5)).await;
-        // The read is queued behind the commit, so it must go to the next incarnation.
-        let read_later = async {
-            node.sleep(Duration::from_micros(1)).await;
-            purses.pid("ann").ask(Message::Read, secs(5)).await
-        };
-        assert_eq!(futures_util::future::join(close(), read_later).await, (Ok(5), Ok(0)));
+        assert_eq!(close().await, Ok(5));
         assert_eq!(close().await, Ok(5));
 
+        // The read is queued behind the commit, so it must go to the next incarnation.
+        let cy = purses.pid("cy");
+        cy.ask(|reply| Message::Fill(2, reply), secs(5)).await.unwrap();
+        let closed = cy.ask(|reply| Message::Close("bob".into(), reply), secs(5));
+        let read = cy.ask(Message::Read, secs(5));
+        assert_eq!([closed.await, read.await], [Ok(2), Ok(0)]);
+
         node.sleep(secs(30)).await;
-        assert_eq!(purses.pid("bob").ask(Message::Read, secs(5)).await, Ok(5));
+        assert_eq!(purses.pid("bob").ask(Message::Read, secs(5)).await, Ok(7));
         let listed = purses.list("", None, secs(5)).await.unwrap().keys;
         assert_eq!(Vec::from_iter(listed.iter().map(|summary| &summary.key)), ["bob"]);
     });

@@ -21,6 +21,8 @@ pub(crate) enum Message {
     /// Replies with `false` if the cart is full, or the article's name is too long.
     Add { article: String, count: u16, reply: Reply<bool> },
     /// Turns the cart into an order, and replies with the order's id. An empty cart replies with `None`.
+    ///
+    /// The reply is stored too. A client that repeats the call with the same `Idempotency-Key` header gets the same id.
     Checkout(Reply<Option<String>>),
     /// The cart's own reminder.
     Expire,
