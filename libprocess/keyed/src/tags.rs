@@ -38,7 +38,7 @@ pub(crate) struct Delivery {
     pub(crate) id: u128,
     /// Set once a write with the cause is part of a round. If that round fails, the owner exits.
     is_recorded: AtomicBool,
-    /// What that write has put into the receipt.
+    /// What that write has put into the receipt. Before that write, the reply that the caller has got, if any.
     pub(crate) stored_reply: Mutex<Option<Encoded>>,
     work: Mutex<Work>,
 }

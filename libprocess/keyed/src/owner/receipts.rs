@@ -269,12 +269,16 @@ impl Owner {
             let stored = delivery.stored_reply.lock();
             stored.as_ref().is_some_and(|stored| stored.version != version || *stored.bytes == *bytes)
         };
-        let missing = match &result {
-            Ok(bytes) if delivery.is_recorded() && bytes.len() <= MAX_STORED_REPLY_BYTES && !is_stored(bytes) => {
+        let mut missing = match &result {
+            Ok(bytes) if bytes.len() <= MAX_STORED_REPLY_BYTES && !is_stored(bytes) => {
                 Some(self.tenure.storable_reply(&delivery.cause, Encoded::new(version, bytes.to_vec())))
             }
             _ => None,
         };
+        if !delivery.is_recorded() {
+            // The handler or its piped work may still write, and that write then stores this reply.
+            *delivery.stored_reply.lock() = missing.take();
+        }
         reply.finish(result.map(Verdict::Reply));
         match missing {
             // A repeat waits for this write, or it would be told that the reply is lost.

@@ -268,17 +268,19 @@ impl Batch {
             let serial = self.next_outbox_serial();
             self.put(OutboxKey { serial, type_name, key }.encode(), encode(outgoing))?;
         }
+        let early_reply = || effects.delivery.as_ref()?.stored_reply.lock().clone();
+        let reply = effects.reply.clone().or_else(early_reply);
         if let Some(Cause::Call { row, fingerprint, .. }) = cause {
             let expires_ms = (self.now + self.receipt_lifetime).as_millis() as u64;
             self.put(mail::expiry_row(expires_ms, row), RowChange::put(mail::expiry_value(self.now)))?;
-            self.put(row.clone(), encode(&Receipt { expires_ms, fingerprint: *fingerprint, reply: effects.reply.clone() }))?;
+            self.put(row.clone(), encode(&Receipt { expires_ms, fingerprint: *fingerprint, reply: reply.clone() }))?;
         }
         if !may_exceed_limit && self.totals.bytes() > max_bytes {
             return Ok(Outcome::PartitionFull);
         }
         if let Some(delivery) = &effects.delivery {
             delivery.record();
-            *delivery.stored_reply.lock() = effects.reply.clone();
+            *delivery.stored_reply.lock() = reply;
         }
         Ok(outcome)
     }

@@ -44,6 +44,8 @@ pub(super) enum Action {
     /// Fails if the balance is 0.
     AddUnlessEmpty(i64),
     AddAll(Unordered),
+    /// Replies with the old balance, and adds the amount later, from a piped future.
+    ReplyThenAdd(i64),
 }
 
 #[allow(clippy::disallowed_types, reason = "its random order is what a test needs")]
@@ -224,6 +226,13 @@ impl<E: Event> Account<E> {
             }
             Action::AddUnlessEmpty(amount) => ctx.persist(self, added(vec![], amount)).await?,
             Action::AddAll(amounts) => ctx.persist(self, added(vec![], amounts.into_iter().sum())).await?,
+            Action::ReplyThenAdd(amount) => {
+                let node = ctx.node();
+                ctx.pipe(async move { node.sleep(secs(1)).await }, move |()| Request {
+                    action: Action::Add(amount),
+                    reply: None,
+                });
+            }
             Action::Exit => ctx.exit(Exit::Normal),
             Action::Forget => {
                 ctx.forget().await?;

@@ -68,6 +68,18 @@ fn refused_commit_stores_nothing() {
 }
 
 #[test]
+fn reply_before_the_first_write_is_stored_with_it() {
+    simulate(few_seeds(), async |sim| {
+        let (program, accounts) = Program::running(&sim, 1, two_partitions()).await;
+        for _ in 0..2 {
+            assert_eq!(call_once(&accounts, "a", "id", Action::ReplyThenAdd(7)).await, Ok(0));
+            program.wait(secs(5)).await;
+        }
+        assert_eq!(call(&accounts, "a", Action::Read).await, Ok(7));
+    });
+}
+
+#[test]
 fn handler_that_fails_after_its_write_takes_effect_once() {
     simulate(few_seeds(), async |sim| {
         let (program, accounts, loans) = two_types(&sim).await;

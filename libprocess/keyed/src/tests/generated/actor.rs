@@ -58,6 +58,7 @@ pub(super) enum Message {
     Note(String, Reply<()>),
     /// It must never arrive.
     Cancelled,
+    WriteLate,
 }
 
 #[derive(Serialize, Deserialize, Wire)]
@@ -115,6 +116,8 @@ impl Actor for Interpreter {
             Message::Ping(reply) => reply.send(()),
             Message::Unstash => ctx.unstash_all(),
             Message::Ignore => {}
+            // A full volume may refuse it.
+            Message::WriteLate => _ = ctx.commit(self, Commit::new()).await,
             Message::Cancelled => self.outside.lock().violations.push("a cancelled pipe has delivered".to_owned()),
             Message::Note(text, reply) => {
                 ctx.commit(self, Commit::new().event(Event::Padded(text.into_bytes().into())).reply(reply, ())).await?;
@@ -260,6 +263,10 @@ impl Interpreter {
     async fn end(&mut self, job: &Job, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match job.script.ending {
             Ending::Stay => {}
+            Ending::LateWrite(delay) => {
+                let node = ctx.node();
+                ctx.pipe(async move { node.sleep(delay).await }, |()| Message::WriteLate);
+            }
             Ending::Exit => ctx.exit(Exit::Normal),
             Ending::Panic => panic!("{PANIC}"),
             Ending::Background(delay, target) => {

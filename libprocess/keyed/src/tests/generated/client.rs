@@ -10,7 +10,7 @@ use super::{
     TYPES,
     actor::{Message, Outside},
     model::{Model, Outcome, Stored},
-    script::{Job, Script, Spread, Target},
+    script::{Ending, Job, Script, Spread, Target},
     steps::Calls,
 };
 use crate::{CallError, Keys, tests::program::addresses};
@@ -129,6 +129,14 @@ impl Client {
             }
         }
         self.check_replies(job.id, began);
+        if has_idempotency_key && matches!(job.script.ending, Ending::LateWrite(_)) {
+            self.node.sleep(secs(1)).await;
+            let repeated = keys.call(to.name(), &job.id.to_string(), request, timeout).await;
+            let had_reply = matches!(outcome, Outcome::Acknowledged(_));
+            if repeated == Err(CallError::ReplyLost) && had_reply && self.is_undisturbed_since(began) {
+                self.report(format!("a reply is lost without a fault; for {job:?}"));
+            }
+        }
         self.model.lock().calls[position].outcome = outcome;
         self.progress.lock().open_calls -= 1;
     }

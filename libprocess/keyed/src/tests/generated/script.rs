@@ -125,6 +125,8 @@ pub(super) enum Ending {
     Panic,
     /// Pipes work that waits for this long, and then reads another key.
     Background(Duration, Target),
+    /// Pipes work that waits for this long, and then writes nothing of interest. Its caller repeats the call.
+    LateWrite(Duration),
 }
 
 /// One run of a script.

@@ -232,6 +232,9 @@ impl Generator<'_> {
                 true => Write::Read { reply: 300_000 },
                 false => Write::Commit { sends: Vec::new(), reminder: None, reply: self.pick(&[60_000, 70_000]) },
             };
+        } else if self.uses(Feature::Background, 8) {
+            calls.script.write = Write::Read { reply: 8 };
+            calls.script.ending = Ending::LateWrite(self.time() / 10);
         } else {
             calls.script = self.script(MAX_SCRIPTS / u64::from(calls.count), 0);
         }
