@@ -343,7 +343,7 @@ pub(super) fn show_stored(cluster: &Remote, description: &Value) -> Result<(), F
             Some(failures) => format!("failed {failures} times, {status}"),
             None => status,
         };
-        add("reminder", text(entry, "name"), status, entry);
+        add("reminder", format!("self, as {}", text(entry, "name")), status, entry);
     }
     if table.is_empty() { Ok(()) } else { output::line(table.text(table::colours())) }
 }

@@ -1,8 +1,11 @@
 //! What the owner and one incarnation of a key's actor share.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
+    },
+    time::Duration,
 };
 
 use libprocess::AskError;
@@ -22,6 +25,8 @@ pub(crate) struct Awake {
     small_key_charge: Charge,
     /// Each of its piped futures holds a clone.
     pub(crate) jobs: Arc<()>,
+    /// When one of its streams last had an item.
+    pub(crate) last_item: Mutex<Duration>,
     pub(crate) discards_replies: AtomicBool,
     /// Its last write was refused for a reason that passes by itself, or with a larger volume.
     pub(crate) is_pushed_back: AtomicBool,
@@ -36,6 +41,7 @@ impl Awake {
             charges: [tenure.keyed.budget.awake.charge(0), tenure.awake.charge(0)],
             small_key_charge: tenure.keyed.budget.small_keys.charge(0),
             jobs: Arc::default(),
+            last_item: Mutex::default(),
             discards_replies: AtomicBool::new(false),
             is_pushed_back: AtomicBool::new(false),
             refusals: AtomicU32::new(0),

@@ -315,8 +315,12 @@ impl History for Storage {
     }
 
     fn on_progress(&self, tag: u32, progress: Progress) {
+        let now = self.tenure.node.clock().now();
+        if progress == Progress::Item {
+            *self.awake.last_item.lock() = now;
+        }
         if let Some(delivery) = self.tenure.tags.get(tag) {
-            delivery.on_progress(progress);
+            delivery.on_progress(progress, now);
         }
     }
 

@@ -50,6 +50,8 @@ pub(crate) struct Work {
     stashed: u32,
     /// A handler has taken a part of it, and has not succeeded yet.
     pub(crate) is_running: bool,
+    /// When one of its streams last had an item.
+    last_item: Duration,
 }
 
 impl Work {
@@ -74,11 +76,16 @@ impl Delivery {
         *self.work.lock()
     }
 
-    pub(crate) fn on_progress(&self, progress: Progress) {
+    pub(crate) fn on_progress(&self, progress: Progress, now: Duration) {
         let mut work = self.work.lock();
         match progress {
             Progress::Left(detour) => *work.count(detour) += 1,
             Progress::Cancelled => work.piped -= 1,
+            Progress::Item => {
+                work.is_running = true;
+                work.last_item = now;
+            }
+            Progress::ItemHandled => work.is_running = false,
             Progress::Resumed => work.is_running = true,
             Progress::Returned(detour) => {
                 *work.count(detour) -= 1;
@@ -93,13 +100,14 @@ impl Delivery {
         work.piped + work.stashed > 0 && !self.is_recorded()
     }
 
-    /// Whether a message that was delivered so long ago is unfinished. Piped work counts for at most `job_time`, since some never
-    /// ends. Then this warns, and the caller must remove the message.
-    pub(crate) fn must_be_kept(&self, key: &str, age: Duration, job_time: Duration) -> bool {
+    /// Whether a message that was delivered at `since` is unfinished. Piped work counts for at most `job_time` after that, or after
+    /// its last item, since some never ends. Then this warns, and the caller must remove the message.
+    pub(crate) fn must_be_kept(&self, key: &str, since: Duration, now: Duration, job_time: Duration) -> bool {
         if !self.is_unfinished() {
             return false;
         }
-        if age < job_time || self.work().stashed > 0 {
+        let work = self.work();
+        if now < since.max(work.last_item) + job_time || work.stashed > 0 {
             return true;
         }
         tracing::warn!(

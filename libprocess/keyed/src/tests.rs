@@ -18,6 +18,7 @@ mod removed;
 mod renaming;
 mod repairs;
 mod storage;
+mod streams;
 
 use std::{cell::Cell, time::Duration};
 

@@ -236,8 +236,13 @@ impl Owner {
                 || self.is_over_budget())
         {
             let key = key.clone();
+            let is_crowded = self.actors.len() - self.stopping > self.max_active() || self.is_over_budget();
             let activation = self.actors.to_back(&key).expect("the key is active");
             activation.last_used = now;
+            // A stream may never end, so it must not keep other keys from waking.
+            if !is_crowded {
+                activation.last_message = activation.last_message.max(*activation.awake.last_item.lock());
+            }
             let has_jobs = activation.awake.has_jobs();
             let awaits_jobs = has_jobs && now < activation.last_message + job_time;
             if activation.may_stop() && activation.actor.is_idle() && !awaits_jobs {

@@ -38,6 +38,8 @@ fn import_repairs_a_key_that_cannot_start() {
     simulate(few_seeds(), async |sim| {
         sim.expect_panics("a bad account");
         let (program, keys) = Program::running(&sim, 3, two_partitions()).await;
+        // Until the leaders have spread, since only a key's leader remembers its failures.
+        program.wait(secs(10)).await;
         let steps = vec![Step::Add(5), Step::Remind("fee".into(), secs(30), Action::Add(1))];
         call(&keys, "ann", Action::Commit(steps)).await.unwrap();
         for action in [Action::Add(POISON), Action::Read, Action::Read, Action::Read] {

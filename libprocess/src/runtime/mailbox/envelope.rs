@@ -67,7 +67,6 @@ impl<M> Body<M> {
     pub(super) fn tag(&self) -> u32 {
         match self {
             Body::WithContext(contextual) | Body::Own(contextual) => contextual.msg_context.tag,
-            Body::Piped(output) => output.contextual.msg_context.tag,
             _ => 0,
         }
     }

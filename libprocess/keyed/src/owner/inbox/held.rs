@@ -58,7 +58,7 @@ impl Owner {
         let now = ctx.clock().now();
         let job_time = self.tenure.keyed.config.limits.job_time;
         let Some(recipient) = self.inbox.recipients.get_mut(key) else { return };
-        let is_over = |held: &mut Held| !held.tag.delivery.must_be_kept(key, now - held.since, job_time);
+        let is_over = |held: &mut Held| !held.tag.delivery.must_be_kept(key, held.since, now, job_time);
         let released = Vec::from_iter(recipient.held.extract_if(.., is_over));
         if released.is_empty() {
             return;

@@ -35,7 +35,7 @@ impl Owner {
         let job_time = self.tenure.keyed.config.limits.job_time;
         let mut kept = Vec::new();
         for firing in self.reminders.held.remove(key).unwrap_or_default() {
-            if firing.tag.as_ref().is_some_and(|tag| tag.delivery.must_be_kept(key, now - firing.began, job_time)) {
+            if firing.tag.as_ref().is_some_and(|tag| tag.delivery.must_be_kept(key, firing.began, now, job_time)) {
                 kept.push(firing);
             } else {
                 self.complete_reminder(firing, ctx);

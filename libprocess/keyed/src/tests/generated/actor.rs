@@ -165,7 +165,7 @@ impl Interpreter {
                 Detour::Stream(time) => {
                     let items =
                         stream::iter([node.clone(), node]).then(move |node| async move { node.sleep(time / 2).await });
-                    ctx.pipe_stream(("detour", run), items, |()| Message::Ignore, Message::Run(job, reply));
+                    ctx.pipe_stream(("detour", run), items, |()| Message::WriteLate, Message::Run(job, reply));
                     return Ok(());
                 }
                 Detour::Offload => {

@@ -42,7 +42,7 @@ pub(super) enum Detour {
     Pipe(Duration),
     /// Replaces a named pipe whose result may be queued already.
     ReplacedPipe(Duration),
-    /// Goes on at the end of a stream.
+    /// Goes on at the end of a stream, whose items write.
     Stream(Duration),
     Offload,
     /// Stashes the message until this long after its first attempt.

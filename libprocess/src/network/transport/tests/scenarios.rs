@@ -203,7 +203,7 @@ const ALONE: &str = "LIBPROCESS_TEST_WITHOUT_DESCRIPTORS";
 #[test]
 fn whoever_watches_an_actor_elsewhere_without_a_free_descriptor_is_told_its_end() {
     // Use a subprocess, because the other tests need descriptors.
-    let name = "transport::tests::scenarios::without_a_free_descriptor";
+    let name = "network::transport::tests::scenarios::without_a_free_descriptor";
     let mut alone = Command::new(std::env::current_exe().unwrap());
     let ended = alone.args(["--exact", name, "--nocapture"]).env(ALONE, "1").output().unwrap();
     let said = String::from_utf8_lossy(&ended.stdout);

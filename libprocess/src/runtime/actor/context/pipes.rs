@@ -9,7 +9,7 @@ use super::{AnyContext, Context, TimerName};
 use crate::runtime::{
     actor::{
         Actor,
-        history::{self, Detour, Progress},
+        history::{self, Progress},
         lifecycle::after_success,
         message_context::{self, WithContext},
     },
@@ -105,7 +105,12 @@ impl<A: Actor> Context<A> {
         let counter = self.counter;
         move |message, is_last| {
             if let Some(mailbox) = mailbox.upgrade() {
-                let contextual = WithContext { msg_context: message_context::going_on().unwrap_or_default(), message };
+                let mut msg_context = message_context::going_on().unwrap_or_default();
+                if !is_last {
+                    // Otherwise the first item's write would complete the message that has started the stream.
+                    msg_context.tag = 0;
+                }
+                let contextual = WithContext { msg_context, message };
                 mailbox.deliver_reserved(counter, Body::Piped(Box::new(PipeOutput { id, is_last, contextual })));
             }
         }
@@ -122,17 +127,21 @@ impl AnyContext<'_> {
 
     /// Call it when a message of the pipe leaves the mailbox. Returns false if the pipe was cancelled.
     pub(crate) fn take_pipe_output(&mut self, id: u64, is_last: bool) -> bool {
-        let head = self.slot.head();
         let Some(pipes) = &mut self.rare().pipes else { return false };
         let Some(pipe) = pipes.by_id.get(&id) else { return false };
         if is_last {
             pipes.ids.remove(&pipe.name);
             pipes.by_id.remove(&id);
-        } else if let Some(taken) = &pipe.taken {
-            // The item's handler ends one detour, so the rest of the stream counts as another.
-            history::report(head, pipe.tag, Progress::Left(Detour::Pipe));
+            return true;
+        }
+        if let Some(taken) = &pipe.taken {
             taken.ring();
         }
+        let tag = pipe.tag;
+        if let Some(history) = history::history_of(self.slot.head()) {
+            history.on_progress(tag, Progress::Item);
+        }
+        self.report_after_success(tag, Progress::ItemHandled);
         true
     }
 
@@ -140,12 +149,16 @@ impl AnyContext<'_> {
         let Some(pipes) = self.rare.as_mut().and_then(|rare| rare.pipes.as_mut()) else { return };
         let Some(Pipe { job, tag, .. }) = pipes.ids.remove(name).and_then(|id| pipes.by_id.remove(&id)) else { return };
         job.cancel();
+        // If this handler fails, the message that has started the pipe must be delivered again.
+        self.report_after_success(tag, Progress::Cancelled);
+    }
+
+    fn report_after_success(&self, tag: u32, progress: Progress) {
         if tag != 0
             && let Some(history) = history::history_of(self.slot.head())
         {
-            // If this handler fails, the message that has started the pipe must be delivered again.
             let incarnation = Incarnation { node: self.core().incarnation, counter: self.counter };
-            after_success(incarnation, move || history.on_progress(tag, Progress::Cancelled));
+            after_success(incarnation, move || history.on_progress(tag, progress));
         }
     }
 }

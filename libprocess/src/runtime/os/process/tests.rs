@@ -201,7 +201,7 @@ fn a_child_dies_with_the_signal_chosen_when_its_parent_is_killed() {
     let pids = dir.path().join("pids");
     // This test program starts itself as the parent that will be killed; see `parent_to_be_killed`.
     let parent = Launch::new(std::env::current_exe().unwrap())
-        .args(["--exact", "os::process::tests::parent_to_be_killed", "--nocapture"])
+        .args(["--exact", "runtime::os::process::tests::parent_to_be_killed", "--nocapture"])
         .env("LIBPROCESS_TEST_PIDS", &pids)
         .spawn()
         .unwrap();
