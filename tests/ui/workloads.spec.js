@@ -40,6 +40,8 @@ test("list all kinds of workloads, and change them with the commands' verbs", as
   await change("report", "Restart", "Restart job");
   await expect(row("report")).toContainText("idle");
   await change("report", "Remove", "Remove job");
+  // The rows below move up when the job has gone.
+  await expect(rows(page)).toHaveCount(3);
   await change("1 (render)", "Stop", "Stop batch job");
   await change("1 (render)", "Remove", "Remove batch job");
   await expect(rows(page)).toHaveCount(2);
