@@ -72,6 +72,21 @@ async fn call(sim: &Sim, nodes: impl Fn() -> Vec<Node>, path: &str, idempotency_
     panic!("{path} does not answer");
 }
 
+async fn assert_no_stored_messages<M: Wire>(keys: &Keys<M>) {
+    let mut after = None;
+    loop {
+        let page = keys.export("", after.as_deref(), secs(30)).await.unwrap();
+        for line in page.lines {
+            let data: Value = serde_json::from_str(&line).unwrap();
+            assert!(data["inbox"] == json!([]) && data["outbox"] == json!([]), "{data}");
+        }
+        after = page.next;
+        if after.is_none() {
+            return;
+        }
+    }
+}
+
 /// The keys that have any data.
 async fn keys_in<M: Wire>(keys: &Keys<M>) -> Vec<String> {
     let mut found = Vec::new();
@@ -108,6 +123,8 @@ async fn check_stock(program: &Program<impl AsyncFn(&Node) -> Result<(), Exit>>)
     for (article, count) in expected {
         assert_eq!(stock.pid(article).ask(stock::Message::Get, secs(30)).await, Ok(count.into()), "{article}");
     }
+    assert_no_stored_messages(&orders).await;
+    assert_no_stored_messages(&stock).await;
     found
 }
 
