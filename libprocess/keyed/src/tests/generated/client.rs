@@ -129,11 +129,11 @@ impl Client {
             }
         }
         self.check_replies(job.id, began);
-        if has_idempotency_key && matches!(job.script.ending, Ending::LateWrite(_)) {
+        let had_reply = matches!(outcome, Outcome::Acknowledged(_));
+        if has_idempotency_key && had_reply && matches!(job.script.ending, Ending::LateWrite(_)) {
             self.node.sleep(secs(1)).await;
             let repeated = keys.call(to.name(), &job.id.to_string(), request, timeout).await;
-            let had_reply = matches!(outcome, Outcome::Acknowledged(_));
-            if repeated == Err(CallError::ReplyLost) && had_reply && self.is_undisturbed_since(began) {
+            if repeated == Err(CallError::ReplyLost) && self.is_undisturbed_since(began) {
                 self.report(format!("a reply is lost without a fault; for {job:?}"));
             }
         }
