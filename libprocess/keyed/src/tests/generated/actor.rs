@@ -33,6 +33,8 @@ pub(super) struct Outside {
     pub(super) replies: BTreeMap<u64, (Target, usize)>,
     pub(super) violations: Vec<String>,
     pub(super) is_fixed: bool,
+    /// The failures that end by themselves have ended, also for the jobs that have not met theirs yet.
+    pub(super) is_healed: bool,
     /// For the instances that start from now on.
     pub(super) is_renamed: bool,
     /// How often a handler has got a job.
@@ -199,6 +201,9 @@ impl Interpreter {
     /// True for the first `times` attempts at the job's current detour.
     fn fails(&self, job: &Job, times: u32) -> bool {
         let mut outside = self.outside.lock();
+        if outside.is_healed {
+            return false;
+        }
         let failures = outside.failures.entry((job.id, job.position)).or_default();
         if *failures == times {
             return false;

@@ -19,6 +19,8 @@ use crate::tests::{
 const MAX_SILENCE: Duration = secs(100);
 /// Longer than any detour, since a call's work may outlast its caller. The figures are samples too.
 const DRAINED_FOR: Duration = secs(6);
+/// Each failure restarts all piped work of its key. If hundreds of its messages had to fail in turn, that would take hours.
+const HEALED_AFTER: Duration = mins(3);
 
 pub(super) struct Backup {
     began: Duration,
@@ -206,8 +208,10 @@ impl Story {
         let mut runs = 0;
         let mut last_progress = self.now();
         let mut last_work = self.now();
+        let began = self.now();
         while self.now() < last_work + DRAINED_FOR {
             self.program.wait(CHECK_INTERVAL).await;
+            self.client.outside.lock().is_healed = self.now() >= began + HEALED_AFTER;
             self.check_violations();
             let work = self.pending_work();
             let earlier_runs = std::mem::replace(&mut runs, self.client.outside.lock().runs);
