@@ -151,6 +151,9 @@ pub(crate) enum Command {
     /// List frameworks.
     #[command(after_help = "Example:\n  mesos frameworks --json")]
     Frameworks(RemoteFlags),
+    /// Inspect or repair the stored state of a framework.
+    #[command(subcommand, name = "framework")]
+    FrameworkState(crate::commands::framework_state::FrameworkCommand),
     /// Show what was allocated and used over time.
     #[command(after_help = "Examples:\n  mesos usage --by user --since 30days --csv\n  mesos usage --oversized")]
     Usage(crate::commands::accounting::UsageArgs),

@@ -16,6 +16,7 @@ pub(crate) mod doctor;
 pub(crate) mod exec;
 pub(crate) mod execute;
 mod exits;
+pub(crate) mod framework_state;
 mod frameworks;
 mod journal;
 pub(crate) mod keys;
@@ -115,6 +116,7 @@ fn carry(command: Command, loaded: &Loaded, as_json: bool) -> Result<(), Failure
         Command::Lb(args) => discovery::lb(args, loaded, as_json),
         Command::Dns(args) => discovery::dns(args, as_json),
         Command::Masters(args) => masters::run(args, as_json),
+        Command::FrameworkState(command) => framework_state::run(command, as_json),
         Command::Secret(command) => secret::run(command, as_json),
         Command::Registry(command) => registry::run(&command, as_json),
         Command::Frameworks(remote) => on(&remote, async |cluster| frameworks::list(cluster, as_json).await),

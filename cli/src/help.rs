@@ -11,7 +11,7 @@ use crate::{
 /// Every visible command is in one group. [`expand`] replaces the words in capitals.
 const GROUPS: [(&str, &str); 10] = [
     ("Run work", "run deploy ADDED"),
-    ("Workloads", "list status tasks logs exec kill why agents frameworks"),
+    ("Workloads", "list status tasks logs exec kill why agents frameworks framework"),
     ("Change workloads", "scale restart rollback stop remove"),
     ("Daemons", "local master agent start LEGACY lb dns"),
     ("Cluster", "cluster masters registry doctor config drain maintenance"),

@@ -96,6 +96,13 @@ impl Driver {
         Ok(self.actor.send(Message::Update(Box::new(status))).await?)
     }
 
+    /// Like [`update`](Self::update), and waits until the agent has the update.
+    pub(crate) async fn update_and_wait(&self, status: TaskStatus) -> Result<(), Exit> {
+        let (reply, acknowledged) = Reply::pair();
+        self.actor.send(Message::AwaitedUpdate(Box::new(status), reply)).await?;
+        Ok(acknowledged.await?)
+    }
+
     /// Sends opaque data to the scheduler. Delivery is best-effort.
     pub async fn send_message(&self, data: Blob) -> Result<(), Exit> {
         Ok(self.actor.send(Message::Send(data)).await?)
@@ -106,7 +113,7 @@ impl Driver {
     pub async fn finish_with<T: Wire>(&self, task_id: &TaskId, result: &T) -> Result<(), Exit> {
         let status = |state| TaskStatus::new(task_id.clone(), state, Source::Executor);
         let finished = results::attach(status(TaskState::Finished), result);
-        self.update(finished.unwrap_or_else(|why| status(TaskState::Failed).message(why))).await
+        self.update(finished.unwrap_or_else(|why| status(TaskState::Failed).message(why.to_string()))).await
     }
 
     /// The PID of an actor on the node of the leading scheduler. A framework's own actor has the name in its `Descriptor`.
@@ -130,11 +137,20 @@ impl Driver {
 /// Runs an executor as the whole program, over the v1 executor API of the agent that started it.
 ///
 /// Returns when the actor has exited and the agent has its last update. The exit status is 0 after [`Exit::Normal`].
+///
+/// Unless the program has installed a `tracing` subscriber, warnings and errors go to the sandbox's `stderr`. The variable
+/// `RUST_LOG` sets another level.
 pub fn main<E: Actor<Args = Driver, Message: From<Event>>>() -> ExitCode {
+    main_with::<E>(|driver| driver)
+}
+
+/// Like [`main`], for an executor with further arguments.
+pub(crate) fn main_with<E: Actor<Message: From<Event>>>(args: impl FnOnce(Driver) -> E::Args) -> ExitCode {
     mesos_node::advice::install();
+    libprocess::logging::init();
     let outcome = blocking::wait(async {
         let node = start_node().await?;
-        let outcome = run_over_http::<E>(&node, |driver| driver).await;
+        let outcome = run_over_http::<E>(&node, args).await;
         node.shut_down(secs(1)).await;
         outcome
     });

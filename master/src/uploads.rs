@@ -102,6 +102,9 @@ impl Actor for Server {
         ctx.port_for(&[Role::Master], |_, request| Message::Peer(request));
         for &(path, access, help, route) in api::ROUTES {
             ctx.route(path, access, help, move |request, reply| Message::Http(route, request, reply));
+            // A scheduler uploads its program for its typed tasks. The handler checks the role.
+            ctx.node().admit_enrolled(path, Role::Framework);
+            ctx.node().admit_key_holders(path, Role::Framework);
         }
         ctx.after(MAINTENANCE_INTERVAL, EXPIRY, Message::ExpiryDue);
         ctx.after(MAINTENANCE_INTERVAL, REPAIR, Message::RepairDue);

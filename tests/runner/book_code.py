@@ -8,9 +8,23 @@ import re
 import sys
 from pathlib import Path
 
-GUIDES = ["your-actors", "keyed-concepts", "keyed-actors", "keyed-messages", "keyed-data", "json-calls", "shop"]
+GUIDES = [
+    "your-actors",
+    "keyed-concepts",
+    "keyed-actors",
+    "keyed-messages",
+    "keyed-data",
+    "json-calls",
+    "shop",
+    "typed-tasks",
+]
 README_EXAMPLE = "frameworks/task/examples/ping/counter.rs"
-SOURCES = ["frameworks/task/examples/*/*.rs", "frameworks/task/keyed/examples/*/*.rs", "tests/bank/src/*.rs"]
+SOURCES = [
+    "frameworks/task/examples/*/*.rs",
+    "frameworks/task/keyed/examples/*/*.rs",
+    "frameworks/framework/examples/*.rs",
+    "tests/bank/src/*.rs",
+]
 
 
 def normalised(code: str) -> str:

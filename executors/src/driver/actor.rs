@@ -1,10 +1,14 @@
 //! The actor between an executor and its agent. It outlives the executor until the last update is acknowledged.
 
-use std::{collections::BTreeSet, fmt::Debug, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Debug,
+    time::Duration,
+};
 
 use libprocess::{CapacityNotice, Outbox, prelude::*};
 use mesos_protocol::{
-    ids::TaskId,
+    ids::{TaskId, UpdateUuid},
     messages::agent_executor::{ToAgent, ToExecutor},
     status::TaskStatus,
     task::TaskInfo,
@@ -34,6 +38,8 @@ pub(crate) enum Message {
     /// The HTTP event stream has ended.
     Disconnected(Exit),
     Update(Box<TaskStatus>),
+    /// The reply follows the agent's acknowledgement.
+    AwaitedUpdate(Box<TaskStatus>, Reply<()>),
     Send(Blob),
     Register,
     Resend,
@@ -49,6 +55,7 @@ pub(super) struct DriverActor<M: From<Event> + Debug + Send + 'static> {
     monitor: Option<u64>,
     /// Tasks whose launch the agent may repeat.
     tasks: BTreeSet<TaskId>,
+    awaited: BTreeMap<UpdateUuid, Reply<()>>,
     shutdown_grace_period: Duration,
     executor_exit: Option<Exit>,
     /// Why the agent will accept no more updates.
@@ -69,6 +76,7 @@ impl<M: From<Event> + Debug + Send + 'static> Actor for DriverActor<M> {
             executor: Outbox::new(QUEUE_MAX, Message::ExecutorCapacity),
             monitor: None,
             tasks: BTreeSet::new(),
+            awaited: BTreeMap::new(),
             shutdown_grace_period: Duration::ZERO,
             executor_exit: None,
             abandoned: None,
@@ -91,6 +99,11 @@ impl<M: From<Event> + Debug + Send + 'static> Actor for DriverActor<M> {
             Message::Disconnected(cause) => self.disconnect(Session::on_disconnected, &cause, ctx),
             Message::Update(status) => {
                 let status = self.session.stamp(*status, ctx);
+                self.session.update(status, ctx);
+            }
+            Message::AwaitedUpdate(status, reply) => {
+                let status = self.session.stamp(*status, ctx);
+                self.awaited.extend(status.uuid.map(|uuid| (uuid, reply)));
                 self.session.update(status, ctx);
             }
             Message::Send(data) => drop(self.session.agent.post(ToAgent::Message { data }, ctx)),
@@ -164,6 +177,9 @@ impl<M: From<Event> + Debug + Send + 'static> DriverActor<M> {
                 self.tasks.contains(&task_id).then_some(Event::Kill { task_id, kill_policy })
             }
             ToExecutor::Acknowledged { task_id, uuid } => {
+                if let Some(reply) = self.awaited.remove(&uuid) {
+                    reply.send(());
+                }
                 if self.session.on_acknowledged(&task_id, uuid, ctx).is_some_and(|status| status.state.is_terminal()) {
                     // The HTTP client, which is on this node, never repeats a launch.
                     if self.session.agent.receiver().is_some_and(|agent| agent.address().node == ctx.node().address()) {

@@ -419,7 +419,7 @@ impl Remote {
         self.key.context()?.expiry_warning(self.node.clock().since_epoch())
     }
 
-    fn unreached(&self, at: SocketAddr, error: AskError) -> Failure {
+    pub(crate) fn unreached(&self, at: SocketAddr, error: AskError) -> Failure {
         if error == AskError::Refused {
             return Failure::new(format!("the node at {at} refused the connection: {}", self.key.refusal(&self.node, at)));
         }

@@ -1,32 +1,78 @@
-//! A web crawler with its own executor. `POST /pages "http://host/"` crawls a site, and `GET /pages` shows each page's links.
+//! A web crawler. `POST /pages "http://host/"` crawls a site, and `GET /pages` shows each page's links.
 //!
-//! The program is both the scheduler and the executor, so it must have the same path on every agent.
+//! Each page is fetched by a typed task, which first asks the scheduler for its turn.
 
 use std::{collections::BTreeSet, process::ExitCode, time::Duration};
 
 use libprocess::{http, prelude::*};
-use mesos_executors::driver::{Driver, Event};
-use mesos_framework::{Handle, Host, Origin, prelude::*, tasks::result_of};
-use mesos_protocol::{executor::ExecutorInfo, ids::ExecutorId};
+use mesos_framework::{Handle, Host, Origin, prelude::*};
 use reqwest::Url;
 
-/// The least time between two requests of all executors together.
+/// The least time between two requests of all tasks together.
 const PAUSE: Duration = millis(100);
 const MAX_PAGES: usize = 10_000;
 
-/// A task's result: the page's links within its site, or why it could not be read.
 #[derive(Debug, Serialize, Deserialize, Wire)]
-#[wire(name = "crawler.found", version = 1)]
-struct Found(Result<BTreeSet<String>, String>);
+#[wire(name = "crawler.page", version = 1)]
+struct Page {
+    url: String,
+}
 
-/// An executor asks the scheduler how long to wait before its next request.
+/// A page's links within its site.
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "crawler.links", version = 1)]
+struct Links(BTreeSet<String>);
+
+/// A task asks the scheduler how long to wait before its request.
 #[derive(Debug, Serialize, Deserialize, Wire)]
 #[wire(name = "crawler.take_turn", version = 1)]
 struct TakeTurn(Reply<Duration>);
 
+struct Fetcher;
+
+impl TypedTask for Fetcher {
+    const NAME: &str = "fetcher";
+    type Input = Page;
+    type Output = Links;
+    type Progress = Never;
+
+    fn demand(_page: &Page) -> Demand {
+        Demand::new(Needs::new(0.5, 32.0, 0.0))
+    }
+}
+
+impl Actor for Fetcher {
+    type Args = Assignment<Self>;
+    type Message = Never;
+
+    async fn start(task: Assignment<Self>, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        let turn = task.scheduler().await?.ask(TakeTurn, secs(1)).await;
+        ctx.node().sleep(turn.unwrap_or(PAUSE)).await; // without a scheduler, the running tasks go on
+        let links = links_of(&Url::parse(&task.input().url)?).await?;
+        task.finish(&links, ctx)?;
+        Ok(Fetcher)
+    }
+
+    async fn handle(&mut self, message: Never, _ctx: &mut Context<Self>) -> Result<(), Exit> {
+        match message {}
+    }
+}
+
+async fn links_of(url: &Url) -> Result<Links, Exit> {
+    let request = http::Request::get(&format!("{}?{}", url.path(), url.query().unwrap_or_default()));
+    let page = http::Client::start()?.request(&url.origin().ascii_serialization(), request, secs(60)).await?;
+    if !page.is_success() {
+        return Err(Exit::failed(format!("HTTP status {}", page.status)));
+    }
+    let html = String::from_utf8_lossy(&page.body);
+    let pattern = regex::Regex::new(r##"href="([^"#]+)"##)?;
+    let links = pattern.captures_iter(&html).filter_map(|link| url.join(&link[1]).ok());
+    Ok(Links(links.filter(|link| link.origin() == url.origin()).map(String::from).collect()))
+}
+
 struct Crawler {
-    /// By URL. `None` until the page's task has ended.
-    pages: Table<Option<Found>>,
+    /// By URL: the links, or why there are none. `None` until the page's task has ended.
+    pages: Table<Option<Result<Links, String>>>,
     next_turn: Duration,
     turns: u64,
 }
@@ -35,14 +81,12 @@ impl Framework for Crawler {
     type Config = ();
     const DESCRIPTOR: Descriptor = Descriptor::new("crawler", "Crawls web sites", 7101).routes(&[("/pages", "The pages.")]);
 
-    fn load(_config: &(), stored: &Snapshot, step: &mut Step) -> Result<Crawler, LoadError> {
-        let pages = Table::<Option<Found>>::load(stored, "page/")?;
-        for (url, found) in pages.rows() {
-            if found.is_none() && step.tasks_of(url).next().is_none() {
-                step.want(url, one_page());
-            }
-        }
-        Ok(Crawler { pages, next_turn: Duration::ZERO, turns: 0 })
+    fn load(_config: &(), stored: &Snapshot, _step: &mut Step) -> Result<Crawler, LoadError> {
+        Ok(Crawler { pages: Table::load(stored, "page/")?, next_turn: Duration::ZERO, turns: 0 })
+    }
+
+    fn task_types() -> TaskTypes<Self> {
+        TaskTypes::new().with::<Fetcher>(Crawler::on_links)
     }
 
     async fn start_actors(&mut self, ctx: &mut Context<Host<Self>>) -> Result<(), Exit> {
@@ -58,26 +102,6 @@ impl Framework for Crawler {
         }
         Ok(Response::json(&serde_json::json!({ "pages": self.pages.rows(), "turns": self.turns })))
     }
-
-    fn on_placed(&mut self, placement: &Placement, _step: &mut Step) -> Option<TaskDraft> {
-        Some(TaskDraft::by(executor()).data(placement.owner.clone().into_bytes()))
-    }
-
-    fn on_task(&mut self, task: &Task, outcome: Outcome, status: &TaskStatus, step: &mut Step) {
-        let found = match result_of::<Found>(status) {
-            _ if matches!(outcome, Outcome::NeverStarted | Outcome::Lost) => return step.want(&task.owner, one_page()),
-            _ if !outcome.is_final() => return,
-            Ok(Some(found)) => found,
-            Ok(None) => Found(Err(status.message.clone().unwrap_or_default())),
-            Err(why) => Found(Err(why)),
-        };
-        for link in found.0.iter().flatten() {
-            if let Err(error) = self.add(link, step) {
-                tracing::warn!(link, ?error, "skipping a page");
-            }
-        }
-        self.pages.update(&task.owner, step, |page| *page = Some(found));
-    }
 }
 
 impl Crawler {
@@ -89,8 +113,25 @@ impl Crawler {
             return Err(ApiError::new(409, format!("the crawler keeps at most {MAX_PAGES} pages")));
         }
         self.pages.insert(url, None, step)?;
-        step.want(url, one_page());
-        Ok(())
+        let spawned = step.spawn_task::<Fetcher>(url, &Page { url: url.to_owned() });
+        if spawned.is_err() {
+            self.pages.remove(url, step);
+        }
+        spawned
+    }
+
+    fn on_links(&mut self, url: &str, result: Result<Links, TaskError>, step: &mut Step) {
+        for link in result.iter().flat_map(|Links(links)| links) {
+            if let Err(error) = self.add(link, step) {
+                tracing::warn!(link, %error, "skipping a page");
+            }
+            // A page may have more links than one commit holds. Adding one again does no harm.
+            step.end_transaction();
+        }
+        let result = result.map_err(|error| error.to_string());
+        if let Err(error) = self.pages.try_update(url, step, |page| *page = Some(result)) {
+            self.pages.update(url, step, |page| *page = Some(Err(error.to_string())));
+        }
     }
 
     fn on_turn(&mut self, _origin: &Origin, TakeTurn(reply): TakeTurn, step: &mut Step) {
@@ -100,70 +141,6 @@ impl Crawler {
     }
 }
 
-fn one_page() -> Demand {
-    Demand::new(Needs::new(0.5, 32.0, 0.0)).executor(&executor())
-}
-
-fn executor() -> ExecutorInfo {
-    let program = std::env::current_exe().expect("the program has a path");
-    ExecutorInfo {
-        command: Some(CommandInfo::shell(r#"exec "$CRAWLER" executor"#).env("CRAWLER", program.to_string_lossy())),
-        resources: "cpus:0.1;mem:64".parse().expect("the resources are valid"),
-        ..ExecutorInfo::new(ExecutorId::new("fetcher").expect("the id is valid"))
-    }
-}
-
-#[derive(Clone)]
-struct Fetcher {
-    driver: Driver,
-    client: http::Client,
-}
-
-impl Actor for Fetcher {
-    type Args = Driver;
-    type Message = Event;
-
-    async fn start(driver: Driver, _ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        Ok(Fetcher { driver, client: http::Client::start()? })
-    }
-
-    async fn handle(&mut self, event: Event, ctx: &mut Context<Self>) -> Result<(), Exit> {
-        match event {
-            Event::Launch(task) => {
-                let (fetcher, node) = (self.clone(), ctx.node());
-                ctx.node().spawn_future(async move {
-                    let url = String::from_utf8_lossy(task.data.as_deref().unwrap_or_default());
-                    let found = Found(fetcher.links(&url, &node).await.map_err(|why| why.to_string()));
-                    let _ = fetcher.driver.finish_with(&task.task_id, &found).await; // fails only while the executor exits
-                });
-            }
-            Event::Shutdown => ctx.exit(Exit::Normal),
-            _ => {} // every task ends within its timeout, so a kill needs nothing
-        }
-        Ok(())
-    }
-}
-
-impl Fetcher {
-    async fn links(&self, url: &str, node: &Node) -> Result<BTreeSet<String>, Exit> {
-        let turn = self.driver.scheduler("crawler").await?.ask(TakeTurn, secs(1)).await;
-        node.sleep(turn.unwrap_or(PAUSE)).await; // without a scheduler, the running tasks go on
-        let url = Url::parse(url)?;
-        let request = http::Request::get(&format!("{}?{}", url.path(), url.query().unwrap_or_default()));
-        let page = self.client.send(&url.origin().ascii_serialization(), request, secs(60)).await.map_err(Exit::failed)?;
-        if !page.is_success() {
-            return Err(Exit::failed(format!("HTTP status {}", page.status)));
-        }
-        let html = String::from_utf8_lossy(&page.body);
-        let pattern = regex::Regex::new(r##"href="([^"#]+)"##)?;
-        let links = pattern.captures_iter(&html).filter_map(|link| url.join(&link[1]).ok());
-        Ok(links.filter(|link| link.origin() == url.origin()).map(String::from).collect())
-    }
-}
-
 fn main() -> ExitCode {
-    match std::env::args().nth(1).as_deref() {
-        Some("executor") => mesos_executors::driver::main::<Fetcher>(),
-        _ => mesos_framework::main::<Crawler>(),
-    }
+    mesos_framework::main::<Crawler>()
 }

@@ -10,7 +10,14 @@ use mesos_daemon::{
     describe, print_error, print_usage, run_until_stopped,
 };
 
-use crate::{Descriptor, Framework, Settings, http::STATUS_ROUTE};
+use crate::{
+    Descriptor, Framework, Settings,
+    http::STATUS_ROUTE,
+    typed::{
+        program::{EXECUTOR_ARGUMENT, Program},
+        runner,
+    },
+};
 
 /// Runs a framework as the whole program, until SIGTERM or SIGINT. Call it before any thread is started.
 ///
@@ -19,7 +26,12 @@ use crate::{Descriptor, Framework, Settings, http::STATUS_ROUTE};
 /// the file `/etc/queue/conf/port`. If the program is installed as `mesos-queue`, `mesos start queue` runs it.
 ///
 /// The exit status is 0 after a signal, 1 after a failure, and 2 for invalid flags.
+///
+/// The agents start the same program to run its [typed tasks](crate::typed), so any code before this call runs there too.
 pub fn main<F: Framework>() -> ExitCode {
+    if std::env::args_os().nth(1).is_some_and(|word| word == EXECUTOR_ARGUMENT) {
+        return runner::main::<F>();
+    }
     mesos_node::advice::install();
     main_with::<F>(std::env::args_os().collect())
 }
@@ -51,7 +63,7 @@ pub fn main_with<F: Framework>(line: Vec<OsString>) -> ExitCode {
 fn run<F: Framework>(
     common: &CommonFlags,
     daemon: &DaemonFlags,
-    framework: LibraryFlags<F>,
+    mut framework: LibraryFlags<F>,
     loaded: &Loaded,
 ) -> Result<(), String> {
     let name = F::DESCRIPTOR.name;
@@ -61,6 +73,10 @@ fn run<F: Framework>(
     }
     if let Err(error) = libprocess::os::limits::raise_open_files() {
         tracing::warn!("cannot raise the open files limit: {error}");
+    }
+    if !F::task_types().is_empty() {
+        let program = Program::of_this_process(name).map_err(|error| format!("cannot read this program's file: {error}"))?;
+        framework.settings.program = Some(program);
     }
     let mut daemon = daemon.clone();
     daemon.enrol_task()?;

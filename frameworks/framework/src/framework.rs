@@ -19,6 +19,7 @@ use crate::{
     replicas::Home,
     table::{LoadError, Snapshot},
     tasks::{Outcome, Task},
+    typed::TaskTypes,
     workloads::{Change, WorkloadView, owners},
 };
 
@@ -44,11 +45,20 @@ pub trait Framework: Sized + Send + 'static {
 
     /// Describes the task for resources that match a [demand](Step::want). The library adds the resources and the id.
     ///
-    /// It is called for each member of a gang, in order of rank. `None` leaves the resources unused.
-    fn on_placed(&mut self, placement: &Placement, step: &mut Step) -> Option<TaskDraft>;
+    /// It is called for each member of a gang, in order of rank. `None` leaves the resources unused. A framework that
+    /// has only [typed tasks](Self::task_types) needs neither this nor [`on_task`](Self::on_task).
+    fn on_placed(&mut self, placement: &Placement, _step: &mut Step) -> Option<TaskDraft> {
+        tracing::error!(owner = placement.owner, "no task is launched for this demand; implement Framework::on_placed");
+        None
+    }
 
     /// A task has changed its state. After an outcome that [is final](Outcome::is_final), the library has forgotten the task.
-    fn on_task(&mut self, task: &Task, outcome: Outcome, status: &TaskStatus, step: &mut Step);
+    fn on_task(&mut self, _task: &Task, _outcome: Outcome, _status: &TaskStatus, _step: &mut Step) {}
+
+    /// The [typed tasks](crate::typed) that the framework [asks for](Step::spawn_task), with the callbacks for their results.
+    fn task_types() -> TaskTypes<Self> {
+        TaskTypes::new()
+    }
 
     /// Resources were reserved for a stateful replica. Pass them to [`Replicas::on_reserved`](crate::replicas::Replicas::on_reserved).
     fn on_reserved(&mut self, _owner: &str, _home: Home, _step: &mut Step) {}
@@ -82,7 +92,8 @@ pub trait Framework: Sized + Send + 'static {
     /// Starts the framework's own actors, after [`load`](Self::load). Reach them with [`Step::after_commit`]. They reach
     /// the framework through a [`Handle`](crate::Handle).
     ///
-    /// If one fails, the leader steps down. Put an actor that can simply be restarted below a supervisor.
+    /// If one fails, or if this takes more than two minutes, the leader steps down. Put an actor that can simply be restarted
+    /// below a supervisor.
     fn start_actors(&mut self, _ctx: &mut Context<Host<Self>>) -> impl Future<Output = Result<(), Exit>> + Send {
         async { Ok(()) }
     }

@@ -2,9 +2,11 @@
 //!
 //! So no task is launched, no update acknowledged and no request answered that the next leader would not know about.
 
-use std::{any::Any, collections::BTreeSet, marker::PhantomData, mem::take, time::Duration};
+mod handle;
 
-use libprocess::{Node, Relation, http::Response};
+use std::{any::Any, collections::BTreeSet, mem::take, time::Duration};
+
+use libprocess::{Node, Relation, http::Response, internal::within, time::mins};
 use mesos_driver::{
     Flags,
     access::Approver,
@@ -12,11 +14,13 @@ use mesos_driver::{
     leader::{Election, HttpCall, Leadership},
     prelude::*,
 };
-use mesos_protocol::{framework::FrameworkCapability, task::KillPolicy};
+use mesos_protocol::{framework::FrameworkCapability, internal::uploads::Files, task::KillPolicy};
 use serde_json::{Value, json};
 
+use self::handle::Change;
+pub use self::handle::Handle;
 use crate::{
-    Framework, Origin, Settings, Step, capacity,
+    Framework, Settings, capacity,
     fetch::Fetched,
     http::{self, Answer, ApiError, Callback, Work},
     instance::Instance,
@@ -24,6 +28,7 @@ use crate::{
     step::Effect,
     table::Snapshot,
     ui,
+    upload::UploadError,
     volumes::inventory::Listing,
 };
 
@@ -35,18 +40,29 @@ const MAX_UNCOMMITTED: usize = 256;
 /// Requests that wait for their [work](Answer::later).
 const MAX_DEFERRED: usize = 64;
 
+/// A leader whose actors hang in their start gives way to a standby after this time.
+const START_TIMEOUT: Duration = mins(2);
+const UPLOAD: &str = "upload";
+const UPLOAD_RETRY_DELAY: Duration = secs(5);
+
 /// Starts an instance of a framework on `node`, and returns its top actor. `masters` has the syntax of `--master`.
 ///
 /// Instances with the same namespace elect one leader, and all serve the API.
 ///
 /// # Errors
-/// `masters` is invalid, or the node already runs a framework.
+/// `masters` is invalid, the node already runs a framework, or the framework has [typed tasks](crate::typed). Those need
+/// [`main`](crate::main), or [`testing::start`](crate::testing::start) in the simulator.
 pub async fn start<F: Framework>(
     node: &Node,
     masters: &str,
     mut settings: Settings,
     mut config: F::Config,
 ) -> Result<Pid, Exit> {
+    if settings.program.is_none() && !F::task_types().is_empty() {
+        return Err(Exit::failed(
+            "a framework with typed tasks must be the whole program; use mesos_framework::main, or testing::start in the simulator",
+        ));
+    }
     F::prepare(&mut config).map_err(Exit::failed)?;
     let descriptor = F::DESCRIPTOR;
     // Authorisation needs the user of workloads that name none.
@@ -64,12 +80,11 @@ pub async fn start<F: Framework>(
     election.start::<Host<F>, _>(node, (settings, config)).await
 }
 
-/// A message to the host.
+/// A message to the host. Mailboxes, traces and handler times show its variants.
 #[derive(Debug)]
-pub struct Message(Input);
-
-#[derive(Debug)]
-enum Input {
+#[non_exhaustive]
+#[allow(missing_docs, reason = "only the library sends it")]
+pub enum Message {
     Event(Event),
     Http(HttpCall),
     /// A request's work has ended with a [`Callback`], or was dropped because the caller gave up.
@@ -77,74 +92,26 @@ enum Input {
     Fetched(String, Result<Fetched, String>),
     Listed(Result<Listing, Exit>),
     Agents(Result<Vec<capacity::Agent>, Exit>),
-    /// A [`Change`] from a [`Handle`].
-    Apply(Box<dyn Any + Send>),
+    /// A message of a type that the framework [serves](Handle::serve).
+    Call(Box<dyn Change>),
+    /// From [`Handle::apply`].
+    Apply(Box<dyn Change>),
     /// The framework has a port that its tasks may use.
     AdmitTasks,
+    Upload,
+    Uploaded(Result<Files, UploadError<Exit>>),
     Wake,
-}
-
-type Change<F> = Box<dyn FnOnce(&mut F, &mut Step) + Send>;
-
-/// Lets a framework's own actors run callbacks on its state. It is valid for one leader.
-pub struct Handle<F>(Pid<Message>, PhantomData<fn(F)>);
-
-impl<F> Clone for Handle<F> {
-    fn clone(&self) -> Self {
-        Handle(self.0.clone(), PhantomData)
-    }
-}
-
-impl<F: Framework> Handle<F> {
-    /// A handle to this leader. Call it in [`Framework::start_actors`].
-    pub fn new(ctx: &Context<Host<F>>) -> Handle<F> {
-        Handle(ctx.me(), PhantomData)
-    }
-
-    /// Accepts messages of type `M` at the leading actor, and runs `callback` for each. Call it in [`Framework::start_actors`].
-    ///
-    /// They may come from the framework's own executors and tasks, and from callers that may write to its routes. Other
-    /// messages are dropped. Send a reply that depends on stored state from [`Step::after_commit`].
-    pub fn serve<M: libprocess::Wire + std::fmt::Debug>(
-        ctx: &mut Context<Host<F>>,
-        callback: fn(&mut F, &Origin, M, &mut Step),
-    ) -> Pid<M> {
-        ctx.after(secs(0), "admit", Message(Input::AdmitTasks));
-        let node = ctx.node();
-        ctx.port_for(&libprocess::Role::ALL, move |sender, message| {
-            let admitted = Origin::admit(&node, &F::DESCRIPTOR, sender);
-            let change: Change<F> = Box::new(move |framework, step| match admitted {
-                Ok(origin) => callback(framework, &origin, message, step),
-                Err(why) => tracing::info!(target: "audit", protocol = M::NAME, why = why.to_string(), "denied"),
-            });
-            Message(Input::Apply(Box::new(change)))
-        })
-    }
-
-    /// Runs a callback, and returns its result after the commit. Fails if the leader steps down first.
-    pub async fn apply<T: Send + 'static>(
-        &self,
-        callback: impl FnOnce(&mut F, &mut Step) -> T + Send + 'static,
-    ) -> Result<T, Exit> {
-        let (reply, result) = Reply::pair();
-        let change: Change<F> = Box::new(move |framework, step| {
-            let value = callback(framework, step);
-            step.after_commit(move || reply.send(value));
-        });
-        self.0.send(Message(Input::Apply(Box::new(change)))).await?;
-        result.await.map_err(Exit::failed)
-    }
 }
 
 impl From<Event> for Message {
     fn from(event: Event) -> Message {
-        Message(Input::Event(event))
+        Message::Event(event)
     }
 }
 
 impl From<HttpCall> for Message {
     fn from(call: HttpCall) -> Message {
-        Message(Input::Http(call))
+        Message::Http(call)
     }
 }
 
@@ -187,9 +154,17 @@ impl<F: Framework> Actor for Host<F> {
         let stored = Snapshot::from_iter(leadership.store().list("").await?);
         let loaded = Instance::<F>::load(settings, &config, &stored, ctx.clock().since_epoch(), ctx.random().bits());
         let mut instance = loaded.map_err(Exit::failed)?;
-        instance.framework.start_actors(ctx).await?;
+        let started = within(&node, START_TIMEOUT, instance.framework.start_actors(ctx)).await;
+        let Some(started) = started else {
+            tracing::error!(
+                "start_actors has not returned for two minutes; move slow work, and any Handle::apply, out of the actors' start"
+            );
+            // This reason lets a standby take the lease.
+            return Err(Exit::Shutdown);
+        };
+        started?;
         let driver = Driver::subscribe(info.clone(), ctx).await?;
-        ctx.after(secs(0), WAKE, Message(Input::Wake));
+        ctx.after(secs(0), WAKE, Message::Wake);
         Ok(Host {
             instance,
             leadership,
@@ -209,31 +184,37 @@ impl<F: Framework> Actor for Host<F> {
         })
     }
 
-    async fn handle(&mut self, Message(input): Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
+    async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         self.instance.advance_to(ctx.clock().since_epoch());
-        let is_wake = matches!(input, Input::Wake);
-        match input {
-            Input::Event(event) => self.on_event(event).await?,
-            Input::Http(call) => self.on_request(call, None),
-            Input::Resumed(call, callback, slot) => {
+        let is_wake = matches!(message, Message::Wake);
+        match message {
+            Message::Event(event) => self.on_event(event, ctx).await?,
+            Message::Http(call) => self.on_request(call, None),
+            Message::Resumed(call, callback, slot) => {
                 drop(slot);
                 if let Some(callback) = callback.and_then(|callback| callback.downcast::<Callback<F>>().ok()) {
                     self.on_request(call, Some(*callback));
                 }
             }
-            Input::Fetched(key, result) => self.instance.on_fetched(&key, result),
-            Input::Listed(result) => self.instance.on_listing(result),
-            Input::Agents(result) => self.instance.on_agents(result),
-            Input::Apply(change) => {
-                if let Ok(change) = change.downcast::<Change<F>>() {
-                    self.instance.apply(*change);
-                }
+            Message::Fetched(key, result) => self.instance.on_fetched(&key, result),
+            Message::Listed(result) => self.instance.on_listing(result),
+            Message::Agents(result) => self.instance.on_agents(result),
+            Message::Call(change) | Message::Apply(change) => {
+                self.instance.apply(|framework, step| change.run(framework, step));
             }
-            Input::AdmitTasks => {
+            Message::Upload => self.start_upload(ctx),
+            Message::Uploaded(Ok(files)) => self.instance.apply(|_, step| step.on_program_uploaded(&files)),
+            Message::Uploaded(Err(cause)) => {
+                let why = format!("the scheduler cannot upload its program: {cause}");
+                tracing::warn!("{why}; retrying");
+                self.instance.step.on_upload_failed(why);
+                ctx.after(UPLOAD_RETRY_DELAY, UPLOAD, Message::Upload);
+            }
+            Message::AdmitTasks => {
                 self.admits_tasks = true;
                 self.admit_tasks();
             }
-            Input::Wake => {}
+            Message::Wake => {}
         }
         self.uncommitted += 1;
         // Messages that are already queued share this one's commit.
@@ -245,7 +226,7 @@ impl<F: Framework> Actor for Host<F> {
             let next = self.instance.step.timers.next();
             sleep = next.map_or(MAX_SLEEP, |time| time.saturating_sub(ctx.clock().since_epoch()).min(MAX_SLEEP));
         }
-        ctx.after(sleep, WAKE, Message(Input::Wake));
+        ctx.after(sleep, WAKE, Message::Wake);
         Ok(())
     }
 
@@ -298,13 +279,13 @@ impl<F: Framework> Host<F> {
         for (call, work, slot) in take(&mut self.deferred) {
             let running = call.reply.while_wanted(work(self.node.clone()));
             let resume = move |callback: Option<Callback<F>>| {
-                Message(Input::Resumed(call, callback.map(|callback| Box::new(callback) as Box<dyn Any + Send>), slot))
+                Message::Resumed(call, callback.map(|callback| Box::new(callback) as Box<dyn Any + Send>), slot)
             };
             // The current message may be another request, whose deadline must not apply.
             ctx.without_deadline(|ctx| ctx.pipe(running, resume));
         }
         while let Some((key, fetch)) = self.instance.step.fetches.start() {
-            ctx.without_deadline(|ctx| ctx.pipe(fetch.send(), move |result| Message(Input::Fetched(key, result))));
+            ctx.without_deadline(|ctx| ctx.pipe(fetch.send(), move |result| Message::Fetched(key, result)));
         }
     }
 
@@ -314,21 +295,32 @@ impl<F: Framework> Host<F> {
         if step.claims.lost.inventory.start(step.now) {
             let (node, keys, framework) = (self.node.clone(), step.claims.keys, framework.clone());
             let read = async move { Listing::read(&node, keys, &framework).await };
-            ctx.without_deadline(|ctx| ctx.pipe(read, |result| Message(Input::Listed(result))));
+            ctx.without_deadline(|ctx| ctx.pipe(read, Message::Listed));
         }
         if step.agents.start_read(step.now) {
             let read = capacity::all_agents(self.node.clone());
-            ctx.without_deadline(|ctx| ctx.pipe(read, |result| Message(Input::Agents(result))));
+            ctx.without_deadline(|ctx| ctx.pipe(read, Message::Agents));
         }
     }
 
-    async fn on_event(&mut self, event: Event) -> Result<(), Exit> {
+    /// Replaces an upload that is in progress.
+    fn start_upload(&self, ctx: &mut Context<Self>) {
+        let Settings { program, role, .. } = &self.instance.step.settings;
+        if let Some(program) = program.clone().filter(|program| program.needs_upload()) {
+            let uploading = program.upload(self.node.clone(), role.clone());
+            ctx.without_deadline(|ctx| ctx.pipe_named("uploading", uploading, Message::Uploaded));
+        }
+    }
+
+    async fn on_event(&mut self, event: Event, ctx: &mut Context<Self>) -> Result<(), Exit> {
         self.leadership.record(&event).await?;
         self.subscription.on_event(&event, self.node.clock().now());
         match event {
             Event::Subscribed { framework_id, .. } => {
                 self.instance.on_subscribed(framework_id);
                 self.admit_tasks();
+                // After a restore, the masters may lack a program that they had.
+                self.start_upload(ctx);
                 // A task that is recorded but not launched yet would be reported as unknown.
                 self.commit().await?;
                 self.driver

@@ -22,6 +22,7 @@ use crate::{
     offers::{self, Pool, Reply},
     table::{self, LoadError, Snapshot},
     tasks::{self, Outcome, Task},
+    typed::TaskTypes,
     volumes::inventory::Listing,
 };
 
@@ -36,6 +37,7 @@ pub(crate) struct Instance<F> {
     pub(crate) framework: F,
     pub(crate) step: Step,
     pub(crate) pool: Pool,
+    pub(crate) task_types: TaskTypes<F>,
     reviewed_at: Duration,
     /// The tasks that have finished with a result that has not arrived yet, each with the time at which it counts as lost.
     awaited_results: BTreeMap<TaskId, Duration>,
@@ -58,6 +60,8 @@ impl<F: Framework> Instance<F> {
         for task in stored.list::<Task>(tasks::KEY_PREFIX)?.into_values() {
             step.tasks.insert(task);
         }
+        let task_types = F::task_types();
+        step.load_requests(&task_types, stored)?;
         let framework = F::load(config, stored, &mut step)?;
         if let Some(tasks) = framework.stored_tasks() {
             step.stores_tasks = false;
@@ -65,18 +69,27 @@ impl<F: Framework> Instance<F> {
                 step.tasks.insert(task);
             }
         } else {
-            step.put(tasks::FORMAT_KEY, &tasks::FORMAT);
+            let format = if task_types.is_empty() { tasks::FORMAT_WITHOUT_TYPED_TASKS } else { tasks::FORMAT };
+            step.put(tasks::FORMAT_KEY, &format);
         }
         // Last, so that a migration which needs several batches is repeated if it is interrupted.
         step.put(table::FORMAT_KEY, &F::DESCRIPTOR.format);
         step.end_transaction();
-        Ok(Instance { framework, step, pool: Pool::default(), reviewed_at: now, awaited_results: BTreeMap::new() })
+        Ok(Instance {
+            framework,
+            step,
+            pool: Pool::default(),
+            task_types,
+            reviewed_at: now,
+            awaited_results: BTreeMap::new(),
+        })
     }
 
     /// Runs a callback as one transaction.
     pub(crate) fn apply<T>(&mut self, callback: impl FnOnce(&mut F, &mut Step) -> T) -> T {
         let result = callback(&mut self.framework, &mut self.step);
         self.step.end_transaction();
+        self.deliver_cancellations();
         result
     }
 
@@ -87,6 +100,7 @@ impl<F: Framework> Instance<F> {
             let Some(key) = self.step.timers.pop_due(now) else { break };
             self.apply(|framework, step| framework.on_timer(&key, step));
         }
+        self.queue_due_retries();
         if now.abs_diff(self.reviewed_at) >= REVIEW_INTERVAL {
             self.reviewed_at = now;
             self.pool.review();
@@ -169,7 +183,7 @@ impl<F: Framework> Instance<F> {
             && (self.step.keeps_unreachable(&task.owner) || self.framework.keeps_unreachable(&task, &self.step));
         let outcome = if is_kept { Outcome::Pending } else { Outcome::of(status, task.has_started) };
         if outcome.is_final() {
-            self.step.forget(&task.id);
+            self.step.tasks.remove(&task.id);
             if status.reason == Some(Reason::Reconciliation) && !task.is_killing {
                 self.step.claims.lost.inventory.on_task_missing();
             }
@@ -177,15 +191,24 @@ impl<F: Framework> Instance<F> {
             task.has_started = true;
             self.step.record(task.clone());
         }
-        self.apply(|framework, step| framework.on_task(&task, outcome, status, step));
+        if task.attempt.is_some() {
+            self.on_typed_update(&task, outcome, status);
+        } else {
+            self.framework.on_task(&task, outcome, status, &mut self.step);
+        }
         if outcome.is_final() {
+            // Last, so that the update is delivered again if only a part of the callback's writes is committed.
+            self.step.delete_record(&task.id);
             self.step.ended.add(task, outcome, status, self.step.now);
         }
+        self.step.end_transaction();
+        self.deliver_cancellations();
         Some(outcome)
     }
 
     pub(crate) fn on_agent_lost(&mut self, agent: &AgentId) {
         self.step.recent_offers.forget(agent);
+        self.step.requests.on_agent_lost(agent);
         self.step.reconcile_kept_tasks(agent);
         self.apply(|framework, step| framework.on_agent_lost(agent, step));
     }
@@ -245,7 +268,10 @@ impl<F: Framework> Instance<F> {
     }
 
     pub(crate) fn on_message(&mut self, agent: &AgentId, executor: &ExecutorId, data: &[u8]) {
-        self.apply(|framework, step| framework.on_message(agent, executor, data, step));
+        let is_handled = self.on_typed_message(agent, executor, data);
+        if !is_handled {
+            self.apply(|framework, step| framework.on_message(agent, executor, data, step));
+        }
     }
 
     /// Places what fits, and lets the framework finish its writes. Returns the answers to offers.

@@ -77,6 +77,19 @@ pub mod inventory {
     pub use crate::volumes::inventory::*;
 }
 
+pub mod upload {
+    pub use crate::upload::*;
+}
+
+/// The command with which a simulated scheduler of `F` starts its executors.
+pub fn simulated_command<F: Framework>() -> &'static str {
+    crate::typed::program::simulated_command::<F>()
+}
+
+pub async fn run_typed_tasks<F: Framework>(node: &Node, environment: Vec<(String, String)>) -> libprocess::Exit {
+    crate::typed::runner::run::<F>(node, environment).await
+}
+
 pub fn check_url(text: &str) -> Result<String, FetchError> {
     crate::fetch::check_url(text)
 }

@@ -13,6 +13,7 @@
 //! |---|---|
 //! | [`table`] | Typed values, the format version, and the store's limits |
 //! | [`tasks`] | The record of launched tasks, and what a status update means |
+//! | [`typed`] | Tasks that are actors of the same program, with a typed input and result |
 //! | [`offers`] | The launch queue: order, fair sharing, gangs, task groups, and why a launch waits |
 //! | [`http`] | Requests, errors and authorisation |
 //! | [`replicas`] | Long-running instances: spreading, rolling updates, stable homes and drains |
@@ -58,7 +59,10 @@ pub mod table;
 pub mod tasks;
 pub mod testing;
 mod timers;
+pub mod typed;
 mod ui;
+#[allow(missing_docs, reason = "internal")]
+mod upload;
 pub mod volumes;
 pub mod workloads;
 
@@ -97,6 +101,7 @@ pub mod prelude {
         offers::{Demand, Placement},
         table::{LoadError, Snapshot, Table},
         tasks::{Outcome, Task},
+        typed::{Assignment, Never, TaskError, TaskTypes, TypedTask},
     };
 }
 

@@ -111,21 +111,21 @@ pub struct Demand {
     is_group: bool,
     /// The only agents to use.
     agents: Option<BTreeSet<AgentId>>,
-    excluded_agents: BTreeSet<AgentId>,
+    pub(crate) excluded_agents: BTreeSet<AgentId>,
     holds_offers: bool,
     is_preemptible: bool,
     pub(crate) is_revocable: bool,
     time_limit: Option<Duration>,
     pub(crate) spreads_over_regions: bool,
     pools_gpus: bool,
-    executor: Option<Arc<ExecutorInfo>>,
+    pub(crate) executor: Option<Arc<ExecutorInfo>>,
     pub(crate) constraints: Vec<Constraint>,
     lenient_constraints: Vec<Constraint>,
     pub(crate) role: Option<Role>,
     pub(crate) user: Option<String>,
     share: String,
     priority: i32,
-    since: Option<Duration>,
+    pub(crate) since: Option<Duration>,
     /// A name, and how many tasks with that name one offer may get.
     per_offer: Option<(String, u32)>,
     replica: Option<Kind>,
@@ -308,6 +308,12 @@ impl Demand {
 
     pub(crate) fn for_replica(self, kind: Kind) -> Demand {
         Demand { count: 1, is_gang: false, holds_offers: false, executor: None, replica: Some(kind), ..self }
+    }
+
+    /// Whether it leaves the executor, the role and the user to the library.
+    pub(crate) fn is_for_one_plain_task(&self) -> bool {
+        let is_one = self.count == 1 && !self.is_gang && !self.is_group;
+        is_one && self.executor.is_none() && self.role.is_none() && self.user.is_none()
     }
 
     /// The number of tasks that are launched together.

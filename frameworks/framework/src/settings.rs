@@ -9,7 +9,7 @@ use mesos_protocol::{
     units::parse_duration,
 };
 
-use crate::Descriptor;
+use crate::{Descriptor, typed::program::Program};
 
 /// How a framework presents itself to the cluster.
 #[derive(Args, Clone, Debug)]
@@ -49,6 +49,9 @@ pub struct Settings {
     /// Whether tasks keep running when their agent restarts.
     #[arg(skip = true)]
     pub checkpoint: bool,
+    /// The build that runs the typed tasks, if there are any.
+    #[arg(skip)]
+    pub(crate) program: Option<Program>,
 }
 
 fn parse_lease_ttl(text: &str) -> Result<Duration, String> {

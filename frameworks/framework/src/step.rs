@@ -13,7 +13,7 @@ use libprocess::{
 use mesos_driver::{access::Approver, internal::Capacity, state::Write};
 use mesos_protocol::{
     ids::{AgentId, ExecutorId, FrameworkId, TaskId},
-    messages::state::{MAX_NAME_BYTES, MAX_NAMESPACE_BYTES},
+    messages::state::{MAX_BATCH_BYTES, MAX_NAME_BYTES, MAX_NAMESPACE_BYTES},
     roles::Role,
     values::Blob,
 };
@@ -29,6 +29,7 @@ use crate::{
     table::{self, Batches, Snapshot},
     tasks::{self, Task, Tasks},
     timers::Timers,
+    typed::Requests,
     volumes::Claims,
     workloads::owners::EndedTasks,
 };
@@ -38,6 +39,8 @@ const KEY_OVERHEAD: usize = 64;
 /// Users' data may fill the namespace up to here. The rest is for tasks and results.
 const MAX_ADMITTED_BYTES: usize = MAX_NAMESPACE_BYTES - (8 << 20);
 const MAX_ADMITTED_VALUE_BYTES: usize = 256 << 10;
+/// The end of the namespace, which is left for the library's own records.
+const RESERVED_BYTES: usize = 1 << 20;
 /// An estimate, with what a framework stores about a task.
 const TASK_RECORD_BYTES: usize = 2048;
 /// Replicas leave an agent this long before its maintenance window.
@@ -67,6 +70,7 @@ pub struct Step {
     pub(crate) ended: EndedTasks,
     /// False if the framework has task records of its own.
     pub(crate) stores_tasks: bool,
+    pub(crate) requests: Requests,
     pub(crate) queue: Queue,
     /// For each group of replicas that waits for a place.
     pub(crate) spreads: LookupMap<String, Spread>,
@@ -108,6 +112,7 @@ impl Step {
             tasks: Tasks::default(),
             ended: EndedTasks::default(),
             stores_tasks: true,
+            requests: Requests::default(),
             spreads: LookupMap::new(),
             keeping_groups: BTreeSet::new(),
             recent_offers: RecentOffers::default(),
@@ -162,7 +167,11 @@ impl Step {
     /// The key is longer than 1,024 bytes, the value is larger than 256 KiB, or the namespace lacks the
     /// [capacity](Self::check_capacity).
     pub fn try_put(&mut self, key: impl Into<String>, value: &impl Serialize) -> Result<(), ApiError> {
-        let write = table::put(key, value);
+        self.admit(table::put(key, value))
+    }
+
+    /// Makes a write for a user, within the limits of [`try_put`](Self::try_put).
+    pub(crate) fn admit(&mut self, write: Write) -> Result<(), ApiError> {
         let value = write.value.as_deref().unwrap_or_default();
         if write.key.len() > MAX_NAME_BYTES {
             return Err(ApiError::bad_request("the name is too long; a stored key has at most 1,024 bytes"));
@@ -172,6 +181,22 @@ impl Step {
         }
         let replaced = self.sizes.get(&write.key).copied().unwrap_or(0);
         self.check_capacity(stored_size(&write.key, value).saturating_sub(replaced))?;
+        self.write(write);
+        Ok(())
+    }
+
+    /// Makes a write for work that was admitted earlier, if the masters would accept it.
+    pub(crate) fn try_write(&mut self, write: Write) -> Result<(), ApiError> {
+        let Write { key, value, .. } = &write;
+        let value = value.as_deref().unwrap_or_default();
+        if key.len() + value.len() > MAX_BATCH_BYTES {
+            let why = format!("{key} would have {} bytes as JSON, and the limit is 1 MiB; store less of it", value.len());
+            return Err(ApiError::new(413, why));
+        }
+        let growth = stored_size(key, value).saturating_sub(self.sizes.get(key).copied().unwrap_or(0));
+        if growth > 0 && self.stored_bytes + growth > MAX_NAMESPACE_BYTES - RESERVED_BYTES {
+            return Err(ApiError::new(507, format!("{key} cannot grow, because the stored state is full; remove old work")));
+        }
         self.write(write);
         Ok(())
     }
@@ -267,7 +292,7 @@ impl Step {
 
     /// Why the last offers did not fit an owner's demand, if any have arrived.
     pub fn why_waiting(&self, owner: &str) -> Option<&str> {
-        self.queue.reason(owner)
+        self.requests.obstacle(owner).or_else(|| self.queue.reason(owner))
     }
 
     /// An active task.
@@ -330,9 +355,11 @@ impl Step {
         self.fetches.contains(key)
     }
 
-    /// Removes an owner's queued launches, and kills its tasks.
+    /// Removes an owner's queued launches, and kills its tasks. A [typed task](crate::typed) then ends with
+    /// [`Cancelled`](crate::typed::TaskError::Cancelled), unless its result was on the way.
     pub fn cancel(&mut self, owner: &str) {
         self.withdraw(owner);
+        self.cancel_request(owner);
         self.ended.forget(owner);
         let ids: Vec<_> = self.tasks_of(owner).map(|task| task.id.clone()).collect();
         for id in &ids {
@@ -384,8 +411,8 @@ impl Step {
         self.tasks.insert(task);
     }
 
-    pub(crate) fn forget(&mut self, id: &TaskId) {
-        self.tasks.remove(id);
+    /// Deletes the stored record of a task that has been removed from `tasks`.
+    pub(crate) fn delete_record(&mut self, id: &TaskId) {
         if self.stores_tasks {
             self.delete(format!("{}{id}", tasks::KEY_PREFIX));
         }

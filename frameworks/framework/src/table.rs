@@ -6,8 +6,11 @@
 //! |---|---|
 //! | `framework_id` | The id in Mesos, as text |
 //! | `format` | The framework's [format](crate::Descriptor::format), as JSON |
-//! | `mesos/format` | 1, the format of the keys below `mesos/` |
+//! | `mesos/format` | The format of the keys below `mesos/`: 2 if the framework has typed tasks, and otherwise 1 |
 //! | `mesos/task/<id>` | An active [task](crate::tasks::Task), as JSON |
+//! | `mesos/request/<name>` | A [typed task](crate::typed) that has not ended, with its input, as JSON |
+//! | `mesos/checkpoint/<name>` | Its last checkpoint, as JSON |
+//! | `upload-references/v1/typed-tasks` | The upload of the program that runs typed tasks |
 //! | `mesos/replica/<group>/<index>` | A [replica](crate::replicas::Replica), as JSON |
 //! | `mesos/rollout/<group>` | The progress of a group's update, as JSON |
 //! | `mesos/role/<role>` | A role that may have the replicas' reservations, as JSON |
@@ -39,16 +42,20 @@
 //! ```
 
 mod batches;
+mod nulls;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 
 use libprocess::internal::collections::Collect;
-use mesos_driver::state::Entry;
+use mesos_driver::state::{Entry, Write};
 use mesos_protocol::values::Blob;
 use serde::{Serialize, de::DeserializeOwned};
 
 pub(crate) use self::batches::Batches;
 pub use self::batches::{commit, put, size};
+use self::nulls::Nulls;
 use crate::{Step, http::ApiError};
 
 pub(crate) const FORMAT_KEY: &str = "format";
@@ -56,7 +63,8 @@ pub(crate) const FORMAT_KEY: &str = "format";
 /// Stored state that cannot be read. The framework then does not start, and touches no task.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "cannot load the stored key {key}: {why}; run the version that wrote it, restore a backup of the masters, or use another namespace"
+    "cannot load the stored key {key}: {why}; run the version that wrote it, restore a backup of the masters, or give the key up \
+     with `mesos framework state delete`"
 )]
 pub struct LoadError {
     key: String,
@@ -143,21 +151,32 @@ pub(crate) fn check_format(key: &str, format: u32, supported: u32) -> Result<(),
 }
 
 /// A map in memory whose changes are stored, as one JSON value per name.
+///
+/// It refuses a row that would not load as it was written. JSON has no NaN or infinity, cannot tell `Some(None)` from `None`, and
+/// needs a map's keys to be strings or integers.
 #[derive(Debug)]
 pub struct Table<T> {
     prefix: &'static str,
     rows: BTreeMap<String, T>,
+    read: Reader<T>,
 }
+
+/// Decodes a row as the next leader will.
+type Reader<T> = fn(&[u8]) -> Result<T, Box<dyn std::error::Error>>;
 
 impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Reads the keys that start with `prefix`, such as `job/`.
     pub fn load(stored: &Snapshot, prefix: &'static str) -> Result<Table<T>, LoadError> {
-        Ok(Table { prefix, rows: stored.list(prefix)? })
+        Ok(Table { prefix, rows: stored.list(prefix)?, read: |bytes| Ok(serde_json::from_slice(bytes)?) })
     }
 
     /// Like [`load`](Self::load), through [`Snapshot::models`].
     pub(crate) fn load_models(stored: &Snapshot, prefix: &'static str) -> Result<Table<T>, LoadError> {
-        Ok(Table { prefix, rows: stored.models(prefix)? })
+        Ok(Table {
+            prefix,
+            rows: stored.models(prefix)?,
+            read: |bytes| Ok(mesos_driver::internal::exact_from_slice(bytes)?),
+        })
     }
 
     /// All rows.
@@ -181,19 +200,54 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Adds or replaces a row that a user supplied.
     ///
     /// # Errors
-    /// See [`Step::try_put`]. Nothing changes then.
+    /// The row would not load again (400), or [`Step::try_put`] refuses it. Nothing changes then.
     pub fn insert(&mut self, name: &str, row: T, step: &mut Step) -> Result<(), ApiError> {
-        step.try_put(format!("{}{name}", self.prefix), &row)?;
+        step.admit(self.write_of(name, &row)?)?;
         self.rows.insert(name.to_owned(), row);
         Ok(())
     }
 
     /// Changes a row, if it exists.
+    ///
+    /// If the changed row cannot be stored, this logs an error, keeps the earlier row and returns `None`. So use
+    /// [`try_update`](Self::try_update) for data from tasks or users.
     pub fn update<R>(&mut self, name: &str, step: &mut Step, change: impl FnOnce(&mut T) -> R) -> Option<R> {
-        let row = self.rows.get_mut(name)?;
-        let result = change(row);
-        step.put(format!("{}{name}", self.prefix), row);
-        Some(result)
+        self.get(name)?;
+        let result = self.try_update(name, step, change);
+        result.inspect_err(|cause| tracing::error!("discarding a change of a row: {cause}")).ok()
+    }
+
+    /// Changes a row.
+    ///
+    /// # Errors
+    /// There is no such row (404), the changed row would not load again (400) or has more than 1 MiB as JSON (413), or the
+    /// stored state is full (507). The row is then as the next leader would load it.
+    pub fn try_update<R>(&mut self, name: &str, step: &mut Step, change: impl FnOnce(&mut T) -> R) -> Result<R, ApiError> {
+        let earlier = serde_json::to_vec(self.find(name)?).unwrap_or_default();
+        let result = change(self.rows.get_mut(name).expect("the row was found"));
+        let written = self.write_of(name, &self.rows[name]).and_then(|write| step.try_write(write));
+        if written.is_err()
+            && let Ok(row) = (self.read)(&earlier)
+        {
+            self.rows.insert(name.to_owned(), row);
+        }
+        written.map(|()| result)
+    }
+
+    fn write_of(&self, name: &str, row: &T) -> Result<Write, ApiError> {
+        let key = format!("{}{name}", self.prefix);
+        let refuse = |why: String| ApiError::bad_request(format!("cannot store {key:.200}: {why}"));
+        let bytes =
+            serde_json::to_vec(row).map_err(|cause| refuse(format!("it has no JSON form ({cause}); change its type")))?;
+        let loaded = (self.read)(&bytes);
+        let nulls = Nulls::of(row);
+        if let Some(first) = nulls.first
+            && !loaded.as_ref().is_ok_and(|loaded| Nulls::of(loaded).count == nulls.count)
+        {
+            return Err(refuse(format!("{first}, which JSON cannot keep; store `None` or a text in its place")));
+        }
+        loaded.map_err(|cause| refuse(format!("it would not load again ({cause}); check its type's serde attributes")))?;
+        Ok(Write::put(key, bytes))
     }
 
     /// Removes a row, if it exists.

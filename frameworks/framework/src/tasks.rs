@@ -32,11 +32,16 @@ use mesos_protocol::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::offers::{Rank, weight_of};
+use crate::{
+    offers::{Rank, weight_of},
+    typed::Attempt,
+};
 
 pub(crate) const KEY_PREFIX: &str = "mesos/task/";
 pub(crate) const FORMAT_KEY: &str = "mesos/format";
-pub(crate) const FORMAT: u32 = 1;
+/// Format 2 adds typed tasks. A framework without them keeps format 1, which earlier releases read.
+pub(crate) const FORMAT: u32 = 2;
+pub(crate) const FORMAT_WITHOUT_TYPED_TASKS: u32 = 1;
 
 /// What a status update means for a framework.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,6 +134,9 @@ pub struct Task {
     /// See [`Step::hold_kill`](crate::Step::hold_kill).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_kill_held: bool,
+    /// Set for a typed task.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) attempt: Option<Attempt>,
     pub(crate) resources: Resources,
     pub(crate) share: String,
     pub(crate) rank: Rank,
@@ -159,6 +167,7 @@ impl Task {
             has_started: false,
             is_killing: false,
             is_kill_held: false,
+            attempt: None,
             resources: Resources::none(),
             share: String::new(),
             rank: Rank::default(),

@@ -1,4 +1,4 @@
-//! Runs a framework without a cluster, for unit tests of its policy.
+//! Runs a framework without a cluster, for unit tests of its policy, or on a simulated one.
 //!
 //! # Example
 //! ```
@@ -29,11 +29,13 @@
 use std::{collections::BTreeMap, iter::from_fn, mem::take, time::Duration};
 
 use libprocess::{
+    Exit, Node, Pid, Wire,
     http::{Request, Response},
     time::secs,
 };
 use mesos_access::internal::ApproverInternal;
 use mesos_driver::access::Approver;
+use mesos_node::{results, values::Encoded};
 use mesos_protocol::{
     ids::{AgentId, ExecutorId, FrameworkId, OfferId, TaskId},
     offer::Offer,
@@ -45,16 +47,31 @@ use mesos_protocol::{
 use serde_json::Value;
 
 use crate::{
-    Framework, Settings, Step, capacity,
+    Framework, Origin, Settings, Step, capacity,
     fetch::{Fetch, Fetched},
     instance::Instance,
     step::Effect,
     table::{LoadError, Snapshot},
+    typed::{
+        TypedTask,
+        formats::{Launch, MAX_NOTE_BYTES, Note},
+        program::Program,
+    },
     volumes::inventory::Listing,
 };
 
 /// 2026-01-01T00:00:00Z.
 const START: Duration = secs(1_767_225_600);
+
+/// Like [`start`](crate::start), for a framework with typed tasks on a simulated cluster. Nothing is uploaded, so install the
+/// tasks on the agents with `mesos_kit::Cluster::install_tasks`.
+pub async fn start<F: Framework>(node: &Node, masters: &str, settings: Settings, config: F::Config) -> Result<Pid, Exit> {
+    crate::start::<F>(node, masters, simulated::<F>(settings), config).await
+}
+
+fn simulated<F: Framework>(settings: Settings) -> Settings {
+    Settings { program: Some(Program::simulated::<F>()), ..settings }
+}
 
 /// A leader with a store in memory. Each method commits, and collects the effects in the public fields.
 ///
@@ -96,6 +113,16 @@ impl<F: Framework> Harness<F> {
 
     /// Starts with stored state, such as a fixture.
     pub fn load(settings: Settings, config: F::Config, stored: Snapshot) -> Result<Harness<F>, LoadError> {
+        Harness::load_at(settings, config, stored, START, 0)
+    }
+
+    fn load_at(
+        settings: Settings,
+        config: F::Config,
+        stored: Snapshot,
+        now: Duration,
+        sequence: u64,
+    ) -> Result<Harness<F>, LoadError> {
         let mut harness = Harness {
             launched: Vec::new(),
             killed: Vec::new(),
@@ -107,10 +134,10 @@ impl<F: Framework> Harness<F> {
             operations: Vec::new(),
             #[cfg(test)]
             replies: Vec::new(),
-            instance: Instance::load(settings, &config, &stored, START, 0)?,
+            instance: Instance::load(simulated::<F>(settings), &config, &stored, now, sequence << 16)?,
             config,
             stored,
-            sequence: 0,
+            sequence,
         };
         harness.subscribe();
         Ok(harness)
@@ -124,6 +151,15 @@ impl<F: Framework> Harness<F> {
         let loaded = Instance::load(step.settings.clone(), &self.config, &self.stored, step.now, self.sequence << 16);
         self.instance = loaded.expect("the framework loads what it has stored");
         self.subscribe();
+    }
+
+    /// Replaces the leader with another build of the framework, whose type is `G`. The tasks keep running.
+    ///
+    /// # Errors
+    /// That build cannot load the committed state.
+    pub fn upgrade<G: Framework>(&self, config: G::Config) -> Result<Harness<G>, LoadError> {
+        let step = &self.instance.step;
+        Harness::load_at(step.settings.clone(), config, self.stored.clone(), step.now, self.sequence + 1)
     }
 
     /// The framework's state.
@@ -230,6 +266,48 @@ impl<F: Framework> Harness<F> {
         self.commit();
     }
 
+    /// Passes a typed message to the callback that [serves](crate::Handle::serve) it, from a caller without restrictions.
+    pub fn send<M: Wire>(&mut self, callback: fn(&mut F, &Origin, M, &mut Step), message: M) {
+        let origin = Origin { pid: None, executor: None, approver: Approver::default() };
+        self.apply(|framework, step| callback(framework, &origin, message, step));
+    }
+
+    /// The input of a typed task that was launched.
+    pub fn input_of<T: TypedTask>(&self, task: &TaskInfo) -> T::Input {
+        launch_of(task).input.decode().expect("the task has this type")
+    }
+
+    /// The checkpoint with which a typed task was launched.
+    pub fn checkpoint_of<C: Wire>(&self, task: &TaskInfo) -> Option<C> {
+        launch_of(task).checkpoint.map(|checkpoint| checkpoint.decode().expect("the checkpoint has this type"))
+    }
+
+    /// The messages that were [sent](Step::tell_task) to a typed task.
+    pub fn messages_to<T: TypedTask>(&self, task: &TaskId) -> Vec<T::Message> {
+        let notes = self.sent.iter().filter_map(|(_, data)| Note::decode(data).ok());
+        let messages = notes.filter(|(receiver, _)| receiver == task);
+        messages.map(|(_, message)| message.decode().expect("the task has this type")).collect()
+    }
+
+    /// Delivers the progress of an active typed task.
+    pub fn report<T: TypedTask>(&mut self, task: &TaskId, progress: &T::Progress) {
+        let active = self.instance.step.task(task).expect("the task is active").clone();
+        let attempt = active.attempt.expect("the task is typed");
+        self.message(&active.agent, &attempt.executor, &note(task, progress));
+    }
+
+    /// Delivers a checkpoint of a typed task.
+    pub fn save_checkpoint<C: Wire>(&mut self, task: &TaskId, checkpoint: &C) {
+        let running = TaskStatus::new(task.clone(), TaskState::Running, Source::Executor);
+        self.status(&TaskStatus { data: Some(note(task, checkpoint)), ..running });
+    }
+
+    /// Delivers the result of a typed task. For a failure, use [`update`](Self::update).
+    pub fn finish<T: TypedTask>(&mut self, task: &TaskId, output: &T::Output) {
+        let finished = TaskStatus::new(task.clone(), TaskState::Finished, Source::Executor);
+        self.status(&results::attach(finished, output).expect("the result can be returned"));
+    }
+
     /// Delivers the result of one of the framework's [HTTP requests](Step::fetch).
     pub fn fetched(&mut self, key: &str, result: Result<Fetched, String>) {
         self.fetches.remove(key).expect("the request was sent");
@@ -286,6 +364,14 @@ impl<F: Framework> Harness<F> {
             self.commit();
         }
     }
+}
+
+fn launch_of(task: &TaskInfo) -> Launch {
+    Launch::from_data(task.data.as_deref()).expect("the task is typed")
+}
+
+fn note(task: &TaskId, value: &impl Wire) -> Blob {
+    Note::encode(task, Encoded::new(value, MAX_NOTE_BYTES).expect("the value can be sent"))
 }
 
 fn framework_id() -> FrameworkId {

@@ -12,6 +12,7 @@ mod keeper;
 pub mod link;
 pub mod login;
 pub mod results;
+pub mod values;
 
 use std::{net::SocketAddr, pin::pin};
 

@@ -1,44 +1,52 @@
 //! A task's typed result, which travels in its last status update.
 
-use libprocess::{Wire, codec};
+use libprocess::Wire;
 use mesos_protocol::{internal::labels::StatusLabel, status::TaskStatus};
+
+use crate::values::{Encoded, ValueError};
 
 /// The agent stores the update, and resends it until the scheduler has committed it.
 const MAX_BYTES: usize = 1 << 20;
 
-fn type_of<T: Wire>() -> String {
-    format!("{}/{}", T::NAME, T::VERSION)
-}
+/// The label with the layout of the result's type. Schedulers before 0.6.0 ignore it.
+const LAYOUT_LABEL: &str = "mesos.result.layout";
+
+#[derive(Debug, thiserror::Error)]
+#[error("cannot return the task's result: {0}")]
+pub struct ResultError(ValueError);
 
 /// Adds a result to a status.
 ///
 /// # Errors
-/// The result is too large.
-pub fn attach<T: Wire>(status: TaskStatus, result: &T) -> Result<TaskStatus, String> {
-    let bytes = codec::encode(result).map_err(|error| format!("cannot encode the task's result: {error}"))?;
-    if bytes.len() > MAX_BYTES {
-        return Err(format!(
-            "the task's result has {} bytes, and the limit is {MAX_BYTES}; write it to a file",
-            bytes.len()
-        ));
+/// The result is too large, or could not be decoded.
+pub fn attach<T: Wire>(status: TaskStatus, result: &T) -> Result<TaskStatus, ResultError> {
+    let Encoded { name, version, layout, bytes } = Encoded::new(result, MAX_BYTES).map_err(ResultError)?;
+    let mut labels = status.labels.with(StatusLabel::Result.key(), format!("{name}/{version}"));
+    if let Some(layout) = layout {
+        labels = labels.with(LAYOUT_LABEL, layout);
     }
-    Ok(TaskStatus {
-        data: Some(bytes.into()),
-        labels: status.labels.with(StatusLabel::Result.key(), type_of::<T>()),
-        ..status
-    })
+    Ok(TaskStatus { data: Some(bytes.into()), labels, ..status })
+}
+
+/// The result in a status, if it has one.
+pub fn encoded(status: &TaskStatus) -> Option<Encoded> {
+    let label = status.labels.get(StatusLabel::Result.key())?;
+    let versioned = label.rsplit_once('/').and_then(|(name, version)| Some((name, version.parse().ok()?)));
+    // No type has the name of a malformed label.
+    let (name, version) = versioned.unwrap_or((label, 0));
+    let layout = status.labels.get(LAYOUT_LABEL).map(str::to_owned);
+    Some(Encoded { name: name.to_owned(), version, layout, bytes: status.data.as_deref()?.to_vec() })
 }
 
 /// The result that an executor has passed to `Driver::finish_with`, or `None` if this status has none.
 ///
+/// An older version of `T` is converted with the `up` of its [conversions](Wire::conversions).
+///
 /// # Errors
-/// The result has another type or version.
+/// The result has another type, or its type has changed and there is no conversion.
 pub fn result_of<T: Wire>(status: &TaskStatus) -> Result<Option<T>, String> {
-    let (Some(sent), Some(bytes)) = (status.labels.get(StatusLabel::Result.key()), &status.data) else { return Ok(None) };
-    if sent != type_of::<T>() {
-        return Err(format!("the result of {} is a {sent:.100}, not a {}", status.task_id, type_of::<T>()));
-    }
-    codec::decode(bytes).map(Some).map_err(|error| format!("cannot decode the result of {}: {error}", status.task_id))
+    let decoded = encoded(status).map(|result| result.decode()).transpose();
+    decoded.map_err(|cause| format!("cannot read the result of {}: {cause}", status.task_id))
 }
 
 /// Whether the task has a result that this status lacks, as a reply to a reconciliation does.

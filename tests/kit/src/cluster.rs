@@ -208,6 +208,13 @@ impl Cluster {
         self.options.has_gates = true;
     }
 
+    /// Lets the present agents run the typed tasks of `F`. Start its schedulers with [`mesos_framework::testing::start`].
+    pub fn install_tasks<F: mesos_framework::Framework>(&self) {
+        for agent in self.agents() {
+            agent.machine.install_tasks::<F>();
+        }
+    }
+
     /// Waits until something holds.
     ///
     /// # Panics

@@ -35,11 +35,20 @@ pub trait Subject {
     /// How long each wait may take, in virtual time.
     const TIMEOUT: Duration = mins(5);
 
-    /// Prepares the cluster, for example by [installing](crate::Machine::install) a custom executor.
+    /// Whether to check [`Fault::Upgrade`] too. Then implement [`start_upgraded`](Self::start_upgraded).
+    const HAS_UPGRADE: bool = false;
+
+    /// Prepares the cluster, for example by installing a [custom executor](crate::Machine::install) or
+    /// [typed tasks](Cluster::install_tasks).
     fn prepare(&self, _cluster: &Cluster) {}
 
     /// Starts an instance on `node`. `masters` has the syntax of `--master`.
     fn start(&self, node: &Node, masters: &str) -> impl Future<Output = Result<Pid, Exit>>;
+
+    /// Starts an instance of the framework's next build.
+    fn start_upgraded(&self, node: &Node, masters: &str) -> impl Future<Output = Result<Pid, Exit>> {
+        self.start(node, masters)
+    }
 
     /// A request that has to precede the submission of piece `n`, and may be repeated.
     fn declare(&self, _n: usize) -> Option<Request> {
@@ -82,23 +91,26 @@ pub enum Fault {
     AgentPartition,
     /// At a commit, the busiest agent loses power. It returns without its tasks.
     AgentReboot,
+    /// At a commit, the next build replaces the standby and then the leader, while their tasks keep running.
+    Upgrade,
 }
 
 impl Fault {
-    const ALL: [Fault; 6] = [
+    const ALL: [Fault; 7] = [
         Fault::CrashBeforeCommit,
         Fault::CrashAfterCommit,
         Fault::CrashAfterResponse,
         Fault::MasterFailover,
         Fault::AgentPartition,
         Fault::AgentReboot,
+        Fault::Upgrade,
     ];
 
     /// How many moments at which it can strike have passed.
     fn moments(self, counts: Counts) -> u64 {
         match self {
             Fault::CrashAfterResponse => counts.responses,
-            Fault::AgentPartition | Fault::AgentReboot => counts.commits_since_launch,
+            Fault::AgentPartition | Fault::AgentReboot | Fault::Upgrade => counts.commits_since_launch,
             _ => counts.commits,
         }
     }
@@ -110,15 +122,20 @@ impl Fault {
 /// # Panics
 /// If the framework breaks the contract.
 pub fn check(subject: &impl Subject) {
+    let faults = faults_of(subject);
     let seeds = seeds(2).quick(1);
     // A replay must include the moment that failed, whichever mode found it.
     if ["MESOS_TEST_FULL", "MESOS_SEED"].iter().any(|name| std::env::var_os(name).is_some()) {
-        return Fault::ALL.into_iter().for_each(|fault| check_fault(subject, fault, seeds.clone()));
+        return faults.for_each(|fault| check_fault(subject, fault, seeds.clone()));
     }
     let (counts, random) = run_once(subject, &seeds, None);
-    for (fault, byte) in Fault::ALL.into_iter().zip(random.to_le_bytes()) {
+    for (fault, byte) in faults.zip(random.to_le_bytes()) {
         run_once(subject, &seeds, Some((fault, u64::from(byte) * fault.moments(counts) / 256)));
     }
+}
+
+fn faults_of<S: Subject>(_subject: &S) -> impl Iterator<Item = Fault> {
+    Fault::ALL.into_iter().filter(|fault| *fault != Fault::Upgrade || S::HAS_UPGRADE)
 }
 
 /// Injects one kind of fault at every moment, for each seed.

@@ -26,6 +26,10 @@ use mesos_executors::{
     internal::{batch, thermos},
     runner::{self, Runner, Runners, ScriptedRunner, Started, TaskCommand, Write},
 };
+use mesos_framework::{
+    Framework,
+    internal::{run_typed_tasks, simulated_command},
+};
 use mesos_protocol::ids::{ContainerId, ExecutorId, FrameworkId, TaskId};
 use mesos_protocol::{
     resources::{ResourceLimits, Resources},
@@ -184,6 +188,12 @@ impl Machine {
         self.0.programs.lock().insert(command.to_owned(), program);
     }
 
+    pub(crate) fn install_tasks<F: Framework>(&self) {
+        let program: Program =
+            Arc::new(|node, environment| Box::pin(async move { run_typed_tasks::<F>(&node, environment).await }));
+        self.0.programs.lock().insert(simulated_command::<F>().to_owned(), program);
+    }
+
     /// Makes each container that is launched from now on wait for these downloads.
     pub fn set_downloads(&self, downloads: &[Download]) {
         *self.0.downloads.lock() = downloads.to_vec();
@@ -219,6 +229,13 @@ impl Machine {
         let running = self.running();
         let found = running.iter().find(|process| process.task == *task);
         found.inspect(|process| process.kill(false)).is_some()
+    }
+
+    /// Like [`kill_executor`](Self::kill_executor), for the executor whose node has this address, if it runs here.
+    pub fn kill_executor_at(&self, node: SocketAddr) {
+        for process in self.running().iter().filter(|process| process.node.address() == node) {
+            process.kill(false);
+        }
     }
 
     /// Ends the containers that do not outlive their agent.

@@ -60,7 +60,6 @@ const EDGES: &[(&str, &[&str])] = &[
     ("frameworks/task", &["protocol/node", "protocol/detector", "protocol", "libprocess"]),
     ("frameworks/task/keyed", &["frameworks/task", "libprocess/keyed", "protocol", "libprocess"]),
     ("frameworks/daemon", &["protocol/node", "frameworks/driver", "protocol/access", "protocol/detector", "libprocess"]),
-    // Only its example uses the executors.
     (
         "frameworks/framework",
         &[

@@ -4,6 +4,7 @@ mod frameworks;
 mod metrics;
 mod partitions;
 mod related;
+mod typed_tasks;
 
 use std::{
     fs,
@@ -159,12 +160,12 @@ fn crawler_keeps_the_results_that_finish_without_a_scheduler() {
     assert!(testbed.eventually(TIMEOUT, || call(&url, http::Request::post("/pages", &root))["pages"].is_object()));
     assert!(testbed.eventually(TIMEOUT, || site.requests("/slow/") == 3), "{}", scheduler.stderr());
     assert!(call(&url, http::Request::get("/pages"))["turns"].as_u64().unwrap() > 0, "no executor reached it by PID");
-    cluster.expect("tree crawler", 0, &["(fetcher on ", "executor", "driver"]);
-    cluster.expect("mailbox fetcher/executor", 0, &["executor@"]);
+    cluster.expect("tree crawler", 0, &["(tasks.", "executor", "driver", "-slow-"]);
+    cluster.expect("mailbox crawler/executor", 0, &["executor@"]);
 
     scheduler.signal(Signal::SIGKILL);
     drop(closed);
-    assert!(testbed.eventually(TIMEOUT, || cluster.expect("state fetcher/driver", 0, &[]).contains("\"tasks\": 0")));
+    assert!(testbed.eventually(TIMEOUT, || cluster.expect("state crawler/driver", 0, &[]).contains("\"tasks\": 0")));
     let (scheduler, url) = start_scheduler();
     let pages = || call(&url, http::Request::get("/pages"))["pages"].as_object().cloned().unwrap_or_default();
     let is_done = || pages().values().filter(|page| page["Ok"].is_array()).count() == 9;

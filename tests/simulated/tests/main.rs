@@ -24,6 +24,7 @@ mod policy;
 mod services;
 mod shared_cluster;
 mod silence;
+mod typed_tasks;
 mod usage;
 
 /// The guarantees must also hold with a mailbox capacity of one.

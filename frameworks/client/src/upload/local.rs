@@ -2,14 +2,14 @@
 
 use std::{
     fs::{self, File},
-    io::{self, BufRead, BufReader, BufWriter, Read, Seek},
+    io::{self, BufWriter, Read, Seek},
     os::unix::fs::{FileExt, MetadataExt, PermissionsExt},
     path::Path,
 };
 
 use mesos_fetcher::{context, internal::upload_mode};
-use mesos_protocol::internal::uploads::{CHUNK_BYTES, Content, Kind, MAX_FILE_BYTES, Upload};
-use ring::digest::{Context, SHA256};
+use mesos_framework::internal::upload::content_of;
+use mesos_protocol::internal::uploads::{Kind, MAX_FILE_BYTES, Upload};
 
 /// A file, or a packed directory, with its checksum.
 #[derive(Debug)]
@@ -85,23 +85,6 @@ impl LocalFile {
         let mut contents = vec![0; self.upload.content.size() as usize];
         self.bytes.read_exact_at(&mut contents, 0)?;
         Ok(contents)
-    }
-}
-
-/// It uses ring, which is about twice as fast as sha2 on processors without SHA instructions.
-fn content_of(file: &File) -> io::Result<Content> {
-    let mut reader = BufReader::with_capacity(CHUNK_BYTES, file.take(MAX_FILE_BYTES));
-    let mut hasher = Context::new(&SHA256);
-    let mut size = 0;
-    loop {
-        let chunk = reader.fill_buf()?;
-        let length = chunk.len();
-        if length == 0 {
-            return Ok(Content::new(hasher.finish().as_ref().try_into().expect("SHA-256 has 32 bytes"), size));
-        }
-        hasher.update(chunk);
-        size += length as u64;
-        reader.consume(length);
     }
 }
 

@@ -88,6 +88,6 @@ fn result_is_awaited_after_a_reconciliation() {
     harness.advance(mins(12));
     assert_eq!(harness.framework().0, [(Outcome::Finished, Some(Text("done".into()))), (Outcome::Lost, None)]);
 
-    assert!(result_of::<Text<2>>(&finished[0]).unwrap_err().contains("test.text/1, not a test.text/2"));
-    assert!(attach(finished[0].clone(), &Text::<1>("x".repeat(1 << 20))).unwrap_err().contains("limit"));
+    assert!(result_of::<Text<2>>(&finished[0]).unwrap_err().contains("convert version 1 with `up`"));
+    assert!(attach(finished[0].clone(), &Text::<1>("x".repeat(1 << 20))).unwrap_err().to_string().contains("limit"));
 }

@@ -227,6 +227,8 @@ impl Pass {
         let Some(waiting) = step.queue.waiting.get(owner).cloned() else { return false };
         let fit = if !step.can_record(waiting.demand.unit()) {
             Err(Some("the framework's stored state is full; wait for tasks to end, or remove old work".to_owned()))
+        } else if let Some(why) = step.requests.obstacle(owner) {
+            Err(Some(why.to_owned()))
         } else if let Some(kind) = &waiting.demand.replica {
             let Err(reason) = self.serve_replica(owner, &waiting, kind, framework, step) else { return true };
             Err(reason)
@@ -485,9 +487,10 @@ impl Pass {
                 }
                 slot.operations.push(Operation::LaunchGroup { executor: Box::new(executor), tasks });
             } else {
-                let Some(draft) = framework.on_placed(&placement, step) else { continue };
+                let (draft, attempt) = step.place_request(&placement).unzip();
+                let Some(draft) = draft.or_else(|| framework.on_placed(&placement, step)) else { continue };
                 let info = draft.resources(placement.resources.clone()).on(agent.clone(), placement.task_id);
-                step.record(record(&info.task_id, placement.resources));
+                step.record(Task { attempt, ..record(&info.task_id, placement.resources) });
                 slot.add_task(info);
             }
             has_launched = true;

@@ -48,7 +48,8 @@ impl Replicas {
             return false;
         }
         for replaced in [replica.run.take(), replica.old.take()].into_iter().flatten() {
-            step.forget(&replaced.task);
+            step.tasks.remove(&replaced.task);
+            step.delete_record(&replaced.task);
             step.kill(&replaced.task);
         }
 

@@ -30,10 +30,13 @@ fn opens_and_writes_format_1() {
 
 #[test]
 fn refuses_newer_formats() {
-    for key in ["format", "mesos/format"] {
+    for (key, supported) in [("format", 1), ("mesos/format", 2)] {
         let mut stored = fixture();
-        stored.insert(key.into(), json!(2));
+        stored.insert(key.into(), json!(3));
         let error = load(&stored).err().unwrap().to_string();
-        assert!(error.contains(&format!("key {key}: the state has format 2, but this release reads 1")), "{error}");
+        assert!(
+            error.contains(&format!("key {key}: the state has format 3, but this release reads {supported}")),
+            "{error}"
+        );
     }
 }

@@ -102,6 +102,7 @@ impl<S: Subject> Run<'_, S> {
         match fault {
             Fault::CrashBeforeCommit | Fault::CrashAfterCommit | Fault::CrashAfterResponse => self.crash_scheduler().await,
             Fault::MasterFailover => self.fail_master_over().await,
+            Fault::Upgrade => self.upgrade().await,
             Fault::AgentPartition => {
                 self.cluster.cut(self.busiest_agent());
                 self.wait_for_master("an agent that is cut off stays reachable", |state| state["unreachable_slaves"] == 1)
@@ -127,6 +128,18 @@ impl<S: Subject> Run<'_, S> {
         self.sim.test_node().sleep(secs(1)).await;
         self.instances[index] = self.sim.restart(&self.instances[index]).await;
         self.start_instance(&self.instances[index]).await;
+    }
+
+    async fn upgrade(&mut self) {
+        let leader = index_of(&self.instances, self.observed.lock().scheduler);
+        for index in [1 - leader, leader] {
+            self.sim.crash(&self.instances[index]);
+            self.observed.lock().is_leaderless = index == leader;
+            self.instances[index] = self.sim.restart(&self.instances[index]).await;
+            if let Err(why) = self.subject.start_upgraded(&self.instances[index], self.cluster.master_list()).await {
+                panic!("the framework's next build does not start: {why}");
+            }
+        }
     }
 
     async fn fail_master_over(&mut self) {
