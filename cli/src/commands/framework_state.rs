@@ -46,7 +46,7 @@ pub(crate) enum StateCommand {
     Delete {
         #[command(flatten)]
         row: Row,
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long, short)]
         yes: bool,
     },

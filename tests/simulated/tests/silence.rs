@@ -188,6 +188,8 @@ fn dead_host_keeps_its_name_under_every_leader() {
             let row = attention["rows"].as_array().unwrap().iter().find(|row| row["id"] == id.as_str()).unwrap();
             assert!(row["name"] == hostname && row["state"] == state, "{row}");
         };
+        // An agent that loses power before it has stored its id returns as another one.
+        sim.clock().advance(secs(1)).await;
         cluster.reboot_agent(0);
         sim.clock().advance(secs(15)).await;
         assert_named(&cluster, "slaves", "disconnected").await;

@@ -188,7 +188,8 @@ fn the_example_executor_runs_as_its_user_across_an_agent_restart() {
         assert!(output.ends_with(status), "uid {uid}: {output}");
     }
     stop(agent, Signal::SIGUSR1);
-    assert_eq!(site.file("words", "stderr"), "");
+    let log = site.file("words", "stderr");
+    assert!(log.contains("lost the connection to the agent") && log.lines().all(|line| line.contains(" WARN ")), "{log}");
     site.until("the executor exits by itself", || site.log.lock().executor_exits == [("words".to_owned(), Some(0))]);
 }
 
