@@ -44,7 +44,8 @@ pub type Waiting = crate::QueuedMessage;
 #[deprecated(since = "0.6.0", note = "use `BoxedFuture`")]
 pub type Deciding<T> = crate::http::BoxedFuture<T>;
 
-#[doc(hidden)]
+/// The name of a timer.
+// It is not hidden, because rustdoc lists no auto traits for a hidden struct, and cargo-semver-checks takes them to be lost.
 #[deprecated(since = "0.6.0", note = "name the timer with the string itself")]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Key(pub &'static str);
