@@ -63,8 +63,8 @@ pub(crate) const FORMAT_KEY: &str = "format";
 /// Stored state that cannot be read. The framework then does not start, and touches no task.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "cannot load the stored key {key}: {why}; run the version that wrote it, restore a backup of the masters, or give the key up \
-     with `mesos framework state delete`"
+    "cannot load the stored key {key}: {why}; run the version that wrote it, restore a backup of the masters, or use another \
+     namespace; if the key is a row that you can do without, remove it with `mesos framework state delete`"
 )]
 pub struct LoadError {
     key: String,
