@@ -16,7 +16,7 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 const ROOTS: [&str; 2] = ["frameworks/task/keyed", "tests/kit"];
 /// Doc comments include some of the examples.
 const PARTS_OF_A_LIBRARY: [&str; 5] = ["README.md", "docs", "examples", "src", "ui"];
-const OTHER_FILES: [&str; 16] = [
+const OTHER_FILES: [&str; 18] = [
     ".rustfmt.toml",
     "Cargo.lock",
     "LICENSE",
@@ -26,9 +26,11 @@ const OTHER_FILES: [&str; 16] = [
     "docs/keyed-messages.md",
     "docs/keyed-reference.md",
     "docs/modules.md",
+    "docs/typed-tasks.md",
     "docs/writing-a-framework.md",
     "docs/your-actors.md",
     "frameworks/framework/examples/queue.rs",
+    "frameworks/framework/examples/search",
     "frameworks/task/examples/ping",
     "frameworks/task/keyed/examples/bank",
     "protocol/module/examples/site",

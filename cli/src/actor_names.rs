@@ -2,13 +2,18 @@
 
 use std::net::SocketAddr;
 
-use mesos_protocol::internal::task_nodes::{Stage, split_name};
+use libprocess::{http::Request, internal::within, time::secs};
+use mesos_protocol::internal::{
+    schedulers::Location,
+    task_nodes::{Stage, split_name},
+};
 
 use crate::{
     commands::list,
     failure::Failure,
+    identity::Identity,
     keyed,
-    remote::{Remote, TaskNode, all, escaped},
+    remote::{ANSWER_MAX, Remote, Scheduler, TaskNode, all, escaped},
     table::printable,
 };
 
@@ -16,7 +21,8 @@ use crate::{
 const MAX_SHOWN: usize = 5;
 
 pub(crate) trait LocateActor {
-    /// The node and the name of an actor that was typed as `NAME`, `NAME@HOST:PORT` or `NODE/NAME`.
+    /// The node and the name of an actor that was typed as `NAME`, `NAME@HOST:PORT` or `NODE/NAME`. `NODE` may be a
+    /// framework.
     async fn locate_actor(&self, actor: &str) -> Result<(SocketAddr, String), Failure>;
 }
 
@@ -26,10 +32,25 @@ impl LocateActor for Remote {
         if let Some(node) = &self.only_tasks {
             return locate_among(self, node, self.task_nodes_named(node).await?, &name).await;
         }
-        let (false, Some((node, name_in_task))) = (self.is_node, split_name(actor)) else { return Ok((self.master, name)) };
+        if self.is_node {
+            return Ok((self.master, name));
+        }
+        let Some((node, name_in_task)) = split_name(actor) else { return locate_plain(self, name).await };
+        let mut unknown = None;
+        match self.scheduler_named(node).await {
+            Scheduler::Leading(Location { address, .. }) => match self.get(address, &mailbox_path(name_in_task)).await {
+                Ok(_) => return Ok((address, name_in_task.to_owned())),
+                Err(failure) => match locate_task(self, name_in_task).await {
+                    Some(found) => return Ok(found),
+                    None => unknown = Some(failure),
+                },
+            },
+            Scheduler::Absent(failure) | Scheduler::Ambiguous(failure) => unknown = Some(failure),
+            Scheduler::Unknown => {}
+        }
         let unknown = match self.task_nodes_named(node).await {
             Ok(nodes) => return locate_among(self, node, nodes, name_in_task).await,
-            Err(unknown) => unknown,
+            Err(no_nodes) => unknown.unwrap_or(no_nodes),
         };
         // What looked like the colon after a role may be part of a key, as in `crawler/page/http://host`.
         if let Some((stack, name_in_task)) = actor.split_once('/')
@@ -44,6 +65,33 @@ impl LocateActor for Remote {
             Err(_) => Err(unknown),
         }
     }
+}
+
+/// One of the master's actors, or else the leading actor of a framework, or the actor of a typed task.
+async fn locate_plain(cluster: &Remote, name: String) -> Result<(SocketAddr, String), Failure> {
+    if !is_member(cluster).await {
+        let response = cluster.node.fetch(cluster.master, Request::get(&mailbox_path(&name)), ANSWER_MAX).await;
+        if !response.is_ok_and(|response| matches!(response.status, 403 | 404)) {
+            return Ok((cluster.master, name));
+        }
+    }
+    match cluster.scheduler_named(&name).await {
+        Scheduler::Leading(Location { address, actor, .. }) => Ok((address, actor)),
+        Scheduler::Absent(failure) | Scheduler::Ambiguous(failure) => Err(failure),
+        Scheduler::Unknown => Ok(locate_task(cluster, &name).await.unwrap_or((cluster.master, name))),
+    }
+}
+
+/// The master would log a member's request for one of its actors as denied. A master in trouble must not delay its inspection.
+async fn is_member(cluster: &Remote) -> bool {
+    let identity = within(&cluster.node, secs(1), Identity::of(cluster)).await.and_then(Result::ok);
+    identity.and_then(|identity| identity.user?.as_member()).is_some()
+}
+
+/// The actor that has the id of its task.
+async fn locate_task(cluster: &Remote, task_id: &str) -> Option<(SocketAddr, String)> {
+    let node = cluster.nodes_of_task(task_id).await.ok()?.pop()?;
+    Some((node.address, task_id.to_owned()))
 }
 
 /// The nodes that the start of a name selects.

@@ -151,7 +151,7 @@ pub(crate) enum Command {
     /// List frameworks.
     #[command(after_help = "Example:\n  mesos frameworks --json")]
     Frameworks(RemoteFlags),
-    /// Inspect or repair the stored state of a framework.
+    /// Inspect or repair the stored state of a framework, or remove the framework.
     #[command(subcommand, name = "framework")]
     FrameworkState(crate::commands::framework_state::FrameworkCommand),
     /// Show what was allocated and used over time.

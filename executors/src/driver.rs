@@ -4,6 +4,7 @@
 //! restarted agent. The executor is a node in a group of its framework, so it can be inspected and reached by PID.
 
 pub(crate) mod actor;
+mod blocked;
 mod http;
 
 use std::{fmt, net::SocketAddr, process::ExitCode, time::Duration};
@@ -41,7 +42,8 @@ pub enum Event {
     Launch(Box<TaskInfo>),
     /// Start a task group.
     LaunchGroup(Vec<TaskInfo>),
-    /// Kill a task and report TASK_KILLED. The event may repeat until then.
+    /// Kill a task and report TASK_KILLED. The event may repeat until then. If the executor's thread is blocked after the
+    /// task's grace period, the driver reports the task as killed, and the executor's process exits.
     Kill {
         /// The task.
         task_id: TaskId,
@@ -182,7 +184,7 @@ pub(crate) async fn run_over_http<E: Actor<Message: From<Event>>>(
     let environment: Vec<_> = variables.collect();
     let identity = Identity::of(&environment)
         .map_err(|cause| Exit::failed(format!("{cause}; an executor must be started by an agent")))?;
-    let agent = node.spawn::<http::HttpAgent>("agent", identity).await?;
+    let agent = node.spawn::<http::HttpAgent>("agent", identity).pinned().await?;
     connect::<E>(node, environment, Some(node.pid(&agent.address())), args).await
 }
 
@@ -205,7 +207,9 @@ async fn connect<E: Actor<Message: From<Event>>>(
     let identity = Identity::of(&environment).map_err(Exit::failed)?;
     let direct = agent.is_none().then(|| (identity.agent, identity.container_id.clone()));
     let agent = agent.unwrap_or_else(|| node.pid(&Address::new("agent", identity.agent)));
-    let driver = node.spawn::<actor::DriverActor<E::Message>>(NAME, (identity, environment, agent)).await?;
+    // The driver must get a kill, and report it, while a task blocks the executor's thread.
+    let driver = node.spawn::<actor::DriverActor<E::Message>>(NAME, (identity, environment, agent));
+    let driver = if direct.is_none() { driver.pinned() } else { driver }.await?;
     node.spawn::<E>(EXECUTOR, args(Driver { actor: driver.clone(), node: node.clone(), direct })).await?;
     let (reply, exit) = Reply::pair();
     driver.send(Message::Attach(reply)).await?;

@@ -35,6 +35,7 @@ pub use crate::{
     },
     runtime::{
         engine::threads::SharedThread,
+        observers::preview::{Variant, VariantNames},
         os::files::replacement::{Durability, FileAccess, replace as replace_file, replace_via as replace_file_via},
         panics::quietly as without_panic_messages,
     },

@@ -9,6 +9,7 @@ pub(crate) mod log;
 mod passwords;
 mod publisher;
 pub(crate) mod secrets;
+pub(crate) mod stack_schedulers;
 #[cfg(test)]
 mod tests;
 mod user_api;
@@ -25,6 +26,7 @@ use mesos_access::internal::shares::{Slot, Slots};
 use mesos_access::policy::Policy;
 use mesos_access::security::Security;
 use mesos_access::{Approver, internal::SecurityInternal, messages};
+use mesos_protocol::internal::schedulers;
 use serde_json::json;
 
 use crate::framework_state::records::RecordWriter;
@@ -61,6 +63,13 @@ const ROUTES: &[(&str, Access, &str, Handler)] = &[
     ),
     ("/master/auth/tokens", Access::Read, "the caller's valid tokens, or all for an administrator", call_tokens::api::list),
     ("/master/auth/tokens/revoke", Access::Write, "POST {\"id\"}: revokes a token", call_tokens::api::revoke),
+    (schedulers::NAMESPACES_ROUTE, Access::Read, "?name=: where a framework stores its state", stack_schedulers::namespaces),
+    (
+        schedulers::FORGET_ROUTE,
+        Access::Write,
+        "POST {\"namespace\"}: frees a removed framework's namespace",
+        stack_schedulers::forget,
+    ),
     ("/master/secrets", Access::Read, "the names of the secrets", secrets::api::list),
     ("/master/secrets/put", Access::Write, "POST {\"name\", \"value\" in base64}: stores a secret", secrets::api::put),
     ("/master/secrets/remove", Access::Write, "POST {\"name\"}: removes a secret", secrets::api::remove),
@@ -136,6 +145,9 @@ impl Actor for Server {
         for &(path, access, help, handler) in ROUTES {
             ctx.route(path, access, help, move |request, reply| Message::Http(handler, request, reply));
         }
+        // A stack's scheduler asks whether its framework has a leader.
+        node.admit_enrolled(schedulers::ROUTE, libprocess::Role::Framework);
+        node.admit_key_holders(schedulers::ROUTE, libprocess::Role::Framework);
         node.admit_enrolled("/master/secrets/put", libprocess::Role::Framework);
         node.admit_key_holders("/master/secrets/put", libprocess::Role::Framework);
         ctx.every(secs(1), "refresh", || Message::RefreshDue);

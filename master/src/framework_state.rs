@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use libprocess::prelude::*;
 use libprocess_raft::Error;
+use mesos_protocol::internal::schedulers::StackScheduler;
 use mesos_protocol::messages::authentication::Authenticated;
 use mesos_protocol::messages::state::{Request, StateError};
 use serde_json::json;
@@ -172,14 +173,15 @@ impl Server {
 
     fn on_request(&mut self, sender: &Sender, proof: Option<&str>, request: Request, ctx: &mut Context<Self>) {
         let Some(namespace) = access::namespace(&request) else { return };
-        let admitted = access::check(&ctx.node(), sender, proof, namespace, &request)
+        let owner = self.replica.read(|state| StackScheduler::of_principal(state.identities.owners.get(namespace)?));
+        let admitted = access::check(&ctx.node(), sender, proof, namespace, owner.as_ref(), &request)
             .and_then(|client| self.check_owner(&client, namespace, &request, ctx).map(|()| client));
         let client = match admitted {
             Ok(client) => client,
             Err(error) => return refuse(request, error),
         };
         let member = match &client {
-            Client::Member(name) => Some(name.as_str()),
+            Client::Member(name) | Client::Teammate(name) => Some(name.as_str()),
             _ => None,
         };
         match request {

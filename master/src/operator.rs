@@ -4,6 +4,7 @@
 pub(crate) mod calls;
 pub(crate) mod endpoints;
 pub(crate) mod reads;
+pub(crate) mod schedulers;
 pub(crate) mod trusted;
 
 use libprocess::http::Response;

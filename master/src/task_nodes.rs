@@ -55,6 +55,7 @@ const MAX_UNCHECKED: usize = 10_000;
 const MAX_INSPECTIONS: usize = 1024;
 /// Each may have 1 MiB.
 const MAX_CALLS: usize = 256;
+const MAX_ENROLMENTS: usize = 256;
 
 type Responder = Reply<Result<Response, Refusal>>;
 
@@ -117,6 +118,7 @@ struct Server {
     shared: Shared,
     inspections: Slots,
     calls: Slots,
+    enrolments: Slots,
     module_problems: Problems,
 }
 
@@ -162,6 +164,7 @@ impl Actor for Server {
             shared: Shared::default(),
             inspections: Slots::new("inspections in progress", MAX_INSPECTIONS),
             calls: Slots::new("calls in progress", MAX_CALLS),
+            enrolments: Slots::new("requests for a join token", MAX_ENROLMENTS),
             module_problems: Problems::default(),
         })
     }
@@ -294,8 +297,16 @@ impl Server {
                     members if members.len() > 1 => members.into_iter().map(|member| member.address).collect(),
                     _ => vec![self.node.address().to_string()],
                 };
-                let token = rights::token(&self.node, &identity);
-                reply.send(Ok(Response::Token { masters, key_ids: self.node.cluster_key_ids(), token }));
+                let slot = match self.enrolments.take_for(Some(identity.role.top_level()), 1) {
+                    Ok(slot) => slot,
+                    Err(why) => return reply.send(Err(Refusal::Unavailable(why))),
+                };
+                let (node, replica) = (self.node.clone(), self.args.replica.clone());
+                self.node.spawn_future(async move {
+                    let token = rights::token(&node, &replica, &identity).await;
+                    reply.send(Ok(Response::Token { masters, key_ids: node.cluster_key_ids(), token }));
+                    drop(slot);
+                });
             }
         }
     }

@@ -21,6 +21,10 @@ pub mod conditions {
     pub use crate::messages::conditions::*;
 }
 
+pub mod schedulers {
+    pub use crate::messages::schedulers::*;
+}
+
 pub mod task_nodes {
     pub use crate::messages::task_nodes::*;
 }

@@ -71,9 +71,10 @@ pub enum TaskLabel {
     ///
     /// Set by any framework.
     Reaches,
-    /// With the value `true`, the task may enrol a framework under its group's principal.
+    /// With the value `true`, the task may enrol a framework under its group's principal. With `member`, it may enrol one
+    /// that has a member's rights for the task's own role and Unix user.
     ///
-    /// Set by any framework. In a cluster with users, an administrator must have created that principal.
+    /// Set by any framework. In a cluster with users, an administrator must have created the group's principal.
     RunsFramework,
     /// The workload that the task's usage is charged to.
     ///

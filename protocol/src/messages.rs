@@ -36,6 +36,7 @@ pub mod leadership;
 pub mod master_agent;
 pub mod master_scheduler;
 pub mod operations;
+pub(crate) mod schedulers;
 pub mod state;
 pub(crate) mod task_nodes;
 

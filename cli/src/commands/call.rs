@@ -2,7 +2,7 @@
 
 mod fields;
 
-use std::{io::Read, time::Duration};
+use std::{io::Read, net::SocketAddr, time::Duration};
 
 use clap::Args;
 use libprocess::{
@@ -10,7 +10,10 @@ use libprocess::{
     internal::calls::{self, IDEMPOTENCY_KEY},
     time::{millis, secs},
 };
-use mesos_protocol::{internal::task_nodes::MASTER_CALL_ROUTE, units::parse_duration};
+use mesos_protocol::{
+    internal::task_nodes::{MASTER_CALL_ROUTE, split_name},
+    units::parse_duration,
+};
 use serde_json::Value;
 
 use super::{list, on, text};
@@ -18,7 +21,7 @@ use crate::{
     actor_names::split_nodes,
     failure::Failure,
     output,
-    remote::{Remote, RemoteFlags, escaped},
+    remote::{ANSWER_MAX, Remote, RemoteFlags, Scheduler, escaped},
     table::{Table, printable},
 };
 
@@ -31,6 +34,7 @@ Examples:
   mesos call shop/cart/17 Add article=a1 count=2
   mesos call shop/cart/17 Add --data '{\"article\": \"a1\", \"count\": 2}'
   mesos call ping/counter Ping
+  mesos call search Start total=100
   mesos call shop --openapi >openapi.json";
 
 const MAY_HAVE_BEEN_HANDLED: u8 = 3;
@@ -41,7 +45,7 @@ const RETRY_DELAY: Duration = millis(500);
 
 #[derive(Args, Debug)]
 pub(crate) struct CallArgs {
-    /// STACK/ACTOR, or STACK/TYPE/KEY for a keyed actor. With --node, leave the stack out.
+    /// STACK/ACTOR, STACK/TYPE/KEY for a keyed actor, or FRAMEWORK for its scheduler. With --node, leave the stack out.
     #[arg(value_name = "ACTOR")]
     target: String,
     /// The message's variant [default: list the messages].
@@ -99,9 +103,9 @@ fn operations(document: &Value) -> Vec<Operation<'_>> {
 pub(super) fn run(args: &CallArgs, as_json: bool) -> Result<(), Failure> {
     let remote = RemoteFlags { only_node: args.node.clone(), ..args.remote.clone() };
     on(&remote, async |cluster| {
-        let (nodes, name) = split_nodes(cluster, &args.target).await?;
-        let base = nodes.name.map_or(calls::ROUTE.to_owned(), |name| format!("{MASTER_CALL_ROUTE}/{}", escaped(&name)));
-        let connection = Connection { cluster, base, deadline: cluster.node.clock().now().saturating_add(args.timeout) };
+        let deadline = cluster.node.clock().now().saturating_add(args.timeout);
+        let (connection, name) = Connection::open(cluster, &args.target, deadline).await?;
+        let name = name.as_str();
         let document = connection.send(Request::get(&format!("{}/openapi.json", connection.base)), true).await;
         let document: Value =
             crate::keyed::data::parse(&document.map_err(|failure| Failure::new(printable(&failure.message)))?)?;
@@ -168,14 +172,60 @@ fn list_operations<'a>(
     output::show(as_json, &rows.into(), || table, "No actor accepts JSON.")
 }
 
+/// Whether a node answers, but refuses the caller or has no route for calls.
+async fn accepts_no_json(cluster: &Remote, node: SocketAddr) -> bool {
+    let response = cluster.node.fetch(node, Request::get(&format!("{}/openapi.json", calls::ROUTE)), ANSWER_MAX).await;
+    response.is_ok_and(|response| (400..500).contains(&response.status))
+}
+
 struct Connection<'a> {
     cluster: &'a Remote,
     /// The path before an actor's name.
     base: String,
+    /// Set if the calls go to a framework's leading scheduler.
+    framework: Option<&'a str>,
     deadline: Duration,
 }
 
-impl Connection<'_> {
+impl<'a> Connection<'a> {
+    /// Also returns the part of `target` that names the actor.
+    async fn open(cluster: &'a Remote, target: &'a str, deadline: Duration) -> Result<(Connection<'a>, String), Failure> {
+        let (framework, actor) = split_name(target).unwrap_or((target, ""));
+        let mut unavailable = None;
+        while !cluster.is_node {
+            match cluster.scheduler_named(framework).await {
+                Scheduler::Leading(leader) => {
+                    match cluster.get(leader.address, &format!("{}/openapi.json", calls::ROUTE)).await {
+                        Ok(_) => {
+                            let connection =
+                                Connection { cluster, base: calls::ROUTE.to_owned(), framework: Some(framework), deadline };
+                            return Ok((connection, if actor.is_empty() { leader.actor } else { actor.to_owned() }));
+                        }
+                        // The framework's tasks may take the call.
+                        Err(failure) if accepts_no_json(cluster, leader.address).await => {
+                            unavailable = Some(Failure::new(format!(
+                                "cannot call the scheduler of {framework}, which must use Handle::serve_with_json: {}",
+                                failure.why
+                            )));
+                            break;
+                        }
+                        Err(failure) => unavailable = Some(failure),
+                    }
+                }
+                Scheduler::Absent(failure) => unavailable = Some(failure),
+                Scheduler::Ambiguous(failure) if actor.is_empty() => return Err(failure),
+                Scheduler::Ambiguous(_) | Scheduler::Unknown => break,
+            }
+            if !actor.is_empty() || cluster.node.clock().now() + RETRY_DELAY >= deadline {
+                break;
+            }
+            cluster.node.sleep(RETRY_DELAY).await;
+        }
+        let (nodes, actor) = split_nodes(cluster, target).await.map_err(|unknown| unavailable.unwrap_or(unknown))?;
+        let base = nodes.name.map_or(calls::ROUTE.to_owned(), |name| format!("{MASTER_CALL_ROUTE}/{}", escaped(&name)));
+        Ok((Connection { cluster, base, framework: None, deadline }, actor.to_owned()))
+    }
+
     async fn call(
         &self,
         operation: &Operation<'_>,
@@ -236,10 +286,17 @@ impl Connection<'_> {
 
     async fn send_once(&self, request: Request, timeout: Duration) -> Result<String, calls::Failure> {
         let cluster = self.cluster;
-        let to = match cluster.is_node {
-            true => cluster.master,
-            false => cluster.require_leader().await.map_err(|failure| calls::Failure::not_handled(503, failure.why))?,
-        };
+        let unavailable = |failure: Failure| calls::Failure::not_handled(503, failure.why);
+        let mut to = if cluster.is_node { cluster.master } else { cluster.require_leader().await.map_err(unavailable)? };
+        if let Some(framework) = self.framework {
+            to = match cluster.scheduler_named(framework).await {
+                Scheduler::Leading(leader) => leader.address,
+                Scheduler::Absent(failure) | Scheduler::Ambiguous(failure) => return Err(unavailable(failure)),
+                Scheduler::Unknown => {
+                    return Err(unavailable(Failure::new(format!("{framework} has no leading scheduler"))));
+                }
+            };
+        }
         match cluster.node.fetch(to, request, timeout).await {
             Ok(response) if response.is_success() => Ok(String::from_utf8_lossy(&response.body).into_owned()),
             Ok(response) if response.status == 307 => Err(calls::Failure::not_handled(503, "the leader has changed")),

@@ -1,19 +1,23 @@
 //! `mesos framework state`: reads and repairs what a framework has stored in the masters' log. It needs no running scheduler.
 
+mod removal;
+
 use std::time::Duration;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use clap::{Args, Subcommand};
 use libprocess::time::{millis, secs};
 use mesos_driver::state::{Entry, Error, StateError, Store, Write};
+use mesos_protocol::internal::schedulers::NAMESPACES_ROUTE;
 use serde::Serialize;
-use serde_json::{json, value::RawValue};
+use serde_json::{Value, json, value::RawValue};
 
 use super::{on, show};
 use crate::{
     failure::Failure,
     output,
-    remote::{Remote, RemoteFlags},
+    remote::{Remote, RemoteFlags, escaped},
+    rest::json_of,
     table::{Table, printable},
 };
 
@@ -22,12 +26,16 @@ const LEASE_TIMEOUT: Duration = secs(15);
 /// A scheduler that cannot load its state holds the lease again and again, each time only briefly.
 const LEASE_INTERVAL: Duration = millis(100);
 const REQUEST_TIMEOUT: Duration = secs(30);
+const FORMAT_KEYS: [&str; 2] = ["format", "mesos/format"];
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum FrameworkCommand {
     /// List, show, export or delete the rows that a framework has stored.
     #[command(subcommand)]
     State(StateCommand),
+    /// Remove a framework for good: take its stack down, kill its tasks, and delete its state.
+    #[command(after_help = "Example:\n  mesos framework remove search --destroy-data")]
+    Remove(removal::RemoveArgs),
 }
 
 #[derive(Subcommand, Debug)]
@@ -92,7 +100,14 @@ enum Stored<'a> {
     Base64(String),
 }
 
-pub(super) fn run(FrameworkCommand::State(command): FrameworkCommand, as_json: bool) -> Result<(), Failure> {
+pub(super) fn run(command: FrameworkCommand, as_json: bool) -> Result<(), Failure> {
+    match command {
+        FrameworkCommand::State(command) => run_on_state(command, as_json),
+        FrameworkCommand::Remove(args) => removal::run(&args, as_json),
+    }
+}
+
+fn run_on_state(command: StateCommand, as_json: bool) -> Result<(), Failure> {
     match command {
         StateCommand::List(rows) => list(&on(&rows.remote, async |cluster| rows.read(cluster).await)?, as_json),
         StateCommand::Export(rows) => {
@@ -105,6 +120,10 @@ pub(super) fn run(FrameworkCommand::State(command): FrameworkCommand, as_json: b
                 _ => export(&entry),
             }
         }
+        StateCommand::Delete { row, .. } if FORMAT_KEYS.contains(&row.key.as_str()) => Err(Failure::new(format!(
+            "without {}, a build would misread the rows; deploy a build that reads this format, or use `mesos framework remove`",
+            row.key
+        ))),
         StateCommand::Delete { row, yes } => {
             let entry = on(&row.remote, async |cluster| row.read(cluster).await)?;
             let shown = printable(&format!("{} of {}", row.key, row.namespace));
@@ -138,6 +157,37 @@ fn export(entry: &Entry) -> Result<(), Failure> {
     output::line(serde_json::to_string(&Exported { key: &entry.key, value }).expect("a line has a JSON form"))
 }
 
+/// A stack's scheduler has its role in its namespace. A member's first request for an unused namespace would claim it.
+async fn namespace_of(cluster: &Remote, name: &str) -> Result<String, Failure> {
+    let Some(response) = cluster.get_optional(&format!("{NAMESPACES_ROUTE}?name={}", escaped(name))).await? else {
+        return Ok(name.to_owned());
+    };
+    let found = json_of(&response)?;
+    let why = match Vec::from_iter(super::list(&found, "namespaces").filter_map(Value::as_str))[..] {
+        [namespace] => return Ok(namespace.to_owned()),
+        [] => format!("nothing is stored under {name} that you may read; `mesos frameworks` lists the frameworks"),
+        ref several => format!("several frameworks are named {name}; use one of {}", several.join(", ")),
+    };
+    Err(Failure::new(printable(&why)))
+}
+
+/// Commits while no scheduler holds the lease.
+async fn commit_when_stopped(cluster: &Remote, store: &Store, name: &str, writes: Vec<Write>) -> Result<(), Failure> {
+    let deadline = cluster.node.clock().now() + LEASE_TIMEOUT;
+    loop {
+        match store.commit(writes.clone()).await {
+            Err(Error::Rejected(StateError::Fenced)) if cluster.node.clock().now() < deadline => {
+                cluster.node.sleep(LEASE_INTERVAL).await;
+            }
+            Err(Error::Rejected(StateError::Fenced)) => {
+                let why = format!("{name} is running, and would not notice the change; stop all its schedulers first");
+                return Err(Failure::new(printable(&why)));
+            }
+            result => return result.map(drop).map_err(failure),
+        }
+    }
+}
+
 fn open(cluster: &Remote, namespace: &str) -> Result<Store, Failure> {
     Ok(Store::new(&cluster.node, &cluster.master_list(), namespace).map_err(failure)?.with_timeout(REQUEST_TIMEOUT))
 }
@@ -148,8 +198,8 @@ fn failure(error: Error) -> Failure {
 
 impl Rows {
     async fn read(&self, cluster: &Remote) -> Result<Vec<Entry>, Failure> {
-        let entries =
-            open(cluster, &self.namespace)?.list(self.prefix.clone().unwrap_or_default()).await.map_err(failure)?;
+        let store = open(cluster, &namespace_of(cluster, &self.namespace).await?)?;
+        let entries = store.list(self.prefix.clone().unwrap_or_default()).await.map_err(failure)?;
         if entries.is_empty() && self.prefix.is_none() {
             let name = printable(&self.namespace);
             return Err(Failure::new(format!("nothing is stored under {name}; `mesos state state` lists the namespaces")));
@@ -161,27 +211,14 @@ impl Rows {
 impl Row {
     async fn read(&self, cluster: &Remote) -> Result<Entry, Failure> {
         let Row { namespace, key, .. } = self;
-        let entry = open(cluster, namespace)?.get(key).await.map_err(failure)?;
+        let entry = open(cluster, &namespace_of(cluster, namespace).await?)?.get(key).await.map_err(failure)?;
         let why = format!("{namespace} has no key {key}; `mesos framework state list {namespace}` lists its keys");
         entry.ok_or_else(|| Failure::new(printable(&why)))
     }
 
     async fn delete(&self, cluster: &Remote, entry: &Entry) -> Result<(), Failure> {
-        let store = open(cluster, &self.namespace)?;
-        let deadline = cluster.node.clock().now() + LEASE_TIMEOUT;
-        loop {
-            match store.commit(vec![Write::delete(&entry.key).if_version(entry.version)]).await {
-                Err(Error::Rejected(StateError::Fenced)) if cluster.node.clock().now() < deadline => {
-                    cluster.node.sleep(LEASE_INTERVAL).await;
-                }
-                Err(Error::Rejected(StateError::Fenced)) => {
-                    return Err(Failure::new(printable(&format!(
-                        "{} is running, and would not notice the change; use its own API, or stop all its schedulers first",
-                        self.namespace
-                    ))));
-                }
-                result => return result.map(drop).map_err(failure),
-            }
-        }
+        let store = open(cluster, &namespace_of(cluster, &self.namespace).await?)?;
+        commit_when_stopped(cluster, &store, &self.namespace, vec![Write::delete(&entry.key).if_version(entry.version)])
+            .await
     }
 }

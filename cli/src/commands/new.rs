@@ -27,8 +27,9 @@ Examples:
 const ACTORS_EXAMPLE: &str = "frameworks/task/examples/ping";
 const KEYED_EXAMPLE: &str = "frameworks/task/keyed/examples/bank";
 const MODULE_EXAMPLE: &str = "protocol/module/examples/site";
-const EXAMPLE: &str = "frameworks/framework/examples/queue.rs";
-const EXAMPLE_TESTS: &str = "tests/simulated/tests/contract/queue.rs";
+const SEARCH_EXAMPLE: &str = "frameworks/framework/examples/search";
+const QUEUE_EXAMPLE: &str = "frameworks/framework/examples/queue.rs";
+const QUEUE_TESTS: &str = "tests/simulated/tests/contract/queue.rs";
 
 const MAX_FRAMEWORK_NAME: usize = 40;
 const MAX_STACK_NAME: usize = 30;
@@ -47,9 +48,15 @@ pub(crate) enum NewCommand {
         #[arg(long)]
         keyed: bool,
     },
-    /// Create a Rust crate with a highly available job queue and its tests, to build your own framework from.
+    /// Create a Rust crate with a highly available scheduler, its typed tasks, their stack file and tests.
     #[command(after_help = EXAMPLES)]
-    Framework(NewArgs),
+    Framework {
+        #[command(flatten)]
+        args: NewArgs,
+        /// Create a queue of shell commands with an HTTP API, instead of a search whose tasks are Rust code.
+        #[arg(long)]
+        queue: bool,
+    },
     /// Create a Rust crate with a hook and an isolator for masters and agents, and their tests.
     #[command(after_help = "Example:\n  mesos new module site && cd site && cargo test")]
     Module(NewArgs),
@@ -78,9 +85,9 @@ pub(super) fn run(command: NewCommand, as_json: bool) -> Result<(), Failure> {
             check_spelling("stack", &args.name, MAX_STACK_NAME)?;
             new_crate(&args, &args.name, if keyed { keyed_files } else { actor_files }, as_json)
         }
-        NewCommand::Framework(args) => {
+        NewCommand::Framework { args, queue } => {
             check_spelling("framework", &args.name, MAX_FRAMEWORK_NAME)?;
-            new_crate(&args, &format!("mesos-{}", args.name), framework_files, as_json)
+            new_crate(&args, &format!("mesos-{}", args.name), if queue { queue_files } else { search_files }, as_json)
         }
         NewCommand::Module(args) => {
             check_spelling("program", &args.name, MAX_FRAMEWORK_NAME)?;
@@ -215,8 +222,34 @@ fn module_files(name: &str, sources: &Sources) -> Result<Files, Failure> {
     Ok(files)
 }
 
-fn framework_files(name: &str, sources: &Sources) -> Result<Files, Failure> {
-    let main = sources.read(EXAMPLE)?.replacen(r#"Descriptor::new("queue""#, &format!(r#"Descriptor::new("{name}""#), 1);
+fn queue_files(name: &str, sources: &Sources) -> Result<Files, Failure> {
+    let mut files = framework_files(name, include_str!("new/framework/queue.md.in"), sources)?;
+    let main = rename_framework(&sources.read(QUEUE_EXAMPLE)?, "queue", name);
+    files.push(("src/main.rs".to_owned(), format!("{main}\n#[cfg(test)]\nmod tests;\n")));
+    files.push(("src/tests.rs".to_owned(), sources.read(QUEUE_TESTS)?));
+    Ok(files)
+}
+
+fn search_files(name: &str, sources: &Sources) -> Result<Files, Failure> {
+    // A program's name may be longer than a stack's.
+    let stack = name[..name.len().min(MAX_STACK_NAME)].trim_end_matches('-');
+    let mut files = framework_files(name, &include_str!("new/framework/search.md.in").replace("{stack}", stack), sources)?;
+    let main = rename_framework(&sources.read(&format!("{SEARCH_EXAMPLE}/main.rs"))?, "search", name)
+        .replace(r#"name = "search."#, &format!(r#"name = "{name}."#))
+        .replace("mesos call search", &format!("mesos call {stack}"));
+    files.push(("src/main.rs".to_owned(), main));
+    files.push(("src/tests.rs".to_owned(), sources.read(&format!("{SEARCH_EXAMPLE}/tests.rs"))?));
+    let stack_file = include_str!("new/framework/stack.yaml.in").replace("{stack}", stack).replace("{name}", name);
+    files.push((format!("{name}.yaml"), stack_file));
+    Ok(files)
+}
+
+fn rename_framework(source: &str, from: &str, to: &str) -> String {
+    source.replacen(&format!(r#"Descriptor::new("{from}""#), &format!(r#"Descriptor::new("{to}""#), 1)
+}
+
+/// The files of a framework's crate, apart from its sources.
+fn framework_files(name: &str, readme: &str, sources: &Sources) -> Result<Files, Failure> {
     if RESERVED.contains(&name) || crate::daemon(&format!("mesos-{name}")).is_some() {
         return Err(reserved("Mesos itself", name));
     }
@@ -227,13 +260,8 @@ fn framework_files(name: &str, sources: &Sources) -> Result<Files, Failure> {
         framework = sources.dependency("frameworks/framework"),
         kit = sources.dependency("tests/kit"),
     );
-    let files = [
-        ("Cargo.toml", manifest),
-        ("README.md", include_str!("new/framework/README.md.in").replace("{name}", name)),
-        (".gitignore", "/target\n".to_owned()),
-        ("src/main.rs", format!("{main}\n#[cfg(test)]\nmod tests;\n")),
-        ("src/tests.rs", sources.read(EXAMPLE_TESTS)?),
-    ];
+    let files =
+        [("Cargo.toml", manifest), ("README.md", readme.replace("{name}", name)), (".gitignore", "/target\n".to_owned())];
     Ok(files.map(|(path, text)| (path.to_owned(), text)).into())
 }
 

@@ -113,7 +113,7 @@ impl<'a> KeyedType<'a> {
     pub(crate) async fn post(&self, suffix: &str, body: String) -> Result<Value, Failure> {
         let path = format!("/operate/keys/{}/{suffix}", escaped(&self.name));
         let request = Request { method: "POST".to_owned(), body: body.into_bytes(), ..Request::get(&path) };
-        self.cluster.ask(self.instance.get(), request).await
+        self.cluster.ask(self.instance.get(), request).await.map_err(explain_old_program)
     }
 }
 
@@ -125,8 +125,21 @@ pub(crate) async fn delete_removed_type(cluster: &Remote, name: &str) -> Result<
     }
     let (instance, _) = find_instance(cluster, &nodes.addresses).await?;
     let path = format!("/operate/keys/{}/delete-type", escaped(type_name));
-    cluster.ask(instance, Request { method: "POST".to_owned(), ..Request::get(&path) }).await?;
+    cluster
+        .ask(instance, Request { method: "POST".to_owned(), ..Request::get(&path) })
+        .await
+        .map_err(explain_old_program)?;
     Ok(())
+}
+
+/// A program of release 0.5.0 answers an action that it lacks with the help of its route.
+fn explain_old_program(failure: Failure) -> Failure {
+    if failure.why.contains("POST /<type>/<delete, retry, drop or drop-all>") {
+        return Failure::new(
+            "the program's libraries lack this action; run `mesos new libraries` in its crate, and deploy it",
+        );
+    }
+    failure
 }
 
 pub(crate) fn parse<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, Failure> {

@@ -10,12 +10,15 @@ use libprocess::{CapacityNotice, Outbox, prelude::*};
 use mesos_protocol::{
     ids::{TaskId, UpdateUuid},
     messages::agent_executor::{ToAgent, ToExecutor},
-    status::TaskStatus,
+    status::{Source, TaskState, TaskStatus},
     task::TaskInfo,
     values::Blob,
 };
 
-use super::{EXECUTOR, Event, Subscription};
+use super::{
+    EXECUTOR, Event, Subscription,
+    blocked::{self, LiveTasks},
+};
 use crate::{
     command::{ACKNOWLEDGE_MAX, RESEND_EVERY},
     entry::Identity,
@@ -44,6 +47,12 @@ pub(crate) enum Message {
     Register,
     Resend,
     Forget(TaskId),
+    /// A killed task should have ended by now.
+    Overdue(TaskId),
+    Probed {
+        task_id: TaskId,
+        is_blocked: bool,
+    },
     GiveUp(Exit),
     AgentCapacity(CapacityNotice),
     ExecutorCapacity(CapacityNotice),
@@ -55,6 +64,7 @@ pub(super) struct DriverActor<M: From<Event> + Debug + Send + 'static> {
     monitor: Option<u64>,
     /// Tasks whose launch the agent may repeat.
     tasks: BTreeSet<TaskId>,
+    live_tasks: LiveTasks,
     awaited: BTreeMap<UpdateUuid, Reply<()>>,
     shutdown_grace_period: Duration,
     executor_exit: Option<Exit>,
@@ -76,6 +86,7 @@ impl<M: From<Event> + Debug + Send + 'static> Actor for DriverActor<M> {
             executor: Outbox::new(QUEUE_MAX, Message::ExecutorCapacity),
             monitor: None,
             tasks: BTreeSet::new(),
+            live_tasks: LiveTasks::default(),
             awaited: BTreeMap::new(),
             shutdown_grace_period: Duration::ZERO,
             executor_exit: None,
@@ -97,15 +108,18 @@ impl<M: From<Event> + Debug + Send + 'static> Actor for DriverActor<M> {
             Message::Agent(sender, message) if self.session.is_agent(&sender) => self.on_agent(message, ctx)?,
             Message::Agent(sender, _) => tracing::warn!(?sender, "ignoring a message that is not from an agent"),
             Message::Disconnected(cause) => self.disconnect(Session::on_disconnected, &cause, ctx),
-            Message::Update(status) => {
-                let status = self.session.stamp(*status, ctx);
-                self.session.update(status, ctx);
+            Message::Update(status) => self.update(*status, None, ctx),
+            Message::AwaitedUpdate(status, reply) => self.update(*status, Some(reply), ctx),
+            Message::Overdue(task_id) if self.live_tasks.contains(&task_id) => {
+                ctx.pipe(blocked::probe(ctx.node()), |is_blocked| Message::Probed { task_id, is_blocked });
             }
-            Message::AwaitedUpdate(status, reply) => {
-                let status = self.session.stamp(*status, ctx);
-                self.awaited.extend(status.uuid.map(|uuid| (uuid, reply)));
-                self.session.update(status, ctx);
+            Message::Probed { task_id, is_blocked: true } if self.live_tasks.contains(&task_id) => {
+                self.give_up_on(task_id, ctx)
             }
+            Message::Probed { task_id, is_blocked: false } => {
+                ctx.after(blocked::PROBE_INTERVAL, ("overdue", &task_id), Message::Overdue(task_id.clone()));
+            }
+            Message::Overdue(_) | Message::Probed { .. } => {}
             Message::Send(data) => drop(self.session.agent.post(ToAgent::Message { data }, ctx)),
             Message::Register if self.monitor.is_none() || self.abandoned.is_some() => {}
             Message::Register if self.session.is_abandoned(ctx) => self.abandon(Exit::failed(ABANDONED), ctx),
@@ -149,6 +163,24 @@ impl<M: From<Event> + Debug + Send + 'static> Actor for DriverActor<M> {
 }
 
 impl<M: From<Event> + Debug + Send + 'static> DriverActor<M> {
+    fn update(&mut self, status: TaskStatus, acknowledged: Option<Reply<()>>, ctx: &mut Context<Self>) {
+        if status.state.is_terminal() {
+            self.live_tasks.remove(&status.task_id);
+        }
+        let status = self.session.stamp(status, ctx);
+        self.awaited.extend(status.uuid.zip(acknowledged));
+        self.session.update(status, ctx);
+    }
+
+    /// A thread can be ended only with its process. The agent then reports the other tasks as failed.
+    fn give_up_on(&mut self, task_id: TaskId, ctx: &mut Context<Self>) {
+        let why = "the executor's thread was blocked after the grace period of a kill, so the executor exits";
+        tracing::error!(task = %task_id, "{why}");
+        self.update(TaskStatus::new(task_id, TaskState::Killed, Source::Executor).message(why), None, ctx);
+        self.executor_exit = Some(Exit::failed(why));
+        self.limit_drain(ctx);
+    }
+
     fn on_agent(&mut self, message: ToExecutor, ctx: &mut Context<Self>) -> Result<(), Exit> {
         let registered = self.session.registered;
         let event = match message {
@@ -174,6 +206,9 @@ impl<M: From<Event> + Debug + Send + 'static> DriverActor<M> {
                 (!tasks.is_empty()).then_some(Event::LaunchGroup(tasks))
             }
             ToExecutor::Kill { task_id, kill_policy } => {
+                if let Some(grace) = self.live_tasks.on_kill(&task_id, kill_policy, ctx.clock().now()) {
+                    ctx.after(grace, ("overdue", &task_id), Message::Overdue(task_id.clone()));
+                }
                 self.tasks.contains(&task_id).then_some(Event::Kill { task_id, kill_policy })
             }
             ToExecutor::Acknowledged { task_id, uuid } => {
@@ -208,7 +243,12 @@ impl<M: From<Event> + Debug + Send + 'static> DriverActor<M> {
 
     /// Returns whether the task is new.
     fn add_task(&mut self, task: &TaskInfo) -> bool {
-        self.tasks.insert(task.task_id.clone()) && self.session.unacknowledged_tasks.insert(task.task_id.clone())
+        let is_new =
+            self.tasks.insert(task.task_id.clone()) && self.session.unacknowledged_tasks.insert(task.task_id.clone());
+        if is_new {
+            self.live_tasks.insert(task);
+        }
+        is_new
     }
 
     fn disconnect(

@@ -6,6 +6,7 @@ mod leader;
 pub mod names;
 mod operations;
 pub mod replies;
+mod schedulers;
 mod stuck;
 mod task_nodes;
 
@@ -33,7 +34,10 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use self::replies::{Agents, Neighbours, Task, TaskPage};
-pub use self::{findings::ActorFindings, labels::Names, leader::FAILOVER_TIMEOUT, stuck::StuckActor, task_nodes::TaskNode};
+pub use self::{
+    findings::ActorFindings, labels::Names, leader::FAILOVER_TIMEOUT, schedulers::Scheduler, stuck::StuckActor,
+    task_nodes::TaskNode,
+};
 use crate::{failure::Failure, identity::Identity};
 
 /// Timeout for a node's reply.
@@ -338,7 +342,12 @@ impl Remote {
             return self.nodes_around(self.master, &["/inspect/cluster"], Vec::new()).await;
         }
         if let Some(name) = &self.only_tasks {
-            return Ok(self.task_nodes_named(name).await?.iter().map(|node| node.address).collect());
+            let scheduler = self.inspectable_scheduler(name).await;
+            let of_tasks = match self.task_nodes_named(name).await {
+                Err(_) if scheduler.is_some() => Vec::new(),
+                nodes => nodes?,
+            };
+            return Ok(scheduler.into_iter().chain(of_tasks.iter().map(|node| node.address)).collect());
         }
         let daemons = self.daemons().await;
         let leader = *self.leader();

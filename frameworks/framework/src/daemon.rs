@@ -1,5 +1,7 @@
 //! Runs a framework as a daemon, on top of `mesos-daemon`. Only [`main`] is a stable interface.
 
+mod stack;
+
 use std::{ffi::OsString, process::ExitCode};
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
@@ -39,6 +41,7 @@ pub fn main<F: Framework>() -> ExitCode {
 /// Like [`main`], with this command line. Its first word is the program's name.
 pub fn main_with<F: Framework>(line: Vec<OsString>) -> ExitCode {
     let Descriptor { name, about, port, .. } = F::DESCRIPTOR;
+    let port = if stack::of_this_task().is_some() { stack::port() } else { port };
     let command = command(name, about, port, |command| CommonFlags::augment_args(LibraryFlags::<F>::augment_args(command)));
     let rules = Rules { daemon_at: |_| Some(Daemon::Framework(F::DESCRIPTOR.name)), unsupported: |_| Vec::new() };
     let parsed = config::load(mesos_driver::same_dashes(command), rules, line).and_then(|(matches, loaded)| {
@@ -78,10 +81,18 @@ fn run<F: Framework>(
         let program = Program::of_this_process(name).map_err(|error| format!("cannot read this program's file: {error}"))?;
         framework.settings.program = Some(program);
     }
+    let stack_scheduler = stack::of_this_task();
+    if let Some(scheduler) = &stack_scheduler {
+        stack::apply(scheduler, &mut framework.settings);
+    }
+    let own_name = format!("{}:{}", framework.settings.role, framework.settings.name(&F::DESCRIPTOR));
     let mut daemon = daemon.clone();
     daemon.enrol_task()?;
     let node = daemon.start_node(&routes(&F::DESCRIPTOR), loaded.values(), TlsFlags::apply)?;
     let top = blocking::wait(framework.start(&node, &daemon.master)).map_err(describe)?;
+    if stack_scheduler.is_some() {
+        node.spawn_future(stack::report_ready(node.clone(), own_name));
+    }
     announce(common.json, name, &node).map_err(|error| format!("cannot write to stdout: {error}"))?;
     run_until_stopped(name, &node, &top)
 }

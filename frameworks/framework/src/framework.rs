@@ -41,7 +41,9 @@ pub trait Framework: Sized + Send + 'static {
     /// Handles a request for one of the [routes](Descriptor::routes). The response is sent after the commit.
     ///
     /// An error undoes nothing, so validate the request before changing the state.
-    fn on_request(&mut self, call: &Call<'_>, step: &mut Step) -> Result<Response, ApiError>;
+    fn on_request(&mut self, call: &Call<'_>, _step: &mut Step) -> Result<Response, ApiError> {
+        Err(call.no_route())
+    }
 
     /// Describes the task for resources that match a [demand](Step::want). The library adds the resources and the id.
     ///

@@ -4,9 +4,15 @@
 
 mod handle;
 
-use std::{any::Any, collections::BTreeSet, mem::take, time::Duration};
+use std::{any::Any, collections::BTreeSet, fmt, mem::take, time::Duration};
 
-use libprocess::{Node, Relation, http::Response, internal::within, time::mins};
+use libprocess::{
+    Node, Relation,
+    http::Response,
+    internal::{Variant, VariantNames, within},
+    time::mins,
+};
+use mesos_access::{internal::SecurityInternal, security::Security};
 use mesos_driver::{
     Flags,
     access::Approver,
@@ -68,6 +74,9 @@ pub async fn start<F: Framework>(
     // Authorisation needs the user of workloads that name none.
     settings.user = settings.user.or_else(mesos_driver::current_user);
     mesos_driver::join(node, Flags { user: settings.user.clone(), ..Flags::of_master(masters) }).await?;
+    if let Some(role) = &settings.owning_role {
+        Security::of(node).belong_to(role.clone());
+    }
     ui::serve(node, &descriptor);
     let namespace = settings.namespace.as_deref().unwrap_or(settings.name(&descriptor));
     let mut election = Election::new(descriptor.name, namespace)
@@ -80,8 +89,7 @@ pub async fn start<F: Framework>(
     election.start::<Host<F>, _>(node, (settings, config)).await
 }
 
-/// A message to the host. Mailboxes, traces and handler times show its variants.
-#[derive(Debug)]
+/// A message to the host.
 #[non_exhaustive]
 #[allow(missing_docs, reason = "only the library sends it")]
 pub enum Message {
@@ -101,6 +109,26 @@ pub enum Message {
     Upload,
     Uploaded(Result<Files, UploadError<Exit>>),
     Wake,
+}
+
+/// Mailboxes and traces show the framework's own messages without a wrapper.
+impl fmt::Debug for Message {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Message::Call(message) => message.fmt(f),
+            Message::Event(event) => event.fmt(f),
+            Message::Http(call) => write!(f, "Http({call:?})"),
+            Message::Resumed(call, ..) => write!(f, "Resumed({call:?})"),
+            Message::Fetched(key, result) => write!(f, "Fetched({key:?}, {result:?})"),
+            Message::Listed(result) => write!(f, "Listed({result:?})"),
+            Message::Agents(result) => write!(f, "Agents({result:?})"),
+            Message::Apply(callback) => write!(f, "Apply({callback:?})"),
+            Message::Uploaded(result) => write!(f, "Uploaded({result:?})"),
+            Message::AdmitTasks => f.write_str("AdmitTasks"),
+            Message::Upload => f.write_str("Upload"),
+            Message::Wake => f.write_str("Wake"),
+        }
+    }
 }
 
 impl From<Event> for Message {
@@ -245,6 +273,14 @@ impl<F: Framework> Actor for Host<F> {
         state["roles"] = json!(self.subscription.roles());
         state["suppressed"] = self.subscription.is_suppressed().into();
         Inspection(state)
+    }
+
+    fn __wrapped_variant(message: &Message, names: &VariantNames) -> Option<Variant> {
+        match message {
+            Message::Call(change) => change.variant(names),
+            Message::Event(event) => Some(names.of(event)),
+            _ => None,
+        }
     }
 }
 

@@ -52,6 +52,9 @@ pub struct Settings {
     /// The build that runs the typed tasks, if there are any.
     #[arg(skip)]
     pub(crate) program: Option<Program>,
+    /// Set for a scheduler with a member's rights. The members of this role administer it.
+    #[arg(skip)]
+    pub(crate) owning_role: Option<Role>,
 }
 
 fn parse_lease_ttl(text: &str) -> Result<Duration, String> {

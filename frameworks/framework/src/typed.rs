@@ -49,7 +49,6 @@
 //! #     fn load(_: &(), stored: &Snapshot, _: &mut Step) -> Result<Self, LoadError> {
 //! #         Ok(Squares { results: Table::load(stored, "result/")? })
 //! #     }
-//! #     fn on_request(&mut self, call: &Call<'_>, _: &mut Step) -> Result<Response, ApiError> { Err(call.no_route()) }
 //!     fn task_types() -> TaskTypes<Self> {
 //!         TaskTypes::new().with::<Square>(Squares::on_result)
 //!     }

@@ -234,6 +234,8 @@ pub struct ServiceView {
     pub actors: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keyed: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub scheduler: bool,
     pub wanted: u32,
     pub ready: u32,
     /// The instances that have the stack's revision and the current members.

@@ -283,6 +283,9 @@ impl Spec {
             "stateful": service.stateful, "volume": service.volume, "max_unavailable": self.holds_up_drains(),
             "placement": placement, "actors": service.actors, "framework": service.framework,
         });
+        if service.scheduler {
+            members["scheduler"] = true.into();
+        }
         if self.security.is_some() {
             members["security"] = true.into();
         }

@@ -103,6 +103,9 @@ pub(crate) struct Service {
     pub(crate) keyed: bool,
     /// Whether the program is a Mesos framework, which enrols as the principal task/ROLE/STACK.
     pub(crate) framework: bool,
+    /// Whether the program is a Mesos framework with the stack's name, and a member's rights for its role and Unix user.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) scheduler: bool,
     /// Host ports. Clients use the first.
     pub(crate) ports: Vec<Port>,
     /// Environment variables.
@@ -174,6 +177,7 @@ impl Default for Service {
             actors: false,
             keyed: false,
             framework: false,
+            scheduler: false,
             ports: Vec::new(),
             env: BTreeMap::new(),
             files: BTreeMap::new(),

@@ -5,6 +5,7 @@ mod named;
 use std::{collections::BTreeSet, fmt::Debug, net::SocketAddr, sync::Arc, time::Duration};
 
 use libprocess::{
+    Role, http,
     internal::{NodeInternal, tasks::Candidate},
     prelude::*,
 };
@@ -14,16 +15,22 @@ use mesos_node::{
     link::{self, JOIN_TIMEOUT, Link, Stage},
     until,
 };
-use mesos_protocol::internal::task_nodes::{ACTOR, Refusal, Request, Response, ToMaster, split_name};
+use mesos_protocol::internal::{
+    schedulers::{self, Location},
+    task_nodes::{ACTOR, Refusal, Request, Response, ToMaster, split_name},
+};
 use parking_lot::Mutex;
 
 pub use self::named::Named;
+use self::named::Target;
 
 /// How long a client uses the addresses of a name before it asks again.
 pub(crate) const CACHE_TIME: Duration = millis(500);
 
 /// Longer than an election of the masters.
 const FIRST_LOOKUP_TIMEOUT: Duration = secs(10);
+/// Longer than the failover of a scheduler that has crashed.
+const SCHEDULER_TIMEOUT: Duration = secs(20);
 const RETRY_DELAY: Duration = millis(100);
 
 /// Why a call has failed.
@@ -57,6 +64,8 @@ struct Masters {
     leader: Mutex<Option<SocketAddr>>,
     /// The groups that the leader has named, whose nodes this client accepts.
     groups: Mutex<BTreeSet<String>>,
+    /// The principals of the schedulers that the leader has named.
+    schedulers: Mutex<BTreeSet<String>>,
 }
 
 impl Client {
@@ -90,12 +99,16 @@ impl Client {
     /// A client on a node that the masters accept, and that has no other purpose.
     pub(crate) fn through_masters(node: &Node, masters: &str) -> Result<Client, Error> {
         let detector = Detector::new(masters).map_err(|error| Error::NotDelivered(error.to_string()))?;
-        let masters = Arc::new(Masters { detector, leader: Mutex::default(), groups: Mutex::default() });
+        let masters =
+            Arc::new(Masters { detector, leader: Mutex::default(), groups: Mutex::default(), schedulers: Mutex::default() });
         let known = masters.clone();
         node.trust_tasks();
         // Another team's task or client could take the port of a copy that has ended.
         node.filter_peers(move |candidate| match candidate {
             Candidate::Task { claims, .. } if known.groups.lock().contains(&claims.group) => Ok(()),
+            Candidate::Enrolled { role: Role::Framework, principal, .. } if known.schedulers.lock().contains(principal) => {
+                Ok(())
+            }
             _ => Err("it is not a node of a group that this client has looked up".to_owned()),
         });
         Ok(Client { node: node.clone(), masters: Some(masters) })
@@ -114,10 +127,29 @@ impl Client {
         let Some((nodes, actor)) = split_name(name) else {
             return Err(Error::NotDelivered(format!("{name:?} is not a stable name; write it like ping.node/counter")));
         };
-        let deadline = self.now() + FIRST_LOOKUP_TIMEOUT;
+        let addresses = self.first_lookup(FIRST_LOOKUP_TIMEOUT, || self.look_up(nodes, FIRST_LOOKUP_TIMEOUT / 2)).await?;
+        Ok(Named::new(self.clone(), Target::Tasks(nodes.into()), actor, addresses))
+    }
+
+    /// The leading scheduler of the framework `name`, which must serve `M` with `mesos_framework::Handle::serve`. Requests have
+    /// the rights of this client's login, and follow a failover.
+    ///
+    /// # Errors
+    /// No framework that this client may reach has the name, or the client has a task's identity.
+    pub async fn scheduler<M: Wire + Debug>(&self, name: &str) -> Result<Named<M>, Error> {
+        let Location { actor, address, .. } =
+            self.first_lookup(SCHEDULER_TIMEOUT, || self.locate_scheduler(name, FIRST_LOOKUP_TIMEOUT / 2)).await?;
+        Ok(Named::new(self.clone(), Target::Scheduler(name.into()), &actor, vec![address]))
+    }
+
+    async fn first_lookup<T, F>(&self, timeout: Duration, look_up: impl Fn() -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Refusal>>,
+    {
+        let deadline = self.now() + timeout;
         loop {
-            match self.look_up(nodes, FIRST_LOOKUP_TIMEOUT / 2).await {
-                Ok(addresses) => return Ok(Named::new(self.clone(), nodes, actor, addresses)),
+            match look_up().await {
+                Ok(found) => return Ok(found),
                 Err(Refusal::Unavailable(_)) if self.now() < deadline => self.node.sleep(RETRY_DELAY).await,
                 Err(refusal) => return Err(Error::NotDelivered(refusal.to_string())),
             }
@@ -126,6 +158,18 @@ impl Client {
 
     fn now(&self) -> Duration {
         self.node.clock().now()
+    }
+
+    async fn locate_scheduler(&self, name: &str, timeout: Duration) -> Result<Location, Refusal> {
+        let Some(masters) = &self.masters else {
+            return Err(Refusal::Denied(
+                "a task's identity reaches only its own framework's scheduler; connect with a login or a join token"
+                    .to_owned(),
+            ));
+        };
+        let location = masters.locate(&self.node, name, timeout).await?;
+        masters.schedulers.lock().extend(location.principal.clone());
+        Ok(location)
     }
 
     async fn look_up(&self, name: &str, timeout: Duration) -> Result<Vec<SocketAddr>, Refusal> {
@@ -145,16 +189,32 @@ impl Client {
 }
 
 impl Masters {
+    async fn find_leader(&self, node: &Node, timeout: Duration) -> Result<SocketAddr, Refusal> {
+        if let Some(leader) = *self.leader.lock() {
+            return Ok(leader);
+        }
+        let found = until(node.sleep(timeout), self.detector.find(node)).await;
+        let found = found.ok_or_else(|| Refusal::no_reply(AskError::TimedOut))?;
+        found.map_err(|error| Refusal::Unavailable(error.to_string()))
+    }
+
+    async fn locate(&self, node: &Node, name: &str, timeout: Duration) -> Result<Location, Refusal> {
+        let leader = self.find_leader(node, timeout).await?;
+        let mut request = http::Request::get(schedulers::ROUTE);
+        request.query.insert("name".to_owned(), name.to_owned());
+        let response = node.fetch(leader, request, timeout).await;
+        *self.leader.lock() = response.as_ref().is_ok_and(|response| response.is_success()).then_some(leader);
+        let response = response.map_err(Refusal::no_reply)?;
+        let text = String::from_utf8_lossy(&response.body).trim().to_owned();
+        match response.status {
+            200 => serde_json::from_str(&text).map_err(|_| Refusal::no_reply(AskError::NotUnderstood)),
+            400..500 => Err(Refusal::Denied(text)),
+            _ => Err(Refusal::Unavailable(text)),
+        }
+    }
+
     async fn ask(&self, node: &Node, name: &str, timeout: Duration) -> Result<Response, Refusal> {
-        let known = *self.leader.lock();
-        let leader = match known {
-            Some(leader) => leader,
-            None => {
-                let found = until(node.sleep(timeout), self.detector.find(node)).await;
-                let found = found.ok_or_else(|| Refusal::no_reply(AskError::TimedOut))?;
-                found.map_err(|error| Refusal::Unavailable(error.to_string()))?
-            }
-        };
+        let leader = self.find_leader(node, timeout).await?;
         let server = node.pid(&Address::new(ACTOR, leader));
         let response = server.ask(|reply| ToMaster::Lookup(name.to_owned(), reply), timeout).await;
         *self.leader.lock() = response.is_ok().then_some(leader);

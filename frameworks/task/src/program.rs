@@ -9,8 +9,11 @@ use libprocess::{
     os::{blocking, signals},
     prelude::*,
 };
-use mesos_node::link::{self, JOIN_TIMEOUT, Link, Stage};
-use mesos_protocol::{internal::task_nodes::READY_FILE, units::parse_duration};
+use mesos_node::{
+    link::{self, JOIN_TIMEOUT, Link, Stage},
+    ready::{self, sandbox},
+};
+use mesos_protocol::units::parse_duration;
 
 use crate::{call_port, client::CACHE_TIME, load, reactor};
 
@@ -18,9 +21,6 @@ const DEFAULT_LOG_FILTER: &str = "info,libprocess=warn,actix_server=warn";
 
 /// After leaving, a node keeps serving for this long, until its clients and peers have noticed.
 const LINGER: Duration = CACHE_TIME.saturating_mul(3);
-
-/// Shows the readiness check that the process is not frozen.
-const TOUCH_INTERVAL: Duration = secs(4);
 
 /// Outside a task, and after a supervisor has given up.
 const DEFAULT_DRAIN_TIME: Duration = secs(5);
@@ -102,12 +102,6 @@ pub async fn node() -> Result<Node, Exit> {
     Ok(node)
 }
 
-/// On an agent of 0.4.0, or without ACLs, a pod's container that has another user than its executor reaches its sandbox only as
-/// its working directory.
-fn sandbox() -> PathBuf {
-    env::var_os("MESOS_SANDBOX").map(PathBuf::from).filter(|path| path.is_dir()).unwrap_or_default()
-}
-
 /// Marks the node as ready, and serves until it shuts down or the process gets SIGTERM, SIGINT or SIGHUP.
 ///
 /// After a signal the node leaves its group, and its actors handle their queued messages before they stop. A second signal stops
@@ -145,28 +139,18 @@ async fn mark_ready(node: &Node) -> Result<(), Exit> {
     // An update stops an old copy once this one is ready, so clients must be able to find this one first. If no leader
     // confirms that, no update proceeds either.
     let _ = link.confirmed(JOIN_TIMEOUT).await;
+    ready::report(node).await?;
     let sandbox = sandbox();
-    let file = sandbox.join(READY_FILE);
-    touch(file.clone())
-        .await
-        .map_err(|error| Exit::failed(format!("cannot create {READY_FILE} in the sandbox: {error}")))?;
     let running = node.clone();
     node.spawn_future(async move {
         loop {
-            running.sleep(TOUCH_INTERVAL).await;
-            if let Err(error) = touch(file.clone()).await {
-                tracing::warn!(%error, "cannot update {READY_FILE}, so this copy will count as not ready");
-            }
+            running.sleep(ready::TOUCH_INTERVAL).await;
             if let Err(error) = load::answer(&running, &sandbox).await {
                 tracing::warn!(%error, "cannot write the actors' load to the sandbox, so the service will not scale");
             }
         }
     });
     Ok(())
-}
-
-async fn touch(file: PathBuf) -> std::io::Result<()> {
-    blocking::run(move || std::fs::write(file, "")).await
 }
 
 pub(crate) async fn stop(node: &Node, drain_time: Duration) {

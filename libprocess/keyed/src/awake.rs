@@ -30,6 +30,10 @@ pub(crate) struct Awake {
     pub(crate) discards_replies: AtomicBool,
     /// Its last write was refused for a reason that passes by itself, or with a larger volume.
     pub(crate) is_pushed_back: AtomicBool,
+    /// It could not read its events for lack of memory.
+    pub(crate) lacks_memory: AtomicBool,
+    /// For that reason, it has exited without handling any message.
+    pub(crate) was_crowded_out: AtomicBool,
     /// The calls that it has refused with `Full` after such a write, and whose callers are yet to be told.
     pub(crate) refusals: AtomicU32,
 }
@@ -44,6 +48,8 @@ impl Awake {
             last_item: Mutex::default(),
             discards_replies: AtomicBool::new(false),
             is_pushed_back: AtomicBool::new(false),
+            lacks_memory: AtomicBool::new(false),
+            was_crowded_out: AtomicBool::new(false),
             refusals: AtomicU32::new(0),
         })
     }
@@ -76,6 +82,7 @@ impl Awake {
     /// What the caller gets for the actor's reply.
     pub(crate) fn vet<T>(&self, result: Result<T, AskError>) -> Result<T, AskError> {
         match result {
+            Err(_) if self.was_crowded_out.load(Relaxed) => Err(AskError::Full),
             _ if self.discards_replies.load(Relaxed) => Err(AskError::HandlerFailed),
             Err(AskError::Full) if self.refusals.fetch_update(Relaxed, Relaxed, |count| count.checked_sub(1)).is_ok() => {
                 result

@@ -271,6 +271,7 @@ impl Storage {
                 budget.note_shortage(actor_name(&keyed.public_name, &self.key), now);
             }
             if now >= began + MEMORY_TIMEOUT {
+                self.awake.lacks_memory.store(true, Relaxed);
                 return Err(StoreError::NoMemory.into());
             }
             // While small keys fit, those that do not must not keep calls from starting them.

@@ -38,7 +38,7 @@ use crate::{
     formats::Format,
     keyed::KeyedType,
     needs::Needs,
-    protocol::{GetUsage, Location, POLL_INTERVAL, Parking, ROUTE_LIFETIME, Report, Rewrite, ToHost, Usage},
+    protocol::{GetUsage, Location, POLL_INTERVAL, Parking, ROUTE_LIFETIME, RecentFailures, Report, Rewrite, ToHost, Usage},
     state::State,
 };
 
@@ -54,6 +54,7 @@ pub(crate) enum Message {
     GetUsage(Reply<Usage>),
     Rewrite(Rewrite),
     Parking(Parking),
+    RecentFailures(RecentFailures),
     /// The instances have had the time to park a key that blocks a thread here.
     Parked,
     Announced(std::net::SocketAddr, Result<(), AskError>),
@@ -140,6 +141,7 @@ impl Actor for Host {
         ctx.port(|_, GetUsage(reply)| Message::GetUsage(reply));
         ctx.port(|_, request| Message::Rewrite(request));
         ctx.port(|_, request| Message::Parking(request));
+        ctx.port(|_, failures| Message::RecentFailures(failures));
         ctx.port(|_, request| Message::Request(request));
         ctx.join_group(host.peers.group.clone()).await?;
         ctx.join_shutdown(Phase::StopAccepting, Message::Stop);
@@ -164,6 +166,7 @@ impl Actor for Host {
                 reply.send((self.instance, self.rewrite(partition, index, may_start)));
             }
             Message::Parking(request) => self.serve_parking(request),
+            Message::RecentFailures(failures) => self.inherit(failures, ctx),
             Message::Parked => self.on_parked(ctx.clock().now()),
             Message::UsageReported(address, result) => self.peers.on_usage(&address, result, ctx.clock().now()),
             Message::Reported(address, result) => self.peers.on_report(address, result, ctx.clock().now()),

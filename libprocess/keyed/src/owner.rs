@@ -72,7 +72,7 @@ use crate::{
     budget::{Limit, SMALL_BYTES},
     errors::ReadError,
     keyed::KeyedType,
-    protocol::{Congested, Deliver, DeliverExtended, Envelope, Scan, Ship, ToExporter, partition_of},
+    protocol::{Congested, Deliver, DeliverExtended, Envelope, Failure, Scan, Ship, ToExporter, partition_of},
     state::{
         State,
         mail::Incoming,
@@ -105,6 +105,8 @@ pub(crate) struct Tenure {
     pub(crate) backlog: Mutex<Backlog>,
     /// When a write was last refused for lack of space, and how many bytes were free.
     pub(crate) last_refusal: Mutex<Option<(Duration, u64)>>,
+    /// The keys' last failures: those of the previous owner until this one starts, and its own once it has stopped.
+    pub(crate) failures: Mutex<Vec<(Arc<str>, Failure)>>,
 }
 
 impl Tenure {
@@ -268,6 +270,7 @@ impl Actor for Owner {
         ctx.port(|_, scan| Message::Scan(scan));
         hosted::hide_spans(ctx);
         ctx.every(TICK_INTERVAL, "tick", || Message::Tick);
+        let failures = Failures::inherit(std::mem::take(&mut tenure.failures.lock()));
         let mut owner = Owner {
             _counted: tenure.keyed.budget.owners.charge(1),
             outbox: Outbox::new(&tenure),
@@ -280,7 +283,7 @@ impl Actor for Owner {
             unanswered: 0,
             rounds: Rounds::default(),
             unsent: Unsent::new(),
-            failures: Failures::default(),
+            failures,
             reminders: Reminders::default(),
             inbox: Inbox::default(),
             is_loading: false,
@@ -320,6 +323,7 @@ impl Actor for Owner {
             activation.abort(ctx);
         }
         self.rounds.abandon();
+        *self.tenure.failures.lock() = self.failures.take_all();
         for answer in self.unsent.drain(..) {
             answer.send();
         }

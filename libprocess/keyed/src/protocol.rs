@@ -147,6 +147,25 @@ pub(crate) enum Parking {
     Unpark(Arc<str>),
 }
 
+/// From a partition's leader to its successor. Releases before 0.6.0 lack this protocol.
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.keyed.recent_failures", version = 1)]
+pub(crate) struct RecentFailures {
+    pub(crate) partition: u32,
+    /// By key, oldest first.
+    pub(crate) failures: Vec<(Arc<str>, Failure)>,
+}
+
+/// Why a key's actor has last failed.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Failure {
+    pub(crate) reason: String,
+    /// Since the Unix epoch.
+    pub(crate) time: Duration,
+    /// In a row. 0 if a handler has failed.
+    pub(crate) failed_starts: u32,
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct KeyRange {
     pub(crate) prefix: String,

@@ -18,6 +18,7 @@ use libprocess::{
         NodeInternal,
         conditions::{Condition, Kind},
     },
+    os::files::Entry,
     prelude::*,
 };
 
@@ -35,6 +36,11 @@ const CHECK_INTERVAL: Duration = secs(15);
 /// A partition that no backup has read for this long is closed.
 const CLOSE_AFTER: Duration = mins(1);
 const TOMBSTONE_EXTENSION: &str = "deleted";
+/// The content of a type's tombstone once its directory is gone. A directory that exists then was written by a rollback to a
+/// release that knows no tombstones, and is kept.
+const FINISHED: &[u8] = b"finished";
+/// Of an empty file that names a removed type whose data other instances have. So the loss of their volumes is noticed.
+const NOTE_EXTENSION: &str = "elsewhere";
 
 /// The file that marks a directory as deleted. Deleting the directory itself is not atomic.
 pub(crate) fn tombstone(directory: &Path) -> PathBuf {
@@ -45,6 +51,7 @@ pub(crate) fn tombstone(directory: &Path) -> PathBuf {
 pub(crate) enum Message {
     Request(ToKeeper),
     Check,
+    Surveyed(Survey),
 }
 
 pub(crate) struct Keeper {
@@ -102,7 +109,17 @@ impl Actor for Keeper {
                 reply.send(self.record_deletion(&name, &caller).await.map_err(|error| error.to_string()));
                 self.check(now).await;
             }
-            Message::Check => self.check(now).await,
+            Message::Check => {
+                self.check(now).await;
+                let site = self.site.clone();
+                ctx.pipe_named("survey", async move { Survey::take(&site).await }, Message::Surveyed);
+            }
+            Message::Surveyed(survey) => {
+                self.report_losses(&survey);
+                if let Err(error) = self.update_notes(&survey).await {
+                    tracing::warn!("cannot note which keyed types are removed: {error}; will retry");
+                }
+            }
         }
         Ok(())
     }
@@ -113,12 +130,16 @@ impl Keeper {
         self.site.types().iter().map(|keyed| keyed.name.to_string()).collect()
     }
 
+    async fn entries(&self) -> io::Result<Vec<Entry>> {
+        match self.site.node.disk().list(&self.directory).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            entries => entries,
+        }
+    }
+
     /// The names of the directories that could be those of removed types.
     async fn unused_directories(&self) -> io::Result<Vec<String>> {
-        let entries = match self.site.node.disk().list(&self.directory).await {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            entries => entries?,
-        };
+        let entries = self.entries().await?;
         let started = self.started();
         let names = entries.into_iter().filter(|entry| entry.is_dir).map(|entry| entry.name);
         Ok(names.filter(|name| check_name(name).is_ok() && !started.contains(name)).collect())
@@ -129,7 +150,7 @@ impl Keeper {
         let mut removed = BTreeMap::new();
         for name in self.unused_directories().await? {
             let directory = self.directory.join(&name);
-            if disk.exists(&tombstone(&directory)).await? {
+            if self.is_being_deleted(&name).await? {
                 continue;
             }
             let kept = match Manifest::read(&*disk, &directory).await {
@@ -139,6 +160,9 @@ impl Keeper {
                 Ok(_) => continue,
             };
             removed.insert(name, kept);
+        }
+        for name in self.notes().await?.into_iter().filter(|name| !self.is_settled(name)) {
+            removed.entry(name).or_insert(Kept::Elsewhere);
         }
         let instance = self.site.config.lock().instance;
         Ok(Listing { instance, started: self.started(), removed })
@@ -150,7 +174,8 @@ impl Keeper {
             tracing::warn!("cannot delete the data of a removed keyed type: {error}; will retry");
         }
         // The hosts report a failing disk.
-        let Ok(listing) = self.list().await else { return };
+        let Ok(mut listing) = self.list().await else { return };
+        listing.removed.retain(|_, kept| !matches!(kept, Kept::Elsewhere));
         // This has no kind of its own, because masters and clients of release 0.5.0 reject a report with an unknown kind.
         let condition = listing.removed.keys().next().map(|name| {
             let all = Vec::from_iter(listing.removed.keys().map(String::as_str)).join(", ");
@@ -170,13 +195,59 @@ impl Keeper {
 
     async fn finish_deletions(&self) -> io::Result<()> {
         let disk = self.site.node.disk();
-        for name in self.unused_directories().await? {
-            let directory = self.directory.join(name);
-            if disk.exists(&tombstone(&directory)).await? {
+        let deleted = self.site.deleted_types.lock().clone();
+        for name in deleted {
+            if self.is_being_deleted(&name).await? {
+                let directory = self.directory.join(name);
                 disk.remove(&directory).await?;
+                disk.write_atomic(&tombstone(&directory), FINISHED.to_vec()).await?;
             }
         }
         Ok(())
+    }
+
+    async fn is_being_deleted(&self, name: &str) -> io::Result<bool> {
+        match self.site.node.disk().read(&tombstone(&self.directory.join(name))).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            content => Ok(content? != FINISHED),
+        }
+    }
+
+    /// Whether the type runs again, or was deleted.
+    fn is_settled(&self, name: &str) -> bool {
+        self.started().contains(name) || self.site.deleted_types.lock().contains(name)
+    }
+
+    async fn notes(&self) -> io::Result<BTreeSet<String>> {
+        let entries = self.entries().await?;
+        let notes = entries.iter().filter_map(|entry| entry.name.strip_suffix(NOTE_EXTENSION)?.strip_suffix('.'));
+        Ok(notes.map(str::to_owned).collect())
+    }
+
+    async fn update_notes(&self, survey: &Survey) -> io::Result<()> {
+        let disk = self.site.node.disk();
+        let path = |name: &str| self.directory.join(name).with_extension(NOTE_EXTENSION);
+        let noted = self.notes().await?;
+        for name in noted.iter().filter(|name| self.is_settled(name)) {
+            disk.remove(&path(name)).await?;
+        }
+        for name in survey.removed_names() {
+            if check_name(name).is_ok() && !noted.contains(name) && !self.is_settled(name) {
+                disk.write_atomic(&path(name), Vec::new()).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn report_losses(&self, survey: &Survey) {
+        let condition = survey.lost_name().map(|name| {
+            let message = format!(
+                "no volume has the data of the removed keyed type {name} any more, so backups fail; scale up again or restore a \
+                 backup, or give it up with `mesos keys delete-type`"
+            );
+            Condition::new(Kind::StorageLow, message)
+        });
+        self.site.node.conditions().set("keyed.keeper losses", condition);
     }
 
     /// The tombstone stays, because the other types remember which of this one's stored messages they have had.

@@ -18,7 +18,10 @@ use std::{fmt, future::Future, sync::Arc};
 use libprocess_wire::Pid;
 use serde::{Deserialize, Serialize};
 
-use crate::Context;
+use crate::{
+    Context,
+    runtime::observers::preview::{Variant, VariantNames},
+};
 
 /// State that handles one message at a time, and is addressed by a [`Pid`].
 ///
@@ -133,6 +136,13 @@ pub trait Actor: Sized + Send + 'static {
     /// Returns the state that `/inspect/state` shows.
     fn inspect(&self) -> Inspection {
         Inspection::opaque()
+    }
+
+    /// The variant to record for a message that only wraps one of another type.
+    #[doc(hidden)]
+    #[inline]
+    fn __wrapped_variant(_message: &Self::Message, _names: &VariantNames) -> Option<Variant> {
+        None
     }
 }
 

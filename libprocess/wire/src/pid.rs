@@ -280,6 +280,9 @@ impl<M: 'static> AnyRoute for Erased<M> {
     fn runtime(&self) -> &dyn Runtime {
         self.0.runtime()
     }
+    fn runs_now(&self) -> bool {
+        self.0.runs_now()
+    }
     fn into_any(self: Arc<Self>) -> Arc<dyn Any + std::marker::Send + Sync> {
         self.0.clone().into_any()
     }

@@ -13,6 +13,7 @@ use libprocess::identity::LoginError;
 use libprocess::{Node, Role, Sender, internal::NodeInternal};
 use mesos_access::passwords::{Logins, PASSWORD_MAX, Refusal, Verdict};
 use mesos_access::{Approver, Caller, messages};
+use mesos_protocol::internal::schedulers::StackScheduler;
 use ring::rand::{SecureRandom, SystemRandom};
 
 use super::users::PasswordHash;
@@ -110,6 +111,9 @@ impl Passwords {
         password: &str,
         source: IpAddr,
     ) -> BoxFuture<'static, Verdict> {
+        if sender.principal().and_then(StackScheduler::of_principal).is_some() {
+            return ready(Err(Refusal::Unavailable("a member's scheduler takes no passwords".to_owned()))).boxed();
+        }
         let approver = Approver::on(node).for_caller(&Caller::of_sender(sender, sender.principal()));
         let source = match sender.address {
             Some(address) if sender.role != Role::Agent && !approver.serves_all_roles() => address.ip(),

@@ -82,6 +82,10 @@ impl Users {
         self.edits
     }
 
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.records.keys().map(String::as_str)
+    }
+
     pub(crate) fn get(&self, name: &str) -> Option<&User> {
         Some(&self.records.get(name)?.user)
     }

@@ -1,9 +1,10 @@
 //! Who may use a namespace. A framework's state tells it what to run, so writing it is as good as launching tasks.
 
 use libprocess::{Node, Role, Sender};
-use mesos_access::Caller;
+use mesos_access::{Caller, internal::ApproverInternal};
 use mesos_http::acl::{Action, Approver};
 use mesos_http::security::Security;
+use mesos_protocol::internal::schedulers::StackScheduler;
 use mesos_protocol::messages::state::{Request, StateError};
 
 use super::owners::Client;
@@ -19,12 +20,13 @@ pub(super) fn namespace(request: &Request) -> Option<&str> {
     }
 }
 
-/// Applies `--authenticate_frameworks`, the policy and the ACLs.
+/// Applies `--authenticate_frameworks`, the policy and the ACLs. `owner` is set if a stack's scheduler owns the namespace.
 pub(super) fn check(
     node: &Node,
     sender: &Sender,
     proof: Option<&str>,
     namespace: &str,
+    owner: Option<&StackScheduler>,
     request: &Request,
 ) -> Result<Client, StateError> {
     let security = Security::of(node);
@@ -34,10 +36,29 @@ pub(super) fn check(
         }
         let approver = Approver::on(node).for_caller(&Caller::of_sender(sender, principal.as_deref()));
         approver.check(Action::AccessFrameworkState, namespace).map_err(|denied| denied.to_string())?;
-        if let Request::Commit { writes, .. } = request {
-            tracing::debug!(target: "audit", principal, namespace, writes = writes.len(), "framework state commit");
+        if let Some(scheduler) = principal.as_deref().and_then(StackScheduler::of_principal)
+            && scheduler.namespace() != namespace
+        {
+            return Err(format!("this stack's scheduler has the namespace {:?}; remove --namespace", scheduler.namespace()));
         }
-        Ok(client(sender, &approver))
+        match request {
+            // A scheduler writes under its lease.
+            Request::Commit { writes, token: None, .. } if sender.role == Role::Operator => {
+                let first = writes.first().map(|write| &write.key);
+                tracing::info!(target: "audit", principal, namespace, writes = writes.len(), ?first, "a request to edit framework state");
+            }
+            Request::Commit { writes, .. } => {
+                tracing::debug!(target: "audit", principal, namespace, writes = writes.len(), "framework state commit");
+            }
+            _ => {}
+        }
+        let could_run = |owner| approver.check_scheduler(owner).is_ok();
+        Ok(match client(sender, &approver) {
+            Client::Member(name) | Client::Owner(name) if sender.role == Role::Operator && owner.is_some_and(could_run) => {
+                Client::Teammate(name)
+            }
+            client => client,
+        })
     });
     checked.map_err(StateError::Invalid)
 }

@@ -17,6 +17,8 @@ pub(super) enum Client {
     Member(String),
     /// Another principal that is kept to its own namespaces.
     Owner(String),
+    /// A user on an operator's node who could run the stack whose scheduler owns the namespace.
+    Teammate(String),
     /// An administrator or key holder on an operator's node.
     Operator,
     /// A key holder on another node.
@@ -42,6 +44,8 @@ pub(super) fn decide(
     let is_empty = || state.store.bytes_of(namespace).is_none() && !has_uncommitted();
     let decision = match (client, state.identities.owners.get(namespace)) {
         _ if belongs_to_masters(namespace) => for_masters_records(client, namespace, request),
+        (Client::Teammate(_), _) if only_reads_or_deletes(request) => Ok(None),
+        (Client::Teammate(_), _) => Err(format!("only its stack's scheduler may write to the namespace {namespace:?}")),
         (Client::Member(name) | Client::Owner(name), Some(owner)) if name != owner => Err(format!(
             "the namespace {namespace:?} belongs to another principal than {name}; use another namespace or its owner's \
              token, or run `mesos cluster disown`"
@@ -59,7 +63,7 @@ pub(crate) fn belongs_to_masters(namespace: &str) -> bool {
 
 /// Only the leader writes these records. Operators may read and delete them.
 fn for_masters_records(client: &Client, namespace: &str, request: &Request) -> Decision {
-    if matches!(client, Client::Operator) && !puts(request) && !matches!(request, Request::Acquire { .. }) {
+    if matches!(client, Client::Operator) && only_reads_or_deletes(request) {
         return Ok(None);
     }
     Err(format!("the namespace {namespace:?} holds the masters' own records; use another namespace"))
@@ -119,7 +123,7 @@ fn for_others(
         if owner.is_none() && is_empty() {
             return Ok(Some(Prerequisite::Access(Entry::Namespace { name: namespace.to_owned(), member: None })));
         }
-        if matches!(client, Client::Operator) && !puts(request) && !matches!(request, Request::Acquire { .. }) {
+        if matches!(client, Client::Operator) && only_reads_or_deletes(request) {
             return Ok(None);
         }
         return Err(format!(
@@ -138,6 +142,10 @@ fn claim(state: &Replicated, name: &str, namespace: &str) -> Result<Edit, String
     state.identities.check(&claim).map(|()| claim)
 }
 
-fn puts(request: &Request) -> bool {
-    matches!(request, Request::Commit { writes, .. } if writes.iter().any(|write| write.value.is_some()))
+fn only_reads_or_deletes(request: &Request) -> bool {
+    match request {
+        Request::Commit { writes, .. } => writes.iter().all(|write| write.value.is_none()),
+        Request::Acquire { .. } => false,
+        _ => true,
+    }
 }

@@ -61,6 +61,10 @@ impl Identities {
         self.check(&Edit::Revoke { principal: name.to_owned(), time: 0 })
     }
 
+    pub(crate) fn has_spare_revocations(&self) -> bool {
+        self.revoked.len() < MAX_REVOKED / 2
+    }
+
     /// A login may be dated just after the previous revocation, so this one is later than that.
     pub(crate) fn revoke_user(&mut self, name: &str, time: u64) {
         let revoked = self.revoked.entry(name.to_owned()).or_default();

@@ -8,6 +8,7 @@ use mesos_protocol::agent::AgentInfo;
 use mesos_protocol::executor::ExecutorInfo;
 use mesos_protocol::framework::FrameworkInfo;
 use mesos_protocol::ids::FrameworkId;
+use mesos_protocol::internal::schedulers::StackScheduler;
 use mesos_protocol::resources::{ReservationKind, Resource};
 use mesos_protocol::roles::Role;
 use mesos_protocol::task::{Task, TaskInfo};
@@ -63,6 +64,26 @@ impl Master {
             return approver.check(Action::RegisterFrameworks, "*");
         }
         framework.roles.iter().try_for_each(|role| approver.check(Action::RegisterFrameworks, role.as_str()))
+    }
+
+    /// A member's scheduler has its stack's name, and not that of a framework which acts for all roles.
+    pub(super) fn check_stack_scheduler(&self, framework: &FrameworkInfo) -> Result<(), String> {
+        let Some(StackScheduler { stack, .. }) = framework.principal.as_deref().and_then(StackScheduler::of_principal)
+        else {
+            return Ok(());
+        };
+        if framework.name != stack {
+            return Err(format!("the scheduler of the stack {stack} must have that name; remove --framework_name"));
+        }
+        // A framework that has subscribed earlier keeps its name, so that it can still fail over.
+        let is_known = framework.id.as_ref().is_some_and(|id| self.state.frameworks.get(id).is_some());
+        let is_shared = |other: &FrameworkInfo| {
+            other.name == stack && other.principal != framework.principal && self.approver_for(other).serves_all_roles()
+        };
+        if !is_known && self.state.frameworks.values().any(|other| is_shared(&other.info)) {
+            return Err(format!("another framework is named {stack}; give the stack another name"));
+        }
+        Ok(())
     }
 
     pub(super) fn authorize_launch(

@@ -18,7 +18,7 @@ use super::{Leader, Message};
 use crate::allocator::Query;
 use crate::operator::calls::{self, Action};
 use crate::operator::endpoints::{ENDPOINTS, Endpoint};
-use crate::operator::{Refusal, reads, trusted};
+use crate::operator::{Refusal, reads, schedulers, trusted};
 use crate::registrar::policy::Edit;
 
 /// Maximum number of requests that wait for the registry, an agent or the allocator.
@@ -150,6 +150,7 @@ impl Leader {
             "maintenance/schedule" => mesos_http::reply(Encoding::Json, &reads::schedule(&policy)),
             "maintenance/status" => mesos_http::reply(Encoding::Json, &reads::maintenance_status(state, &approver)),
             "trusted-frameworks" => Response::json(&trusted::frameworks(node, state, &request)),
+            "scheduler" => schedulers::locate(node, state, &request).unwrap_or_else(|refusal| refusal),
             "why" => match reads::question(&request, state, &approver) {
                 Ok(question) => {
                     return self.requests.query(approver, reply, move |allocator, now, caller| {

@@ -25,6 +25,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint("roles", &["GET"], "roles with their weights, quota and resources"),
     endpoint("why", &["GET"], "?framework=&role=&resources=: explains why offers are missing"),
     endpoint("trusted-frameworks", &["GET"], "the frameworks that commands may use, with their addresses"),
+    endpoint("scheduler", &["GET"], "?name=: the node and the actor of a framework's leading scheduler"),
     endpoint("quota", &["GET", "POST", "DELETE"], "lists quotas; POST sets one, and DELETE /quota/ROLE removes it"),
     endpoint("weights", &["GET", "PUT"], "lists role weights; PUT [{\"role\", \"weight\"}] sets them"),
     endpoint("reserve", &["POST"], "POST slaveId=&resources=: reserves resources"),

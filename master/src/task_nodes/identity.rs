@@ -9,6 +9,7 @@ use mesos_protocol::{
     ids::TaskId,
     internal::{
         labels::{FrameworkLabel, TaskLabel, group},
+        schedulers::{self, StackScheduler},
         task_nodes::{Origin, scheduler_group},
     },
     roles::Role,
@@ -37,7 +38,18 @@ pub(super) struct Identity {
     pub(super) hostname: String,
     pub(super) scheduler: Option<SocketAddr>,
     /// The principal under which the task may run a framework.
-    pub(super) own_principal: Option<String>,
+    pub(super) own_principal: Option<OwnPrincipal>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum OwnPrincipal {
+    /// An administrator decides its rights.
+    Group(String),
+    Member {
+        scheduler: StackScheduler,
+        /// The task names no Unix user. Its author may have no right to that of its framework.
+        inherits_user: bool,
+    },
 }
 
 impl Identity {
@@ -59,16 +71,26 @@ impl Identity {
             scheduler: framework.address.as_ref().map(|address| address.node),
             own_principal: None,
         };
-        let from_labels = |role: &Role, labels: &Labels, name: &str| {
+        let from_labels = |role: &Role, labels: &Labels, name: &str, user: Option<&String>| {
             let service = labels.get(TaskLabel::Group.key())?;
             let mut identity = identity(role, group_of(service), name);
             identity.prefix = service.to_owned();
             identity.names.extend([group_of(service), service, origin.executor_id.as_str()].map(str::to_owned));
             let reached = group::reached(labels).take(group::MAX_REACHED);
             identity.claims.reaches.extend(reached.map(|other| group_id(framework, role, group_of(other))));
-            if labels.get(TaskLabel::RunsFramework.key()) == Some("true") && !is_restricted(framework) {
-                identity.own_principal = Some(format!("task/{role}/{}", group_of(service)));
-            }
+            identity.own_principal = match labels.get(TaskLabel::RunsFramework.key()) {
+                _ if is_restricted(framework) => None,
+                Some("true") => Some(OwnPrincipal::Group(format!("task/{role}/{}", group_of(service)))),
+                Some(schedulers::MEMBER) => Some(OwnPrincipal::Member {
+                    scheduler: StackScheduler {
+                        role: role.clone(),
+                        stack: group_of(service).to_owned(),
+                        user: user.unwrap_or(&framework.info.user).clone(),
+                    },
+                    inherits_user: user.is_none(),
+                }),
+                _ => None,
+            };
             Some(identity)
         };
 
@@ -78,7 +100,8 @@ impl Identity {
                 Some(role) => role,
                 None => role_of_tasks(origin, framework)?,
             };
-            if let Some(identity) = from_labels(role, &executor.labels, origin.executor_id.as_str()) {
+            let user = executor.command.as_ref().and_then(|command| command.user.as_ref());
+            if let Some(identity) = from_labels(role, &executor.labels, origin.executor_id.as_str(), user) {
                 return Some(identity);
             }
             // A label cannot have a space, so no task can join this group.
@@ -91,7 +114,7 @@ impl Identity {
         if task.state.is_terminal() || task.agent_id != origin.agent_id {
             return None;
         }
-        from_labels(role_of(&task.resources, &framework.info)?, &task.labels, &task.name)
+        from_labels(role_of(&task.resources, &framework.info)?, &task.labels, &task.name, task.user.as_ref())
     }
 
     /// Adds the name that a node has within its container. In the group `shop`, `0.web` adds `shop.0` and `shop.0.web`.

@@ -9,7 +9,8 @@ use mesos_protocol::{
     roles::Role,
 };
 
-use super::identity::Identity;
+use super::identity::{Identity, OwnPrincipal};
+use crate::{access::stack_schedulers, replicated::Replica};
 
 /// The task uses its token at once.
 const TOKEN_LIFETIME: Duration = mins(5);
@@ -40,11 +41,23 @@ pub(super) fn principals(node: &Node, identity: &Identity) -> Option<BTreeSet<St
 }
 
 /// A join token for the framework that a task runs.
-pub(super) fn token(node: &Node, identity: &Identity) -> Result<Token, String> {
-    let Some(principal) = &identity.own_principal else {
-        return Err(format!("this task may not run a framework; give it the label {}=true", TaskLabel::RunsFramework.key()));
-    };
+pub(super) async fn token(node: &Node, replica: &Replica, identity: &Identity) -> Result<Token, String> {
     let security = Security::of(node);
+    let principal = &match &identity.own_principal {
+        None => {
+            let label = TaskLabel::RunsFramework.key();
+            return Err(format!("this task may not run a framework; give it the label {label}=true"));
+        }
+        Some(OwnPrincipal::Group(principal)) => principal.clone(),
+        Some(OwnPrincipal::Member { scheduler, .. }) if !security.policy().enforced => scheduler.to_string(),
+        Some(OwnPrincipal::Member { inherits_user: true, .. }) => {
+            return Err("a member's scheduler must name its Unix user; set `user` in its stack file".to_owned());
+        }
+        Some(OwnPrincipal::Member { scheduler, .. }) => {
+            stack_schedulers::add_user(node, replica, scheduler).await?;
+            scheduler.to_string()
+        }
+    };
     let policy = security.policy();
     if policy.enforced && !policy.users.contains_key(principal) {
         return Err(format!(

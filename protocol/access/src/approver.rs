@@ -11,7 +11,10 @@ use libprocess::{
     Node,
     http::{Request, Response},
 };
-use mesos_protocol::{internal::labels::TaskLabel, roles::Role};
+use mesos_protocol::{
+    internal::{labels::TaskLabel, schedulers::StackScheduler},
+    roles::Role,
+};
 
 use crate::{
     Caller, Workload,
@@ -195,6 +198,16 @@ impl Approver {
         self.master_acls.as_deref().filter(|_| applies)
     }
 
+    /// On a member's scheduler, the right to administer the node is that to run a framework in its role.
+    fn on_this_node<'a>(&'a self, query: Query<'a>) -> Query<'a> {
+        match self.security.as_ref().and_then(|security| security.owning_role.get()) {
+            Some(role) if query.action == Action::Administer => {
+                Query::new(Action::RegisterFrameworks, None, Object::One(role.as_str()))
+            }
+            _ => query,
+        }
+    }
+
     fn policy_allows(&self, query: Query<'_>) -> bool {
         match (&self.grants, &self.principal) {
             (Grants::Unrestricted, _) => true,
@@ -204,6 +217,7 @@ impl Approver {
     }
 
     fn objection(&self, query: Query<'_>) -> Option<Objection> {
+        let query = self.on_this_node(query);
         let denies = |acls: &Acls| !acls.allows(self.principal.as_deref(), query.action, query.object);
         if !self.policy_allows(query) {
             Some(Objection::Policy)
@@ -217,6 +231,7 @@ impl Approver {
     }
 
     fn decide(&self, query: Query<'_>) -> Result<(), Denied> {
+        let query = self.on_this_node(query);
         let (key, object) = (query.action.key(), || query.object_text());
         let acls = match self.objection(query) {
             None => return Ok(()),
@@ -329,6 +344,12 @@ impl Approver {
             None => self.check_all(Action::RegisterFrameworks)?,
         }
         self.check_run_as(workload)
+    }
+
+    /// Checks that the caller could run this scheduler, and so gains nothing from its state or its principal.
+    pub(crate) fn check_scheduler(&self, scheduler: &StackScheduler) -> Result<(), Denied> {
+        self.check(Action::RegisterFrameworks, scheduler.role.as_str())?;
+        self.check_in(Action::RunTasks, Some(&scheduler.role), &scheduler.user)
     }
 
     /// For a framework's API: checks the keys of the labels that a caller wants on its tasks.

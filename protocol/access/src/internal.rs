@@ -8,6 +8,8 @@ use libprocess::{
     wire::expose_methods,
 };
 
+use mesos_protocol::internal::schedulers::StackScheduler;
+
 use crate::{
     Caller,
     approver::{Approver, Denied},
@@ -49,6 +51,7 @@ pub fn check_password_is_current(request: &Request, user: Option<&User>) -> Resu
 expose_methods! {
     pub trait ApproverInternal for Approver {
         fn of_member(name: &str) -> Self;
+        fn check_scheduler(&self, scheduler: &StackScheduler) -> Result<(), Denied>;
         fn limited_user(&self) -> Option<&str>;
         fn check_labels<'a>(&self, keys: impl Iterator<Item = &'a str>) -> Result<(), Denied>;
     }
@@ -60,6 +63,7 @@ expose_methods! {
     pub trait SecurityInternal for Security {
         fn wait_for_policy(&self);
         fn require_users(&self);
+        fn belong_to(&self, role: mesos_protocol::roles::Role);
         fn requires_users(&self) -> bool;
         fn lacks_own_credentials(&self, caller: &Caller) -> bool;
     }

@@ -9,8 +9,8 @@ mod routes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use futures_util::FutureExt;
 use libprocess::http::{
@@ -70,6 +70,8 @@ pub struct Security {
     pub(crate) trusted_routes: RwLock<BTreeSet<String>>,
     pub(crate) waits_for_policy: AtomicBool,
     pub(crate) requires_users: AtomicBool,
+    /// Set on a scheduler that has a member's rights. The members of this role administer the node.
+    pub(crate) owning_role: OnceLock<mesos_protocol::roles::Role>,
 }
 
 impl Security {
@@ -106,6 +108,11 @@ impl Security {
     /// Whether [`require_users`](Self::require_users) was called.
     pub(crate) fn requires_users(&self) -> bool {
         self.requires_users.load(Ordering::Relaxed)
+    }
+
+    /// Declares that this node is a scheduler with the rights of a member of `role`.
+    pub(crate) fn belong_to(&self, role: mesos_protocol::roles::Role) {
+        self.owning_role.get_or_init(|| role);
     }
 
     /// Without users, every caller is unrestricted. A login must not gain that because its user was lost.

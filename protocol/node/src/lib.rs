@@ -11,6 +11,7 @@ pub mod identity;
 mod keeper;
 pub mod link;
 pub mod login;
+pub mod ready;
 pub mod results;
 pub mod values;
 

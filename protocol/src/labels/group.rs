@@ -3,7 +3,7 @@
 //! They belong to the container's executor, so all its tasks are in one group. A command executor has its task's labels.
 
 use super::TaskLabel;
-use crate::values::Labels;
+use crate::{messages::schedulers::MEMBER, values::Labels};
 
 /// The most bytes in the name of a group, or of a node within its container.
 pub const MAX_NAME_BYTES: usize = 200;
@@ -55,8 +55,8 @@ pub fn check(labels: &Labels) -> Result<(), String> {
     if let Some(key) = KEYS.iter().find(|key| labels.iter().filter(|label| label.key == **key).count() > 1) {
         return Err(format!("{key} is set more than once; keep one value"));
     }
-    if !matches!(labels.get(TaskLabel::RunsFramework.key()), None | Some("true" | "false")) {
-        return Err(format!("{} must be true or false", TaskLabel::RunsFramework.key()));
+    if !matches!(labels.get(TaskLabel::RunsFramework.key()), None | Some("true" | "false" | MEMBER)) {
+        return Err(format!("{} must be true, false or {MEMBER}", TaskLabel::RunsFramework.key()));
     }
     if reached(&labels).count() > MAX_REACHED {
         return Err(format!("a task can reach at most {MAX_REACHED} other groups"));

@@ -77,6 +77,8 @@ enum Suite {
     Actors,
     /// Keyed actors on three nodes, beside Restate if restate-server is on PATH.
     Keyed,
+    /// A framework's typed tasks, beside Dask if the python3 on PATH has it.
+    Framework,
     /// Batch jobs of short tasks, and ordinary tasks in few slots.
     Batch,
     /// Stacks of services on emulated agents, and Singularity beside the original server.
@@ -109,7 +111,7 @@ enum Suite {
 
 fn main() -> ExitCode {
     mesos_memory::settle();
-    if let Some(status) = suites::run_hook_if_started() {
+    if let Some(status) = suites::run_hook_if_started().or_else(suites::run_framework_if_started) {
         return status;
     }
     let arguments = Arguments::parse();

@@ -7,6 +7,7 @@ mod containers;
 mod durable;
 mod erlang;
 mod events;
+mod framework;
 mod ha;
 pub(crate) mod headline;
 mod http;
@@ -16,6 +17,7 @@ mod machine;
 mod network;
 mod nomad;
 mod platform;
+mod python;
 mod remote;
 mod resources;
 mod runtime;
@@ -29,6 +31,7 @@ mod tasks;
 mod ui;
 mod v1;
 
+pub(crate) use framework::program::run_if_started as run_framework_if_started;
 pub(crate) use scale::hook::run_if_started as run_hook_if_started;
 
 use std::collections::BTreeMap;
@@ -90,6 +93,7 @@ pub(crate) fn run(suite: Suite, quick: bool, only: &str) -> Result<Vec<Figure>, 
         Suite::Tasks => return tasks::figures(quick, only).map_err(|error| error.to_string()),
         Suite::Actors => return actors::figures(quick, only).map_err(|error| error.to_string()),
         Suite::Keyed => return keyed::figures(quick, only).map(chosen).map_err(|error| error.to_string()),
+        Suite::Framework => return framework::figures(quick).map(chosen).map_err(|error| error.to_string()),
         Suite::Batch => return batch::figures(quick, only).map_err(|error| error.to_string()),
         Suite::Platform => return platform::figures(quick, only).map_err(|error| error.to_string()),
         Suite::Spark => return spark::figures(quick, only).map_err(|error| error.to_string()),

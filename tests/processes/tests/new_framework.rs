@@ -40,7 +40,7 @@ fn cargo(directory: &Path, words: &[&str]) -> String {
 #[test]
 fn crate_has_the_tested_sources() {
     let testbed = Testbed::default();
-    let ended = new_framework(&testbed, &["render-2"]);
+    let ended = new_framework(&testbed, &["render-2", "--queue"]);
     assert_eq!(ended.status, 0, "{}", ended.stderr);
     let generated = |path: &str| fs::read_to_string(testbed.path("crates/render-2").join(path)).unwrap();
     let main = generated("src/main.rs");
@@ -52,6 +52,18 @@ fn crate_has_the_tested_sources() {
     assert!(lock.contains("checksum = "), "{lock}");
     assert!(lock.lines().filter(|line| line.starts_with("checksum = ")).all(|line| tested.contains(line)), "{lock}");
     assert!(generated("README.md").contains("mesos start render-2"));
+}
+
+#[test]
+fn default_crate_is_the_search_of_its_guide() {
+    let testbed = Testbed::default();
+    assert_eq!(new_framework(&testbed, &["tune"]).status, 0);
+    let generated = |path: &str| fs::read_to_string(testbed.path("crates/tune").join(path)).unwrap();
+    let example = read("frameworks/framework/examples/search/main.rs");
+    assert!(generated("src/main.rs").contains(r#"#[wire(name = "tune.request""#));
+    assert_eq!(generated("src/main.rs").replace("tune", "search"), example);
+    assert_eq!(generated("src/tests.rs"), read("frameworks/framework/examples/search/tests.rs"));
+    assert!(read("docs/typed-tasks.md").contains(example.split("\n#[cfg(test)]").next().unwrap()));
 }
 
 #[test]

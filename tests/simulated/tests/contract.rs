@@ -6,8 +6,11 @@ mod bugs;
 #[path = "../../../frameworks/framework/examples/queue.rs"]
 mod example;
 mod myriad;
-// `mesos new framework` copies this module and the example into a new crate.
+// `mesos new framework --queue` copies this module and the example into a new crate.
 mod queue;
+#[allow(dead_code, reason = "the example's main")]
+#[path = "../../../frameworks/framework/examples/search/main.rs"]
+mod search;
 
 use libprocess::{Exit, Node, Pid, http::Request};
 use mesos_batch::Batch;

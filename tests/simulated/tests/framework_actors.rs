@@ -66,6 +66,7 @@ impl Actor for Eager {
     type Message = Result<(), Exit>;
 
     async fn start(handle: Handle<Counter>, ctx: &mut Context<Self>) -> Result<Eager, Exit> {
+        assert!(handle.apply(|counter, _| counter.0 += 100).await.unwrap_err().to_string().contains("ctx.pipe"));
         ctx.pipe(async move { handle.apply(|counter, _| counter.0 += 1).await }, |result| result);
         ctx.node().sleep(secs(1)).await;
         Ok(Eager)
@@ -129,6 +130,13 @@ fn leader_that_cannot_start_gives_way() {
 
         let counter = nodes[1].pid::<Add>(&libprocess::Address::new("counter", nodes[1].address()));
         counter.tell(Add(7)).unwrap();
-        assert_eq!(nodes[1].mailbox("counter").unwrap().last().unwrap().text, "Call(Add(7))");
+        assert_eq!(nodes[1].mailbox("counter").unwrap().last().unwrap().text, "Add(7)");
+        for _ in 0..1000 {
+            counter.send(Add(1)).await.unwrap();
+            sim.clock().advance(millis(1)).await;
+        }
+        let mailbox = libprocess::http::Request::get("/inspect/mailbox/counter");
+        let mailbox = sim.test_node().fetch(nodes[1].address(), mailbox, secs(1)).await.unwrap().body;
+        assert!(String::from_utf8_lossy(&mailbox).contains(r#""message":"Add""#), "{}", mailbox.escape_ascii());
     });
 }

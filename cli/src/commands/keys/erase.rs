@@ -45,7 +45,8 @@ pub(super) async fn run(cluster: &Remote, keyed: &KeyedType<'_>, args: &EraseArg
     }
     let actor = format!("{}/{}", args.key.of.name, shown(&key));
     output::line(format!(
-        "erased {actor} from all replicas; backups, logs and other keys' copies of its messages are not erased"
+        "erased {actor} from all replicas; backups, logs, volumes that no instance uses, and other keys' copies of its \
+         messages are not erased"
     ))
 }
 

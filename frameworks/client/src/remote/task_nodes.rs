@@ -38,6 +38,17 @@ impl Remote {
         Ok(nodes)
     }
 
+    /// The nodes in the executor of the active task with this id.
+    pub async fn nodes_of_task(&self, task_id: &str) -> Result<Vec<TaskNode>, Failure> {
+        let tasks = self.tasks(&[("task_id", task_id)]).await?;
+        let Some(task) = tasks.iter().find(|task| !task.is_over()) else { return Ok(Vec::new()) };
+        // A command task's executor has the task's id.
+        let executor_id = if task.executor_id.is_empty() { &task.id } else { &task.executor_id };
+        let [agent, framework, executor] = [&task.agent_id, &task.framework_id, executor_id].map(|id| escaped(id));
+        let path = format!("{MASTER_ROUTE}?agent_id={agent}&framework_id={framework}&executor_id={executor}");
+        Ok(self.get_optional(&path).await?.map(|response| self.remember(&response.body)).unwrap_or_default())
+    }
+
     /// Empty if the master does not lead, is stuck, or is of an older release.
     pub(super) async fn all_task_nodes(&self, master: SocketAddr) -> Vec<TaskNode> {
         let response = self.node.fetch(master, Request::get(MASTER_ROUTE), AGENTS_WITHIN).await;

@@ -217,6 +217,7 @@ impl AppPort<'_> {
             admits_other_roles: !self.flag("EXCLUSIVE", true)?,
             member_group: self.member_group(config),
             stripped_prefix: stripped_prefix.map(|prefix| word(PROXYPASS, &format!("/{prefix}"), "/._~-@")).transpose()?,
+            serves_calls: definitions(self.app)[self.index]["name"] == "call",
             sticky: self.flag("STICKY", false)?,
             hsts: self.flag("USE_HSTS", false)?,
             servers: items(&self.app["tasks"]).iter().filter_map(|task| self.server(task, config, warn)).collect_set(),

@@ -178,6 +178,10 @@ impl Service {
             lines.push(format!("  {action} unless network_allowed"));
         }
         lines.extend(part("BACKEND_HTTP_OPTIONS", HTTP_OPTIONS));
+        // A call must end with its client. Other servers may have clients that half-close, and still await the response.
+        if self.is_http && self.serves_calls {
+            lines.push("  option abortonclose".to_owned());
+        }
         // Before authentication, so that no password is sent in plain text.
         lines.extend(part(
             "BACKEND_REDIRECT_HTTP_TO_HTTPS",

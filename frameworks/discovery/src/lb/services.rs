@@ -36,6 +36,8 @@ pub(super) struct Service {
     /// The group of the role whose members can change the app.
     pub(super) member_group: Option<String>,
     pub(super) is_http: bool,
+    /// The port of JSON calls to actors.
+    pub(super) serves_calls: bool,
     pub(super) balance: String,
     /// Removed from the path of requests. It has no trailing slash.
     pub(super) stripped_prefix: Option<String>,

@@ -4,16 +4,32 @@ use std::{
     any::{Any, type_name},
     fmt::{self, Debug},
     marker::PhantomData,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
-use libprocess::prelude::*;
+use libprocess::{
+    internal::{Variant, VariantNames, calls},
+    prelude::*,
+};
+use mesos_access::{Approver, security::Security};
 
 use super::{Host, Message};
 use crate::{Framework, Origin, Step, messages::Refusal};
 
+/// What [`ActorInfo::current`](libprocess::ActorInfo::current) says of an actor in its `start`.
+const STARTING: &str = "(starting)";
+
 /// A callback that waits in the host's mailbox. It hides the framework's type, so that all hosts have one type of message.
 pub trait Change: Debug + Send {
     fn run(self: Box<Self>, framework: &mut dyn Any, step: &mut Step);
+
+    /// What traces and handler times show for the user's message, if there is one.
+    fn variant(&self, _names: &VariantNames) -> Option<Variant> {
+        None
+    }
 }
 
 struct Call<F, M> {
@@ -34,6 +50,10 @@ impl<F: 'static, M: Wire + Debug> Change for Call<F, M> {
             Ok(origin) => (self.callback)(downcast(framework), &origin, self.message, step),
             Err(why) => tracing::info!(target: "audit", protocol = M::NAME, why = why.to_string(), "denied"),
         }
+    }
+
+    fn variant(&self, names: &VariantNames) -> Option<Variant> {
+        Some(names.of(&self.message))
     }
 }
 
@@ -63,18 +83,25 @@ fn downcast<F: 'static>(framework: &mut dyn Any) -> &mut F {
 }
 
 /// Lets a framework's own actors run callbacks on its state. It is valid for one leader.
-pub struct Handle<F>(Pid<Message>, PhantomData<fn(F)>);
+pub struct Handle<F> {
+    host: Pid<Message>,
+    node: Node,
+    /// The host has been seen past its start.
+    has_started: Arc<AtomicBool>,
+    framework: PhantomData<fn(F)>,
+}
 
 impl<F> Clone for Handle<F> {
     fn clone(&self) -> Self {
-        Handle(self.0.clone(), PhantomData)
+        let Handle { host, node, has_started, framework } = self;
+        Handle { host: host.clone(), node: node.clone(), has_started: has_started.clone(), framework: *framework }
     }
 }
 
 impl<F: Framework> Handle<F> {
     /// A handle to this leader. Call it in [`Framework::start_actors`].
     pub fn new(ctx: &Context<Host<F>>) -> Handle<F> {
-        Handle(ctx.me(), PhantomData)
+        Handle { host: ctx.me(), node: ctx.node(), has_started: Arc::default(), framework: PhantomData }
     }
 
     /// Accepts messages of type `M` at the leading actor, and runs `callback` for each. Call it in [`Framework::start_actors`].
@@ -90,18 +117,57 @@ impl<F: Framework> Handle<F> {
         })
     }
 
-    /// Runs a callback, and returns its result after the commit.
-    ///
-    /// The framework waits for its actors to start, so do not await this in an actor's `start`. Give it to `ctx.pipe` there.
+    /// Like [`serve`](Self::serve), and also takes `M` as JSON, as `mesos call` sends it. Call it for at most one type.
     ///
     /// # Errors
-    /// The leader has stepped down.
+    /// `M` has no variant with one `Reply`, or a part of it cannot be described.
+    pub fn serve_with_json<M: Wire + Debug>(
+        ctx: &mut Context<Host<F>>,
+        callback: fn(&mut F, &Origin, M, &mut Step),
+    ) -> Result<Pid<M>, Exit> {
+        let node = ctx.node();
+        calls::add_wrapped(&node, F::DESCRIPTOR.name, ctx.me(), move |node, request, message| {
+            // The route's gate has applied the same rule as `Origin::admit`.
+            let admitted = Ok(Origin { pid: None, executor: None, approver: Approver::of(node, request) });
+            Message::Call(Box::new(Call { message, admitted, callback }))
+        })?;
+        if F::DESCRIPTOR.authorises_requests {
+            Security::of(&node).trust_handler(calls::ROUTE);
+        }
+        Ok(Handle::serve(ctx, callback))
+    }
+
+    /// Runs a callback, and returns its result after the commit.
+    ///
+    /// # Errors
+    /// The leader has stepped down. Or an actor awaits this in its `start`, while the leader waits for its actors to start.
     pub async fn apply<T: Send + 'static>(
         &self,
         callback: impl FnOnce(&mut F, &mut Step) -> T + Send + 'static,
     ) -> Result<T, Exit> {
+        if self.would_deadlock() {
+            return Err(Exit::failed(
+                "Handle::apply cannot be awaited in the start of a framework's actor, because the framework waits for that \
+                 start; pass the data in the actor's arguments, or give the call to ctx.pipe",
+            ));
+        }
         let (reply, result) = Reply::pair();
-        self.0.send(Message::Apply(Box::new(Closure { callback, reply, framework: PhantomData::<fn(F)> }))).await?;
+        self.host.send(Message::Apply(Box::new(Closure { callback, reply, framework: PhantomData::<fn(F)> }))).await?;
         result.await.map_err(Exit::failed)
+    }
+
+    /// Whether both the host and the calling actor are in their `start`. A future that an actor has piped does not count.
+    fn would_deadlock(&self) -> bool {
+        if self.has_started.load(Ordering::Relaxed) {
+            return false;
+        }
+        let mut starting = self.node.list_actors();
+        starting.retain(|actor| actor.current.as_deref() == Some(STARTING));
+        let host = self.host.address();
+        if !starting.iter().any(|actor| *actor.id == *host.name) {
+            self.has_started.store(true, Ordering::Relaxed);
+            return false;
+        }
+        starting.into_iter().any(|actor| self.node.untyped(&Address::new(actor.id, host.node)).route().runs_now())
     }
 }

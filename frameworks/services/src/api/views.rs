@@ -106,6 +106,7 @@ fn service(services: &Services, service: &Service, max_instances: usize, step: &
         name: service.spec.name.clone(),
         stateful: service.spec.service.stateful,
         actors: service.spec.service.actors,
+        scheduler: service.spec.service.scheduler,
         keyed: service.spec.service.keyed,
         every_agent: service.spec.service.is_on_every_agent(),
         wanted: service.instance_count(),
@@ -175,6 +176,9 @@ fn message(service: &Service, index: u32, replica: &Replica, step: &Step) -> Opt
     let failure = reported.map(str::to_owned).or_else(|| replica.message.clone());
     let is_unready = run.is_running && !run.is_stopping && !run.is_up();
     let described = &service.spec_of(run.version).service;
+    if failure.is_none() && is_unready && described.scheduler && described.has_node_check() {
+        return Some("waiting until one of its schedulers leads; if this lasts, `mesos logs --stderr` shows why".to_owned());
+    }
     if failure.is_none() && is_unready && (described.keyed || described.has_node_check()) {
         let library = if described.keyed { "mesos_keyed" } else { "mesos_task" };
         return Some(format!(

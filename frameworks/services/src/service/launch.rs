@@ -13,6 +13,7 @@ use mesos_framework::{
     prelude::*,
     replicas::{Site, VOLUME_PATH},
 };
+use mesos_protocol::internal::schedulers;
 use mesos_protocol::{
     checks::{CheckInfo, CheckProbe, HealthCheck, HealthProbe, IpProtocol},
     container::{ContainerInfo, ContainerKind, DiscoveryInfo, DiscoveryPort, Visibility},
@@ -187,7 +188,7 @@ impl Rendered {
         if service.kill_mode == KillMode::Main {
             draft = draft.label(kill_mode::LABEL, kill_mode::MAIN);
         }
-        if service.actors || service.framework {
+        if service.actors || service.framework || service.scheduler {
             draft = with_identity(draft, spec);
         }
         for (key, value) in &service.labels {
@@ -277,6 +278,8 @@ fn with_identity(mut draft: TaskDraft, spec: &Spec) -> TaskDraft {
     }
     if spec.service.framework {
         draft = draft.label(TaskLabel::RunsFramework.key(), "true");
+    } else if spec.service.scheduler {
+        draft = draft.label(TaskLabel::RunsFramework.key(), schedulers::MEMBER);
     }
     draft.label(TaskLabel::Group.key(), spec.group())
 }
@@ -333,7 +336,8 @@ fn standard_variables(spec: &Spec, member: &Member, dependencies: &Dependencies)
         ("SERVICE_NAME", Some(spec.name.clone())),
         ("SERVICE_INDEX", Some(member.index.to_string())),
         ("SERVICE_HOST", Some(member.host.clone())),
-        ("MESOS_TASK_IDENTITY", spec.service.framework.then(|| "true".to_owned())),
+        ("MESOS_TASK_IDENTITY", (spec.service.framework || spec.service.scheduler).then(|| "true".to_owned())),
+        (schedulers::STACK_VARIABLE, spec.service.scheduler.then(|| spec.stack.name.clone())),
         ("PORT", member.first_port().map(|port| port.to_string())),
     ];
     variables.extend(own.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))));

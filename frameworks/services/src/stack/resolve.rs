@@ -106,7 +106,7 @@ impl Service {
         if self.keyed {
             self.expand_keyed()?;
         }
-        if self.actors && self.ready.is_none() {
+        if (self.actors || self.scheduler) && self.ready.is_none() {
             self.ready = Some(super::Check { command: Some(super::Text(node_check())), ..Default::default() });
         }
 

@@ -92,6 +92,7 @@ impl Service {
         check_interval("role_probe.interval", self.role_probe.as_ref().and_then(|probe| probe.interval))?;
         check_interval("hooks.timeout", self.hooks.timeout)?;
         require(self.update.last.is_none() || self.role_probe.is_some(), || "update.last: needs role_probe")?;
+        require(!(self.scheduler && self.framework), || "scheduler: cannot be combined with framework; keep one of them")?;
         self.validate_backup()?;
         self.validate_ports()?;
         self.validate_environment(role)?;

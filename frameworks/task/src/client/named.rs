@@ -27,7 +27,7 @@ const AVOIDANCE_TIME: Duration = secs(10);
 /// While no master answers, it keeps using the last addresses.
 pub struct Named<M> {
     client: Client,
-    nodes: Arc<str>,
+    target: Target,
     actor: Name,
     cache: Arc<Mutex<Cache>>,
     message: PhantomData<fn(M)>,
@@ -35,8 +35,28 @@ pub struct Named<M> {
 
 impl<M> Clone for Named<M> {
     fn clone(&self) -> Self {
-        let Named { client, nodes, actor, cache, message } = self;
-        Named { client: client.clone(), nodes: nodes.clone(), actor: actor.clone(), cache: cache.clone(), message: *message }
+        let Named { client, target, actor, cache, message } = self;
+        Named {
+            client: client.clone(),
+            target: target.clone(),
+            actor: actor.clone(),
+            cache: cache.clone(),
+            message: *message,
+        }
+    }
+}
+
+/// The nodes that have the actor, by their stable name.
+#[derive(Clone)]
+pub(super) enum Target {
+    Tasks(Arc<str>),
+    Scheduler(Arc<str>),
+}
+
+impl Target {
+    fn name(&self) -> &str {
+        let (Target::Tasks(name) | Target::Scheduler(name)) = self;
+        name
     }
 }
 
@@ -66,17 +86,11 @@ impl Cache {
 }
 
 impl<M: Wire + Debug> Named<M> {
-    pub(super) fn new(client: Client, nodes: &str, actor: &str, addresses: Vec<SocketAddr>) -> Named<M> {
+    pub(super) fn new(client: Client, target: Target, actor: &str, addresses: Vec<SocketAddr>) -> Named<M> {
         // Clients that send one request each must not all choose the same copy.
         let turn = client.node.random().below(addresses.len().max(1) as u64) as usize;
         let cache = Cache { addresses, expires: client.now() + CACHE_TIME, refusal: None, failed: LookupMap::new(), turn };
-        Named {
-            client,
-            nodes: nodes.into(),
-            actor: actor.to_owned().into(),
-            cache: Arc::new(cache.into()),
-            message: PhantomData,
-        }
+        Named { client, target, actor: actor.to_owned().into(), cache: Arc::new(cache.into()), message: PhantomData }
     }
 
     /// Sends a request to one ready copy, and waits for the reply. The copies take turns.
@@ -181,7 +195,10 @@ impl<M: Wire + Debug> Named<M> {
                 cache.expires = now + CACHE_TIME;
             }
         }
-        let found = self.client.look_up(&self.nodes, timeout).await;
+        let found = match &self.target {
+            Target::Tasks(name) => self.client.look_up(name, timeout).await,
+            Target::Scheduler(name) => self.client.locate_scheduler(name, timeout).await.map(|leader| vec![leader.address]),
+        };
         let mut cache = self.cache.lock();
         cache.expires = self.client.now() + CACHE_TIME;
         cache.refusal = found.as_ref().err().cloned();
@@ -196,13 +213,13 @@ impl<M: Wire + Debug> Named<M> {
     }
 
     fn name(&self) -> String {
-        format!("{}/{}", self.nodes, self.actor)
+        format!("{}/{}", self.target.name(), self.actor)
     }
 
     fn not_delivered(&self, cause: impl std::fmt::Display) -> Error {
         let advice = match &self.cache.lock().refusal {
             Some(refusal) => refusal.to_string(),
-            None => format!("`mesos tree {}` shows the nodes and their actors", self.nodes),
+            None => format!("`mesos tree {}` shows the nodes and their actors", self.target.name()),
         };
         Error::NotDelivered(format!("cannot reach {}: {cause}; {advice}", self.name()))
     }

@@ -26,7 +26,7 @@ pub(crate) enum RemovedError {
     Running(u32),
     #[error("instances {0:?} do not answer, or run a release before 0.6.0; start or update them")]
     Silent(Vec<u32>),
-    #[error("no instance has partition {0}; scale up again if a removed instance has it")]
+    #[error("no instance has partition {0}; scale up again if a removed instance has it, or use `mesos keys delete-type`")]
     Lost(u32),
     #[error("instance {instance} cannot read it: {cause}")]
     Unreadable { instance: u32, cause: String },
@@ -68,7 +68,7 @@ impl<'a> RemovedType<'a> {
                 Some(Kept::Unreadable(cause)) => {
                     unreadable = Some(RemovedError::Unreadable { instance: listing.instance, cause: cause.clone() });
                 }
-                Some(Kept::Backup) | None => {}
+                Some(Kept::Backup | Kept::Elsewhere) | None => {}
             }
         }
         match (count, unreadable) {

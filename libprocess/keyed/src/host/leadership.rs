@@ -14,18 +14,26 @@ use super::{
 };
 use crate::{
     owner::{self, Owner, Tenure, Urgency},
-    protocol::{Led, owner_name},
+    protocol::{Failure, Led, RecentFailures, owner_name},
     state::{Command, v1},
 };
 
 /// A handover stalls the partition, so one that only serves balance is not repeated sooner.
 const BALANCING_INTERVAL: Duration = secs(30);
+/// A later owner does not follow the one that has handed over, and its keys may have been repaired meanwhile.
+const INHERITANCE_LIFETIME: Duration = secs(10);
 
 pub(super) enum Ownership {
     None,
     Claiming,
     Owned(Pid<owner::Message>, Arc<Tenure>),
     Transferring,
+}
+
+/// What the previous owner has left for the next one on this node.
+pub(super) struct Inheritance {
+    failures: Vec<(Arc<str>, Failure)>,
+    until: Duration,
 }
 
 impl Partition {
@@ -137,6 +145,7 @@ impl Host {
         }
         let replica = partition.replica.clone();
         let stored_version = replica.read(|state| state.summary.formats.newest().event);
+        let inheritance = partition.inheritance.take().filter(|inheritance| ctx.clock().now() < inheritance.until);
         let tenure = Arc::new(Tenure {
             keyed: self.keyed.clone(),
             node: ctx.node(),
@@ -152,6 +161,7 @@ impl Host {
             tags: Arc::default(),
             backlog: Default::default(),
             last_refusal: Default::default(),
+            failures: inheritance.map_or(Vec::new(), |inheritance| inheritance.failures).into(),
         });
         let spawn = ctx.spawn::<Owner>(owner_name(&self.keyed.name, number), tenure.clone());
         partition.ownership = Ownership::Owned(spawn.capacity(owner::CAPACITY).spread().await?, tenure);
@@ -171,16 +181,32 @@ impl Host {
         let name = notice.pid.address().name;
         let found = self.partitions.iter_mut().find(|(number, _)| *name == owner_name(&self.keyed.name, **number));
         let Some((&number, partition)) = found else { return };
+        let failures = partition.tenure().map_or(Vec::new(), |tenure| std::mem::take(&mut *tenure.failures.lock()));
         partition.ownership = Ownership::None;
+        // This node may own the partition again, as when the transfer fails.
+        self.inherit(RecentFailures { partition: number, failures }, ctx);
         if notice.reason == Exit::Normal {
             self.transfer(number, ctx);
         }
     }
 
+    pub(super) fn inherit(&mut self, RecentFailures { partition, failures }: RecentFailures, ctx: &Context<Self>) {
+        if let Some(partition) = self.partitions.get_mut(&partition) {
+            partition.inheritance = Some(Inheritance { failures, until: ctx.clock().now() + INHERITANCE_LIFETIME });
+        }
+    }
+
     fn transfer(&mut self, number: u32, ctx: &mut Context<Self>) {
         let Some(successor) = self.peers.own().led.get(&number).and_then(|led| self.successor(number, led)) else { return };
+        let host = ctx.node().pid(&Address::new(&*self.keyed.name, successor.address.node));
         let successor = member_name(successor.report.instance);
         let Some(partition) = self.partitions.get_mut(&number) else { return };
+        if let Some(Inheritance { failures, .. }) = &partition.inheritance
+            && !failures.is_empty()
+        {
+            // If this is lost, the successor learns of a failure when it happens again.
+            let _ = host.tell(RecentFailures { partition: number, failures: failures.clone() });
+        }
         partition.ownership = Ownership::Transferring;
         let replica = partition.replica.clone();
         let transfer = async move {
@@ -196,6 +222,7 @@ impl Host {
             partition.ownership = Ownership::None;
             if !partition.replica.is_leading() {
                 partition.next_balancing = ctx.clock().now() + STABLE_AFTER;
+                partition.inheritance = None;
             }
         }
         self.claim(number, ctx);

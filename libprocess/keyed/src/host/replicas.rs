@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 
 use super::{
     Host, Message,
-    leadership::Ownership,
+    leadership::{Inheritance, Ownership},
     peers::{instance_of, member_name},
     placement, storage,
 };
@@ -43,6 +43,7 @@ pub(super) struct Partition {
     pub(super) ownership: Ownership,
     pub(super) is_changing_members: bool,
     pub(super) next_balancing: Duration,
+    pub(super) inheritance: Option<Inheritance>,
     pub(super) limit: Arc<Mutex<Limit>>,
     /// The path of its table's file, if that has failed a check.
     pub(super) damage: Arc<OnceLock<String>>,
@@ -152,6 +153,7 @@ impl Host {
             ownership: Ownership::None,
             is_changing_members: false,
             next_balancing: Duration::ZERO,
+            inheritance: None,
             unwanted_since: None,
             watcher: None,
         };

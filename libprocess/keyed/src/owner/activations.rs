@@ -38,7 +38,7 @@ pub(super) struct Ending {
     pub(super) has_failed: bool,
     /// The owner had not told it to stop.
     pub(super) is_own: bool,
-    /// It has failed after a write was refused for lack of capacity.
+    /// It has failed after a write, or its start, was refused for lack of capacity.
     pub(super) is_pushed_back: bool,
 }
 
@@ -359,7 +359,10 @@ impl Owner {
         } else {
             self.failures.on_exit(key, reason, had_started, ctx.clock().since_epoch());
         }
-        let is_pushed_back = has_failed && activation.awake.is_pushed_back.load(Relaxed);
+        let awake = &activation.awake;
+        let was_crowded_out = !had_started && awake.lacks_memory.load(Relaxed);
+        awake.was_crowded_out.store(was_crowded_out, Relaxed);
+        let is_pushed_back = has_failed && (was_crowded_out || awake.is_pushed_back.load(Relaxed));
         Ending { has_failed, is_own: !activation.is_finished, is_pushed_back }
     }
 }

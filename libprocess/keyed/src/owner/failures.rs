@@ -7,7 +7,7 @@ use libprocess::prelude::*;
 use serde_json::{Value, json};
 
 use super::Owner;
-use crate::protocol::actor_name;
+use crate::protocol::{Failure, actor_name};
 
 /// The keys that have failed last.
 const MAX_KEYS: usize = 256;
@@ -19,15 +19,15 @@ const WARN_FOR: Duration = mins(5);
 #[derive(Default)]
 pub(super) struct Failures(LinkedHashMap<Arc<str>, Failure>);
 
-struct Failure {
-    reason: String,
-    /// Since the Unix epoch.
-    time: Duration,
-    /// In a row. 0 if a handler has failed.
-    failed_starts: u32,
-}
-
 impl Failures {
+    pub(super) fn inherit(failures: Vec<(Arc<str>, Failure)>) -> Failures {
+        Failures(failures.into_iter().take(MAX_KEYS).collect())
+    }
+
+    pub(super) fn take_all(&mut self) -> Vec<(Arc<str>, Failure)> {
+        self.0.drain().collect()
+    }
+
     pub(super) fn on_exit(&mut self, key: &Arc<str>, reason: &Exit, had_started: bool, time: Duration) {
         if reason.is_orderly() {
             if let Some(failure) = self.0.get_mut(key) {

@@ -46,6 +46,8 @@ pub(crate) enum Kept {
     Backup,
     /// Its manifest cannot be read, for this reason.
     Unreadable(String),
+    /// Only a note that another instance had its data.
+    Elsewhere,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use futures_util::future::join_all;
 use libprocess::prelude::*;
 
-use super::{Listing, NAME, ToKeeper};
+use super::{Kept, Listing, NAME, ToKeeper};
 use crate::Site;
 
 const TIMEOUT: Duration = secs(2);
@@ -38,6 +38,7 @@ pub enum DeleteTypeError {
     },
 }
 
+#[derive(Debug)]
 pub(crate) struct Survey {
     pub(crate) answers: Vec<(Pid<ToKeeper>, Listing)>,
     /// The instances that have not answered.
@@ -64,6 +65,16 @@ impl Survey {
 
     pub(crate) fn removed_names(&self) -> BTreeSet<&str> {
         self.answers.iter().flat_map(|(_, listing)| listing.removed.keys()).map(String::as_str).collect()
+    }
+
+    /// A removed type of which all instances have only a note.
+    pub(crate) fn lost_name(&self) -> Option<&str> {
+        let has_data = |listing: &Listing, name: &str| {
+            listing.started.contains(name) || listing.removed.get(name).is_some_and(|kept| !matches!(kept, Kept::Elsewhere))
+        };
+        let is_lost =
+            |name: &&str| self.silent.is_empty() && !self.answers.iter().any(|(_, listing)| has_data(listing, name));
+        self.removed_names().into_iter().find(is_lost)
     }
 }
 

@@ -5,6 +5,7 @@
 
 mod actor;
 mod client;
+mod dropped_types;
 mod model;
 mod operator;
 mod script;
@@ -22,6 +23,7 @@ use parking_lot::Mutex;
 use self::{
     actor::{Environment, Interpreter, Outside},
     client::Client,
+    dropped_types::DroppedType,
     operator::Backup,
     steps::{Shape, Step},
 };
@@ -46,6 +48,10 @@ pub(super) async fn start_types(node: &Node, config: &Config) -> Result<(), Exit
         let config = if name == stored_name { config.clone() } else { config.clone().stored_as(stored_name) };
         Keyed::<Interpreter>::start_with(node, name, Environment { outside: outside.clone(), type_names }, config).await?;
     }
+    let third_type = outside.lock().third_type.clone();
+    if let Some(name) = third_type {
+        Keyed::<Interpreter>::start_with(node, &name, Environment { outside, type_names }, config.clone()).await?;
+    }
     Ok(())
 }
 
@@ -53,6 +59,7 @@ struct Story {
     program: Program,
     client: Client,
     backup: Option<Backup>,
+    dropped_types: Vec<DroppedType>,
     /// The steps so far.
     log: Vec<String>,
 }
@@ -80,7 +87,7 @@ impl Story {
         program.start_all().await;
         program.until_on_disk().await;
         let client = Client::start(sim, outside, shape.memory_mebibytes << 20).await;
-        Story { program, client, backup: None, log: vec![format!("{shape:?}")] }
+        Story { program, client, backup: None, dropped_types: Vec::new(), log: vec![format!("{shape:?}")] }
     }
 
     fn now(&self) -> Duration {

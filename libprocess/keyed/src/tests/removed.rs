@@ -117,3 +117,55 @@ fn removed_type_is_backed_up_from_a_majority_and_deleted_on_all_instances() {
         await_balance(&program, &program.connect("account").await, "ann", 2).await;
     });
 }
+
+#[test]
+fn loss_of_a_removed_types_only_copy_is_reported() {
+    simulate(few_seeds(), async |sim| {
+        let mut program = without_loans(&sim, 3).await;
+        program.site(0).back_up(Path::new("/backup")).await.unwrap();
+        let source = program.node(0);
+        restore(&mut program, &source, 3).await;
+        program.wait(secs(20)).await;
+        program.wipe(0).await;
+        program.start(0).await.unwrap();
+        program.wait(secs(40)).await;
+        assert_mentions(program.node(0).conditions().list(), "no volume has the data of the removed keyed type loan");
+        assert_mentions(program.site(0).back_up(Path::new("/lacking")).await, "delete-type");
+
+        program.site(0).delete_type("loan").await.unwrap();
+        program.site(0).back_up(Path::new("/whole")).await.unwrap();
+        program.wait(secs(20)).await;
+        assert!((0..3).all(|instance| program.node(instance).conditions().list().is_empty()));
+    });
+}
+
+#[test]
+fn data_that_an_older_release_writes_after_a_deletion_is_kept() {
+    simulate(few_seeds(), async |sim| {
+        let mut program = without_loans(&sim, 3).await;
+        let tombstone = Path::new("/data/loan.deleted");
+        program.site(0).delete_type("loan").await.unwrap();
+        program.wait(secs(1)).await;
+        let content = program.node(0).disk().read(tombstone).await.unwrap();
+
+        // Such a release does not see the tombstones.
+        program.types = &TYPES;
+        for instance in 0..3 {
+            program.node(instance).disk().remove(tombstone).await.unwrap();
+            program.stop(instance).await;
+        }
+        program.start_all().await;
+        assert_eq!(call(&program.connect("loan").await, "ann", Action::Add(7)).await, Ok(7));
+        program.types = &["account"];
+        for instance in 0..3 {
+            program.node(instance).disk().write_atomic(tombstone, content.clone()).await.unwrap();
+            program.restart(instance).await;
+        }
+        program.wait(secs(40)).await;
+        assert_mentions(program.node(0).conditions().list(), "does not start: loan");
+
+        program.site(0).delete_type("loan").await.unwrap();
+        program.wait(secs(1)).await;
+        assert!(!program.node(0).disk().exists(Path::new("/data/loan")).await.unwrap());
+    });
+}

@@ -38,14 +38,15 @@ fn import_repairs_a_key_that_cannot_start() {
     simulate(few_seeds(), async |sim| {
         sim.expect_panics("a bad account");
         let (program, keys) = Program::running(&sim, 3, two_partitions()).await;
-        // Until the leaders have spread, since only a key's leader remembers its failures.
-        program.wait(secs(10)).await;
         let steps = vec![Step::Add(5), Step::Remind("fee".into(), secs(30), Action::Add(1))];
         call(&keys, "ann", Action::Commit(steps)).await.unwrap();
         for action in [Action::Add(POISON), Action::Read, Action::Read, Action::Read] {
             assert_eq!(call(&keys, "ann", action).await, Err(AskError::HandlerFailed));
             program.wait(millis(200)).await;
         }
+        program.wait(secs(1)).await;
+        assert_mentions(problems(&program), "has failed 3 times to start");
+        program.restart(program.leader_of("ann")).await;
         program.wait(secs(1)).await;
         assert_mentions(problems(&program), "has failed 3 times to start");
         assert_mentions(&describe(&keys, "ann").await["last_failure"]["reason"], "a bad account");
@@ -114,6 +115,29 @@ fn parked_key_stays_parked_through_restarts_and_can_be_repaired() {
         assert_eq!(call(&keys, "bob", Action::Read).await, Ok(0));
         assert_eq!(program.total("keys"), 1);
         assert_eq!(problems(&program), [""; 0]);
+    });
+}
+
+#[test]
+fn instance_that_was_away_learns_of_a_parked_key() {
+    simulate(few_seeds(), async |sim| {
+        let (program, keys) = Program::running(&sim, 3, two_partitions()).await;
+        call(&keys, "ann", Action::Add(5)).await.unwrap();
+        let crash_in_ann = async || {
+            program.crash(0);
+            program.crashed_actor.set(Some("account/ann".into()));
+            program.start(0).await.unwrap();
+        };
+        let is_parked_on = |instance| program.site(instance).types()[0].parked.lock().contains("ann");
+        crash_in_ann().await;
+        program.ready().await;
+
+        program.crash(2);
+        crash_in_ann().await;
+        program.until("the first announcement", || is_parked_on(1)).await;
+        program.wait(secs(20)).await;
+        program.start(2).await.unwrap();
+        program.until("the repeated announcement", || is_parked_on(2)).await;
     });
 }
 

@@ -231,6 +231,7 @@ fn layouts_are_unchanged() {
     pin_layout::<protocol::Congested>(&file);
     pin_layout::<protocol::Rewrite>(&file);
     pin_layout::<protocol::Parking>(&file);
+    pin_layout::<protocol::RecentFailures>(&file);
     pin_layout::<crate::backup::ToDepot>(&file);
     pin_layout::<crate::removed::ToKeeper>(&file);
     pin_layout::<crate::keyed::GetStoredName>(&file);

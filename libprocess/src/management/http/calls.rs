@@ -61,7 +61,7 @@ pub struct Call {
 pub type Diagnosis = Box<dyn FnOnce(AskError) -> Option<Failure> + Send>;
 
 /// Decodes a message, and puts it into its actor's mailbox.
-type Deliver = dyn Fn(&Node, &Call, &Method, Value, JsonReply) -> Result<Diagnosis, Failure> + Send + Sync;
+type Deliver = dyn Fn(&Node, &Request, &Call, &Method, Value, JsonReply) -> Result<Diagnosis, Failure> + Send + Sync;
 
 struct Target {
     name: String,
@@ -114,14 +114,32 @@ pub fn add<M: Wire>(
     is_keyed: bool,
     find: impl Fn(&Node, &Call) -> Result<(Pid<M>, Diagnosis), Failure> + Send + Sync + 'static,
 ) -> Result<(), Exit> {
-    let deliver = move |node: &Node, call: &Call, method: &Method, body, reply| {
+    let deliver = move |node: &Node, _: &Request, call: &Call, method: &Method, body, reply| {
         let (pid, diagnosis) = find(node, call)?;
-        let mut message = Some(decode::message::<M>(method, body, reply)?);
-        let sent = pid.route().ask(None, &mut message, call.term);
-        dropping_because(Dropped::TakenBack, || drop(message));
-        sent.map(|()| diagnosis).map_err(Failure::not_sent)
+        send(&pid, decode::message::<M>(method, body, reply)?, call).map(|()| diagnosis)
     };
     insert(node, name, is_keyed, Interface::of::<M>(name), Box::new(deliver))
+}
+
+/// Adds a named actor that takes `M` inside a message of its own, which `wrap` builds with what it needs of the request.
+pub fn add_wrapped<M: Wire, W: 'static>(
+    node: &Node,
+    name: &str,
+    pid: Pid<W>,
+    wrap: impl Fn(&Node, &Request, M) -> W + Send + Sync + 'static,
+) -> Result<(), Exit> {
+    let deliver = move |node: &Node, request: &Request, call: &Call, method: &Method, body, reply| {
+        send(&pid, wrap(node, request, decode::message::<M>(method, body, reply)?), call)?;
+        Ok(Box::new(|_| None) as Diagnosis)
+    };
+    insert(node, name, false, Interface::of::<M>(name), Box::new(deliver))
+}
+
+fn send<M: 'static>(pid: &Pid<M>, message: M, call: &Call) -> Result<(), Failure> {
+    let mut message = Some(message);
+    let sent = pid.route().ask(None, &mut message, call.term);
+    dropping_because(Dropped::TakenBack, || drop(message));
+    sent.map_err(Failure::not_sent)
 }
 
 fn insert(
@@ -239,7 +257,7 @@ async fn serve(core: Arc<NodeCore>, request: Request) -> Result<Response, Failur
     let body = decode::body(&request.body)?;
 
     let (reply, answer) = reply_until(Some(call.term.ends));
-    let diagnosis = (target.deliver)(&Node::from_core(core.clone()), &call, method, body, reply)?;
+    let diagnosis = (target.deliver)(&Node::from_core(core.clone()), &request, &call, method, body, reply)?;
     match within(&core, call.term.ends.saturating_sub(call.term.asked), answer).await {
         Ok(Ok(text)) => Ok(json_text(text)),
         Ok(Err(cause)) => {

@@ -169,7 +169,10 @@ impl<A: Actor> Context<A> {
     fn note(&mut self, message: &A::Message, from: u64) -> u32 {
         let head = &self.slot.head;
         let busy = || head.handled.load(Ordering::Relaxed) >= BUSY_FROM;
-        let number = Variants::number(&mut self.variants, message, &head.node.variants, busy);
+        let number = match A::__wrapped_variant(message, &head.node.variants) {
+            Some(variant) => variant.0,
+            None => Variants::number(&mut self.variants, message, &head.node.variants, busy),
+        };
         head.current.store(number, Ordering::Relaxed);
         self.recent.record(Handled { variant: number, from });
         number

@@ -124,11 +124,14 @@ pub(crate) const INSPECTED: u32 = 5;
 const NO_MESSAGES: [&str; 5] = ["(ready)", "(starting)", "(exit notice)", "(stopping)", "(inspected)"];
 
 /// Interned activity names, numbered from 1: first the built-in activities, then message variants.
-pub(crate) struct VariantNames {
+pub struct VariantNames {
     names: RwLock<Vec<String>>,
     /// Variant numbers per message type, as `Numbers<M>`, so that each actor need not format the variant again.
     numbers: RwLock<BTreeMap<TypeId, Box<dyn Any + Send + Sync>>>,
 }
+
+/// A number in [`VariantNames`].
+pub struct Variant(pub(crate) u32);
 
 type Numbers<M> = Vec<(Discriminant<M>, u32)>;
 
@@ -143,6 +146,11 @@ impl Default for VariantNames {
 }
 
 impl VariantNames {
+    /// The variant of a message.
+    pub fn of<M: Debug + 'static>(&self, message: &M) -> Variant {
+        Variant(self.number(std::mem::discriminant(message), message))
+    }
+
     #[cold]
     fn number<M: Debug + 'static>(&self, wanted: Discriminant<M>, message: &M) -> u32 {
         let known = |numbers: &Box<dyn Any + Send + Sync>| number_in(numbers.downcast_ref::<Numbers<M>>()?, wanted);

@@ -6,7 +6,7 @@ use std::{
 };
 
 use libprocess::internal::collections::Collect;
-use mesos_protocol::roles::Role;
+use mesos_protocol::{internal::schedulers::StackScheduler, roles::Role};
 use serde::{Deserialize, Serialize};
 
 use crate::acl::Action;
@@ -95,7 +95,7 @@ enum Requirement {
     UseRole,
     /// Membership, with the object among the run-as users.
     RunAs,
-    /// The object is the caller's own principal.
+    /// The object is the caller's own principal, or that of a scheduler which it could run as a member.
     Owner,
     Viewer,
     Administrator,
@@ -273,7 +273,11 @@ impl User {
             Requirement::RunAs => self.framework || memberships.any(may_run_as),
             Requirement::Owner => {
                 let runs_frameworks = self.framework || !self.roles.is_empty();
-                runs_frameworks && (action == Action::AccessFrameworkState || object == Some(name))
+                let could_run = |StackScheduler { role, user, .. }| {
+                    !self.framework && self.allows(name, Action::RunTasks, Some(role.as_str()), Some(&user))
+                };
+                let is_own = object == Some(name) || object.and_then(StackScheduler::of_principal).is_some_and(could_run);
+                runs_frameworks && (action == Action::AccessFrameworkState || is_own)
             }
             Requirement::Viewer => self.viewer || self.framework,
             Requirement::Administrator => false,

@@ -64,6 +64,11 @@ pub(super) fn under_policy(
             return Some(ready(Ok(principal)).boxed());
         }
     }
+    // Without a challenge, a browser does not ask for a password.
+    if security.owning_role.get().is_some() {
+        let why = "this scheduler is a member's program, so it takes no passwords; use `mesos call`";
+        return Some(ready(Err(Response::error(403, why))).boxed());
+    }
     let Some(credential) = request.basic_credential() else {
         return Some(ready(Err(unauthorized("this cluster requires a user name and password"))).boxed());
     };

@@ -194,6 +194,29 @@ fn the_example_executor_runs_as_its_user_across_an_agent_restart() {
 }
 
 #[test]
+fn executor_returns_a_result_and_ends_if_a_killed_task_blocks_it() {
+    #[derive(serde::Serialize, serde::Deserialize, libprocess::Wire)]
+    #[wire(name = "test.length", version = 1)]
+    struct Length(usize);
+
+    let site = Site::new(&[]);
+    let program = Path::new(&site.testbed.mesos()).with_file_name("examples/blocking-executor");
+    let command = Some(CommandInfo::shell(program.to_str().unwrap()));
+    let task = |data: &[u8]| TaskDraft::by(ExecutorInfo { command: command.clone(), ..executor("own") }).data(data.to_vec());
+    let _agent = site.agent("");
+    let result = mesos_framework::tasks::result_of::<Length>(&site.run("counts", task(b"abc")));
+    assert!(matches!(result, Ok(Some(Length(3)))));
+
+    site.submit("blocks", task(b"block"));
+    site.reaches("blocks", TaskState::Running);
+    site.kill("blocks");
+    let killed = site.end("blocks");
+    assert_eq!(killed.state, TaskState::Killed);
+    assert!(killed.message.unwrap().contains("thread was blocked"));
+    site.until("the executor exits", || site.log.lock().executor_exits == [("own".to_owned(), Some(256))]);
+}
+
+#[test]
 fn off_loopback_the_api_is_open_only_to_the_agents_own_address() {
     const SCRIPT: &str = r#"
         ip link set lo up && ip address add 10.9.9.1/24 dev lo && "$0" cluster new-key key >&2 || exit

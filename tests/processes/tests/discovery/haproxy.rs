@@ -1,6 +1,12 @@
 //! Labels and HAProxy's life cycle, with a mock in place of Marathon.
 
-use std::{fs, net::TcpStream, sync::Arc};
+use std::{
+    fs,
+    io::{ErrorKind, Read, Write},
+    net::{TcpListener, TcpStream},
+    sync::Arc,
+    time::Duration,
+};
 
 use mesos_conformance::{Program, TIMEOUT, Testbed, mock_server::MockServer, ports, processes, skip};
 use nix::sys::signal::Signal;
@@ -181,6 +187,31 @@ fn restrictions_hold_and_apps_keep_their_traffic() {
         let response = get(&request);
         assert!(response.contains(expected), "{request}: {response}");
     }
+    lb.signal(Signal::SIGTERM);
+    assert_eq!(lb.wait(TIMEOUT).status, 0);
+}
+
+#[test]
+fn call_ends_when_its_client_leaves() {
+    let Some((testbed, _)) = testbed().zip(skip::needs_program("haproxy")) else { return };
+    let instance = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = ports::free();
+    let task = json!({"host": "127.0.0.1", "ports": [instance.local_addr().unwrap().port()], "state": "TASK_RUNNING"});
+    let ports = json!([{"name": "call", "port": port}]);
+    let app = json!({"id": "/bank", "labels": {"HAPROXY_0_MODE": "http"}, "portDefinitions": ports, "tasks": [task]});
+    let marathon = marathon(Arc::new(Mutex::new(vec![app])));
+    let mut lb = start_lb(&testbed, &format!("http://{}", marathon.address), &["--auth-credentials=a:b"]);
+    lb.wait_until("it listens", TIMEOUT, |_| TcpStream::connect(("127.0.0.1", port)).is_ok());
+
+    let mut client = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    client.write_all(b"POST /call/account/ann/Wait HTTP/1.1\r\nhost: bank\r\ncontent-length: 0\r\n\r\n").unwrap();
+    // The connections of health checks send nothing.
+    let mut call = instance.incoming().flatten().find(|stream| stream.peek(&mut [0]).is_ok_and(|bytes| bytes > 0)).unwrap();
+    drop(client);
+    // Sooner than the 30 s after which HAProxy gives up on a silent server.
+    call.set_read_timeout(Some(Duration::from_secs(25))).unwrap();
+    let closed = call.read_to_end(&mut Vec::new());
+    assert!(!closed.is_err_and(|error| error.kind() == ErrorKind::WouldBlock), "the connection stays open");
     lb.signal(Signal::SIGTERM);
     assert_eq!(lb.wait(TIMEOUT).status, 0);
 }

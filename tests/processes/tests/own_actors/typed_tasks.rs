@@ -41,31 +41,42 @@ impl Scheduler {
 
 fn executors(cluster: &Local) -> Vec<String> {
     let listing: Value = serde_json::from_str(&cluster.expect("frameworks --json", 0, &[])).unwrap();
-    let executors = listing["frameworks"][0]["executors"].as_array().unwrap().iter();
+    let frameworks = listing["frameworks"].as_array().unwrap().iter();
+    let executors = frameworks.flat_map(|framework| framework["executors"].as_array().unwrap());
     executors.map(|executor| executor["executor_id"].as_str().unwrap().to_owned()).collect()
 }
 
 #[test]
-fn search_survives_an_upgrade() {
-    let cluster = Local::start(2, &["--resources=cpus:1.1;mem:1024"]);
+fn generated_stack_runs_a_search_through_an_upgrade_and_is_removed() {
+    let cluster = Local::start(2, &["--with=services", "--services_port=0", "--resources=cpus:1.5;mem:2048"]);
     let testbed = &cluster.testbed;
-    let path = testbed.path("search");
+    cluster.expect("new framework tune", 0, &["cd tune"]);
+    // The crate has the example's sources. `tests/new-framework` compiles it.
+    let path = testbed.path("tune/target/release/mesos-tune");
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
     fs::copy(example(testbed, "search"), &path).unwrap();
-    let old = Scheduler::start(&cluster, path.clone());
-    // The agents get the program only from the scheduler.
-    fs::remove_file(&path).unwrap();
-    old.call(&cluster, http::Request { method: "PUT".to_owned(), ..http::Request::post("/trials", &200) });
-    old.wait_for(&cluster, "/trials", |trials| !trials["0"]["result"].is_null());
+    cluster.expect("service up tune/tune.yaml --wait", 0, &["2/2 ready"]);
+    cluster.expect("call tune", 0, &["Start", "total=", "Summary"]);
+    cluster.expect("call tune Start total=20000", 0, &["at most 10000"]);
+    cluster.expect("call tune Start total=200", 0, &[r#"{"Ok":null}"#]);
+    let ended = || {
+        let summary = serde_json::from_str::<Value>(&cluster.start_command("call tune Summary").wait(TIMEOUT).stdout);
+        summary.ok().and_then(|summary| summary["ended"].as_u64()).unwrap_or(0)
+    };
+    assert!(testbed.eventually(TIMEOUT, || ended() > 0));
+    cluster.expect("mailbox tune", 0, &["search@"]);
+    cluster.expect("mailbox tune/election", 0, &["election@"]);
+    cluster.expect("mailbox services", 0, &["services@"]);
     let old_executor = executors(&cluster).remove(0);
-    old.program.signal(Signal::SIGKILL);
 
     // Another checksum makes it another build.
-    fs::copy(example(testbed, "search"), &path).unwrap();
     fs::File::options().append(true).open(&path).unwrap().write_all(b"2").unwrap();
-    let new = Scheduler::start(&cluster, path);
-    let rows = |trials: &Value| Vec::from_iter(trials.as_object().unwrap().values().cloned());
-    let trials = rows(&new.wait_for(&cluster, "/trials", |trials| rows(trials).iter().all(|row| !row["result"].is_null())));
-    assert_eq!(trials.len(), 200);
+    cluster.expect("service up tune/tune.yaml --wait", 0, &["2/2 ready"]);
+    cluster.expect("call tune Start total=250", 0, &[r#"{"Ok":null}"#]);
+    assert!(testbed.eventually(TIMEOUT, || ended() == 250));
+    let export = cluster.expect("framework state export tune trial/", 0, &[]);
+    let trials = Vec::from_iter(export.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["value"].take()));
+    assert_eq!(trials.len(), 250);
     for trial in &trials {
         let (rate, score) = (trial["parameters"]["rate"].as_f64().unwrap(), &trial["result"]["Ok"]);
         let expected = 9.0 * (1.0 - 2.0 * rate).powi(2 * score["epochs"].as_i64().expect("it has a score") as i32);
@@ -73,6 +84,12 @@ fn search_survives_an_upgrade() {
     }
     assert!(trials.iter().any(|trial| trial["result"]["Ok"]["epochs"] != 20), "no trial was stopped early");
     assert!(testbed.eventually(TIMEOUT, || !executors(&cluster).contains(&old_executor)));
+
+    cluster.expect("framework remove tune", 2, &["--destroy-data"]);
+    cluster.expect("framework remove tune --destroy-data", 0, &["tune is removed"]);
+    cluster.expect("framework state list tune", 1, &["nothing is stored under tune"]);
+    assert!(!cluster.expect("service list", 0, &[]).contains("tune"));
+    assert!(executors(&cluster).is_empty());
 }
 
 #[test]
@@ -116,6 +133,7 @@ fn row_that_stops_every_leader_can_be_deleted() {
     cluster.expect("framework state export faults", 0, &[&line, r#"{"key":"framework_id","base64":"#]);
     cluster.expect("framework state list fualts", 1, &["nothing is stored under fualts"]);
     cluster.expect("framework state show faults other", 1, &["has no key other"]);
+    cluster.expect("framework state delete faults mesos/format", 1, &["would misread"]);
     cluster.expect("framework state delete faults result/damaged", 1, &["faults is running"]);
 
     scheduler.program.signal(Signal::SIGKILL);

@@ -16,7 +16,7 @@ use super::{
     views,
     wait::{self, WaitFlags},
 };
-use crate::model::{ReplaceRequest, RestartRequest, ScaleRequest, ServiceView, StackView};
+use crate::model::{ReplaceRequest, RestartRequest, ScaleRequest, ServiceView, StackView, VolumeView};
 
 /// Changes services. Each change prints its effect, and returns the stack as it is afterwards.
 pub(super) struct Control<'a> {
@@ -108,10 +108,28 @@ impl Control<'_> {
     }
 }
 
+/// The volumes of replaced instances no longer belong to the stack, so `down` does not destroy them.
+async fn confirm_unowned_volumes(client: &Client, stack: &str) -> Result<(), Failure> {
+    let mut volumes: Vec<VolumeView> = client.list("volumes").await?;
+    volumes.retain(|volume| volume.state == "unknown" && volume.id.split('.').next() == Some(stack));
+    for VolumeView { id, .. } in &volumes {
+        let advice =
+            format!("`mesos service volumes destroy {id}` destroys it, which needs an administrator once the stack is gone");
+        eprintln!("warning: {}", printable(&format!("the volume {id} stays, because no instance owns it; {advice}")));
+    }
+    if volumes.is_empty() || output::confirm("Remove the stack anyway?", false) {
+        return Ok(());
+    }
+    Err(Failure::new(format!("{stack} was not removed")))
+}
+
 pub(crate) fn down(args: &DownArgs, as_json: bool) -> Result<(), Failure> {
     let DownArgs { stack, destroy_data, change } = args;
     Client::with(&change.scheduler, async |client| {
         let before = client.stack(stack).await?;
+        if *destroy_data {
+            confirm_unowned_volumes(client, stack).await?;
+        }
         let () = client.send_once("DELETE", &format!("stacks/{}?destroy_data={destroy_data}", escaped(stack)), &()).await?;
         let instances: u32 = before.services.iter().map(|service| service.wanted).sum();
         let data = if *destroy_data { ", and destroying its volumes" } else { "" };

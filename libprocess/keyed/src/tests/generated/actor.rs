@@ -37,12 +37,12 @@ pub(super) struct Outside {
     pub(super) is_healed: bool,
     /// For the instances that start from now on.
     pub(super) is_renamed: bool,
+    /// The name of a third type, for the instances that start from now on.
+    pub(super) third_type: Option<String>,
     /// How often a handler has got a job.
     pub(super) runs: u64,
     /// How often a script has failed on purpose, in a way that ends by itself.
     pub(super) transient_failures: u64,
-    /// Each background work holds a clone of this.
-    pub(super) background: Arc<()>,
     /// By job and detour.
     failures: BTreeMap<(u64, usize), u32>,
 }
@@ -279,9 +279,7 @@ impl Interpreter {
                 let pid = self.pid_of(target, &node).await?;
                 let outside = self.outside.clone();
                 let id = job.id;
-                let token = outside.lock().background.clone();
                 let work = async move {
-                    let _token = token;
                     node.sleep(delay).await;
                     let began = node.clock().now();
                     let result = pid.ask(Message::Ping, BACKGROUND_TIMEOUT).await;

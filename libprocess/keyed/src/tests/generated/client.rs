@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
-use libprocess::{prelude::*, testing::Sim};
+use libprocess::{prelude::*, testing::Sim, time::mins};
 use parking_lot::Mutex;
 
 use super::{
@@ -19,6 +19,8 @@ use crate::{CallError, Keys, tests::program::addresses};
 const MAX_DELAY: Duration = secs(3);
 /// Calls may still fail for this long after all instances are ready again.
 const AFTERMATH: Duration = secs(3);
+/// Keys with background work may keep others from waking for this long.
+const MAX_BUSY_TIME: Duration = mins(2);
 /// Of a call with an idempotency key.
 const ATTEMPTS: u32 = 3;
 
@@ -156,7 +158,13 @@ impl Client {
 
     pub(super) async fn read_all(&self) -> Result<Stored, String> {
         let read = async |target: Target| {
-            let ids = self.types[target.kind].pid(target.name()).ask(Message::List, secs(30)).await;
+            let key = self.types[target.kind].pid(target.name());
+            let deadline = self.now() + MAX_BUSY_TIME;
+            let mut ids = key.ask(Message::List, secs(30)).await;
+            while ids == Err(AskError::Full) && self.now() < deadline {
+                self.node.sleep(secs(1)).await;
+                ids = key.ask(Message::List, secs(30)).await;
+            }
             ids.map(|ids| (target, ids)).map_err(|cause| format!("a key cannot be read; {target:?}: {cause}"))
         };
         let targets = self.model.lock().targets.clone();

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use futures_util::FutureExt;
 use libprocess::internal::NodeInternal;
 
 use super::{
@@ -25,14 +26,18 @@ const HEALED_AFTER: Duration = mins(3);
 pub(super) struct Backup {
     began: Duration,
     files: Vec<(PathBuf, Vec<u8>)>,
+    dropped_types: Vec<DroppedType>,
 }
 
 impl Story {
-    fn instances(&self) -> std::ops::Range<u32> {
+    pub(super) fn instances(&self) -> std::ops::Range<u32> {
         0..self.program.count.get()
     }
 
     pub(super) async fn disturb(&mut self, step: &Step) {
+        if matches!(step, Step::Wipe(_)) || matches!(step, Step::Scale(instances) if *instances < self.program.count.get()) {
+            self.before_losing_volumes().await;
+        }
         let program = &self.program;
         let sim = &program.sim;
         let count = program.count.get();
@@ -60,8 +65,11 @@ impl Story {
                 program.wait(secs(3)).await;
             }
             Step::StallDisk(instance, time) => {
-                let disk = sim.disk(&program.node(instance % count));
+                let node = program.node(instance % count);
+                let disk = sim.disk(&node);
                 disk.stall(true);
+                // The instance may be idle, and the simulator fails a run whose fault has met no call.
+                node.spawn_future(node.disk().exists(Path::new("/data")).map(drop));
                 program.wait(time).await;
                 disk.stall(false);
                 program.wait(secs(1)).await;
@@ -95,11 +103,13 @@ impl Story {
             Step::Scale(instances) => program.scale(instances).await,
             Step::Restore(partitions) => self.restore(partitions).await,
             Step::Erase(crash) => self.erase(crash).await,
+            Step::DropType => self.drop_type().await,
+            Step::DeleteTypes(crash) => self.delete_types(crash).await,
             Step::Wipe(_) | Step::Call(_) | Step::Wait(_) | Step::BackUp | Step::Import(_) => {}
         }
     }
 
-    async fn update(&self) {
+    pub(super) async fn update(&self) {
         for instance in self.instances() {
             self.program.restart(instance).await;
         }
@@ -152,6 +162,10 @@ impl Story {
         let disk = self.program.node(0).disk();
         disk.remove(root).await.unwrap();
         if let Err(error) = self.program.site(0).back_up(root).await {
+            let error = error.to_string();
+            if self.dropped_types.iter().any(|dropped| dropped.explains(&error)) {
+                return;
+            }
             self.fail(&format!("a backup fails; {error}"));
         }
         let mut files = Vec::new();
@@ -167,11 +181,15 @@ impl Story {
                 }
             }
         }
-        self.backup = Some(Backup { began, files });
+        if let Some(dropped) = self.dropped_types.iter().find(|dropped| !dropped.is_in(&files)) {
+            self.fail(&format!("a backup silently lacks a dropped type; {dropped:?}"));
+        }
+        self.backup = Some(Backup { began, files, dropped_types: self.dropped_types.clone() });
     }
 
     async fn restore(&mut self, partitions: u32) {
-        let Some(Backup { began, files }) = &self.backup else { return };
+        let Some(Backup { began, files, dropped_types }) = &self.backup else { return };
+        self.dropped_types.clone_from(dropped_types);
         self.program.wipe_all().await;
         // The replies that are on their way arrive first.
         self.program.wait(secs(1)).await;
@@ -215,8 +233,7 @@ impl Story {
             self.check_violations();
             let work = self.pending_work();
             let earlier_runs = std::mem::replace(&mut runs, self.client.outside.lock().runs);
-            let has_background_work = Arc::strong_count(&self.client.outside.lock().background) > 1;
-            if work > 0 || runs > earlier_runs || has_background_work || self.has_parked_key() {
+            if work > 0 || runs > earlier_runs || self.has_parked_key() {
                 last_work = self.now();
             }
             // Each failure interrupts the key's other work, so much of that may finish only after the last one.

@@ -59,6 +59,10 @@ pub(super) enum Step {
     Import(Target),
     /// This key of the first type crashes an instance twice, and is parked.
     CrashIn(u32, Target),
+    /// An update adds a third type, which stores a text, and another update removes that type from the program.
+    DropType,
+    /// Deletes the data of all dropped types. An instance may crash after this time.
+    DeleteTypes(Option<(u32, Duration)>),
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -84,9 +88,10 @@ enum Feature {
     Erasures,
     Imports,
     Parking,
+    DroppedTypes,
 }
 
-const FEATURES: [Feature; 21] = {
+const FEATURES: [Feature; 22] = {
     use Feature::*;
     [
         FanOut,
@@ -110,6 +115,7 @@ const FEATURES: [Feature; 21] = {
         Erasures,
         Imports,
         Parking,
+        DroppedTypes,
     ]
 };
 
@@ -206,6 +212,10 @@ impl Generator<'_> {
         }
         if self.uses(Feature::Parking, 30) {
             return Step::CrashIn(instance, Target { kind: 0, ..self.target() });
+        }
+        if self.uses(Feature::DroppedTypes, 15) {
+            let crash = self.uses(Feature::Faults, 2).then(|| (instance, self.random.duration(millis(20))));
+            return if self.one_in(2) { Step::DropType } else { Step::DeleteTypes(crash) };
         }
         if self.one_in(3) { Step::Wait(self.time()) } else { Step::Call(self.calls()) }
     }

@@ -161,3 +161,21 @@ fn lasting_overload_pushes_back_on_callers() {
         assert!(matches!(story.client.model.lock().calls.last().unwrap().outcome, model::Outcome::Acknowledged(_)));
     });
 }
+
+#[test]
+fn key_that_cannot_wake_for_lack_of_memory_answers_full() {
+    simulate(few_seeds().max_steps(MAX_SIMULATION_STEPS), async |sim| {
+        let mut story = Story::begin(&sim, SHAPE).await;
+        let large = doing(Write::Pad(1_000_000));
+        story.apply(&Step::Call(calls(key(0), 1, Spread::OneKey, large.clone()))).await;
+        story.apply(&Step::Wait(secs(1))).await;
+        let busy = Script { ending: Ending::Background(secs(40), key(9)), ..large };
+        for number in 1..=4 {
+            story.apply(&Step::Call(calls(key(number), 1, Spread::OneKey, busy.clone()))).await;
+            story.apply(&Step::Wait(secs(1))).await;
+        }
+        let sleeper = story.client.types[0].pid(key(0).name());
+        assert_eq!(sleeper.ask(actor::Message::Ping, secs(20)).await, Err(AskError::Full));
+        story.finish().await;
+    });
+}

@@ -176,6 +176,11 @@ impl Cluster {
     }
 
     /// The value of `--master`.
+    /// A node with the cluster key.
+    pub(crate) fn client(&self) -> &Node {
+        &self.client
+    }
+
     pub(crate) fn list(&self) -> &str {
         &self.list
     }

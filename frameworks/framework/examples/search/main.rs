@@ -1,11 +1,11 @@
 //! A search for the best learning rate, which stops bad trials early.
 //!
-//! `PUT /trials 100` runs trials until there are 100, and `GET /trials` shows them.
+//! `mesos call search Start total=100` runs trials until there are 100, and `mesos call search Summary` shows the best.
 
 use std::{collections::BTreeMap, process::ExitCode, time::Duration};
 
 use libprocess::prelude::*;
-use mesos_framework::prelude::*;
+use mesos_framework::{Handle, Host, Origin, prelude::*};
 
 const EPOCHS: u32 = 20;
 /// Stands for the time that real training takes.
@@ -87,11 +87,30 @@ impl Trial {
     }
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Row {
     parameters: Parameters,
     /// `None` until the trial has ended.
     result: Option<Result<Score, String>>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Summary {
+    started: usize,
+    ended: usize,
+    best: Option<Row>,
+}
+
+/// What clients ask the scheduler.
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "search.request", version = 1)]
+enum Request {
+    /// Runs trials until there are `total`, so it is safe to repeat.
+    Start {
+        total: usize,
+        reply: Reply<Result<(), String>>,
+    },
+    Summary(Reply<Summary>),
 }
 
 /// The scheduler.
@@ -103,8 +122,7 @@ struct Search {
 
 impl Framework for Search {
     type Config = ();
-    const DESCRIPTOR: Descriptor =
-        Descriptor::new("search", "Searches for a learning rate", 7102).routes(&[("/trials", "Starts and shows trials.")]);
+    const DESCRIPTOR: Descriptor = Descriptor::new("search", "Searches for a learning rate", 7102);
 
     fn load(_config: &(), stored: &Snapshot, _step: &mut Step) -> Result<Search, LoadError> {
         Ok(Search { trials: Table::load(stored, "trial/")?, best: BTreeMap::new() })
@@ -114,17 +132,37 @@ impl Framework for Search {
         TaskTypes::new().with::<Trial>(Search::on_result).with_progress::<Trial>(Search::on_progress)
     }
 
-    fn on_request(&mut self, call: &Call<'_>, step: &mut Step) -> Result<Response, ApiError> {
-        match (call.method, call.path) {
-            ("GET", ["trials"]) => {}
-            ("PUT", ["trials"]) => self.add_trials(call.json()?, step)?,
-            _ => return Err(call.no_route()),
-        }
-        Ok(Response::json(self.trials.rows()))
+    async fn start_actors(&mut self, ctx: &mut Context<Host<Self>>) -> Result<(), Exit> {
+        Handle::serve_with_json(ctx, Search::on_call)?;
+        Ok(())
     }
 }
 
 impl Search {
+    fn on_call(&mut self, _origin: &Origin, request: Request, step: &mut Step) {
+        match request {
+            Request::Start { total, reply } => {
+                let result = self.add_trials(total, step).map_err(|error| error.to_string());
+                step.after_commit(move || reply.send(result));
+            }
+            Request::Summary(reply) => {
+                let summary = self.summary();
+                step.after_commit(move || reply.send(summary));
+            }
+        }
+    }
+
+    fn summary(&self) -> Summary {
+        let rows = self.trials.rows();
+        let loss = |row: &Row| match &row.result {
+            Some(Ok(score)) => score.loss,
+            _ => f64::INFINITY,
+        };
+        let ended = || rows.values().filter(|row| row.result.is_some());
+        let best = ended().min_by(|one, other| loss(one).total_cmp(&loss(other)));
+        Summary { started: rows.len(), ended: ended().count(), best: best.cloned() }
+    }
+
     fn add_trials(&mut self, total: usize, step: &mut Step) -> Result<(), ApiError> {
         if total > MAX_TRIALS {
             return Err(ApiError::bad_request(format!("a search has at most {MAX_TRIALS} trials")));
@@ -163,3 +201,6 @@ impl Search {
 fn main() -> ExitCode {
     mesos_framework::main::<Search>()
 }
+
+#[cfg(test)]
+mod tests;

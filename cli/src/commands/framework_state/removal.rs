@@ -1,0 +1,118 @@
+//! `mesos framework remove`: ends a framework's schedulers and tasks, and deletes its state. Each step can be repeated.
+
+use std::time::Duration;
+
+use clap::Args;
+use libprocess::{
+    http::Request,
+    time::{millis, mins},
+};
+use mesos_driver::state::{Store, Write};
+use mesos_protocol::{
+    internal::schedulers::{FORGET_ROUTE, split_namespace},
+    messages::state::{MAX_BATCH_BYTES, MAX_NAME_BYTES},
+};
+use serde_json::json;
+
+use super::{commit_when_stopped, failure, namespace_of, open};
+use crate::{
+    commands::on,
+    failure::Failure,
+    output,
+    remote::{Remote, RemoteFlags, escaped},
+    rest::{Framework, Trusted, json_of},
+    table::printable,
+};
+
+const FRAMEWORK_ID: &str = "framework_id";
+const STOP_TIMEOUT: Duration = mins(2);
+const POLL_INTERVAL: Duration = millis(250);
+/// Half of what fits into a commit if all keys are as long as they may be.
+const KEYS_PER_COMMIT: usize = MAX_BATCH_BYTES / MAX_NAME_BYTES / 2;
+
+#[derive(Args, Debug)]
+pub(crate) struct RemoveArgs {
+    /// The framework's name, or its --namespace if it has one.
+    name: String,
+    /// Confirm that its stored state is deleted. `mesos framework state export` saves a copy.
+    #[arg(long = "destroy-data")]
+    destroy_data: bool,
+    #[command(flatten)]
+    remote: RemoteFlags,
+}
+
+pub(super) fn run(args: &RemoveArgs, as_json: bool) -> Result<(), Failure> {
+    let name = printable(&args.name);
+    if !args.destroy_data {
+        return Err(Failure::new(format!(
+            "this would kill the tasks of {name} and delete its state; add --destroy-data, after `mesos framework state export \
+             {name}` if you need a copy"
+        ))
+        .with_code(2));
+    }
+    let deleted = on(&args.remote, async |cluster| {
+        let namespace = namespace_of(cluster, &args.name).await?;
+        if let Some((role, stack)) = split_namespace(&namespace) {
+            take_stack_down(cluster, role, stack).await?;
+        }
+        let store = open(cluster, &namespace)?;
+        // A running scheduler would subscribe again after the teardown, and run its work again.
+        commit_when_stopped(cluster, &store, &args.name, vec![Write::delete("mesos/removal")]).await?;
+        tear_down(cluster, &store).await?;
+        let entries = store.list("").await.map_err(failure)?;
+        for entries in entries.chunks(KEYS_PER_COMMIT) {
+            let writes = entries.iter().map(|entry| Write::delete(&entry.key));
+            commit_when_stopped(cluster, &store, &args.name, writes.collect()).await?;
+        }
+        cluster.operate(Request::post(FORGET_ROUTE, &json!({ "namespace": namespace }))).await?;
+        Ok(entries.len())
+    })?;
+    if as_json {
+        return output::json(&json!({ "framework": args.name, "deleted_keys": deleted }));
+    }
+    output::line(format!("{name} is removed, with its tasks and {deleted} stored keys"))
+}
+
+/// Keeps the volumes of the stack's other services.
+async fn take_stack_down(cluster: &Remote, role: &str, stack: &str) -> Result<(), Failure> {
+    let trusted = Trusted::read(cluster).await?;
+    let path = format!("/v1/stacks/{}", escaped(stack));
+    for services in trusted.frameworks.iter().filter(|framework| framework.kind.as_deref() == Some("services")) {
+        if !is_up(cluster, services, &path, role).await? {
+            continue;
+        }
+        eprintln!("taking the stack {} down", printable(stack));
+        json_of(&services.send(cluster, Request { method: "DELETE".to_owned(), ..Request::get(&path) }).await?)?;
+        let deadline = cluster.node.clock().now() + STOP_TIMEOUT;
+        while is_up(cluster, services, &path, role).await? {
+            if cluster.node.clock().now() >= deadline {
+                let advice = format!("see `mesos status {stack}`, and run this command again");
+                return Err(Failure::new(printable(&format!("the stack {stack} is still stopping; {advice}"))));
+            }
+            cluster.node.sleep(POLL_INTERVAL).await;
+        }
+    }
+    Ok(())
+}
+
+/// False also if the name now belongs to a stack of another role, or to one without a scheduler.
+async fn is_up(cluster: &Remote, services: &Framework, path: &str, role: &str) -> Result<bool, Failure> {
+    let response = services.send(cluster, Request::get(path)).await?;
+    if response.status == 404 {
+        return Ok(false);
+    }
+    let stack = json_of(&response)?;
+    let has_scheduler = crate::commands::list(&stack, "services").any(|service| service["scheduler"] == true);
+    Ok(stack["role"] == role && stack["state"] != "down" && (has_scheduler || stack["state"] == "stopping"))
+}
+
+async fn tear_down(cluster: &Remote, store: &Store) -> Result<(), Failure> {
+    let Some(entry) = store.get(FRAMEWORK_ID).await.map_err(failure)? else { return Ok(()) };
+    let id = escaped(&String::from_utf8_lossy(&entry.value));
+    let known = cluster.json(cluster.master, &format!("/master/frameworks?framework_id={id}")).await?;
+    if crate::commands::list(&known, "frameworks").next().is_none() {
+        return Ok(());
+    }
+    let body = format!("frameworkId={id}").into_bytes();
+    cluster.operate(Request { method: "POST".to_owned(), body, ..Request::get("/master/teardown") }).await.map(drop)
+}
