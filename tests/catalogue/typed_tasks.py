@@ -63,7 +63,7 @@ def executors():
 
 def long_trial():
     tasks = json.loads(ann("mesos tasks --json"))["tasks"]
-    return next((task["id"] for task in tasks if task["name"] == "300" and task["state"] == "TASK_RUNNING"), None)
+    return next((task["id"] for task in tasks if task["id"].startswith("300.") and task["state"] == "TASK_RUNNING"), None)
 
 
 def inspect():
@@ -141,8 +141,8 @@ def survive_kills():
 
 def upgrade():
     step("a build with another result type rolls out")
+    assert "2/2 ready" in ann("cd tune && mesos service up tune.yaml --wait")
     start(TRIALS)
-    wait_for("both schedulers", lambda: "2/2" in ann("mesos service status tune"))
     old = executors()
     assert old
     ann(f"printf 2 >>{BUILD} && cd tune && mesos service up tune.yaml --wait")

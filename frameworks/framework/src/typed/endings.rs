@@ -46,6 +46,8 @@ impl Ending {
         match outcome {
             Outcome::NeverStarted => Ending::NeverStarted,
             Outcome::Killed if is_users_kill => Ending::Final(TaskError::Killed),
+            // An executor that has ended since its offer starts again, and takes resources that were meant for the tasks.
+            Outcome::Failed if status.reason == Some(Reason::TaskInvalid) => Ending::Interruption(cause),
             Outcome::Failed if status.state == TaskState::Error => Ending::Final(TaskError::Failed(cause)),
             Outcome::Failed if status.source == Some(Source::Executor) => Ending::Failure(cause),
             Outcome::Failed if !task.has_started && !requests.proven_agents.contains(&task.agent) => {

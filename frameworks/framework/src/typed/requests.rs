@@ -229,7 +229,8 @@ impl Step {
         let Record { task_type, input, .. } = &request.record;
         let launch =
             Launch { task_type: task_type.clone(), input: input.clone(), checkpoint: request.checkpoint.clone(), is_alone };
-        Some((TaskDraft::by(executor).data(launch.to_data()).kill_grace(request.plan.kill_grace), attempt))
+        let draft = TaskDraft::by(executor).name(&placement.owner).data(launch.to_data());
+        Some((draft.kill_grace(request.plan.kill_grace), attempt))
     }
 
     pub(crate) fn cancel_request(&mut self, name: &str) {

@@ -197,6 +197,17 @@ fn only_the_task_that_crashes_alone_uses_retries() {
 }
 
 #[test]
+fn launch_on_an_outdated_offer_is_repeated_and_a_forbidden_one_is_not() {
+    let mut harness = with_requests(&["a"]);
+    for reason in [Reason::TaskInvalid, Reason::TaskUnauthorized] {
+        assert_eq!(endings(&harness), []);
+        let [task] = offer(&mut harness).try_into().unwrap();
+        harness.status(&TaskStatus::new(task.task_id, TaskState::Error, Source::Master).reason(reason).message("refused"));
+    }
+    assert_eq!(endings(&harness), [Some(TaskError::Failed("refused".to_owned()))]);
+}
+
+#[test]
 fn agent_that_cannot_run_the_program_is_avoided() {
     let mut harness = with_requests(&["a", "b"]);
     let first = harness.offer("bad", "cpus:1.1;mem:4096").remove(0);

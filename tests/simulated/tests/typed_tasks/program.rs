@@ -175,6 +175,11 @@ impl<O: Output> TypedTask for Interpreter<O> {
     type Output = O;
     type Progress = Position;
 
+    /// Three tasks and their executor fill an agent, so a launch cannot also pay for an executor that has ended since its offer.
+    fn demand(_job: &Job) -> Demand {
+        Demand::new(Needs::new(1.3, 128.0, 0.0))
+    }
+
     fn needs_own_process(Job(_, script): &Job) -> bool {
         script.needs_own_process
     }
