@@ -33,10 +33,12 @@ pub(super) const TEMPLATES: [&str; 10] = [
 /// The templates that apply only to the service port.
 pub(super) const FRONTEND_TEMPLATES: [&str; 3] = ["BIND_OPTIONS", "FRONTEND_BACKEND_GLUE", "FRONTEND_HEAD"];
 
+/// A frontend notices a close only with `abortonclose`, which it can get only from here. Most backends turn that off again.
 const DEFAULTS: &str = "
 defaults
   retries 10
   option redispatch 1
+  option abortonclose
   option allbackups
   option idle-close-on-response
   default-server init-addr libc,none
@@ -179,8 +181,9 @@ impl Service {
         }
         lines.extend(part("BACKEND_HTTP_OPTIONS", HTTP_OPTIONS));
         // A call must end with its client. Other servers may have clients that half-close, and still await the response.
-        if self.is_http && self.serves_calls {
-            lines.push("  option abortonclose".to_owned());
+        let ends_with_client = self.is_http && self.serves_calls;
+        if !ends_with_client && !self.overrides.values().any(|template| template.contains("abortonclose")) {
+            lines.push("  no option abortonclose".to_owned());
         }
         // Before authentication, so that no password is sent in plain text.
         lines.extend(part(
