@@ -77,6 +77,9 @@ def inspect():
     task = wait_for("a long trial", long_trial)
     for name in (task, f"tune/{task}"):
         assert f"{task}@" in ann(f"mesos mailbox {name}")
+    assert "300" in ann("mesos list --framework tune")
+    for command in ("mesos why tune", "mesos why tune 300"):
+        assert "active tasks" in ann(command)
     assert "services@" in hosts[0].run("mesos mailbox services")
 
     step("calls have the caller's rights")

@@ -2,7 +2,7 @@
 
 mod fields;
 
-use std::{io::Read, net::SocketAddr, time::Duration};
+use std::{io::Read, time::Duration};
 
 use clap::Args;
 use libprocess::{
@@ -172,10 +172,38 @@ fn list_operations<'a>(
     output::show(as_json, &rows.into(), || table, "No actor accepts JSON.")
 }
 
-/// Whether a node answers, but refuses the caller or has no route for calls.
-async fn accepts_no_json(cluster: &Remote, node: SocketAddr) -> bool {
-    let response = cluster.node.fetch(node, Request::get(&format!("{}/openapi.json", calls::ROUTE)), ANSWER_MAX).await;
-    response.is_ok_and(|response| (400..500).contains(&response.status))
+/// The leading actor of a framework, once it takes calls. `None` if no framework has the name. Waits through a failover until
+/// the deadline.
+async fn callable_scheduler(cluster: &Remote, framework: &str, deadline: Duration) -> Result<Option<String>, Failure> {
+    let node = &cluster.node;
+    loop {
+        let failure = match cluster.scheduler_named(framework).await {
+            Scheduler::Unknown => return Ok(None),
+            Scheduler::Ambiguous(failure) => return Err(failure),
+            Scheduler::Absent(failure) => failure,
+            Scheduler::Leading(leader) => {
+                let request = Request::get(&format!("{}/openapi.json", calls::ROUTE));
+                match node.fetch(leader.address, request, ANSWER_MAX).await {
+                    Ok(response) if response.is_success() => return Ok(Some(leader.actor)),
+                    Ok(response) if response.status == 404 => {
+                        return Err(Failure::new(format!("{framework} takes no calls; use Handle::serve_with_json in it")));
+                    }
+                    Ok(response) => {
+                        let refusal = Failure::new(printable(&calls::Failure::from_response(&response).message));
+                        if response.status < 500 {
+                            return Err(refusal);
+                        }
+                        refusal
+                    }
+                    Err(cause) => Failure::new(format!("the scheduler at {} did not respond: {cause}", leader.address)),
+                }
+            }
+        };
+        if node.clock().now() + RETRY_DELAY >= deadline {
+            return Err(failure);
+        }
+        node.sleep(RETRY_DELAY).await;
+    }
 }
 
 struct Connection<'a> {
@@ -191,37 +219,15 @@ impl<'a> Connection<'a> {
     /// Also returns the part of `target` that names the actor.
     async fn open(cluster: &'a Remote, target: &'a str, deadline: Duration) -> Result<(Connection<'a>, String), Failure> {
         let (framework, actor) = split_name(target).unwrap_or((target, ""));
-        let mut unavailable = None;
-        while !cluster.is_node {
-            match cluster.scheduler_named(framework).await {
-                Scheduler::Leading(leader) => {
-                    match cluster.get(leader.address, &format!("{}/openapi.json", calls::ROUTE)).await {
-                        Ok(_) => {
-                            let connection =
-                                Connection { cluster, base: calls::ROUTE.to_owned(), framework: Some(framework), deadline };
-                            return Ok((connection, if actor.is_empty() { leader.actor } else { actor.to_owned() }));
-                        }
-                        // The framework's tasks may take the call.
-                        Err(failure) if accepts_no_json(cluster, leader.address).await => {
-                            unavailable = Some(Failure::new(format!(
-                                "cannot call the scheduler of {framework}, which must use Handle::serve_with_json: {}",
-                                failure.why
-                            )));
-                            break;
-                        }
-                        Err(failure) => unavailable = Some(failure),
-                    }
-                }
-                Scheduler::Absent(failure) => unavailable = Some(failure),
-                Scheduler::Ambiguous(failure) if actor.is_empty() => return Err(failure),
-                Scheduler::Ambiguous(_) | Scheduler::Unknown => break,
-            }
-            if !actor.is_empty() || cluster.node.clock().now() + RETRY_DELAY >= deadline {
-                break;
-            }
-            cluster.node.sleep(RETRY_DELAY).await;
+        // A name with an actor is more likely that of a stack, whose calls must not wait for a framework of the same name.
+        let search_deadline = if actor.is_empty() { deadline } else { Duration::ZERO };
+        let found = if cluster.is_node { Ok(None) } else { callable_scheduler(cluster, framework, search_deadline).await };
+        if let Ok(Some(leading_actor)) = found {
+            let connection = Connection { cluster, base: calls::ROUTE.to_owned(), framework: Some(framework), deadline };
+            return Ok((connection, if actor.is_empty() { leading_actor } else { actor.to_owned() }));
         }
-        let (nodes, actor) = split_nodes(cluster, target).await.map_err(|unknown| unavailable.unwrap_or(unknown))?;
+        // The framework's executors may take the call.
+        let (nodes, actor) = split_nodes(cluster, target).await.map_err(|unknown| found.err().unwrap_or(unknown))?;
         let base = nodes.name.map_or(calls::ROUTE.to_owned(), |name| format!("{MASTER_CALL_ROUTE}/{}", escaped(&name)));
         Ok((Connection { cluster, base, framework: None, deadline }, actor.to_owned()))
     }

@@ -202,7 +202,7 @@ impl Rows {
         let entries = store.list(self.prefix.clone().unwrap_or_default()).await.map_err(failure)?;
         if entries.is_empty() && self.prefix.is_none() {
             let name = printable(&self.namespace);
-            return Err(Failure::new(format!("nothing is stored under {name}; `mesos state state` lists the namespaces")));
+            return Err(Failure::new(format!("nothing is stored under {name}; `mesos frameworks` lists the frameworks")));
         }
         Ok(entries)
     }

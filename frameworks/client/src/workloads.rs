@@ -16,7 +16,7 @@ pub use self::{
 };
 use crate::{
     failure::Failure,
-    remote::{Remote, RemoteFlags, all},
+    remote::{Remote, RemoteFlags, Scheduler, all},
     rest::{Framework, Trusted, json_of},
     table::printable,
 };
@@ -160,6 +160,12 @@ impl<'a> Workloads<'a> {
             let id = cluster.framework_id(word).await?;
             trusted.frameworks.retain(|one| one.is_called(&id));
             trusted.disconnected.retain(|name| name == word);
+            // A member's scheduler could describe workloads under any name, so it is asked only if the user has named it.
+            if trusted.frameworks.is_empty()
+                && let Scheduler::Leading(leader) = cluster.scheduler_named(&id).await
+            {
+                trusted.frameworks.push(Framework::at(leader, word));
+            }
             only = Some(id);
         }
         // A scheduler that has registered twice has one list.

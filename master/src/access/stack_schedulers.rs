@@ -1,5 +1,7 @@
 //! The users and namespaces of schedulers that have a member's rights. The leader creates such a user when its task enrols.
 
+use std::collections::BTreeSet;
+
 use futures_util::future::BoxFuture;
 use libprocess::{
     Node,
@@ -82,8 +84,13 @@ pub(super) fn namespaces(Services { node, replica, .. }: Services, request: Requ
             let stored = state.store.namespaces().map(|(namespace, ..)| namespace);
             let all = stored.chain(state.identities.owners.keys().map(String::as_str));
             let is_of_stack = |namespace: &str| split_namespace(namespace).is_some_and(|(_, stack)| stack == name);
-            let mut found = std::collections::BTreeSet::from_iter(all.filter(|other| other == name || is_of_stack(other)));
+            let mut found = BTreeSet::from_iter(all.filter(|other| other == name || is_of_stack(other)));
             found.retain(|namespace| may_repair(state, &approver, &caller, namespace));
+            // A member's read claims a namespace, so an empty one must not hide another.
+            let is_stored = |namespace: &&str| state.store.bytes_of(namespace).is_some();
+            if found.iter().any(is_stored) {
+                found.retain(is_stored);
+            }
             if found.contains(name.as_str()) { json!([name]) } else { json!(found) }
         });
         Ok(Response::json(&json!({ "namespaces": namespaces })))
@@ -109,7 +116,7 @@ pub(super) fn forget(services: Services, request: Request) -> Served {
                     &format!("the namespace {namespace:.100?} is not one of your frameworks'"),
                 ));
             }
-            if state.store.namespaces().any(|(other, ..)| other == namespace) {
+            if state.store.bytes_of(&namespace).is_some() {
                 return Err(Response::error(409, &format!("{namespace:?} is in use; run `mesos framework remove` again")));
             }
             Ok(state.identities.owners.get(&namespace).cloned())

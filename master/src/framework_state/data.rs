@@ -189,7 +189,7 @@ impl Store {
     }
 
     /// `None` for a namespace without keys and lease.
-    pub(super) fn bytes_of(&self, namespace: &str) -> Option<usize> {
+    pub(crate) fn bytes_of(&self, namespace: &str) -> Option<usize> {
         Some(self.namespaces.get(namespace)?.bytes)
     }
 

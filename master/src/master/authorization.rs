@@ -152,8 +152,10 @@ impl Master {
         let approver = self.approver.for_caller(caller);
         let owner = self.state.frameworks.get(id).and_then(|framework| framework.info.principal.as_deref());
         approver.check_owner(Action::TeardownFrameworks, owner)?;
+        // The caller could run such a scheduler, and so acts for it.
+        let principal = owner.filter(|owner| StackScheduler::of_principal(owner).is_some()).or(caller.name());
         // Another's framework may have claimed the member's name.
-        if !approver.serves_all_roles() && self.check_ownership(id, caller.name(), Authentication::of(caller)).is_err() {
+        if !approver.serves_all_roles() && self.check_ownership(id, principal, Authentication::of(caller)).is_err() {
             return Err(approver.missing_grant("tearing down another's framework", &Grant::Administrator));
         }
         Ok(())

@@ -13,7 +13,7 @@ use crate::{
     frameworks,
     keyed::data::KeyedType,
     output,
-    remote::{Remote, RemoteFlags, escaped},
+    remote::{Remote, RemoteFlags, Scheduler, escaped},
     rest::{Rest, json_of},
     table::printable,
     workloads::{self, Page, Workload, Workloads},
@@ -79,12 +79,22 @@ async fn explain_workload(cluster: &Remote, name: &str, as_json: bool) -> Result
         return Ok(false);
     }
     match workloads.find_any(name).await? {
+        // A member's scheduler has the name of its stack.
+        Some(workload) if workload.view.kind == "stack" && leader_of(cluster, name).await.is_some() => Ok(false),
         Some(workload) => details::explain(cluster, &workload, as_json).await.map(|()| true),
         None if frameworks::named(name).is_some() || cluster.framework_id(name).await? != name => Ok(false),
         None if KeyedType::of_actor(cluster, name).await.is_some() => {
             Err(Failure::new(printable(&format!("{name} is a keyed actor; use `mesos why actor`"))))
         }
         None => Err(workloads.unknown("why", name, &Vec::from_iter(other_words())).await),
+    }
+}
+
+/// The address of a framework's leading scheduler, which need not be trusted.
+async fn leader_of(cluster: &Remote, name: &str) -> Option<String> {
+    match cluster.scheduler_named(name).await {
+        Scheduler::Leading(leader) => Some(leader.address.to_string()),
+        _ => None,
     }
 }
 
@@ -95,7 +105,11 @@ fn fetch_status(args: &WorkArgs) -> Result<(Value, Option<Workload>), Failure> {
     if default_port == 0 && args.scheduler.as_ref().is_some_and(|list| !list.split(',').all(|one| one.contains(':'))) {
         return Err(Failure::new(format!("--scheduler: the port of {name} is not known; write HOST:PORT")));
     }
-    Rest::with_flag(name, "scheduler", args.scheduler.as_deref(), default_port, &args.remote, async |rest| {
+    let instances = match &args.scheduler {
+        None if default_port == 0 => on(&args.remote, async |cluster| Ok(leader_of(cluster, name).await))?,
+        given => given.clone(),
+    };
+    Rest::with_flag(name, "scheduler", instances.as_deref(), default_port, &args.remote, async |rest| {
         let status = read_queue(rest, name, args.owner.as_deref()).await?;
         let is_empty = list(&status, "queue").chain(list(&status, "tasks")).next().is_none();
         let (true, Some(owner)) = (is_empty, &args.owner) else { return Ok((status, None)) };

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use libprocess::http::{Request, Response};
+use mesos_protocol::internal::schedulers::Location;
 use serde::Deserialize;
 
 use super::locate::ROUTE;
@@ -42,6 +43,12 @@ impl Trusted {
 }
 
 impl Framework {
+    /// A framework that a user has named, and that need not be trusted.
+    pub(crate) fn at(leader: Location, name: &str) -> Framework {
+        let Location { id, address, actor, .. } = leader;
+        Framework { id: id.to_string(), name: name.to_owned(), kind: Some(actor), address, path: None }
+    }
+
     /// Whether `word` is its id, its name or its kind.
     pub fn is_called(&self, word: &str) -> bool {
         self.id == word || self.name == word || self.kind.as_deref() == Some(word)
