@@ -166,8 +166,8 @@ def remove():
     start(TRIALS + 800)
     laptop.refuses("mesos framework remove tune", "--destroy-data", home="ann")
     ann("mesos framework remove tune --destroy-data")
-    for host in hosts:
-        wait_for("the end of its processes", lambda host=host: not host.run("pgrep -f 'mesos-tun[e]|run-typed-task[s]' || true"))
+    list_processes = "pgrep -f 'mesos-tun[e]|run-typed-task[s]' || true"
+    wait_for("the end of its processes", lambda: not any(host.run(list_processes) for host in hosts))
     assert PRINCIPAL not in hosts[0].run("mesos user list")
     laptop.refuses("mesos framework state list tune", "nothing is stored", home="ann")
 

@@ -22,7 +22,7 @@ README_EXAMPLE = "frameworks/task/examples/ping/counter.rs"
 SOURCES = [
     "frameworks/task/examples/*/*.rs",
     "frameworks/task/keyed/examples/*/*.rs",
-    "frameworks/framework/examples/*.rs",
+    "frameworks/framework/examples/**/*.rs",
     "tests/bank/src/*.rs",
 ]
 

@@ -12,6 +12,7 @@ use mesos_protocol::{
     internal::schedulers::{FORGET_ROUTE, split_namespace},
     messages::state::{MAX_BATCH_BYTES, MAX_NAME_BYTES},
 };
+use serde::Deserialize;
 use serde_json::json;
 
 use super::{commit_when_stopped, failure, namespace_of, open};
@@ -20,8 +21,9 @@ use crate::{
     failure::Failure,
     output,
     remote::{Remote, RemoteFlags, escaped},
-    rest::{Framework, Trusted, json_of},
+    rest::{Framework, json_of, typed},
     table::printable,
+    workloads::{PAGE_SIZE, Workloads},
 };
 
 const FRAMEWORK_ID: &str = "framework_id";
@@ -39,6 +41,19 @@ pub(crate) struct RemoveArgs {
     destroy_data: bool,
     #[command(flatten)]
     remote: RemoteFlags,
+}
+
+#[derive(Deserialize)]
+struct Stack {
+    role: String,
+    state: String,
+    services: Vec<Service>,
+}
+
+#[derive(Deserialize)]
+struct Service {
+    #[serde(default)]
+    scheduler: bool,
 }
 
 pub(super) fn run(args: &RemoveArgs, as_json: bool) -> Result<(), Failure> {
@@ -75,9 +90,11 @@ pub(super) fn run(args: &RemoveArgs, as_json: bool) -> Result<(), Failure> {
 
 /// Keeps the volumes of the stack's other services.
 async fn take_stack_down(cluster: &Remote, role: &str, stack: &str) -> Result<(), Failure> {
-    let trusted = Trusted::read(cluster).await?;
+    let listed = Workloads::open(cluster, None).await?.list(&format!("name={}", escaped(stack)), PAGE_SIZE).await;
+    listed.warn_of_failures();
+    let stacks = listed.workloads.iter().filter(|workload| workload.view.kind == "stack");
     let path = format!("/v1/stacks/{}", escaped(stack));
-    for services in trusted.frameworks.iter().filter(|framework| framework.kind.as_deref() == Some("services")) {
+    for services in stacks.filter_map(|workload| workload.scheduler.as_ref()) {
         if !is_up(cluster, services, &path, role).await? {
             continue;
         }
@@ -101,9 +118,9 @@ async fn is_up(cluster: &Remote, services: &Framework, path: &str, role: &str) -
     if response.status == 404 {
         return Ok(false);
     }
-    let stack = json_of(&response)?;
-    let has_scheduler = crate::commands::list(&stack, "services").any(|service| service["scheduler"] == true);
-    Ok(stack["role"] == role && stack["state"] != "down" && (has_scheduler || stack["state"] == "stopping"))
+    let stack: Stack = typed(&json_of(&response)?)?;
+    let has_scheduler = stack.services.iter().any(|service| service.scheduler);
+    Ok(stack.role == role && stack.state != "down" && (has_scheduler || stack.state == "stopping"))
 }
 
 async fn tear_down(cluster: &Remote, store: &Store) -> Result<(), Failure> {
