@@ -22,7 +22,7 @@ use serde_json::json;
 
 use super::{
     Services, body,
-    log::{self, Entry},
+    log::{self, CommitError, Entry},
     user_api,
     users::{Change, Edit},
 };
@@ -33,8 +33,15 @@ const MAX_USERS: usize = MAX_NAMESPACES / 2;
 
 type Served = BoxFuture<'static, Result<Response, Response>>;
 
+#[derive(Debug, thiserror::Error)]
+#[error("cannot add the user {name} for this scheduler: {cause}")]
+pub(crate) struct AddUserError {
+    name: String,
+    cause: CommitError,
+}
+
 /// Does nothing if the user exists, so that an administrator can change its grants.
-pub(crate) async fn add_user(node: &Node, replica: &Replica, scheduler: &StackScheduler) -> Result<(), String> {
+pub(crate) async fn add_user(node: &Node, replica: &Replica, scheduler: &StackScheduler) -> Result<(), AddUserError> {
     let name = scheduler.to_string();
     let exists = || replica.read(|state| state.access.users.get(&name).is_some());
     if !exists() {
@@ -42,26 +49,27 @@ pub(crate) async fn add_user(node: &Node, replica: &Replica, scheduler: &StackSc
         let time = node.clock().since_epoch().as_millis() as u64;
         let edit = Edit { name: name.clone(), time, change: Change::Add { hash: None, grants } };
         let added = match replica.read(|state| check_new(state, scheduler, &edit)) {
-            Ok(()) => log::commit(node, replica, Entry::Users(edit)).await.map_err(|error| error.to_string()),
+            Ok(()) => log::commit(node, replica, Entry::Users(edit)).await,
             refused => refused,
         };
         match added {
             Ok(()) => tracing::info!(target: "audit", user = name, "adding the user of a stack's scheduler"),
             // Another instance has asked at the same time.
             Err(_) if exists() => {}
-            Err(why) => return Err(format!("cannot add the user {name} for this scheduler: {why}")),
+            Err(cause) => return Err(AddUserError { name, cause }),
         }
     }
     super::enforce(node, replica);
     Ok(())
 }
 
-fn check_new(state: &Replicated, scheduler: &StackScheduler, edit: &Edit) -> Result<(), String> {
+fn check_new(state: &Replicated, scheduler: &StackScheduler, edit: &Edit) -> Result<(), CommitError> {
     let all = Vec::from_iter(state.access.users.names().filter_map(StackScheduler::of_principal));
     let team = scheduler.role.top_level();
     let held = || all.iter().filter(|other| other.role.top_level() == team).map(|own| (Some(&own.stack), 1)).collect();
-    Capacity { unit: "frameworks", limit: MAX_USERS, used: all.len(), requested: 1 }.check_share(team, held)?;
-    state.access.users.check(edit, &state.identities)
+    let capacity = Capacity { unit: "frameworks", limit: MAX_USERS, used: all.len(), requested: 1 };
+    capacity.check_share(team, held).map_err(CommitError::Refused)?;
+    state.access.users.check(edit, &state.identities).map_err(CommitError::Refused)
 }
 
 /// Whether the caller may read and delete what this namespace holds.

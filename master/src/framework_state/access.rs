@@ -7,7 +7,7 @@ use mesos_http::security::Security;
 use mesos_protocol::internal::schedulers::StackScheduler;
 use mesos_protocol::messages::state::{Request, StateError};
 
-use super::owners::Client;
+use super::owners::{Client, only_reads_or_deletes};
 
 pub(super) fn namespace(request: &Request) -> Option<&str> {
     match request {
@@ -43,9 +43,9 @@ pub(super) fn check(
         }
         match request {
             // A scheduler writes under its lease.
-            Request::Commit { writes, token: None, .. } if sender.role == Role::Operator => {
+            Request::Commit { writes, token: None, .. } if sender.role == Role::Operator && only_reads_or_deletes(request) => {
                 let first = writes.first().map(|write| &write.key);
-                tracing::info!(target: "audit", principal, namespace, writes = writes.len(), ?first, "a request to edit framework state");
+                tracing::info!(target: "audit", principal, namespace, writes = writes.len(), ?first, "a request to delete framework state");
             }
             Request::Commit { writes, .. } => {
                 tracing::debug!(target: "audit", principal, namespace, writes = writes.len(), "framework state commit");

@@ -142,7 +142,7 @@ fn claim(state: &Replicated, name: &str, namespace: &str) -> Result<Edit, String
     state.identities.check(&claim).map(|()| claim)
 }
 
-fn only_reads_or_deletes(request: &Request) -> bool {
+pub(super) fn only_reads_or_deletes(request: &Request) -> bool {
     match request {
         Request::Commit { writes, .. } => writes.iter().all(|write| write.value.is_none()),
         Request::Acquire { .. } => false,

@@ -54,7 +54,7 @@ pub(super) async fn token(node: &Node, replica: &Replica, identity: &Identity) -
             return Err("a member's scheduler must name its Unix user; set `user` in its stack file".to_owned());
         }
         Some(OwnPrincipal::Member { scheduler, .. }) => {
-            stack_schedulers::add_user(node, replica, scheduler).await?;
+            stack_schedulers::add_user(node, replica, scheduler).await.map_err(|error| error.to_string())?;
             scheduler.to_string()
         }
     };

@@ -9,15 +9,18 @@ use libprocess::{
 };
 use mesos_driver::state::{Store, Write};
 use mesos_protocol::{
-    internal::schedulers::{FORGET_ROUTE, split_namespace},
+    internal::{
+        labels::FrameworkLabel,
+        schedulers::{FORGET_ROUTE, split_namespace},
+    },
     messages::state::{MAX_BATCH_BYTES, MAX_NAME_BYTES},
 };
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{commit_when_stopped, failure, namespace_of, open};
 use crate::{
-    commands::on,
+    commands::{list, on},
     failure::Failure,
     output,
     remote::{Remote, RemoteFlags, escaped},
@@ -71,9 +74,10 @@ pub(super) fn run(args: &RemoveArgs, as_json: bool) -> Result<(), Failure> {
             take_stack_down(cluster, role, stack).await?;
         }
         let store = open(cluster, &namespace)?;
-        // A running scheduler would subscribe again after the teardown, and run its work again.
+        // A running scheduler would subscribe again after the teardown, and run its work again. Deleting a key that does not
+        // exist shows that none holds the lease.
         commit_when_stopped(cluster, &store, &args.name, vec![Write::delete("mesos/removal")]).await?;
-        tear_down(cluster, &store).await?;
+        tear_down(cluster, &store, &namespace).await?;
         let entries = store.list("").await.map_err(failure)?;
         for entries in entries.chunks(KEYS_PER_COMMIT) {
             let writes = entries.iter().map(|entry| Write::delete(&entry.key));
@@ -123,12 +127,19 @@ async fn is_up(cluster: &Remote, services: &Framework, path: &str, role: &str) -
     Ok(stack.role == role && stack.state != "down" && (has_scheduler || stack.state == "stopping"))
 }
 
-async fn tear_down(cluster: &Remote, store: &Store) -> Result<(), Failure> {
+async fn tear_down(cluster: &Remote, store: &Store, namespace: &str) -> Result<(), Failure> {
     let Some(entry) = store.get(FRAMEWORK_ID).await.map_err(failure)? else { return Ok(()) };
     let id = escaped(&String::from_utf8_lossy(&entry.value));
     let known = cluster.json(cluster.master, &format!("/master/frameworks?framework_id={id}")).await?;
-    if crate::commands::list(&known, "frameworks").next().is_none() {
-        return Ok(());
+    let Some(framework) = list(&known, "frameworks").next() else { return Ok(()) };
+    // Whoever could write the state has chosen this id, and may have fewer rights than the caller.
+    let is_its_namespace = |label: &Value| label["key"] == FrameworkLabel::Namespace.key() && label["value"] == namespace;
+    if !list(framework, "labels").any(is_its_namespace) {
+        return Err(Failure::new(printable(&format!(
+            "the stored id is that of the framework {}, which does not name the namespace {namespace}; to leave that framework \
+             running, run `mesos framework state delete {namespace} {FRAMEWORK_ID}`, and then this command again",
+            framework["name"]
+        ))));
     }
     let body = format!("frameworkId={id}").into_bytes();
     cluster.operate(Request { method: "POST".to_owned(), body, ..Request::get("/master/teardown") }).await.map(drop)
