@@ -137,7 +137,7 @@ fn handover_keeps_order_and_completes_nested_calls() {
         };
         let restart = async {
             program.wait(millis(500)).await;
-            program.restart(program.leader_of("ordered")).await;
+            program.restart(program.leader_of("ordered").await).await;
             is_done.set(true);
         };
         join(restart, join(pipelined, join_all((0..8).map(nested)))).await;

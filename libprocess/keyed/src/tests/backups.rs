@@ -96,7 +96,7 @@ fn backup_outlasts_the_loss_of_a_leader() {
             call(&keys, &number.to_string(), Action::Pad(500_000)).await.unwrap();
             call(&keys, &number.to_string(), Action::Add(number)).await.unwrap();
         }
-        let victim = program.leader_of("1");
+        let victim = program.leader_of("1").await;
         let writer = (victim + 1) % 3;
         let crash = async {
             program.wait(sim.random().duration(millis(80))).await;

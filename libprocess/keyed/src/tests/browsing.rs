@@ -79,7 +79,7 @@ fn sleeping_and_parked_keys_are_shown() {
         assert_eq!((&inbox[1]["message"]["action"], &inbox[1]["failures"]), (&json!({ "AddUnlessEmpty": 7 }), &json!(0)));
         let summary = keys.list("..", None, secs(5)).await.unwrap().keys.remove(0);
         assert_eq!((summary.stored_messages, summary.is_parked), (2, true));
-        assert!(program.node(program.leader_of("../empty/")).conditions().has(Kind::MessagesStuck));
+        assert!(program.node(program.leader_of("../empty/").await).conditions().has(Kind::MessagesStuck));
 
         // The second message fails too, and is given up before it is parked.
         assert!(keys.drop_parked("../empty/", secs(5)).await.unwrap());

@@ -156,7 +156,7 @@ impl Bank {
     async fn isolate_leader(&self, key: &str) {
         let Bank { program, clients, .. } = self;
         program.ready().await;
-        program.sim.network().partition(&[&program.node(program.leader_of(key)), &clients[0].0]);
+        program.sim.network().partition(&[&program.node(program.leader_of(key).await), &clients[0].0]);
         let is_healed = Cell::new(false);
         let read = async {
             while !is_healed.get() {
@@ -187,7 +187,7 @@ impl Bank {
         let Bank { program, .. } = self;
         let sim = &program.sim;
         program.ready().await;
-        let victim = program.leader_of(&sim.random().below(KEYS).to_string());
+        let victim = program.leader_of(&sim.random().below(KEYS).to_string()).await;
         let node = program.node(victim);
         let outage = program.wait(sim.random().duration(secs(6)));
         match step {

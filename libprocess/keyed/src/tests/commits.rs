@@ -265,7 +265,7 @@ fn repeats_get_the_first_reply_until_they_expire() {
             assert_eq!(call_once(&keys, key, "other", action.clone()).await, Ok(10));
             call(&keys, key, Action::Forget).await.unwrap();
 
-            let leader = program.leader_of(key);
+            let leader = program.leader_of(key).await;
             program.crash(leader);
             assert_eq!(call_once(&keys, key, "id", action).await, Ok(5));
             program.start(leader).await.unwrap();
@@ -347,7 +347,7 @@ fn repeat_that_meets_a_full_mailbox_does_not_claim_to_be_unhandled() {
         // The first handler has begun when its leader crashes. The new leader then gets more repeats than its mailbox holds.
         let crash = async {
             program.wait(secs(1)).await;
-            program.crash(program.leader_of("a"));
+            program.crash(program.leader_of("a").await);
         };
         let late = async |id, delay| {
             program.wait(millis(delay)).await;

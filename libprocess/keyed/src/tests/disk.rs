@@ -148,7 +148,7 @@ fn backup_has_no_deleted_data() {
 fn returning_instance_copies_only_if_the_log_is_gone() {
     simulate(few_seeds(), async |sim| {
         let (program, keys) = running_with_memory(&sim, 16 * MEBIBYTE, 1).await;
-        let absent = (program.leader_of("0") + 1) % 3;
+        let absent = (program.leader_of("0").await + 1) % 3;
         for (numbers, files) in [(0..40, ["table-1"]), (40..160, ["table-2"])] {
             program.stop(absent).await;
             fill_large(&keys, numbers).await;
@@ -158,7 +158,7 @@ fn returning_instance_copies_only_if_the_log_is_gone() {
             assert_eq!(table_files(&program.node(absent), 0).await, files);
         }
         program.wait(secs(3)).await;
-        assert_eq!(program.site(program.leader_of("0")).budget.tables.retained.used() / MEBIBYTE, 0);
+        assert_eq!(program.site(program.leader_of("0").await).budget.tables.retained.used() / MEBIBYTE, 0);
         program.scale(1).await;
         assert_large(&keys, 160).await;
     });
@@ -207,7 +207,7 @@ fn full_volume_warns_refuses_and_can_grow() {
         assert!(has_warned && (12..=20).contains(&stored), "{stored}");
         assert_eq!(call(&keys, "new", Action::Pad(100_000)).await, Ok(STORAGE_FULL));
         assert_mentions(&program.partitions()[0]["problem"], "raise the service's volume");
-        let leader = program.node(program.leader_of("0"));
+        let leader = program.node(program.leader_of("0").await);
         assert_eq!(
             ["keyed/refused_writes", "keyed/keys", "keyed/leaders"].map(|name| metric(&leader, name)),
             [2, stored, 1]

@@ -177,8 +177,11 @@ impl Program {
         self.partitions().iter().map(|partition| partition[figure].as_u64().unwrap()).sum()
     }
 
-    pub(super) fn leader_of(&self, key: &str) -> u32 {
-        self.partitions()[partition_of(key, self.config.partitions) as usize]["leader"].as_u64().unwrap() as u32
+    /// Waits for a leader, since the instances hand partitions over for balance at any time.
+    pub(super) async fn leader_of(&self, key: &str) -> u32 {
+        let leader = || self.partitions()[partition_of(key, self.config.partitions) as usize]["leader"].as_u64();
+        self.until("a leader", || leader().is_some()).await;
+        leader().unwrap() as u32
     }
 
     pub(super) async fn wait(&self, time: Duration) {

@@ -46,7 +46,7 @@ fn import_repairs_a_key_that_cannot_start() {
         }
         program.wait(secs(1)).await;
         assert_mentions(problems(&program), "has failed 3 times to start");
-        program.restart(program.leader_of("ann")).await;
+        program.restart(program.leader_of("ann").await).await;
         program.wait(secs(1)).await;
         assert_mentions(problems(&program), "has failed 3 times to start");
         assert_mentions(&describe(&keys, "ann").await["last_failure"]["reason"], "a bad account");
@@ -62,7 +62,7 @@ fn import_repairs_a_key_that_cannot_start() {
         assert_eq!(exported(&keys, "ann").await, line);
         assert_eq!(call(&keys, "ann", Action::Read).await, Ok(15));
 
-        program.crash(program.leader_of("ann"));
+        program.crash(program.leader_of("ann").await);
         for key in ["ann", "bob"] {
             await_balance(&program, &keys, key, 16).await;
         }
@@ -149,7 +149,7 @@ fn second_crash_parks_a_key_until_its_reminder_is_dropped() {
         call(&keys, "ann", Action::Commit(steps)).await.unwrap();
         // With balanced leaders, the key stays awake through the crashes.
         program.wait(secs(10)).await;
-        let follower = (program.leader_of("ann") + 1) % 3;
+        let follower = (program.leader_of("ann").await + 1) % 3;
         for expected in [Ok(5), Err(AskError::HandlerFailed)] {
             program.crash(follower);
             program.crashed_actor.set(Some("account/ann".to_owned()));

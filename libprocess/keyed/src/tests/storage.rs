@@ -271,7 +271,7 @@ fn stalled_instance_hands_over_its_partitions() {
     simulate(few_seeds(), async |sim| {
         let (program, keys) = Program::running(&sim, 3, two_partitions()).await;
         fill(&keys).await;
-        let stalled = program.leader_of("1");
+        let stalled = program.leader_of("1").await;
         sim.disk(&program.node(stalled)).stall(true);
         // Long enough for an attempt to balance the leaders.
         for pause in [10, 35] {
