@@ -35,6 +35,7 @@ mod run;
 mod security_flags;
 mod setup;
 mod spelling;
+mod stacks;
 mod top;
 mod watch;
 

@@ -12,6 +12,7 @@ use crate::{
     commands::{actor::name_of, list},
     failure::Failure,
     remote::{Remote, escaped},
+    stacks,
     table::printable,
 };
 
@@ -70,6 +71,15 @@ impl<'a> KeyedType<'a> {
         let (nodes, rest) = split_nodes(cluster, &name).await.ok()?;
         let (type_name, key) = rest.split_once('/')?;
         Some((KeyedType::among(cluster, nodes.addresses, type_name).await.ok()?, key.to_owned()))
+    }
+
+    /// The volumes that the type's service has left on the agents. Empty for a program that runs outside a stack.
+    pub(crate) async fn unused_volumes(&self) -> Result<Vec<String>, Failure> {
+        let names = self.cluster.task_node_names().await;
+        match names.iter().find(|(address, _)| self.nodes.contains(address)) {
+            Some((_, instance)) => stacks::unused_volumes(self.cluster, instance).await,
+            None => Ok(Vec::new()),
+        }
     }
 
     /// Returns the body of `/inspect/keys/TYPE` with this suffix.

@@ -9,6 +9,7 @@ mod survey;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
+    net::SocketAddr,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -28,7 +29,7 @@ pub(crate) use self::{
     protocol::{Kept, Listing, Opened, ToKeeper},
     survey::{Survey, delete},
 };
-use crate::{Site, backup, backup::Record, config::check_name, host::Manifest};
+use crate::{Site, backup, backup::Record, config::check_name, host::Manifest, protocol::POLL_INTERVAL};
 
 pub(crate) const NAME: &str = "keyed.keeper";
 /// The first check also waits for this long, in which the program starts its types.
@@ -51,6 +52,7 @@ pub(crate) fn tombstone(directory: &Path) -> PathBuf {
 pub(crate) enum Message {
     Request(ToKeeper),
     Check,
+    LookForPeers,
     Surveyed(Survey),
 }
 
@@ -59,6 +61,8 @@ pub(crate) struct Keeper {
     directory: PathBuf,
     /// Only one partition is open at a time, because its log is in memory.
     reading: Option<Reading>,
+    /// The nodes that the last survey has asked.
+    surveyed: BTreeSet<SocketAddr>,
 }
 
 /// Why a removed type cannot be read for a backup. The coordinator gets it as text.
@@ -85,6 +89,7 @@ impl Actor for Keeper {
     async fn start(site: Site, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.port(|_, request| Message::Request(request));
         ctx.every(CHECK_INTERVAL, "check", || Message::Check);
+        ctx.every(POLL_INTERVAL, "peers", || Message::LookForPeers);
         let directory = site.config.lock().directory.clone();
         // The hosts report a failing disk.
         for entry in ctx.disk().list(&directory).await.unwrap_or_default() {
@@ -92,7 +97,7 @@ impl Actor for Keeper {
                 site.deleted_types.lock().insert(name.to_owned());
             }
         }
-        Ok(Keeper { site, directory, reading: None })
+        Ok(Keeper { site, directory, reading: None, surveyed: BTreeSet::new() })
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
@@ -111,9 +116,11 @@ impl Actor for Keeper {
             }
             Message::Check => {
                 self.check(now).await;
-                let site = self.site.clone();
-                ctx.pipe_named("survey", async move { Survey::take(&site).await }, Message::Surveyed);
+                self.survey(ctx);
             }
+            // After a restore, one instance may have a type's only copy, and its loss must be noticed from the start.
+            Message::LookForPeers if !self.site.peer_nodes().is_subset(&self.surveyed) => self.survey(ctx),
+            Message::LookForPeers => {}
             Message::Surveyed(survey) => {
                 self.report_losses(&survey);
                 if let Err(error) = self.update_notes(&survey).await {
@@ -126,6 +133,12 @@ impl Actor for Keeper {
 }
 
 impl Keeper {
+    fn survey(&mut self, ctx: &mut Context<Self>) {
+        self.surveyed = self.site.peer_nodes();
+        let site = self.site.clone();
+        ctx.pipe_named("survey", async move { Survey::take(&site).await }, Message::Surveyed);
+    }
+
     fn started(&self) -> BTreeSet<String> {
         self.site.types().iter().map(|keyed| keyed.name.to_string()).collect()
     }

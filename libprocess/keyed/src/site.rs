@@ -73,8 +73,9 @@ impl Site {
         };
         site.resize(instances)?;
         let supervisor = node.supervisor("keyed.supervisor").start().await?;
-        supervisor.child::<SiteActor>(NAME, site.clone()).start().await?;
+        // The other instances ask the keeper as soon as the site's actor has joined its group.
         supervisor.child::<Keeper>(removed::NAME, site.clone()).start().await?;
+        supervisor.child::<SiteActor>(NAME, site.clone()).start().await?;
         supervisor.child::<Depot>(depot::NAME, site.clone()).start().await?;
         metrics::register(node, &site);
         Ok(site)

@@ -25,8 +25,8 @@ use crate::{
     output,
     remote::{Remote, RemoteFlags, escaped},
     rest::{Framework, json_of, typed},
+    stacks,
     table::printable,
-    workloads::{PAGE_SIZE, Workloads},
 };
 
 const FRAMEWORK_ID: &str = "framework_id";
@@ -94,11 +94,8 @@ pub(super) fn run(args: &RemoveArgs, as_json: bool) -> Result<(), Failure> {
 
 /// Keeps the volumes of the stack's other services.
 async fn take_stack_down(cluster: &Remote, role: &str, stack: &str) -> Result<(), Failure> {
-    let listed = Workloads::open(cluster, None).await?.list(&format!("name={}", escaped(stack)), PAGE_SIZE).await;
-    listed.warn_of_failures();
-    let stacks = listed.workloads.iter().filter(|workload| workload.view.kind == "stack");
     let path = format!("/v1/stacks/{}", escaped(stack));
-    for services in stacks.filter_map(|workload| workload.scheduler.as_ref()) {
+    for services in &stacks::schedulers_of(cluster, stack).await? {
         if !is_up(cluster, services, &path, role).await? {
             continue;
         }

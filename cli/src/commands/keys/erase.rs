@@ -40,14 +40,27 @@ pub(super) async fn run(cluster: &Remote, keyed: &KeyedType<'_>, args: &EraseArg
     }
     let deleted = complete(cluster, keyed, &format!("erase{query}"), timeout).await?;
     complete(cluster, keyed, &format!("rewrite{query}&index={}", deleted["index"]), timeout).await?;
+    check_unused_volumes(keyed).await?;
     if as_json {
         return output::json(&json!({ "key": key, "action": "erase" }));
     }
     let actor = format!("{}/{}", args.key.of.name, shown(&key));
     output::line(format!(
-        "erased {actor} from all replicas; backups, logs, volumes that no instance uses, and other keys' copies of its \
-         messages are not erased"
+        "erased {actor} from all replicas; backups, logs and other keys' copies of its messages are not erased"
     ))
+}
+
+/// No program runs on such a volume, so nothing can rewrite its files.
+async fn check_unused_volumes(keyed: &KeyedType<'_>) -> Result<(), Failure> {
+    let volumes = keyed.unused_volumes().await.map_err(|failure| incomplete(&failure.why))?;
+    if volumes.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::new(printable(&format!(
+        "the erasure is incomplete: the replicas no longer have the key, but the volumes of earlier instances may: {}; destroy \
+         each with `mesos service volumes destroy ID`, and repeat this command",
+        volumes.join(", ")
+    ))))
 }
 
 /// Returns the step's last response.

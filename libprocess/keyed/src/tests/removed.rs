@@ -125,7 +125,6 @@ fn loss_of_a_removed_types_only_copy_is_reported() {
         program.site(0).back_up(Path::new("/backup")).await.unwrap();
         let source = program.node(0);
         restore(&mut program, &source, 3).await;
-        program.wait(secs(20)).await;
         program.wipe(0).await;
         program.start(0).await.unwrap();
         program.wait(secs(40)).await;

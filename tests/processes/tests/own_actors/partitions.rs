@@ -102,6 +102,35 @@ fn scaling_warns_of_small_instances_which_still_start() {
     cluster.expect("call bank/account/ann Deposit amount=1", 0, &["6"]);
 }
 
+#[test]
+fn erasure_and_removal_name_a_replaced_instances_volume() {
+    let cluster = Cluster::with("services", 3);
+    let testbed = &cluster.testbed;
+    let command = format!("exec {:?}", example(testbed, "keyed-bank"));
+    let node = json!({ "command": command, "keyed": true, "instances": 3, "mem": 256, "volume": 64 });
+    cluster.write("bank.yaml", &json!({ "name": "bank", "services": { "node": node } }).to_string());
+    cluster.expect("service up bank.yaml --wait", 0, &[]);
+    cluster.expect("call bank/account/ann Deposit amount=5", 0, &["5"]);
+    let unknown_volume = || {
+        let listed: Value = serde_json::from_str(&cluster.expect("service volumes --json", 0, &[])).unwrap();
+        let unknown = listed.as_array().unwrap().iter().find(|volume| volume["state"] == "unknown")?;
+        Some(unknown["id"].as_str().unwrap().to_owned())
+    };
+    let replace_instance = || {
+        cluster.expect("service replace bank.node-1 --force --wait", 0, &[]);
+        assert!(testbed.eventually(TIMEOUT, || unknown_volume().is_some()));
+        unknown_volume().unwrap()
+    };
+
+    let volume = replace_instance();
+    cluster.expect("keys erase bank/account ann --destroy-data", 1, &["incomplete", &volume, "volumes destroy"]);
+    cluster.expect(&format!("service volumes destroy {volume}"), 0, &[]);
+    cluster.expect("keys erase bank/account ann --destroy-data", 0, &["erased"]);
+
+    let volume = replace_instance();
+    cluster.expect("service down bank --destroy-data --wait", 0, &[&format!("the volume {volume} stays")]);
+}
+
 fn check_calls_and_data(cluster: &Cluster) {
     cluster.expect("call bank", 0, &["account/KEY", "Transfer", "amount=NUMBER to=TEXT"]);
     // These keys do not fit into a path.

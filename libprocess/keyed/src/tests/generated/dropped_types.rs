@@ -34,13 +34,9 @@ impl DroppedType {
 }
 
 impl Story {
-    pub(super) async fn before_losing_volumes(&mut self) {
+    pub(super) fn before_losing_volumes(&mut self) {
         for dropped in &mut self.dropped_types {
             dropped.may_be_lost = true;
-        }
-        // Until each instance has heard of the dropped types.
-        if !self.dropped_types.is_empty() {
-            self.program.wait(KEEPER_INTERVAL + secs(3)).await;
         }
     }
 

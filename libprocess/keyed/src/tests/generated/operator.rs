@@ -36,7 +36,7 @@ impl Story {
 
     pub(super) async fn disturb(&mut self, step: &Step) {
         if matches!(step, Step::Wipe(_)) || matches!(step, Step::Scale(instances) if *instances < self.program.count.get()) {
-            self.before_losing_volumes().await;
+            self.before_losing_volumes();
         }
         let program = &self.program;
         let sim = &program.sim;
