@@ -303,7 +303,7 @@ impl Server {
                 };
                 let (node, replica) = (self.node.clone(), self.args.replica.clone());
                 self.node.spawn_future(async move {
-                    let token = rights::token(&node, &replica, &identity).await;
+                    let token = rights::token(&node, &replica, &identity).await.map_err(|error| error.to_string());
                     reply.send(Ok(Response::Token { masters, key_ids: node.cluster_key_ids(), token }));
                     drop(slot);
                 });

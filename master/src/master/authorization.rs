@@ -19,6 +19,15 @@ use crate::operator::calls;
 use crate::registrar::policy::Edit;
 use crate::state::Agent;
 
+/// Why a member's scheduler may not subscribe. Each variant has the stack's name.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum StackSchedulerError {
+    #[error("the scheduler of the stack {0} must have that name; remove --framework_name")]
+    OtherName(String),
+    #[error("another framework is named {0}; give the stack another name")]
+    NameInUse(String),
+}
+
 impl Master {
     pub(crate) fn approver_of(&self, request: &Request) -> Approver {
         self.approver.for_caller(&Caller::of(request))
@@ -67,13 +76,13 @@ impl Master {
     }
 
     /// A member's scheduler has its stack's name, and not that of a framework which acts for all roles.
-    pub(super) fn check_stack_scheduler(&self, framework: &FrameworkInfo) -> Result<(), String> {
+    pub(super) fn check_stack_scheduler(&self, framework: &FrameworkInfo) -> Result<(), StackSchedulerError> {
         let Some(StackScheduler { stack, .. }) = framework.principal.as_deref().and_then(StackScheduler::of_principal)
         else {
             return Ok(());
         };
         if framework.name != stack {
-            return Err(format!("the scheduler of the stack {stack} must have that name; remove --framework_name"));
+            return Err(StackSchedulerError::OtherName(stack));
         }
         // A framework that has subscribed earlier keeps its name, so that it can still fail over.
         let is_known = framework.id.as_ref().is_some_and(|id| self.state.frameworks.get(id).is_some());
@@ -81,7 +90,7 @@ impl Master {
             other.name == stack && other.principal != framework.principal && self.approver_for(other).serves_all_roles()
         };
         if !is_known && self.state.frameworks.values().any(|other| is_shared(&other.info)) {
-            return Err(format!("another framework is named {stack}; give the stack another name"));
+            return Err(StackSchedulerError::NameInUse(stack));
         }
         Ok(())
     }

@@ -53,7 +53,7 @@ impl Master {
         validation::framework(info, &suppressed, self.settings.root_submissions)?;
         self.allowed_roles.check(&info.roles)?;
         self.authorize_roles(info, authentication).map_err(|denied| denied.to_string())?;
-        self.check_stack_scheduler(info)?;
+        self.check_stack_scheduler(info).map_err(|error| error.to_string())?;
         let declared = std::sync::Arc::new(constraints.clone());
         let constraints = validation::constraints(info, constraints, self.settings.pattern_limits)?;
         Ok(Wants { suppressed: suppressed.into_iter().collect_set(), constraints, declared })

@@ -1,6 +1,7 @@
 //! Framework ids and state namespaces of enrolled nodes.
 
-use libprocess::http::Request;
+use libprocess::http::{Credential, Request};
+use mesos_access::{messages::check_password, passwords::Refusal};
 use mesos_driver::state::{Error, Store};
 use mesos_protocol::{
     messages::master_scheduler::{ToMaster, ToScheduler},
@@ -92,4 +93,42 @@ fn members_state_stays_apart() {
     wait(store(&operator, "chronos").delete("job")).unwrap();
     wait(store(&holder, "chronos").put("job", "report")).unwrap();
     assert_refused(wait(store(&bob, "chronos").get("job")), "only an empty one");
+}
+
+#[test]
+fn members_scheduler_cannot_misuse_passwords_or_its_removal() {
+    const SCHEDULER: &str = "stack/eng/tune+nobody";
+    let site = Site::new(1);
+    let master = site.addresses[0];
+    let (operator, holder) = (site.key_holder(Role::Operator), site.key_holder(Role::Framework));
+    for name in ["bob", SCHEDULER] {
+        let user = json!({ "name": name, "grants": [{ "level": "member", "role": "eng" }] });
+        assert_eq!(wait(operator.0.fetch(master, Request::post("/master/users/add", &user), TIMEOUT)).unwrap().status, 200);
+    }
+    let bob = site.node(&site.token("operator", "bob"));
+    let scheduler = site.node(&site.token("framework", SCHEDULER));
+
+    let guess =
+        |node: &Running| wait(check_password(node.0.clone(), master, Credential::new("bob", "guess").unwrap(), master.ip()));
+    assert!(matches!(guess(&holder), Err(Refusal::Wrong)));
+    assert!(matches!(guess(&scheduler), Err(Refusal::Unavailable(why)) if why.contains("takes no passwords")));
+
+    let info = Box::new(FrameworkInfo::named("other").user("nobody").failover_timeout(secs(600)));
+    let ToScheduler::Subscribed { framework_id: other, .. } =
+        call(&holder.0, "other", master, ToMaster::Subscribe { info, suppressed_roles: Vec::new() })
+    else {
+        panic!("the other framework has not subscribed");
+    };
+    let store = |node: &Running, namespace: &str| Store::new(&node.0, &site.list, namespace).unwrap().with_timeout(TIMEOUT);
+    wait(store(&scheduler, "eng:tune").put("framework_id", other.as_str())).unwrap();
+    // This claims the empty namespace `tune`, which must not hide the scheduler's.
+    wait(store(&bob, "tune").get("row")).unwrap();
+
+    let refused = site.run(&["framework", "remove", "tune", "--destroy-data", "--cluster-key=key"]);
+    assert!(refused.stderr.contains("`mesos framework state delete eng:tune framework_id`"), "{refused:?}");
+    site.admin(&["framework", "state", "delete", "eng:tune", "framework_id"]);
+    site.admin(&["framework", "remove", "eng:tune", "--destroy-data"]);
+    let frameworks = wait(operator.0.fetch(master, Request::get("/master/frameworks"), TIMEOUT)).unwrap();
+    let frameworks: serde_json::Value = serde_json::from_slice(&frameworks.body).unwrap();
+    assert_eq!(frameworks["frameworks"][0]["id"], other.as_str());
 }
