@@ -1,12 +1,9 @@
 //! A client of the v1 executor API that stands in for the agent's actor.
 
-use std::{
-    collections::BTreeMap,
-    io::{self, Read},
-    time::Duration,
-};
+use std::{collections::BTreeMap, io, time::Duration};
 
-use libprocess::{os::blocking, prelude::*};
+use libprocess::prelude::*;
+use mesos_http_client::Proxy;
 use mesos_protocol::{
     framework::FrameworkInfo,
     ids::TaskId,
@@ -14,10 +11,10 @@ use mesos_protocol::{
     task::TaskInfo,
 };
 use mesos_v1::{Encoding, convert, executor::Event, record_io::Decoder};
-use reqwest::blocking::{Client, RequestBuilder, Response};
+use reqwest::{Client, RequestBuilder, Response};
 
 use super::{NAME, actor};
-use crate::{entry::Identity, runner::probes::local_client};
+use crate::entry::Identity;
 
 const CALL_TIMEOUT: Duration = secs(30);
 const EVENT_BYTES_MAX: usize = 64 << 20;
@@ -52,36 +49,35 @@ impl std::fmt::Debug for Stream {
 }
 
 impl Stream {
-    fn open(request: RequestBuilder) -> io::Result<Box<Stream>> {
-        Box::new(Stream { response: send(request)?, decoder: Decoder::new(EVENT_BYTES_MAX), event: Event::default() })
-            .advance()
+    async fn open(request: RequestBuilder) -> io::Result<Box<Stream>> {
+        let response = send(request).await?;
+        Box::new(Stream { response, decoder: Decoder::new(EVENT_BYTES_MAX), event: Event::default() }).advance().await
     }
 
-    fn advance(mut self: Box<Self>) -> io::Result<Box<Stream>> {
-        let mut buffer = [0; 16 << 10];
+    async fn advance(mut self: Box<Self>) -> io::Result<Box<Stream>> {
         loop {
             if let Some(record) = self.decoder.next_record().map_err(io::Error::other)? {
                 self.event = Encoding::Protobuf.decode(record).map_err(io::Error::other)?;
                 return Ok(self);
             }
-            match self.response.read(&mut buffer)? {
-                0 => return Err(io::Error::other("the event stream has ended")),
-                count => self.decoder.push(&buffer[..count]),
+            match self.response.chunk().await.map_err(io::Error::other)? {
+                Some(chunk) => self.decoder.push(&chunk),
+                None => return Err(io::Error::other("the event stream has ended")),
             }
         }
     }
 }
 
-/// Blocks. The error's kind is `InvalidInput` if a retry cannot help, and `ResourceBusy` if the agent asks for one.
-fn send(request: RequestBuilder) -> io::Result<Response> {
-    let response = request.send().map_err(io::Error::other)?;
+/// The error's kind is `InvalidInput` if a retry cannot help, and `ResourceBusy` if the agent asks for one.
+async fn send(request: RequestBuilder) -> io::Result<Response> {
+    let response = request.send().await.map_err(io::Error::other)?;
     let kind = match response.status().as_u16() {
         200 | 202 => return Ok(response),
         400 | 413 => io::ErrorKind::InvalidInput,
         503 => io::ErrorKind::ResourceBusy,
         _ => io::ErrorKind::Other,
     };
-    Err(io::Error::new(kind, response.text().unwrap_or_default().trim()))
+    Err(io::Error::new(kind, response.text().await.unwrap_or_default().trim()))
 }
 
 impl Actor for HttpAgent {
@@ -90,7 +86,8 @@ impl Actor for HttpAgent {
 
     async fn start(identity: Identity, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.port_for(&[], |_, call| Message::Call(call));
-        let client = blocking::run(|| local_client().timeout(None).build().map_err(io::Error::other)).await?;
+        // The API is plain HTTP, and an image may have no root certificates.
+        let client = mesos_http_client::builder(Proxy::None).http1_only().tls_certs_only([]).build()?;
         Ok(HttpAgent { identity, client, streaming: false, framework: None, tasks: BTreeMap::new() })
     }
 
@@ -105,7 +102,7 @@ impl Actor for HttpAgent {
             },
             Message::Read(Ok(mut stream)) => {
                 let event = convert::to_executor(std::mem::take(&mut stream.event), self.framework.as_deref());
-                ctx.pipe(blocking::run(move || stream.advance()), Message::Read);
+                ctx.pipe(stream.advance(), Message::Read);
                 event.unwrap_or_else(|error| ToExecutor::Error { message: error.to_string() })
             }
             Message::Read(Err(error)) if error.kind() == io::ErrorKind::InvalidInput => {
@@ -161,9 +158,9 @@ impl HttpAgent {
         };
         if subscribes {
             self.streaming = true;
-            ctx.pipe(blocking::run(move || Stream::open(request)), Message::Read);
+            ctx.pipe(Stream::open(request), Message::Read);
             return Ok(());
         }
-        blocking::run(move || send(request.timeout(CALL_TIMEOUT)).map(drop)).await
+        send(request.timeout(CALL_TIMEOUT)).await.map(drop)
     }
 }

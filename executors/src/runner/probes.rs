@@ -66,7 +66,7 @@ async fn run(launch: Launch) -> io::Result<ExitStatus> {
 }
 
 /// A client for servers on this host. It uses no proxy and verifies no certificates.
-pub(crate) fn local_client() -> ClientBuilder {
+fn local_client() -> ClientBuilder {
     mesos_http_client::blocking_builder(Proxy::None).tls_danger_accept_invalid_certs(true)
 }
 
