@@ -12,7 +12,7 @@ use libprocess::AskError;
 use libprocess_raft::internal::table::Charge;
 use parking_lot::Mutex;
 
-use crate::{budget::SMALL_KEY_BYTES, owner::Tenure, state::Extent};
+use crate::{budget::SMALL_KEY_BYTES, gate::Gate, owner::Tenure, state::Extent};
 
 /// What an actor counts beside its events: its mailbox, its future and the owner's entry.
 const ACTOR_BYTES: u64 = 1536;
@@ -20,6 +20,9 @@ const ACTOR_BYTES: u64 = 1536;
 pub(crate) struct Awake {
     /// `None` until the actor has read its events. Only its own writes change them.
     extent: Mutex<Option<Extent>>,
+    /// No fewer than the key has. `None` until one of its writes has read them.
+    reminders: Mutex<Option<usize>>,
+    pub(crate) gate: Gate,
     /// Against the node's budget, and against the partition's part of it.
     charges: [Charge; 2],
     small_key_charge: Charge,
@@ -42,6 +45,8 @@ impl Awake {
     pub(crate) fn new(tenure: &Tenure) -> Arc<Awake> {
         Arc::new(Awake {
             extent: Mutex::default(),
+            reminders: Mutex::default(),
+            gate: Gate::default(),
             charges: [tenure.keyed.budget.awake.charge(0), tenure.awake.charge(0)],
             small_key_charge: tenure.keyed.budget.small_keys.charge(0),
             jobs: Arc::default(),
@@ -61,6 +66,14 @@ impl Awake {
     pub(crate) fn set_extent(&self, extent: Extent) {
         *self.extent.lock() = Some(extent);
         self.charge(ACTOR_BYTES + extent.len as u64);
+    }
+
+    pub(crate) fn reminders(&self) -> Option<usize> {
+        *self.reminders.lock()
+    }
+
+    pub(crate) fn set_reminders(&self, count: Option<usize>) {
+        *self.reminders.lock() = count;
     }
 
     /// Gives up the actor's part of the budget as soon as it is told to stop, so that no others are stopped for the same reason.

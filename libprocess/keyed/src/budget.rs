@@ -38,6 +38,8 @@ const REPLIES: Share = Share::one_in(32);
 const REQUESTS: Share = Share::one_in(16);
 /// Large writes that are not committed yet. They take a few copies.
 const WRITES: Share = Share::one_in(64);
+/// Queued commits that are not durable yet. They take a few copies too.
+const QUEUED: Share = Share::one_in(128);
 /// Log entries that no table's file has yet.
 const UNSAVED_LOG: Share = Share::one_in(32);
 /// Log entries that are kept for an absent instance.
@@ -84,6 +86,7 @@ pub(crate) struct Budget {
     /// The number of actors that wait for their events.
     pub(crate) waking: Arc<Pool>,
     pub(crate) requests: Arc<Pool>,
+    pub(crate) queued: Arc<Pool>,
     pub(crate) reads: Semaphore,
     writes: Semaphore,
     max_write_bytes: usize,
@@ -121,6 +124,7 @@ impl Budget {
             owners: Pool::new(u64::MAX),
             waking: Pool::new(MAX_WAKING),
             requests: Pool::new(REQUESTS.of(memory)),
+            queued: Pool::new(QUEUED.of(memory)),
             reads: Semaphore::new((memory / MEMORY_BYTES_PER_READ).clamp(1, MAX_READS) as usize),
             writes: Semaphore::new(max_write_bytes),
             max_write_bytes,
@@ -170,6 +174,7 @@ impl Budget {
         let tables = &self.tables;
         self.awake.used()
             + self.requests.used()
+            + self.queued.used()
             + UNSAVED_COPIES * tables.unsaved.used()
             + tables.retained.used()
             + tables.exports.used()

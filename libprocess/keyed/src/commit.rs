@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use libprocess::{Durable, WireType, codec, internal::hosted, journal::JournalError, prelude::*};
 
 pub use self::refusal::{CommitError, CommitErrorKind};
@@ -43,7 +44,15 @@ pub(crate) const MAX_SENDS: usize = 1024;
 pub struct Commit<A: Durable> {
     events: Vec<A::Event>,
     forgets: bool,
+    mode: Mode,
     parts: Parts,
+}
+
+/// Whether a commit's actor waits until it is durable, or its output does.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Mode {
+    Awaited,
+    Queued,
 }
 
 /// The rest of a commit, which does not depend on the actor's type.
@@ -77,7 +86,7 @@ struct PendingReply {
 
 impl<A: Durable<Message: Wire>> Default for Commit<A> {
     fn default() -> Self {
-        Commit { events: Vec::new(), forgets: false, parts: Parts::default() }
+        Commit { events: Vec::new(), forgets: false, mode: Mode::Awaited, parts: Parts::default() }
     }
 }
 
@@ -87,7 +96,19 @@ impl<A: Durable<Message: Wire>> Commit<A> {
         Self::default()
     }
 
-    /// Adds an event, which is applied to the actor once it is stored.
+    /// An empty commit that its actor does not wait for, so that many commits of a busy key share one write to the replicas.
+    ///
+    /// [`CommitContext::commit`] checks the limits, applies the events and returns. Until the commit is durable, the actor's replies
+    /// and its messages to other keys are held. If the leader is lost first, the actor is killed, and they never leave. Nothing else
+    /// is held, so call [`CommitContext::await_commits`] before the actor shows its state to an outside service, or to an actor that
+    /// is not keyed.
+    ///
+    /// Near a limit, and with [`Commit::forget`], the actor waits as for [`Commit::new`]. So the errors are the same.
+    pub fn queued() -> Self {
+        Commit { mode: Mode::Queued, ..Self::default() }
+    }
+
+    /// Adds an event, which is applied to the actor once it is stored or queued.
     pub fn event(mut self, event: A::Event) -> Self {
         self.events.push(event);
         self
@@ -218,7 +239,8 @@ impl Parts {
 
 /// The methods with which a keyed actor makes a message take effect exactly once.
 pub trait CommitContext<A: Durable>: Sealed {
-    /// Stores `commit`, applies its events to `actor`, and sends its reply. If that fails, nothing is stored.
+    /// Stores `commit`, applies its events to `actor`, and sends its reply. If that fails, nothing is stored. It returns once the
+    /// commit is durable, unless that is [queued](Commit::queued).
     ///
     /// # Errors
     /// As for [`Context::persist`]. The kind of the error is `QuotaExceeded` if the commit has messages, and earlier ones
@@ -248,6 +270,14 @@ pub trait CommitContext<A: Durable>: Sealed {
         value: T,
     ) -> impl Future<Output = Result<(), CommitError<T>>>;
 
+    /// Waits until the actor's [queued](Commit::queued) commits are durable.
+    ///
+    /// The future does not borrow the context, so piped work can start with it.
+    ///
+    /// # Errors
+    /// This node no longer leads the key, so the commits may be lost. Or the actor is not keyed.
+    fn await_commits(&self) -> BoxFuture<'static, Result<(), JournalError>>;
+
     /// 32 hexadecimal digits that are the same whenever the current message is handled again. Give them to an outside service
     /// as its idempotency key.
     ///
@@ -257,13 +287,13 @@ pub trait CommitContext<A: Durable>: Sealed {
 
 impl<A: Durable<Message: Wire>> CommitContext<A> for Context<A> {
     async fn commit(&mut self, actor: &mut A, commit: Commit<A>) -> Result<(), JournalError> {
-        let Commit { events, forgets, mut parts } = commit;
+        let Commit { events, forgets, mode, mut parts } = commit;
         if forgets && (!events.is_empty() || parts.sets_reminder()) {
             return Err(StoreError::ForgetsAndAdds.into());
         }
         let storage = Storage::of(self)?;
         let effects = parts.take_effects(&storage).await?;
-        let _attached = storage.attach(effects);
+        let _attached = storage.attach(effects, mode);
         if forgets {
             self.forget().await?;
             self.exit(Exit::Normal);
@@ -294,6 +324,11 @@ impl<A: Durable<Message: Wire>> CommitContext<A> for Context<A> {
             awake.discards_replies.store(false, Relaxed);
         }
         Err(CommitError { reply, cause, awake })
+    }
+
+    fn await_commits(&self) -> BoxFuture<'static, Result<(), JournalError>> {
+        let awake = Storage::of(self).map(|storage| storage.awake.clone());
+        Box::pin(async move { Ok(awake?.gate.wait().await?) })
     }
 
     fn message_id(&self) -> Option<String> {

@@ -3,7 +3,10 @@
 use std::{
     any::Any,
     io,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -21,6 +24,7 @@ use serde_bytes::ByteBuf;
 use crate::{
     awake::Awake,
     budget::SMALL_BYTES,
+    commit::Mode,
     config::{MAX_KEY_BYTES, MAX_VALUE_BYTES},
     errors::StoreError,
     formats::Encoded,
@@ -131,6 +135,8 @@ pub(crate) struct Storage {
     pub(crate) owner: Pid<Message>,
     /// The rest of the commit whose events are being written. A full history takes several writes for that.
     pub(crate) attached: Mutex<Option<Arc<Effects>>>,
+    /// Whether that commit is queued.
+    pub(crate) is_queueing: AtomicBool,
 }
 
 /// Detaches a commit when it has ended, or is cancelled.
@@ -139,13 +145,22 @@ pub(crate) struct Attached<'a>(&'a Storage);
 impl Drop for Attached<'_> {
     fn drop(&mut self) {
         *self.0.attached.lock() = None;
+        self.0.is_queueing.store(false, Relaxed);
     }
 }
 
 impl Storage {
     pub(crate) fn of<A: Actor>(ctx: &Context<A>) -> Result<Arc<Storage>, StoreError> {
-        let storage = hosted::history(ctx).and_then(|history| (history as Arc<dyn Any + Send + Sync>).downcast().ok());
-        storage.ok_or(StoreError::NotKeyed)
+        hosted::history(ctx).and_then(Storage::downcast).ok_or(StoreError::NotKeyed)
+    }
+
+    /// That of the keyed actor whose handler or piped future is running.
+    pub(crate) fn current() -> Option<Arc<Storage>> {
+        hosted::current_history().and_then(Storage::downcast)
+    }
+
+    fn downcast(history: Arc<dyn History>) -> Option<Arc<Storage>> {
+        (history as Arc<dyn Any + Send + Sync>).downcast().ok()
     }
 
     /// The change that sets a reminder, and the type that its message is stored in.
@@ -193,7 +208,8 @@ impl Storage {
     }
 
     /// Makes `effects` part of the next write of events.
-    pub(crate) fn attach(&self, effects: Effects) -> Attached<'_> {
+    pub(crate) fn attach(&self, effects: Effects, mode: Mode) -> Attached<'_> {
+        self.is_queueing.store(mode == Mode::Queued, Relaxed);
         let effects = Effects { delivery: self.unrecorded(), ..effects };
         if effects.delivery.is_some() || !effects.sends.is_empty() || !effects.reminders.is_empty() {
             *self.attached.lock() = Some(Arc::new(effects));
@@ -236,7 +252,8 @@ impl Storage {
         let _charge = (weight > SMALL_BYTES).then(|| budget.awake.charge(2 * weight as u64));
         let _permit = budget.admit_write(weight).await;
         let (reply, outcome) = Reply::pair();
-        let write = PendingWrite { operation, wire, awake: Some(self.awake.clone()), reply: Some(reply) };
+        let is_queued = self.is_queueing.load(Relaxed);
+        let write = PendingWrite { operation, wire, awake: Some(self.awake.clone()), reply: Some(reply), is_queued };
         self.owner.send(Message::Write(write)).await.map_err(|_| StoreError::Deposed)?;
         let result = self.tenure.check_outcome(outcome.await.map_err(|_| StoreError::Deposed)?);
         self.awake.is_pushed_back.store(result.as_ref().is_err_and(StoreError::is_temporary), Relaxed);

@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 use crate::{
     Site,
     config::{MAX_KEY_BYTES, MAX_VALUE_BYTES, check_name},
+    context::Storage,
     formats::Encoded,
     protocol::{Control, Envelope, Purpose, actor_name},
     router::{self, Call, Extension, Router},
@@ -302,14 +303,22 @@ impl<M: Wire> KeyRoute<M> {
         }
         let extension = self.once.as_ref().map(|once| once.extension(M::VERSION, &bytes));
         let permit = Permit::new(gateway, &self.key, bytes.len().max(MIN_WEIGHT));
+        let sender = Storage::current();
         let envelope = Envelope {
             key: self.key.clone(),
             message: Encoded::new(M::VERSION, bytes),
             has_reply: reply.is_some(),
-            is_nested: hosted::is_running(),
+            is_nested: sender.is_some(),
         };
-        let call = Call::new(envelope, reply, deadline, extension, permit);
-        gateway.router.tell(router::Message::Call(call)).map_err(|_| AskError::NoSuchActor)?;
+        let call = router::Message::Call(Call::new(envelope, reply, deadline, extension, permit));
+        match sender.filter(|sender| !sender.awake.gate.is_open()) {
+            Some(sender) => {
+                let router = gateway.router.clone();
+                // A call that the router does not take fails when it is dropped.
+                sender.awake.gate.hold(move || _ = router.tell(call));
+            }
+            None => gateway.router.tell(call).map_err(|_| AskError::NoSuchActor)?,
+        }
         *message = None;
         Ok(())
     }

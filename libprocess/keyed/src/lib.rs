@@ -20,6 +20,7 @@ mod context;
 mod erasure;
 mod errors;
 mod formats;
+mod gate;
 mod host;
 mod http;
 #[doc(hidden)]

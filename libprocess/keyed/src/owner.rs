@@ -1,6 +1,7 @@
 //! The owner of a partition runs and supervises its actors for one epoch. It exits when it cannot be sure that it leads.
 
 mod activations;
+mod admission;
 mod commit;
 mod congestion;
 mod control;

@@ -36,7 +36,7 @@ pub(crate) struct Delivery {
     pub(crate) cause: Cause,
     /// The same in all attempts.
     pub(crate) id: u128,
-    /// Set once a write with the cause is part of a round. If that round fails, the owner exits.
+    /// Set once a write with the cause is admitted, or part of a round. If that round fails, the owner exits.
     is_recorded: AtomicBool,
     /// What that write has put into the receipt. Before that write, the reply that the caller has got, if any.
     pub(crate) stored_reply: Mutex<Option<Encoded>>,

@@ -14,6 +14,7 @@ mod generated;
 mod life_cycle;
 mod parts;
 mod program;
+mod queued;
 mod removed;
 mod renaming;
 mod repairs;
@@ -36,6 +37,7 @@ use crate::{CallError, Config, Keys};
 thread_local! {
     pub(crate) static DISABLES_FENCE: Cell<bool> = const { Cell::new(false) };
     pub(crate) static IGNORES_MARKS: Cell<bool> = const { Cell::new(false) };
+    pub(crate) static OPENS_GATES: Cell<bool> = const { Cell::new(false) };
     pub(crate) static STAYS_IN_MEMORY: Cell<bool> = const { Cell::new(false) };
 }
 

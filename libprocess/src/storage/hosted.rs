@@ -138,9 +138,14 @@ pub fn current_actor() -> Option<libprocess_wire::Name> {
     crate::runtime::current::current_name()
 }
 
+/// The history of the hosted actor whose code runs on this thread, in a handler or in one of its futures.
+pub fn current_history() -> Option<Arc<dyn History>> {
+    current_slot().and_then(|(_, slot)| history_of(slot.head()))
+}
+
 /// Whether the caller is a hosted actor, or one of its futures.
 pub fn is_running() -> bool {
-    current_slot().is_some_and(|(_, slot)| history_of(slot.head()).is_some())
+    current_history().is_some()
 }
 
 /// A span of a sampled trace, for a message that is delivered later. It is stored.

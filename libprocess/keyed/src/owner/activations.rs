@@ -14,6 +14,7 @@ use libprocess::{
 
 use super::{
     Answer, Message, Owner, PendingWrite, Request,
+    admission::Forecast,
     reminders::{Blame, Firing},
     replies::counted_reply,
 };
@@ -57,6 +58,8 @@ pub(super) struct Activation {
     requests: Arc<()>,
     /// Uncommitted writes.
     pub(super) writes: usize,
+    /// After the last of them, if that was admitted.
+    pub(super) forecast: Option<Forecast>,
     /// Requests for the next incarnation, or behind a reminder.
     pub(super) waiting: Vec<Request>,
     /// Each message allows one restart, so an actor that exits without handling any cannot loop.
@@ -136,6 +139,7 @@ impl Owner {
             awake: awake.clone(),
             owner: ctx.me().pin(),
             attached: Default::default(),
+            is_queueing: false.into(),
         };
         let actor = keyed.factory.spawn(ctx, actor_name(&keyed.public_name, key), Arc::new(storage)).map_err(|error| {
             tracing::warn!(?key, "cannot start a keyed actor: {error}");
@@ -164,6 +168,7 @@ impl Owner {
                 last_message: now,
                 requests: Arc::default(),
                 writes: 0,
+                forecast: None,
                 waiting: Vec::new(),
                 restarts_left: 0,
                 reminder: None,
@@ -217,9 +222,14 @@ impl Owner {
         let awake = activation.awake.clone();
         let delivered_in = self.rounds.started;
         self.unanswered += 1;
-        ctx.pipe(reply.while_wanted(answer), move |result| {
+        let answer = reply.while_wanted(answer);
+        let durable_answer = async move {
+            let result = awake.vet(answer.await.unwrap_or(Err(AskError::TimedOut)));
+            awake.gate.wait().await.map_err(|_| AskError::ConnectionLost)?;
+            result
+        };
+        ctx.pipe(durable_answer, move |result| {
             drop(open);
-            let result = awake.vet(result.unwrap_or(Err(AskError::TimedOut)));
             Message::Answered(Answer { caller, result, delivered_in })
         });
     }

@@ -37,6 +37,8 @@ pub(super) struct Write {
     pub(super) operation: Operation,
     /// `None` for the owner's own writes, which change no events.
     pub(super) awake: Option<Arc<Awake>>,
+    /// Its actor has gone on as if it were stored.
+    pub(super) is_admitted: bool,
 }
 
 #[derive(Debug, Default)]
@@ -59,7 +61,7 @@ impl Tenure {
         self.replica.read(|state| state.table.is_on_disk())
     }
 
-    fn free_bytes(&self) -> u64 {
+    pub(super) fn free_bytes(&self) -> u64 {
         self.limit().bytes.saturating_sub(self.replica.read(|state| state.summary.totals.bytes()))
     }
 
@@ -110,7 +112,7 @@ impl Tenure {
         };
         let mut committed = Committed { outcomes: Vec::with_capacity(writes.len()), tracked: Rows::new() };
         let mut bytes = 0;
-        for Write { operation, awake } in writes {
+        for Write { operation, awake, is_admitted } in writes {
             if bytes >= COMMAND_BYTES {
                 self.propose_rows(&mut batch, new_formats.clone(), &mut committed).await?;
                 bytes = 0;
@@ -119,7 +121,17 @@ impl Tenure {
             let known = awake.as_ref().and_then(|awake| awake.extent());
             let stored = || Some(Extent::of(batch.table.in_memory(&forgotten_row(&operation)?)));
             let mut extent = known.or_else(stored).unwrap_or_default();
-            committed.outcomes.push(batch.apply(operation, &mut extent));
+            let index_row = operation.reminder_index();
+            let outcome =
+                if is_admitted { batch.apply_admitted(operation, &mut extent) } else { batch.apply(operation, &mut extent) };
+            if is_admitted && !outcome.is_success() {
+                // The key's later writes and its output depend on this one, so the round must fail.
+                return Err(Error::Refused(format!("cannot store a queued commit: {outcome:?}")));
+            }
+            committed.outcomes.push(outcome);
+            if let (Some(awake), Some(row)) = (&awake, index_row) {
+                awake.set_reminders(IndexEntry::decode_all(batch.table.in_memory(&row)).ok().map(|index| index.len()));
+            }
             bytes += batch.rows[first_row..].iter().map(|(row, change)| row_size(row, change)).sum::<usize>();
             // An actor can set reminders before it has read its events. If the round fails, the owner exits with its actors.
             if let (Some(awake), Some(_)) = (awake, known) {
@@ -174,7 +186,7 @@ impl Tenure {
     async fn commit_v1(&self, writes: Vec<Write>, new_formats: Formats) -> Result<Vec<Outcome>, Error> {
         let mut changes = Vec::new();
         let mut recovered = Vec::new();
-        for Write { operation, awake } in writes {
+        for Write { operation, awake, .. } in writes {
             let Operation::Change { key, change, effects: None } = operation else {
                 return Err(Error::Refused("a partition in memory has no stored messages".to_owned()));
             };

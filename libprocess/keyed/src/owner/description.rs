@@ -95,13 +95,13 @@ impl Owner {
         if self.handover.is_some() {
             return reply.refuse(AskError::NoSuchActor);
         }
-        let inspection = match self.activate(key, ctx) {
-            Ok(activation) => reply.while_wanted(activation.actor.inspect()),
+        let (inspection, awake) = match self.activate(key, ctx) {
+            Ok(activation) => (reply.while_wanted(activation.actor.inspect()), activation.awake.clone()),
             Err(cause) => return reply.refuse(cause),
         };
         let forward = async move {
             match inspection.await {
-                Some(Ok(inspection)) => reply.send(inspection),
+                Some(Ok(inspection)) if awake.gate.wait().await.is_ok() => reply.send(inspection),
                 _ => reply.refuse(AskError::HandlerFailed),
             }
         };
@@ -112,7 +112,7 @@ impl Owner {
 async fn state_of(key: &Arc<str>, owner: &Pid<Message>) -> Result<Value, &'static str> {
     match owner.ask(|reply| Message::Inspect(key.clone(), reply), STATE_TIMEOUT).await {
         Ok(Inspection(state)) => Ok(state),
-        Err(AskError::TimedOut) => Err("the actor is busy in a handler"),
+        Err(AskError::TimedOut) => Err("the actor is busy in a handler, or waits for its commits"),
         Err(_) => Err("the actor is stopping, or cannot start; see the program's log"),
     }
 }

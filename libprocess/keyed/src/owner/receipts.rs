@@ -25,7 +25,7 @@ use crate::{
         batch::Operation,
         mail::{self, Fingerprint, Receipt},
     },
-    tags::{self, Cause, Tag},
+    tags::{self, Cause, Delivery, Tag},
 };
 
 const MAX_CALLS: usize = 16_384;
@@ -43,11 +43,28 @@ pub(super) struct Receipts {
     /// The calls whose receipts the next read gets. One read runs at a time, since each costs a change of threads.
     unread: Vec<CallId>,
     is_reading: bool,
+    /// The number of the last write that has outlasted its attempt, or began after it. A repeat may have missed its receipt.
+    last_late_write: u64,
 }
 
 impl Receipts {
     pub(super) fn is_idle(&self) -> bool {
         self.calls.is_empty()
+    }
+
+    /// Call it for each write with which a message takes effect.
+    pub(super) fn on_write(&mut self, delivery: &Arc<Delivery>, number: u64) {
+        let Cause::Call { row, .. } = &delivery.cause else { return };
+        match self.calls.get_mut(row).and_then(|call| call.running.as_mut()) {
+            Some(running) if Arc::ptr_eq(&running.tag.delivery, delivery) => running.last_write = number,
+            _ => self.last_late_write = number,
+        }
+    }
+
+    /// Whether another attempt of this call may store its receipt first. Call it after [`Receipts::on_write`].
+    pub(super) fn may_have_other_receipt(&self, delivery: &Delivery) -> bool {
+        let Cause::Call { row, .. } = &delivery.cause else { return false };
+        self.calls.get(row).is_none_or(|call| call.last_write_read < self.last_late_write)
     }
 }
 
@@ -56,6 +73,8 @@ struct Call {
     /// The receipt is being read for the first, unless one is running.
     waiting: VecDeque<Attempt>,
     running: Option<Running>,
+    /// The last read of its receipt has seen the writes up to this number.
+    last_write_read: u64,
 }
 
 /// The reply to a router, which repeats the call if this is dropped.
@@ -107,6 +126,8 @@ struct Running {
     tag: Tag,
     reply: Repeatable,
     abort: AbortHandle,
+    /// The number of its last write, or 0.
+    last_write: u64,
     /// At the last tick. An answer may have been on its way then.
     was_abandoned: bool,
 }
@@ -173,7 +194,8 @@ impl Owner {
     }
 
     pub(super) fn next_attempt(&mut self, id: CallId, ctx: &mut Context<Self>) {
-        if self.receipts.calls.get(&id).is_some_and(|call| !call.waiting.is_empty()) {
+        if let Some(call) = self.receipts.calls.get_mut(&id).filter(|call| !call.waiting.is_empty()) {
+            call.last_write_read = self.rounds.last_ended;
             self.receipts.unread.push(id);
             self.read_receipts(ctx);
         } else {
@@ -249,6 +271,7 @@ impl Owner {
             tag,
             reply,
             abort,
+            last_write: 0,
             was_abandoned: false,
         };
         self.receipts.calls.entry(id.clone()).or_default().running = Some(running);
@@ -258,7 +281,10 @@ impl Owner {
 
     pub(super) fn on_call_ended(&mut self, id: CallId, result: Result<ByteBuf, AskError>, ctx: &mut Context<Self>) {
         let Some(running) = self.receipts.calls.get_mut(&id).and_then(|call| call.running.take()) else { return };
-        let Running { key, version, tag, reply, .. } = running;
+        let Running { key, version, tag, reply, last_write, .. } = running;
+        if last_write > self.rounds.last_ended {
+            self.receipts.last_late_write = self.receipts.last_late_write.max(last_write);
+        }
         let delivery = tag.delivery.clone();
         if let Some(activation) = self.actors.get_mut(&key)
             && !matches!(result, Err(AskError::Full | AskError::NotUnderstood))
@@ -292,7 +318,7 @@ impl Owner {
 
     /// Ends the calls whose callers have gone, if their actors only hold their replies.
     pub(super) fn abandon_calls(&mut self) {
-        for Call { running, waiting } in self.receipts.calls.values_mut() {
+        for Call { running, waiting, .. } in self.receipts.calls.values_mut() {
             let Some(running) = running else { continue };
             // A stashed message may still write, and a repeat then gets its result.
             let is_awaited = running.reply.is_wanted()

@@ -252,7 +252,8 @@ impl Owner {
             let since = were_paused.get(&reminder.key).copied().unwrap_or(now);
             match self.actors.get(&reminder.key) {
                 Some(activation) if activation.reminder.is_some() || !activation.is_running() => {}
-                Some(activation) if !activation.actor.is_idle() && now < since + MAX_PAUSE => {
+                // A queued commit may cancel it too.
+                Some(activation) if (!activation.actor.is_idle() || activation.writes > 0) && now < since + MAX_PAUSE => {
                     self.reminders.paused.insert(reminder.key, since);
                 }
                 _ => self.fire(reminder, ctx),

@@ -15,6 +15,7 @@ use libprocess_raft::Error;
 
 use super::{
     Answer, Message, Owner,
+    admission::{Admission, Growth},
     commit::{Committed, Round, Write},
     is_fence_disabled,
     reminders::ReminderChange,
@@ -37,11 +38,13 @@ pub(crate) struct PendingWrite {
     /// `None` for the owner's own writes.
     pub(crate) awake: Option<Arc<Awake>>,
     pub(crate) reply: Option<Reply<Outcome>>,
+    /// It belongs to a queued commit, so it may get its outcome before its round.
+    pub(crate) is_queued: bool,
 }
 
 impl PendingWrite {
     pub(super) fn own(operation: Operation) -> PendingWrite {
-        PendingWrite { operation, wire: None, awake: None, reply: None }
+        PendingWrite { operation, wire: None, awake: None, reply: None, is_queued: false }
     }
 
     pub(super) fn refuse(self, cause: AskError) {
@@ -83,10 +86,12 @@ impl fmt::Debug for PendingWrite {
     }
 }
 
-/// Who waits for a write of the round in flight.
+/// Who waits for a write, and what that write has reserved.
 struct Writer {
     key: Option<Arc<str>>,
     reply: Option<Reply<Outcome>>,
+    growth: Growth,
+    admission: Option<Admission>,
 }
 
 #[derive(Default)]
@@ -100,10 +105,15 @@ pub(super) struct Rounds {
     pub(super) is_in_flight: bool,
     /// The scheduled round waits for the end of a backup's hold, or for the stored messages to be read.
     is_deferred: bool,
-    /// Bounded by the actors, each of which awaits its write, and by the stored messages.
-    queued: VecDeque<PendingWrite>,
+    /// Bounded by the actors, each of which awaits a write that is not admitted, and by the stored messages.
+    queued: VecDeque<(PendingWrite, Writer)>,
+    /// Of the queued writes, and of those in flight.
+    pub(super) uncommitted: Growth,
+    /// Writes are numbered from 1, and end in that order.
+    last_number: u64,
+    pub(super) last_ended: u64,
+    /// These two are of the round in flight.
     writers: Vec<Writer>,
-    /// Of the round in flight.
     reminder_changes: Vec<ReminderChange>,
     answers: Vec<Answer>,
 }
@@ -115,8 +125,8 @@ impl Rounds {
 
     /// Fails the writes of an owner that exits. Dropping their replies would log a warning for each.
     pub(super) fn abandon(&mut self) {
-        let in_flight = self.writers.drain(..).map(|writer| writer.reply);
-        for reply in in_flight.chain(self.queued.drain(..).map(|write| write.reply)).flatten() {
+        let writers = self.writers.drain(..).chain(self.queued.drain(..).map(|(_, writer)| writer));
+        for reply in writers.filter_map(|writer| writer.reply) {
             reply.refuse(AskError::ConnectionLost);
         }
     }
@@ -145,7 +155,7 @@ impl Rounds {
         let mut new_formats = Formats::default();
         let mut bytes = 0;
         while bytes < BATCH_BYTES
-            && let Some(write) = self.queued.pop_front()
+            && let Some((write, writer)) = self.queued.pop_front()
         {
             write.add_formats(stored, &mut new_formats);
             if let Operation::Change { key, change, effects } = &write.operation {
@@ -156,22 +166,30 @@ impl Rounds {
                 self.reminder_changes.extend(of_commit.chain([change]).filter_map(|change| ReminderChange::of(key, change)));
             }
             bytes += write.operation.weight() + 3 * MAX_KEY_BYTES;
-            self.writers.push(Writer { key: write.writer().cloned(), reply: write.reply });
-            writes.push(Write { operation: write.operation, awake: write.awake });
+            writes.push(Write { operation: write.operation, awake: write.awake, is_admitted: writer.admission.is_some() });
+            self.writers.push(writer);
         }
         (writes, new_formats)
     }
 }
 
 impl Owner {
-    pub(super) fn write(&mut self, write: PendingWrite, ctx: &mut Context<Self>) {
+    pub(super) fn write(&mut self, mut write: PendingWrite, ctx: &mut Context<Self>) {
+        if let Some(effects) = write.operation.effects() {
+            self.store_formats(effects, ctx);
+        }
+        self.rounds.last_number += 1;
+        if let Some(delivery) = write.operation.delivery() {
+            self.receipts.on_write(delivery, self.rounds.last_number);
+        }
+        let growth = Growth::of(&write.operation);
+        let admission = self.admit_write(&mut write, growth, ctx.clock().now());
         if let Some(activation) = write.writer().and_then(|key| self.actors.get_mut(key)) {
             activation.writes += 1;
         }
-        if let Operation::Change { effects: Some(effects), .. } = &write.operation {
-            self.store_formats(effects, ctx);
-        }
-        self.rounds.queued.push_back(write);
+        self.rounds.uncommitted += growth;
+        let writer = Writer { key: write.writer().cloned(), reply: write.reply.take(), growth, admission };
+        self.rounds.queued.push_back((write, writer));
         self.rounds.schedule(ctx);
     }
 
@@ -231,7 +249,13 @@ impl Owner {
         for change in self.rounds.reminder_changes.drain(..) {
             self.reminders.on_committed(change);
         }
-        for (Writer { key, reply }, outcome) in mem::take(&mut self.rounds.writers).into_iter().zip(outcomes) {
+        for (writer, outcome) in mem::take(&mut self.rounds.writers).into_iter().zip(outcomes) {
+            let Writer { key, reply, growth, admission } = writer;
+            self.rounds.last_ended += 1;
+            self.rounds.uncommitted -= growth;
+            if let Some(admission) = admission {
+                admission.on_durable();
+            }
             if let Some(reply) = reply {
                 reply.send(outcome);
             }

@@ -1,6 +1,6 @@
 //! Turns the operations of one round into rows, for a partition on disk. Each operation applies whole, or not at all.
 
-use std::{sync::Arc, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 
 use libprocess::{
     WireType,
@@ -99,7 +99,7 @@ impl Effects {
         self.size() + senders + reply + (self.sends.len() + self.reminders.len()) * ROW_OVERHEAD
     }
 
-    fn affects_reminders(&self) -> bool {
+    pub(crate) fn affects_reminders(&self) -> bool {
         let is_reminded = self.delivery.as_ref().is_some_and(|delivery| matches!(delivery.cause, Cause::Reminder { .. }));
         is_reminded || !self.reminders.is_empty() || self.overwrite.is_some()
     }
@@ -122,6 +122,25 @@ impl Operation {
         }
     }
 
+    pub(crate) fn effects(&self) -> Option<&Effects> {
+        match self {
+            Operation::Change { effects, .. } => effects.as_deref(),
+            _ => None,
+        }
+    }
+
+    /// The message that takes effect with it.
+    pub(crate) fn delivery(&self) -> Option<&Arc<Delivery>> {
+        self.effects()?.delivery.as_ref()
+    }
+
+    /// The row that lists its key's reminders, if it reads or changes those.
+    pub(crate) fn reminder_index(&self) -> Option<Vec<u8>> {
+        let Operation::Change { key, change, .. } = self else { return None };
+        let is_affected = change.affects_reminders() || self.effects().is_some_and(Effects::affects_reminders);
+        is_affected.then(|| rows::index(key))
+    }
+
     /// Whether it deletes all events and reminders of a key.
     pub(crate) fn clears_key(&self) -> bool {
         let Operation::Change { change, effects, .. } = self else { return false };
@@ -131,13 +150,11 @@ impl Operation {
     /// The rows that a [`Batch`] must have for it, apart from those of postponed reminders.
     pub(crate) fn reads(&self) -> Vec<Vec<u8>> {
         match self {
-            Operation::Change { key, change, effects } => {
-                let mut reads = Vec::new();
-                if change.affects_reminders() || effects.as_ref().is_some_and(|effects| effects.affects_reminders()) {
-                    reads.push(rows::index(key));
-                }
-                let delivery = effects.as_ref().and_then(|effects| effects.delivery.as_ref());
-                if let Some(Cause::Stored { row } | Cause::Call { row, .. }) = delivery.map(|delivery| &delivery.cause) {
+            Operation::Change { .. } => {
+                let mut reads = Vec::from_iter(self.reminder_index());
+                if let Some(Cause::Stored { row } | Cause::Call { row, .. }) =
+                    self.delivery().map(|delivery| &delivery.cause)
+                {
                     reads.push(row.clone());
                 }
                 reads
@@ -188,6 +205,18 @@ impl Batch {
         };
         let may_be_read = self.rows[first_row..].iter().filter(|(row, _)| row.first() != Some(&rows::HISTORY));
         self.table.apply(may_be_read.cloned().collect());
+        outcome
+    }
+
+    /// Like [`Batch::apply`], without the partition's limits. Those held when the operation was admitted, and may have shrunk since.
+    pub(crate) fn apply_admitted(&mut self, operation: Operation, extent: &mut Extent) -> Outcome {
+        let max_bytes = mem::replace(&mut self.max_bytes, u64::MAX);
+        let outbox_limit = mem::replace(&mut self.limits.outbox, Count { rows: u64::MAX, bytes: u64::MAX });
+        let is_congested = mem::take(&mut self.is_congested);
+        let outcome = self.apply(operation, extent);
+        self.max_bytes = max_bytes;
+        self.limits.outbox = outbox_limit;
+        self.is_congested = is_congested;
         outcome
     }
 

@@ -62,6 +62,30 @@ impl Change {
     pub(crate) fn affects_reminders(&self) -> bool {
         !matches!(self, Change::Append { .. } | Change::Replace { .. })
     }
+
+    /// The extent after a change of events, and its outcome in a partition that has the space. `None` for any other change, and
+    /// for one that is refused.
+    pub(crate) fn predict(&self, extent: Extent) -> Option<(Extent, Outcome)> {
+        match self {
+            Change::Append { events, .. } => Some(after_append(extent, events)).filter(|(_, outcome)| outcome.is_success()),
+            Change::Replace { events, .. } => Some((Extent::of_compacted(events), Outcome::Done)),
+            _ => None,
+        }
+    }
+}
+
+fn after_append(before: Extent, events: &[ByteBuf]) -> (Extent, Outcome) {
+    let extent = Extent { len: before.len + history::size_of(events), ..before };
+    let outcome = if events.is_empty() {
+        Outcome::Done
+    } else if extent.len > MAX_HISTORY_BYTES {
+        Outcome::HistoryFull
+    } else if extent.is_long() {
+        Outcome::ShouldCompact
+    } else {
+        Outcome::Done
+    };
+    (extent, outcome)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -157,12 +181,9 @@ impl Editor<'_> {
     }
 
     fn append(&mut self, version: u16, events: &[ByteBuf]) -> Outcome {
-        if events.is_empty() {
-            return Outcome::Done;
-        }
-        let extent = Extent { len: self.extent.len + history::size_of(events), ..*self.extent };
-        if extent.len > MAX_HISTORY_BYTES {
-            return Outcome::HistoryFull;
+        let (extent, outcome) = after_append(*self.extent, events);
+        if events.is_empty() || !outcome.is_success() {
+            return outcome;
         }
         if !self.history_fits(extent.len) {
             return Outcome::PartitionFull;
@@ -172,19 +193,19 @@ impl Editor<'_> {
             _ => RowChange::append(history::encode(&[], version, events)),
         };
         self.write_history(extent, change);
-        if extent.is_long() { Outcome::ShouldCompact } else { Outcome::Done }
+        outcome
     }
 
     fn replace(&mut self, version: u16, events: &[ByteBuf]) -> Outcome {
-        let len = history::size_of(events);
-        if !self.history_fits(len) {
+        let extent = Extent::of_compacted(events);
+        if !self.history_fits(extent.len) {
             return Outcome::PartitionFull;
         }
-        let change = match len {
+        let change = match extent.len {
             0 => RowChange::Delete,
-            _ => RowChange::put(history::encode(&history::header(len), version, events)),
+            len => RowChange::put(history::encode(&history::header(len), version, events)),
         };
-        self.write_history(Extent { len, compacted_len: len }, change);
+        self.write_history(extent, change);
         Outcome::Done
     }
 

@@ -21,6 +21,11 @@ impl Extent {
         Extent { len: events.len(), compacted_len }
     }
 
+    pub(super) fn of_compacted(events: &[ByteBuf]) -> Extent {
+        let len = size_of(events);
+        Extent { len, compacted_len: len }
+    }
+
     pub(super) fn is_long(self) -> bool {
         self.len > 2 * self.compacted_len + SLACK_BYTES
     }

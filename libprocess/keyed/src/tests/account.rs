@@ -21,7 +21,7 @@ pub(super) const STORAGE_FULL: i64 = -2;
 pub(super) enum Action {
     Read,
     Add(i64),
-    /// Adds an amount, unless this number was applied before.
+    /// Adds an amount, unless this number was applied before. The commit of an even number is queued.
     Once(u64, i64),
     /// Adds 1 if the balance is this.
     Follow(i64),
@@ -46,6 +46,17 @@ pub(super) enum Action {
     AddAll(Unordered),
     /// Replies with the old balance, and adds the amount later, from a piped future.
     ReplyThenAdd(i64),
+    /// Like `Commit`, with a queued one.
+    Queue(Vec<Step>),
+    /// Runs these in one handler.
+    All(Vec<Action>),
+    /// Sends the action to another key, without a reply.
+    Tell(String, Box<Action>),
+    AwaitCommits,
+    /// The first time that an actor gets this, it pipes the action, and replies. Later it runs the action at once.
+    FirstTimeLater(Duration, Box<Action>),
+    /// Adds the balance to [`SHOWN`].
+    ShowOutside,
 }
 
 #[allow(clippy::disallowed_types, reason = "its random order is what a test needs")]
@@ -57,11 +68,14 @@ pub(super) enum Step {
     /// To a type and a key.
     Send(String, String, Action),
     Remind(String, Duration, Action),
+    Cancel(String),
+    Pad(usize),
 }
 
 thread_local! {
     /// How often `AddUnlessEmpty` has failed, by message id.
     pub(super) static FAILED_IDS: RefCell<BTreeMap<Option<String>, u32>> = RefCell::default();
+    pub(super) static SHOWN: RefCell<Vec<i64>> = RefCell::default();
 }
 
 #[derive(Debug, Serialize, Deserialize, Wire)]
@@ -121,6 +135,7 @@ pub(super) struct Account<E> {
     balance: i64,
     numbers: BTreeSet<u64>,
     is_padded: bool,
+    has_delayed: bool,
     event: PhantomData<E>,
 }
 
@@ -146,14 +161,28 @@ impl<E: Event> Actor for Account<E> {
     type Message = Request;
 
     async fn start((): (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.recover(Account { balance: 0, numbers: BTreeSet::new(), is_padded: false, event: PhantomData }).await
+        ctx.recover(Account {
+            balance: 0,
+            numbers: BTreeSet::new(),
+            is_padded: false,
+            has_delayed: false,
+            event: PhantomData,
+        })
+        .await
     }
 
     async fn handle(&mut self, Request { action, reply }: Request, ctx: &mut Context<Self>) -> Result<(), Exit> {
-        if let Action::Commit(steps) = action {
-            return self.commit(steps, reply, ctx).await;
+        let actions = match action {
+            Action::Commit(steps) => return self.commit(Commit::new(), steps, reply, ctx).await,
+            Action::Queue(steps) => return self.commit(Commit::queued(), steps, reply, ctx).await,
+            Action::All(actions) => actions,
+            Action::FirstTimeLater(_, action) if self.has_delayed => vec![*action],
+            action => vec![action],
+        };
+        let mut result = self.balance;
+        for action in actions {
+            result = self.run(action, ctx).await?;
         }
-        let result = self.run(action, ctx).await?;
         if let Some(reply) = reply {
             reply.send(result);
         }
@@ -166,8 +195,13 @@ impl<E: Event> Actor for Account<E> {
 }
 
 impl<E: Event> Account<E> {
-    async fn commit(&mut self, steps: Vec<Step>, reply: Option<Reply<i64>>, ctx: &mut Context<Self>) -> Result<(), Exit> {
-        let mut commit = Commit::new();
+    async fn commit(
+        &mut self,
+        mut commit: Commit<Self>,
+        steps: Vec<Step>,
+        reply: Option<Reply<i64>>,
+        ctx: &mut Context<Self>,
+    ) -> Result<(), Exit> {
         let mut balance = self.balance;
         for step in steps {
             commit = match step {
@@ -177,6 +211,8 @@ impl<E: Event> Account<E> {
                 }
                 Step::Send(type_name, key, action) => commit.send(&type_name, key, Request { action, reply: None }),
                 Step::Remind(name, delay, action) => commit.remind(&name, delay, Request { action, reply: None }),
+                Step::Cancel(name) => commit.cancel_reminder(&name),
+                Step::Pad(bytes) => commit.event(E::from(Added { padding: vec![0; bytes].into(), ..Added::default() })),
             };
         }
         if let Some(reply) = reply {
@@ -190,7 +226,8 @@ impl<E: Event> Account<E> {
         match action {
             Action::Add(amount) => ctx.persist(self, added(vec![], amount)).await?,
             Action::Once(number, amount) if !self.numbers.contains(&number) => {
-                ctx.persist(self, added(vec![number], amount)).await?
+                let commit = if number.is_multiple_of(2) { Commit::queued() } else { Commit::new() };
+                ctx.commit(self, commit.event(added(vec![number], amount))).await?
             }
             Action::Follow(balance) if balance == self.balance => ctx.persist(self, added(vec![], 1)).await?,
             Action::Read | Action::Once(..) | Action::Follow(_) => {}
@@ -215,7 +252,19 @@ impl<E: Event> Account<E> {
             Action::Cancel(name) => ctx.cancel_reminder(&name).await?,
             Action::PanicIfEmpty => assert!(self.balance != 0, "a bad account: {}", ctx.key()),
             Action::AllowCompaction => self.is_padded = false,
-            Action::Commit(_) => unreachable!("it needs the reply"),
+            Action::Commit(_) | Action::All(_) => unreachable!("it needs the reply"),
+            Action::Queue(steps) => self.commit(Commit::queued(), steps, None, ctx).await?,
+            Action::Tell(key, action) => {
+                let keys = Keys::local(&ctx.node(), "account").await?;
+                keys.pid(key).send(Request { action: *action, reply: None }).await?;
+            }
+            Action::FirstTimeLater(delay, action) => {
+                self.has_delayed = true;
+                let node = ctx.node();
+                ctx.pipe(async move { node.sleep(delay).await }, move |()| Request { action: *action, reply: None });
+            }
+            Action::AwaitCommits => ctx.await_commits().await?,
+            Action::ShowOutside => SHOWN.with_borrow_mut(|shown| shown.push(self.balance)),
             Action::AddAndFail(amount) => {
                 ctx.persist(self, added(vec![], amount)).await?;
                 return Err(Exit::failed("on purpose"));

@@ -100,8 +100,9 @@ impl Bank {
         *self.payments.borrow_mut().entry(to).or_default() += amount;
         *self.payments.borrow_mut().entry(from.clone()).or_default() += amount;
         let id = random.bits().to_string();
+        let action = if random.below(2) == 0 { Action::Commit(steps) } else { Action::Queue(steps) };
         for _ in 0..10 {
-            match call_once(&self.clients[2].1, &from, &id, Action::Commit(steps.clone())).await {
+            match call_once(&self.clients[2].1, &from, &id, action.clone()).await {
                 Err(CallError::Failed(cause)) => self.failures.borrow_mut().push(cause),
                 result => return assert_eq!(result, Ok(self.payments.borrow()[&from])),
             }

@@ -6,6 +6,7 @@
 mod actor;
 mod client;
 mod dropped_types;
+mod linearizability;
 mod model;
 mod operator;
 mod script;
@@ -68,6 +69,7 @@ impl Story {
     async fn begin(sim: &Sim, shape: Shape) -> Story {
         sim.expect_panics(actor::PANIC);
         let outside = Arc::<Mutex<Outside>>::default();
+        outside.lock().queueing = shape.queueing;
         OUTSIDE.set(outside.clone());
         let limits = Limits {
             outbox: Count { rows: shape.outbox, ..Limits::DEFAULT.outbox },

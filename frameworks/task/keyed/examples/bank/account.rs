@@ -65,7 +65,7 @@ impl Actor for Account {
             Message::Deposit { amount, reply } => ctx.commit(self, self.deposit(amount, reply)).await?,
             Message::Transfer { to, amount, reply } => ctx.commit(self, self.transfer(&to, amount, reply)).await?,
             Message::Balance(reply) => reply.send(self.balance),
-            Message::Credit(amount) => ctx.persist(self, Event::Credited(amount.into())).await?,
+            Message::Credit(amount) => ctx.commit(self, Commit::queued().event(Event::Credited(amount.into()))).await?,
         }
         Ok(())
     }
@@ -78,15 +78,15 @@ impl Actor for Account {
 impl Account {
     fn deposit(&self, amount: u32, reply: Reply<u64>) -> Commit<Self> {
         let new_balance = self.balance + u64::from(amount);
-        Commit::new().event(Event::Credited(amount.into())).reply(reply, new_balance)
+        Commit::queued().event(Event::Credited(amount.into())).reply(reply, new_balance)
     }
 
     fn transfer(&self, to: &str, amount: u32, reply: Reply<Option<u64>>) -> Commit<Self> {
         let Some(new_balance) = self.balance.checked_sub(amount.into()) else {
             // The refusal is stored too, so that a repeated call cannot succeed later.
-            return Commit::new().reply(reply, None);
+            return Commit::queued().reply(reply, None);
         };
-        Commit::new()
+        Commit::queued()
             .event(Event::Debited(amount.into()))
             .send_to(ACCOUNTS, to, Message::Credit(amount))
             .reply(reply, Some(new_balance))

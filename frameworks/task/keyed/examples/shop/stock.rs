@@ -1,4 +1,6 @@
 //! The stock of one article, whose name is its key. It handles one message at a time, so two orders cannot take its last unit.
+//!
+//! All orders of a popular article meet here, so its commits are queued.
 
 use libprocess::{Durable, prelude::*};
 use mesos_keyed::{Commit, CommitContext, KeyedName};
@@ -61,7 +63,7 @@ impl Actor for Stock {
             Message::Restock { count, reply } => ctx.commit(self, self.restock(count.into(), reply)).await?,
             Message::Get(reply) => reply.send(self.available),
             Message::Reserve { order_id, count } => ctx.commit(self, self.reserve(&order_id, count.into())).await?,
-            Message::Release { count } => ctx.persist(self, Event::Added(count.into())).await?,
+            Message::Release { count } => ctx.commit(self, Commit::queued().event(Event::Added(count.into()))).await?,
         }
         Ok(())
     }
@@ -69,13 +71,13 @@ impl Actor for Stock {
 
 impl Stock {
     fn restock(&self, count: u64, reply: Reply<u64>) -> Commit<Self> {
-        Commit::new().event(Event::Added(count)).reply(reply, self.available + count)
+        Commit::queued().event(Event::Added(count)).reply(reply, self.available + count)
     }
 
     fn reserve(&self, order_id: &str, count: u64) -> Commit<Self> {
         if count > self.available {
-            return Commit::new().send_to(ORDERS, order_id, order::Message::SoldOut);
+            return Commit::queued().send_to(ORDERS, order_id, order::Message::SoldOut);
         }
-        Commit::new().event(Event::Removed(count)).send_to(ORDERS, order_id, order::Message::Reserved)
+        Commit::queued().event(Event::Removed(count)).send_to(ORDERS, order_id, order::Message::Reserved)
     }
 }

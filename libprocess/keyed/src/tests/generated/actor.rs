@@ -11,7 +11,10 @@ use libprocess::{Durable, prelude::*};
 use parking_lot::Mutex;
 use serde_bytes::ByteBuf;
 
-use super::script::{Detour, Ending, Job, Target, Write};
+use super::{
+    linearizability::{Read, View},
+    script::{Detour, Ending, Job, Queueing, Target, Write},
+};
 use crate::{Commit, CommitContext, KeyedContext, Keys};
 
 pub(super) const PANIC: &str = "the script panics";
@@ -31,7 +34,10 @@ pub(super) struct Outside {
     pub(super) unstashed: BTreeSet<u64>,
     /// The keys and sizes of the replies that handlers have sent, and callers still await.
     pub(super) replies: BTreeMap<u64, (Target, usize)>,
+    /// What callers and other keys have seen of the keys' ids.
+    pub(super) reads: Vec<Read>,
     pub(super) violations: Vec<String>,
+    pub(super) queueing: Queueing,
     pub(super) is_fixed: bool,
     /// The failures that end by themselves have ended, also for the jobs that have not met theirs yet.
     pub(super) is_healed: bool,
@@ -61,6 +67,8 @@ pub(super) enum Message {
     /// It must never arrive.
     Cancelled,
     WriteLate,
+    /// The state of the sender.
+    Shown(Target, View),
 }
 
 #[derive(Serialize, Deserialize, Wire)]
@@ -118,6 +126,10 @@ impl Actor for Interpreter {
             Message::Ping(reply) => reply.send(()),
             Message::Unstash => ctx.unstash_all(),
             Message::Ignore => {}
+            Message::Shown(target, view) => {
+                let ended = ctx.clock().now();
+                self.outside.lock().reads.push(Read { target, view, began: None, ended });
+            }
             // A full volume may refuse it.
             Message::WriteLate => _ = ctx.commit(self, Commit::new()).await,
             Message::Cancelled => self.outside.lock().violations.push("a cancelled pipe has delivered".to_owned()),
@@ -216,12 +228,18 @@ impl Interpreter {
     async fn write(&mut self, job: &Job, mut reply: Option<Reply<ByteBuf>>, ctx: &mut Context<Self>) -> Result<(), Exit> {
         let reminder_name = job.id.to_string();
         let reminded = job.reminded().map(|job| Message::Run(job, None));
+        let is_queued = self.outside.lock().queueing.includes(job);
+        let commit = if is_queued { Commit::queued() } else { Commit::new() };
         match &job.script.write {
             Write::Read { .. } => {}
+            Write::Persist if is_queued => ctx.commit(self, commit.event(Event::Ran(job.id))).await?,
+            Write::Pad(size) if is_queued => {
+                ctx.commit(self, commit.event(Event::Ran(job.id)).event(Event::Padded(bytes(*size)))).await?;
+            }
             Write::Persist => ctx.persist(self, Event::Ran(job.id)).await?,
             Write::Pad(size) => ctx.persist_all(self, vec![Event::Ran(job.id), Event::Padded(bytes(*size))]).await?,
             Write::Commit { reminder, reply: size, .. } => {
-                let mut commit = Commit::new().event(Event::Ran(job.id));
+                let mut commit = commit.event(Event::Ran(job.id));
                 for (to, sent) in job.sent() {
                     commit = commit.send(self.type_names[to.kind], to.name(), Message::Run(sent, None));
                 }
@@ -244,7 +262,7 @@ impl Interpreter {
             }
             Write::Remind(delay) => ctx.remind(&reminder_name, *delay, reminded.expect("the job has a reminder")).await?,
             Write::Forget if job.id.is_multiple_of(2) => {
-                let mut commit = Commit::new().forget();
+                let mut commit = commit.forget();
                 if let Some(reply) = reply.take() {
                     commit = commit.reply(reply, bytes(0));
                 }
@@ -271,6 +289,12 @@ impl Interpreter {
             Ending::LateWrite(delay) => {
                 let node = ctx.node();
                 ctx.pipe(async move { node.sleep(delay).await }, |()| Message::WriteLate);
+            }
+            Ending::Show(target) => {
+                let kind = usize::from(!ctx.name().starts_with(self.type_names[0]));
+                let shown = Message::Shown(Target { kind, key: ctx.key().parse()? }, View::of(&self.ids));
+                // It is only a sample.
+                let _ = self.pid_of(target, &ctx.node()).await?.tell(shown);
             }
             Ending::Exit => ctx.exit(Exit::Normal),
             Ending::Panic => panic!("{PANIC}"),

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use super::{
     TYPES,
     actor::{Message, Outside},
+    linearizability::{Read, View},
     model::{Model, Outcome, Stored},
     script::{Ending, Job, Script, Spread, Target},
     steps::Calls,
@@ -23,6 +24,7 @@ const AFTERMATH: Duration = secs(3);
 const MAX_BUSY_TIME: Duration = mins(2);
 /// Of a call with an idempotency key.
 const ATTEMPTS: u32 = 3;
+const CALLS_PER_READ: u64 = 4;
 
 #[derive(Clone)]
 pub(super) struct Client {
@@ -99,9 +101,23 @@ impl Client {
         for number in 0..calls.count {
             let to = if calls.spread == Spread::ManyKeys { calls.to.offset(number) } else { calls.to };
             let job = self.new_job(calls.script.clone());
+            let is_watched = job.id.is_multiple_of(CALLS_PER_READ);
             self.progress.lock().open_calls += 1;
             self.node.spawn_future(self.clone().run(to, job, calls.has_idempotency_key, calls.timeout));
+            if is_watched {
+                self.progress.lock().open_calls += 1;
+                self.node.spawn_future(self.clone().watch(to, calls.timeout));
+            }
         }
+    }
+
+    /// Reads a key while a call changes it.
+    async fn watch(self, target: Target, timeout: Duration) {
+        let began = Some(self.now());
+        if let Ok(ids) = self.types[target.kind].pid(target.name()).ask(Message::List, timeout).await {
+            self.outside.lock().reads.push(Read { target, view: View::of(&ids), began, ended: self.now() });
+        }
+        self.progress.lock().open_calls -= 1;
     }
 
     async fn run(self, to: Target, job: Job, has_idempotency_key: bool, timeout: Duration) {

@@ -8,6 +8,7 @@ use std::{
 
 use super::{
     actor::Outside,
+    linearizability,
     script::{Job, Target, Write},
 };
 
@@ -85,6 +86,7 @@ impl Model {
             return Err(format!("a key has stored what nobody sent to it; {target:?} has {id}"));
         }
         judge.check_order()?;
+        linearizability::check(&self.calls, &outside.reads, stored)?;
         self.check_forgetting(stored)
     }
 

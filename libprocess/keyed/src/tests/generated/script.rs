@@ -28,6 +28,25 @@ impl Target {
     }
 }
 
+/// Which jobs queue their commits.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) enum Queueing {
+    #[default]
+    Never,
+    Mixed,
+    Always,
+}
+
+impl Queueing {
+    pub(super) fn includes(self, job: &Job) -> bool {
+        match self {
+            Queueing::Never => false,
+            Queueing::Mixed => job.id % 7 < 5,
+            Queueing::Always => true,
+        }
+    }
+}
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Script {
     pub(super) detours: Vec<Detour>,
@@ -127,6 +146,8 @@ pub(super) enum Ending {
     Background(Duration, Target),
     /// Pipes work that waits for this long, and then writes nothing of interest. Its caller repeats the call.
     LateWrite(Duration),
+    /// Tells another key what this one has stored.
+    Show(Target),
 }
 
 /// One run of a script.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use libprocess::{Random, prelude::*};
 
-use super::script::{Detour, Ending, Reminder, Script, Send, Spread, Target, Write};
+use super::script::{Detour, Ending, Queueing, Reminder, Script, Send, Spread, Target, Write};
 
 /// The most scripts that one call causes.
 const MAX_SCRIPTS: u64 = 600;
@@ -23,6 +23,7 @@ pub(super) struct Shape {
     pub(super) memory_mebibytes: u64,
     /// For each type, until the story has ended.
     pub(super) max_state_bytes: u64,
+    pub(super) queueing: Queueing,
 }
 
 #[derive(Clone, Debug)]
@@ -178,6 +179,7 @@ impl Generator<'_> {
             capacity: self.pick(&[super::MIN_CAPACITY, 512]),
             memory_mebibytes: self.pick(&[24, 128]),
             max_state_bytes: self.pick(&[u64::MAX, u64::MAX, u64::MAX, 20_000 * u64::from(partitions)]),
+            queueing: self.pick(&[Queueing::Never, Queueing::Mixed, Queueing::Always]),
         }
     }
 
@@ -275,6 +277,8 @@ impl Generator<'_> {
             script.ending = Ending::Panic;
         } else if self.uses(Feature::Background, 3) {
             script.ending = Ending::Background(self.time(), self.target());
+        } else if self.uses(Feature::Requests, 3) {
+            script.ending = Ending::Show(self.target());
         }
         script
     }

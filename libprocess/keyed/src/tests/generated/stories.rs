@@ -1,7 +1,7 @@
 //! Short stories that have failed, and checks that the model does not make.
 
 use super::{
-    script::{Detour, Ending, Reminder, Script, Send, Spread, Target, Write},
+    script::{Detour, Ending, Queueing, Reminder, Script, Send, Spread, Target, Write},
     steps::Calls,
     *,
 };
@@ -15,6 +15,7 @@ const SHAPE: Shape = Shape {
     capacity: 512,
     memory_mebibytes: 24,
     max_state_bytes: u64::MAX,
+    queueing: Queueing::Never,
 };
 
 fn key(key: u32) -> Target {
