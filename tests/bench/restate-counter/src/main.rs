@@ -13,6 +13,11 @@ impl Counter {
         Ok(total)
     }
 
+    #[handler]
+    async fn get(&self, ctx: SharedObjectContext<'_>) -> Result<u64, TerminalError> {
+        Ok(ctx.get::<u64>("total").await?.unwrap_or(0))
+    }
+
     /// Adds 1 here, and to the key `to` with a one-way call.
     #[handler]
     async fn transfer(&self, ctx: ObjectContext<'_>, to: String) -> Result<u64, TerminalError> {

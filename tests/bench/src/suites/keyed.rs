@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use libprocess::time::secs;
 
 use self::{
-    cluster::Cluster,
+    cluster::{Cluster, Queued},
     load::{BULK_CALLERS, CALLERS, Counters, Load},
     node::Variant,
 };
@@ -29,6 +29,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 const SPEED: &str = "keyed_speed";
 const APPLICATION: &str = "keyed_application";
+const HOT: &str = "keyed_hot";
+const TYPES: &str = "keyed_types";
 const GROWTH: &str = "keyed_growth";
 const COLD: &str = "keyed_cold";
 const MEMORY: &str = "keyed_memory";
@@ -44,12 +46,20 @@ pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
     let many_keys = if quick { 50_000 } else { 1_000_000 };
     let mut figures = Vec::new();
     if "keyed_rate".starts_with(only) || "keyed_latency".starts_with(only) {
-        let goals = [("keyed_rate", "/s", Goal::TimesPeer(15.0)), ("keyed_latency", "ms", Goal::WithinPeer(0.2))];
+        let goals =
+            [("keyed_rate", "/s", Some(Goal::TimesPeer(18.0))), ("keyed_latency", "ms", Some(Goal::WithinPeer(0.2)))];
         figures.extend(beside_restate(quick, [SPEED, restate::ROUND], goals)?);
     }
     if "keyed_http".starts_with(only) || "keyed_transfer".starts_with(only) {
-        let goals = [("keyed_http", "/s", Goal::TimesPeer(8.0)), ("keyed_transfer", "/s", Goal::TimesPeer(8.0))];
+        let goals = [("keyed_http", "/s", Some(Goal::TimesPeer(8.0))), ("keyed_transfer", "/s", Some(Goal::TimesPeer(8.0)))];
         figures.extend(beside_restate(quick, [APPLICATION, restate::APPLICATION_ROUND], goals)?);
+    }
+    if HOT.starts_with(only) || "keyed_reads".starts_with(only) {
+        let goals = [(HOT, "/s", Some(Goal::TimesPeer(50.0))), ("keyed_reads", "/s", None)];
+        figures.extend(beside_restate(quick, [HOT, restate::HOT_ROUND], goals)?);
+    }
+    if TYPES.starts_with(only) {
+        figures.push(types_figure(quick)?);
     }
     if "keyed_growth_awake".starts_with(only) {
         let [few, many, awake] = run_round(GROWTH, many_keys)?;
@@ -71,14 +81,24 @@ pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
     Ok(figures)
 }
 
+fn rounds_and_seconds(quick: bool) -> (usize, u64) {
+    if quick { (1, 2) } else { (3, 10) }
+}
+
+fn types_figure(quick: bool) -> Outcome<Figure> {
+    let (rounds, seconds) = rounds_and_seconds(quick);
+    let results = (0..rounds).map(|_| run_round(TYPES, seconds)).collect::<Outcome<Vec<[f64; 2]>>>()?;
+    let [one, all] = [0, 1].map(|part| median(results.iter().map(|rates| rates[part]).collect()));
+    Ok(Figure::new(TYPES, all, "/s").beside("one type", one).goal(Goal::TimesPeer(0.8)))
+}
+
 /// Alternates our round with Restate's. Each gives two figures, which have these names, units and goals.
 fn beside_restate(
     quick: bool,
     [our_round, their_round]: [&str; 2],
-    goals: [(&str, &'static str, Goal); 2],
+    goals: [(&str, &'static str, Option<Goal>); 2],
 ) -> Outcome<Vec<Figure>> {
-    let rounds = if quick { 1 } else { 3 };
-    let seconds = if quick { 2 } else { 10 };
+    let (rounds, seconds) = rounds_and_seconds(quick);
     let has_restate = restate::prepare()?;
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     for _ in 0..rounds {
@@ -90,7 +110,11 @@ fn beside_restate(
     let figure = |(part, (name, unit, goal)): (usize, _)| {
         let of = |rounds: &[[f64; 2]]| median(rounds.iter().map(|numbers| numbers[part]).collect());
         let figure = Figure::new(name, of(&ours), unit);
-        if has_restate { figure.beside("Restate", of(&theirs)).goal(goal) } else { figure }
+        match goal {
+            _ if !has_restate => figure,
+            Some(goal) => figure.beside("Restate", of(&theirs)).goal(goal),
+            None => figure.beside("Restate", of(&theirs)),
+        }
     };
     Ok(goals.into_iter().enumerate().map(figure).collect())
 }
@@ -108,6 +132,9 @@ pub(super) async fn round(words: &[String], size: u64) -> Option<Outcome<Vec<f64
         SPEED => our_speed(secs(size)).await,
         APPLICATION => our_application(secs(size)).await,
         restate::APPLICATION_ROUND => restate::application(secs(size)).await,
+        HOT => our_hot_key_and_reads(secs(size)).await,
+        restate::HOT_ROUND => restate::hot_key_and_reads(secs(size)).await,
+        TYPES => types(secs(size)).await,
         GROWTH => growth(size as usize).await,
         COLD => cold(size as usize / COLD_KEY_BYTES).await,
         MEMORY => memory(size as usize).await,
@@ -126,6 +153,20 @@ async fn our_application(duration: Duration) -> Outcome<Vec<f64>> {
     application::rates(&Cluster::start(Variant::default()).await?, duration).await
 }
 
+async fn our_hot_key_and_reads(duration: Duration) -> Outcome<Vec<f64>> {
+    load::hot_key_and_reads(&Queued(Cluster::start(Variant::default()).await?), duration).await
+}
+
+/// The calls per second with one type, and with the same keys spread over three.
+async fn types(duration: Duration) -> Outcome<Vec<f64>> {
+    let mut rates = Vec::new();
+    for has_all_types in [false, true] {
+        let cluster = Cluster::start(Variant { has_all_types, ..Variant::default() }).await?;
+        rates.push(load::rate(&Load::new(&cluster), FEW_KEYS, duration).await?);
+    }
+    Ok(rates)
+}
+
 /// The nodes' microseconds of CPU per call: with few keys, with many, and with many of which few are called.
 async fn growth(many_keys: usize) -> Outcome<Vec<f64>> {
     let cluster = Cluster::start(Variant::default()).await?;
@@ -142,10 +183,11 @@ async fn growth(many_keys: usize) -> Outcome<Vec<f64>> {
 
 /// The calls per second on few keys, which all stay awake, and on many, of which each call wakes one.
 async fn cold(many_keys: usize) -> Outcome<Vec<f64>> {
-    let hot = Cluster::start(Variant { memory_bytes: None, padding: COLD_KEY_BYTES }).await?;
+    let padded = Variant { padding: COLD_KEY_BYTES, ..Variant::default() };
+    let hot = Cluster::start(padded).await?;
     let few = load::rate(&Load::new(&hot), FEW_KEYS, secs(10)).await?;
     drop(hot);
-    let cluster = Cluster::start(Variant { memory_bytes: Some(COLD_MEMORY_BYTES), padding: COLD_KEY_BYTES }).await?;
+    let cluster = Cluster::start(Variant { memory_bytes: Some(COLD_MEMORY_BYTES), ..padded }).await?;
     Ok(vec![few, load::rate(&Load::new(&cluster), many_keys, secs(20)).await?])
 }
 

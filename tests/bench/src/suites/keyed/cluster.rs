@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::{
     CALL_TIMEOUT, NODES,
     application::{Handler, Server},
-    load::Counters,
+    load::{Counters, Readable},
     node::{self, Message, Settings, Variant},
 };
 use crate::suites::{
@@ -20,7 +20,8 @@ use crate::suites::{
 };
 
 pub(super) struct Cluster {
-    counters: Keys<Message>,
+    /// For each type.
+    counters: Vec<Keys<Message>>,
     addresses: Vec<SocketAddr>,
     http: reqwest::Client,
     _client: Node,
@@ -48,12 +49,21 @@ impl Cluster {
             processes.push(Process::spawn_with_stderr(&mut command)?);
         }
         let client = Node::builder().bind("127.0.0.1:0").cluster_key(key_file).threads(1).start().await?;
-        wait_for_all(&client, &addresses, "the partitions to form", |state| {
-            state["waiting_for"].is_null() && state["is_on_disk"] == true
+        wait_for_all(&client, &addresses, "the partitions to form", |types| {
+            let is_ready = |state: &Value| state["waiting_for"].is_null() && state["is_on_disk"] == true;
+            types.len() == variant.type_names().len() && types.iter().all(is_ready)
         })?;
-        let counters = Keys::connect(&client, node::TYPE_NAME, addresses.clone()).await.map_err(|exit| exit.to_string())?;
+        let mut counters = Vec::new();
+        for name in variant.type_names() {
+            counters.push(Keys::connect(&client, name, addresses.clone()).await.map_err(|exit| exit.to_string())?);
+        }
         let http = mesos_http_client::builder(Proxy::None).timeout(CALL_TIMEOUT).build()?;
         Ok(Cluster { counters, addresses, http, _client: client, processes, _directory: directory })
+    }
+
+    async fn ask(&self, key: usize, request: impl FnOnce(Reply<u64>) -> Message) -> Outcome<u64> {
+        let counters = &self.counters[key % self.counters.len()];
+        Ok(counters.pid(key.to_string()).ask(request, CALL_TIMEOUT).await?)
     }
 
     pub(super) fn cpu_seconds(&self) -> Outcome<f64> {
@@ -69,13 +79,13 @@ impl Cluster {
     }
 }
 
-/// Waits until each node's state of the keyed type meets a condition.
-fn wait_for_all(client: &Node, addresses: &[SocketAddr], what: &str, condition: impl Fn(&Value) -> bool) -> Outcome<()> {
+/// Waits until each node's state of the keyed types meets a condition.
+fn wait_for_all(client: &Node, addresses: &[SocketAddr], what: &str, condition: impl Fn(&[Value]) -> bool) -> Outcome<()> {
     for address in addresses {
         wait_for(what, || {
             let response = wait(client.fetch(*address, Request::get("/inspect/state/keyed"), secs(5))).ok()?;
             let state: Value = serde_json::from_slice(&response.body).ok()?;
-            condition(state["types"].get(0)?).then_some(())
+            condition(state["types"].as_array()?).then_some(())
         })?;
     }
     Ok(())
@@ -83,7 +93,22 @@ fn wait_for_all(client: &Node, addresses: &[SocketAddr], what: &str, condition: 
 
 impl Counters for Cluster {
     async fn increment(&self, key: usize) -> Outcome<u64> {
-        Ok(self.counters.pid(key.to_string()).ask(|reply| Message::Add(1, reply), CALL_TIMEOUT).await?)
+        self.ask(key, |reply| Message::Add(1, reply)).await
+    }
+}
+
+/// Counters that queue their commits.
+pub(super) struct Queued(pub(super) Cluster);
+
+impl Counters for Queued {
+    async fn increment(&self, key: usize) -> Outcome<u64> {
+        self.0.ask(key, |reply| Message::AddQueued(1, reply)).await
+    }
+}
+
+impl Readable for Queued {
+    async fn read(&self, key: usize) -> Outcome<u64> {
+        self.0.ask(key, Message::Get).await
     }
 }
 

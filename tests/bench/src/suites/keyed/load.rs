@@ -23,6 +23,10 @@ pub(super) trait Counters {
     async fn increment(&self, key: usize) -> Outcome<u64>;
 }
 
+pub(super) trait Readable: Counters {
+    async fn read(&self, key: usize) -> Outcome<u64>;
+}
+
 #[derive(Clone, Default)]
 struct Tally {
     calls: u64,
@@ -92,6 +96,31 @@ pub(super) async fn rate(load: &Load<'_, impl Counters>, keys: usize, duration: 
     let started = Instant::now();
     let calls = load.call_while(0..keys, CALLERS, |_| started.elapsed() < duration).await?;
     Ok(calls as f64 / started.elapsed().as_secs_f64())
+}
+
+/// The increments per second of one key, and the reads per second of many others.
+pub(super) async fn hot_key_and_reads(counters: &impl Readable, duration: Duration) -> Outcome<Vec<f64>> {
+    let load = Load::new(counters);
+    load.call_each(0..FEW_KEYS, CALLERS).await?;
+
+    let started = Instant::now();
+    let increments = load.call_while(0..1, CALLERS, |_| started.elapsed() < duration).await?;
+    let hot_rate = increments as f64 / started.elapsed().as_secs_f64();
+
+    let started = Instant::now();
+    let reads = Cell::new(0);
+    let reader = async |_| {
+        while started.elapsed() < duration {
+            let key = 1 + reads.replace(reads.get() + 1) * STRIDE % (FEW_KEYS - 1);
+            let total = counters.read(key).await?;
+            if total != 1 {
+                return Err(format!("key {key} has the total {total} after one increment").into());
+            }
+        }
+        Outcome::Ok(())
+    };
+    (0..CALLERS).map(reader).collect::<FuturesUnordered<_>>().try_collect::<()>().await?;
+    Ok(vec![hot_rate, reads.get() as f64 / started.elapsed().as_secs_f64()])
 }
 
 /// The calls per second of all callers, and the median milliseconds of a single caller.

@@ -9,6 +9,7 @@ use serde_bytes::ByteBuf;
 use super::{NODES, Outcome, PARTITIONS};
 
 pub(super) const ROUND: &str = "keyed_node";
+const TYPE_NAMES: [&str; 3] = [TYPE_NAME, "counter-2", "counter-3"];
 pub(super) const TYPE_NAME: &str = "counter";
 
 /// The process's argument, as JSON.
@@ -26,6 +27,13 @@ pub(super) struct Variant {
     pub(super) memory_bytes: Option<u64>,
     /// The bytes that each counter stores with its first increment.
     pub(super) padding: usize,
+    pub(super) has_all_types: bool,
+}
+
+impl Variant {
+    pub(super) fn type_names(self) -> &'static [&'static str] {
+        if self.has_all_types { &TYPE_NAMES } else { &[TYPE_NAME] }
+    }
 }
 
 /// Runs until the process is killed.
@@ -45,8 +53,10 @@ pub(super) async fn serve(arguments: &[String]) -> Outcome<Vec<f64>> {
     }
     let _site = Site::open(&node, site).await.map_err(|exit| exit.to_string())?;
     let config = Config::new().partitions(PARTITIONS.into());
-    let started = Keyed::<Counter>::start_with(&node, TYPE_NAME, settings.variant.padding, config).await;
-    started.and_then(|counters| counters.accept_json()).map_err(|exit| exit.to_string())?;
+    for name in settings.variant.type_names() {
+        let started = Keyed::<Counter>::start_with(&node, name, settings.variant.padding, config.clone()).await;
+        started.and_then(|counters| counters.accept_json()).map_err(|exit| exit.to_string())?;
+    }
     std::future::pending().await
 }
 
@@ -58,6 +68,8 @@ pub(super) enum Message {
     AddOnce(u64, Reply<u64>),
     Transfer(String, Reply<u64>),
     Credit,
+    AddQueued(u64, Reply<u64>),
+    Get(Reply<u64>),
 }
 
 #[derive(Debug, Serialize, Deserialize, Wire)]
@@ -103,6 +115,11 @@ impl Actor for Counter {
                 Commit::new().event(added(1)).send(TYPE_NAME, to, Message::Credit).reply(reply, self.total + 1)
             }
             Message::Credit => Commit::new().event(added(1)),
+            Message::AddQueued(amount, reply) => Commit::queued().event(added(amount)).reply(reply, self.total + amount),
+            Message::Get(reply) => {
+                reply.send(self.total);
+                return Ok(());
+            }
         };
         Ok(ctx.commit(self, commit).await?)
     }

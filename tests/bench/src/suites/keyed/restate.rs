@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::{
     CALL_TIMEOUT, NODES, PARTITIONS,
     application::{self, Handler, Server},
-    load::{self, Counters},
+    load::{self, Counters, Readable},
 };
 use crate::{
     rounds,
@@ -27,6 +27,7 @@ use crate::{
 };
 
 pub(super) const ROUND: &str = "restate_speed";
+pub(super) const HOT_ROUND: &str = "restate_hot";
 pub(super) const APPLICATION_ROUND: &str = "restate_application";
 
 const SERVER: &str = "restate-server";
@@ -50,6 +51,10 @@ pub(super) fn prepare() -> Outcome<bool> {
 
 pub(super) async fn speed(duration: Duration) -> Outcome<Vec<f64>> {
     load::speed(&Servers::start().await?, duration).await
+}
+
+pub(super) async fn hot_key_and_reads(duration: Duration) -> Outcome<Vec<f64>> {
+    load::hot_key_and_reads(&Servers::start().await?, duration).await
 }
 
 pub(super) async fn application(duration: Duration) -> Outcome<Vec<f64>> {
@@ -105,6 +110,14 @@ impl Counters for Servers {
     async fn increment(&self, key: usize) -> Outcome<u64> {
         let port = INGRESS_PORT + (key % usize::from(NODES)) as u16;
         Ok(self.post(port, &format!("Counter/{key}/add"), &json!(1)).await?.parse()?)
+    }
+}
+
+impl Readable for Servers {
+    async fn read(&self, key: usize) -> Outcome<u64> {
+        let port = INGRESS_PORT + (key % usize::from(NODES)) as u16;
+        let response = self.client.get(format!("http://127.0.0.1:{port}/Counter/{key}/get")).send().await?;
+        Ok(response.error_for_status()?.text().await?.parse()?)
     }
 }
 
