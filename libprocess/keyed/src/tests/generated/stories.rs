@@ -180,3 +180,29 @@ fn key_that_cannot_wake_for_lack_of_memory_answers_full() {
         story.finish().await;
     });
 }
+
+/// Each instance in turn is cut off just before a handler queues a commit, and shows it to another key.
+fn commit_while_cut_off() -> (Shape, Vec<Step>) {
+    let script = Script { ending: Ending::Show(key(1)), ..after(Detour::Sleep(millis(300))) };
+    let steps = (0..3).flat_map(|instance| [call(script.clone()), Step::Wait(millis(200)), Step::CutOff(instance, secs(8))]);
+    (Shape { instances: 3, queueing: Queueing::Always, ..SHAPE }, steps.collect())
+}
+
+#[test]
+fn deposed_leader_shows_no_queued_commit() {
+    let (shape, steps) = commit_while_cut_off();
+    check(shape, &steps);
+}
+
+#[test]
+fn early_message_to_another_key_is_found() {
+    let (shape, steps) = commit_while_cut_off();
+    let failure = std::panic::catch_unwind(|| {
+        simulate(Seeds::of(1..=3).once().must_fail().max_steps(MAX_SIMULATION_STEPS), async |sim| {
+            OPENS_GATES.set(true);
+            tell(&sim, shape, &steps).await;
+        })
+    });
+    OPENS_GATES.set(false);
+    assert_mentions(failure.unwrap_err().downcast::<String>().unwrap(), "a key has shown what it has not stored");
+}
