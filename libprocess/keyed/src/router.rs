@@ -41,8 +41,6 @@ const MAX_RETRIES_AT_ONCE: usize = 1024;
 const DELIVERY_TIMEOUT: Duration = mins(1);
 /// How long a node's shutdown waits for open calls.
 const DRAIN_TIMEOUT: Duration = secs(3);
-/// Routes are kept fresh for this long after the last call.
-const IDLE_AFTER: Duration = secs(5);
 
 #[derive(Clone)]
 pub(crate) struct Args {
@@ -180,7 +178,7 @@ impl Drop for Call {
 #[derive(Debug)]
 pub(crate) enum Message {
     Call(Call),
-    Answered { key: Arc<str>, number: u64, result: Result<ByteBuf, AskError> },
+    Answered { key: Arc<str>, number: u64, sent_at: Duration, result: Result<ByteBuf, AskError> },
     Located { node: SocketAddr, asked_at: Duration, result: Result<Location, AskError> },
     Seeds(Vec<SocketAddr>),
     StoredName(SocketAddr, Result<Arc<str>, AskError>),
@@ -207,8 +205,7 @@ pub(crate) struct Router {
     /// The lanes to try again, in that order.
     stalled: LinkedHashSet<Arc<str>>,
     calls: u64,
-    /// `None` while the router does not poll.
-    last_call: Option<Duration>,
+    has_poll_timer: bool,
     /// The node's shutdown, and when it stops waiting.
     draining: Option<(Reply<()>, Duration)>,
 }
@@ -226,7 +223,7 @@ impl Actor for Router {
             lanes: BTreeMap::new(),
             stalled: LinkedHashSet::new(),
             calls: 0,
-            last_call: None,
+            has_poll_timer: false,
             draining: None,
         })
     }
@@ -255,7 +252,7 @@ impl Router {
         let now = ctx.clock().now();
         match message {
             Message::Call(call) => self.accept(call, now, ctx),
-            Message::Answered { key, number, result } => self.on_answer(key, number, result, now, ctx),
+            Message::Answered { key, number, sent_at, result } => self.on_answer(key, number, sent_at, result, ctx),
             Message::Located { node, asked_at, result } => {
                 self.routes.on_location(node, asked_at, result, ctx);
                 self.retry(now, ctx);
@@ -277,7 +274,8 @@ impl Router {
     }
 
     fn accept(&mut self, call: Call, now: Duration, ctx: &mut Context<Self>) {
-        if self.last_call.replace(now).is_none() {
+        if !self.has_poll_timer {
+            self.has_poll_timer = true;
             ctx.every(POLL_INTERVAL, "poll", || Message::Poll);
         }
         self.calls += 1;
@@ -323,7 +321,7 @@ impl Router {
             lane.sent.insert(number, call);
             lane.sent_to = Some((to.node, to.epoch));
             let key = key.clone();
-            ctx.pipe(answer, move |result| Message::Answered { key, number, result });
+            ctx.pipe(answer, move |result| Message::Answered { key, number, sent_at: now, result });
         }
         if lane.sent.is_empty() {
             self.lanes.remove(&key);
@@ -349,12 +347,15 @@ impl Router {
         &mut self,
         key: Arc<str>,
         number: u64,
+        sent_at: Duration,
         result: Result<ByteBuf, AskError>,
-        now: Duration,
         ctx: &mut Context<Self>,
     ) {
         let Some(lane) = self.lanes.get_mut(&key) else { return };
         let Some(mut call) = lane.sent.remove(&number) else { return };
+        if let (Ok(_), Some((node, _))) = (&result, lane.sent_to) {
+            self.routes.confirm(node, sent_at);
+        }
         if matches!(result, Err(AskError::NoSuchActor | AskError::ConnectionLost)) {
             call.is_repeat = call.extension.is_some();
             self.routes.invalidate(&key, lane.sent_to);
@@ -369,13 +370,17 @@ impl Router {
             }
             result => call.finish(result),
         }
-        self.advance(key, now, ctx);
+        self.advance(key, ctx.clock().now(), ctx);
     }
 
     fn poll(&mut self, now: Duration, ctx: &mut Context<Self>) {
-        if self.lanes.is_empty() && self.last_call.is_none_or(|at| now >= at + IDLE_AFTER) {
-            self.last_call = None;
+        if self.lanes.is_empty() {
+            self.has_poll_timer = false;
             return ctx.cancel("poll");
+        }
+        let mut awaited = self.lanes.values().filter(|lane| !lane.sent.is_empty()).filter_map(|lane| lane.sent_to);
+        if !awaited.any(|(node, _)| self.routes.is_quiet(node, now)) {
+            return;
         }
         self.routes.poll(ctx);
         // The transport takes much longer to give up on a silent node than its partitions take to elect another leader.

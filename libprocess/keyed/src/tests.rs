@@ -18,6 +18,7 @@ mod queued;
 mod removed;
 mod renaming;
 mod repairs;
+mod routing;
 mod storage;
 mod streams;
 

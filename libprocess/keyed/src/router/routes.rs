@@ -1,4 +1,7 @@
 //! Finds the owner of each partition by polling the instances. Only an instance's word about itself counts.
+//!
+//! A reply to a call renews all routes to its instance, which refuses the calls for a partition that has moved. So a router polls
+//! only while a call has no route, or waits at an instance that has not replied lately.
 
 use std::{collections::BTreeMap, iter, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -28,13 +31,18 @@ pub(super) struct Destination {
     pub(super) epoch: u64,
     /// The version of messages that it reads.
     pub(super) version: Result<u16, AskError>,
-    expires: Duration,
 }
 
 #[derive(Default)]
 struct Instance {
     is_asked: bool,
     has_answered: bool,
+    /// When the last request was sent that it has answered.
+    confirmed: Option<Duration>,
+}
+
+fn is_confirmed(instances: &BTreeMap<SocketAddr, Instance>, node: SocketAddr, within: Duration, now: Duration) -> bool {
+    instances.get(&node).and_then(|instance| instance.confirmed).is_some_and(|at| now < at + within)
 }
 
 pub(super) struct Routes {
@@ -68,14 +76,27 @@ impl Routes {
     }
 
     pub(super) fn find(&self, key: &str, now: Duration) -> Option<&Destination> {
-        self.destinations.get(&partition_of(key, self.partitions)).filter(|destination| now < destination.expires)
+        let destination = self.destinations.get(&partition_of(key, self.partitions))?;
+        is_confirmed(&self.instances, destination.node, ROUTE_LIFETIME, now).then_some(destination)
+    }
+
+    /// Notes that an owner on `node` has accepted a call.
+    pub(super) fn confirm(&mut self, node: SocketAddr, sent_at: Duration) {
+        if let Some(instance) = self.instances.get_mut(&node) {
+            instance.confirmed = instance.confirmed.max(Some(sent_at));
+        }
+    }
+
+    pub(super) fn is_quiet(&self, node: SocketAddr, now: Duration) -> bool {
+        !is_confirmed(&self.instances, node, POLL_INTERVAL, now)
     }
 
     pub(super) fn invalidate(&mut self, key: &str, failed: Option<(SocketAddr, u64)>) {
-        if let Some(destination) = self.destinations.get_mut(&partition_of(key, self.partitions))
+        let partition = partition_of(key, self.partitions);
+        if let Some(destination) = self.destinations.get(&partition)
             && failed == Some((destination.node, destination.epoch))
         {
-            destination.expires = Duration::ZERO;
+            self.destinations.remove(&partition);
         }
     }
 
@@ -97,7 +118,10 @@ impl Routes {
             self.next_search = now + (waited / 4).clamp(RETRY_INTERVAL, POLL_INTERVAL);
             self.poll(ctx);
         }
-        self.look_up(ctx);
+        // Most routes have only expired, and the known instances renew them at once.
+        if waited >= RETRY_INTERVAL {
+            self.look_up(ctx);
+        }
         if waited >= WARN_AFTER && now >= self.next_warning {
             let cause = match self.last_failure {
                 Some((node, cause)) => {
@@ -176,7 +200,9 @@ impl Routes {
         ctx: &mut Context<Router>,
     ) {
         let now = ctx.clock().now();
-        self.destinations.retain(|_, destination| destination.node != node && now < destination.expires);
+        self.destinations.retain(|_, destination| {
+            destination.node != node && is_confirmed(&self.instances, destination.node, ROUTE_LIFETIME, now)
+        });
         let Location { partitions, owned, version, nodes } = match result {
             Ok(location) => location,
             Err(cause) => {
@@ -189,7 +215,7 @@ impl Routes {
                 return;
             }
         };
-        self.instances.insert(node, Instance { is_asked: false, has_answered: true });
+        self.instances.insert(node, Instance { is_asked: false, has_answered: true, confirmed: Some(asked_at) });
         self.add(nodes, ctx);
         if let Err(cause) = &version {
             self.warn(cause, now);
@@ -204,10 +230,7 @@ impl Routes {
             if self.destinations.get(&partition).is_none_or(|known| known.epoch < epoch) {
                 let address = Address::new(owner_name(&self.args.name, partition), node);
                 let (owner, extended) = (ctx.node().pid(&address), ctx.node().pid(&address));
-                self.destinations.insert(
-                    partition,
-                    Destination { owner, extended, node, epoch, version, expires: asked_at + ROUTE_LIFETIME },
-                );
+                self.destinations.insert(partition, Destination { owner, extended, node, epoch, version });
             }
         }
     }
