@@ -2,19 +2,21 @@
 
 mod application;
 mod cluster;
+mod hosts;
 mod load;
 mod node;
 mod restate;
 
 use std::time::{Duration, Instant};
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use libprocess::time::secs;
 
 use self::{
     cluster::{Cluster, Queued},
+    hosts::Hosts,
     load::{BULK_CALLERS, CALLERS, Counters, Load},
-    node::Variant,
+    node::{Message, Variant},
 };
 use super::{durable, ha::daemons::Outcome, isolation};
 use crate::{
@@ -31,6 +33,8 @@ const SPEED: &str = "keyed_speed";
 const APPLICATION: &str = "keyed_application";
 const HOT: &str = "keyed_hot";
 const TYPES: &str = "keyed_types";
+const ZONES: &str = "keyed_zones";
+const IDLE: &str = "keyed_idle";
 const GROWTH: &str = "keyed_growth";
 const COLD: &str = "keyed_cold";
 const MEMORY: &str = "keyed_memory";
@@ -39,6 +43,9 @@ const STALL: &str = "keyed_stall";
 /// For `keyed_cold`, whose keys take ten times as much.
 const COLD_MEMORY_BYTES: u64 = 128 << 20;
 const COLD_KEY_BYTES: usize = 1000;
+
+/// In `keyed_idle`, each client reads a key this often.
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
     // Fails if a sync reaches no disk.
@@ -60,6 +67,18 @@ pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
     }
     if TYPES.starts_with(only) {
         figures.push(types_figure(quick)?);
+    }
+    if "keyed_zones_hot".starts_with(only) || "keyed_zones_latency".starts_with(only) {
+        if hosts::can_make_zones() {
+            let names = [("keyed_zones_hot", "/s", None), ("keyed_zones_latency", "ms", None)];
+            figures.extend(beside_restate(quick, [ZONES, restate::ZONES_ROUND], names)?);
+        } else {
+            eprintln!("keyed: {ZONES} is skipped; it needs access to /dev/net/tun, and Debian's vde-wirefilter and vdeplug");
+        }
+    }
+    if IDLE.starts_with(only) {
+        let [small, large] = run_round(IDLE, if quick { 1 } else { 3 })?;
+        figures.push(Figure::new(IDLE, large, "% of a core").beside("8 partitions and one client", small));
     }
     if "keyed_growth_awake".starts_with(only) {
         let [few, many, awake] = run_round(GROWTH, many_keys)?;
@@ -120,6 +139,9 @@ fn beside_restate(
 }
 
 fn run_round<const N: usize>(name: &str, size: u64) -> Outcome<[f64; N]> {
+    if name == ZONES {
+        return exactly(isolation::run(name, size)?);
+    }
     exactly(rounds::run(&rounds::ours(&[name, &size.to_string()])?)?)
 }
 
@@ -135,6 +157,9 @@ pub(super) async fn round(words: &[String], size: u64) -> Option<Outcome<Vec<f64
         HOT => our_hot_key_and_reads(secs(size)).await,
         restate::HOT_ROUND => restate::hot_key_and_reads(secs(size)).await,
         TYPES => types(secs(size)).await,
+        ZONES => our_zones(secs(size)).await,
+        restate::ZONES_ROUND => restate::zones(secs(size)).await,
+        IDLE => idle(size as u32).await,
         GROWTH => growth(size as usize).await,
         COLD => cold(size as usize / COLD_KEY_BYTES).await,
         MEMORY => memory(size as usize).await,
@@ -154,7 +179,37 @@ async fn our_application(duration: Duration) -> Outcome<Vec<f64>> {
 }
 
 async fn our_hot_key_and_reads(duration: Duration) -> Outcome<Vec<f64>> {
-    load::hot_key_and_reads(&Queued(Cluster::start(Variant::default()).await?), duration).await
+    load::hot_key_and_reads(&Queued(&Cluster::start(Variant::default()).await?), duration).await
+}
+
+async fn our_zones(duration: Duration) -> Outcome<Vec<f64>> {
+    let cluster = Cluster::start_on(Hosts::in_zones()?, Variant::default()).await?;
+    load::hot_rate_and_latency(&Queued(&cluster), &cluster, duration).await
+}
+
+async fn idle(intervals: u32) -> Outcome<Vec<f64>> {
+    Ok(vec![idle_percent(PARTITIONS, 1, intervals).await?, idle_percent(256, 100, intervals).await?])
+}
+
+/// A node's mean CPU time, as a percentage of the elapsed time.
+async fn idle_percent(partitions: u16, clients: u32, intervals: u32) -> Outcome<f64> {
+    let cluster = Cluster::start(Variant { partitions: Some(partitions), ..Variant::default() }).await?;
+    let clients = try_join_all((0..clients).map(|_| cluster.add_client())).await?;
+    let read_in_turn = async || {
+        for (key, (_, counters)) in clients.iter().enumerate() {
+            counters.pid(key.to_string()).ask(Message::Get, CALL_TIMEOUT).await?;
+            tokio::time::sleep(IDLE_INTERVAL / clients.len() as u32).await;
+        }
+        Outcome::Ok(())
+    };
+    // The clients connect, and the leaders spread over the nodes.
+    read_in_turn().await?;
+    let started = Instant::now();
+    let before = cluster.cpu_seconds()?;
+    for _ in 0..intervals {
+        read_in_turn().await?;
+    }
+    Ok(100.0 * (cluster.cpu_seconds()? - before) / started.elapsed().as_secs_f64() / f64::from(NODES))
 }
 
 /// The calls per second with one type, and with the same keys spread over three.

@@ -1,6 +1,6 @@
 //! Three processes with keyed counters, and a node in this process that calls them.
 
-use std::{net::SocketAddr, process::Command};
+use std::{net::SocketAddr, path::PathBuf};
 
 use libprocess::{http::Request, keys::ClusterKey, os::blocking::wait, prelude::*};
 use libprocess_keyed::Keys;
@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::{
     CALL_TIMEOUT, NODES,
     application::{Handler, Server},
+    hosts::Hosts,
     load::{Counters, Readable},
     node::{self, Message, Settings, Variant},
 };
@@ -24,17 +25,24 @@ pub(super) struct Cluster {
     counters: Vec<Keys<Message>>,
     addresses: Vec<SocketAddr>,
     http: reqwest::Client,
+    key_file: PathBuf,
     _client: Node,
     processes: Vec<Process>,
+    hosts: Hosts,
     _directory: tempfile::TempDir,
 }
 
 impl Cluster {
     pub(super) async fn start(variant: Variant) -> Outcome<Cluster> {
+        Cluster::start_on(Hosts::Loopback, variant).await
+    }
+
+    pub(super) async fn start_on(hosts: Hosts, variant: Variant) -> Outcome<Cluster> {
         let directory = durable::folder()?;
         let key_file = directory.path().join("key");
         ClusterKey::generate().write(&key_file)?;
-        let addresses: Vec<SocketAddr> = (0..NODES).map(|_| ([127, 0, 0, 1], ports::free()).into()).collect();
+        let addresses: Vec<SocketAddr> =
+            (0..NODES).map(|instance| (hosts.server_ip(instance), ports::free()).into()).collect();
         let mut processes = Vec::new();
         for instance in 0..NODES {
             let settings = Settings {
@@ -44,11 +52,11 @@ impl Cluster {
                 directory: directory.path().join(instance.to_string()),
                 variant,
             };
-            let mut command = Command::new(std::env::current_exe()?);
+            let mut command = hosts.command(instance, std::env::current_exe()?);
             command.args(["keyed", "--round", node::ROUND, &serde_json::to_string(&settings)?]);
             processes.push(Process::spawn_with_stderr(&mut command)?);
         }
-        let client = Node::builder().bind("127.0.0.1:0").cluster_key(key_file).threads(1).start().await?;
+        let client = start_client(&hosts, key_file.clone()).await?;
         wait_for_all(&client, &addresses, "the partitions to form", |types| {
             let is_ready = |state: &Value| state["waiting_for"].is_null() && state["is_on_disk"] == true;
             types.len() == variant.type_names().len() && types.iter().all(is_ready)
@@ -58,7 +66,14 @@ impl Cluster {
             counters.push(Keys::connect(&client, name, addresses.clone()).await.map_err(|exit| exit.to_string())?);
         }
         let http = mesos_http_client::builder(Proxy::None).timeout(CALL_TIMEOUT).build()?;
-        Ok(Cluster { counters, addresses, http, _client: client, processes, _directory: directory })
+        Ok(Cluster { counters, addresses, http, key_file, _client: client, processes, hosts, _directory: directory })
+    }
+
+    /// Starts another node that calls the counters.
+    pub(super) async fn add_client(&self) -> Outcome<(Node, Keys<Message>)> {
+        let client = start_client(&self.hosts, self.key_file.clone()).await?;
+        let counters = Keys::connect(&client, node::TYPE_NAME, self.addresses.clone()).await;
+        Ok((client, counters.map_err(|exit| exit.to_string())?))
     }
 
     async fn ask(&self, key: usize, request: impl FnOnce(Reply<u64>) -> Message) -> Outcome<u64> {
@@ -77,6 +92,10 @@ impl Cluster {
     pub(super) fn anonymous_bytes(&self) -> Outcome<Vec<f64>> {
         self.processes.iter().map(|process| status_bytes(process.id(), "RssAnon:")).collect()
     }
+}
+
+async fn start_client(hosts: &Hosts, key_file: PathBuf) -> Outcome<Node> {
+    Ok(Node::builder().bind(format!("{}:0", hosts.caller_ip())).cluster_key(key_file).threads(1).start().await?)
 }
 
 /// Waits until each node's state of the keyed types meets a condition.
@@ -98,15 +117,15 @@ impl Counters for Cluster {
 }
 
 /// Counters that queue their commits.
-pub(super) struct Queued(pub(super) Cluster);
+pub(super) struct Queued<'a>(pub(super) &'a Cluster);
 
-impl Counters for Queued {
+impl Counters for Queued<'_> {
     async fn increment(&self, key: usize) -> Outcome<u64> {
         self.0.ask(key, |reply| Message::AddQueued(1, reply)).await
     }
 }
 
-impl Readable for Queued {
+impl Readable for Queued<'_> {
     async fn read(&self, key: usize) -> Outcome<u64> {
         self.0.ask(key, Message::Get).await
     }

@@ -98,14 +98,43 @@ pub(super) async fn rate(load: &Load<'_, impl Counters>, keys: usize, duration: 
     Ok(calls as f64 / started.elapsed().as_secs_f64())
 }
 
+/// The increments per second of one key.
+pub(super) async fn hot_rate(load: &Load<'_, impl Counters>, duration: Duration) -> Outcome<f64> {
+    let started = Instant::now();
+    let increments = load.call_while(0..1, CALLERS, |_| started.elapsed() < duration).await?;
+    Ok(increments as f64 / started.elapsed().as_secs_f64())
+}
+
+/// The median milliseconds of a single caller.
+pub(super) async fn latency(load: &Load<'_, impl Counters>, keys: Range<usize>, duration: Duration) -> Outcome<f64> {
+    let deadline = Instant::now() + duration;
+    let mut latencies = Vec::new();
+    while Instant::now() < deadline {
+        let sent = Instant::now();
+        load.call(&keys, latencies.len()).await?;
+        latencies.push(sent.elapsed().as_secs_f64() * 1e3);
+    }
+    load.check_totals()?;
+    Ok(median(latencies))
+}
+
+/// The increments per second of one key of `hot`, and the median milliseconds of a single caller of `others`.
+pub(super) async fn hot_rate_and_latency(
+    hot: &impl Counters,
+    others: &impl Counters,
+    duration: Duration,
+) -> Outcome<Vec<f64>> {
+    let load = Load::new(others);
+    load.call_each(1..FEW_KEYS, CALLERS).await?;
+    let hot_rate = hot_rate(&Load::new(hot), duration).await?;
+    Ok(vec![hot_rate, latency(&load, 1..FEW_KEYS, duration / 2).await?])
+}
+
 /// The increments per second of one key, and the reads per second of many others.
 pub(super) async fn hot_key_and_reads(counters: &impl Readable, duration: Duration) -> Outcome<Vec<f64>> {
     let load = Load::new(counters);
     load.call_each(0..FEW_KEYS, CALLERS).await?;
-
-    let started = Instant::now();
-    let increments = load.call_while(0..1, CALLERS, |_| started.elapsed() < duration).await?;
-    let hot_rate = increments as f64 / started.elapsed().as_secs_f64();
+    let hot_rate = hot_rate(&load, duration).await?;
 
     let started = Instant::now();
     let reads = Cell::new(0);
@@ -127,14 +156,5 @@ pub(super) async fn hot_key_and_reads(counters: &impl Readable, duration: Durati
 pub(super) async fn speed(counters: &impl Counters, duration: Duration) -> Outcome<Vec<f64>> {
     let load = Load::new(counters);
     let rate = rate(&load, FEW_KEYS, duration).await?;
-
-    let deadline = Instant::now() + duration / 2;
-    let mut latencies = Vec::new();
-    while Instant::now() < deadline {
-        let sent = Instant::now();
-        load.call(&(0..FEW_KEYS), latencies.len()).await?;
-        latencies.push(sent.elapsed().as_secs_f64() * 1e3);
-    }
-    load.check_totals()?;
-    Ok(vec![rate, median(latencies)])
+    Ok(vec![rate, latency(&load, 0..FEW_KEYS, duration / 2).await?])
 }

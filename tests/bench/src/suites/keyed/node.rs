@@ -28,6 +28,7 @@ pub(super) struct Variant {
     /// The bytes that each counter stores with its first increment.
     pub(super) padding: usize,
     pub(super) has_all_types: bool,
+    pub(super) partitions: Option<u16>,
 }
 
 impl Variant {
@@ -52,7 +53,7 @@ pub(super) async fn serve(arguments: &[String]) -> Outcome<Vec<f64>> {
         site = site.memory_bytes(bytes);
     }
     let _site = Site::open(&node, site).await.map_err(|exit| exit.to_string())?;
-    let config = Config::new().partitions(PARTITIONS.into());
+    let config = Config::new().partitions(settings.variant.partitions.unwrap_or(PARTITIONS).into());
     for name in settings.variant.type_names() {
         let started = Keyed::<Counter>::start_with(&node, name, settings.variant.padding, config.clone()).await;
         started.and_then(|counters| counters.accept_json()).map_err(|exit| exit.to_string())?;

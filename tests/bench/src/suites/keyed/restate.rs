@@ -3,6 +3,7 @@
 
 use std::{
     fs,
+    net::SocketAddr,
     path::Path,
     process::Command,
     time::{Duration, Instant},
@@ -15,6 +16,7 @@ use serde_json::{Value, json};
 use super::{
     CALL_TIMEOUT, NODES, PARTITIONS,
     application::{self, Handler, Server},
+    hosts::Hosts,
     load::{self, Counters, Readable},
 };
 use crate::{
@@ -28,11 +30,12 @@ use crate::{
 
 pub(super) const ROUND: &str = "restate_speed";
 pub(super) const HOT_ROUND: &str = "restate_hot";
+pub(super) const ZONES_ROUND: &str = "restate_zones";
 pub(super) const APPLICATION_ROUND: &str = "restate_application";
 
 const SERVER: &str = "restate-server";
 const HANDLER: &str = "restate-counter";
-const HANDLER_ADDRESS: &str = "127.0.0.1:9080";
+const HANDLER_PORT: u16 = 9080;
 
 // The ports of the first server. The other servers use the following ones.
 const NODE_PORT: u16 = 5122;
@@ -61,42 +64,64 @@ pub(super) async fn application(duration: Duration) -> Outcome<Vec<f64>> {
     application::rates(&Servers::start().await?, duration).await
 }
 
+pub(super) async fn zones(duration: Duration) -> Outcome<Vec<f64>> {
+    let servers = Servers::start_on(Hosts::in_zones()?).await?;
+    load::hot_rate_and_latency(&servers, &servers, duration).await
+}
+
 struct Servers {
     client: reqwest::Client,
     processes: Vec<Process>,
+    hosts: Hosts,
     _directory: tempfile::TempDir,
 }
 
 impl Servers {
     async fn start() -> Outcome<Servers> {
         isolation::require()?;
+        Servers::start_on(Hosts::Loopback).await
+    }
+
+    async fn start_on(hosts: Hosts) -> Outcome<Servers> {
+        let handler = SocketAddr::new(hosts.caller_ip(), HANDLER_PORT).to_string();
         let directory = durable::folder()?;
-        let mut processes = vec![Process::spawn_with_stderr(Command::new(rounds::built(HANDLER)).arg(HANDLER_ADDRESS))?];
+        let mut processes = vec![Process::spawn_with_stderr(Command::new(rounds::built(HANDLER)).arg(&handler))?];
         for index in 0..NODES {
-            processes.push(start_server(directory.path(), index)?);
+            processes.push(start_server(&hosts, directory.path(), index)?);
         }
         let client = mesos_http_client::builder(Proxy::None).http2_prior_knowledge().timeout(CALL_TIMEOUT).build()?;
-        let servers = Servers { client, processes, _directory: directory };
+        let servers = Servers { client, processes, hosts, _directory: directory };
 
-        let deployment = json!({ "uri": format!("http://{HANDLER_ADDRESS}") });
-        servers.post_until_accepted(ADMIN_PORT, "deployments", &deployment).await?;
+        let deployment = json!({ "uri": format!("http://{handler}") });
+        let admin = SocketAddr::new(servers.hosts.server_ip(0), ADMIN_PORT);
+        servers.post_until_accepted(&format!("http://{admin}/deployments"), &deployment).await?;
         // Enough keys to reach every partition through every server.
-        for key in 0..10 * NODES * PARTITIONS {
-            servers.post_until_accepted(INGRESS_PORT + key % NODES, &format!("Counter/probe-{key}/add"), &json!(1)).await?;
+        for key in 0..usize::from(10 * NODES * PARTITIONS) {
+            let url = format!("http://{}/Counter/probe-{key}/add", servers.ingress(key));
+            servers.post_until_accepted(&url, &json!(1)).await?;
         }
         Ok(servers)
     }
 
-    async fn post(&self, port: u16, path: &str, body: &Value) -> Outcome<String> {
-        let response = self.client.post(format!("http://127.0.0.1:{port}/{path}")).json(body).send().await?;
-        let status = response.status();
-        let text = response.text().await?;
-        if status.is_success() { Ok(text) } else { Err(format!("/{path} returned {status}: {text}").into()) }
+    fn ingress(&self, key: usize) -> SocketAddr {
+        let server = (key % usize::from(NODES)) as u16;
+        SocketAddr::new(self.hosts.server_ip(server), INGRESS_PORT + server)
     }
 
-    async fn post_until_accepted(&self, port: u16, path: &str, body: &Value) -> Outcome<()> {
+    fn url(&self, key: usize, handler: &str) -> String {
+        format!("http://{}/Counter/{key}/{handler}", self.ingress(key))
+    }
+
+    async fn post(&self, url: &str, body: &Value) -> Outcome<String> {
+        let response = self.client.post(url).json(body).send().await?;
+        let status = response.status();
+        let text = response.text().await?;
+        if status.is_success() { Ok(text) } else { Err(format!("{url} returned {status}: {text}").into()) }
+    }
+
+    async fn post_until_accepted(&self, url: &str, body: &Value) -> Outcome<()> {
         let started = Instant::now();
-        while let Err(error) = self.post(port, path, body).await {
+        while let Err(error) = self.post(url, body).await {
             if started.elapsed() > mins(2) {
                 return Err(format!("Restate did not become ready: {error}").into());
             }
@@ -108,15 +133,13 @@ impl Servers {
 
 impl Counters for Servers {
     async fn increment(&self, key: usize) -> Outcome<u64> {
-        let port = INGRESS_PORT + (key % usize::from(NODES)) as u16;
-        Ok(self.post(port, &format!("Counter/{key}/add"), &json!(1)).await?.parse()?)
+        Ok(self.post(&self.url(key, "add"), &json!(1)).await?.parse()?)
     }
 }
 
 impl Readable for Servers {
     async fn read(&self, key: usize) -> Outcome<u64> {
-        let port = INGRESS_PORT + (key % usize::from(NODES)) as u16;
-        let response = self.client.get(format!("http://127.0.0.1:{port}/Counter/{key}/get")).send().await?;
+        let response = self.client.get(self.url(key, "get")).send().await?;
         Ok(response.error_for_status()?.text().await?.parse()?)
     }
 }
@@ -127,8 +150,7 @@ impl Server for Servers {
             Handler::Add => "add",
             Handler::Transfer => "transfer",
         };
-        let port = INGRESS_PORT + (key % usize::from(NODES)) as u16;
-        self.client.post(format!("http://127.0.0.1:{port}/Counter/{key}/{name}"))
+        self.client.post(self.url(key, name))
     }
 }
 
@@ -140,18 +162,20 @@ impl Drop for Servers {
 
 /// A replication of 2 commits once two of the three servers have synced, as Raft does. Restate would keep the journal of each
 /// finished call for a day, which keyed actors do not, so that is turned off.
-fn start_server(directory: &Path, index: u16) -> Outcome<Process> {
+fn start_server(hosts: &Hosts, directory: &Path, index: u16) -> Outcome<Process> {
     let [node_port, ingress_port, admin_port] = [NODE_PORT, INGRESS_PORT, ADMIN_PORT].map(|first| first + index);
     let is_first = index == 0;
+    let ip = hosts.server_ip(index);
+    let first_ip = hosts.server_ip(0);
     let config = format!(
         r#"
         node-name = "node{index}"
         listen-mode = "tcp"
-        bind-address = "127.0.0.1:{node_port}"
-        advertised-address = "http://127.0.0.1:{node_port}"
-        ingress.bind-address = "127.0.0.1:{ingress_port}"
-        admin.bind-address = "127.0.0.1:{admin_port}"
-        metadata-client.addresses = ["http://127.0.0.1:{NODE_PORT}"]
+        bind-address = "{ip}:{node_port}"
+        advertised-address = "http://{ip}:{node_port}"
+        ingress.bind-address = "{ip}:{ingress_port}"
+        admin.bind-address = "{ip}:{admin_port}"
+        metadata-client.addresses = ["http://{first_ip}:{NODE_PORT}"]
         auto-provision = {is_first}
         default-num-partitions = {PARTITIONS}
         default-replication = 2
@@ -164,7 +188,7 @@ fn start_server(directory: &Path, index: u16) -> Outcome<Process> {
     );
     let file = format!("{index}.toml");
     fs::write(directory.join(&file), config)?;
-    let mut command = Command::new(SERVER);
+    let mut command = hosts.command(index, SERVER);
     command.env("RESTATE_DISABLE_TELEMETRY", "true").env("DO_NOT_TRACK", "true");
     Process::spawn_with_stderr(command.current_dir(directory).args(["--config-file", &file]))
 }
