@@ -4,7 +4,8 @@ source tests/tools.sh
 
 reserve_tool hadoop
 version=3.4.1
-need_debian javac=default-jdk-headless mvn=maven curl=curl /usr/share/java/zookeeper.jar=libzookeeper-java
+need_older_java
+need_debian mvn=maven curl=curl /usr/share/java/zookeeper.jar=libzookeeper-java
 artifacts=$(sed -n "/^  maven:/,/^  version_command:/{ s/{{ options.version }}/$version/; s/\"//g; s/^    - //p }" \
     frameworks/services/packages/hdfs.yaml | xargs)
 need_mirror_or_skip systems::hadoop 'openjdk=17 curl=8' "$artifacts"

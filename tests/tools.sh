@@ -137,10 +137,21 @@ need_semver_checks() {
         cargo install --quiet --locked --debug --root "$prefix" "cargo-semver-checks@$version"
 }
 
+# Sets $python to an interpreter of the version in .python-version, or of a later one.
+need_interpreter() {
+    local version
+    version=$(cat .python-version)
+    if ! python3 -c "import sys; sys.exit(sys.version_info < (${version/./, }))" 2>/dev/null && ! need_conda python "$version"; then
+        echo "tests/run: Python $version is missing; install it, or install micromamba to get it from conda-forge" >&2
+        return 1
+    fi
+    # Tasks of other Unix users run it too, and may be unable to follow a link in a home directory.
+    python=$(realpath "$(python3 -c 'import sys; print(sys.executable)')")
+}
+
 need_python() {
     if ! cmp -s tests/clients/requirements.txt "$venv/requirements.txt"; then
-        /usr/bin/python3 -c 'import ensurepip' 2>/dev/null || need_debian /usr/share/doc/python3-venv=python3-venv || return
-        /usr/bin/python3 -m venv --clear "$venv" || return
+        need_interpreter && "$python" -m venv --clear "$venv" || return
         "$venv/bin/pip" install --quiet -r tests/clients/requirements.txt || return
         cp tests/clients/requirements.txt "$venv"
     fi
@@ -166,11 +177,16 @@ need_promtool() {
 }
 
 need_node() {
-    need_debian node=nodejs npm=npm
+    local version=26
+    if node -e "process.exit(parseInt(process.versions.node) >= $version ? 0 : 1)" 2>/dev/null || need_conda nodejs $version; then
+        return
+    fi
+    echo "tests/run: Node.js $version is missing; install it, or install micromamba to get it from conda-forge" >&2
+    return 1
 }
 
 need_browser() {
-    need_debian node=nodejs npm=npm chromium-headless-shell=chromium-headless-shell
+    need_node && need_debian chromium-headless-shell=chromium-headless-shell
 }
 
 # The outside programs that the Rust tests start.
@@ -205,6 +221,13 @@ need_java() {
     local jars=("$target"/tools/mesos-1.11.0/lib/*.jar)
     MESOS_JARS=$(IFS=: && echo "${jars[*]}")
     export MESOS_JARS
+}
+
+# Puts Debian's JDK first on PATH, for outside programs that do not run on the latest Java.
+need_older_java() {
+    export JAVA_HOME=/usr/lib/jvm/default-java
+    export PATH=$JAVA_HOME/bin:$PATH
+    need_debian /usr/share/doc/default-jdk-headless=default-jdk-headless
 }
 
 # Like need_conda, in a script of tests/systems. Without micromamba, it reports the test as skipped and exits.
@@ -254,11 +277,16 @@ need_public_site() {
 }
 
 # Installs PyPI packages into an environment of their own, and puts its programs on PATH.
+# For a program that does not run on the latest Python, the caller sets needs_older_python, and gets Debian's.
 need_pypi() { # name, PACKAGE==VERSION...
-    local prefix=$target/tools/$1
+    local prefix=$target/tools/$1 python=/usr/bin/python3
     if [ "$(cat "$prefix/installed" 2>/dev/null)" != "${*:2}" ]; then
-        /usr/bin/python3 -c 'import ensurepip' 2>/dev/null || need_debian /usr/share/doc/python3-venv=python3-venv || return
-        /usr/bin/python3 -m venv --clear "$prefix" && "$prefix/bin/pip" install --quiet "${@:2}" || return
+        if [ -n "${needs_older_python:-}" ]; then
+            need_debian /usr/share/doc/python3-venv=python3-venv || return
+        else
+            need_interpreter || return
+        fi
+        "$python" -m venv --clear "$prefix" && "$prefix/bin/pip" install --quiet "${@:2}" || return
         echo "${*:2}" >"$prefix/installed"
     fi
     export PATH=$prefix/bin:$PATH

@@ -26,7 +26,7 @@ jobs:
       options: --init
     timeout-minutes: 240
     env:
-      RUSTUP_TOOLCHAIN: "1.95"
+      RUSTUP_TOOLCHAIN: "1.100"
     steps:
       - name: Install the tools
         env:

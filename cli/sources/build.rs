@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use toml_edit::Document;
+use toml_edit::DocumentMut;
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
@@ -45,7 +45,7 @@ fn main() -> Result<()> {
     let mut libraries = String::new();
     let mut files = String::new();
     if ROOTS.iter().all(|root| in_repository(root).is_dir()) {
-        let workspace: Document = read("Cargo.toml")?.parse()?;
+        let workspace: DocumentMut = read("Cargo.toml")?.parse()?;
         libraries = list_libraries(&workspace)?;
         files = list_other_files(workspace)?;
     }
@@ -53,7 +53,7 @@ fn main() -> Result<()> {
     Ok(fs::write(output.join("files.rs"), format!("&[{files}]"))?)
 }
 
-fn list_libraries(workspace: &Document) -> Result<String> {
+fn list_libraries(workspace: &DocumentMut) -> Result<String> {
     let mut entries = BTreeMap::new();
     let mut pending = Vec::from(ROOTS);
     while let Some(directory) = pending.pop() {
@@ -61,7 +61,7 @@ fn list_libraries(workspace: &Document) -> Result<String> {
             continue;
         }
         let path = format!("{directory}/Cargo.toml");
-        let mut manifest: Document = read(&path)?.parse()?;
+        let mut manifest: DocumentMut = read(&path)?.parse()?;
         // Without our lints, a later compiler has less to warn users of.
         for table in ["dev-dependencies", "example", "lints", "test"] {
             manifest.remove(table);
@@ -82,7 +82,7 @@ fn list_libraries(workspace: &Document) -> Result<String> {
     Ok(entries.into_values().collect())
 }
 
-fn list_other_files(mut manifest: Document) -> Result<String> {
+fn list_other_files(mut manifest: DocumentMut) -> Result<String> {
     manifest.remove("profile");
     let workspace = manifest["workspace"].as_table_mut().ok_or("expected a table")?;
     workspace.retain(|name, _| ["package", "dependencies"].contains(&name));

@@ -42,6 +42,8 @@ mod watch;
 use std::{ffi::OsString, process::ExitCode};
 
 use mesos_client::{failure, identity, output, remote, rest, signals, table, tail, upload, workloads};
+// It has no code, but selects the features of libraries.
+use mesos_features as _;
 
 fn main() -> ExitCode {
     mesos_memory::settle();

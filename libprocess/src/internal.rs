@@ -42,6 +42,12 @@ pub use crate::{
     storage::durable::round_trip::{RoundTripError, check as check_round_trip},
 };
 
+/// The algorithms of all TLS connections. They include no post-quantum key exchange.
+#[allow(deprecated, reason = "rustls prefers a provider that takes more to build")]
+pub fn crypto_provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
 pub mod tasks {
     pub use crate::management::identity::tasks::*;
 }

@@ -6,7 +6,7 @@ use std::{
     cell::RefCell,
     collections::BTreeMap,
     io::{BufRead, BufReader, Write},
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::{Child, Command, Output, Stdio},
     sync::{
         Arc,
@@ -26,9 +26,8 @@ use libprocess::{
 /// The path of an example's binary.
 fn example(name: &str) -> PathBuf {
     let tests = std::env::current_exe().unwrap();
-    let program = tests.parent().and_then(Path::parent).unwrap().join("examples").join(name);
-    assert!(program.exists(), "{} is missing; cargo test -p libprocess builds it", program.display());
-    program
+    let program = tests.ancestors().map(|directory| directory.join("examples").join(name)).find(|path| path.is_file());
+    program.unwrap_or_else(|| panic!("the example {name} is missing; cargo test -p libprocess builds it"))
 }
 
 fn run(name: &str, words: &[&str]) -> Output {

@@ -3,7 +3,6 @@
 use std::{
     io::{BufRead, BufReader},
     os::unix::process::CommandExt,
-    path::Path,
     process::{Child, Command, Stdio},
 };
 
@@ -28,9 +27,8 @@ fn bank(words: &[&str]) -> Child {
 #[allow(unsafe_code, reason = "only between fork and exec can signals be set for a program")]
 fn bank_ignoring(ignored: &'static [Signal], words: &[&str]) -> Child {
     let tests = std::env::current_exe().unwrap();
-    let program = tests.parent().and_then(Path::parent).unwrap().join("examples/bank");
-    assert!(program.exists(), "{} is missing; cargo test -p libprocess builds it", program.display());
-    let mut command = Command::new(program);
+    let program = tests.ancestors().map(|directory| directory.join("examples/bank")).find(|path| path.is_file());
+    let mut command = Command::new(program.expect("the example bank is missing; cargo test -p libprocess builds it"));
     // SAFETY: between fork and exec, the closure makes only system calls, and installs no handler.
     unsafe {
         command.pre_exec(move || {

@@ -32,7 +32,7 @@ pub struct Content {
 
 impl Content {
     pub fn new(sha256: [u8; 32], size: u64) -> Content {
-        Content { sha256: sha256.iter().map(|byte| format!("{byte:02x}")).collect(), size }
+        Content { sha256: hex::encode(sha256), size }
     }
 
     /// In lower-case hexadecimal digits.

@@ -76,7 +76,7 @@ fn events(history: &History) -> String {
 fn first_bytes(event: &Event) -> (String, String) {
     let shown = &event.bytes[..event.bytes.len().min(SHOWN_MAX)];
     let more = if event.bytes.len() > SHOWN_MAX { "…" } else { "" };
-    let hexadecimal: String = shown.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hexadecimal: String = hex::encode(shown);
     let printable = |byte: &u8| if byte.is_ascii_graphic() || *byte == b' ' { char::from(*byte) } else { '.' };
     let text: String = shown.iter().map(printable).collect();
     (hexadecimal + more, text + more)

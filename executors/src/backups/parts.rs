@@ -85,7 +85,7 @@ impl<'a> Part<'a> {
                 })
                 .await?;
                 if data.is_empty() {
-                    return Ok(Summary { sha256: format!("{:x}", hasher.finalize()), ..summary });
+                    return Ok(Summary { sha256: hex::encode(hasher.finalize()), ..summary });
                 }
                 hasher.update(&data);
                 summary.bytes += data.len() as u64;
@@ -128,6 +128,6 @@ impl<'a> Part<'a> {
                 result => result?,
             }
         }
-        if format!("{:x}", hasher.finalize()) == summary.sha256 { Ok(()) } else { Err(self.damaged()) }
+        if hex::encode(hasher.finalize()) == summary.sha256 { Ok(()) } else { Err(self.damaged()) }
     }
 }

@@ -17,3 +17,6 @@ mod library;
 mod lifecycle;
 mod scheduler;
 mod state;
+
+// It has no code, but selects the features of libraries.
+use mesos_features as _;

@@ -51,7 +51,7 @@ pub(crate) fn placeholder_needs(size: Size, flags: &Config) -> Needs {
 pub(crate) fn digest(flags: &Config, role: &Role) -> String {
     let resources = json!([role, flags.vcore_cpus, flags.node_cpus, flags.node_mem, flags.node_disk]);
     let program = json!([flags.node_command, flags.node_env, flags.node_uris, flags.node_image]);
-    format!("{:x}", Sha256::digest(format!("{resources}{program}")))
+    hex::encode(Sha256::digest(format!("{resources}{program}")))
 }
 
 fn address(site: &Site, port: usize) -> String {

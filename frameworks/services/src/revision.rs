@@ -303,8 +303,7 @@ impl Spec {
 
     /// Identifies the [members](Self::task_members), also in another cluster's or a restored state.
     pub(crate) fn digest(&self) -> &str {
-        self.digest
-            .get_or_init(|| format!("{:.16}", format!("{:x}", Sha256::digest(json!(self.task_members()).to_string()))))
+        self.digest.get_or_init(|| format!("{:.16}", hex::encode(Sha256::digest(json!(self.task_members()).to_string()))))
     }
 
     pub(crate) fn holds_up_drains(&self) -> bool {

@@ -187,7 +187,7 @@ fn write_value(value: &Value, format: Format, variables: &mut Variables) -> Resu
         }
         // The shell never parses the value, whichever quotes are around it.
         Format::Shell if text.is_empty() || !text.chars().all(|c| c.is_ascii_alphanumeric() || "_@%+=:,./-".contains(c)) => {
-            let name = format!("SERVICE_VALUE_{:.16}", format!("{:X}", Sha256::digest(&text)));
+            let name = format!("SERVICE_VALUE_{:.16}", hex::encode_upper(Sha256::digest(&text)));
             let reference = format!("\"${{{name}}}\"");
             variables.insert(name, text);
             if variables.values().map(String::len).sum::<usize>() > MAX_OUTPUT_BYTES {

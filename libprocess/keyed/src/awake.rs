@@ -97,7 +97,7 @@ impl Awake {
         match result {
             Err(_) if self.was_crowded_out.load(Relaxed) => Err(AskError::Full),
             _ if self.discards_replies.load(Relaxed) => Err(AskError::HandlerFailed),
-            Err(AskError::Full) if self.refusals.fetch_update(Relaxed, Relaxed, |count| count.checked_sub(1)).is_ok() => {
+            Err(AskError::Full) if self.refusals.try_update(Relaxed, Relaxed, |count| count.checked_sub(1)).is_ok() => {
                 result
             }
             // From the actor, these errors do not prove that nothing was stored.

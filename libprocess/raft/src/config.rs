@@ -178,12 +178,13 @@ impl Config {
         self.election_timeout / 8
     }
 
-    /// openraft's ticks are off: `group::driver` triggers heartbeats, elections and snapshots.
+    /// openraft's timers are off: `group::driver` triggers heartbeats, elections and snapshots.
     pub(crate) fn for_openraft(&self) -> openraft::Config {
         let lease = self.election_timeout.as_millis() as u64;
         openraft::Config {
             enable_tick: false,
-            // Without ticks these are the lease, the timeout of a vote request, and the timeout of a heartbeat.
+            enable_elect: false,
+            // Without timers these are the lease, the timeout of a vote request, and the timeout of a heartbeat.
             election_timeout_max: lease,
             election_timeout_min: lease - 1,
             heartbeat_interval: lease / 2,
@@ -196,7 +197,7 @@ impl Config {
             max_in_snapshot_log_to_keep: u64::MAX,
             max_payload_entries: 4096,
             api_channel_size: Some(1024),
-            backoff: format!("2ms 4ms ...{}ms", lease / 8),
+            backoff: Some(format!("2ms 4ms ...{}ms", lease / 8)),
             ..openraft::Config::default()
         }
     }

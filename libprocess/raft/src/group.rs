@@ -23,7 +23,7 @@ use libprocess::internal::NodeInternal;
 use libprocess::time::secs;
 use openraft::{
     ReadPolicy, Snapshot,
-    raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest},
+    raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest},
     rt::WatchReceiver,
 };
 use parking_lot::Mutex;
@@ -252,8 +252,14 @@ impl Group {
                 if status.leading && status.members.iter().all(|member| member.id != vote.candidate) {
                     return Err(Rejection::NotMember);
                 }
-                let rpc =
-                    VoteRequest { vote: vote.into(), last_log_id: last.map(Into::into), leadership_transfer: transfer };
+                // A successor campaigns in the term after that of the leader who chose it. The lease of any other leader holds.
+                let own_vote = self.store.contents.lock().state.vote;
+                let predecessor = own_vote.filter(|own| transfer && own.term + 1 == vote.term);
+                let rpc = VoteRequest {
+                    vote: vote.into(),
+                    last_log_id: last.map(Into::into),
+                    leadership_transfer_from: predecessor.map(Into::into),
+                };
                 let ballot = if pre_vote { self.raft.pre_vote(rpc).await } else { self.raft.vote(rpc).await };
                 let ballot = ballot.map_err(Rejection::unavailable)?;
                 let last = ballot.last_log_id.map(Into::into);
@@ -285,11 +291,12 @@ impl Group {
             leader_commit: committed.map(Into::into),
             entries: entries.iter().map(Entry::to_openraft).collect::<Result<_, _>>().map_err(Rejection::unavailable)?,
         };
+        let last = entries.last().map(|entry| entry.id).or(previous);
         Ok(match self.raft.append_entries(rpc).await.map_err(Rejection::unavailable)? {
-            AppendEntriesResponse::Success => Response::Done,
-            AppendEntriesResponse::PartialSuccess(last) => Response::Partial(last.map(Into::into)),
-            AppendEntriesResponse::Conflict => Response::Conflict,
-            AppendEntriesResponse::HigherVote(vote) => Response::CurrentVote(vote.into()),
+            Ok(accepted) if accepted == last.map(Into::into) => Response::Done,
+            Ok(accepted) => Response::Partial(accepted.map(Into::into)),
+            Err(AppendError::Conflict { .. }) => Response::Conflict,
+            Err(AppendError::HigherVote(vote)) => Response::CurrentVote(vote.into()),
         })
     }
 

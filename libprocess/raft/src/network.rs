@@ -27,8 +27,8 @@ use openraft::{
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{RPCOption, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-        TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+        VoteRequest, VoteResponse,
     },
     type_config::alias::{SnapshotOf, VoteOf},
 };
@@ -344,7 +344,7 @@ impl Peer {
 
     async fn request_vote(&self, rpc: VoteRequest<Types>, pre_vote: bool) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let (vote, last) = (rpc.vote.into(), rpc.last_log_id.map(Into::into));
-        match self.call(Request::Vote { vote, last, pre_vote, transfer: rpc.leadership_transfer }, 0).await? {
+        match self.call(Request::Vote { vote, last, pre_vote, transfer: rpc.leadership_transfer_from.is_some() }, 0).await? {
             Response::Ballot { vote, last, granted } => {
                 Ok(VoteResponse { vote: vote.into(), vote_granted: granted, last_log_id: last.map(Into::into) })
             }
@@ -360,12 +360,13 @@ impl RaftNetworkV2<Types> for Peer {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let entries: Vec<Entry> = rpc.entries.into_iter().map(Into::into).collect();
         let bytes = entries.iter().map(Entry::size).sum::<usize>() as u64;
         let (previous, committed) = (rpc.prev_log_id.map(Into::into), rpc.leader_commit.map(Into::into));
         let previous_index = rpc.prev_log_id.map(|previous| previous.index);
-        let last_index = entries.last().map(|entry| entry.id.index).or(previous_index);
+        let last = entries.last().map(|entry| entry.id).or(previous);
+        let last_index = last.map(|last| last.index);
         let abandoned = self.network.until_abandoned(previous_index, !entries.is_empty());
         let call = self.call(Request::Append { vote: rpc.vote.into(), previous, committed, entries }, bytes);
         let response = race(call, abandoned.map(Err)).await?;
@@ -374,19 +375,19 @@ impl RaftNetworkV2<Types> for Peer {
                 self.acknowledged = self.acknowledged.max(last_index);
                 let committed_index = self.network.store.contents.lock().state.committed.map(|id| id.index);
                 self.pacing.on_acknowledged(bytes, committed_index >= last_index);
-                Ok(AppendEntriesResponse::Success)
+                Ok(Ok(last.map(Into::into)))
             }
-            Response::Partial(last) => Ok(AppendEntriesResponse::PartialSuccess(last.map(Into::into))),
-            Response::Conflict => {
+            Response::Partial(last) => Ok(Ok(last.map(Into::into))),
+            Response::Conflict if let Some(log_id) = rpc.prev_log_id => {
                 if previous_index <= self.acknowledged.take() {
                     self.network.set_alarm(Some(format!(
                         "{} had lost entries that it acknowledged, and gets them again; check its disk",
                         self.address
                     )));
                 }
-                Ok(AppendEntriesResponse::Conflict)
+                Ok(Err(AppendError::Conflict { log_id, hint: None }))
             }
-            Response::CurrentVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote.into())),
+            Response::CurrentVote(vote) => Ok(Err(AppendError::HigherVote(vote.into()))),
             other => Err(unexpected(&other).into()),
         }
     }
@@ -395,7 +396,7 @@ impl RaftNetworkV2<Types> for Peer {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>> {
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>, RPCError<Types>>> {
         let requests = self.pacing.clone().apply(input).boxed();
         stream_append_sequential(self, requests, option)
     }

@@ -95,11 +95,25 @@ impl Instant {
     pub(crate) fn of(clock: &Clock) -> Self {
         Instant(clock.now() + hours(24))
     }
+
+    /// The first later time that is a multiple of `interval`.
+    pub(crate) fn next_multiple_of(self, interval: Duration) -> Self {
+        let elapsed = self.0.as_nanos() % interval.as_nanos();
+        self + (interval - Duration::from_nanos(elapsed as u64))
+    }
 }
 
 impl openraft::Instant for Instant {
     fn now() -> Self {
         now()
+    }
+
+    fn checked_add(&self, time: Duration) -> Option<Self> {
+        self.0.checked_add(time).map(Instant)
+    }
+
+    fn checked_sub(&self, time: Duration) -> Option<Self> {
+        self.0.checked_sub(time).map(Instant)
     }
 }
 

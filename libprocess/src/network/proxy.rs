@@ -34,7 +34,7 @@ impl ProxyServer {
     fn parse(variable: &'static str, text: &str) -> Result<ProxyServer, InvalidProxy> {
         let url = normalise(text).ok_or(InvalidProxy { variable })?;
         let any_target = Uri::from_static("http://localhost");
-        let parts = Matcher::builder().all(&url).build().intercept(&any_target).ok_or(InvalidProxy { variable })?;
+        let parts = Matcher::builder().all(&url).build_lossy().intercept(&any_target).ok_or(InvalidProxy { variable })?;
         Ok(ProxyServer { variable, url, parts })
     }
 
@@ -164,7 +164,7 @@ impl ProxySettings {
 
     fn is_exception(&self, host: &str) -> bool {
         // The matcher only compares the host with the list, so any proxy will do.
-        let matcher = Matcher::builder().all("localhost").no(self.exceptions.join(",")).build();
+        let matcher = Matcher::builder().all("localhost").no(self.exceptions.join(",")).build_lossy();
         let target = format!("http://{}", host.trim_end_matches('.')).parse::<Uri>();
         target.is_ok_and(|target| matcher.intercept(&target).is_none())
     }

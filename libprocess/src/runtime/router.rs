@@ -47,10 +47,9 @@ use std::{
 };
 
 use libprocess_wire::{Address, AnyRoute, AskError, Incarnation, Name, Pid, Reply, Route, Runtime, TellError, Term, Wire};
-use parking_lot::RwLock;
 
 pub use self::requests::Asked;
-use self::{requests::Record, waiters::Waiting};
+use self::{lock::NestingLock, requests::Record, waiters::Waiting};
 use crate::{
     Node,
     node::NodeCore,
@@ -189,7 +188,7 @@ struct Shared<M: 'static> {
     source: Source,
     typed: fn(&Arc<NodeCore>, &Address) -> Option<Pid<M>>,
     routing: Routing<M>,
-    targets: RwLock<Targets<M>>,
+    targets: NestingLock<Targets<M>>,
     next: AtomicUsize,
     lost: AtomicU64,
     waiting: Arc<Waiting>,
@@ -234,7 +233,7 @@ impl<M: Debug + Send + 'static> Shared<M> {
     fn refresh(&self) {
         let Source::Group(group) = &self.source else { return };
         let changes = self.core.directory.group_changes();
-        if lock::read(&self.targets).seen == changes {
+        if self.targets.read().seen == changes {
             return;
         }
         let members = self.core.directory.group(group);
@@ -293,7 +292,7 @@ impl<M: Debug + Send + 'static> Shared<M> {
     fn give(&self, message: &mut Option<M>, put: impl Put<M>) -> Result<(), AskError> {
         self.refresh();
         // Held during delivery, so that a member gets no message after its removal.
-        let targets = lock::read(&self.targets);
+        let targets = self.targets.read();
         match self.routing {
             Routing::Broadcast(copy) => self.give_all(&targets, copy, message, put),
             _ => {
@@ -394,7 +393,7 @@ impl<M: Debug + Send + 'static> Route<M> for Shared<M> {
     }
 
     fn poll_room(&self, _incarnation: Option<Incarnation>, message: Option<&M>, cx: &mut TaskContext<'_>) -> Poll<()> {
-        let targets = lock::read(&self.targets);
+        let targets = self.targets.read();
         let has_capacity =
             |target: &Target<M>| target.pid.route().poll_room(target.pid.incarnation(), message, cx).is_ready();
         let ready = match (self.routing, message) {
@@ -440,7 +439,7 @@ impl<M> Routing<M> {
 impl<M: Debug + Send + 'static> Router<M> {
     /// A router over an explicit list of PIDs.
     pub(crate) fn of_set(core: Arc<NodeCore>, name: Name, routing: Routing<M>, anchor: Option<Pid>) -> Self {
-        let targets = RwLock::new(Targets { all: Vec::new(), ring: Vec::new(), seen: 0 });
+        let targets = NestingLock::new(Targets { all: Vec::new(), ring: Vec::new(), seen: 0 });
         let (next, lost, waiting) = Default::default();
         let typed = |_: &Arc<NodeCore>, _: &Address| None;
         Router(Arc::new(Shared { core, name, source: Source::Set, typed, routing, targets, next, lost, waiting, anchor }))
@@ -489,7 +488,7 @@ impl<M: Debug + Send + 'static> Router<M> {
         let mut taker = None;
         let ask = self.pid().ask_by(question, timeout, |message, term| {
             // Held while the request is delivered, as for messages.
-            let targets = lock::read(&self.0.targets);
+            let targets = self.0.targets.read();
             let first = self.0.least_busy(&targets);
             let target = self
                 .0
@@ -503,7 +502,7 @@ impl<M: Debug + Send + 'static> Router<M> {
     /// How many members there are, as far as this node knows.
     pub fn len(&self) -> usize {
         self.0.refresh();
-        lock::read(&self.0.targets).all.len()
+        self.0.targets.read().all.len()
     }
 
     /// Whether there are no members.
@@ -521,7 +520,7 @@ impl Node {
     /// A router over a group of the cluster.
     pub fn router<M: Wire + Debug>(&self, group: impl Into<Name>, routing: Routing<M>) -> Router<M> {
         let (core, name) = (self.core.clone(), group.into());
-        let targets = RwLock::new(Targets { all: Vec::new(), ring: Vec::new(), seen: u64::MAX });
+        let targets = NestingLock::new(Targets { all: Vec::new(), ring: Vec::new(), seen: u64::MAX });
         let (next, lost, waiting) = Default::default();
         let typed = |core: &Arc<NodeCore>, address: &Address| Some(core.typed::<M>(address));
         let source = Source::Group(name.clone());

@@ -236,6 +236,7 @@ fn gives_up(a: &Pid<Do>, task: Arc<impl Wake + Send + Sync + 'static>) {
 #[test]
 fn tasks_that_gave_up_are_forgotten_by_a_mailbox_without_capacity() {
     struct Task(#[expect(dead_code, reason = "counts who holds it")] Arc<()>);
+    #[expect(clippy::manual_noop_waker, reason = "the test counts its references")]
     impl Wake for Task {
         fn wake(self: Arc<Self>) {}
     }
@@ -256,6 +257,7 @@ fn tasks_that_gave_up_are_forgotten_by_a_mailbox_without_capacity() {
 #[test]
 fn tasks_that_give_up_and_try_again_are_kept_once_by_a_mailbox_without_capacity() {
     struct Task;
+    #[expect(clippy::manual_noop_waker, reason = "the test counts its references")]
     impl Wake for Task {
         fn wake(self: Arc<Self>) {}
     }

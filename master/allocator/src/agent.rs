@@ -82,7 +82,7 @@ pub(crate) struct Agent {
     pub(crate) excess: bool,
     pub(crate) traits: Traits,
     /// Inline for the usual single holder, which avoids another memory access.
-    pub(crate) held: SmallVec<[Held; 1]>,
+    pub(crate) held: SmallVec<Held, 1>,
     pub(crate) filters: FilterList,
     pub(crate) rare: Option<Box<Rare>>,
 }

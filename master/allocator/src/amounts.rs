@@ -60,7 +60,7 @@ pub(crate) fn place(list: &[(NameId, i64)], name: NameId) -> Result<usize, usize
 /// A sum of scalars by resource name. Names whose sum is zero are not kept.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Amounts {
-    list: SmallVec<[(NameId, i64); 4]>,
+    list: SmallVec<(NameId, i64), 4>,
 }
 
 impl Amounts {

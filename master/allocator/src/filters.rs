@@ -106,7 +106,7 @@ pub(crate) fn nanoseconds(time: Duration) -> u64 {
 #[derive(Debug, Default)]
 pub(crate) struct FilterList {
     /// Inline for the usual single filter, which avoids another memory access.
-    list: SmallVec<[Filter; 1]>,
+    list: SmallVec<Filter, 1>,
     /// The number of live filters at the last pruning.
     held: u32,
 }
@@ -161,7 +161,7 @@ impl FilterList {
     }
 
     fn drop_ended(&mut self, store: &mut RefusedStore, is_in_force: impl Fn(&Filter) -> bool) {
-        self.list.retain(|&mut filter| {
+        self.list.retain(|&filter| {
             let stays = is_in_force(&filter);
             if !stays {
                 store.release(filter.refused);

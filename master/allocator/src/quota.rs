@@ -22,12 +22,12 @@ impl Quota {
 /// Upper bounds by resource name; a name that is missing has none, and a bound of 0 forbids.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Limits {
-    list: SmallVec<[(NameId, i64); 2]>,
+    list: SmallVec<(NameId, i64), 2>,
 }
 
 impl Limits {
     pub(crate) fn new(bounds: impl IntoIterator<Item = (NameId, i64)>) -> Limits {
-        let mut list: SmallVec<_> = bounds.into_iter().collect();
+        let mut list: SmallVec<_, _> = bounds.into_iter().collect();
         list.sort_unstable();
         Limits { list }
     }

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use argon2::password_hash::{self, SaltString};
+use argon2::password_hash::phc;
 use argon2::{Argon2, PasswordHasher, PasswordVerifier};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
@@ -34,8 +34,7 @@ pub(super) struct Passwords {
 fn hash(password: &str) -> Result<PasswordHash, String> {
     let mut salt = [0; 16];
     SystemRandom::new().fill(&mut salt).map_err(|_| "the system's random number generator failed")?;
-    let salt = SaltString::encode_b64(&salt).map_err(|error| error.to_string())?;
-    let hash = Argon2::default().hash_password(password.as_bytes(), &salt).map_err(|error| error.to_string())?;
+    let hash = Argon2::default().hash_password_with_salt(password.as_bytes(), &salt).map_err(|error| error.to_string())?;
     Ok(PasswordHash(hash.to_string()))
 }
 
@@ -45,7 +44,7 @@ fn verify(password: &str, stored: Option<(PasswordHash, u64)>) -> Verdict {
         drop(hash(password));
         return Err(Refusal::Wrong);
     };
-    let stored = password_hash::PasswordHash::new(&stored).map_err(|error| Refusal::Unavailable(error.to_string()))?;
+    let stored = phc::PasswordHash::new(&stored).map_err(|error| Refusal::Unavailable(error.to_string()))?;
     Argon2::default().verify_password(password.as_bytes(), &stored).map(|()| set).map_err(|_| Refusal::Wrong)
 }
 

@@ -38,5 +38,5 @@ pub(crate) fn open(bytes: &[u8], newest: u32) -> Result<(u32, &[u8]), Damaged> {
 }
 
 fn checksum(body: &[u8]) -> String {
-    Sha256::digest(body).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(body))
 }

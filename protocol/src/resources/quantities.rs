@@ -9,7 +9,7 @@ use super::Name;
 use crate::values::Scalar;
 
 /// Few clusters count more than cpus, mem, disk and gpus.
-type Sums = SmallVec<[(Name, Scalar); 4]>;
+type Sums = SmallVec<(Name, Scalar), 4>;
 
 /// Quantities by resource name, regardless of role. An absent name means zero, and zeros are not stored.
 #[derive(Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -59,7 +59,7 @@ impl Range {
 /// Ranges in ascending order; those that touch or overlap are one.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(from = "Vec<Range>")]
-pub struct Ranges(SmallVec<[Range; 1]>);
+pub struct Ranges(SmallVec<Range, 1>);
 
 impl Ranges {
     /// No numbers.
@@ -214,7 +214,7 @@ impl Ranges {
 
 impl From<Range> for Ranges {
     fn from(range: Range) -> Ranges {
-        Ranges(SmallVec::from_buf([range]))
+        Ranges(SmallVec::inline([range]))
     }
 }
 
@@ -226,7 +226,7 @@ impl From<Vec<Range>> for Ranges {
 
 impl FromIterator<Range> for Ranges {
     fn from_iter<I: IntoIterator<Item = Range>>(ranges: I) -> Ranges {
-        let mut sorted: SmallVec<[Range; 1]> = ranges.into_iter().collect();
+        let mut sorted: SmallVec<Range, 1> = ranges.into_iter().collect();
         sorted.sort_unstable();
         sorted.dedup_by(|next, last| {
             let touches = next.begin <= last.end.saturating_add(1);

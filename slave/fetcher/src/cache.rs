@@ -58,7 +58,7 @@ impl Cache {
                 fs::create_dir_all(parent)
                     .map_err(context(format!("cannot create --fetcher_cache_dir {}", parent.display())))?;
                 // The directory may hold other files, or the caches of other agents.
-                parent.join(format!("cache-{:.16x}", Sha256::digest(work_dir.as_os_str().as_bytes())))
+                parent.join(format!("cache-{:.16}", hex::encode(Sha256::digest(work_dir.as_os_str().as_bytes()))))
             }
             None => work_dir.join("fetch/cache"),
         };

@@ -5,8 +5,8 @@ use std::{
     io::{self, Seek, Write},
 };
 
-use md5::{Digest as _, Md5};
-use sha2::{Digest as _, Sha256};
+use md5::Md5;
+use sha2::{Digest, Sha256};
 
 /// An expected checksum, in hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,16 +32,8 @@ pub(crate) fn split(uri: &str) -> io::Result<(&str, Option<Checksum<'_>>)> {
 /// Reads the file from its start, and rewinds it.
 pub(crate) fn verify(file: &mut File, expected: Checksum<'_>) -> io::Result<()> {
     let (name, expected, found) = match expected {
-        Checksum::Sha256(hex) => {
-            let mut hasher = Sha256::new();
-            io::copy(file, &mut hasher)?;
-            ("SHA-256", hex, format!("{:x}", hasher.finalize()))
-        }
-        Checksum::Md5(hex) => {
-            let mut hasher = Md5Writer(Md5::new());
-            io::copy(file, &mut hasher)?;
-            ("MD5", hex, format!("{:032x}", u128::from_be_bytes(hasher.0.finalize().into())))
-        }
+        Checksum::Sha256(digits) => ("SHA-256", digits, digest::<Sha256>(file)?),
+        Checksum::Md5(digits) => ("MD5", digits, digest::<Md5>(file)?),
     };
     if !found.eq_ignore_ascii_case(expected) {
         return Err(io::Error::other(format!("the file has the {name} checksum {found}; check the URI and its checksum")));
@@ -49,9 +41,15 @@ pub(crate) fn verify(file: &mut File, expected: Checksum<'_>) -> io::Result<()> 
     file.rewind()
 }
 
-struct Md5Writer(Md5);
+fn digest<D: Digest>(file: &mut File) -> io::Result<String> {
+    let mut hasher = Hasher(D::new());
+    io::copy(file, &mut hasher)?;
+    Ok(hex::encode(hasher.0.finalize()))
+}
 
-impl Write for Md5Writer {
+struct Hasher<D>(D);
+
+impl<D: Digest> Write for Hasher<D> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.update(bytes);
         Ok(bytes.len())

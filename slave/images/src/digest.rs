@@ -17,7 +17,7 @@ pub(crate) struct Digest(String);
 
 impl Digest {
     pub(crate) fn of(bytes: impl AsRef<[u8]>) -> Digest {
-        Digest(format!("{PREFIX}{:x}", Sha256::digest(bytes)))
+        Digest(format!("{PREFIX}{}", hex::encode(Sha256::digest(bytes))))
     }
 
     /// Safe to use as a file name.
@@ -59,7 +59,7 @@ impl<R: Read> Hashing<R> {
     /// Reads to the end.
     pub(crate) fn finish(mut self) -> io::Result<Digest> {
         io::copy(&mut self, &mut io::sink())?;
-        Ok(Digest(format!("{PREFIX}{:x}", self.1.finalize())))
+        Ok(Digest(format!("{PREFIX}{}", hex::encode(self.1.finalize()))))
     }
 }
 

@@ -32,7 +32,7 @@ pub(crate) fn on_terminal(testbed: &Testbed, words: &[&str]) -> OnTerminal {
     // Only the program holds the terminal's own end from here on.
     drop((command, slave));
     let keys = File::from(OwnedFd::try_clone(&master).unwrap());
-    let screen = Arc::new(Mutex::new(vt100::Parser::new(rows, columns, 0)));
+    let screen = Arc::new(Mutex::new(vt100::Parser::new(rows.try_into().unwrap(), columns.try_into().unwrap(), 0)));
     let restored = Arc::<Mutex<Vec<u8>>>::default();
     let (shown, all, mut output) = (screen.clone(), restored.clone(), File::from(master));
     thread::spawn(move || {

@@ -179,5 +179,5 @@ fn replace(files: &Files) -> io::Result<()> {
 }
 
 fn checksum(bytes: &[u8]) -> String {
-    format!("{:x}", Sha256::digest(bytes))
+    hex::encode(Sha256::digest(bytes))
 }

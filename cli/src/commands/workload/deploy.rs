@@ -52,7 +52,7 @@ pub(crate) fn command_for(file: &Path) -> Result<Cli, Failure> {
     words.insert(position, kind.command().into());
     words.insert(0, "mesos".into());
     args::read(words).map_err(|error| {
-        mesos_daemon::print_usage(&error);
+        let _ = mesos_daemon::print_usage(&error);
         Failure::silent(2)
     })
 }

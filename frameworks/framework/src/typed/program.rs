@@ -50,7 +50,7 @@ impl Program {
     pub(crate) fn simulated<F: Framework>() -> Program {
         let name = simulated_command::<F>();
         let hash = ring::digest::digest(&ring::digest::SHA256, name.as_bytes());
-        let build: String = hash.as_ref()[..6].iter().map(|byte| format!("{byte:02x}")).collect();
+        let build: String = hex::encode(&hash.as_ref()[..6]);
         Program { shared: shared_executor(&build, CommandInfo::shell(name)), file: None }
     }
 

@@ -253,7 +253,7 @@ fn identity(
             "a stack {name} has left volumes in the role {other}; add --role {other} to use them, or choose another name"
         )));
     }
-    let id = format!("{:.32}", format!("{:x}", Sha256::digest(step.new_id())));
+    let id = format!("{:.32}", hex::encode(Sha256::digest(step.new_id())));
     let uses_image_user = leaves_user_to_image && user == "root";
     Ok(Arc::new(Identity { name: name.to_owned(), id, role, user, has_only_labelled_volumes: true, uses_image_user }))
 }

@@ -20,7 +20,7 @@ impl Addresses {
         }
         let digest = |member: &Member| {
             let address = member.first_address().unwrap_or(&member.host);
-            (member.index, format!("{:.8}", format!("{:x}", Sha256::digest(address))))
+            (member.index, format!("{:.8}", hex::encode(Sha256::digest(address))))
         };
         let stateful = dependencies.iter().filter(|(_, dependency)| dependency.is_stateful);
         Addresses(stateful.map(|(alias, one)| (alias.clone(), one.instances.iter().map(digest).collect_map())).collect_map())

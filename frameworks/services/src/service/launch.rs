@@ -134,7 +134,7 @@ impl Rendered {
     }
 
     pub(crate) fn configuration(&self, restarts: u64) -> Configuration {
-        let digest = |value: serde_json::Value| format!("{:.16}", format!("{:x}", Sha256::digest(value.to_string())));
+        let digest = |value: serde_json::Value| format!("{:.16}", hex::encode(Sha256::digest(value.to_string())));
         let process = digest(json!([self.command, self.health, self.ready, self.env]));
         let files = digest(json!(self.files));
         Configuration { restarts: restarts.to_string(), process, files, addresses: Addresses::default() }

@@ -30,7 +30,7 @@ const PAGE_LIMIT: ScanLimit = ScanLimit { rows: 2048, bytes: 256 << 10 };
 impl Group {
     pub(super) async fn compare_states(&self) -> Infallible {
         if !self.shared.config.compares_states {
-            return pending().await;
+            pending::<Infallible>().await;
         }
         loop {
             let status = self.shared.status.until(|status| status.leading && status.members.len() > 1).await;

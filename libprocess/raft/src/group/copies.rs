@@ -139,7 +139,7 @@ impl Group {
 
     pub(super) async fn expire_copies(&self) -> Infallible {
         if self.store.table.is_none() {
-            return pending().await;
+            pending::<Infallible>().await;
         }
         loop {
             sleep(ABANDON_AFTER / 4).await;
@@ -152,7 +152,7 @@ impl Group {
 
     /// Reads all rows now and then, so that damage is found while the other members still have good copies.
     pub(super) async fn scrub(&self) -> Infallible {
-        let Some(table) = &self.store.table else { return pending().await };
+        let Some(table) = &self.store.table else { pending::<Infallible>().await };
         sleep(SCRUB_DELAY).await;
         loop {
             let turn = table.config.budget.scrubbing.acquire().await;

@@ -98,7 +98,8 @@ impl Driver<'_> {
     fn heartbeat(&mut self, metrics: &Metrics) -> Option<Instant> {
         metrics.membership_config.nodes().find(|(id, _)| **id != self.group.id)?;
         if now() >= self.next_heartbeat {
-            self.next_heartbeat = now() + self.group.shared.config.heartbeat();
+            // All groups of a node then send at the same time, so their heartbeats share datagrams and wake-ups.
+            self.next_heartbeat = now().next_multiple_of(self.group.shared.config.heartbeat());
             try_send(self.group.raft.trigger().heartbeat());
         }
         Some(self.next_heartbeat)

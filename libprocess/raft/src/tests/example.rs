@@ -20,8 +20,9 @@ impl Drop for Process {
 
 #[test]
 fn counter_survives_sigkill() {
-    let program = std::env::current_exe().unwrap().ancestors().nth(2).unwrap().join("examples/counter");
-    assert!(program.exists(), "{} is missing; cargo test -p libprocess-raft builds it", program.display());
+    let tests = std::env::current_exe().unwrap();
+    let program = tests.ancestors().map(|directory| directory.join("examples/counter")).find(|path| path.is_file());
+    let program = program.expect("the example counter is missing; cargo test -p libprocess-raft builds it");
     let directory = tempfile::tempdir().unwrap();
     // Each process has a loopback address of its own, so no other test can take its port while it is down.
     let [.., high, low] = std::process::id().to_be_bytes();

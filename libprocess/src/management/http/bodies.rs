@@ -44,7 +44,7 @@ impl Reservation<'_> {
     /// Grows the reservation. Returns false if that would exceed the node's limit.
     fn grow(&mut self, by: usize) -> bool {
         let held = |held: usize| Some(held + by).filter(|held| *held <= TOGETHER_MAX);
-        let grown = self.of.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, held).is_ok();
+        let grown = self.of.0.try_update(Ordering::Relaxed, Ordering::Relaxed, held).is_ok();
         self.bytes += if grown { by } else { 0 };
         grown
     }

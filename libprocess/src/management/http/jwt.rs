@@ -1,7 +1,7 @@
 //! JSON web tokens (RFC 7519) signed with a shared secret: `Authorization: Bearer <token>`.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use serde_json::{Map, Value};
 use sha2::Sha256;
 

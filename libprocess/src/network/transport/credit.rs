@@ -280,7 +280,7 @@ impl Budget {
     /// Takes `bytes` from the budget, to grow a window to `size`.
     fn try_take(&self, bytes: usize, size: usize) -> bool {
         let fits = |grown: usize| grown.checked_add(bytes).filter(|sum| *sum <= BUDGET);
-        let taken = self.grown.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits).is_ok();
+        let taken = self.grown.try_update(Ordering::Relaxed, Ordering::Relaxed, fits).is_ok();
         if !taken {
             self.wanted.store(size, Ordering::Relaxed);
         }

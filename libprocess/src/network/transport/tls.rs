@@ -169,9 +169,8 @@ fn failed(error: impl std::fmt::Display) -> io::Error {
 }
 
 /// The crypto provider for all authentication and encryption between nodes.
-#[allow(deprecated, reason = "later releases of rustls prefer a provider that takes more to build")]
 pub(crate) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    Arc::new(crate::internal::crypto_provider())
 }
 
 /// A key that signs certificates.

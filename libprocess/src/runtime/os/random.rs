@@ -1,9 +1,8 @@
 //! The operating system's random numbers, for names and ids that the simulator does not need to repeat.
 
 /// 64 random bits, or 0 if the system has none.
-#[allow(deprecated, reason = "later releases of rustls prefer a provider that takes more to build")]
 pub(crate) fn random_u64() -> u64 {
     let mut bytes = [0; 8];
-    let _ = rustls::crypto::ring::default_provider().secure_random.fill(&mut bytes);
+    let _ = crate::internal::crypto_provider().secure_random.fill(&mut bytes);
     u64::from_le_bytes(bytes)
 }

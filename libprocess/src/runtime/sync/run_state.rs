@@ -25,7 +25,7 @@ impl RunState {
         // Write even an unchanged value. A plain load could be reordered before the waker's earlier writes, and a turn that
         // begins just then would miss both those and the wake.
         let next = |seen| Some(if seen == IDLE { ACTIVE } else { WOKEN });
-        self.0.fetch_update(Ordering::AcqRel, Ordering::Relaxed, next) == Ok(IDLE)
+        self.0.try_update(Ordering::AcqRel, Ordering::Relaxed, next) == Ok(IDLE)
     }
 
     /// Called at the start of a turn.

@@ -68,7 +68,7 @@ pub struct Event {
 }
 
 fn hexadecimal<S: serde::Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
-    let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    let digits: String = hex::encode(bytes);
     to.serialize_str(&digits)
 }
 

@@ -77,7 +77,7 @@ pub(crate) struct Visit {
     nested: bool,
     /// What of the agent is for this role; absent: all that is free.
     part: Option<Resources>,
-    classes: SmallVec<[Class; 2]>,
+    classes: SmallVec<Class, 2>,
 }
 
 /// Frameworks that deal with the same kinds of resources see the same candidate offer.
@@ -87,7 +87,7 @@ struct Class {
     candidate: Option<Resources>,
     is_minimum: bool,
     /// Refused resources met, and whether they contain the candidate.
-    refused: SmallVec<[(RefusedId, bool); 4]>,
+    refused: SmallVec<(RefusedId, bool), 4>,
 }
 
 impl Visit {

@@ -19,7 +19,7 @@ pub(super) struct RoleLots {
 /// Roles with clients, in order.
 #[derive(Debug)]
 pub(crate) enum RoleWalk {
-    Ranked { path: SmallVec<[(Slot, usize); 4]> },
+    Ranked { path: SmallVec<(Slot, usize), 4> },
     Drawn(Lottery),
 }
 
@@ -37,7 +37,7 @@ impl RoleWalk {
         match sorter.policy.order(Level::Role) {
             Order::ByRank => {
                 sorter.refresh_roles(ROOT);
-                RoleWalk::Ranked { path: SmallVec::from_elem((ROOT, 0), 1) }
+                RoleWalk::Ranked { path: SmallVec::inline([(ROOT, 0)]) }
             }
             Order::Random => RoleWalk::Drawn(Lottery::new(sorter.role_lots())),
         }

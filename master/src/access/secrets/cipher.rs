@@ -51,7 +51,7 @@ impl Key {
     /// Identifies the key without revealing it.
     pub(super) fn id(&self) -> String {
         let digest = Sha256::new_with_prefix("mesos/secrets/key-id").chain_update(self.0).finalize();
-        digest[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(&digest[..8])
     }
 
     pub(super) fn wrap(&self, data_key: &Key) -> Result<Sealed, String> {

@@ -1,5 +1,7 @@
 //! Emulates a terminal, so that the browser gets styled text instead of control sequences.
 
+use std::num::NonZeroU16;
+
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use vt100::{Cell, Color, Parser};
@@ -15,24 +17,26 @@ const SEQUENCE_MAX: usize = 64 << 10;
 #[derive(Clone, Copy, Deserialize)]
 #[serde(try_from = "(u16, u16)")]
 pub(super) struct Size {
-    rows: u16,
-    columns: u16,
+    rows: NonZeroU16,
+    columns: NonZeroU16,
 }
 
 impl TryFrom<(u16, u16)> for Size {
     type Error = &'static str;
 
     fn try_from((rows, columns): (u16, u16)) -> Result<Size, &'static str> {
-        if !(5..=100).contains(&rows) || !(20..=300).contains(&columns) {
-            return Err("a terminal must have 5 to 100 rows and 20 to 300 columns");
+        let rows = NonZeroU16::new(rows).filter(|rows| (5..=100).contains(&rows.get()));
+        let columns = NonZeroU16::new(columns).filter(|columns| (20..=300).contains(&columns.get()));
+        match (rows, columns) {
+            (Some(rows), Some(columns)) => Ok(Size { rows, columns }),
+            _ => Err("a terminal must have 5 to 100 rows and 20 to 300 columns"),
         }
-        Ok(Size { rows, columns })
     }
 }
 
 impl Size {
     pub(super) fn window(self) -> (u16, u16) {
-        (self.rows, self.columns)
+        (self.rows.get(), self.columns.get())
     }
 }
 
@@ -47,7 +51,7 @@ impl Screen {
     }
 
     pub(super) fn process(&mut self, size: Size, output: &[u8]) {
-        if self.parser.screen().size() != size.window() {
+        if self.parser.screen().size() != (size.rows, size.columns) {
             self.parser.screen_mut().set_size(size.rows, size.columns);
         }
         self.parser.process(&self.limiter.apply(output));
@@ -57,7 +61,7 @@ impl Screen {
     pub(super) fn to_json(&self) -> Value {
         let screen = self.parser.screen();
         json!({
-            "lines": Vec::from_iter((0..screen.size().0).map(|row| self.line(row))),
+            "lines": Vec::from_iter((0..screen.size().0.get()).map(|row| self.line(row))),
             "application_cursor": screen.application_cursor(),
             "bracketed_paste": screen.bracketed_paste(),
         })
@@ -66,7 +70,7 @@ impl Screen {
     fn line(&self, row: u16) -> Vec<(String, Style)> {
         let screen = self.parser.screen();
         let mut runs: Vec<(String, Style)> = Vec::new();
-        for column in 0..screen.size().1 {
+        for column in 0..screen.size().1.get() {
             let Some(cell) = screen.cell(row, column).filter(|cell| !cell.is_wide_continuation()) else { continue };
             let style = Style::of(cell, !screen.hide_cursor() && screen.cursor_position() == (row, column));
             let text = if cell.has_contents() { cell.contents() } else { " " };
@@ -159,7 +163,7 @@ mod tests {
 
     #[test]
     fn an_unterminated_sequence_is_cancelled() {
-        let size = Size { rows: 5, columns: 20 };
+        let size = Size::try_from((5, 20)).unwrap();
         let mut screen = Screen::new(size);
         screen.process(size, format!("\x1b]0;{}\r\nvisible", "x".repeat(SEQUENCE_MAX)).as_bytes());
         assert_eq!(screen.line(1)[0].0, "visible");

@@ -56,7 +56,7 @@ pub fn blocking_builder(proxy: Proxy) -> reqwest::blocking::ClientBuilder {
 
 /// Makes ring the default provider of rustls, unless the process has one already.
 pub fn install_tls_provider() {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = libprocess::internal::crypto_provider().install_default();
 }
 
 #[cfg(test)]

@@ -64,7 +64,7 @@ pub(super) struct Store {
 }
 
 fn digest(text: &str) -> String {
-    format!("{:.32}", format!("{:x}", Sha256::digest(text)))
+    format!("{:.32}", hex::encode(Sha256::digest(text)))
 }
 
 fn has_data(volume: &Path) -> bool {

@@ -45,10 +45,12 @@ fn converse(stream: &mut (impl Read + Write), offers_tls: bool, commands: &mut V
 
 /// Sends one mail. Returns whether that succeeded, and the commands that the relay received.
 fn send(relay: Relay, encryption: Encryption) -> (bool, String) {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let provider = libprocess::internal::crypto_provider();
+    let _ = provider.clone().install_default();
     let signed = rcgen::generate_simple_self_signed(["other.test".to_owned()]).unwrap();
     let key = PrivatePkcs8KeyDer::from(signed.signing_key.serialize_der());
-    let tls = ServerConfig::builder().with_no_client_auth().with_single_cert(vec![signed.cert.der().clone()], key.into());
+    let builder = ServerConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions().unwrap();
+    let tls = builder.with_no_client_auth().with_single_cert(vec![signed.cert.der().clone()], key.into());
     let tls = Arc::new(tls.unwrap());
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();

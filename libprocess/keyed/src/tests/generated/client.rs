@@ -78,7 +78,7 @@ impl Client {
     }
 
     async fn probe(self) {
-        for number in 0.. {
+        for number in 0..u64::MAX {
             let began = self.now();
             let result = self.types[0].pid(format!("probe {number}")).ask(Message::Ping, MAX_DELAY).await;
             if let Err(cause) = result

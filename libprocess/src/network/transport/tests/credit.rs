@@ -102,6 +102,7 @@ fn what_passes_large_messages_to_a_stopped_receiver_is_bounded() {
 #[test]
 fn tasks_that_gave_up_waiting_for_a_receiver_are_forgotten() {
     struct Task(#[expect(dead_code, reason = "counts who holds it")] Arc<()>);
+    #[expect(clippy::manual_noop_waker, reason = "the test counts its references")]
     impl Wake for Task {
         fn wake(self: Arc<Self>) {}
     }

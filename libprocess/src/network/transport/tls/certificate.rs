@@ -72,7 +72,7 @@ impl Certificate {
 }
 
 pub(super) fn digest(public_key: &[u8]) -> String {
-    Sha256::digest(public_key).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Sha256::digest(public_key))
 }
 
 /// A short name of a public key: 80 bits of its digest.
