@@ -217,7 +217,13 @@ need_catalogue_programs() {
 
 # The programs of the default step `java`.
 need_java() {
-    need_debian javac=default-jdk-headless mvn=maven && need_maven mesos-1.11.0 org.apache.mesos:mesos:1.11.0 || return
+    local version=25 present
+    present=$(javac --version 2>/dev/null | grep -Eo '[0-9]+' | head -1)
+    if [ "${present:-0}" -lt $version ] && ! need_conda openjdk $version; then
+        echo "tests/run: JDK $version is missing; install it, or install micromamba to get it from conda-forge" >&2
+        return 1
+    fi
+    need_debian mvn=maven && need_maven mesos-1.11.0 org.apache.mesos:mesos:1.11.0 || return
     local jars=("$target"/tools/mesos-1.11.0/lib/*.jar)
     MESOS_JARS=$(IFS=: && echo "${jars[*]}")
     export MESOS_JARS

@@ -65,7 +65,8 @@ public final class DriverTest {
     }
 
     private static TaskInfo echoTask(String id, String executor, Offer offer) {
-        String java = "exec java -Xcheck:jni -Xshare:auto -XX:TieredStopAtLevel=1 -cp '"
+        String java = "exec '" + System.getProperty("java.home") + "/bin/java' -Xcheck:jni -Xshare:auto"
+            + " --enable-native-access=ALL-UNNAMED --sun-misc-unsafe-memory-access=allow -XX:TieredStopAtLevel=1 -cp '"
             + System.getProperty("java.class.path") + "' EchoExecutor";
         ExecutorInfo.Builder info = ExecutorInfo.newBuilder().setExecutorId(ExecutorID.newBuilder().setValue(executor))
             .setName("Echo").setCommand(CommandInfo.newBuilder().setValue(java));

@@ -77,7 +77,8 @@ with cluster, socket.create_server(("127.0.0.1", 5999)):
     classes = cluster.directory / "classes"
     javac = ["javac", "-J-XX:TieredStopAtLevel=1", "-Xlint:all", "-Werror", "-encoding", "UTF-8"]
     run(*javac, "-cp", JARS, "-d", classes, *sources)
-    java = ["java", "-Xcheck:jni", "-XX:TieredStopAtLevel=1", "-cp", f"{JARS}:{classes}"]
+    permissions = ["--enable-native-access=ALL-UNNAMED", "--sun-misc-unsafe-memory-access=allow"]
+    java = ["java", *permissions, "-Xcheck:jni", "-XX:TieredStopAtLevel=1", "-cp", f"{JARS}:{classes}"]
     logs = {name: run_program(*java, name) for name in PROGRAMS}
     assert "thrown on purpose" in logs["DriverTest"]
     assert "WARNING" not in executor_output(), executor_output()
