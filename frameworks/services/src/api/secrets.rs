@@ -6,7 +6,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use libprocess::{Node, http::Request};
 use mesos_driver::access::SecretName;
 use mesos_framework::{http::Answer, prelude::*};
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, KeyUsagePurpose};
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256};
 use ring::rand::{self, SystemRandom};
 use serde_json::{Value, json};
 
@@ -95,7 +95,7 @@ fn password() -> Result<String, String> {
 
 /// A key and its certificate, in PEM.
 fn authority(name: &str) -> Result<String, rcgen::Error> {
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let mut parameters = CertificateParams::default();
     parameters.distinguished_name.push(DnType::CommonName, format!("{name:.64}"));
     parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));

@@ -20,7 +20,7 @@ use hkdf::Hkdf;
 use libprocess_wire::codec;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer as Signer, KeyPair, KeyUsagePurpose,
-    PublicKeyData, SanType,
+    PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType,
 };
 use rustls::{
     DigitallySignedStruct, DistinguishedName as Subject, Error as TlsError, RootCertStore, SignatureScheme,
@@ -122,7 +122,7 @@ impl Issuer {
         if executor.len() > EXECUTOR_MAX || executor.chars().any(char::is_control) {
             return Err(io::Error::other("the name of an executor run is too long, or holds control characters"));
         }
-        let (key, signer) = (KeyPair::generate().map_err(failed)?, &executors.authority);
+        let (key, signer) = (generate_key()?, &executors.authority);
         let pin = executors.pinned.then(|| format!("{}{}", certificate::AGENT_KEY, certificate::digest(&signer.public.0)));
         let lifetime = lifetime.unwrap_or(executors.valid);
         let certificate = signer.sign(&format!("executor {executor}"), pin.as_slice(), &key, now, lifetime)?;
@@ -166,6 +166,11 @@ impl Issuer {
 
 fn failed(error: impl std::fmt::Display) -> io::Error {
     io::Error::other(format!("cannot create a certificate: {error}"))
+}
+
+/// rcgen's default is P-384, which would slow down the start of each task.
+fn generate_key() -> io::Result<KeyPair> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed)
 }
 
 /// The crypto provider for all authentication and encryption between nodes.
@@ -220,7 +225,7 @@ impl Authority {
 
     /// Issues a certificate with the subject `says`, and a new key for it.
     fn issue(&self, says: &str, now: Duration, valid: Duration) -> io::Result<Shown> {
-        let key = KeyPair::generate().map_err(failed)?;
+        let key = generate_key()?;
         Ok((self.sign(says, &[self.uri()], &key, now, valid)?, PrivatePkcs8KeyDer::from(key.serialize_der())))
     }
 
@@ -548,6 +553,14 @@ mod tests {
         let authority = Authority::derive(key.bytes(), "authority of the cluster", "libprocess cluster").unwrap();
         let (certificate, _) = authority.issue(&format!("{role} {node}"), NOW, VALID).unwrap();
         configs.reader.read(Some(&certificate), at("10.0.0.9:9")).unwrap()
+    }
+
+    #[test]
+    fn handshakes_use_the_fast_curves() {
+        assert_eq!(provider().kx_groups[0].name(), rustls::NamedGroup::X25519);
+        let authority = Authority::derive(ClusterKey::generate().bytes(), "authority of the cluster", "test").unwrap();
+        let (_, key) = authority.issue("agent 10.0.0.7:5050", NOW, VALID).unwrap();
+        assert_eq!(KeyPair::try_from(&key).unwrap().algorithm(), &PKCS_ECDSA_P256_SHA256);
     }
 
     #[test]

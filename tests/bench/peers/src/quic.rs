@@ -126,6 +126,7 @@ impl rustls::client::danger::ServerCertVerifier for Trust {
     }
 }
 
+#[allow(deprecated, reason = "libprocess uses the same provider")]
 async fn connect(to: SocketAddr) -> quinn::Connection {
     let provider = rustls::crypto::ring::default_provider();
     let tls = rustls::ClientConfig::builder_with_provider(Arc::new(provider.clone()))
