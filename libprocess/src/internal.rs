@@ -45,10 +45,7 @@ pub use crate::{
 /// The algorithms of all TLS connections. They include no post-quantum key exchange.
 #[allow(deprecated, reason = "rustls prefers a provider that takes more to build")]
 pub fn crypto_provider() -> rustls::crypto::CryptoProvider {
-    use rustls::crypto::{CryptoProvider, ring};
-    // rustls would offer P-384 first, which takes many times as long, and each task makes a handshake.
-    let kx_groups = vec![ring::kx_group::X25519, ring::kx_group::SECP256R1, ring::kx_group::SECP384R1];
-    CryptoProvider { kx_groups, ..ring::default_provider() }
+    rustls::crypto::ring::default_provider()
 }
 
 pub mod tasks {

@@ -57,7 +57,7 @@ impl Https {
         }
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
             .map_err(|_| "there is no unencrypted PEM private key; `openssl pkey -in FILE` decrypts one")?;
-        let mut config = ServerConfig::builder_with_provider(crate::network::transport::tls::provider())
+        let mut config = ServerConfig::builder_with_provider(Arc::new(crate::internal::crypto_provider()))
             .with_safe_default_protocol_versions()
             .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key))
             .map_err(|error| format!("the key cannot be used with the certificate: {error}"))?;

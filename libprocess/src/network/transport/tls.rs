@@ -175,7 +175,10 @@ fn generate_key() -> io::Result<KeyPair> {
 
 /// The crypto provider for all authentication and encryption between nodes.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(crate::internal::crypto_provider())
+    let mut provider = crate::internal::crypto_provider();
+    // A server of rustls picks P-384 whenever both sides have it. That takes many times as long, and each task makes a handshake.
+    provider.kx_groups.retain(|group| group.name() != rustls::NamedGroup::secp384r1);
+    Arc::new(provider)
 }
 
 /// A key that signs certificates.
@@ -447,7 +450,9 @@ struct KeyVerifier(Arc<CryptoProvider>, Option<String>);
 
 /// For a connection that only carries QUIC.
 pub(crate) fn unverified_client() -> io::Result<rustls::ClientConfig> {
-    let builder = rustls::ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+    // A reverse proxy may accept only groups that nodes do not use.
+    let all_groups = Arc::new(crate::internal::crypto_provider());
+    let builder = rustls::ClientConfig::builder_with_provider(all_groups).with_safe_default_protocol_versions();
     let verifier = Arc::new(KeyVerifier(provider(), None));
     Ok(builder.map_err(io::Error::other)?.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
 }
@@ -557,7 +562,17 @@ mod tests {
 
     #[test]
     fn handshakes_use_the_fast_curves() {
-        assert_eq!(provider().kx_groups[0].name(), rustls::NamedGroup::X25519);
+        let trust = Trust::Cluster(ClusterKey::generate());
+        let (configs, _) = configs(&trust, None, Role::Agent, at("10.0.0.7:5050"), NOW, VALID).unwrap();
+        let mut client = rustls::ClientConnection::new(Arc::new(configs.client), "node".try_into().unwrap()).unwrap();
+        let mut server = rustls::ServerConnection::new(Arc::new(configs.server)).unwrap();
+        let mut hello = Vec::new();
+        client.write_tls(&mut hello).unwrap();
+        server.read_tls(&mut hello.as_slice()).unwrap();
+        server.process_new_packets().unwrap();
+        assert_eq!(server.handshake_kind(), Some(rustls::HandshakeKind::Full));
+        assert_eq!(server.negotiated_key_exchange_group().unwrap().name(), rustls::NamedGroup::X25519);
+
         let authority = Authority::derive(ClusterKey::generate().bytes(), "authority of the cluster", "test").unwrap();
         let (_, key) = authority.issue("agent 10.0.0.7:5050", NOW, VALID).unwrap();
         assert_eq!(KeyPair::try_from(&key).unwrap().algorithm(), &PKCS_ECDSA_P256_SHA256);
