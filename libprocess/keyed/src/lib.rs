@@ -32,6 +32,7 @@ mod metrics;
 mod name;
 mod needs;
 mod owner;
+mod pacing;
 mod protocol;
 mod removed;
 mod router;

@@ -418,7 +418,7 @@ impl Owner {
                 self.tick_mail(ctx);
                 self.exports.expire(ctx.clock().now());
                 if self.handover.is_none() && self.tenure.should_move_to_disk() {
-                    self.rounds.schedule(ctx);
+                    self.schedule_round(ctx);
                 }
                 self.tenure.active.store(self.actors.len() as u64, Relaxed);
             }

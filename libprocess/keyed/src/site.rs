@@ -29,6 +29,7 @@ use crate::{
     keys::Gateway,
     metrics,
     needs::Needs,
+    pacing::Pacing,
     removed::{self, DeleteTypeError, Keeper},
     state::Command,
 };
@@ -43,6 +44,7 @@ pub struct Site {
     pub(crate) node: Node,
     pub(crate) config: Arc<Mutex<SiteConfig>>,
     pub(crate) budget: Arc<Budget>,
+    pub(crate) pacing: Arc<Pacing>,
     /// By the names that the program uses.
     pub(crate) started: Arc<Mutex<BTreeMap<String, Started>>>,
     pub(crate) backups: Arc<depot::Sessions>,
@@ -67,6 +69,7 @@ impl Site {
             node: node.clone(),
             config: Arc::new(config.into()),
             budget,
+            pacing: Arc::default(),
             started: Arc::default(),
             backups: Arc::default(),
             deleted_types: Arc::default(),

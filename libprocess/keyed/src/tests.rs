@@ -12,6 +12,7 @@ mod erasure;
 mod forgetting;
 mod generated;
 mod life_cycle;
+mod pacing;
 mod parts;
 mod program;
 mod queued;
@@ -39,6 +40,7 @@ thread_local! {
     pub(crate) static DISABLES_FENCE: Cell<bool> = const { Cell::new(false) };
     pub(crate) static IGNORES_MARKS: Cell<bool> = const { Cell::new(false) };
     pub(crate) static OPENS_GATES: Cell<bool> = const { Cell::new(false) };
+    pub(crate) static QUEUEING_DELAY: Cell<Duration> = const { Cell::new(Duration::ZERO) };
     pub(crate) static STAYS_IN_MEMORY: Cell<bool> = const { Cell::new(false) };
 }
 

@@ -4,6 +4,7 @@ use std::{
     convert::Infallible,
     io,
     sync::{Arc, OnceLock},
+    time::Duration,
 };
 
 use futures_util::FutureExt;
@@ -39,6 +40,8 @@ pub(crate) struct Shared {
     pub(crate) seed: Mutex<Option<Arc<Vec<u8>>>>,
     /// A storage failure is permanent: after a failed fsync, nothing is known about the disk.
     pub(crate) failure: OnceLock<Exit>,
+    /// How long the last call waited for the replica's thread.
+    pub(crate) queueing_delay: Mutex<Duration>,
     memory: Arc<Mutex<Contents>>,
 }
 
@@ -46,7 +49,16 @@ impl Shared {
     pub(crate) fn new(node: &Node, mut config: Config, machine: Arc<dyn Machine>) -> Self {
         let (seed, status) = (Mutex::new(config.seed.take()), Published::new(node.clock()));
         let peers = Mutex::new(config.peers.clone());
-        Shared { config, machine, status, peers, seed, failure: OnceLock::new(), memory: Arc::default() }
+        Shared {
+            config,
+            machine,
+            status,
+            peers,
+            seed,
+            failure: OnceLock::new(),
+            queueing_delay: Mutex::default(),
+            memory: Arc::default(),
+        }
     }
 }
 
@@ -68,7 +80,13 @@ impl Drop for Running {
 
 #[derive(Debug)]
 pub(crate) enum Message {
-    Call { call: Call, term: u64, reply: oneshot::Sender<Result<Output, Error>>, permit: OwnedSemaphorePermit },
+    Call {
+        call: Call,
+        term: u64,
+        sent_at: Duration,
+        reply: oneshot::Sender<Result<Output, Error>>,
+        permit: OwnedSemaphorePermit,
+    },
     Peer(Sender, Rpc),
     GetLayouts(Reply<String>),
     GetDigest(Reply<Digest>),
@@ -137,11 +155,14 @@ impl Actor for ReplicaActor {
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match message {
-            Message::Call { call, term, reply, permit } => self.with_group(|group| async move {
-                let result = group.call(call, term).await;
-                drop(permit);
-                let _ = reply.send(result);
-            }),
+            Message::Call { call, term, sent_at, reply, permit } => {
+                *self.shared.queueing_delay.lock() = ctx.clock().now().saturating_sub(sent_at);
+                self.with_group(|group| async move {
+                    let result = group.call(call, term).await;
+                    drop(permit);
+                    let _ = reply.send(result);
+                });
+            }
             Message::Peer(_, Rpc::Identify(reply)) => reply.send(self.identity()),
             Message::Peer(_, Rpc::Download { offset, reply }) => self.upload(offset, reply),
             Message::Peer(from, Rpc::Raft { group, to, request, reply }) => {

@@ -18,7 +18,7 @@ use std::{
     },
 };
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use libprocess::internal::NodeInternal;
 use libprocess::time::secs;
 use openraft::{
@@ -127,10 +127,18 @@ impl Group {
 
     /// Runs until storage fails.
     pub(crate) async fn run(&self) -> io::Result<Infallible> {
-        let checks = race(self.resign_when_unhealthy(), race(self.poll_versions(), self.compare_states())).boxed();
-        let table = race(self.expire_copies(), self.scrub()).boxed();
-        let upkeep = race(self.maintain_members(), race(checks, table)).map(Ok);
-        race(driver::run(self), race(self.rewrite_table_on_request().boxed(), upkeep)).await
+        // Each has its own waker, so that a write does not poll them all.
+        let mut tasks = FuturesUnordered::from_iter([
+            driver::run(self).boxed(),
+            self.rewrite_table_on_request().boxed(),
+            self.maintain_members().map(Ok).boxed(),
+            self.resign_when_unhealthy().map(Ok).boxed(),
+            self.poll_versions().map(Ok).boxed(),
+            self.compare_states().map(Ok).boxed(),
+            self.expire_copies().map(Ok).boxed(),
+            self.scrub().map(Ok).boxed(),
+        ]);
+        tasks.select_next_some().await
     }
 
     fn metrics(&self) -> Metrics {
@@ -206,7 +214,7 @@ impl Group {
                 race(read.map(|result| result.map_err(|_| Error::NotLeader)), self.deposed(term).map(Err)).await?;
             }
             Call::CommittedIndex => {
-                let index = self.store.contents.lock().state.committed.map_or(0, |committed| committed.index);
+                let index = self.store.committed_index().unwrap_or(0);
                 return Ok(Output { value: Some(Mutex::new(Box::new(index))) });
             }
             Call::Add(address) => race(self.add(&address).boxed(), self.deposed(term).map(Err)).await?,

@@ -28,6 +28,7 @@ expose_methods! {
         fn failure(&self) -> Option<&Exit>;
         fn leading_term(&self) -> Option<u64>;
         fn lease_left(&self) -> Option<Duration>;
+        fn queueing_delay(&self) -> Duration;
         fn committed_index(&self) -> impl Future<Output = Result<u64, Error>> + Send;
     }
 }

@@ -296,7 +296,7 @@ impl RaftNetworkFactory<Types> for Arc<Network> {
             id,
             address: node.addr.clone(),
             acknowledged: None,
-            pacing: Arc::default(),
+            pacing: Pacing::new(self.store.clone()),
         }
     }
 }
@@ -373,8 +373,7 @@ impl RaftNetworkV2<Types> for Peer {
         match response {
             Response::Done => {
                 self.acknowledged = self.acknowledged.max(last_index);
-                let committed_index = self.network.store.contents.lock().state.committed.map(|id| id.index);
-                self.pacing.on_acknowledged(bytes, committed_index >= last_index);
+                self.pacing.on_acknowledged(bytes, self.network.store.committed_index() >= last_index);
                 Ok(Ok(last.map(Into::into)))
             }
             Response::Partial(last) => Ok(Ok(last.map(Into::into))),

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
-use libprocess::{Exit, Node, Pid, SpawnError, Supervisor, Wire, codec, internal::NewChildInternal};
+use libprocess::{Clock, Exit, Node, Pid, SpawnError, Supervisor, Wire, codec, internal::NewChildInternal};
 use parking_lot::RwLock;
 use tokio::sync::{Semaphore, oneshot};
 
@@ -126,6 +126,11 @@ impl<S: StateMachine> Replica<S> {
         self.handle.shared.status.lease_left()
     }
 
+    /// How long the last call waited for the replica's thread.
+    pub(crate) fn queueing_delay(&self) -> Duration {
+        *self.handle.shared.queueing_delay.lock()
+    }
+
     /// Waits until `leading`, `term`, `leader`, `formed` or the member list differs from `seen`.
     pub async fn leadership_changed(&self, seen: &Status) -> Status {
         self.handle.shared.status.until(|status| !status.same_leadership(seen)).await
@@ -170,6 +175,7 @@ impl<S: StateMachine> Replica<S> {
 struct Handle {
     pid: Pid<Message>,
     shared: Arc<Shared>,
+    clock: Clock,
     in_flight: Arc<Semaphore>,
 }
 
@@ -205,7 +211,7 @@ impl Handle {
                 let _ = supervisor.stop_child(name).await;
                 return Err(failure.clone());
             }
-            Ok(Handle { pid, shared, in_flight: Arc::new(Semaphore::new(MAX_BYTES_IN_FLIGHT)) })
+            Ok(Handle { pid, shared, clock: node.clock(), in_flight: Arc::new(Semaphore::new(MAX_BYTES_IN_FLIGHT)) })
         })
     }
 
@@ -220,7 +226,10 @@ impl Handle {
             let weight = size.max(MAX_BYTES_IN_FLIGHT / MAX_CALLS) as u32;
             let permit = self.in_flight.clone().try_acquire_many_owned(weight).map_err(|_| Error::Busy)?;
             let (reply, result) = oneshot::channel();
-            self.pid.send(Message::Call { call, term, reply, permit }).await.map_err(|_| Error::NotLeader)?;
+            self.pid
+                .send(Message::Call { call, term, sent_at: self.clock.now(), reply, permit })
+                .await
+                .map_err(|_| Error::NotLeader)?;
             result.await.unwrap_or(Err(Error::NotLeader))
         })
     }

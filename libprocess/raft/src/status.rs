@@ -93,6 +93,10 @@ impl Published {
         self.lock().0.clone()
     }
 
+    pub(crate) fn has_leader(&self) -> bool {
+        self.lock().0.leader.is_some()
+    }
+
     /// The term in which this node is leading.
     pub(crate) fn leading_term(&self) -> Option<u64> {
         let (status, _) = &*self.lock();

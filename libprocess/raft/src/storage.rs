@@ -194,6 +194,14 @@ impl Store {
         self.contents.lock().state.id
     }
 
+    pub(crate) fn last_index(&self) -> u64 {
+        self.contents.lock().end().1
+    }
+
+    pub(crate) fn committed_index(&self) -> Option<u64> {
+        self.contents.lock().state.committed.map(|committed| committed.index)
+    }
+
     /// The error of a write that is waiting for disk space.
     pub(crate) fn disk_full(&self) -> Option<String> {
         self.full.lock().values().next().cloned()

@@ -11,7 +11,7 @@ use std::{
 };
 
 use libprocess::{WireType, prelude::*};
-use libprocess_raft::Error;
+use libprocess_raft::{Error, internal::ReplicaInternal};
 
 use super::{
     Answer, Message, Owner,
@@ -24,12 +24,12 @@ use crate::{
     awake::Awake,
     config::MAX_KEY_BYTES,
     formats::{Format, Formats},
+    pacing::FinishedRound,
     state::{Change, Outcome, batch::Operation},
 };
 
 /// A batch ends with the write that exceeds this size.
 const BATCH_BYTES: usize = 1 << 20;
-const MAX_PAUSE: Duration = millis(10);
 
 pub(crate) struct PendingWrite {
     pub(crate) operation: Operation,
@@ -99,7 +99,6 @@ pub(super) struct Rounds {
     pub(super) started: u64,
     confirmed: u64,
     began: Duration,
-    paused_until: Duration,
     /// A round is scheduled or in flight.
     pub(super) is_busy: bool,
     pub(super) is_in_flight: bool,
@@ -131,24 +130,6 @@ impl Rounds {
         }
     }
 
-    /// The round starts after the actors that are ready to run, so that their writes share it.
-    pub(super) fn schedule(&mut self, ctx: &mut Context<Owner>) {
-        if !self.is_busy {
-            self.is_busy = true;
-            let node = ctx.node();
-            let pause = self.paused_until.saturating_sub(ctx.clock().now());
-            ctx.pipe(async move { node.sleep(pause).await }, |()| Message::StartRound);
-        }
-    }
-
-    /// A round costs much more than a write in it. So with several writers, the next one waits for as long as this one took.
-    fn confirm(&mut self, now: Duration) {
-        self.confirmed = self.started;
-        if self.writers.len() + self.queued.len() > 1 {
-            self.paused_until = now + MAX_PAUSE.min(now - self.began);
-        }
-    }
-
     /// Returns the next changes, and those of their formats that are not `stored` yet.
     fn take_batch(&mut self, stored: &Formats) -> (Vec<Write>, Formats) {
         let mut writes = Vec::new();
@@ -174,6 +155,26 @@ impl Rounds {
 }
 
 impl Owner {
+    /// The round starts after the actors that are ready to run, so that their writes share it.
+    pub(super) fn schedule_round(&mut self, ctx: &mut Context<Self>) {
+        if !self.rounds.is_busy {
+            self.rounds.is_busy = true;
+            let node = ctx.node();
+            let pause = self.tenure.keyed.pacing.pause_left(ctx.clock().now());
+            ctx.pipe(async move { node.sleep(pause).await }, |()| Message::StartRound);
+        }
+    }
+
+    fn confirm_round(&mut self, now: Duration) {
+        self.rounds.confirmed = self.rounds.started;
+        let round = FinishedRound {
+            duration: now - self.rounds.began,
+            queueing_delay: self.tenure.replica.queueing_delay(),
+            writes: self.rounds.writers.len() + self.rounds.queued.len(),
+        };
+        self.tenure.keyed.pacing.on_round(round, now);
+    }
+
     pub(super) fn write(&mut self, mut write: PendingWrite, ctx: &mut Context<Self>) {
         if let Some(effects) = write.operation.effects() {
             self.store_formats(effects, ctx);
@@ -190,7 +191,7 @@ impl Owner {
         self.rounds.uncommitted += growth;
         let writer = Writer { key: write.writer().cloned(), reply: write.reply.take(), growth, admission };
         self.rounds.queued.push_back((write, writer));
-        self.rounds.schedule(ctx);
+        self.schedule_round(ctx);
     }
 
     pub(super) fn write_own(&mut self, operation: Operation, ctx: &mut Context<Self>) -> libprocess::wire::Answer<Outcome> {
@@ -204,7 +205,7 @@ impl Owner {
             return self.send_reply(answer, ctx);
         }
         self.rounds.answers.push(answer);
-        self.rounds.schedule(ctx);
+        self.schedule_round(ctx);
     }
 
     pub(super) fn start_round(&mut self, ctx: &mut Context<Self>) -> Result<(), Exit> {
@@ -244,7 +245,7 @@ impl Owner {
             Err(Error::NotLeader) => return Err(Exit::Shutdown),
             Err(error) => return Err(error.into()),
         };
-        self.rounds.confirm(ctx.clock().now());
+        self.confirm_round(ctx.clock().now());
         self.capture(ctx);
         for change in self.rounds.reminder_changes.drain(..) {
             self.reminders.on_committed(change);
@@ -268,7 +269,7 @@ impl Owner {
             self.release(answer, ctx);
         }
         if !self.rounds.queued.is_empty() {
-            self.rounds.schedule(ctx);
+            self.schedule_round(ctx);
         }
         Ok(())
     }

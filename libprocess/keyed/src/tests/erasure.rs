@@ -115,6 +115,8 @@ fn power_cut_during_an_erasure_loses_nothing_else() {
         let (program, keys) = Program::running(&sim, 1, Config::new().partitions(1)).await;
         fill(&program, &keys).await;
         let index = complete(&program, &format!("erase?key={KEY}")).await.unwrap()["index"].take();
+        // The replica's status may lag, and the first request must start the rewrite.
+        program.wait(millis(100)).await;
         operate(&program, &format!("rewrite?key={KEY}&index={index}"), "").await.unwrap();
         let draft = std::path::Path::new("/data/account/0/log-draft");
         while !program.node(0).disk().exists(draft).await.unwrap() {

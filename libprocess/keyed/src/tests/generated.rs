@@ -71,6 +71,7 @@ impl Story {
         let outside = Arc::<Mutex<Outside>>::default();
         outside.lock().queueing = shape.queueing;
         OUTSIDE.set(outside.clone());
+        super::QUEUEING_DELAY.set(if shape.is_short_of_cpu { millis(1) } else { Duration::ZERO });
         let limits = Limits {
             outbox: Count { rows: shape.outbox, ..Limits::DEFAULT.outbox },
             inbox: Count { rows: 2 * shape.outbox, ..Limits::DEFAULT.inbox },

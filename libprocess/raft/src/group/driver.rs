@@ -14,6 +14,7 @@ use openraft::{errors::Fatal, raft::TransferLeaderRequest, rt::WatchReceiver};
 use super::{Contact, Group};
 use crate::{
     Member, Status,
+    actor::Shared,
     protocol::Rejection,
     runtime::{Instant, now, race, sleep_until},
     types::{Metrics, NOBODY, Types, Vote},
@@ -44,6 +45,7 @@ struct Driver<'a> {
 
 pub(super) async fn run(group: &Group) -> io::Result<Infallible> {
     let mut changes = group.raft.metrics();
+    let mut role_changes = group.raft.server_metrics();
     let mut driver = Driver {
         group,
         lease: group.shared.config.election_timeout,
@@ -55,6 +57,7 @@ pub(super) async fn run(group: &Group) -> io::Result<Infallible> {
         logged_leader: None,
     };
     loop {
+        drop(role_changes.borrow_and_update());
         let metrics = changes.borrow_and_update().clone();
         let deadline = driver.step(&metrics).map_err(io::Error::other)?;
         let timer = async {
@@ -64,7 +67,12 @@ pub(super) async fn run(group: &Group) -> io::Result<Infallible> {
             }
         };
         let woken = race(group.wake_driver.notified(), group.store.full_changed.notified());
-        race(changes.changed(), race(woken, timer).map(Ok)).await.map_err(io::Error::other)?;
+        let rest_end = now() + driver.rest();
+        let changed = async {
+            changes.changed().await?;
+            race(sleep_until(rest_end).map(Ok), role_changes.changed()).await
+        };
+        race(changed, race(woken, timer).map(Ok)).await.map_err(io::Error::other)?;
     }
 }
 
@@ -93,6 +101,13 @@ impl Driver<'_> {
         // With a full or stalled disk, messages from the leader do not reach openraft and so do not wake this loop.
         let poll = (!self.group.can_take_over()).then(|| now() + self.group.shared.config.heartbeat());
         Ok([next, lease_end, poll].into_iter().flatten().min())
+    }
+
+    /// How long the progress of the log may wait for the next step. Each write changes the metrics several times, and a node has
+    /// many groups with tables. The status of other groups is public, and so must have the last applied index.
+    fn rest(&self) -> Duration {
+        let Shared { config, status, .. } = &*self.group.shared;
+        if config.table.is_some() && status.has_leader() { config.heartbeat() / 16 } else { Duration::ZERO }
     }
 
     fn heartbeat(&mut self, metrics: &Metrics) -> Option<Instant> {

@@ -24,6 +24,7 @@ pub(super) struct Shape {
     /// For each type, until the story has ended.
     pub(super) max_state_bytes: u64,
     pub(super) queueing: Queueing,
+    pub(super) is_short_of_cpu: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -180,6 +181,7 @@ impl Generator<'_> {
             memory_mebibytes: self.pick(&[24, 128]),
             max_state_bytes: self.pick(&[u64::MAX, u64::MAX, u64::MAX, 20_000 * u64::from(partitions)]),
             queueing: self.pick(&[Queueing::Never, Queueing::Mixed, Queueing::Always]),
+            is_short_of_cpu: self.pick(&[false, true]),
         }
     }
 

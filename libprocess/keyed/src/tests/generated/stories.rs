@@ -16,6 +16,7 @@ const SHAPE: Shape = Shape {
     memory_mebibytes: 24,
     max_state_bytes: u64::MAX,
     queueing: Queueing::Never,
+    is_short_of_cpu: true,
 };
 
 fn key(key: u32) -> Target {
