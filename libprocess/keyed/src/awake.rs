@@ -41,6 +41,26 @@ pub(crate) struct Awake {
     pub(crate) refusals: AtomicU32,
 }
 
+/// The incarnation that answers a key's requests now. A request may wait in the mailbox until a later one than it was sent to.
+pub(crate) struct Responder(Mutex<Arc<Awake>>);
+
+impl Responder {
+    pub(crate) fn new(awake: Arc<Awake>) -> Arc<Responder> {
+        Arc::new(Responder(Mutex::new(awake)))
+    }
+
+    pub(crate) fn current(&self) -> Arc<Awake> {
+        self.0.lock().clone()
+    }
+
+    /// Call it after the current one has exited, and before `next` handles a message.
+    pub(crate) fn replace(&self, next: Arc<Awake>) {
+        let mut current = self.0.lock();
+        next.refusals.store(current.refusals.swap(0, Relaxed), Relaxed);
+        *current = next;
+    }
+}
+
 impl Awake {
     pub(crate) fn new(tenure: &Tenure) -> Arc<Awake> {
         Arc::new(Awake {
@@ -96,10 +116,10 @@ impl Awake {
     pub(crate) fn vet<T>(&self, result: Result<T, AskError>) -> Result<T, AskError> {
         match result {
             Err(_) if self.was_crowded_out.load(Relaxed) => Err(AskError::Full),
-            _ if self.discards_replies.load(Relaxed) => Err(AskError::HandlerFailed),
             Err(AskError::Full) if self.refusals.try_update(Relaxed, Relaxed, |count| count.checked_sub(1)).is_ok() => {
                 result
             }
+            _ if self.discards_replies.load(Relaxed) => Err(AskError::HandlerFailed),
             // From the actor, these errors do not prove that nothing was stored.
             Err(AskError::Full | AskError::NoSuchActor) => Err(AskError::HandlerFailed),
             result => result,

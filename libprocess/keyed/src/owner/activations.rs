@@ -18,7 +18,12 @@ use super::{
     reminders::{Blame, Firing},
     replies::counted_reply,
 };
-use crate::{awake::Awake, context::Storage, protocol::actor_name, tags::Tag};
+use crate::{
+    awake::{Awake, Responder},
+    context::Storage,
+    protocol::actor_name,
+    tags::Tag,
+};
 
 /// Busy actors cannot be stopped, so a partition may exceed its share of `max_active` by this many.
 const MAX_EXCESS: usize = 16_384;
@@ -55,7 +60,7 @@ pub(super) struct Activation {
     last_used: Duration,
     last_message: Duration,
     /// Each unanswered request holds a clone.
-    requests: Arc<()>,
+    pub(super) responder: Arc<Responder>,
     /// Uncommitted writes.
     pub(super) writes: usize,
     /// After the last of them, if that was admitted.
@@ -82,7 +87,7 @@ impl Activation {
     }
 
     pub(super) fn may_stop(&self) -> bool {
-        self.stage == Stage::Running && Arc::strong_count(&self.requests) == 1
+        self.stage == Stage::Running && Arc::strong_count(&self.responder) == 1
     }
 
     /// Whether it has unanswered requests, messages or piped futures.
@@ -162,11 +167,11 @@ impl Owner {
             let (actor, awake) = self.spawn(key, ctx)?;
             let activation = Activation {
                 actor,
+                responder: Responder::new(awake.clone()),
                 awake,
                 stage: Stage::Running,
                 last_used: now,
                 last_message: now,
-                requests: Arc::default(),
                 writes: 0,
                 forecast: None,
                 waiting: Vec::new(),
@@ -200,7 +205,7 @@ impl Owner {
         let delivered = if is_paused || !activation.is_running() || !activation.waiting.is_empty() {
             Err(AskError::NoSuchActor)
         } else if envelope.has_reply {
-            let (reply, awaited) = counted_reply(keyed.budget.clone(), origin.deadline);
+            let (reply, awaited) = counted_reply(keyed.budget.clone(), &activation.responder, origin.deadline);
             answer = Some(awaited);
             let term = origin.deadline.map(|ends| Term { asked: activation.last_used, ends });
             with_span(origin.span, || keyed.factory.deliver(&activation.actor, &envelope.message, Some(reply), term, *tag))
@@ -218,13 +223,18 @@ impl Owner {
         let mut caller = request.caller;
         caller.is_delivered = true;
         let (Some(answer), Some(reply)) = (answer, &caller.reply) else { return caller.finish(Ok(Vec::new())) };
-        let open = activation.requests.clone();
-        let awake = activation.awake.clone();
+        let open = activation.responder.clone();
+        let responder = open.clone();
         let delivered_in = self.rounds.started;
         self.unanswered += 1;
         let answer = reply.while_wanted(answer);
         let durable_answer = async move {
-            let result = awake.vet(answer.await.unwrap_or(Err(AskError::TimedOut)));
+            let (result, sender) = match answer.await.unwrap_or(Err(AskError::TimedOut)) {
+                Ok((payload, sender)) => (Ok(payload), sender),
+                Err(cause) => (Err(cause), None),
+            };
+            let awake = sender.unwrap_or_else(|| responder.current());
+            let result = awake.vet(result);
             awake.gate.wait().await.map_err(|_| AskError::ConnectionLost)?;
             result
         };
@@ -343,6 +353,7 @@ impl Owner {
         match next {
             Some((actor, awake)) => {
                 activation.actor = actor;
+                activation.responder.replace(awake.clone());
                 activation.awake = awake;
                 activation.stage = Stage::Running;
                 activation.is_finished = false;

@@ -95,13 +95,13 @@ impl Owner {
         if self.handover.is_some() {
             return reply.refuse(AskError::NoSuchActor);
         }
-        let (inspection, awake) = match self.activate(key, ctx) {
-            Ok(activation) => (reply.while_wanted(activation.actor.inspect()), activation.awake.clone()),
+        let (inspection, responder) = match self.activate(key, ctx) {
+            Ok(activation) => (reply.while_wanted(activation.actor.inspect()), activation.responder.clone()),
             Err(cause) => return reply.refuse(cause),
         };
         let forward = async move {
             match inspection.await {
-                Some(Ok(inspection)) if awake.gate.wait().await.is_ok() => reply.send(inspection),
+                Some(Ok(inspection)) if responder.current().gate.wait().await.is_ok() => reply.send(inspection),
                 _ => reply.refuse(AskError::HandlerFailed),
             }
         };

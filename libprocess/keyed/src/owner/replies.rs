@@ -16,7 +16,10 @@ use libprocess_raft::internal::table::Charge;
 use serde_bytes::ByteBuf;
 
 use super::{Message, Owner};
-use crate::budget::{Budget, SMALL_BYTES};
+use crate::{
+    awake::{Awake, Responder},
+    budget::{Budget, SMALL_BYTES},
+};
 
 /// A large reply waits while the connection to its caller has this much to send.
 const MAX_UNSENT_BYTES: usize = 1 << 20;
@@ -73,18 +76,28 @@ impl From<Vec<u8>> for Payload {
     }
 }
 
+fn count(bytes: Vec<u8>, budget: &Budget) -> Payload {
+    if bytes.len() <= SMALL_BYTES {
+        return Payload::from(bytes);
+    }
+    let charges = [&budget.replies, &budget.awake].map(|pool| pool.charge(bytes.len() as u64));
+    let pause = if budget.replies.is_exceeded() { Pause::of_current() } else { None };
+    Payload { bytes, share: Some(Box::new(Share { _charges: charges, _pause: pause })) }
+}
+
+/// A reply's value, and the incarnation that has sent it.
+pub(super) type Sent = (Payload, Option<Arc<Awake>>);
+
 /// The reply to give to an actor, and the future of its value.
-pub(super) fn counted_reply(budget: Arc<Budget>, deadline: Option<Duration>) -> (EncodedReply, wire::Answer<Payload>) {
+pub(super) fn counted_reply(
+    budget: Arc<Budget>,
+    responder: &Arc<Responder>,
+    deadline: Option<Duration>,
+) -> (EncodedReply, wire::Answer<Sent>) {
     let (reply, answer) = reply_until(deadline);
-    let count = move |bytes: Vec<u8>| {
-        if bytes.len() <= SMALL_BYTES {
-            return Payload::from(bytes);
-        }
-        let charges = [&budget.replies, &budget.awake].map(|pool| pool.charge(bytes.len() as u64));
-        let pause = if budget.replies.is_exceeded() { Pause::of_current() } else { None };
-        Payload { bytes, share: Some(Box::new(Share { _charges: charges, _pause: pause })) }
-    };
-    (reply.adapt(count), answer)
+    // Weak, because an actor that keeps a reply after its caller has gone must still be able to sleep.
+    let responder = Arc::downgrade(responder);
+    (reply.adapt(move |bytes| (count(bytes, &budget), responder.upgrade().map(|responder| responder.current()))), answer)
 }
 
 /// An actor's reply, which leaves once a later round than `delivered_in` has succeeded.

@@ -119,6 +119,27 @@ async fn stall_behind_output(sim: &Sim, ends_with_crash: bool) {
 }
 
 #[test]
+fn reply_waits_for_the_commit_of_a_later_incarnation() {
+    simulate(few_seeds(), async |sim| {
+        let (program, keys) = one_partition(&sim, 1).await;
+        let disk = sim.disk(&program.node(0));
+        let failing = call(&keys, "a", Action::All(vec![Action::Sleep(secs(1)), Action::AddUnlessEmpty(1)]));
+        let waiting = call(&keys, "a", Action::All(vec![Action::Sleep(secs(1)), queue_add(5)]));
+        let began = sim.clock().now();
+        let write = async { (waiting.await, sim.clock().now() - began) };
+        let fault = async {
+            program.wait(millis(1500)).await;
+            disk.stall(true);
+            program.wait(secs(2)).await;
+            disk.stall(false);
+        };
+        let (failed, (written, elapsed), ()) = join3(failing, write, fault).await;
+        assert_eq!((failed, written), (Err(AskError::HandlerFailed), Ok(5)));
+        assert!(elapsed >= millis(3500), "the reply left after {elapsed:?}");
+    });
+}
+
+#[test]
 fn output_leaves_once_the_commit_is_durable() {
     simulate(few_seeds(), async |sim| stall_behind_output(&sim, false).await);
 }

@@ -30,6 +30,8 @@ pub(super) struct Outside {
     pub(super) finished: BTreeSet<u64>,
     /// The jobs whose commits were refused, and whose callers were told so.
     pub(super) refused: BTreeSet<u64>,
+    /// Those of them whose callers must get `Full`.
+    pub(super) pushed_back: BTreeSet<u64>,
     /// The jobs that went on early, because the stash was full.
     pub(super) unstashed: BTreeSet<u64>,
     /// The keys and sizes of the replies that handlers have sent, and callers still await.
@@ -256,6 +258,7 @@ impl Interpreter {
                         if let Err(error) = ctx.commit_and_reply(self, commit, reply, bytes(*size)).await {
                             self.outside.lock().refused.insert(job.id);
                             error.push_back()?;
+                            self.outside.lock().pushed_back.insert(job.id);
                         }
                     }
                 }

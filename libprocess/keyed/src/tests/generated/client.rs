@@ -142,6 +142,11 @@ impl Client {
                 Err(CallError::Failed(AskError::ConnectionLost)) if self.is_undisturbed_since(began) => {
                     self.report(format!("a leader was lost without a fault; during {job:?}"));
                 }
+                Err(CallError::Failed(AskError::HandlerFailed))
+                    if !has_idempotency_key && self.outside.lock().pushed_back.contains(&job.id) =>
+                {
+                    self.report(format!("a call was pushed back, but its error says that it failed; {job:?}"));
+                }
                 Err(CallError::Failed(_)) => outcome = Outcome::Unknown,
                 Err(error) => self.report(format!("a call is refused; {job:?}: {error}")),
             }
