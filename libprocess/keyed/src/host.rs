@@ -60,6 +60,7 @@ pub(crate) enum Message {
     Announced(std::net::SocketAddr, Result<(), AskError>),
     Reported(Address, Result<Report, AskError>),
     UsageReported(Address, Result<Usage, AskError>),
+    PortFound(Address, Result<(), libprocess::ConnectError>),
     LeadershipChanged(u32),
     Claimed {
         partition: u32,
@@ -168,6 +169,7 @@ impl Actor for Host {
             Message::Parking(request) => self.serve_parking(request),
             Message::RecentFailures(failures) => self.inherit(failures, ctx),
             Message::Parked => self.on_parked(ctx.clock().now()),
+            Message::PortFound(address, result) => self.peers.on_port_found(&address, result),
             Message::UsageReported(address, result) => self.peers.on_usage(&address, result, ctx.clock().now()),
             Message::Reported(address, result) => self.peers.on_report(address, result, ctx.clock().now()),
             Message::LeadershipChanged(partition) => {

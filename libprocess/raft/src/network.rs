@@ -321,8 +321,10 @@ impl Peer {
         let Peer { network, group, id, address, .. } = self;
         let address = &network.addresses.lock().get(id).unwrap_or(address).clone();
         let within = network.timeout + Duration::from_micros(40 * bytes);
-        let result =
-            network.ask(address, within, |reply| Rpc::Raft { group: *group, to: *id, request, reply }).await.flatten();
+        let answer = network.ask(address, within, |reply| Rpc::Raft { group: *group, to: *id, request, reply }).await;
+        // A node has many groups with tables, so their application reports a silent node, once for all.
+        let is_reported = answer.is_err() && network.store.table.is_some();
+        let result = answer.flatten();
         match &result {
             Ok(_) => drop(network.failures.lock().remove(id)),
             Err(rejection) => {
@@ -333,9 +335,9 @@ impl Peer {
                 let (mut warned, now) = (network.warned.lock(), network.store.node.clock().now());
                 warned.retain(|_, at| now < *at + WARNING_INTERVAL);
                 let is_located = network.translate(address).is_ok();
-                if is_located && matches!(rejection, Rejection::Unavailable(_)) && !warned.contains_key(id) {
+                if is_located && !is_reported && matches!(rejection, Rejection::Unavailable(_)) && !warned.contains_key(id) {
                     warned.insert(*id, now);
-                    tracing::warn!("Raft member {address} is unavailable: {rejection}");
+                    tracing::warn!(group = %network.name, "Raft member {address} is unavailable: {rejection}");
                 }
             }
         }

@@ -132,7 +132,8 @@ impl Host {
             let status = partition.replica.status();
             if status.leading {
                 let led = self.describe(partition, status);
-                all.insert(*number, Led { wanted: placement::wanted(*number, &led.replicas, &self.peers), ..led });
+                let wanted = placement::wanted(&self.keyed.name, *number, &led.replicas, &self.peers);
+                all.insert(*number, Led { wanted, ..led });
             }
         }
         self.peers.set_own_led(all);

@@ -8,6 +8,7 @@ use std::{
 };
 
 use libprocess::{
+    ConnectError,
     internal::{NodeInternal, collections::Collect},
     prelude::*,
 };
@@ -17,7 +18,7 @@ use super::{Host, Message};
 use crate::{
     formats::Versions,
     keyed::KeyedType,
-    protocol::{GetUsage, Led, POLL_TIMEOUT, Report, ToHost, Usage},
+    protocol::{GetUsage, Led, POLL_TIMEOUT, RecentFailures, Report, ToHost, Usage},
 };
 
 /// A new instance is given partitions once it has been up for this long.
@@ -44,6 +45,22 @@ pub(super) struct Peer {
     usage: UsageReply,
     /// When to ask for that again. `None` while a request is open.
     next_usage: Option<Duration>,
+    release: Release,
+}
+
+/// Of the process at a peer's address.
+#[derive(Clone, Copy, PartialEq)]
+enum Release {
+    Unknown,
+    Asked,
+    Before0_6,
+    Current,
+}
+
+impl Peer {
+    pub(super) fn is_before_0_6(&self) -> bool {
+        self.release == Release::Before0_6
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -166,8 +183,30 @@ impl Peers {
         }
     }
 
+    /// A report has no field for the release, so this looks for a port that 0.6.0 has added.
+    fn poll_releases(&mut self, ctx: &mut Context<Host>) {
+        for peer in self.known.values_mut().filter(|peer| peer.stable_at.is_some() && peer.release == Release::Unknown) {
+            peer.release = Release::Asked;
+            let address = peer.address.clone();
+            let unpinned = Address::new(address.name.clone(), address.node).to_string();
+            let node = ctx.node();
+            let connect = async move { node.connect::<RecentFailures>(unpinned).await };
+            ctx.pipe(connect, |result| Message::PortFound(address, result.map(drop)));
+        }
+    }
+
+    pub(super) fn on_port_found(&mut self, address: &Address, result: Result<(), ConnectError>) {
+        let Some(peer) = self.known.values_mut().find(|peer| peer.address == *address) else { return };
+        peer.release = match result {
+            Ok(()) => Release::Current,
+            Err(ConnectError::Failed { cause: AskError::NotUnderstood, .. }) => Release::Before0_6,
+            Err(_) => Release::Unknown,
+        };
+    }
+
     pub(super) fn poll(&mut self, ctx: &mut Context<Host>) {
         self.poll_usage(ctx);
+        self.poll_releases(ctx);
         let node = ctx.node();
         let mut addresses: BTreeSet<Address> = node.group_pids(&self.group).iter().map(Pid::address).collect_set();
         // Gossip can take seconds to spread, and a stopping node leaves the group before it hands its partitions over.
@@ -185,16 +224,22 @@ impl Peers {
     pub(super) fn on_report(&mut self, address: Address, result: Result<Report, AskError>, now: Duration) {
         self.asked.remove(&address);
         self.conflicts.remove(&address);
-        let Ok(report) = result else {
-            if let Some(peer) = self.known.values_mut().find(|peer| peer.address == address) {
-                peer.stable_at = None;
-            }
-            return;
+        let report = match result {
+            Ok(report) => report,
+            Err(cause) => return self.on_silence(&address, cause),
         };
         match self.conflict(&address, &report) {
             Some(conflict) => drop(self.conflicts.insert(address, conflict)),
             None => self.insert(address, report, now),
         }
+    }
+
+    fn on_silence(&mut self, address: &Address, cause: AskError) {
+        let Some(peer) = self.known.values_mut().find(|peer| peer.address == *address) else { return };
+        if peer.stable_at.is_some() && !peer.report.is_stopping {
+            tracing::warn!("instance {} of the keyed type {} does not answer: {cause}", peer.report.instance, address.name);
+        }
+        peer.stable_at = None;
     }
 
     fn conflict(&self, address: &Address, Report { instance, partitions, .. }: &Report) -> Option<String> {
@@ -217,7 +262,14 @@ impl Peers {
             }
             _ => {
                 let stable_at = Some(now + STABLE_AFTER);
-                let peer = Peer { address, report, stable_at, usage: UsageReply::None, next_usage: Some(now) };
+                let peer = Peer {
+                    address,
+                    report,
+                    stable_at,
+                    usage: UsageReply::None,
+                    next_usage: Some(now),
+                    release: Release::Unknown,
+                };
                 self.known.insert(peer.report.instance, peer);
             }
         }

@@ -2,7 +2,7 @@
 //!
 //! Partitions lie evenly on a circle, and instances at multiples of the golden ratio, which spreads any number of them well. A
 //! partition prefers the nearest instances. So an instance that comes or goes moves only its own share, and all leaders agree
-//! without a coordinator.
+//! without a coordinator. Each type prefers another of those replicas as the leader, or all small types would run on instance 0.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -11,7 +11,7 @@ use libprocess::internal::collections::Collect;
 use super::peers::{Peer, Peers};
 use crate::{
     config::REPLICAS,
-    protocol::{Led, Member},
+    protocol::{Led, Member, Report},
 };
 
 const GOLDEN_RATIO: u32 = 0x9e37_79b9;
@@ -60,8 +60,29 @@ fn choose(partition: u32, partitions: u32, mut candidates: Vec<Candidate<'_>>) -
     chosen.iter().map(|candidate| candidate.instance).collect()
 }
 
-/// The instances that should hold a partition, its preferred leader first. An instance that is down keeps its place.
-pub(super) fn wanted(partition: u32, members: &[Member], peers: &Peers) -> Vec<u32> {
+/// The instances that should hold a partition of a type, its preferred leader first.
+pub(super) fn wanted(type_name: &str, partition: u32, members: &[Member], peers: &Peers) -> Vec<u32> {
+    let mut replicas = replicas(partition, members, peers);
+    let Report { partitions, instances, .. } = *peers.own();
+    // With many partitions on many instances, the nearest ones are the most even choice.
+    let is_uneven = instances <= REPLICAS || partitions < instances;
+    // An earlier release would hand the partition back.
+    if is_uneven && !peers.live().any(Peer::is_before_0_6) {
+        shift_leader(&mut replicas, crc32fast::hash(type_name.as_bytes()) as usize);
+    }
+    replicas
+}
+
+/// Puts the replica first that is `shift` places after the first one, in the cyclic order of the instances.
+fn shift_leader(replicas: &mut [u32], shift: usize) {
+    let Some(&nearest) = replicas.first() else { return };
+    let mut cycle = Vec::from_iter(0..replicas.len());
+    cycle.sort_by_key(|position| replicas[*position].wrapping_sub(nearest));
+    replicas.swap(0, cycle[shift % cycle.len()]);
+}
+
+/// The nearest one is first. An instance that is down keeps its place.
+fn replicas(partition: u32, members: &[Member], peers: &Peers) -> Vec<u32> {
     let partitions = peers.own().partitions;
     let voters: BTreeSet<u32> = members.iter().filter(|member| member.voter).map(|member| member.instance).collect_set();
     if voters.iter().any(|voter| peers.get(*voter).is_none() && !peers.is_removed(*voter)) {
@@ -117,6 +138,18 @@ mod tests {
             }
             for (old, new) in before.iter().zip(place(64, &vec![""; count + 1])) {
                 assert!(new.iter().all(|instance| old.contains(instance) || *instance == count as u32));
+            }
+        }
+    }
+
+    #[test]
+    fn each_shift_permutes_the_leaders_of_three_instances() {
+        for replicas in place(8, &[""; 3]) {
+            for shift in 0..6 {
+                let mut shifted = replicas.clone();
+                shift_leader(&mut shifted, shift);
+                assert_eq!(shifted[0], (replicas[0] + shift as u32) % 3);
+                assert_eq!(BTreeSet::from_iter(shifted), BTreeSet::from([0, 1, 2]));
             }
         }
     }

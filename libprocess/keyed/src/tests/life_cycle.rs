@@ -125,3 +125,18 @@ fn piped_future_keeps_an_actor_awake_and_a_timer_does_not() {
         assert!((5..=12).contains(&size), "{size}");
     });
 }
+
+#[test]
+fn small_types_have_their_leaders_on_all_instances() {
+    simulate(few_seeds(), async |sim| {
+        let mut program = Program::new(&sim, 3, Config::new().partitions(1));
+        program.types = &["account", "cart", "order", "room", "stock", "user"];
+        program.start_all().await;
+        program.wait(secs(15)).await;
+        let mut led = [0; 3];
+        for started in program.site(0).started.lock().values() {
+            led[started.keyed.describe()["partitions"][0]["leader"].as_u64().unwrap() as usize] += 1;
+        }
+        assert!(!led.contains(&0), "{led:?}");
+    });
+}

@@ -1,4 +1,4 @@
-//! The pause between rounds, and what the third replica is spared.
+//! The pause between rounds, and the syncs of the third replica.
 
 use futures_util::future::join_all;
 
