@@ -3,7 +3,10 @@
 use std::path::Path;
 
 use futures_util::future::{join, join_all, select};
-use libprocess::internal::{DiskFaultsInternal, NodeInternal, conditions::Kind};
+use libprocess::{
+    internal::{DiskFaultsInternal, NodeInternal, conditions::Kind},
+    testing::Verdict,
+};
 
 use super::{
     account::{Account, Added, STORAGE_FULL},
@@ -172,7 +175,10 @@ fn empty_instance_copies_several_partitions_at_once() {
         program.wipe(2).await;
         program.wait(secs(5)).await;
         // A copy must last longer than the leaders need to notice the instance, each at its own tick.
-        sim.network().delay(millis(120)..=millis(120));
+        sim.network().filter(|passing| match passing.protocol {
+            "libprocess.raft.table" => Verdict::Delay(secs(2)),
+            _ => Verdict::Pass,
+        });
         program.start(2).await.unwrap();
         for partition in 0..3 {
             let directory = Path::new("/data/account").join(partition.to_string());
@@ -181,6 +187,7 @@ fn empty_instance_copies_several_partitions_at_once() {
             }
         }
         assert!(!program.site(2).started.lock()["account"].keyed.overview.lock().has_moved, "a copy is complete");
+        sim.network().no_filters();
         program.ready().await;
         program.stop(0).await;
         assert_large(&keys, 120).await;
