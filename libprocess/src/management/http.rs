@@ -224,6 +224,17 @@ impl Request {
         }
     }
 
+    /// Removes a query parameter, and returns all its values.
+    pub(crate) fn take_query_values(&mut self, key: &str) -> Vec<String> {
+        let values = self.query_values(key);
+        self.query.remove(key);
+        if let Some(raw) = self.headers.get_mut(RAW_QUERY) {
+            let others = raw.split('&').filter(|pair| query_pairs(pair).all(|(name, _)| name != key));
+            *raw = Vec::from_iter(others).join("&");
+        }
+        values
+    }
+
     /// The path as the client spelled it. It differs from `path` if an alias or the delegate routed the request.
     pub fn original_path(&self) -> &str {
         self.headers.get(ORIGINAL_PATH).unwrap_or(&self.path)

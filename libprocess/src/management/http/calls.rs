@@ -3,6 +3,7 @@
 mod decode;
 mod failure;
 mod openapi;
+mod streams;
 #[cfg(test)]
 mod tests;
 
@@ -25,9 +26,12 @@ use libprocess_wire::{
 };
 use parking_lot::RwLock;
 use serde_json::Value;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
-pub use self::failure::Failure;
+pub use self::{
+    failure::Failure,
+    streams::{add_stream, drained},
+};
 use super::{
     Access, Authenticator, Request, Response,
     routes::AnonymousAccess,
@@ -73,6 +77,8 @@ struct Target {
 /// The actors of a node that take JSON.
 pub(crate) struct Calls {
     targets: RwLock<BTreeMap<String, Arc<Target>>>,
+    /// By the name of the keyed type.
+    streams: RwLock<BTreeMap<String, Arc<streams::Serve>>>,
     in_progress: Semaphore,
     /// See [`listen`].
     pub(super) server: OnceLock<Handle>,
@@ -80,7 +86,12 @@ pub(crate) struct Calls {
 
 impl Default for Calls {
     fn default() -> Calls {
-        Calls { targets: RwLock::default(), in_progress: Semaphore::new(MAX_IN_PROGRESS), server: OnceLock::new() }
+        Calls {
+            targets: RwLock::default(),
+            streams: RwLock::default(),
+            in_progress: Semaphore::new(MAX_IN_PROGRESS),
+            server: OnceLock::new(),
+        }
     }
 }
 
@@ -244,14 +255,13 @@ async fn serve(core: Arc<NodeCore>, request: Request) -> Result<Response, Failur
     let path = request.rest.strip_prefix('/').unwrap_or_default();
     match (request.method.as_str(), path) {
         ("GET", "openapi.json") => return Ok(Response::json(&openapi::document(calls.targets.read().values()))),
+        ("GET", _) if streams::is_stream(path) => return streams::serve(&core, request).await,
         ("POST", _) => {}
         _ => return Err(Failure::not_handled(405, "a call needs POST; GET openapi.json describes the calls")),
     }
-    let Ok(_permit) = calls.in_progress.try_acquire() else {
-        return Err(Failure::not_handled(429, format!("this node has {MAX_IN_PROGRESS} calls in progress; retry later")));
-    };
+    let _permit = calls.begin()?;
     let (target, rest) = calls.find(path)?;
-    let (key, method_name) = rest.rsplit_once('/').map_or((None, rest), |(key, name)| (Some(key), name));
+    let (key, method_name) = split_key(rest);
     let method = target.method(method_name)?;
     let call = target.parse_call(key, &request, &*core)?;
     let body = decode::body(&request.body)?;
@@ -267,11 +277,22 @@ async fn serve(core: Arc<NodeCore>, request: Request) -> Result<Response, Failur
     }
 }
 
+/// Splits `KEY/MESSAGE` or `MESSAGE`. A key may have slashes.
+fn split_key(rest: &str) -> (Option<&str>, &str) {
+    rest.rsplit_once('/').map_or((None, rest), |(key, name)| (Some(key), name))
+}
+
 fn listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
     Vec::from_iter(names).join(", ")
 }
 
 impl Calls {
+    /// The call is in progress until the permit is dropped.
+    fn begin(&self) -> Result<SemaphorePermit<'_>, Failure> {
+        let full = |_| Failure::not_handled(429, format!("this node has {MAX_IN_PROGRESS} calls in progress; retry later"));
+        self.in_progress.try_acquire().map_err(full)
+    }
+
     /// The target with the longest name that starts the path, and the rest of the path.
     fn find<'a>(&self, path: &'a str) -> Result<(Arc<Target>, &'a str), Failure> {
         let targets = self.targets.read();
@@ -297,19 +318,27 @@ impl Target {
         })
     }
 
+    /// Empty for a named actor.
+    fn key(&self, key_in_path: Option<&str>, request: &Request) -> Result<String, Failure> {
+        let invalid = |why: String| Err(Failure::not_handled(400, why));
+        let name = &self.name;
+        match (self.is_keyed, key_in_path, request.query_values("key").as_slice()) {
+            (true, Some(key), []) => Ok(key.to_owned()),
+            (true, None, [key]) => Ok(key.clone()),
+            (_, _, [_, _, ..]) => invalid("a parameter is given twice".to_owned()),
+            (true, ..) => invalid(format!("{name} needs one key; call {name}/KEY/MESSAGE")),
+            (false, None, []) => Ok(String::new()),
+            (false, ..) => invalid(format!("{name} has no keys; call {name}/MESSAGE")),
+        }
+    }
+
     fn parse_call(&self, key_in_path: Option<&str>, request: &Request, runtime: &dyn Runtime) -> Result<Call, Failure> {
         let invalid = |why: String| Err(Failure::not_handled(400, why));
         let name = &self.name;
         if let Some(unknown) = request.query.keys().find(|parameter| !matches!(parameter.as_str(), "key" | "timeout")) {
             return invalid(format!("unknown parameter {unknown:.100?}; send the message's fields as JSON in the body"));
         }
-        let key = match (self.is_keyed, key_in_path, request.query.get("key")) {
-            (true, Some(key), None) => key.to_owned(),
-            (true, None, Some(key)) => key.clone(),
-            (true, ..) => return invalid(format!("{name} needs one key; call {name}/KEY/MESSAGE")),
-            (false, None, None) => String::new(),
-            (false, ..) => return invalid(format!("{name} has no keys; call {name}/MESSAGE")),
-        };
+        let key = self.key(key_in_path, request)?;
         let idempotency_key = request.headers.get(IDEMPOTENCY_KEY).cloned();
         if idempotency_key.is_some() && !self.is_keyed {
             return invalid(format!("{name} is not a keyed actor, and cannot store an Idempotency-Key; leave that out"));

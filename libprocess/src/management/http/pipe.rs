@@ -91,6 +91,22 @@ impl Writer {
         Poll::Pending
     }
 
+    /// Resolves when the reader has taken all that was written.
+    pub(crate) async fn drained(&self) -> Result<(), ReaderGone> {
+        poll_fn(|cx| {
+            let mut state = self.0.lock();
+            if state.reader_gone {
+                return Poll::Ready(Err(ReaderGone));
+            }
+            if state.bytes == 0 {
+                return Poll::Ready(Ok(()));
+            }
+            wait(&mut state.writing, cx);
+            Poll::Pending
+        })
+        .await
+    }
+
     /// Resolves when the reader is dropped or the stream ends. Does not borrow the writer.
     pub(crate) fn when_over(&self) -> impl Future<Output = ()> + Send + 'static {
         let shared = self.0.clone();
