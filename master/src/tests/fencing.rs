@@ -42,6 +42,12 @@ async fn group(sim: &Sim) -> (Vec<Node>, Vec<u8>) {
         nodes.push(node);
     }
     sim.clock().advance(secs(10)).await;
+    // A master stores that an entry is committed only with a later write. Without one, it may restart without a registry, and
+    // then waits for a quorum as an empty master does.
+    let weights = Request::post("/master/weights", &serde_json::json!([{ "role": "eng", "weight": 2.0 }]));
+    let response = leaders(&nodes)[0].handle_request(Request { method: "PUT".into(), ..weights }).await;
+    assert!(response.is_success(), "{response:?}");
+    sim.clock().advance(secs(1)).await;
     let request = Request { method: "POST".into(), ..Request::get("/master/registry/backup") };
     let backup = leaders(&nodes)[0].handle_request(request).await.stream.unwrap().read_all(1 << 20).await.unwrap();
     (nodes, backup)
