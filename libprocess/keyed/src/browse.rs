@@ -31,7 +31,7 @@ pub struct KeyPage {
     pub next: Option<String>,
 }
 
-/// A key that has events, reminders, or stored messages.
+/// A key that has events, reminders, stored messages or a stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct KeySummary {
@@ -53,7 +53,8 @@ pub struct KeySummary {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct ExportPage {
-    /// For each key, one line of JSON as from [`Keys::describe`], without the state.
+    /// For each key, one line of JSON as from [`Keys::describe`], without the state. It only counts the items of
+    /// the key's stream, which [`Keys::read_stream`] returns.
     pub lines: Vec<String>,
     /// The `after` of the next page. `None` on the last.
     pub next: Option<String>,
@@ -107,7 +108,7 @@ impl<M: Wire> Keys<M> {
         self.browser(timeout).export(prefix, after).await
     }
 
-    /// Deletes the key's events and reminders, once its actor has handled its queued messages. False if it has none. The
+    /// Deletes the key's events, reminders and stream, once its actor has handled its queued messages. False if it has none. The
     /// leader's log records the request.
     pub async fn delete(&self, key: impl AsRef<str>, timeout: Duration) -> Result<bool, Exit> {
         self.browser(timeout).ask(key.as_ref(), Control::Delete).await

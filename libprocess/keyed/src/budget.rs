@@ -72,6 +72,12 @@ const MAX_WAKING: u64 = 512;
 pub(crate) const SMALL_BYTES: usize = 4 << 10;
 /// The events of a small key.
 pub(crate) const SMALL_KEY_BYTES: usize = 16 << 10;
+/// An idle follower over HTTP takes an eighth of this, and one that has stopped reading about a quarter.
+const MEMORY_BYTES_PER_FOLLOWER: u64 = 256 << 10;
+/// A read of a stream takes a small part of this while it waits at its key's owner.
+const MEMORY_BYTES_PER_OPEN_READ: u64 = 32 << 10;
+/// Of those two, so that the connections and the owners' mailboxes suffice.
+const MAX_FOLLOWERS: u64 = 16_000;
 /// A lack of memory for awake actors is reported for this long.
 const SHORTAGE_LIFETIME: Duration = mins(1);
 
@@ -88,6 +94,11 @@ pub(crate) struct Budget {
     pub(crate) requests: Arc<Pool>,
     pub(crate) queued: Arc<Pool>,
     pub(crate) reads: Semaphore,
+    /// The number of followers that this node serves over HTTP.
+    pub(crate) followers: Arc<Pool>,
+    /// The number of reads of streams at this node's owners, and those of them that use the disk.
+    pub(crate) open_stream_reads: Arc<Pool>,
+    pub(crate) stream_reads: Semaphore,
     writes: Semaphore,
     max_write_bytes: usize,
     /// Of the counted sizes.
@@ -126,6 +137,9 @@ impl Budget {
             requests: Pool::new(REQUESTS.of(memory)),
             queued: Pool::new(QUEUED.of(memory)),
             reads: Semaphore::new((memory / MEMORY_BYTES_PER_READ).clamp(1, MAX_READS) as usize),
+            followers: Pool::new((memory / MEMORY_BYTES_PER_FOLLOWER).min(MAX_FOLLOWERS)),
+            open_stream_reads: Pool::new((memory / MEMORY_BYTES_PER_OPEN_READ).min(MAX_FOLLOWERS)),
+            stream_reads: Semaphore::new(MAX_READS as usize),
             writes: Semaphore::new(max_write_bytes),
             max_write_bytes,
             capacity,

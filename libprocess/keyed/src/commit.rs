@@ -1,4 +1,4 @@
-//! Stores events, messages to other keys, reminders and a reply in one write.
+//! Stores events, messages to other keys, reminders, items and a reply in one write.
 
 mod refusal;
 
@@ -12,16 +12,17 @@ use libprocess::{Durable, WireType, codec, internal::hosted, journal::JournalErr
 
 pub use self::refusal::{CommitError, CommitErrorKind};
 use crate::{
-    KeyedName,
+    KeyedName, Position, StreamPage,
     config::{MAX_KEY_BYTES, MAX_STORED_REPLY_BYTES},
     context::{Storage, convert, encode_stored, reminder_name, sealed::Sealed},
     errors::StoreError,
     formats::{Encoded, Format},
     state::{
         Change,
-        batch::{Effects, Send as StoredSend},
+        batch::{Effects, Send as StoredSend, StreamEdit},
         mail::{Outgoing, Stamp},
     },
+    stream::{MAX_APPENDS, ReadRequest},
 };
 
 pub(crate) const MAX_SENDS: usize = 1024;
@@ -60,6 +61,9 @@ pub(crate) enum Mode {
 struct Parts {
     messages: Vec<StoredMessage>,
     reminders: Vec<ReminderPart>,
+    items: Vec<(&'static WireType, Vec<u8>)>,
+    trim_before: u64,
+    keep_last: Option<u64>,
     reply: Option<PendingReply>,
     /// The first mistake, which fails the commit.
     error: Option<StoreError>,
@@ -155,8 +159,31 @@ impl<A: Durable<Message: Wire>> Commit<A> {
         self
     }
 
-    /// Deletes all events and reminders of the key, so that it takes no space. The commit may have messages and a reply, but
-    /// it fails if it adds events or reminders.
+    /// Adds an item of up to 64 KiB to the key's stream. `I` must be the type in [`Config::stream`](crate::Config::stream).
+    ///
+    /// Unlike an event, an item is never replayed, so only the volume limits the length of a stream.
+    pub fn append<I: Wire>(mut self, item: I) -> Self {
+        match encode_stored(&item) {
+            Ok(bytes) => self.parts.items.push((WireType::of::<I>(), bytes)),
+            Err(cause) => self.parts.fail(cause),
+        }
+        self
+    }
+
+    /// Trims the items with lower numbers from the key's stream. Projections still get them.
+    pub fn trim_before(mut self, number: u64) -> Self {
+        self.parts.trim_before = self.parts.trim_before.max(number);
+        self
+    }
+
+    /// Trims all but the newest `count` items, among which are those of this commit.
+    pub fn keep_last(mut self, count: u64) -> Self {
+        self.parts.keep_last = Some(self.parts.keep_last.unwrap_or(u64::MAX).min(count));
+        self
+    }
+
+    /// Deletes all events and reminders of the key, and its stream, so that it takes no space. The commit may have messages and
+    /// a reply, but it fails if it adds events, reminders or items.
     ///
     /// The actor keeps its old state until the handler returns, and then exits. The key's next message starts a new actor,
     /// which recovers no events.
@@ -194,6 +221,22 @@ impl Parts {
         }
     }
 
+    async fn take_stream_edit(&mut self, storage: &Storage) -> Result<Option<StreamEdit>, StoreError> {
+        if self.items.is_empty() && self.trim_before == 0 && self.keep_last.is_none() {
+            return Ok(None);
+        }
+        if self.items.len() > MAX_APPENDS {
+            return Err(StoreError::TooManyItems(self.items.len()));
+        }
+        let mut values = Vec::with_capacity(self.items.len());
+        for (wire, bytes) in std::mem::take(&mut self.items) {
+            storage.tenure.keyed.check_item_type(wire)?;
+            values.push(bytes);
+        }
+        let edit = storage.tenure.stream_edit(values).await?;
+        Ok(Some(StreamEdit { trim_before: self.trim_before, keep_last: self.keep_last, ..edit }))
+    }
+
     async fn take_effects(&mut self, storage: &Storage) -> Result<Effects, StoreError> {
         if let Some(cause) = self.error.take() {
             return Err(cause);
@@ -204,7 +247,7 @@ impl Parts {
         let tenure = &storage.tenure;
         let span = hosted::current_span();
         let new_stamp = || Stamp { id: u128::from_be_bytes(tenure.node.random().bytes()), span };
-        let mut effects = Effects::default();
+        let mut effects = Effects { stream: self.take_stream_edit(storage).await?, ..Effects::default() };
         for StoredMessage { type_name, key, wire, mut bytes } in std::mem::take(&mut self.messages) {
             if key.len() > MAX_KEY_BYTES {
                 return Err(StoreError::LongKey { type_name, bytes: key.len() });
@@ -278,6 +321,13 @@ pub trait CommitContext<A: Durable>: Sealed {
     /// This node no longer leads the key, so the commits may be lost. Or the actor is not keyed.
     fn await_commits(&self) -> BoxFuture<'static, Result<(), JournalError>>;
 
+    /// Up to `limit` items of the key's own stream, which is at least 1 and at most 1,000. It first waits for the actor's queued
+    /// commits, so it sees their items. The future does not borrow the context, so it can be piped.
+    ///
+    /// # Errors
+    /// `I` is not the type in [`Config::stream`](crate::Config::stream), or this node no longer leads the key.
+    fn read_stream<I: Wire>(&self, from: Position, limit: usize) -> BoxFuture<'static, Result<StreamPage<I>, JournalError>>;
+
     /// 32 hexadecimal digits that are the same whenever the current message is handled again. Give them to an outside service
     /// as its idempotency key.
     ///
@@ -288,7 +338,7 @@ pub trait CommitContext<A: Durable>: Sealed {
 impl<A: Durable<Message: Wire>> CommitContext<A> for Context<A> {
     async fn commit(&mut self, actor: &mut A, commit: Commit<A>) -> Result<(), JournalError> {
         let Commit { events, forgets, mode, mut parts } = commit;
-        if forgets && (!events.is_empty() || parts.sets_reminder()) {
+        if forgets && (!events.is_empty() || parts.sets_reminder() || !parts.items.is_empty()) {
             return Err(StoreError::ForgetsAndAdds.into());
         }
         let storage = Storage::of(self)?;
@@ -329,6 +379,18 @@ impl<A: Durable<Message: Wire>> CommitContext<A> for Context<A> {
     fn await_commits(&self) -> BoxFuture<'static, Result<(), JournalError>> {
         let awake = Storage::of(self).map(|storage| storage.awake.clone());
         Box::pin(async move { Ok(awake?.gate.wait().await?) })
+    }
+
+    fn read_stream<I: Wire>(&self, from: Position, limit: usize) -> BoxFuture<'static, Result<StreamPage<I>, JournalError>> {
+        let storage = Storage::of(self);
+        Box::pin(async move {
+            let storage = storage?;
+            let wire = WireType::of::<I>();
+            storage.tenure.keyed.check_item_type(wire)?;
+            storage.awake.gate.wait().await?;
+            let page = storage.tenure.read_for_actor(&storage.key, &ReadRequest::new(wire, from.0, limit)).await?;
+            Ok(page.decode().map_err(StoreError::Undecoded)?)
+        })
     }
 
     fn message_id(&self) -> Option<String> {

@@ -4,7 +4,7 @@ use std::{fmt::Debug, ops::RangeInclusive, path::PathBuf, time::Duration};
 
 use libprocess::{prelude::*, time::hours};
 
-use crate::state::mail::Count;
+use crate::{StreamConfig, state::mail::Count, stream::Streams};
 
 pub(crate) const REPLICAS: u32 = 3;
 /// Also for a reminder's name.
@@ -106,6 +106,7 @@ pub struct Config {
     pub(crate) handover_timeout: Duration,
     pub(crate) keep_idempotency_keys: Duration,
     pub(crate) stored_as: Option<String>,
+    pub(crate) streams: Option<Streams>,
     pub(crate) limits: Limits,
 }
 
@@ -142,6 +143,7 @@ impl Default for Config {
             handover_timeout: secs(3),
             keep_idempotency_keys: hours(24),
             stored_as: None,
+            streams: None,
             limits: Limits::DEFAULT,
         }
     }
@@ -202,7 +204,17 @@ impl Config {
         self
     }
 
+    /// Gives each key a stream, which its commits [append](crate::Commit::append) to. Once an item is stored, the type no longer
+    /// starts without this setting.
+    pub fn stream<I: Wire>(mut self, stream: StreamConfig<I>) -> Self {
+        self.streams = Some(stream.streams);
+        self
+    }
+
     pub(crate) fn validate(&self) -> Result<(), Exit> {
+        if let Some(streams) = &self.streams {
+            streams.validate()?;
+        }
         check_range("keep_idempotency_keys", self.keep_idempotency_keys, secs(10)..=hours(24 * 366))?;
         check_range("partitions", self.partitions, 1..=256)?;
         check_range("max_active", self.max_active, self.partitions as usize..=1 << 28)?;

@@ -33,9 +33,10 @@ use crate::{
     protocol::actor_name,
     state::{
         Change, Extent, MAX_HISTORY_BYTES, Outcome,
-        batch::{Effects, Operation},
+        batch::{Effects, NewItem, Operation, StreamEdit},
         events_of, rows,
     },
+    stream::MAX_ITEM_BYTES,
     tags::Delivery,
 };
 
@@ -178,22 +179,9 @@ impl Storage {
         Ok((Change::Remind { name, due_ms, message: Encoded::new(wire.version(), bytes) }, wire))
     }
 
-    /// False if the condition does not hold in time, counted from `since`.
-    async fn await_start(&self, since: Duration, condition: impl Fn() -> bool) -> bool {
-        let node = &self.tenure.node;
-        let deadline = since + START_TIMEOUT;
-        while !condition() {
-            if node.clock().now() >= deadline {
-                return false;
-            }
-            node.sleep(START_CHECK_INTERVAL).await;
-        }
-        true
-    }
-
     pub(crate) async fn await_type(&self, name: &str) -> Result<Arc<KeyedType>, StoreError> {
         let keyed = &self.tenure.keyed;
-        self.await_start(self.tenure.began, || keyed.sibling_called(name).is_some()).await;
+        self.tenure.await_start(self.tenure.began, || keyed.sibling_called(name).is_some()).await;
         keyed.sibling_called(name).ok_or_else(|| {
             let cause = StoreError::UnknownType(name.into());
             // After a wait, the caller has probably timed out, and will not see the error.
@@ -211,7 +199,7 @@ impl Storage {
     pub(crate) fn attach(&self, effects: Effects, mode: Mode) -> Attached<'_> {
         self.is_queueing.store(mode == Mode::Queued, Relaxed);
         let effects = Effects { delivery: self.unrecorded(), ..effects };
-        if effects.delivery.is_some() || !effects.sends.is_empty() || !effects.reminders.is_empty() {
+        if !effects.is_empty() {
             *self.attached.lock() = Some(Arc::new(effects));
         }
         Attached(self)
@@ -242,7 +230,7 @@ impl Storage {
         if size - state_size > MAX_VALUE_BYTES {
             return Err(StoreError::WriteTooLarge(size));
         }
-        if effects.is_some() && !self.await_start(self.tenure.node.clock().now(), || self.tenure.is_on_disk()).await {
+        if effects.is_some() && !self.tenure.await_start(self.tenure.node.clock().now(), || self.tenure.is_on_disk()).await {
             return Err(StoreError::NotOnDisk);
         }
         let budget = &self.tenure.keyed.budget;
@@ -300,6 +288,36 @@ impl Storage {
 }
 
 impl Tenure {
+    /// False if the condition does not hold in time, counted from `since`.
+    async fn await_start(&self, since: Duration, condition: impl Fn() -> bool) -> bool {
+        let deadline = since + START_TIMEOUT;
+        while !condition() {
+            if self.node.clock().now() >= deadline {
+                return false;
+            }
+            self.node.sleep(START_CHECK_INTERVAL).await;
+        }
+        true
+    }
+
+    /// Appends these items, in the version that all instances read.
+    pub(crate) async fn stream_edit(&self, mut values: Vec<Vec<u8>>) -> Result<StreamEdit, StoreError> {
+        let mut wire = (self.keyed.streams()?.wire)();
+        if let Some(large) = values.iter().find(|bytes| bytes.len() > MAX_ITEM_BYTES) {
+            return Err(StoreError::ItemTooLarge(large.len()));
+        }
+        if !wire.downs().is_empty() {
+            let common = || self.keyed.overview.lock().common_item;
+            // A conversion may drop a field, so it must not happen only because an instance has yet to tell its version.
+            self.await_start(self.began, || common().is_some()).await;
+            let stored = self.replica.read(|state| state.summary.formats.newest_item());
+            wire = convert(wire, common().max(stored).unwrap_or(0), &mut values)?;
+        }
+        let items = values.into_iter().map(|bytes| NewItem { min_number: 0, value: Encoded::new(wire.version(), bytes) });
+        let items = Vec::from_iter(items);
+        Ok(StreamEdit { wire: (!items.is_empty()).then_some(wire), items, ..StreamEdit::default() })
+    }
+
     pub(crate) fn check_outcome(&self, outcome: Outcome) -> Result<Outcome, StoreError> {
         Err(match outcome {
             Outcome::Done | Outcome::ShouldCompact | Outcome::Received(_) => return Ok(outcome),

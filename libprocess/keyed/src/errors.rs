@@ -14,6 +14,7 @@ use crate::{
     commit::MAX_SENDS,
     config::{MAX_KEY_BYTES, MAX_VALUE_BYTES},
     state::{MAX_HISTORY_BYTES, MAX_REMINDERS, mail::Count},
+    stream::{MAX_APPENDS, MAX_ITEM_BYTES, StreamError},
 };
 
 /// A row is not what this crate has written.
@@ -29,6 +30,8 @@ pub(crate) enum Damage {
     Reminder(CodecError),
     #[error("a stored message or reply is damaged: {0}")]
     Mail(CodecError),
+    #[error("a stream is damaged ({0}); restore a backup")]
+    Stream(CodecError),
     #[error("a snapshot is damaged: {0}")]
     Snapshot(CodecError),
 }
@@ -74,6 +77,21 @@ pub(crate) enum StoreError {
     WriteTooLarge(usize),
     #[error("a commit has {0} messages, and the limit is {MAX_SENDS}; send them in steps")]
     TooManyMessages(usize),
+    #[error("a commit has {0} items, and the limit is {MAX_APPENDS}; append them in steps")]
+    TooManyItems(usize),
+    #[error("an item has {0} bytes, and the limit is {MAX_ITEM_BYTES}; split it")]
+    ItemTooLarge(usize),
+    #[error("the keyed type {0} has no streams; start it with Config::stream, and finish any update that adds that")]
+    NoStreams(Arc<str>),
+    #[error("the streams of this type hold {expected:?}, not {given:?}; use that type")]
+    WrongItemType { expected: &'static WireType, given: &'static WireType },
+    /// With the conversion's explanation.
+    #[error("item {0} cannot be converted for this reader: {1}; upgrade the reader")]
+    UnconvertedItem(u64, String),
+    #[error("cannot read the stream: {0}")]
+    Unread(ReadError),
+    #[error(transparent)]
+    Undecoded(StreamError),
     #[error("a key may have {MAX_REMINDERS} reminders; cancel one first")]
     TooManyReminders,
     #[error("a reminder's name has {0} bytes; shorten it to {MAX_KEY_BYTES}")]
@@ -93,7 +111,7 @@ pub(crate) enum StoreError {
     #[error("a commit has at most one reply; send the others after it")]
     SecondReply,
     #[error(
-        "a commit that forgets its key cannot add events or reminders; to reset the key instead, store an event for that"
+        "a commit that forgets its key cannot add events, reminders or items; to reset the key instead, store an event for that"
     )]
     ForgetsAndAdds,
     /// With the conversion's explanation.
@@ -102,7 +120,7 @@ pub(crate) enum StoreError {
     #[error("only a keyed actor has reminders and commits; start this one with Keyed::start")]
     NotKeyed,
     #[error(
-        "stored messages need the partition on disk; start all instances, with release 0.5.0 or later, and with volumes that \
+        "stored messages and streams need the partition on disk; start all instances, with release 0.5.0 or later, and with volumes that \
          have the capacity for it"
     )]
     NotOnDisk,

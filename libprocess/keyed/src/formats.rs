@@ -55,13 +55,23 @@ pub(crate) struct Versions {
 pub(crate) struct Types {
     pub(crate) event: &'static WireType,
     pub(crate) message: &'static WireType,
+    /// `None` if the type has no streams.
+    pub(crate) item: Option<&'static WireType>,
 }
 
 impl Types {
+    pub(crate) fn item_version(self) -> Option<u16> {
+        self.item.map(WireType::version)
+    }
+
     pub(crate) fn versions(self) -> Versions {
         Versions { event: self.event.version(), message: self.message.version() }
     }
 }
+
+/// The formats of streams' items are stored among those of events, with this before their names. So a release without streams
+/// takes them for events of another type, and refuses to lead, open or restore the partition.
+const ITEM_PREFIX: &str = "a stream of ";
 
 /// One version of a type.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -85,6 +95,10 @@ pub(crate) enum FormatError {
     Layout(#[from] LayoutError),
     #[error("in a reminder or a stored message: {0}")]
     InMessage(Box<FormatError>),
+    #[error("a stream of {0} is stored, but this program has none; start the type with Config::stream")]
+    NoStreams(String),
+    #[error("in a stream: {0}")]
+    InStream(Box<FormatError>),
 }
 
 fn layout_text(wire: &WireType) -> Option<&str> {
@@ -94,6 +108,21 @@ fn layout_text(wire: &WireType) -> Option<&str> {
 impl Format {
     pub(crate) fn of(wire: &WireType) -> Format {
         Format { version: wire.version(), name: wire.name().to_owned(), layout: layout_text(wire).map(str::to_owned) }
+    }
+
+    /// See [`ITEM_PREFIX`].
+    pub(crate) fn of_items(wire: &WireType) -> Format {
+        Format { name: format!("{ITEM_PREFIX}{}", wire.name()), ..Format::of(wire) }
+    }
+
+    fn item_name(&self) -> Option<&str> {
+        self.name.strip_prefix(ITEM_PREFIX)
+    }
+
+    pub(crate) fn describes_items(&self, wire: &WireType) -> bool {
+        self.item_name() == Some(wire.name())
+            && self.version == wire.version()
+            && self.layout.as_deref() == layout_text(wire)
     }
 
     /// Identifies the format among the few that a partition stores.
@@ -117,9 +146,10 @@ impl Format {
     }
 
     pub(crate) fn check_stored(&self, reader: &WireType) -> Result<(), FormatError> {
-        let Format { version, name, layout } = self;
+        let Format { version, layout, .. } = self;
+        let name = self.item_name().unwrap_or(&self.name);
         if name != reader.name() {
-            return Err(FormatError::OtherStoredType { stored: name.clone(), own: reader.name() });
+            return Err(FormatError::OtherStoredType { stored: name.to_owned(), own: reader.name() });
         }
         if *version > reader.version() {
             return Err(FormatError::Newer { name: reader.name(), stored: *version, own: reader.version() });
@@ -132,6 +162,7 @@ impl Format {
 /// The formats of stored data.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Formats {
+    /// Also of the items in streams.
     pub(crate) events: BTreeSet<Format>,
     /// Also of the messages in the inbox.
     pub(crate) reminders: BTreeSet<Format>,
@@ -144,14 +175,23 @@ impl Formats {
     }
 
     pub(crate) fn newest(&self) -> Versions {
-        let [event, message] =
-            [&self.events, &self.reminders].map(|formats| formats.last().map_or(0, |format| format.version));
+        let event = self.events.iter().rfind(|format| format.item_name().is_none());
+        let [event, message] = [event, self.reminders.last()].map(|format| format.map_or(0, |format| format.version));
         Versions { event, message }
+    }
+
+    /// `None` if no stream has been stored.
+    pub(crate) fn newest_item(&self) -> Option<u16> {
+        Some(self.events.iter().rfind(|format| format.item_name().is_some())?.version)
     }
 
     pub(crate) fn check(&self, types: Types) -> Result<(), FormatError> {
         for format in &self.events {
-            format.check_stored(types.event)?;
+            match (format.item_name(), types.item) {
+                (None, _) => format.check_stored(types.event)?,
+                (Some(_), Some(item)) => format.check_stored(item).map_err(|cause| FormatError::InStream(cause.into()))?,
+                (Some(name), None) => return Err(FormatError::NoStreams(name.to_owned())),
+            }
         }
         for format in &self.reminders {
             format.check_stored(types.message).map_err(|cause| FormatError::InMessage(cause.into()))?;

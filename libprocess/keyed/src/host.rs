@@ -38,7 +38,10 @@ use crate::{
     formats::Format,
     keyed::KeyedType,
     needs::Needs,
-    protocol::{GetUsage, Location, POLL_INTERVAL, Parking, ROUTE_LIFETIME, RecentFailures, Report, Rewrite, ToHost, Usage},
+    protocol::{
+        GetItemVersion, GetUsage, Location, POLL_INTERVAL, Parking, ROUTE_LIFETIME, RecentFailures, Report, Rewrite, ToHost,
+        Usage,
+    },
     state::State,
 };
 
@@ -48,10 +51,22 @@ const LINGER: Duration = ROUTE_LIFETIME.saturating_add(millis(500));
 /// A program starts its types one after the other, and the stored replicas of all must fit before any moves to disk.
 const OTHER_TYPES_DELAY: Duration = secs(2);
 
+/// Lets a test stand for a program with an instance of release 0.5.0.
+#[cfg(test)]
+fn acts_as_0_5(instance: u32) -> bool {
+    crate::tests::OLD_INSTANCE.get() == Some(instance)
+}
+
+#[cfg(not(test))]
+fn acts_as_0_5(_: u32) -> bool {
+    false
+}
+
 #[derive(Debug)]
 pub(crate) enum Message {
     Request(ToHost),
     GetUsage(Reply<Usage>),
+    GetItemVersion(Reply<Option<u16>>),
     Rewrite(Rewrite),
     Parking(Parking),
     RecentFailures(RecentFailures),
@@ -60,7 +75,7 @@ pub(crate) enum Message {
     Announced(std::net::SocketAddr, Result<(), AskError>),
     Reported(Address, Result<Report, AskError>),
     UsageReported(Address, Result<Usage, AskError>),
-    PortFound(Address, Result<(), libprocess::ConnectError>),
+    ItemVersionReported(Address, Result<Option<u16>, AskError>),
     LeadershipChanged(u32),
     Claimed {
         partition: u32,
@@ -140,6 +155,9 @@ impl Actor for Host {
         }
         host.tick(ctx).await?;
         ctx.port(|_, GetUsage(reply)| Message::GetUsage(reply));
+        if !acts_as_0_5(host.instance) {
+            ctx.port(|_, GetItemVersion(reply)| Message::GetItemVersion(reply));
+        }
         ctx.port(|_, request| Message::Rewrite(request));
         ctx.port(|_, request| Message::Parking(request));
         ctx.port(|_, failures| Message::RecentFailures(failures));
@@ -163,13 +181,14 @@ impl Actor for Host {
             Message::Request(ToHost::Locate(formats, reply)) => reply.send(self.locate(&formats)),
             Message::Request(ToHost::Export(partition, reply)) => self.export(partition, reply, ctx),
             Message::GetUsage(reply) => reply.send(self.keyed.budget.usage()),
+            Message::GetItemVersion(reply) => reply.send(self.keyed.types.item_version()),
             Message::Rewrite(Rewrite { partition, index, may_start, reply }) => {
                 reply.send((self.instance, self.rewrite(partition, index, may_start)));
             }
             Message::Parking(request) => self.serve_parking(request),
             Message::RecentFailures(failures) => self.inherit(failures, ctx),
             Message::Parked => self.on_parked(ctx.clock().now()),
-            Message::PortFound(address, result) => self.peers.on_port_found(&address, result),
+            Message::ItemVersionReported(address, result) => self.peers.on_item_version(&address, result),
             Message::UsageReported(address, result) => self.peers.on_usage(&address, result, ctx.clock().now()),
             Message::Reported(address, result) => self.peers.on_report(address, result, ctx.clock().now()),
             Message::LeadershipChanged(partition) => {
@@ -221,7 +240,9 @@ impl Host {
         conditions
             .retain(|condition| !matches!(condition.kind, Kind::StorageLow | Kind::ReplicaDamaged | Kind::MessagesStuck));
         self.condition = conditions.pop().map(|condition| condition.message);
-        self.peers.set_own(self.report(), ctx);
+        let item_version =
+            if acts_as_0_5(self.instance) { Err(AskError::NotUnderstood) } else { Ok(self.keyed.types.item_version()) };
+        self.peers.set_own(self.report(), item_version, ctx);
         self.peers.poll(ctx);
         self.record_leaders();
         let overview = self.overview(now);

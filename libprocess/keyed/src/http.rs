@@ -22,10 +22,11 @@ use crate::{
     removed::{self, DeleteTypeError},
     site::Started,
     state::batch::Overwrite,
+    stream::http::{Query, read_json},
 };
 
 pub(crate) const READ_ROUTE: &str = "/inspect/keys";
-pub(crate) const READ_HELP: &str = "the keyed types; over QUIC only, /<type>?prefix=&after=&limit= lists keys, /<type>/export?prefix=&after= their data, /<type>?key=&state=&brief= shows one";
+pub(crate) const READ_HELP: &str = "the keyed types; over QUIC only, /<type>?prefix=&after=&limit= lists keys, /<type>/export?prefix=&after= their data, /<type>?key=&state=&brief= shows one, /<type>/stream?key=&after=&last=&before=&limit=&wait= a page of its stream";
 pub(crate) const WRITE_ROUTE: &str = "/operate/keys";
 pub(crate) const WRITE_HELP: &str = "over QUIC only, POST /<type>/<delete, import, replace, retry, drop or drop-all>?key=: changes a key, or settles its failures; /<type>/retry-all retries all keys; /<type>/erase?key= and then /<type>/rewrite?key=&index= erase a key, each repeated until it waits for nothing; /<type>/delete-type deletes a removed type";
 
@@ -63,6 +64,10 @@ pub(crate) async fn serve(site: Site, request: Request) -> Result<Response, Resp
     }
     let parameter = |name: &str| request.query.get(name).map(String::as_str);
     let prefix = parameter("prefix").unwrap_or_default();
+    let flag = |name, default| {
+        let value = parameter(name).map_or(Ok(default), str::parse);
+        value.map_err(|_| Response::error(400, &format!("`{name}` must be true or false")))
+    };
     let change = async |key, control| Ok(Response::json(&json!({ "found": browser.ask::<bool>(key, control).await? })));
     let result: Result<Response, Exit> = match (is_write, action, parameter("key")) {
         (false, "", None) => {
@@ -76,13 +81,16 @@ pub(crate) async fn serve(site: Site, request: Request) -> Result<Response, Resp
         }
         (false, "", Some(key)) => {
             allow_only(&request, &["key", "state", "brief"])?;
-            let flag = |name, default| {
-                let value = parameter(name).map_or(Ok(default), str::parse);
-                value.map_err(|_| Response::error(400, &format!("`{name}` must be true or false")))
-            };
             let control = Control::Describe { with_state: flag("state", true)?, is_brief: flag("brief", false)? };
             let text = browser.ask::<String>(key, control).await;
             text.map(|text| Response::bytes("application/json", text.into_bytes()))
+        }
+        (false, "stream", Some(key)) => {
+            let streams = keyed.streams().map_err(|error| Response::error(404, &error.to_string()))?;
+            let query =
+                Query::parse(&request, &["key", "wait"]).map_err(|error| Response::error(400, &error.to_string()))?;
+            let page = read_json(&browser.gateway, streams, key, query, flag("wait", false)?).await;
+            return page.map_err(|error| Response::error(error.status(), &error.to_string()));
         }
         (true, "delete", Some(key)) => change(key, Control::Delete).await,
         (true, "erase", Some(key)) => browser.ask(key, Control::Erase).await.map(describe_clearing),
@@ -119,6 +127,9 @@ fn describe_clearing(cleared: Cleared) -> Response {
         Cleared::Done { index } => return Response::json(&json!({ "index": index, "waiting_for": [] })),
         Cleared::AwaitsInbox => "its inbox is being dropped, which ends only if other keys stop sending to it",
         Cleared::AwaitsReplies => "its stored replies are being deleted",
+        Cleared::AwaitsStream => {
+            "its stream is being deleted, once all projections have got it; `mesos status` names any that lag"
+        }
         Cleared::AwaitsOutbox => {
             "messages that it has sent are not delivered yet; `mesos partitions` shows what holds them up"
         }

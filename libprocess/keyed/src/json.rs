@@ -4,38 +4,39 @@ use std::{fmt::Write, sync::Arc};
 
 use libprocess::{
     codec::{self, CodecError},
-    internal::calls::{self, Call, Diagnosis, Failure},
+    internal::calls::{self, Diagnosis, Failure},
     prelude::*,
     wire,
 };
 use serde_json::json;
 
-use crate::{CallError, Keys, config::MAX_KEY_BYTES};
+use crate::{CallError, Keys, config::MAX_KEY_BYTES, stream::http::Server};
 
-pub(crate) fn accept<M: Wire>(keys: &Keys<M>, name: &str) -> Result<(), Exit> {
+pub(crate) fn accept<M: Wire>(keys: &Keys<M>, name: &str, stream_server: Option<Arc<Server>>) -> Result<(), Exit> {
     // The node keeps the function, and the gateway keeps the node.
     let gateway = Arc::downgrade(&keys.gateway);
     calls::add::<M>(&keys.gateway.node, name, true, move |_, call| {
-        check_lengths(call)?;
+        check_length("key", &call.key)?;
+        check_length("Idempotency-Key", call.idempotency_key.as_deref().unwrap_or_default())?;
         let keys = Keys::<M>::new(gateway.upgrade().ok_or_else(|| Failure::not_handled(503, "the instance is stopping"))?);
         let Some(idempotency_key) = &call.idempotency_key else {
             return Ok((keys.pid(&call.key), Box::new(not_delivered) as Diagnosis));
         };
         let (pid, error) = keys.pid_for_call(&call.key, idempotency_key, &call.caller);
         Ok((pid, Box::new(move |cause| error().map(explain).or_else(|| not_delivered(cause)))))
-    })
+    })?;
+    if let Some(server) = stream_server {
+        calls::add_stream(&keys.gateway.node, name, move |key, request| Box::pin(server.clone().serve(key, request)));
+    }
+    Ok(())
 }
 
-fn check_lengths(call: &Call) -> Result<(), Failure> {
-    for (what, text) in
-        [("key", call.key.as_str()), ("Idempotency-Key", call.idempotency_key.as_deref().unwrap_or_default())]
-    {
-        if text.len() > MAX_KEY_BYTES {
-            return Err(Failure::not_handled(
-                400,
-                format!("the {what} has {} bytes; shorten it to {MAX_KEY_BYTES}", text.len()),
-            ));
-        }
+pub(crate) fn check_length(what: &str, text: &str) -> Result<(), Failure> {
+    if text.len() > MAX_KEY_BYTES {
+        return Err(Failure::not_handled(
+            400,
+            format!("the {what} has {} bytes; shorten it to {MAX_KEY_BYTES}", text.len()),
+        ));
     }
     Ok(())
 }

@@ -33,6 +33,7 @@ use crate::{
     Config, Keys, Site, SiteConfig,
     budget::{Budget, Limit, LimitCause},
     config::check_name,
+    errors::StoreError,
     formats::{Encoded, Types},
     host::{Host, Overview},
     json,
@@ -44,6 +45,7 @@ use crate::{
     router::{self, Router},
     site::Started,
     state::v1,
+    stream::{self, Streams},
 };
 
 /// How long an actor may take to stop after its owner was deposed.
@@ -53,11 +55,13 @@ const STOP_TIMEOUT: Duration = millis(100);
 pub struct Keyed<A: Actor> {
     keys: Keys<A::Message>,
     stored_name: Arc<str>,
+    /// `None` if the type has no streams.
+    stream_server: Option<Arc<stream::http::Server>>,
 }
 
 impl<A: Actor> Clone for Keyed<A> {
     fn clone(&self) -> Self {
-        Keyed { keys: self.keys.clone(), stored_name: self.stored_name.clone() }
+        Keyed { keys: self.keys.clone(), stored_name: self.stored_name.clone(), stream_server: self.stream_server.clone() }
     }
 }
 
@@ -75,10 +79,13 @@ impl<A: Durable<Message: Wire>> Keyed<A> {
 
     /// Like [`Keyed::start`], with settings, and with arguments that each actor gets a clone of.
     pub async fn start_with(node: &Node, name: &str, args: A::Args, config: Config) -> Result<Self, Exit> {
-        let types = Types { event: WireType::of::<A::Event>(), message: WireType::of::<A::Message>() };
+        let item = config.streams.as_ref().map(|streams| (streams.wire)());
+        let types = Types { event: WireType::of::<A::Event>(), message: WireType::of::<A::Message>(), item };
         let factory = Box::new(Typed::<A> { args: Mutex::new(args), capacity: config.capacity });
         let Started { keyed, gateway } = start(node, name, config, types, factory).await?;
-        Ok(Keyed { keys: Keys::new(gateway), stored_name: keyed.name.clone() })
+        let new_server = |streams| stream::http::Server::new(&gateway, streams, keyed.budget.followers.clone());
+        let stream_server = keyed.config.streams.clone().map(new_server);
+        Ok(Keyed { keys: Keys::new(gateway), stored_name: keyed.name.clone(), stream_server })
     }
 
     /// See [`Keys::pid`].
@@ -86,13 +93,13 @@ impl<A: Durable<Message: Wire>> Keyed<A> {
         self.keys.pid(key)
     }
 
-    /// Lets callers with write access send this type's messages as JSON, at `POST /call/TYPE/KEY/VARIANT`. See
-    /// [`Node::accept_json`].
+    /// Lets callers with write access send this type's messages as JSON, at `POST /call/TYPE/KEY/VARIANT`, and follow
+    /// its streams at `GET /call/TYPE/KEY/stream`. See [`Node::accept_json`].
     pub fn accept_json(&self) -> Result<(), Exit> {
         if self.stored_name != self.keys.gateway.name {
-            json::accept(&self.keys, &self.stored_name)?;
+            json::accept(&self.keys, &self.stored_name, self.stream_server.clone())?;
         }
-        json::accept(&self.keys, &self.keys.gateway.name)
+        json::accept(&self.keys, &self.keys.gateway.name, self.stream_server.clone())
     }
 
     /// A handle that names only the message type.
@@ -182,7 +189,7 @@ async fn start_host(supervisor: &Supervisor, keyed: Arc<KeyedType>) -> Result<()
 
 /// The type still starts, because its other messages and events work.
 fn warn_of_defects(node: &Node, name: &str, types: Types) {
-    if let Some(defect) = types.message.defect().or_else(|| types.event.defect()) {
+    if let Some(defect) = types.message.defect().or_else(|| types.event.defect()).or_else(|| types.item?.defect()) {
         let message = format!("calls to the keyed type {name} will fail, because {defect}");
         // This has no kind of its own, because masters and clients of release 0.5.0 reject a report with an unknown kind.
         node.conditions().set(&format!("{name} types"), Some(Condition::new(Kind::MessagesStuck, message)));
@@ -208,6 +215,15 @@ pub(crate) struct KeyedType {
 }
 
 impl KeyedType {
+    pub(crate) fn streams(&self) -> Result<&Streams, StoreError> {
+        self.config.streams.as_ref().ok_or_else(|| StoreError::NoStreams(self.public_name.clone()))
+    }
+
+    pub(crate) fn check_item_type(&self, given: &'static WireType) -> Result<(), StoreError> {
+        let expected = (self.streams()?.wire)();
+        if std::ptr::eq(expected, given) { Ok(()) } else { Err(StoreError::WrongItemType { expected, given }) }
+    }
+
     /// A type that this node has started, which may be this one, by its stored name.
     pub(crate) fn sibling(&self, name: &str) -> Option<Arc<KeyedType>> {
         Some(self.siblings.upgrade()?.lock().values().find(|started| *started.keyed.name == *name)?.keyed.clone())

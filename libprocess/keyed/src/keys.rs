@@ -155,11 +155,26 @@ pub(crate) struct Gateway {
     pub(crate) name: Arc<str>,
     router: Pid<router::Message>,
     usage: Mutex<Usage>,
+    /// Reads of streams have their own limits, so that waiting followers cannot keep calls out.
+    read_usage: Mutex<Usage>,
 }
 
 impl Gateway {
     pub(crate) fn new(node: &Node, name: &str, router: Pid<router::Message>) -> Arc<Gateway> {
-        Arc::new(Gateway { node: node.clone(), name: name.into(), router, usage: Mutex::default() })
+        Arc::new(Gateway {
+            node: node.clone(),
+            name: name.into(),
+            router,
+            usage: Mutex::default(),
+            read_usage: Mutex::default(),
+        })
+    }
+
+    fn usage_of(&self, traffic: Traffic) -> &Mutex<Usage> {
+        match traffic {
+            Traffic::Calls => &self.usage,
+            Traffic::StreamReads => &self.read_usage,
+        }
     }
 
     /// Returns the encoded reply.
@@ -173,11 +188,12 @@ impl Gateway {
         if key.len() > MAX_KEY_BYTES {
             return Err(AskError::TooLarge);
         }
-        if self.usage.lock().exhausted(key).is_some() {
+        let traffic = if matches!(control, Control::Read(_)) { Traffic::StreamReads } else { Traffic::Calls };
+        if self.usage_of(traffic).lock().exhausted(key).is_some() {
             return Err(AskError::Full);
         }
         let key: Arc<str> = key.into();
-        let permit = Permit::new(self, &key, MIN_WEIGHT);
+        let permit = Permit::new(self, traffic, &key, MIN_WEIGHT);
         let envelope = Envelope { key, message: Encoded::new(0, Vec::new()), has_reply: true, is_nested: false };
         let purpose = Purpose::Control(control);
         let extension = Some(Arc::new(Extension { purpose, on_behalf_of: on_behalf_of.to_owned(), error: OnceLock::new() }));
@@ -191,6 +207,12 @@ impl Drop for Gateway {
     fn drop(&mut self) {
         self.node.finish(&self.router);
     }
+}
+
+#[derive(Clone, Copy)]
+enum Traffic {
+    Calls,
+    StreamReads,
 }
 
 #[derive(Default)]
@@ -224,22 +246,23 @@ impl Usage {
 /// A call's share of the limits.
 pub(crate) struct Permit {
     gateway: Arc<Gateway>,
+    traffic: Traffic,
     key: Arc<str>,
     weight: usize,
 }
 
 impl Permit {
-    fn new(gateway: &Arc<Gateway>, key: &Arc<str>, weight: usize) -> Permit {
-        let mut usage = gateway.usage.lock();
+    fn new(gateway: &Arc<Gateway>, traffic: Traffic, key: &Arc<str>, weight: usize) -> Permit {
+        let mut usage = gateway.usage_of(traffic).lock();
         usage.total.used += weight;
         usage.by_key.entry(key.clone()).or_default().used += weight;
-        Permit { gateway: gateway.clone(), key: key.clone(), weight }
+        Permit { gateway: gateway.clone(), traffic, key: key.clone(), weight }
     }
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let mut usage = self.gateway.usage.lock();
+        let mut usage = self.gateway.usage_of(self.traffic).lock();
         let mut waiters = usage.total.release(self.weight);
         if let Some(budget) = usage.by_key.get_mut(&self.key) {
             waiters.extend(budget.release(self.weight));
@@ -302,7 +325,7 @@ impl<M: Wire> KeyRoute<M> {
             return Err(AskError::NotUnderstood);
         }
         let extension = self.once.as_ref().map(|once| once.extension(M::VERSION, &bytes));
-        let permit = Permit::new(gateway, &self.key, bytes.len().max(MIN_WEIGHT));
+        let permit = Permit::new(gateway, Traffic::Calls, &self.key, bytes.len().max(MIN_WEIGHT));
         let sender = Storage::current();
         let envelope = Envelope {
             key: self.key.clone(),

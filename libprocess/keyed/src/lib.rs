@@ -38,6 +38,7 @@ mod removed;
 mod router;
 mod site;
 mod state;
+mod stream;
 mod tags;
 #[cfg(test)]
 mod tests;
@@ -51,3 +52,4 @@ pub use keys::{CallError, Keys};
 pub use name::KeyedName;
 pub use removed::DeleteTypeError;
 pub use site::Site;
+pub use stream::{Followed, Follower, Gap, Position, StreamChange, StreamConfig, StreamError, StreamItem, StreamPage};

@@ -45,7 +45,10 @@ pub(crate) fn register(node: &Node, site: &Site) {
         over_types(name, figure, u64::saturating_add);
     }
     over_types("keyed/max_lag", max_lag, u64::max);
+    over_types("keyed/projection_lag_seconds", |overview| overview.projection_lag.as_secs(), u64::max);
 
+    let budget = site.budget.clone();
+    metrics.pull("keyed/followers", move || budget.followers.used() as f64);
     let budget = site.budget.clone();
     metrics.pull("keyed/memory_bytes", move || budget.memory_used() as f64);
     let budget = site.budget.clone();

@@ -23,6 +23,7 @@ mod reminders;
 mod renewals;
 mod replies;
 mod rounds;
+mod streams;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -68,7 +69,7 @@ use self::{
     replies::{Answer, Caller, Unsent},
     rounds::Rounds,
 };
-pub(crate) use self::{handover::Urgency, mail::Backlog, rounds::PendingWrite};
+pub(crate) use self::{handover::Urgency, mail::Backlog, rounds::PendingWrite, streams::Signals};
 use crate::{
     budget::{Limit, SMALL_BYTES},
     errors::ReadError,
@@ -104,6 +105,7 @@ pub(crate) struct Tenure {
     pub(crate) disk_limit: Arc<Mutex<Limit>>,
     pub(crate) tags: Arc<Tags>,
     pub(crate) backlog: Mutex<Backlog>,
+    pub(crate) streams: Signals,
     /// When a write was last refused for lack of space, and how many bytes were free.
     pub(crate) last_refusal: Mutex<Option<(Duration, u64)>>,
     /// The keys' last failures: those of the previous owner until this one starts, and its own once it has stopped.
@@ -179,6 +181,8 @@ pub(crate) enum Message {
     Answered(Answer),
     SendReplies,
     Write(PendingWrite),
+    /// A write for streams that no actor has made.
+    Upkeep(PendingWrite),
     StartRound,
     RoundEnded(Result<Committed, libprocess_raft::Error>),
     Reminded {
@@ -298,6 +302,7 @@ impl Actor for Owner {
         if owner.tenure.has_stored_messages() {
             owner.load_mail(Duration::ZERO, ctx);
         }
+        owner.start_stream_work(ctx);
         Ok(owner)
     }
 
@@ -371,6 +376,7 @@ impl Owner {
             }
             Message::SendReplies => self.send_replies(ctx),
             Message::Write(write) => self.write(write, ctx),
+            Message::Upkeep(write) => self.keep_up(write, ctx),
             Message::StartRound => self.start_round(ctx)?,
             Message::RoundEnded(result) => self.end_round(result, ctx)?,
             Message::Reminded { key, serial, is_handled } => self.on_reminded(&key, serial, is_handled, ctx),

@@ -18,6 +18,7 @@ use crate::{
         batch::Overwrite,
         mail::{Fingerprint, Incoming},
     },
+    stream::ReadRequest,
 };
 
 /// A router sends only to an owner that it has heard of within this time.
@@ -104,6 +105,8 @@ pub(crate) enum Control {
     },
     /// Replies with [`Cleared`].
     Erase,
+    /// Replies with a [`RawPage`](crate::stream::RawPage) of the key's stream.
+    Read(ReadRequest),
 }
 
 /// How far the owner has come with deleting all rows of a key.
@@ -112,6 +115,7 @@ pub(crate) enum Cleared {
     AwaitsInbox,
     AwaitsReplies,
     AwaitsOutbox,
+    AwaitsStream,
     /// The log has the deletions up to this index.
     Done {
         index: u64,
@@ -155,6 +159,11 @@ pub(crate) struct RecentFailures {
     /// By key, oldest first.
     pub(crate) failures: Vec<(Arc<str>, Failure)>,
 }
+
+/// Asks a host for the version of its streams' items, if it has streams. Releases before 0.6.0 lack this protocol.
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "libprocess.keyed.item_version", version = 1)]
+pub(crate) struct GetItemVersion(pub(crate) Reply<Option<u16>>);
 
 /// Why a key's actor has last failed.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -28,11 +28,11 @@ use self::routes::{Destination, Routes};
 use crate::{
     formats::Encoded,
     keys::{CallError, MAX_CALLS, Permit},
-    protocol::{Deliver, DeliverExtended, Envelope, Location, POLL_INTERVAL, Purpose, Verdict},
+    protocol::{Control, Deliver, DeliverExtended, Envelope, Location, POLL_INTERVAL, Purpose, Verdict},
 };
 
-/// Permits limit the calls, and each has at most one message in the mailbox.
-pub(crate) const CAPACITY: usize = 2 * MAX_CALLS;
+/// Permits limit the calls and the reads of streams, and each has at most one message in the mailbox.
+pub(crate) const CAPACITY: usize = 3 * MAX_CALLS;
 
 const RETRY_INTERVAL: Duration = millis(25);
 /// Trying thousands of keys at once would delay the polls until their routes have expired.
@@ -128,6 +128,10 @@ impl Call {
         }
     }
 
+    fn is_stream_read(&self) -> bool {
+        self.extension.as_ref().is_some_and(|extension| matches!(extension.purpose, Purpose::Control(Control::Read(_))))
+    }
+
     fn convert(&mut self, wire: &WireType, version: u16) -> Result<(), AskError> {
         let message = &mut self.envelope.message;
         let has_message = self.extension.as_ref().is_none_or(|extension| matches!(extension.purpose, Purpose::Once { .. }));
@@ -206,6 +210,7 @@ pub(crate) struct Router {
     stalled: LinkedHashSet<Arc<str>>,
     calls: u64,
     has_poll_timer: bool,
+    is_stopping: bool,
     /// The node's shutdown, and when it stops waiting.
     draining: Option<(Reply<()>, Duration)>,
 }
@@ -224,6 +229,7 @@ impl Actor for Router {
             stalled: LinkedHashSet::new(),
             calls: 0,
             has_poll_timer: false,
+            is_stopping: false,
             draining: None,
         })
     }
@@ -251,6 +257,7 @@ impl Router {
     fn dispatch(&mut self, message: Message, ctx: &mut Context<Self>) {
         let now = ctx.clock().now();
         match message {
+            Message::Call(call) if self.is_stopping && call.is_stream_read() => call.finish(Err(AskError::NoSuchActor)),
             Message::Call(call) => self.accept(call, now, ctx),
             Message::Answered { key, number, sent_at, result } => self.on_answer(key, number, sent_at, result, ctx),
             Message::Located { node, asked_at, result } => {
@@ -266,10 +273,25 @@ impl Router {
                     ctx.after(RETRY_INTERVAL, "retry", Message::Retry);
                 }
             }
-            Message::Drain(reply) => self.draining = Some((reply, now + DRAIN_TIMEOUT)),
+            Message::Drain(reply) => {
+                self.is_stopping = true;
+                self.draining = Some((reply, now + DRAIN_TIMEOUT));
+                self.end_stream_reads(now, ctx);
+            }
         }
         if let Some((reply, _)) = self.draining.take_if(|(_, until)| self.lanes.is_empty() || now >= *until) {
             reply.send(());
+        }
+    }
+
+    /// A follower's read may wait for a minute. Its client goes on at another instance.
+    fn end_stream_reads(&mut self, now: Duration, ctx: &mut Context<Self>) {
+        for key in Vec::from_iter(self.lanes.keys().cloned()) {
+            let calls = self.lanes.get_mut(&key).into_iter().flat_map(|lane| [&mut lane.queued, &mut lane.sent]);
+            for (_, read) in calls.flat_map(|calls| calls.extract_if(.., |_, call| call.is_stream_read())) {
+                read.finish(Err(AskError::NoSuchActor));
+            }
+            self.advance(key, now, ctx);
         }
     }
 

@@ -24,7 +24,7 @@ use crate::{
     config::check_range,
     formats::Versions,
     http,
-    internal::{DELETED, DataVersions, PARTITIONS},
+    internal::{DELETED, DataVersions, ITEMS, PARTITIONS},
     keyed::KeyedType,
     keys::Gateway,
     metrics,
@@ -166,24 +166,27 @@ impl Site {
 
     /// The newest versions that this program reads.
     pub(crate) fn readable_versions(&self) -> DataVersions {
-        self.data_versions(Command::VERSION, |keyed| keyed.types.versions())
+        self.data_versions(Command::VERSION, |keyed| (keyed.types.versions(), keyed.types.item_version()))
     }
 
     /// The newest versions that this node has stored.
     pub(crate) fn stored_versions(&self) -> DataVersions {
         let has_moved = self.types().iter().any(|keyed| keyed.overview.lock().has_moved);
-        let mut versions =
-            self.data_versions(if has_moved { Command::VERSION } else { 1 }, |keyed| keyed.overview.lock().stored);
+        let mut versions = self.data_versions(if has_moved { Command::VERSION } else { 1 }, |keyed| {
+            let overview = keyed.overview.lock();
+            (overview.stored, overview.stored_item)
+        });
         versions.extend(self.deleted_types.lock().iter().map(|name| (format!("{name} events"), DELETED)));
         versions
     }
 
-    fn data_versions(&self, partitions: u16, of_type: fn(&KeyedType) -> Versions) -> DataVersions {
+    fn data_versions(&self, partitions: u16, of_type: fn(&KeyedType) -> (Versions, Option<u16>)) -> DataVersions {
         let mut versions = DataVersions::from([(PARTITIONS.to_owned(), partitions)]);
         for keyed in self.types() {
-            let Versions { event, message } = of_type(&keyed);
+            let (Versions { event, message }, item) = of_type(&keyed);
             versions.insert(format!("{} events", keyed.name), event);
             versions.insert(format!("{} reminders", keyed.name), message);
+            versions.extend(item.map(|version| (format!("{}{ITEMS}", keyed.name), version)));
         }
         versions
     }

@@ -9,6 +9,7 @@ mod changes;
 mod history;
 pub(crate) mod mail;
 pub(crate) mod rows;
+pub(crate) mod stream;
 pub(crate) mod v1;
 
 use std::collections::BTreeMap;
@@ -64,6 +65,7 @@ pub(crate) struct Applied {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Totals {
     pub(crate) keys: u64,
+    /// Of events and streams.
     history_bytes: u64,
     reminder_bytes: u64,
     reminders_by_version: BTreeMap<u16, u64>,
@@ -75,6 +77,14 @@ pub(crate) struct Totals {
 impl Totals {
     pub(crate) fn bytes(&self) -> u64 {
         self.history_bytes + self.reminder_bytes + self.mail.bytes()
+    }
+
+    fn add_stream_bytes(&mut self, bytes: u64) {
+        self.history_bytes += bytes;
+    }
+
+    fn remove_stream_bytes(&mut self, bytes: u64) {
+        self.history_bytes -= bytes;
     }
 
     /// No message in the outbox has a higher serial. `None` if that is empty.

@@ -19,8 +19,9 @@ mod revisions;
 pub mod testing;
 
 pub use libprocess_keyed::{
-    CallError, Commit, CommitContext, CommitError, CommitErrorKind, Config, DeleteTypeError, ExportPage, KeyPage,
-    KeySummary, Keyed, KeyedContext, KeyedName, Keys, Site,
+    CallError, Commit, CommitContext, CommitError, CommitErrorKind, Config, DeleteTypeError, ExportPage, Followed, Follower,
+    Gap, KeyPage, KeySummary, Keyed, KeyedContext, KeyedName, Keys, Position, Site, StreamChange, StreamConfig, StreamError,
+    StreamItem, StreamPage,
 };
 pub use mesos_task::{Client, Error};
 

@@ -8,7 +8,7 @@ use std::{
 };
 
 use libprocess::{os::files::Disk, prelude::*};
-use libprocess_keyed::internal::{DELETED, DataVersions, PARTITIONS};
+use libprocess_keyed::internal::{DELETED, DataVersions, ITEMS, PARTITIONS};
 
 const FILE: &str = "revisions-1.json";
 /// More than the scheduler keeps.
@@ -58,14 +58,22 @@ impl Revisions {
     /// The last revision whose program cannot read the stored data, and what it cannot read.
     pub(crate) fn last_outdated(&self, stored: &DataVersions) -> Option<(u64, String)> {
         self.readable.iter().rev().find_map(|(revision, readable)| {
-            let (name, version) =
-                stored.iter().find(|(name, version)| readable.get(*name).is_some_and(|own| own < version))?;
+            let (name, version) = stored.iter().find(|(name, version)| is_unreadable(readable, name, **version))?;
             let what = match *version {
                 DELETED => format!("a record that the {name} were deleted"),
                 version => format!("{name} of version {version}"),
             };
             Some((*revision, what))
         })
+    }
+}
+
+/// The data of a type that the program does not start is no obstacle.
+fn is_unreadable(readable: &DataVersions, name: &str, version: u16) -> bool {
+    match (readable.get(name), name.strip_suffix(ITEMS)) {
+        (Some(own), _) => *own < version,
+        (None, Some(type_name)) => readable.contains_key(&format!("{type_name} events")),
+        (None, None) => false,
     }
 }
 
@@ -79,4 +87,19 @@ async fn has_replicas(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {
         }
     }
     Ok(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_items_outdate_the_revisions_that_run_their_type_without_streams() {
+        let versions = |names: &[&str]| DataVersions::from_iter(names.iter().map(|name| ((*name).to_owned(), 1)));
+        let with_streams = versions(&["chat events", "chat stream items"]);
+        let readable = [(1, versions(&["chat events"])), (2, versions(&["user events"])), (3, with_streams.clone())];
+        let revisions = Revisions { path: PathBuf::new(), readable: readable.into() };
+        assert_eq!(revisions.last_outdated(&versions(&["chat events"])), None);
+        assert_eq!(revisions.last_outdated(&with_streams), Some((1, "chat stream items of version 1".to_owned())));
+    }
 }

@@ -23,11 +23,14 @@ use super::{
 };
 use crate::{
     Site,
-    formats::{FormatError, Formats},
+    formats::{Format, FormatError, Formats},
     host::nearest_instance,
     keyed::KeyedType,
     protocol::partition_of,
-    state::{Summary, rows},
+    state::{
+        Summary, rows,
+        stream::{self, Catalog},
+    },
 };
 
 const BUFFER_BYTES: usize = 8 << 20;
@@ -58,11 +61,13 @@ struct Targets {
     buffered: usize,
     /// The outboxes of the earlier files have the serials up to this.
     last_serial: u64,
+    /// Of all files that were read.
+    catalog: Catalog,
 }
 
 impl Targets {
     fn new(partitions: u32) -> Targets {
-        Targets { partitions, tables: BTreeMap::new(), buffered: 0, last_serial: 0 }
+        Targets { partitions, tables: BTreeMap::new(), buffered: 0, last_serial: 0, catalog: Catalog::default() }
     }
 
     fn push(&mut self, partition: u32, row: ByteBuf, change: RowChange) {
@@ -84,6 +89,10 @@ impl Targets {
     fn add(&mut self, mut rows: Rows, outbox: &mut Outbox) -> Result<(), FileError> {
         outbox.take_from(&mut rows).map_err(FileError::InvalidRow)?;
         for (row, change) in rows {
+            if row.first() == Some(&stream::CATALOG) {
+                self.catalog.merge_restored(stream::decode(change.bytes()).map_err(FileError::InvalidRow)?);
+                continue;
+            }
             let key = rows::actor_key(&row).map_err(FileError::InvalidRow)?;
             self.push(partition_of(key, self.partitions), row, change);
         }
@@ -200,6 +209,16 @@ pub(crate) async fn restore(site: &Site, keyed: &KeyedType, formed: &BTreeSet<u3
     for number in 0..count {
         if targets.tables.keys().any(|partition| share_keys((number, count), (*partition, targets.partitions))) {
             formats.extend(&files.read(number, keyed, &mut targets).await?);
+        }
+    }
+    // Even if the backup has no stream, the deployment that it is from may have had some later.
+    if let Some(item) = keyed.types.item {
+        targets.catalog.min_number = targets.catalog.min_number.max(site.node.clock().since_epoch().as_micros() as u64);
+        for (_, rest) in targets.tables.values_mut() {
+            rest.push((stream::catalog_row().into(), rows::encode(&targets.catalog)));
+        }
+        if formats.newest_item().is_none() {
+            formats.events.insert(Format::of_items(item));
         }
     }
     // A partition may start above its limit, as stored messages or another number of partitions can make it. It then refuses new data.

@@ -42,6 +42,8 @@ impl<T: Send + 'static> CommitError<T> {
                 StoreError::HistoryFull
                 | StoreError::WriteTooLarge(_)
                 | StoreError::TooManyMessages(_)
+                | StoreError::TooManyItems(_)
+                | StoreError::ItemTooLarge(_)
                 | StoreError::TooManyReminders,
             ) => CommitErrorKind::TooLarge,
             _ => CommitErrorKind::Other,

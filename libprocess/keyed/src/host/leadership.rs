@@ -13,7 +13,7 @@ use super::{
     replicas::Partition,
 };
 use crate::{
-    owner::{self, Owner, Tenure, Urgency},
+    owner::{self, Owner, Signals, Tenure, Urgency},
     protocol::{Failure, Led, RecentFailures, owner_name},
     state::{Command, v1},
 };
@@ -160,6 +160,7 @@ impl Host {
             disk_limit: partition.limit.clone(),
             tags: Arc::default(),
             backlog: Default::default(),
+            streams: Signals::new(&self.keyed.config),
             last_refusal: Default::default(),
             failures: inheritance.map_or(Vec::new(), |inheritance| inheritance.failures).into(),
         });

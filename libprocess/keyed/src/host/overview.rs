@@ -39,8 +39,11 @@ pub(crate) struct Overview {
     pub(crate) replicas: usize,
     /// The versions that all instances read.
     pub(crate) common: Versions,
+    /// The same for the items of streams. `None` until it is known.
+    pub(crate) common_item: Option<u16>,
     /// The newest versions of events and of reminders in the replicas on this node. 0 if there are none.
     pub(crate) stored: Versions,
+    pub(crate) stored_item: Option<u16>,
     /// Whether some replica on this node has moved to disk.
     pub(crate) has_moved: bool,
     /// Whether all replicas on this node have moved to disk.
@@ -49,6 +52,8 @@ pub(crate) struct Overview {
     /// One that runs release 0.4.0.
     pub(crate) outdated_instance: Option<u32>,
     pub(crate) messages: MessageCounts,
+    /// Of the projection that is furthest behind in the partitions that this node owns.
+    pub(crate) projection_lag: Duration,
     instance: u32,
 }
 
@@ -184,14 +189,22 @@ impl Host {
             partitions,
             replicas: self.partitions.len() + self.damaged.len(),
             common: self.peers.common_versions(),
+            common_item: self.peers.common_item_version(),
             stored: self.manifest.formats.newest(),
+            stored_item: self.manifest.formats.newest_item(),
             has_moved: self.partitions.values().any(Partition::is_on_disk),
             is_on_disk: self.partitions.values().all(Partition::is_on_disk),
             may_move_to_disk: self.is_ready_for_disk(now) && self.peers.are_ready_for_disk() && !is_held_at_v1(),
             outdated_instance: self.peers.outdated_instance(),
             messages: self.count_messages(),
+            projection_lag: self.projection_lag(),
             instance: self.instance,
         }
+    }
+
+    fn projection_lag(&self) -> Duration {
+        let tenures = self.partitions.values().filter_map(Partition::tenure);
+        tenures.map(|tenure| tenure.streams.lag(tenure.node.clock().since_epoch())).max().unwrap_or_default()
     }
 
     fn count_messages(&self) -> MessageCounts {

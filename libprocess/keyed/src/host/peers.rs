@@ -8,7 +8,6 @@ use std::{
 };
 
 use libprocess::{
-    ConnectError,
     internal::{NodeInternal, collections::Collect},
     prelude::*,
 };
@@ -18,7 +17,7 @@ use super::{Host, Message};
 use crate::{
     formats::Versions,
     keyed::KeyedType,
-    protocol::{GetUsage, Led, POLL_TIMEOUT, RecentFailures, Report, ToHost, Usage},
+    protocol::{GetItemVersion, GetUsage, Led, POLL_TIMEOUT, Report, ToHost, Usage},
 };
 
 /// A new instance is given partitions once it has been up for this long.
@@ -46,6 +45,8 @@ pub(super) struct Peer {
     /// When to ask for that again. `None` while a request is open.
     next_usage: Option<Duration>,
     release: Release,
+    /// The last known one, which outlasts a restart. 0 until it is known, and `None` if the program has no streams.
+    item_version: Option<u16>,
 }
 
 /// Of the process at a peer's address.
@@ -99,8 +100,10 @@ impl Peers {
         &self.known[&self.instance].report
     }
 
-    pub(super) fn set_own(&mut self, report: Report, ctx: &Context<Host>) {
-        self.insert(ctx.me().pin().address(), report, ctx.clock().now());
+    pub(super) fn set_own(&mut self, report: Report, item_version: Result<Option<u16>, AskError>, ctx: &Context<Host>) {
+        let address = ctx.me().pin().address();
+        self.insert(address.clone(), report, ctx.clock().now());
+        self.on_item_version(&address, item_version);
     }
 
     pub(super) fn set_own_led(&mut self, led: BTreeMap<u32, Led>) {
@@ -136,6 +139,15 @@ impl Peers {
             common.message = common.message.min(versions.message);
         }
         common
+    }
+
+    /// Like [`Peers::common_versions`], for the instances that have streams. `None` while a live one has yet to tell its version.
+    pub(super) fn common_item_version(&self) -> Option<u16> {
+        if self.live().any(|peer| peer.item_version == Some(0)) {
+            return None;
+        }
+        let of_instance = |instance| self.known.get(&instance).map_or(Some(0), |peer| peer.item_version);
+        (0..self.own().instances).filter_map(of_instance).min().or(Some(u16::MAX))
     }
 
     /// The last known usage of another instance, even if that is down.
@@ -183,24 +195,22 @@ impl Peers {
         }
     }
 
-    /// A report has no field for the release, so this looks for a port that 0.6.0 has added.
+    /// A report has no field for the release, so this uses a protocol that 0.6.0 has added.
     fn poll_releases(&mut self, ctx: &mut Context<Host>) {
         for peer in self.known.values_mut().filter(|peer| peer.stable_at.is_some() && peer.release == Release::Unknown) {
             peer.release = Release::Asked;
             let address = peer.address.clone();
-            let unpinned = Address::new(address.name.clone(), address.node).to_string();
-            let node = ctx.node();
-            let connect = async move { node.connect::<RecentFailures>(unpinned).await };
-            ctx.pipe(connect, |result| Message::PortFound(address, result.map(drop)));
+            let version = ctx.node().pid(&address).ask(GetItemVersion, POLL_TIMEOUT);
+            ctx.pipe(version, |result| Message::ItemVersionReported(address, result));
         }
     }
 
-    pub(super) fn on_port_found(&mut self, address: &Address, result: Result<(), ConnectError>) {
+    pub(super) fn on_item_version(&mut self, address: &Address, result: Result<Option<u16>, AskError>) {
         let Some(peer) = self.known.values_mut().find(|peer| peer.address == *address) else { return };
-        peer.release = match result {
-            Ok(()) => Release::Current,
-            Err(ConnectError::Failed { cause: AskError::NotUnderstood, .. }) => Release::Before0_6,
-            Err(_) => Release::Unknown,
+        (peer.release, peer.item_version) = match result {
+            Ok(version) => (Release::Current, version),
+            Err(AskError::NotUnderstood) => (Release::Before0_6, None),
+            Err(_) => (Release::Unknown, peer.item_version),
         };
     }
 
@@ -260,7 +270,8 @@ impl Peers {
                 peer.stable_at.get_or_insert(now + STABLE_AFTER);
                 peer.report = report;
             }
-            _ => {
+            earlier => {
+                let item_version = earlier.map_or(Some(0), |peer| peer.item_version);
                 let stable_at = Some(now + STABLE_AFTER);
                 let peer = Peer {
                     address,
@@ -269,6 +280,7 @@ impl Peers {
                     usage: UsageReply::None,
                     next_usage: Some(now),
                     release: Release::Unknown,
+                    item_version,
                 };
                 self.known.insert(peer.report.instance, peer);
             }

@@ -7,7 +7,7 @@ use libprocess_raft::{
     internal::table::{RowChange, Rows, Table, row_size},
 };
 
-use super::{Tenure, mail::is_tracked};
+use super::{Tenure, mail::is_tracked, streams::Wakeups};
 use crate::{
     awake::Awake,
     errors::ReadError,
@@ -16,6 +16,7 @@ use crate::{
         Applied, Change, Command, Extent, Outcome,
         batch::{Batch, Exempt, Operation},
         rows::{self, IndexEntry},
+        stream::{self, Catalog},
         v1,
     },
 };
@@ -109,6 +110,7 @@ impl Tenure {
             is_congested,
             now: self.node.clock().since_epoch(),
             receipt_lifetime: self.keyed.config.keep_idempotency_keys,
+            projections: self.projections(),
         };
         let mut committed = Committed { outcomes: Vec::with_capacity(writes.len()), tracked: Rows::new() };
         let mut bytes = 0;
@@ -148,7 +150,9 @@ impl Tenure {
     async fn propose_rows(&self, batch: &mut Batch, new_formats: Formats, committed: &mut Committed) -> Result<(), Error> {
         let rows = std::mem::take(&mut batch.rows);
         committed.tracked.extend(rows.iter().filter(|row| is_tracked(row)).cloned());
+        let wakeups = Wakeups::of(&rows);
         self.propose(Command::Update { epoch: self.epoch, new_formats, totals: batch.totals.clone(), rows }).await?;
+        self.streams.wake(wakeups);
         Ok(())
     }
 
@@ -168,7 +172,23 @@ impl Tenure {
             }
         }
         self.read_into(&mut table, postponed).await?;
+        if self.keyed.types.item.is_some() && writes.iter().any(|write| write.operation.affects_streams()) {
+            self.read_stream_rows(&mut table, writes).await?;
+        }
         Ok(table)
+    }
+
+    async fn read_stream_rows(&self, table: &mut Table, writes: &[Write]) -> Result<(), ReadError> {
+        self.read_into(table, BTreeSet::from([stream::catalog_row()])).await?;
+        let catalog = table.in_memory(&stream::catalog_row()).map(stream::decode::<Catalog>).transpose()?;
+        // One of these writes may add a projection of the program to the catalog.
+        let mut projections = self.projections();
+        projections.extend(catalog.unwrap_or_default().projections.into_keys());
+        self.read_into(table, writes.iter().flat_map(|write| write.operation.stream_reads(&projections)).collect()).await
+    }
+
+    fn projections(&self) -> Vec<Arc<str>> {
+        self.keyed.config.streams.iter().flat_map(|streams| streams.projection_names().cloned()).collect()
     }
 
     async fn read_into(&self, table: &mut Table, rows: BTreeSet<Vec<u8>>) -> Result<(), ReadError> {

@@ -9,7 +9,7 @@ use super::{Answer, Caller, Message, Owner, PendingWrite, Tenure, import::Import
 use crate::{
     errors::{Damage, ReadError, StoreError},
     protocol::{Control, Scan, Verdict, actor_name},
-    state::{Change, batch::Operation, rows},
+    state::{Change, batch::Operation, rows, stream},
 };
 
 /// Each may hold all data of a key.
@@ -42,7 +42,7 @@ impl From<Damage> for ControlError {
     }
 }
 
-fn encode<T: Serialize>(result: Result<T, ControlError>) -> Result<Vec<u8>, AskError> {
+pub(super) fn encode<T: Serialize>(result: Result<T, ControlError>) -> Result<Vec<u8>, AskError> {
     match result {
         Err(ControlError::Moving) => Err(AskError::NoSuchActor),
         result => codec::encode(&result.map_err(|error| error.to_string())).map_err(|_| AskError::TooLarge),
@@ -58,6 +58,9 @@ impl Owner {
         reply: Repeatable,
         ctx: &mut Context<Self>,
     ) {
+        if let Control::Read(request) = control {
+            return self.serve_read(key, request, reply, ctx);
+        }
         let shows_outbox = matches!(control, Control::Describe { .. });
         if self.handover.is_some() || (shows_outbox && !self.outbox.is_loaded()) {
             return;
@@ -93,6 +96,7 @@ impl Owner {
             }
             Control::Describe { with_state, is_brief } => self.describe(key, with_state, is_brief, ctx).map(encode).boxed(),
             Control::List(range) => tenure.list(range).map(encode).boxed(),
+            Control::Read(_) => return,
         };
         self.controls += 1;
         let result = reply.while_wanted(result);
@@ -121,7 +125,10 @@ impl Owner {
 
 impl Tenure {
     async fn delete(self: Arc<Self>, key: Arc<str>, caller: String, owner: Pid<Message>) -> Result<bool, ControlError> {
-        let values = self.read(vec![rows::history(&key), rows::index(&key)]).await.map_err(ReadError::from)?;
+        let values = self
+            .read(vec![rows::history(&key), rows::index(&key), stream::head_row(&key)])
+            .await
+            .map_err(ReadError::from)?;
         if values.iter().all(Option::is_none) {
             return Ok(false);
         }

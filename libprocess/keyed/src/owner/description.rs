@@ -17,6 +17,7 @@ use crate::{
         events_of,
         mail::{self, Incoming, OutboxKey, Outgoing},
         rows::{self, IndexEntry, Reminder},
+        stream::{self, Head},
     },
 };
 
@@ -68,6 +69,11 @@ impl Owner {
                 head["was_awake"] = was_awake.into();
                 head["state_error"] = json!(state.as_ref().err());
                 head["state"] = state.unwrap_or_default();
+            }
+            if let Some(stream) = tenure.read_stream_row::<Head>(stream::head_row(&key)).await? {
+                head["stream"] = json!({ "length": stream.len(), "last_number": stream.end() - 1 });
+            } else if tenure.keyed.types.item.is_some() {
+                head["stream"] = Value::Null;
             }
             if let Some(failure) = last_failure {
                 head["last_failure"] = failure;

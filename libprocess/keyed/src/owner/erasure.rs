@@ -47,6 +47,9 @@ impl Tenure {
         if self.has_sent_messages(&key).await? {
             return Ok(Cleared::AwaitsOutbox);
         }
+        if self.has_stream_rows(&key).await? {
+            return Ok(Cleared::AwaitsStream);
+        }
         let index = self.replica.committed_index().await.map_err(|_| ControlError::Moving)?;
         Ok(Cleared::Done { index })
     }

@@ -6,7 +6,7 @@ use libprocess::{WireType, prelude::*};
 use serde_bytes::ByteBuf;
 use serde_json::value::RawValue;
 
-use super::{Message, PendingWrite, Tenure, control::ControlError};
+use super::{Message, PendingWrite, Tenure, control::ControlError, streams::ItemsLine};
 use crate::{
     config::{MAX_KEY_BYTES, MAX_VALUE_BYTES},
     context::convert,
@@ -21,6 +21,7 @@ use crate::{
         mail::Stamp,
         rows::{self, IndexEntry},
     },
+    stream::MAX_PAGE_ITEMS,
 };
 
 #[derive(Debug, thiserror::Error)]
@@ -33,11 +34,19 @@ pub(super) enum ImportError {
     Reminder(String, ValueError),
     #[error("the id of the reminder {0:?} is not hexadecimal; copy it from the export, or leave it out")]
     ReminderId(String),
+    #[error("item {0} does not fit the program's type: {1}")]
+    Item(usize, ValueError),
+    #[error("it has {0} items, and the limit is {MAX_PAGE_ITEMS}; split the line")]
+    TooManyItems(usize),
+    #[error(
+        "the key's stream has other items than its earlier lines; to replace it, import all its lines with --destroy-data"
+    )]
+    OtherItems,
     #[error(transparent)]
     Refused(#[from] StoreError),
 }
 
-/// Its other members describe stored messages and the actor, and are not imported.
+/// Its other members describe stored messages, the stream and the actor, and are not imported.
 #[derive(Deserialize)]
 struct Line<'a> {
     #[serde(borrow)]
@@ -54,6 +63,11 @@ struct LineReminder<'a> {
     id: Option<String>,
     #[serde(borrow)]
     message: &'a RawValue,
+}
+
+enum Parsed {
+    Key(KeyData),
+    Items(ItemsLine),
 }
 
 /// In the versions that all instances read.
@@ -78,7 +92,14 @@ impl Tenure {
             return Err(StoreError::NotOnDisk.into());
         }
         let tenure = self.clone();
-        let data = self.node.offload(move || tenure.parse_line(&line)).await.map_err(|_| ControlError::Interrupted)??;
+        let parse = move || match ItemsLine::parse(&line)? {
+            Some(items) => Ok(Parsed::Items(items)),
+            None => tenure.parse_line(&line).map(Parsed::Key),
+        };
+        let data = match self.node.offload(parse).await.map_err(|_| ControlError::Interrupted)?? {
+            Parsed::Items(items) => return self.import_items(key, items, overwrite, &caller, &owner).await,
+            Parsed::Key(data) => data,
+        };
         if self.has_data(&key, &data).await? {
             return Ok(false);
         }

@@ -15,6 +15,7 @@ use crate::{
     state::{
         Extent,
         rows::{self, IndexEntry},
+        stream::head_row,
     },
 };
 
@@ -24,6 +25,11 @@ const CONCURRENCY: usize = 4;
 /// For one partition. It covers a planned move, and most elections.
 const TIMEOUT: Duration = secs(4);
 const RETRY_DELAY: Duration = millis(100);
+
+pub(super) fn subtract(left: &mut ScanLimit, rows: &BTreeMap<Vec<u8>, Vec<u8>>) {
+    left.rows = left.rows.saturating_sub(rows.len());
+    left.bytes = left.bytes.saturating_sub(rows.values().map(Vec::len).sum());
+}
 
 impl KeyRange {
     pub(super) fn contains(&self, key: &str) -> bool {
@@ -50,6 +56,9 @@ impl Owner {
                 Ok(())
             });
             let mut page = page.merge(reminders.await?, limit);
+            if tenure.keyed.types.item.is_some() {
+                page = page.merge(tenure.scan_rows(head_row, &range, limit, |_, _| Ok(())).await?, limit);
+            }
             for summary in &mut page.keys {
                 summary.is_parked |= tenure.keyed.parked.lock().contains(summary.key.as_str());
                 summary.is_awake = tenure.keyed.factory.is_running(&tenure.node, &tenure.keyed.public_name, &summary.key);
@@ -96,8 +105,7 @@ impl Tenure {
             let mut page = self.scan(range.clone(), left).await?;
             let Some((last, _)) = page.last_key_value() else { break };
             range.start = key_after(last);
-            left.rows = left.rows.saturating_sub(page.len());
-            left.bytes = left.bytes.saturating_sub(page.values().map(Vec::len).sum());
+            subtract(&mut left, &page);
             rows.append(&mut page);
         }
         Ok((rows, left.rows == 0 || left.bytes == 0))

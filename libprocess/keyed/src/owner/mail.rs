@@ -133,6 +133,7 @@ impl Owner {
             problem,
             self.reminders.problem(name),
             self.failures.problem(name, ctx.clock().since_epoch()),
+            self.tenure.streams.problem(name, ctx.clock().since_epoch()),
         ];
         let problem = problems.into_iter().flatten().reduce(|all, next| format!("{all}; and {next}"));
         *self.tenure.backlog.lock() = Backlog { parked: self.inbox.parked.len() as u64, problem };

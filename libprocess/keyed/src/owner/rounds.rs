@@ -71,11 +71,14 @@ impl PendingWrite {
             Operation::Change { effects, .. } => {
                 add(self.wire, &stored.events, &mut new.events);
                 add(effects.as_ref().and_then(|effects| effects.reminder_wire), &stored.reminders, &mut new.reminders);
+                let items = effects.as_ref().and_then(|effects| effects.stream.as_ref()?.wire);
+                let is_new = |wire: &&WireType| !stored.events.iter().any(|format| format.describes_items(wire));
+                new.events.extend(items.filter(is_new).map(Format::of_items));
             }
             Operation::Receive(shipment) => {
                 new.reminders.extend(shipment.formats.iter().filter(|format| !stored.reminders.contains(format)).cloned());
             }
-            Operation::Remove(_) | Operation::SetReply { .. } | Operation::Put { .. } => {}
+            Operation::Remove(_) | Operation::SetReply { .. } | Operation::Put { .. } | Operation::Upkeep(_) => {}
         }
     }
 }

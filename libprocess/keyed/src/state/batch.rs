@@ -1,5 +1,7 @@
 //! Turns the operations of one round into rows, for a partition on disk. Each operation applies whole, or not at all.
 
+mod streams;
+
 use std::{mem, sync::Arc, time::Duration};
 
 use libprocess::{
@@ -8,10 +10,12 @@ use libprocess::{
 };
 use libprocess_raft::internal::table::{RowChange, Rows, Table};
 
+pub(crate) use self::streams::{Import, NewItem, Progress, StreamEdit, Swept, Upkeep};
 use super::{
     Change, Editor, Extent, Outcome, Totals,
     mail::{self, Count, OutboxKey, Outgoing, Receipt, Stamp},
     rows::{self, encode},
+    stream,
 };
 use crate::{
     config::Limits,
@@ -61,6 +65,7 @@ pub(crate) enum Operation {
         row: Vec<u8>,
         value: RowChange,
     },
+    Upkeep(Upkeep),
 }
 
 /// What is stored together with a key's events.
@@ -77,6 +82,7 @@ pub(crate) struct Effects {
     pub(crate) reply: Option<Encoded>,
     /// For an import, which leaves nothing of the key's events and reminders.
     pub(crate) overwrite: Option<Overwrite>,
+    pub(crate) stream: Option<StreamEdit>,
 }
 
 pub(crate) struct Send {
@@ -89,14 +95,20 @@ pub(crate) struct Send {
 impl Effects {
     pub(crate) fn size(&self) -> usize {
         let sends = self.sends.iter().map(|send| send.outgoing.message.bytes.len() + send.key.len());
-        sends.chain(self.reminders.iter().map(|(change, _)| change.size())).sum()
+        let reminders = self.reminders.iter().map(|(change, _)| change.size());
+        sends.chain(reminders).chain(self.stream.iter().map(StreamEdit::size)).sum()
     }
 
     /// The approximate size of its rows.
     pub(crate) fn weight(&self) -> usize {
         let senders: usize = self.sends.iter().map(|send| send.outgoing.from.len()).sum();
         let reply = self.reply.as_ref().map_or(0, |reply| reply.bytes.len());
-        self.size() + senders + reply + (self.sends.len() + self.reminders.len()) * ROW_OVERHEAD
+        let items = self.stream.as_ref().map_or(0, StreamEdit::overhead);
+        self.size() + senders + reply + items + (self.sends.len() + self.reminders.len()) * ROW_OVERHEAD
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.delivery.is_none() && self.sends.is_empty() && self.reminders.is_empty() && self.stream.is_none()
     }
 
     pub(crate) fn affects_reminders(&self) -> bool {
@@ -119,6 +131,7 @@ impl Operation {
             Operation::Remove(rows) => rows.iter().map(Vec::len).sum(),
             Operation::SetReply { reply, .. } => reply.bytes.len(),
             Operation::Put { value, .. } => value.bytes().len(),
+            Operation::Upkeep(upkeep) => upkeep.weight(),
         }
     }
 
@@ -147,7 +160,7 @@ impl Operation {
         matches!(change, Change::Forget) || effects.as_ref().is_some_and(|effects| effects.overwrite.is_some())
     }
 
-    /// The rows that a [`Batch`] must have for it, apart from those of postponed reminders.
+    /// The rows that a [`Batch`] must have for it, apart from those of postponed reminders and of streams.
     pub(crate) fn reads(&self) -> Vec<Vec<u8>> {
         match self {
             Operation::Change { .. } => {
@@ -162,7 +175,7 @@ impl Operation {
             Operation::Receive(shipment) => vec![mail::mark_row(&shipment.type_name, shipment.partition)],
             Operation::Remove(rows) => rows.clone(),
             Operation::SetReply { receipt, .. } => vec![receipt.clone()],
-            Operation::Put { .. } => Vec::new(),
+            Operation::Put { .. } | Operation::Upkeep(_) => Vec::new(),
         }
     }
 }
@@ -191,6 +204,8 @@ pub(crate) struct Batch {
     /// Since the Unix epoch.
     pub(crate) now: Duration,
     pub(crate) receipt_lifetime: Duration,
+    /// Those of the program, for a partition that gets its first item.
+    pub(crate) projections: Vec<Arc<str>>,
 }
 
 impl Batch {
@@ -198,14 +213,18 @@ impl Batch {
     pub(crate) fn apply(&mut self, operation: Operation, extent: &mut Extent) -> Outcome {
         let first_row = self.rows.len();
         let outcome = match operation {
-            Operation::Change { key, change, effects: None } => {
+            Operation::Change { key, change, effects: None } if !self.has_stream_to_forget(&key, &change) => {
                 self.editor(&key, extent, None, self.max_bytes).apply(change)
             }
             operation => self.apply_whole(operation, extent),
         };
-        let may_be_read = self.rows[first_row..].iter().filter(|(row, _)| row.first() != Some(&rows::HISTORY));
+        let may_be_read = self.rows[first_row..].iter().filter(|(row, _)| !matches!(row[0], rows::HISTORY | stream::ENTRY));
         self.table.apply(may_be_read.cloned().collect());
         outcome
+    }
+
+    fn has_stream_to_forget(&self, key: &str, change: &Change) -> bool {
+        matches!(change, Change::Forget) && self.has_stream(key)
     }
 
     /// Like [`Batch::apply`], without the partition's limits. Those held when the operation was admitted, and may have shrunk since.
@@ -228,6 +247,7 @@ impl Batch {
             Operation::Remove(rows) => rows.iter().try_for_each(|row| self.remove(row)).map(|()| Outcome::Done),
             Operation::SetReply { receipt, reply } => self.set_reply(&receipt, reply),
             Operation::Put { row, value } => self.put(row, value).map(|()| Outcome::Done),
+            Operation::Upkeep(upkeep) => self.keep_up(upkeep).map(|()| Outcome::Done),
         };
         let outcome = result.unwrap_or(Outcome::Damaged);
         if !outcome.is_success() {
@@ -259,7 +279,7 @@ impl Batch {
     fn commit(&mut self, key: &Arc<str>, change: Change, effects: &Effects, extent: &mut Extent) -> Result<Outcome, Damage> {
         // On a full volume, a handler may still use the space of the message that it removes.
         let max_bytes = self.totals.bytes().max(self.max_bytes);
-        let may_exceed_limit = matches!(change, Change::Forget);
+        let forgets = matches!(change, Change::Forget);
         let mut changes = Vec::new();
         let cause = effects.delivery.as_ref().map(|delivery| &delivery.cause);
         match cause {
@@ -293,6 +313,13 @@ impl Batch {
         if !outcome.is_success() {
             return Ok(outcome);
         }
+        if forgets {
+            self.forget_stream(key)?;
+        } else if let Some(edit) = &effects.stream
+            && self.edit_stream(key, edit)? == Outcome::Occupied
+        {
+            return Ok(Outcome::Occupied);
+        }
         for Send { type_name, key, outgoing, .. } in &effects.sends {
             let serial = self.next_outbox_serial();
             self.put(OutboxKey { serial, type_name, key }.encode(), encode(outgoing))?;
@@ -304,7 +331,7 @@ impl Batch {
             self.put(mail::expiry_row(expires_ms, row), RowChange::put(mail::expiry_value(self.now)))?;
             self.put(row.clone(), encode(&Receipt { expires_ms, fingerprint: *fingerprint, reply: reply.clone() }))?;
         }
-        if !may_exceed_limit && self.totals.bytes() > max_bytes {
+        if !forgets && self.totals.bytes() > max_bytes {
             return Ok(Outcome::PartitionFull);
         }
         if let Some(delivery) = &effects.delivery {

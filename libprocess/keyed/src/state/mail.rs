@@ -26,7 +26,7 @@ pub(crate) const MARK: u8 = b'm';
 pub(crate) const INBOX: u8 = b'n';
 pub(crate) const RECEIPT: u8 = b'r';
 pub(crate) const EXPIRY: u8 = b'x';
-const SEPARATOR: u8 = 0xff;
+pub(super) const SEPARATOR: u8 = 0xff;
 
 /// What a row counts beside its own bytes.
 const OVERHEAD_BYTES: usize = 64;
@@ -36,12 +36,12 @@ pub(crate) fn all(kind: u8) -> Range<Vec<u8>> {
     vec![kind]..vec![kind + 1]
 }
 
-fn text(bytes: &[u8]) -> Result<&str, Damage> {
+pub(super) fn text(bytes: &[u8]) -> Result<&str, Damage> {
     str::from_utf8(bytes).map_err(|_| Damage::Key)
 }
 
 /// The text before the first separator, and the bytes after it.
-fn split(bytes: &[u8]) -> Result<(&str, &[u8]), Damage> {
+pub(super) fn split(bytes: &[u8]) -> Result<(&str, &[u8]), Damage> {
     let at = bytes.iter().position(|byte| *byte == SEPARATOR).ok_or(Damage::Key)?;
     Ok((text(&bytes[..at])?, &bytes[at + 1..]))
 }

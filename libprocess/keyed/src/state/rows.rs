@@ -1,4 +1,5 @@
-//! The rows of a partition. The first byte of a row's key is its kind. Stored messages and receipts are in [`mail`].
+//! The rows of a partition. The first byte of a row's key is its kind. Stored messages and receipts are in [`mail`],
+//! and streams in [`stream`].
 //!
 //! | Key | Value |
 //! |---|---|
@@ -12,7 +13,7 @@ use libprocess::{codec, prelude::*};
 use libprocess_raft::internal::table::RowChange;
 use serde_bytes::ByteBuf;
 
-use super::{Extent, Totals, mail};
+use super::{Extent, Totals, mail, stream};
 use crate::{errors::Damage, formats::Encoded};
 
 pub(super) const HISTORY: u8 = b'h';
@@ -45,6 +46,7 @@ pub(crate) fn actor_key(row: &[u8]) -> Result<&str, Damage> {
     let key = match row {
         [HISTORY | INDEX, key @ ..] => Some(key),
         [DUE, rest @ ..] => rest.get(16..),
+        [stream::HEAD | stream::ENTRY | stream::GARBAGE | stream::PENDING, ..] => return stream::actor_key(row),
         _ => return mail::actor_key(row),
     };
     key.and_then(|key| str::from_utf8(key).ok()).ok_or(Damage::Key)
@@ -137,6 +139,7 @@ impl Totals {
                 self.mail.count(row, value, 1)?;
                 self.last_serial = self.last_serial.max(serial);
             }
+            Some(&(stream::HEAD | stream::ENTRY)) => self.add_stream_bytes(stream::size_of(row, value)),
             _ => self.mail.count(row, value, 1)?,
         }
         Ok(())
@@ -162,7 +165,7 @@ mod tests {
         }
 
         #[test]
-        fn any_row_is_counted_or_refused(kind in prop::sample::select(&b"hidxnorm"[..]), key: Vec<u8>, value: Vec<u8>) {
+        fn any_row_is_counted_or_refused(kind in prop::sample::select(&b"hidxnormtsgpc"[..]), key: Vec<u8>, value: Vec<u8>) {
             let row = [&[kind], key.as_slice()].concat();
             let mut totals = Totals::default();
             if totals.add_row(&row, &value).is_err() {

@@ -106,7 +106,7 @@ fn commit_that_forgets_and_adds_stores_nothing() {
     simulate(few_seeds(), async |sim| {
         let (_node, purses) = filled_purse(&sim).await;
         for request in [Message::ForgetWithEvent, Message::ForgetWithReminder] {
-            assert_mentions(purses.pid("ann").ask(request, secs(5)).await, "cannot add events or reminders");
+            assert_mentions(purses.pid("ann").ask(request, secs(5)).await, "cannot add events, reminders or items");
             assert_eq!(purses.pid("ann").ask(Message::Read, secs(5)).await, Ok(5));
         }
     });

@@ -6,6 +6,7 @@
 mod actor;
 mod client;
 mod dropped_types;
+mod items;
 mod linearizability;
 mod model;
 mod operator;
@@ -25,6 +26,7 @@ use self::{
     actor::{Environment, Interpreter, Outside},
     client::Client,
     dropped_types::DroppedType,
+    items::{Streaming, stream_config},
     operator::Backup,
     steps::{Shape, Step},
 };
@@ -45,13 +47,17 @@ thread_local! {
 pub(super) async fn start_types(node: &Node, config: &Config) -> Result<(), Exit> {
     let outside = OUTSIDE.with_borrow(Arc::clone);
     let type_names = if outside.lock().is_renamed { RENAMED_TYPES } else { TYPES };
-    for (name, stored_name) in type_names.into_iter().zip(TYPES) {
-        let config = if name == stored_name { config.clone() } else { config.clone().stored_as(stored_name) };
+    let has_streams = outside.lock().streaming != Streaming::Never;
+    let config_of =
+        |kind| if has_streams { config.clone().stream(stream_config(&outside, node, kind)) } else { config.clone() };
+    for (kind, (name, stored_name)) in type_names.into_iter().zip(TYPES).enumerate() {
+        let config = if name == stored_name { config_of(kind) } else { config_of(kind).stored_as(stored_name) };
         Keyed::<Interpreter>::start_with(node, name, Environment { outside: outside.clone(), type_names }, config).await?;
     }
     let third_type = outside.lock().third_type.clone();
     if let Some(name) = third_type {
-        Keyed::<Interpreter>::start_with(node, &name, Environment { outside, type_names }, config.clone()).await?;
+        let config = config_of(TYPES.len());
+        Keyed::<Interpreter>::start_with(node, &name, Environment { outside, type_names }, config).await?;
     }
     Ok(())
 }
@@ -70,6 +76,7 @@ impl Story {
         sim.expect_panics(actor::PANIC);
         let outside = Arc::<Mutex<Outside>>::default();
         outside.lock().queueing = shape.queueing;
+        outside.lock().streaming = shape.streaming;
         OUTSIDE.set(outside.clone());
         super::QUEUEING_DELAY.set(if shape.is_short_of_cpu { millis(1) } else { Duration::ZERO });
         let limits = Limits {
@@ -113,6 +120,7 @@ impl Story {
         match step {
             Step::Call(calls) => self.client.call(calls),
             Step::Wait(time) => self.program.wait(*time).await,
+            Step::Follow(target, pause) => self.client.follow(*target, *pause),
             Step::BackUp => self.back_up().await,
             Step::Erase(None) => self.erase(None).await,
             Step::Import(target) => self.import(*target).await,
@@ -137,6 +145,10 @@ impl Story {
         if let Err(problem) = verdict {
             self.fail(&problem);
         }
+        if let Err(problem) = self.check_streams(&stored).await {
+            self.fail(&problem);
+        }
+        self.check_violations();
     }
 }
 

@@ -127,16 +127,26 @@ fn piped_future_keeps_an_actor_awake_and_a_timer_does_not() {
 }
 
 #[test]
-fn small_types_have_their_leaders_on_all_instances() {
+fn small_types_spread_their_leaders_once_all_instances_are_updated() {
     simulate(few_seeds(), async |sim| {
         let mut program = Program::new(&sim, 3, Config::new().partitions(1));
         program.types = &["account", "cart", "order", "room", "stock", "user"];
+        let led = || {
+            let mut led = [0; 3];
+            for started in program.site(0).started.lock().values() {
+                led[started.keyed.describe()["partitions"][0]["leader"].as_u64().unwrap() as usize] += 1;
+            }
+            led
+        };
+        // An instance of release 0.5.0 would hand each partition back to instance 0.
+        OLD_INSTANCE.set(Some(2));
         program.start_all().await;
         program.wait(secs(15)).await;
-        let mut led = [0; 3];
-        for started in program.site(0).started.lock().values() {
-            led[started.keyed.describe()["partitions"][0]["leader"].as_u64().unwrap() as usize] += 1;
-        }
-        assert!(!led.contains(&0), "{led:?}");
+        assert_eq!(led(), [6, 0, 0]);
+
+        OLD_INSTANCE.set(None);
+        program.restart(2).await;
+        program.wait(secs(40)).await;
+        assert!(!led().contains(&0), "{:?}", led());
     });
 }

@@ -2,6 +2,7 @@
 
 use std::{cell::RefCell, collections::BTreeMap, net::SocketAddr, path::Path};
 
+use futures_util::future::LocalBoxFuture;
 use serde_json::Value;
 
 use super::{
@@ -18,6 +19,8 @@ pub(super) enum Release {
     UpAndDown,
     /// The types interpret scripts.
     Scripted,
+    /// This function starts the types.
+    Other(fn(Node, Config) -> LocalBoxFuture<'static, Result<(), Exit>>),
 }
 
 pub(super) struct Program {
@@ -94,6 +97,7 @@ impl Program {
             Release::UpOnly => self.start_type::<Noted<UP_ONLY>>(&node).await,
             Release::UpAndDown => self.start_type::<Noted<UP_AND_DOWN>>(&node).await,
             Release::Scripted => super::generated::start_types(&node, &self.config).await,
+            Release::Other(start) => start(node.clone(), self.config.clone()).await,
         };
         if started.is_err() {
             self.stop(instance).await;

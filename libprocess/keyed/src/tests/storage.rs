@@ -238,6 +238,11 @@ fn layouts_are_unchanged() {
     pin_layout::<state::mail::Outgoing>(&file);
     pin_layout::<state::mail::Incoming>(&file);
     pin_layout::<state::mail::Receipt>(&file);
+    pin_layout::<protocol::GetItemVersion>(&file);
+    pin_layout::<state::stream::Head>(&file);
+    pin_layout::<state::stream::Entry>(&file);
+    pin_layout::<state::stream::Pending>(&file);
+    pin_layout::<state::stream::Catalog>(&file);
 }
 
 #[test]

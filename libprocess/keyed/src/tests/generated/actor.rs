@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use serde_bytes::ByteBuf;
 
 use super::{
+    items::{Item, Observed, Streaming},
     linearizability::{Read, View},
     script::{Detour, Ending, Job, Queueing, Target, Write},
 };
@@ -40,6 +41,8 @@ pub(super) struct Outside {
     pub(super) reads: Vec<Read>,
     pub(super) violations: Vec<String>,
     pub(super) queueing: Queueing,
+    pub(super) streaming: Streaming,
+    pub(super) observed: Observed,
     pub(super) is_fixed: bool,
     /// The failures that end by themselves have ended, also for the jobs that have not met theirs yet.
     pub(super) is_healed: bool,
@@ -136,7 +139,11 @@ impl Actor for Interpreter {
             Message::WriteLate => _ = ctx.commit(self, Commit::new()).await,
             Message::Cancelled => self.outside.lock().violations.push("a cancelled pipe has delivered".to_owned()),
             Message::Note(text, reply) => {
-                ctx.commit(self, Commit::new().event(Event::Padded(text.into_bytes().into())).reply(reply, ())).await?;
+                let mut commit = Commit::new().event(Event::Padded(text.clone().into_bytes().into()));
+                if self.outside.lock().streaming != Streaming::Never {
+                    commit = commit.append(Item::Note(text));
+                }
+                ctx.commit(self, commit.reply(reply, ())).await?;
             }
         }
         Ok(())
@@ -231,11 +238,19 @@ impl Interpreter {
         let reminder_name = job.id.to_string();
         let reminded = job.reminded().map(|job| Message::Run(job, None));
         let is_queued = self.outside.lock().queueing.includes(job);
-        let commit = if is_queued { Commit::queued() } else { Commit::new() };
+        let mut commit = if is_queued { Commit::queued() } else { Commit::new() };
+        let streaming = self.outside.lock().streaming;
+        let appends = streaming.appends(job.id) && job.script.stores_its_id();
+        if appends {
+            commit = commit.append(Item::Ran(job.id));
+            if let Some(count) = streaming.keeps(job.id) {
+                commit = commit.keep_last(count);
+            }
+        }
         match &job.script.write {
             Write::Read { .. } => {}
-            Write::Persist if is_queued => ctx.commit(self, commit.event(Event::Ran(job.id))).await?,
-            Write::Pad(size) if is_queued => {
+            Write::Persist if is_queued || appends => ctx.commit(self, commit.event(Event::Ran(job.id))).await?,
+            Write::Pad(size) if is_queued || appends => {
                 ctx.commit(self, commit.event(Event::Ran(job.id)).event(Event::Padded(bytes(*size)))).await?;
             }
             Write::Persist => ctx.persist(self, Event::Ran(job.id)).await?,

@@ -28,7 +28,7 @@ const CALLS_PER_READ: u64 = 4;
 
 #[derive(Clone)]
 pub(super) struct Client {
-    node: Node,
+    pub(super) node: Node,
     pub(super) types: [Keys<Message>; 2],
     pub(super) outside: Arc<Mutex<Outside>>,
     pub(super) model: Arc<Mutex<Model>>,

@@ -89,6 +89,10 @@ impl Story {
                 }
             }
             Step::Update => self.update().await,
+            Step::ToggleProjection => {
+                self.client.outside.lock().observed.has_second_projection ^= true;
+                self.update().await;
+            }
             Step::Rename => {
                 self.client.outside.lock().is_renamed ^= true;
                 self.update().await;
@@ -105,7 +109,7 @@ impl Story {
             Step::Erase(crash) => self.erase(crash).await,
             Step::DropType => self.drop_type().await,
             Step::DeleteTypes(crash) => self.delete_types(crash).await,
-            Step::Wipe(_) | Step::Call(_) | Step::Wait(_) | Step::BackUp | Step::Import(_) => {}
+            Step::Wipe(_) | Step::Call(_) | Step::Follow(..) | Step::Wait(_) | Step::BackUp | Step::Import(_) => {}
         }
     }
 
@@ -194,6 +198,7 @@ impl Story {
         // The replies that are on their way arrive first.
         self.program.wait(secs(1)).await;
         self.client.model.lock().restore(*began);
+        self.client.outside.lock().observed.was_restored = true;
         self.client.outside.lock().reads.retain(|read| read.ended < *began);
         for (path, bytes) in files {
             put(&self.program.node(0), Path::new("/data").join(path), bytes.clone()).await;

@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use libprocess::{Random, prelude::*};
 
-use super::script::{Detour, Ending, Queueing, Reminder, Script, Send, Spread, Target, Write};
+use super::{
+    items::Streaming,
+    script::{Detour, Ending, Queueing, Reminder, Script, Send, Spread, Target, Write},
+};
 
 /// The most scripts that one call causes.
 const MAX_SCRIPTS: u64 = 600;
@@ -24,6 +27,7 @@ pub(super) struct Shape {
     /// For each type, until the story has ended.
     pub(super) max_state_bytes: u64,
     pub(super) queueing: Queueing,
+    pub(super) streaming: Streaming,
     pub(super) is_short_of_cpu: bool,
 }
 
@@ -41,6 +45,8 @@ pub(super) struct Calls {
 pub(super) enum Step {
     /// They go on during the later steps.
     Call(Calls),
+    /// Starts a follower, which sometimes pauses for this long.
+    Follow(Target, Duration),
     Wait(Duration),
     Crash(u32, Duration),
     Wipe(u32),
@@ -51,6 +57,8 @@ pub(super) enum Step {
     Update,
     /// An update that gives the second type its other name.
     Rename,
+    /// An update that adds or removes a second projection.
+    ToggleProjection,
     Scale(u32),
     BackUp,
     /// The last backup, into so many partitions.
@@ -91,9 +99,10 @@ enum Feature {
     Imports,
     Parking,
     DroppedTypes,
+    Streams,
 }
 
-const FEATURES: [Feature; 22] = {
+const FEATURES: [Feature; 23] = {
     use Feature::*;
     [
         FanOut,
@@ -118,6 +127,7 @@ const FEATURES: [Feature; 22] = {
         Imports,
         Parking,
         DroppedTypes,
+        Streams,
     ]
 };
 
@@ -181,6 +191,11 @@ impl Generator<'_> {
             memory_mebibytes: self.pick(&[24, 128]),
             max_state_bytes: self.pick(&[u64::MAX, u64::MAX, u64::MAX, 20_000 * u64::from(partitions)]),
             queueing: self.pick(&[Queueing::Never, Queueing::Mixed, Queueing::Always]),
+            streaming: if self.uses(Feature::Streams, 1) {
+                self.pick(&[Streaming::Appends, Streaming::Trims])
+            } else {
+                Streaming::Never
+            },
             is_short_of_cpu: self.pick(&[false, true]),
         }
     }
@@ -220,6 +235,10 @@ impl Generator<'_> {
         if self.uses(Feature::DroppedTypes, 15) {
             let crash = self.uses(Feature::Faults, 2).then(|| (instance, self.random.duration(millis(20))));
             return if self.one_in(2) { Step::DropType } else { Step::DeleteTypes(crash) };
+        }
+        if self.uses(Feature::Streams, 7) {
+            let target = if self.uses(Feature::Forgetting, 3) { self.forgetful().0 } else { self.target() };
+            return if self.one_in(6) { Step::ToggleProjection } else { Step::Follow(target, self.time()) };
         }
         if self.one_in(3) { Step::Wait(self.time()) } else { Step::Call(self.calls()) }
     }

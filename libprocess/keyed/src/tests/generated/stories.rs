@@ -15,6 +15,7 @@ const SHAPE: Shape = Shape {
     capacity: 512,
     memory_mebibytes: 24,
     max_state_bytes: u64::MAX,
+    streaming: Streaming::Never,
     queueing: Queueing::Never,
     is_short_of_cpu: true,
 };

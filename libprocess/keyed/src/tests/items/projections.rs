@@ -1,0 +1,123 @@
+//! Projections that fail, that are new, and that the program has dropped.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::*;
+use crate::{StreamChange, tests::repairs::problems};
+
+#[derive(Clone, Default)]
+struct Database(Arc<Mutex<Contents>>);
+
+#[derive(Default)]
+struct Contents {
+    is_down: bool,
+    changes: Vec<String>,
+}
+
+impl Database {
+    fn config(&self) -> Config {
+        let database = self.clone();
+        let store = move |changes| std::future::ready(database.store(changes));
+        Config::new().partitions(1).stream(StreamConfig::<Line>::new().projection("sql", store))
+    }
+
+    fn store(&self, changes: Vec<StreamChange<Line>>) -> Result<(), &'static str> {
+        let mut contents = self.0.lock();
+        if contents.is_down {
+            return Err("connection refused");
+        }
+        for change in changes {
+            contents.changes.push(match change {
+                StreamChange::Appended { key, number, item } => format!("{key}{number}:{}", item.0),
+                StreamChange::Deleted { key, number } => format!("{key}{number}:deleted"),
+            });
+        }
+        Ok(())
+    }
+
+    async fn await_changes(&self, program: &Program, expected: &str) {
+        program.until("the projection", || self.0.lock().changes.len() >= expected.split(' ').count()).await;
+        program.wait(secs(3)).await;
+        assert_eq!(std::mem::take(&mut self.0.lock().changes).join(" "), expected);
+    }
+}
+
+#[test]
+fn failing_projection_is_named_and_misses_nothing() {
+    simulate(few_seeds(), async |sim| {
+        let database = Database::default();
+        let journals = Journals::start(&sim, 1, database.config()).await;
+        database.0.lock().is_down = true;
+        journals.append("ann", "a b").await;
+        journals.ask("ann", |reply| Message::KeepLast(0, reply)).await;
+        journals.ask("ann", Message::Forget).await;
+        journals.append("ann", "c").await;
+        journals.program.restart(0).await;
+        journals.program.wait(secs(70)).await;
+        assert_mentions(problems(&journals.program), "the projection sql of account is 1 min behind");
+        assert_mentions(problems(&journals.program), "connection refused");
+        assert!((70..90).contains(&journals.metric("keyed/projection_lag_seconds")));
+
+        database.0.lock().is_down = false;
+        database.await_changes(&journals.program, "ann1:a ann2:b ann3:deleted ann4:c").await;
+        assert_eq!((problems(&journals.program).len(), journals.metric("keyed/projection_lag_seconds")), (0, 0));
+        journals.ask("ann", Message::Forget).await;
+        database.await_changes(&journals.program, "ann5:deleted").await;
+        assert_eq!(journals.program.total("bytes"), 0);
+    });
+}
+
+#[test]
+fn projection_is_added_left_out_and_removed() {
+    simulate(few_seeds(), async |sim| {
+        let database = Database::default();
+        let mut journals = Journals::start(&sim, 1, with_lines(1)).await;
+        journals.append("ann", "a b").await;
+        journals.append("bob", "c").await;
+        journals.ask("ann", |reply| Message::KeepLast(1, reply)).await;
+        journals.update(database.config()).await;
+        database.await_changes(&journals.program, "ann2:b bob1:c").await;
+
+        // As in a rollback.
+        journals.update(with_lines(1)).await;
+        journals.append("ann", "d").await;
+        journals.ask("ann", Message::Forget).await;
+        journals.program.wait(secs(75)).await;
+        assert_mentions(problems(&journals.program), "StreamConfig::without_projection");
+        journals.update(database.config()).await;
+        database.await_changes(&journals.program, "ann3:d ann4:deleted").await;
+
+        journals.update(with_lines(1)).await;
+        journals.ask("bob", Message::Forget).await;
+        journals.update(with_lines(1).stream(StreamConfig::<Line>::new().without_projection("sql"))).await;
+        journals.program.wait(secs(75)).await;
+        assert_eq!((problems(&journals.program).len(), journals.program.total("bytes")), (0, 0));
+    });
+}
+
+#[test]
+fn projection_that_panics_or_hangs_gets_its_batch_again() {
+    simulate(few_seeds(), async |sim| {
+        sim.expect_panics("the first batch");
+        let attempts = Arc::new(Mutex::new(0));
+        let counter = attempts.clone();
+        let project = move |_| {
+            *counter.lock() += 1;
+            let attempt = *counter.lock();
+            async move {
+                match attempt {
+                    1 => panic!("the first batch"),
+                    2 => std::future::pending().await,
+                    _ => Ok::<(), Exit>(()),
+                }
+            }
+        };
+        let config = with_lines(1).stream(StreamConfig::<Line>::new().projection("sql", project));
+        let journals = Journals::start(&sim, 1, config).await;
+        journals.append("ann", "a").await;
+        journals.program.wait(secs(70)).await;
+        assert_eq!((*attempts.lock(), journals.metric("keyed/projection_lag_seconds")), (3, 0));
+    });
+}
