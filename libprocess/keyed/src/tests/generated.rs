@@ -49,14 +49,14 @@ pub(super) async fn start_types(node: &Node, config: &Config) -> Result<(), Exit
     let type_names = if outside.lock().is_renamed { RENAMED_TYPES } else { TYPES };
     let has_streams = outside.lock().streaming != Streaming::Never;
     let config_of =
-        |kind| if has_streams { config.clone().stream(stream_config(&outside, node, kind)) } else { config.clone() };
-    for (kind, (name, stored_name)) in type_names.into_iter().zip(TYPES).enumerate() {
-        let config = if name == stored_name { config_of(kind) } else { config_of(kind).stored_as(stored_name) };
+        |name: &str| if has_streams { config.clone().stream(stream_config(&outside, node, name)) } else { config.clone() };
+    for (name, stored_name) in type_names.into_iter().zip(TYPES) {
+        let config = if name == stored_name { config_of(name) } else { config_of(stored_name).stored_as(stored_name) };
         Keyed::<Interpreter>::start_with(node, name, Environment { outside: outside.clone(), type_names }, config).await?;
     }
     let third_type = outside.lock().third_type.clone();
     if let Some(name) = third_type {
-        let config = config_of(TYPES.len());
+        let config = config_of(&name);
         Keyed::<Interpreter>::start_with(node, &name, Environment { outside, type_names }, config).await?;
     }
     Ok(())

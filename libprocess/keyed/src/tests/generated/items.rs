@@ -56,8 +56,8 @@ pub(super) struct Observed {
     pub(super) has_second_projection: bool,
     /// A restore takes nothing back from a projection.
     pub(super) was_restored: bool,
-    /// By projection, type and key.
-    projected: BTreeMap<(&'static str, usize, String), Table>,
+    /// By projection, the type's stored name, and key.
+    projected: BTreeMap<(&'static str, String, String), Table>,
     batches: u64,
     followers: Vec<Seen>,
 }
@@ -76,16 +76,16 @@ struct Seen {
     has_had_gap: bool,
 }
 
-/// The settings of the type with this position, or of a third one.
-pub(super) fn stream_config(outside: &Arc<Mutex<Outside>>, node: &Node, kind: usize) -> StreamConfig<Item> {
+pub(super) fn stream_config(outside: &Arc<Mutex<Outside>>, node: &Node, stored_name: &str) -> StreamConfig<Item> {
     let mut config = StreamConfig::new();
     for name in PROJECTIONS {
         if name == PROJECTIONS[1] && !outside.lock().observed.has_second_projection {
             config = config.without_projection(name);
             continue;
         }
-        let (outside, node) = (outside.clone(), node.clone());
-        config = config.projection(name, move |changes| project(outside.clone(), node.clone(), name, kind, changes));
+        let (outside, node, stored_name) = (outside.clone(), node.clone(), stored_name.to_owned());
+        config = config
+            .projection(name, move |changes| project(outside.clone(), node.clone(), name, stored_name.clone(), changes));
     }
     config
 }
@@ -95,7 +95,7 @@ async fn project(
     outside: Arc<Mutex<Outside>>,
     node: Node,
     name: &'static str,
-    kind: usize,
+    stored_name: String,
     mut changes: Vec<StreamChange<Item>>,
 ) -> Result<(), &'static str> {
     node.sleep(node.random().duration(millis(300))).await;
@@ -108,7 +108,7 @@ async fn project(
     for change in changes {
         match change {
             StreamChange::Appended { key, number, item } => {
-                let table = observed.projected.entry((name, kind, key.clone())).or_default();
+                let table = observed.projected.entry((name, stored_name.clone(), key.clone())).or_default();
                 let is_late = table.items.last_key_value().is_some_and(|(last, _)| number < *last);
                 match table.items.get(&number) {
                     Some(known) if *known != item => violations.push(format!("a number is used again; {number} of {key}")),
@@ -120,7 +120,7 @@ async fn project(
                 }
             }
             StreamChange::Deleted { key, number } => {
-                let table = observed.projected.entry((name, kind, key)).or_default();
+                let table = observed.projected.entry((name, stored_name.clone(), key)).or_default();
                 table.deleted = table.deleted.max(number);
                 table.items = table.items.split_off(&number);
             }
@@ -227,7 +227,7 @@ impl Observed {
         }
         for name in &PROJECTIONS[..1 + usize::from(self.has_second_projection)] {
             let empty = Table::default();
-            let table = self.projected.get(&(*name, target.kind, target.name())).unwrap_or(&empty);
+            let table = self.projected.get(&(*name, TYPES[target.kind].to_owned(), target.name())).unwrap_or(&empty);
             let items = Vec::from_iter(table.items.clone());
             let has_held =
                 held.iter().all(|(number, item)| *number < table.deleted || table.items.get(number) == Some(item));
