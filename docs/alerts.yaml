@@ -126,6 +126,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Handlers on {{ $labels.instance }} keep failing on stored messages. Run mesos partitions."
+      - alert: KeyedProjectionLagging
+        expr: keyed_projection_lag_seconds > 300
+        labels: {severity: warning}
+        annotations:
+          summary: "A projection on {{ $labels.instance }} is over five minutes behind. Run mesos status."
       - alert: KeyedReplicaDamaged
         expr: conditions_replica_damaged > 0
         for: 1m

@@ -243,6 +243,17 @@ tests:
               summary: "Handlers on bad keep failing on stored messages. Run mesos partitions."
   - interval: 1m
     input_series:
+      - {series: 'keyed_projection_lag_seconds{instance="bad"}', values: 0+60x20}
+      - {series: 'keyed_projection_lag_seconds{instance="good"}', values: 0+60x10 0+0x9}
+    alert_rule_test:
+      - alertname: KeyedProjectionLagging
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: "A projection on bad is over five minutes behind. Run mesos status."
+  - interval: 1m
+    input_series:
       - {series: 'conditions_replica_damaged{instance="bad"}', values: 1+0x20}
       - {series: 'conditions_replica_damaged{instance="good"}', values: 0+0x19 1}
     alert_rule_test:

@@ -13,6 +13,7 @@ GUIDES = [
     "keyed-concepts",
     "keyed-actors",
     "keyed-messages",
+    "keyed-streams",
     "keyed-data",
     "json-calls",
     "shop",
