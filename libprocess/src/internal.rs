@@ -171,6 +171,7 @@ expose_methods! {
 
     pub trait JwtInternal for Jwt {
         fn verify(&self, token: &str) -> Result<Principal, &'static str>;
+        fn complete(&self, unsigned: &str) -> String;
     }
 
     pub trait ClusterKeyInternal for ClusterKey {

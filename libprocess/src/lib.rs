@@ -144,8 +144,8 @@ pub use cluster::{groups, membership, names, topics};
 #[allow(deprecated, reason = "released names must keep working")]
 pub use compat::{Act, Key, ReceiverRoom, Room, Supervising, Waiting, run_all_until_told};
 pub use libprocess_wire::{
-    self as wire, Address, AskError, Conversions, Incarnation, Name, NodeIncarnation, Pid, Reply, TellError, Untyped,
-    Unwanted, Wire, WireType, codec,
+    self as wire, Address, AskError, Conversions, Incarnation, Name, NodeIncarnation, Pid, Reply, Subject, TellError,
+    Untyped, Unwanted, Wire, WireType, codec,
 };
 #[allow(deprecated, reason = "released names must keep working")]
 pub use libprocess_wire::{Life, NodeLife};

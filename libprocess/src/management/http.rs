@@ -41,6 +41,7 @@ use std::{collections::BTreeMap, fmt};
 use serde::{Deserialize, Serialize};
 
 pub use self::{
+    calls::origins::OriginError,
     client::{Client, ClientError},
     credential::Credential,
     fetch::{Fetch, FetchStream, Piece},
@@ -154,13 +155,17 @@ pub struct Request {
     pub stream: Option<Reader>,
 }
 
-/// Omits header values and the body. They may hold passwords and tokens, and this text appears in mailbox views and traces.
+/// Omits header values, the parameter `token` and the body. They may hold passwords and tokens, and this text appears in mailbox views and traces.
 impl std::fmt::Debug for Request {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let mut query = self.query.clone();
+        if let Some(token) = query.get_mut(calls::user_tokens::PARAMETER) {
+            *token = "hidden".to_owned();
+        }
         f.debug_struct("Request")
             .field("method", &self.method)
             .field("path", &self.path)
-            .field("query", &self.query)
+            .field("query", &query)
             .field("asker", &self.asker)
             .field("role", &self.role)
             .field("headers", &self.headers.keys())

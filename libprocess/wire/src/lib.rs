@@ -29,6 +29,7 @@ mod pid;
 pub mod primitives;
 mod reply;
 mod scope;
+mod subject;
 mod units;
 #[allow(missing_docs, reason = "internal")]
 mod waits;
@@ -41,6 +42,7 @@ pub use oneshot::{Answer, Dropped, dropping_because};
 pub use pid::{AnyRoute, Ask, Encode, Far, FarAway, Path, Pid, Protocol, Route, Runtime, Send, Term, TimerKey, Untyped};
 pub use reply::{LetGo, Reply, Token, Unwanted};
 pub use scope::{Asked, Exported, Scope, enter_scope, with_scope};
+pub use subject::Subject;
 pub use wire_type::WireType;
 
 #[allow(deprecated, reason = "released names must keep working")]

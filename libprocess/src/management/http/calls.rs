@@ -2,10 +2,13 @@
 
 mod decode;
 mod failure;
+mod followers;
 mod openapi;
-mod streams;
+pub(super) mod origins;
+pub(super) mod streams;
 #[cfg(test)]
 mod tests;
+pub mod user_tokens;
 
 use std::{
     collections::BTreeMap,
@@ -17,7 +20,7 @@ use std::{
 };
 
 use libprocess_wire::{
-    Address, AskError, Dropped, Pid, Runtime, Term, dropping_because,
+    Address, AskError, Dropped, Pid, Runtime, Subject, Term, dropping_because,
     internal::{
         JsonReply,
         layout::{Interface, Method},
@@ -30,7 +33,13 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 pub use self::{
     failure::Failure,
+    followers::Revocable,
     streams::{add_stream, drained},
+};
+use self::{
+    followers::Followers,
+    origins::Origins,
+    user_tokens::{Action, Claims},
 };
 use super::{
     Access, Authenticator, Request, Response,
@@ -40,24 +49,31 @@ use super::{
 use crate::{
     Exit, Wire,
     node::{Node, NodeCore, within},
+    runtime::os::limits,
     time::secs,
 };
 
 pub const ROUTE: &str = "/call";
 pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
+/// What precedes the cause in a challenge.
+const INVALID_TOKEN: &str = r#"error="invalid_token", error_description=""#;
 const DEFAULT_TIMEOUT: Duration = secs(10);
 /// A relaying master must respond within 30 s.
 const MAX_TIMEOUT: Duration = secs(25);
 const MAX_IN_PROGRESS: usize = 4096;
+/// When an instance stops, all its followers connect to the others at once.
+const LISTEN_BACKLOG: i32 = 4096;
 
 /// What a request says beside its message.
 pub struct Call {
     /// Empty for a named actor.
     pub key: String,
+    /// With a user token, it is a digest of the subject and the header.
     pub idempotency_key: Option<String>,
     /// The principal. Empty if there is none.
     pub caller: String,
+    subject: Subject,
     term: Term,
 }
 
@@ -66,6 +82,9 @@ pub type Diagnosis = Box<dyn FnOnce(AskError) -> Option<Failure> + Send>;
 
 /// Decodes a message, and puts it into its actor's mailbox.
 type Deliver = dyn Fn(&Node, &Request, &Call, &Method, Value, JsonReply) -> Result<Diagnosis, Failure> + Send + Sync;
+
+/// Returns the credential by which the authenticator has admitted a request.
+type FindCredential = dyn Fn(&Request) -> Result<Arc<dyn Revocable>, Failure> + Send + Sync;
 
 struct Target {
     name: String,
@@ -80,6 +99,10 @@ pub(crate) struct Calls {
     /// By the name of the keyed type.
     streams: RwLock<BTreeMap<String, Arc<streams::Serve>>>,
     in_progress: Semaphore,
+    pub(super) origins: Origins,
+    followers: Followers,
+    /// See [`end_streams_with`].
+    credentials: OnceLock<Box<FindCredential>>,
     /// See [`listen`].
     pub(super) server: OnceLock<Handle>,
 }
@@ -90,6 +113,9 @@ impl Default for Calls {
             targets: RwLock::default(),
             streams: RwLock::default(),
             in_progress: Semaphore::new(MAX_IN_PROGRESS),
+            origins: Origins::default(),
+            followers: Followers::default(),
+            credentials: OnceLock::new(),
             server: OnceLock::new(),
         }
     }
@@ -127,7 +153,7 @@ pub fn add<M: Wire>(
 ) -> Result<(), Exit> {
     let deliver = move |node: &Node, _: &Request, call: &Call, method: &Method, body, reply| {
         let (pid, diagnosis) = find(node, call)?;
-        send(&pid, decode::message::<M>(method, body, reply)?, call).map(|()| diagnosis)
+        send(&pid, decode::message::<M>(method, body, reply, &call.subject)?, call).map(|()| diagnosis)
     };
     insert(node, name, is_keyed, Interface::of::<M>(name), Box::new(deliver))
 }
@@ -140,7 +166,7 @@ pub fn add_wrapped<M: Wire, W: 'static>(
     wrap: impl Fn(&Node, &Request, M) -> W + Send + Sync + 'static,
 ) -> Result<(), Exit> {
     let deliver = move |node: &Node, request: &Request, call: &Call, method: &Method, body, reply| {
-        send(&pid, wrap(node, request, decode::message::<M>(method, body, reply)?), call)?;
+        send(&pid, wrap(node, request, decode::message::<M>(method, body, reply, &call.subject)?), call)?;
         Ok(Box::new(|_| None) as Diagnosis)
     };
     insert(node, name, false, Interface::of::<M>(name), Box::new(deliver))
@@ -185,13 +211,39 @@ pub fn are_accepted(node: &Node) -> bool {
 /// Serves HTTP at a second address, for a node that otherwise serves none. Only `authenticator` admits callers.
 pub fn listen(node: &Node, address: SocketAddr, authenticator: impl Authenticator) -> io::Result<()> {
     node.set_authenticator(&node.core.settings().realms.write, authenticator);
-    let server = server::start(&node.core, std::net::TcpListener::bind(address)?, AnonymousAccess::Nothing)?;
+    let listener = std::net::TcpListener::bind(address)?;
+    socket2::SockRef::from(&listener).listen(LISTEN_BACKLOG)?;
+    let server = server::start_within(&node.core, listener, AnonymousAccess::Nothing, &limits::CALLS)?;
     node.core.http().calls.server.get_or_init(|| server);
     Ok(())
 }
 
+/// Ends the stream of an HTTP client when its credential becomes invalid. `find` gets each admitted request for a stream.
+pub fn end_streams_with(
+    node: &Node,
+    find: impl Fn(&Request) -> Result<Arc<dyn Revocable>, Failure> + Send + Sync + 'static,
+) {
+    node.core.http().calls.credentials.get_or_init(|| Box::new(find));
+}
+
+/// Runs before a request is authenticated.
+pub(super) fn take_token_from_url(core: &NodeCore, request: &mut Request) -> Result<(), Failure> {
+    // A program that accepts no JSON may have a route of its own at this path.
+    if !is_call(&request.path) || core.http().calls.targets.read().is_empty() {
+        return Ok(());
+    }
+    user_tokens::move_to_header(request)
+}
+
 pub(super) fn is_call(path: &str) -> bool {
     path.strip_prefix(ROUTE).is_some_and(|rest| rest.starts_with('/'))
+}
+
+/// The challenge of status 401 for a token that is invalid. The response's message is `why`.
+pub fn invalid_token_challenge(realm: &str, why: &str) -> String {
+    // RFC 6750 allows only these characters.
+    let why = why.replace('"', "'").replace(|character| !matches!(character, ' '..='[' | ']'..='~'), "?");
+    format!("Bearer realm=\"{realm}\", {INVALID_TOKEN}{why}\"")
 }
 
 /// Gives a refusal from before the call's route, such as that of a wrong token, the form that the OpenAPI document states.
@@ -200,7 +252,11 @@ pub(super) fn with_json_error(core: &NodeCore, path: &str, response: Response) -
     if !is_call(path) || response.status < 400 || !response.content_type.starts_with("text/plain") || !takes_calls() {
         return response;
     }
-    let message = String::from_utf8_lossy(&response.body).trim().to_owned();
+    let mut message = String::from_utf8_lossy(&response.body).trim().to_owned();
+    let challenge = response.headers.get("www-authenticate");
+    if let Some((_, description)) = challenge.and_then(|challenge| challenge.split_once(INVALID_TOKEN)) {
+        message = description.split('"').next().unwrap_or_default().to_owned();
+    }
     let failure = Failure { status: response.status, message, may_have_been_handled: response.status >= 500 };
     Response { headers: response.headers, ..failure.into() }
 }
@@ -255,7 +311,7 @@ async fn serve(core: Arc<NodeCore>, request: Request) -> Result<Response, Failur
     let path = request.rest.strip_prefix('/').unwrap_or_default();
     match (request.method.as_str(), path) {
         ("GET", "openapi.json") => return Ok(Response::json(&openapi::document(calls.targets.read().values()))),
-        ("GET", _) if streams::is_stream(path) => return streams::serve(&core, request).await,
+        ("GET", _) if streams::is_stream(path) => return streams::serve(Node::from_core(core), request).await,
         ("POST", _) => {}
         _ => return Err(Failure::not_handled(405, "a call needs POST; GET openapi.json describes the calls")),
     }
@@ -263,11 +319,16 @@ async fn serve(core: Arc<NodeCore>, request: Request) -> Result<Response, Failur
     let (target, rest) = calls.find(path)?;
     let (key, method_name) = split_key(rest);
     let method = target.method(method_name)?;
-    let call = target.parse_call(key, &request, &*core)?;
+    let node = Node::from_core(core.clone());
+    let mut call = target.parse_call(key, &request, &*core)?;
+    if let Some(user) = user_tokens::claims_of(&request, node.clock().since_epoch())? {
+        user.permit(&target.name, &call.key, Action::Call(method_name))?;
+        call.make_for(user);
+    }
     let body = decode::body(&request.body)?;
 
     let (reply, answer) = reply_until(Some(call.term.ends));
-    let diagnosis = (target.deliver)(&Node::from_core(core.clone()), &request, &call, method, body, reply)?;
+    let diagnosis = (target.deliver)(&node, &request, &call, method, body, reply)?;
     match within(&core, call.term.ends.saturating_sub(call.term.asked), answer).await {
         Ok(Ok(text)) => Ok(json_text(text)),
         Ok(Err(cause)) => {
@@ -284,6 +345,15 @@ fn split_key(rest: &str) -> (Option<&str>, &str) {
 
 fn listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
     Vec::from_iter(names).join(", ")
+}
+
+impl Call {
+    fn make_for(&mut self, user: Claims) {
+        if let Some(idempotency_key) = &mut self.idempotency_key {
+            *idempotency_key = user.scope(idempotency_key);
+        }
+        self.subject = Subject::new(user.subject);
+    }
 }
 
 impl Calls {
@@ -348,6 +418,6 @@ impl Target {
         }
         let principal = request.principal.as_ref().and_then(|principal| principal.value.as_deref());
         let caller = principal.or(request.peer_principal()).unwrap_or_default().to_owned();
-        Ok(Call { key, idempotency_key, caller, term: runtime.term(timeout_of(request)?) })
+        Ok(Call { key, idempotency_key, caller, subject: Subject::NONE, term: runtime.term(timeout_of(request)?) })
     }
 }

@@ -15,7 +15,7 @@ use nix::{
 
 use super::tls::Stream;
 use crate::runtime::os::{
-    limits::{self, Permit},
+    limits::{self, Budget, Permit},
     socket_owner,
 };
 
@@ -37,9 +37,9 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Returns `None` if there are too many connections.
-    pub(super) fn accept(stream: &Stream, identify: bool) -> Option<Connection> {
+    pub(super) fn accept(stream: &Stream, identify: bool, budget: &'static Budget) -> Option<Connection> {
         let (encrypted, stream) = (matches!(stream, Stream::Tls(_)), stream.tcp());
-        let permit = limits::HTTP.acquire()?;
+        let permit = budget.acquire()?;
         let ends = stream.peer_addr().ok().zip(stream.local_addr().ok());
         let same_host = ends.is_some_and(|(peer, local)| peer.ip() == local.ip() || peer.ip().is_loopback());
         let uid = if identify || same_host { client_uid(stream) } else { None };

@@ -5,7 +5,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use serde_json::{Map, Value};
 use sha2::Sha256;
 
-use super::{Authentication, Authenticator, BoxedFuture, Principal, Request};
+use super::{Authentication, Authenticator, BoxedFuture, Principal, Request, calls::invalid_token_challenge};
 use crate::{Clock, runtime::collections::Collect};
 
 /// Minimum secret length. RFC 7518 requires at least the hash size.
@@ -35,11 +35,12 @@ impl Jwt {
 
     /// Signs a token with these claims.
     pub fn sign(&self, claims: &Map<String, Value>) -> String {
-        let encode = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
-        let header = encode(&serde_json::json!({ "alg": "HS256", "typ": "JWT" }));
-        let signed = format!("{header}.{}", encode(&Value::Object(claims.clone())));
-        let signature = self.signer.clone().chain_update(&signed).finalize().into_bytes();
-        format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
+        sign(&self.signer, claims)
+    }
+
+    /// Appends the signature to a token's header and claims.
+    pub(crate) fn complete(&self, unsigned: &str) -> String {
+        complete(&self.signer, unsigned)
     }
 
     /// Returns the token's principal, or why it is invalid. The signature is verified before any claim is read.
@@ -83,6 +84,28 @@ impl Jwt {
     }
 }
 
+/// Like [`Jwt::sign`], for a program that has no node, and so no clock.
+pub(super) fn sign_with_secret(secret: &[u8], claims: &Map<String, Value>) -> String {
+    sign(&Hmac::new_from_slice(secret).expect("HMAC takes a key of any length"), claims)
+}
+
+fn sign(signer: &Hmac<Sha256>, claims: &Map<String, Value>) -> String {
+    let encode = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
+    let header = encode(&serde_json::json!({ "alg": "HS256", "typ": "JWT" }));
+    complete(signer, &format!("{header}.{}", encode(&Value::Object(claims.clone()))))
+}
+
+fn complete(signer: &Hmac<Sha256>, unsigned: &str) -> String {
+    let signature = signer.clone().chain_update(unsigned).finalize().into_bytes();
+    format!("{unsigned}.{}", URL_SAFE_NO_PAD.encode(signature))
+}
+
+/// The JSON text of a token's claims. Nothing is verified.
+pub(super) fn unverified_claims(token: &str) -> Option<Vec<u8>> {
+    let [_header, claims, _signature] = Vec::from_iter(token.splitn(4, '.'))[..] else { return None };
+    URL_SAFE_NO_PAD.decode(claims).ok()
+}
+
 fn object(part: &str) -> Option<Map<String, Value>> {
     serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok()
 }
@@ -99,9 +122,7 @@ impl Authenticator for Jwt {
             None => Authentication::Unauthorized(format!("Bearer realm=\"{realm}\"")),
             Some((_, token)) => match self.verify(token.trim()) {
                 Ok(principal) => Authentication::Principal(principal),
-                Err(why) => Authentication::Unauthorized(format!(
-                    "Bearer realm=\"{realm}\", error=\"invalid_token\", error_description=\"{why}\""
-                )),
+                Err(why) => Authentication::Unauthorized(invalid_token_challenge(realm, why)),
             },
         };
         Box::pin(std::future::ready(found))

@@ -40,7 +40,10 @@ use parking_lot::Mutex;
 use super::{
     Https, Reader, Request, Response, Writer,
     bodies::Bodies,
-    calls::{self, IDEMPOTENCY_KEY},
+    calls::{
+        self, IDEMPOTENCY_KEY,
+        origins::{self, Sharing},
+    },
     connection::{Connection, Socket},
     gateway::{self, FORWARDED_FOR},
     page, pipe, relay,
@@ -50,7 +53,10 @@ use super::{
 use crate::{
     node::{Node, NodeCore},
     runtime::{
-        os::{blocking, limits},
+        os::{
+            blocking,
+            limits::{self, Budget},
+        },
         role::Role,
     },
 };
@@ -86,16 +92,26 @@ impl Handle {
 
 /// Serves a node's endpoints on a dedicated thread. Plain HTTP connections are unauthenticated.
 pub(crate) fn start(core: &Arc<NodeCore>, listener: TcpListener, anonymous: AnonymousAccess) -> io::Result<Handle> {
+    start_within(core, listener, anonymous, &limits::HTTP)
+}
+
+/// Like [`start`], with as many connections as `budget` allows.
+pub(super) fn start_within(
+    core: &Arc<NodeCore>,
+    listener: TcpListener,
+    anonymous: AnonymousAccess,
+    budget: &'static Budget,
+) -> io::Result<Handle> {
     listener.set_nonblocking(true)?;
     blocking::reserve_thread()?;
     let identify = anonymous == AnonymousAccess::All && core.settings().local_users.is_some();
-    let connections = CONNECTIONS_MAX.min(limits::HTTP.capacity() + limits::HTTP_REFUSALS.capacity());
+    let connections = CONNECTIONS_MAX.min(budget.capacity() + limits::HTTP_REFUSALS.capacity());
     let https = core.settings().https.clone();
     let local = listener.local_addr()?;
     let ip = core.http().listen_address.get_or_init(|| local).ip();
     let second =
         https.as_ref().and_then(|https| https.second_port).map(|port| bind(SocketAddr::new(ip, port))).transpose()?;
-    let site = Site { core: Arc::downgrade(core), bodies: Arc::default(), anonymous, identify, https };
+    let site = Site { core: Arc::downgrade(core), bodies: Arc::default(), anonymous, identify, https, budget };
     let (sender, receiver) = std::sync::mpsc::sync_channel(1);
     std::thread::Builder::new().name("libprocess-http".into()).spawn(move || {
         let served = actix_rt::System::new().block_on(async move {
@@ -143,16 +159,17 @@ struct Site {
     anonymous: AnonymousAccess,
     identify: bool,
     https: Option<Https>,
+    budget: &'static Budget,
 }
 
 impl Site {
     /// actix-web's own server cannot take TLS and plain HTTP on one port.
     fn listen(self, builder: ServerBuilder, listener: TcpListener, tls_only: bool) -> io::Result<ServerBuilder> {
         builder.listen("http", listener, move || {
-            let Site { core, bodies, anonymous, identify, https } = self.clone();
+            let Site { core, bodies, anonymous, identify, https, budget } = self.clone();
             let node = core.clone();
             let app = App::new().default_service(web::to(move |request: HttpRequest, body: web::Payload| {
-                answer(core.clone(), request, body, anonymous, bodies.clone())
+                answer_and_share(core.clone(), request, body, anonymous, bodies.clone(), budget)
             }));
             let http = HttpService::build()
                 .keep_alive(Duration::from_secs(75))
@@ -160,7 +177,7 @@ impl Site {
                 .client_disconnect_timeout(Duration::from_secs(5))
                 .h1_allow_half_closed(true)
                 .on_connect_ext(move |stream: &Stream, data| {
-                    if let Some(connection) = Connection::accept(stream, identify) {
+                    if let Some(connection) = Connection::accept(stream, identify, budget) {
                         data.insert(connection);
                     }
                 })
@@ -187,15 +204,35 @@ async fn accept(
     Ok((Stream::accept(tcp, https, tls_only).await?, Some(client)))
 }
 
+/// A page can read no response that lacks the headers of CORS, so errors get them too.
+async fn answer_and_share(
+    core: Weak<NodeCore>,
+    request: HttpRequest,
+    body: web::Payload,
+    anonymous: AnonymousAccess,
+    bodies: Arc<Bodies>,
+    budget: &Budget,
+) -> HttpResponse {
+    let sharing = core.upgrade().map_or(Sharing::Off, |core| core.http().calls.origins.sharing(&request));
+    let mut response = match sharing.preflight(&request) {
+        Some(response) => response,
+        None => answer(core, request, body, anonymous, bodies, budget, &sharing).await,
+    };
+    sharing.add_headers(&mut response);
+    response
+}
+
 async fn answer(
     core: Weak<NodeCore>,
     request: HttpRequest,
     body: web::Payload,
     anonymous: AnonymousAccess,
     bodies: Arc<Bodies>,
+    budget: &Budget,
+    sharing: &Sharing,
 ) -> HttpResponse {
     let Some(connection) = request.conn_data::<Connection>() else {
-        let limit = limits::HTTP.capacity();
+        let limit = budget.capacity();
         let why =
             format!("too many HTTP connections (limit {limit}); retry later, or raise the server's open files limit\n");
         return HttpResponse::ServiceUnavailable().force_close().content_type("text/plain; charset=utf-8").body(why);
@@ -204,7 +241,7 @@ async fn answer(
         return HttpResponse::TooManyRequests().force_close().finish();
     }
     let mut outdated = pending().boxed_local();
-    let response = match (core.upgrade(), read(&request)) {
+    let response = match (core.upgrade(), read(&request, sharing)) {
         (None, _) => Response::error(503, "the node is shutting down"),
         (_, Err(refused)) => refused,
         (Some(core), Ok(mut head)) => {
@@ -372,7 +409,7 @@ async fn hand_over(mut body: web::Payload, writer: Writer) {
     writer.close();
 }
 
-fn read(request: &HttpRequest) -> Result<Request, Response> {
+fn read(request: &HttpRequest, sharing: &Sharing) -> Result<Request, Response> {
     let Request { query, mut headers, .. } = Request::get(&request.uri().to_string());
     for (name, value) in request.headers() {
         if name == FORWARDED_FOR {
@@ -389,12 +426,15 @@ fn read(request: &HttpRequest) -> Result<Request, Response> {
         }
     }
     let host = headers.get("host").map(String::as_str);
+    let is_call = calls::is_call(request.path());
+    let is_protected = request.method() != "GET" || (is_call && calls::streams::is_stream(request.path()));
     // CSRF check: another site can make a local browser send a POST here, but cannot forge `Origin`.
-    if request.method() != "GET"
+    if is_protected
+        && !sharing.is_allowed()
         && let Some(origin) = headers.get("origin")
         && (host.is_none() || origin.split_once("://").map(|(_, rest)| rest) != host)
     {
-        return Err(Response::error(403, "cross-site requests are refused"));
+        return Err(Response::error(403, if is_call { origins::REFUSAL } else { "cross-site requests are refused" }));
     }
     let path = libprocess_wire::address::unescape(request.path())
         .map_err(|_| Response::error(400, "the path is not percent-encoded UTF-8"))?;

@@ -175,7 +175,7 @@ pub(super) fn listen(node: &Node, anonymous: AnonymousAccess) -> std::net::Socke
 }
 
 /// Sends a request over TCP from a blocking thread.
-async fn over_tcp(address: std::net::SocketAddr, request: impl Into<String>) -> String {
+pub(super) async fn over_tcp(address: std::net::SocketAddr, request: impl Into<String>) -> String {
     let request = request.into();
     tokio::task::spawn_blocking(move || http(address, &format!("{request}\r\nHost: {address}\r\nConnection: close\r\n\r\n")))
         .await

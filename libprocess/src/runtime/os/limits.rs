@@ -58,6 +58,9 @@ pub(crate) struct Budget {
 /// HTTP connections that are served.
 pub(crate) static HTTP: Budget = Budget::new(7);
 
+/// The connections to a task's port for calls. Such a node has no other HTTP server, and each follower of a stream holds one.
+pub(crate) static CALLS: Budget = Budget::new(9);
+
 /// HTTP connections that are accepted only to be told that the server is full.
 pub(crate) static HTTP_REFUSALS: Budget = Budget::new(1);
 

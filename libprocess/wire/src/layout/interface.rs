@@ -6,12 +6,12 @@ use serde_json::{Map, Value, json};
 
 use super::{
     explorer::{TraceError, explore_whole},
-    graph::{Form, Graph, ROOT},
+    graph::{Form, Graph, Node, ROOT},
     samples::Samples,
     schema::Schemas,
     tracer::Tracer,
 };
-use crate::Wire;
+use crate::{Wire, subject};
 
 const REPLY: Form = Form::Wrapper("Reply");
 
@@ -29,18 +29,19 @@ pub struct Interface {
 pub struct Method {
     /// `None` for a struct.
     variant: Option<&'static str>,
-    reply: ReplyPlace,
-    /// The schema of the message without its reply. `None` if nothing is left.
+    shape: Shape,
+    /// The schema of the message without its reply and its subject. `None` if nothing is left.
     pub request: Option<Value>,
     /// The schema of the reply's value.
     pub response: Value,
 }
 
+/// Where a message has its reply and its subject, which the body leaves out.
 #[derive(Clone, Copy)]
-enum ReplyPlace {
-    Alone,
-    Field(&'static str),
-    Element { position: usize, others: usize },
+enum Shape {
+    OnlyReply,
+    Struct { reply: &'static str, subject: Option<&'static str> },
+    Tuple { reply: usize, subject: Option<usize>, others: usize },
 }
 
 /// A request's body has another form than its message.
@@ -51,6 +52,8 @@ pub enum BodyError {
     NoFields,
     #[error("the field `{0}` is its Reply; leave it out")]
     HasReply(&'static str),
+    #[error("the field `{0}` is its Subject, which comes from the caller's user token; leave it out")]
+    HasSubject(&'static str),
     #[error("the body must be a JSON object")]
     NotObject,
     #[error("the body must be a JSON array of {0} values")]
@@ -90,12 +93,12 @@ impl Interface {
     }
 }
 
-/// Whether one of `roots`, or anything in them, has this form.
-fn contains(graph: &Graph, roots: &[usize], form: Form) -> bool {
+/// Whether one of `roots`, or anything in them, is wanted.
+fn contains(graph: &Graph, roots: &[usize], is_wanted: fn(&Node) -> bool) -> bool {
     let mut seen = BTreeSet::new();
     let mut unvisited = roots.to_vec();
     while let Some(id) = unvisited.pop() {
-        if graph.nodes[id].form == form {
+        if is_wanted(&graph.nodes[id]) {
             return true;
         }
         if seen.insert(id) {
@@ -105,6 +108,20 @@ fn contains(graph: &Graph, roots: &[usize], form: Form) -> bool {
     false
 }
 
+fn is_reply(node: &Node) -> bool {
+    node.form == REPLY
+}
+
+fn is_subject(node: &Node) -> bool {
+    node.name == Some(subject::SERDE_NAME)
+}
+
+/// Removes the first field that is wanted, and returns it.
+fn take_field(graph: &Graph, fields: &mut Vec<usize>, is_wanted: fn(&Node) -> bool) -> Option<usize> {
+    let position = fields.iter().position(|field| is_wanted(&graph.nodes[*field]))?;
+    Some(fields.remove(position))
+}
+
 impl Method {
     fn of(
         graph: &Graph,
@@ -112,7 +129,7 @@ impl Method {
         variant: Option<&'static str>,
         schemas: &mut Schemas,
     ) -> Result<Method, &'static str> {
-        if !contains(graph, &[id], REPLY) {
+        if !contains(graph, &[id], is_reply) {
             return Err("it has no Reply, so only the program itself can send it");
         }
         while graph.nodes[id].form == Form::Newtype {
@@ -123,59 +140,83 @@ impl Method {
             Form::Struct(_) | Form::Tuple(_) => Vec::from_iter(node.children.clone()),
             _ => vec![id],
         };
-        let position = others.iter().position(|field| graph.nodes[*field].form == REPLY);
-        let position = position.ok_or("its Reply is inside another value; make it a field of the message")?;
-        let reply_id = others.remove(position);
-        if contains(graph, &others, REPLY) {
+        let reply_id = take_field(graph, &mut others, is_reply);
+        let reply_id = reply_id.ok_or("its Reply is inside another value; make it a field of the message")?;
+        let subject_id = take_field(graph, &mut others, is_subject);
+        if contains(graph, &others, is_reply) {
             return Err("it has more than one Reply");
         }
-        if contains(graph, &others, Form::Primitive("Pid")) {
+        if contains(graph, &others, |node| node.form == Form::Primitive("Pid")) {
             return Err("it holds a Pid");
         }
+        if contains(graph, &others, is_subject) {
+            return Err("it has a second Subject, or one inside another value; make it one field of the message");
+        }
         let name = variant.unwrap_or_default();
-        let (reply, request) = match node.form {
+        let position = |field: usize| field - node.children.start;
+        let (shape, request) = match node.form {
             Form::Struct(names) => {
-                let fields = others.iter().map(|field| (names[field - node.children.start], *field));
-                (ReplyPlace::Field(names[position]), Some(schemas.object(fields.collect())))
+                let name_of = |field: usize| names[position(field)];
+                let fields = others.iter().map(|field| (name_of(*field), *field));
+                let shape = Shape::Struct { reply: name_of(reply_id), subject: subject_id.map(name_of) };
+                (shape, Some(schemas.object(fields.collect())))
             }
             Form::Tuple(_) => {
                 let request = match others[..] {
                     [only] => schemas.of_whole(only, &format!("{name}Request")),
                     _ => schemas.tuple(others.clone()),
                 };
-                (ReplyPlace::Element { position, others: others.len() }, Some(request))
+                let shape =
+                    Shape::Tuple { reply: position(reply_id), subject: subject_id.map(position), others: others.len() };
+                (shape, Some(request))
             }
-            _ => (ReplyPlace::Alone, None),
+            _ => (Shape::OnlyReply, None),
         };
         let request = request.filter(|_| !others.is_empty());
         let response = schemas.of_whole(graph.nodes[reply_id].children.start, &format!("{name}Reply"));
-        Ok(Method { variant, reply, request, response })
+        Ok(Method { variant, shape, request, response })
     }
 
-    /// The whole message for a request's body, with `{}` in the place of the reply. `Null` stands for no body.
+    /// The whole message for a request's body, with `{}` in the place of the reply and `null` in that of the subject. `Null`
+    /// stands for no body.
     ///
     /// # Errors
     /// The body has another form than the message.
     pub fn message(&self, body: Value) -> Result<Value, BodyError> {
-        let reply = json!({});
-        let content = match (self.reply, body) {
-            (ReplyPlace::Alone, body) if body.is_null() || body == reply => reply,
-            (ReplyPlace::Alone, _) => return Err(BodyError::NoFields),
-            (ReplyPlace::Field(name), Value::Null) => json!({ name: reply }),
-            (ReplyPlace::Field(name), Value::Object(mut fields)) => {
-                if fields.insert(name.to_owned(), reply).is_some() {
-                    return Err(BodyError::HasReply(name));
+        let is_empty = body.is_null() || body == json!({});
+        let content = match self.shape {
+            Shape::OnlyReply if is_empty => json!({}),
+            Shape::OnlyReply => return Err(BodyError::NoFields),
+            Shape::Struct { reply, subject } => {
+                let mut fields = match body {
+                    Value::Null => Map::new(),
+                    Value::Object(fields) => fields,
+                    _ => return Err(BodyError::NotObject),
+                };
+                if fields.insert(reply.to_owned(), json!({})).is_some() {
+                    return Err(BodyError::HasReply(reply));
+                }
+                if let Some(subject) = subject
+                    && fields.insert(subject.to_owned(), Value::Null).is_some()
+                {
+                    return Err(BodyError::HasSubject(subject));
                 }
                 fields.into()
             }
-            (ReplyPlace::Field(_), _) => return Err(BodyError::NotObject),
-            (ReplyPlace::Element { position, others }, body) => {
+            Shape::Tuple { reply, subject, others } => {
                 let mut elements = match body {
                     body if others == 1 => vec![body],
                     Value::Array(elements) if elements.len() == others => elements,
+                    _ if others == 0 && is_empty => Vec::new(),
+                    _ if others == 0 => return Err(BodyError::NoFields),
                     _ => return Err(BodyError::NotArray(others)),
                 };
-                elements.insert(position, reply);
+                // In ascending order, since an insertion moves the later elements.
+                let mut placeholders = BTreeMap::from([(reply, json!({}))]);
+                placeholders.extend(subject.map(|position| (position, Value::Null)));
+                for (position, placeholder) in placeholders {
+                    elements.insert(position, placeholder);
+                }
                 elements.into()
             }
         };
@@ -187,6 +228,6 @@ impl Method {
 
     /// How many levels of a [message](Method::message) lie around the body.
     pub fn depth(&self) -> usize {
-        usize::from(self.variant.is_some()) + usize::from(matches!(self.reply, ReplyPlace::Element { others: 1, .. }))
+        usize::from(self.variant.is_some()) + usize::from(matches!(self.shape, Shape::Tuple { others: 1, .. }))
     }
 }

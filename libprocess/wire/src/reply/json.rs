@@ -5,32 +5,46 @@ use std::cell::RefCell;
 use serde::Serialize;
 
 use super::Reply;
+use crate::Subject;
 
 /// Gets the text of the value, or why JSON cannot express it.
 pub type JsonReply = Reply<serde_json::Result<Vec<u8>>>;
 
-thread_local! {
-    /// `Some` during [`with_json_reply`].
-    static SLOT: RefCell<Option<Option<JsonReply>>> = const { RefCell::new(None) };
+/// What a message gets from its call, and not from the body.
+struct Call {
+    reply: Option<JsonReply>,
+    subject: Subject,
 }
 
-/// While `decode` runs, the first reply that is decoded from `{}` passes its value to `reply`, and PIDs are refused.
-pub fn with_json_reply<R>(reply: JsonReply, decode: impl FnOnce() -> R) -> R {
-    struct Restore(Option<Option<JsonReply>>);
+thread_local! {
+    /// `Some` during [`with_json_reply`].
+    static CALL: RefCell<Option<Call>> = const { RefCell::new(None) };
+}
+
+/// While `decode` runs, the first reply that is decoded from `{}` passes its value to `reply`, every [`Subject`] is decoded as
+/// `subject`, and PIDs are refused.
+pub fn with_json_reply<R>(reply: JsonReply, subject: Subject, decode: impl FnOnce() -> R) -> R {
+    struct Restore(Option<Call>);
     impl Drop for Restore {
         fn drop(&mut self) {
-            drop(SLOT.replace(self.0.take()));
+            drop(CALL.replace(self.0.take()));
         }
     }
-    let _restore = Restore(SLOT.replace(Some(Some(reply))));
+    let _restore = Restore(CALL.replace(Some(Call { reply: Some(reply), subject })));
     decode()
 }
 
 pub(crate) fn is_active() -> bool {
-    SLOT.with_borrow(Option::is_some)
+    CALL.with_borrow(Option::is_some)
+}
+
+/// `None` outside [`with_json_reply`].
+pub(crate) fn subject() -> Option<Subject> {
+    CALL.with_borrow(|call| call.as_ref().map(|call| call.subject.clone()))
 }
 
 pub(super) fn take<T: Serialize + Send>() -> Result<Reply<T>, &'static str> {
-    let reply = SLOT.replace(Some(None)).flatten().ok_or("a message from JSON may hold only one Reply")?;
+    let reply = CALL.with_borrow_mut(|call| call.as_mut()?.reply.take());
+    let reply = reply.ok_or("a message from JSON may hold only one Reply")?;
     Ok(reply.adapt(|value: T| serde_json::to_vec(&value)))
 }

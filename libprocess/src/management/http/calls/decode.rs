@@ -3,7 +3,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use libprocess_wire::{
-    Dropped, dropping_because,
+    Dropped, Subject, dropping_because,
     internal::{JsonReply, layout::Method, with_json_reply},
 };
 use serde::de::DeserializeOwned;
@@ -49,9 +49,14 @@ fn depth(value: &Value) -> usize {
     }
 }
 
-pub(super) fn message<M: DeserializeOwned>(method: &Method, body: Value, reply: JsonReply) -> Result<M, Failure> {
+pub(super) fn message<M: DeserializeOwned>(
+    method: &Method,
+    body: Value,
+    reply: JsonReply,
+    subject: &Subject,
+) -> Result<M, Failure> {
     let decode = || {
-        with_json_reply(reply, || {
+        with_json_reply(reply, subject.clone(), || {
             let mut unknown = None;
             let mut on_unknown = |path: serde_ignored::Path| {
                 if let serde_ignored::Path::Map { key, .. } = path {

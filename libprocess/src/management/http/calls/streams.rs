@@ -2,14 +2,19 @@
 
 use std::sync::Arc;
 
-use super::{Failure, split_key};
+use super::{
+    Failure,
+    followers::{self, Follower},
+    split_key,
+    user_tokens::{self, Action},
+};
 use crate::{
-    management::http::{BoxedFuture, ReaderGone, Request, Response, Writer},
-    node::{Node, NodeCore},
+    management::http::{BoxedFuture, ReaderGone, Request, Response, StreamHandle, Writer},
+    node::Node,
 };
 
 /// The last segment of a stream's path. A message of the same name is called with `POST`.
-const STREAM: &str = "stream";
+pub(super) const STREAM: &str = "stream";
 
 pub(super) type Serve = dyn Fn(String, Request) -> BoxedFuture<Result<Response, Failure>> + Send + Sync;
 
@@ -30,12 +35,12 @@ pub async fn drained(writer: &Writer) -> Result<(), ReaderGone> {
     writer.drained().await
 }
 
-pub(super) fn is_stream(path: &str) -> bool {
+pub(in crate::management::http) fn is_stream(path: &str) -> bool {
     path.rsplit_once('/').is_some_and(|(_, last)| last == STREAM)
 }
 
-pub(super) async fn serve(core: &NodeCore, mut request: Request) -> Result<Response, Failure> {
-    let calls = &core.http().calls;
+pub(super) async fn serve(node: Node, mut request: Request) -> Result<Response, Failure> {
+    let calls = &node.core.http().calls;
     let _permit = calls.begin()?;
     let (target, rest) = calls.find(request.rest.strip_prefix('/').unwrap_or_default())?;
     let Some(serve) = calls.streams.read().get(&target.name).cloned() else {
@@ -43,11 +48,26 @@ pub(super) async fn serve(core: &NodeCore, mut request: Request) -> Result<Respo
         return Err(Failure::not_handled(404, why));
     };
     let key = target.key(split_key(rest).0, &request)?;
+    let user = user_tokens::claims_of(&request, node.clock().since_epoch())?;
+    if let Some(user) = &user {
+        user.permit(&target.name, &key, Action::ReadStream)?;
+    }
     if !request.query.contains_key("limit") && !request.is_over_http() {
         let why = "the masters do not relay a live stream; follow it at the service's `call` port, or add `limit` to read one page";
         return Err(Failure::not_handled(400, why));
     }
     request.take_query_values("key");
-    request.take_query_values("token");
-    serve(key, request).await
+
+    // An authenticator such as `Jwt` states the expiry of its own tokens.
+    let stated_expiry = request.principal.as_ref().and_then(|principal| principal.claims.get("exp")?.parse().ok());
+    let expires = user.map(|user| user.expires).into_iter().chain(stated_expiry).reduce(f64::min);
+    let credential = match calls.credentials.get() {
+        Some(find) if request.role.is_none() => Some(find(&request)?),
+        _ => None,
+    };
+    let response = serve(key, request).await?;
+    if let Some(reader) = &response.stream {
+        followers::watch(&node, Follower { stream: StreamHandle::of(reader), expires, credential });
+    }
+    Ok(response)
 }

@@ -1,3 +1,5 @@
+mod end_users;
+
 use std::net::IpAddr;
 
 use serde_json::json;
@@ -250,7 +252,7 @@ fn schemas_suit_generators() {
 fn mutated_bodies_are_decoded_or_refused() {
     let interface = Interface::of::<Message>("counter").unwrap();
     crate::mutations::mutate_text(&[r#"{"amount": 3, "lines": [{"host": "::1"}]}"#], |text| {
-        let decode = |body| decode::message::<Message>(&interface.methods["Add"], body, Reply::pair().0);
+        let decode = |body| decode::message::<Message>(&interface.methods["Add"], body, Reply::pair().0, &Subject::NONE);
         match decode::body(text.as_bytes()).and_then(decode) {
             Ok(message) => matches!(message, Message::Add { .. }),
             Err(failure) => {

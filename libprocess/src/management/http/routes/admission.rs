@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{Admitted, AnonymousAccess, Found, admits};
 use crate::{
     management::http::{
-        Access, LocalUser, Request, Response,
+        Access, LocalUser, Request, Response, calls,
         guards::{Authentication, Principal},
         trimmed,
     },
@@ -45,6 +45,7 @@ impl NodeCore {
                 return Err(objection);
             }
         }
+        calls::take_token_from_url(self, &mut request)?;
         if request.headers.contains_key(crate::management::http::tls::PLAINTEXT) && target.access != Access::Open {
             return Err(Response::error(403, "this endpoint requires TLS; use https://"));
         }
@@ -93,8 +94,13 @@ impl NodeCore {
         access: Access,
         anonymous: AnonymousAccess,
     ) -> Result<(), Response> {
-        if matches!(access, Access::Write | Access::Operate) && is_of_another_site(request) {
-            return Err(Response::error(403, "cross-site requests may not change state"));
+        if matches!(access, Access::Write | Access::Operate)
+            && is_of_another_site(request)
+            && !self.http().calls.origins.admit(request)
+        {
+            let is_call = calls::is_call(request.original_path());
+            let why = if is_call { calls::origins::REFUSAL } else { "cross-site requests may not change state" };
+            return Err(Response::error(403, why));
         }
         if access == Access::Operate && request.is_for_administrator() {
             return Ok(());
