@@ -291,6 +291,9 @@ impl Server {
             Request::CheckCallToken(token) => {
                 reply.send(self.check_call_token(&token.0, &identity).map_err(Refusal::Denied))
             }
+            Request::CheckUserToken(token) => {
+                reply.send(self.check_user_token(&token.0, &identity).map_err(Refusal::Denied))
+            }
             Request::Token => {
                 // A lone master may have changed its address since it wrote the list.
                 let masters = match self.args.replica.status().members {

@@ -4,14 +4,17 @@ use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 use libprocess::{
     http::{Request, Response},
-    internal::calls::{self, Failure},
+    internal::calls::{
+        self, Failure,
+        user_tokens::{self, ParentKey},
+    },
     prelude::*,
 };
 use mesos_access::{
     Approver,
     internal::call_tokens::{self, CallToken},
 };
-use mesos_protocol::internal::task_nodes::{self, AGENT_CALL_ROUTE, Refusal, split_name};
+use mesos_protocol::internal::task_nodes::{self, AGENT_CALL_ROUTE, Refusal, VerificationKey, split_name};
 
 use super::{Server, identity::Identity, rights};
 use crate::access::call_tokens::is_revoked;
@@ -46,6 +49,7 @@ impl Server {
 
     /// Also returns the path after the nodes' name.
     fn choose_nodes(&self, approver: &Approver, request: &Request) -> Result<(Vec<Candidate>, String), Failure> {
+        user_tokens::refuse_if_given(request)?;
         let rest = request.rest.strip_prefix('/').unwrap_or_default();
         // A role may have slashes, and a key may have a colon.
         let plain = rest.split_once('/').filter(|(name, _)| !self.directory.named(name).is_empty());
@@ -92,6 +96,25 @@ impl Server {
         if self.node.role() == Role::Anyone {
             return Ok(task_nodes::Response::Caller { principal: String::new(), expires: Duration::MAX });
         }
+        let token = self.admit_call_token(text, identity)?;
+        Ok(task_nodes::Response::Caller { principal: token.principal.unwrap_or_default(), expires: token.expires })
+    }
+
+    /// Checks the signature and the parent. The node applies the other claims.
+    pub(super) fn check_user_token(&self, text: &str, identity: &Identity) -> Result<task_nodes::Response, String> {
+        if self.node.role() == Role::Anyone {
+            return Ok(task_nodes::Response::Parent { principal: String::new(), expires: Duration::MAX, key: None });
+        }
+        let parent = call_tokens::parent_of(&self.node, text).map_err(|error| error.to_string())?;
+        let token = self.admit_call_token(&parent, identity).map_err(|why| format!("its parent is refused: {why}"))?;
+        Ok(task_nodes::Response::Parent {
+            principal: token.principal.unwrap_or_default(),
+            expires: token.expires,
+            key: Some(VerificationKey(ParentKey::of(&parent).0)),
+        })
+    }
+
+    fn admit_call_token(&self, text: &str, identity: &Identity) -> Result<CallToken, String> {
         let token = CallToken::of(&call_tokens::verify(&self.node, text)?).ok_or("the token lacks a claim")?;
         self.check_not_revoked(&token)?;
         if !covers(&token, identity) {
@@ -99,7 +122,7 @@ impl Server {
         }
         let approver = Approver::on(&self.node).for_principal(token.principal.as_deref());
         rights::check(&approver, &identity.role).map_err(|denied| denied.to_string())?;
-        Ok(task_nodes::Response::Caller { principal: token.principal.unwrap_or_default(), expires: token.expires })
+        Ok(token)
     }
 }
 

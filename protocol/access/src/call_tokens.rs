@@ -6,14 +6,17 @@
 use std::time::Duration;
 
 use libprocess::{
-    Node,
+    Clock, Node,
     http::{Jwt, Principal, Request},
-    internal::JwtInternal,
+    internal::{
+        JwtInternal,
+        calls::user_tokens::{self, ParentKey, TokenError},
+    },
 };
 use serde_json::{Map, json};
 
 /// It has the version of the format, and tells a call token from those of `--http_authenticators`.
-pub const PREFIX: &str = "call1.";
+pub const PREFIX: &str = user_tokens::PARENT_PREFIX;
 const KEY_PURPOSE: &str = "mesos/call-tokens";
 const NAME_CLAIM: &str = "mesos_call";
 const ISSUED_CLAIM: &str = "issued_ms";
@@ -41,8 +44,7 @@ fn keys(node: &Node) -> Vec<Jwt> {
 
 /// The call token in a request's `Authorization` header.
 pub fn bearer(request: &Request) -> Option<&str> {
-    let (scheme, token) = request.headers.get("authorization")?.split_once(' ')?;
-    Some(token.trim()).filter(|token| scheme.eq_ignore_ascii_case("bearer") && token.starts_with(PREFIX))
+    user_tokens::any_bearer(request).filter(|token| token.starts_with(PREFIX))
 }
 
 /// Checks the signature and the expiry. [`CallToken::of`] reads the result.
@@ -60,6 +62,26 @@ fn verify_with(keys: &[Jwt], token: &str) -> Result<Principal, String> {
         }
     }
     Err(format!("invalid token: {cause}; get one with `mesos auth token STACK`"))
+}
+
+/// The text of the call token that has signed a user token. The caller must still [`verify`] that.
+pub fn parent_of(node: &Node, user_token: &str) -> Result<String, TokenError> {
+    parent_with(&keys(node), user_token, &node.clock())
+}
+
+/// A user token names its parent without the signature, which the cluster's keys give again.
+fn parent_with(keys: &[Jwt], user_token: &str, clock: &Clock) -> Result<String, TokenError> {
+    let named = user_tokens::parent_of(user_token)?;
+    let unsigned = named.strip_prefix(PREFIX).ok_or(TokenError::Parent)?;
+    let mut cause = TokenError::Parent;
+    for key in keys.iter().rev() {
+        let parent = format!("{PREFIX}{}", key.complete(unsigned));
+        match ParentKey::of(&parent).verify(user_token, clock.clone()) {
+            Ok(()) => return Ok(parent),
+            Err(error) => cause = error,
+        }
+    }
+    Err(cause)
 }
 
 impl CallToken {
@@ -128,6 +150,31 @@ mod tests {
             assert!(verify_with(&keys, &expired).unwrap_err().contains("expired"));
             assert!(verify_with(&keys[1..], FIXTURE).unwrap_err().contains("signature"));
             assert!(verify_with(&keys, &FIXTURE[PREFIX.len()..]).is_err());
+        });
+    }
+
+    #[test]
+    fn parent_is_found_only_for_a_token_that_it_has_signed() {
+        simulate(seeds(1), async |sim| {
+            let clock = sim.test_node().clock();
+            let keys = [8, 7].map(|byte| Jwt::new("mesos", &[byte; 32], clock.clone()).unwrap());
+            let now = clock.since_epoch();
+            let derive = |parent: &str| {
+                let expires = (now + secs(60)).as_secs_f64();
+                user_tokens::Claims { subject: "bob".into(), expires, ..Default::default() }.sign(parent, now)
+            };
+            let token = derive(FIXTURE).unwrap();
+            assert_eq!(parent_with(&keys, &token, &clock).unwrap(), FIXTURE);
+            assert!(matches!(parent_with(&keys[..1], &token, &clock), Err(TokenError::Signature(_))));
+
+            let unsigned = user_tokens::parent_of(&token).unwrap();
+            assert_eq!(parent_with(&keys, &ParentKey::of(FIXTURE).proof(&unsigned), &clock).unwrap(), FIXTURE);
+            let guessed = derive(&format!("{unsigned}.guessed")).unwrap();
+            assert!(matches!(parent_with(&keys, &guessed, &clock), Err(TokenError::Signature(_))));
+
+            assert_eq!(derive(&token), Err(TokenError::Parent));
+            let grandchild = ParentKey::of(&token).proof(token.rsplit_once('.').unwrap().0);
+            assert_eq!(parent_with(&keys, &grandchild, &clock), Err(TokenError::Parent));
         });
     }
 }

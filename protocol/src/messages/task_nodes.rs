@@ -151,6 +151,8 @@ pub enum Request {
     Token,
     /// Returns a [`Response::Caller`] if this call token, which may be empty, admits its bearer to the node.
     CheckCallToken(Token),
+    /// Returns a [`Response::Parent`] if this user token has the signature of a call token that admits its bearer to the node.
+    CheckUserToken(Token),
 }
 
 /// Registers a node, and watches its group.
@@ -221,6 +223,25 @@ pub enum Response {
         /// When the token expires, since the Unix epoch.
         expires: Duration,
     },
+    /// The call token from which a user token is derived.
+    Parent {
+        /// Empty in a cluster without users.
+        principal: String,
+        /// When the call token expires, since the Unix epoch.
+        expires: Duration,
+        /// Verifies all user tokens of this parent. `None` without peer authentication, where no signature is checked.
+        key: Option<VerificationKey>,
+    },
+}
+
+/// The SHA-256 of a call token's text, which mailbox listings must not show.
+#[derive(PartialEq, Serialize, Deserialize)]
+pub struct VerificationKey(pub [u8; 32]);
+
+impl fmt::Debug for VerificationKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("VerificationKey(hidden)")
+    }
 }
 
 /// The text of a token, which mailbox listings must not show.

@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use libprocess::{
     Node,
     http::{Authentication, BoxedFuture, Principal, Request, Response},
-    internal::calls::Failure,
+    internal::calls::{Failure, user_tokens},
 };
 use mesos_protocol::internal::task_nodes::MASTER_CALL_ROUTE;
 
@@ -41,10 +41,14 @@ pub(crate) fn check_password_is_current(request: &Request, user: Option<&User>) 
 
 /// A call token counts only for calls, whose handler checks its scope.
 pub(super) fn by_call_token(node: &Node, request: &Request) -> Option<BoxedFuture<Result<Principal, Response>>> {
+    let is_call = request.path.strip_prefix(MASTER_CALL_ROUTE).is_some_and(|rest| rest.starts_with('/'));
+    if is_call && let Err(refusal) = user_tokens::refuse_if_given(request) {
+        return Some(ready(Err(refusal.into())).boxed());
+    }
     let token = call_tokens::bearer(request)?;
-    let principal = match request.path.strip_prefix(MASTER_CALL_ROUTE) {
-        Some(rest) if rest.starts_with('/') => call_tokens::verify(node, token),
-        _ => Err("this token is only for calls, at /call/STACK/".to_owned()),
+    let principal = match is_call {
+        true => call_tokens::verify(node, token),
+        false => Err("this token is only for calls, at /call/STACK/".to_owned()),
     };
     Some(ready(principal.map_err(|why| Failure::not_handled(401, why).into())).boxed())
 }

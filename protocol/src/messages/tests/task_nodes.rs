@@ -20,6 +20,7 @@ fn golden_bytes_are_kept() {
         Request::Lookup("ping.node".into()),
         Request::Token,
         Request::CheckCallToken(Token("t".into())),
+        Request::CheckUserToken(Token("t".into())),
     ];
     variants_are_golden("mesos.task_nodes.request", 1, &requests);
 
@@ -44,6 +45,7 @@ fn golden_bytes_are_kept() {
         Response::Found { group: "ping".into(), nodes: vec![address] },
         Response::Token { masters: vec!["m1:5050".into()], key_ids: vec!["key".into()], token: Ok(Token("t".into())) },
         Response::Caller { principal: "ann".into(), expires: SECOND },
+        Response::Parent { principal: "ann".into(), expires: SECOND, key: Some(VerificationKey([7; 32])) },
     ];
     variants_are_golden("mesos.task_nodes.response", 1, &responses);
 }
