@@ -1,57 +1,67 @@
-//! The port on which a task takes calls with JSON. The leading master checks their tokens.
+//! The port on which a task takes calls with JSON. The leading master checks call tokens, and the parents of user tokens.
+
+#[cfg(test)]
+mod tests;
+mod tokens;
 
 use std::{
-    collections::BTreeMap,
     env,
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
     sync::Arc,
-    time::Duration,
 };
 
 use libprocess::{
     http::{Authentication, Authenticator, BoxedFuture, Principal, Request},
-    internal::calls,
+    internal::calls::{self, Failure, Revocable, user_tokens},
+    os::limits,
     prelude::*,
 };
 use mesos_node::link::Link;
-use mesos_protocol::internal::task_nodes::{self, CALL_PORT_VARIABLE, Refusal, Response, Token};
-use parking_lot::Mutex;
+use mesos_protocol::internal::task_nodes::{CALL_PORT_VARIABLE, Refusal};
 
-/// A revoked token works for this much longer.
-const RECHECK_INTERVAL: Duration = secs(5);
-const CHECK_TIMEOUT: Duration = secs(2);
-const MAX_KNOWN: usize = 4096;
+use self::tokens::Tokens;
+
 const MAX_TOKEN_BYTES: usize = 2048;
+const CHALLENGE: &str = r#"Bearer realm="mesos", error_description="send a token from `mesos auth token STACK`""#;
 
 /// Opens the port, if the task has one and an actor accepts JSON.
 pub(crate) fn open(node: &Node, link: &Link) -> Result<(), Exit> {
     let (true, Ok(text)) = (calls::are_accepted(node), env::var(CALL_PORT_VARIABLE)) else { return Ok(()) };
     let port: u16 = text.parse().map_err(|_| Exit::failed(format!("{CALL_PORT_VARIABLE} is {text:?}; set it to a port")))?;
     let any: IpAddr = if node.address().is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let tokens =
-        Tokens { link: link.clone(), clock: node.clock(), known: Mutex::default(), first_checks: Default::default() };
-    calls::listen(node, (any, port).into(), CallTokens(Arc::new(tokens))).map_err(|error| {
+    // Each follower of a stream holds a connection.
+    if let Err(error) = limits::raise_open_files() {
+        tracing::warn!(%error, "cannot raise the limit on open files, so the port for calls takes fewer connections");
+    }
+    let link = link.clone();
+    let tokens = Tokens::new(node.clock(), move |request, timeout| {
+        let link = link.clone();
+        Box::pin(async move { link.ask(request, timeout).await })
+    });
+    calls::listen(node, (any, port).into(), CallTokens::of(node, tokens)).map_err(|error| {
         Exit::failed(format!("cannot listen for calls on port {port}: {error}; check {CALL_PORT_VARIABLE}"))
     })
 }
 
 struct CallTokens(Arc<Tokens>);
 
-struct Tokens {
-    link: Link,
-    clock: libprocess::Clock,
-    /// The tokens that the leader has accepted.
-    known: Mutex<BTreeMap<String, Known>>,
-    /// Unknown tokens are checked one at a time, so that strangers cannot use up the task's requests to its agent.
-    first_checks: futures_util::lock::Mutex<()>,
+impl CallTokens {
+    /// Also makes the node's streams end with their tokens.
+    fn of(node: &Node, tokens: Tokens) -> CallTokens {
+        let tokens = Arc::new(tokens);
+        let authenticator = CallTokens(tokens.clone());
+        calls::end_streams_with(node, move |request| match tokens.admitted(token_of(request)) {
+            Some(known) => Ok(known as Arc<dyn Revocable>),
+            None => Err(Failure::not_handled(503, "the token must be checked again; retry")),
+        });
+        authenticator
+    }
 }
 
-#[derive(Clone)]
-struct Known {
-    principal: String,
-    /// Since the Unix epoch.
-    expires: Duration,
-    checked: Duration,
+/// Empty if there is none, which a cluster with --insecure accepts.
+fn token_of(request: &Request) -> &str {
+    let call_token = || user_tokens::any_bearer(request).filter(|token| token.len() <= MAX_TOKEN_BYTES);
+    user_tokens::bearer(request).or_else(call_token).unwrap_or_default()
 }
 
 impl Authenticator for CallTokens {
@@ -62,10 +72,7 @@ impl Authenticator for CallTokens {
     fn authenticate(&self, request: &Request) -> BoxedFuture<Authentication> {
         let tokens = self.0.clone();
         let is_call = request.path.strip_prefix(calls::ROUTE).is_some_and(|rest| rest.starts_with('/'));
-        let given = request.headers.get("authorization").and_then(|value| value.split_once(' '));
-        let bearer = given.filter(|(scheme, token)| scheme.eq_ignore_ascii_case("bearer") && token.len() <= MAX_TOKEN_BYTES);
-        // A cluster with --insecure accepts an empty one.
-        let token = bearer.map(|(_, token)| token.trim().to_owned()).unwrap_or_default();
+        let token = token_of(request).to_owned();
         Box::pin(async move {
             if !is_call {
                 return Authentication::Forbidden("this port serves only /call and /health".to_owned());
@@ -73,53 +80,13 @@ impl Authenticator for CallTokens {
             match tokens.principal_of(&token).await {
                 Ok(name) => Authentication::Principal(Principal { value: Some(name), ..Principal::default() }),
                 Err(Refusal::Denied(_)) if token.is_empty() => Authentication::Unauthorized(CHALLENGE.to_owned()),
+                // Status 401 tells a page to get a new token, and 403 that its token does not cover the request.
+                Err(Refusal::Denied(why)) if token.starts_with(user_tokens::PREFIX) => Authentication::Unauthorized(
+                    calls::invalid_token_challenge("mesos", &format!("invalid user token: {why}")),
+                ),
                 Err(Refusal::Denied(why)) => Authentication::Forbidden(why),
                 Err(why) => Authentication::Failed(format!("the token cannot be checked: {why}")),
             }
         })
-    }
-}
-
-const CHALLENGE: &str = r#"Bearer realm="mesos", error_description="send a token from `mesos auth token STACK`""#;
-
-impl Tokens {
-    fn find(&self, token: &str) -> Option<Known> {
-        self.known.lock().get(token).filter(|known| self.clock.since_epoch() < known.expires).cloned()
-    }
-
-    async fn principal_of(&self, token: &str) -> Result<String, Refusal> {
-        match self.find(token) {
-            Some(known) if self.clock.now() < known.checked + RECHECK_INTERVAL => Ok(known.principal),
-            Some(known) => self.check(token, Some(known), CHECK_TIMEOUT).await,
-            None => {
-                let deadline = self.clock.now() + CHECK_TIMEOUT;
-                let _turn = self.first_checks.lock().await;
-                match self.find(token) {
-                    Some(known) => Ok(known.principal),
-                    None => self.check(token, None, deadline.saturating_sub(self.clock.now())).await,
-                }
-            }
-        }
-    }
-
-    /// While no master leads, a token that was accepted before stays valid.
-    async fn check(&self, token: &str, earlier: Option<Known>, timeout: Duration) -> Result<String, Refusal> {
-        let response = self.link.ask(task_nodes::Request::CheckCallToken(Token(token.to_owned())), timeout).await;
-        let mut all = self.known.lock();
-        let checked = self.clock.now();
-        let known = match (response, earlier) {
-            (Ok(Response::Caller { principal, expires }), _) => Known { principal, expires, checked },
-            (Ok(_), _) => return Err(Refusal::no_reply(AskError::NotUnderstood)),
-            (Err(Refusal::Unavailable(_)), Some(earlier)) if all.contains_key(token) => Known { checked, ..earlier },
-            (Err(refusal), _) => {
-                all.remove(token);
-                return Err(refusal);
-            }
-        };
-        if all.len() >= MAX_KNOWN && !all.contains_key(token) {
-            all.pop_first();
-        }
-        all.insert(token.to_owned(), known.clone());
-        Ok(known.principal)
     }
 }

@@ -21,8 +21,10 @@ mod load;
 mod program;
 mod reactor;
 pub mod testing;
+mod user_token;
 
 pub use self::{
     client::{Client, Error, Named},
     program::{main, node, serve},
+    user_token::{UserToken, UserTokenError},
 };

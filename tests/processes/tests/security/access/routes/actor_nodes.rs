@@ -186,12 +186,23 @@ impl Keyed {
         let call_port = &format!("127.0.0.1:{}", self.call_port);
         let bearer = |user, stack| format!("Authorization: Bearer {}\r\n", site.call_token(user, stack));
         let password = format!("Authorization: {}\r\n", authorization("ada").unwrap());
+        let derive = |user, key| {
+            let token = mesos_task::UserToken::new("ann").keys("account", [key]);
+            token.sign(&site.call_token(user, STACK), Duration::from_hours(1)).unwrap()
+        };
+        let end_user = |user, key| format!("Authorization: Bearer {}\r\n", derive(user, key));
+        let relayed = Request::post(&format!("/call/{STACK}/account/classified-key/Balance"), &json!({}));
+        let refusal = over_http(&site.master, &end_user("kim", "classified-key"), &relayed);
+        assert!(refusal.starts_with("HTTP/1.1 403"), "{refusal}");
         let callers = [
             http_caller("a client of the call port", ONLY_OPEN, call_port, String::new()),
             http_caller("an administrator's password on the call port", ONLY_OPEN, call_port, password),
             http_caller("a token for another stack", ONLY_OPEN, call_port, bearer("ada", "other")),
             http_caller("the token of another role's member", ONLY_OPEN, call_port, bearer("bob", STACK)),
             http_caller("a member's token", CALLS, call_port, bearer("kim", STACK)),
+            http_caller("a user token", CALLS, call_port, end_user("kim", "classified-key")),
+            http_caller("a user token for another key", ONLY_OPEN, call_port, end_user("kim", "other")),
+            http_caller("a user token from another role's member", ONLY_OPEN, call_port, end_user("bob", "classified-key")),
             quic_caller("another agent", NOTHING, address, site.enrolled("agent", "rack")),
             quic_caller("another role's member", NOTHING, address, site.enrolled("operator", "bob")),
             quic_caller("a viewer", NOTHING, address, site.enrolled("operator", "vic")),
