@@ -16,6 +16,7 @@ GUIDES = [
     "keyed-streams",
     "keyed-data",
     "json-calls",
+    "end-users",
     "shop",
     "typed-tasks",
 ]

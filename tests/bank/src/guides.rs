@@ -4,7 +4,7 @@
 
 use std::{net::SocketAddr, path::PathBuf};
 
-use libprocess::{Durable, prelude::*};
+use libprocess::{Durable, Subject, prelude::*};
 use libprocess_keyed::SiteConfig;
 use mesos_keyed::{Commit, CommitContext, CommitErrorKind, Config, KeyedContext, KeyedName, Site};
 
@@ -94,6 +94,32 @@ async fn accept_json(node: &Node) -> Result<(), Exit> {
     node.accept_json::<Request>("counter")?;
     ACCOUNTS.start::<Account>(node).await?.accept_json()?;
     Ok(())
+}
+
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "guides.chat", version = 1)]
+enum ChatMessage {
+    Say { text: String, by: Subject, reply: Reply<bool> },
+}
+
+fn end_users(node: &Node, call_token: &str, user: &str) -> Result<(), Exit> {
+    node.allow_origins(["https://app.test", "http://localhost:3000"])?;
+
+    let token = mesos_task::UserToken::new(user)
+        .keys("chat", [user])
+        .prefixes("document", [format!("{user}/")])
+        .messages(["Say", "stream"])
+        .sign(call_token, mins(15))?;
+    Ok(())
+}
+
+fn read_subject(message: ChatMessage) {
+    let ChatMessage::Say { text, by, reply } = message;
+    let Some(user) = by.name() else {
+        reply.send(false);
+        return;
+    };
+    reply.send(true);
 }
 
 async fn clients(to: String, amount: u32) -> Result<(), Exit> {
