@@ -10,7 +10,7 @@ use crate::{
     Keys,
     config::MAX_KEY_BYTES,
     keys::Gateway,
-    protocol::{Control, KeyRange, partition_of},
+    protocol::{Control, KeyRange, Purpose, partition_of},
 };
 
 pub(crate) const MAX_PAGE_KEYS: usize = 1000;
@@ -142,18 +142,22 @@ pub(crate) struct Browser {
 impl Browser {
     pub(crate) async fn ask<T: DeserializeOwned>(&self, key: &str, control: Control) -> Result<T, Exit> {
         let may_change = !matches!(control, Control::Describe { .. } | Control::List(_));
-        let bytes = self.gateway.control(key, control, &self.on_behalf_of, self.timeout).await.map_err(|cause| {
-            Exit::failed(match cause {
-                AskError::TooLarge if key.len() > MAX_KEY_BYTES => format!("a key has at most {MAX_KEY_BYTES} bytes"),
-                AskError::TooLarge => format!("the data of {key:?} is larger than 64 MiB as JSON"),
-                AskError::Full => "too many requests are in progress; retry later".to_owned(),
-                AskError::NotUnderstood => "an instance runs another release or message type; finish the update".to_owned(),
-                cause if may_change => {
-                    format!("{cause}, but may still take effect; is the actor stuck, or without a leader?")
-                }
-                cause => format!("{cause}; check that each partition has a leader"),
-            })
-        })?;
+        let bytes = self.gateway.request(key, Purpose::Control(control), &self.on_behalf_of, self.timeout).await.map_err(
+            |cause| {
+                Exit::failed(match cause {
+                    AskError::TooLarge if key.len() > MAX_KEY_BYTES => format!("a key has at most {MAX_KEY_BYTES} bytes"),
+                    AskError::TooLarge => format!("the data of {key:?} is larger than 64 MiB as JSON"),
+                    AskError::Full => "too many requests are in progress; retry later".to_owned(),
+                    AskError::NotUnderstood => {
+                        "an instance runs another release or message type; finish the update".to_owned()
+                    }
+                    cause if may_change => {
+                        format!("{cause}, but may still take effect; is the actor stuck, or without a leader?")
+                    }
+                    cause => format!("{cause}; check that each partition has a leader"),
+                })
+            },
+        )?;
         codec::decode::<Result<T, String>>(&bytes)?.map_err(Exit::failed)
     }
 

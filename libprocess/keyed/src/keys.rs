@@ -24,7 +24,7 @@ use crate::{
     config::{MAX_KEY_BYTES, MAX_VALUE_BYTES, check_name},
     context::Storage,
     formats::Encoded,
-    protocol::{Control, Envelope, Purpose, actor_name},
+    protocol::{Envelope, Purpose, actor_name},
     router::{self, Call, Extension, Router},
     state::mail::Fingerprint,
 };
@@ -177,25 +177,24 @@ impl Gateway {
         }
     }
 
-    /// Returns the encoded reply.
-    pub(crate) async fn control(
+    /// Sends a request that has no message, and returns its encoded reply.
+    pub(crate) async fn request(
         self: &Arc<Self>,
         key: &str,
-        control: Control,
+        purpose: Purpose,
         on_behalf_of: &str,
         timeout: Duration,
     ) -> Result<Vec<u8>, AskError> {
         if key.len() > MAX_KEY_BYTES {
             return Err(AskError::TooLarge);
         }
-        let traffic = if matches!(control, Control::Read(_)) { Traffic::StreamReads } else { Traffic::Calls };
+        let traffic = if matches!(purpose, Purpose::Read(_)) { Traffic::StreamReads } else { Traffic::Calls };
         if self.usage_of(traffic).lock().exhausted(key).is_some() {
             return Err(AskError::Full);
         }
         let key: Arc<str> = key.into();
         let permit = Permit::new(self, traffic, &key, MIN_WEIGHT);
         let envelope = Envelope { key, message: Encoded::new(0, Vec::new()), has_reply: true, is_nested: false };
-        let purpose = Purpose::Control(control);
         let extension = Some(Arc::new(Extension { purpose, on_behalf_of: on_behalf_of.to_owned(), error: OnceLock::new() }));
         let deadline = Some(self.node.clock().now() + timeout);
         let call = |reply| router::Message::Call(Call::new(envelope, Some(reply), deadline, extension, permit));

@@ -76,6 +76,8 @@ pub(crate) enum Purpose {
     Once { id: Arc<str>, fingerprint: Fingerprint },
     /// It has no message. Its reply is an encoded `Result<_, String>`.
     Control(Control),
+    /// The same, with a [`RawPage`](crate::stream::RawPage) of the key's stream.
+    Read(ReadRequest),
 }
 
 /// A request about a key's stored data.
@@ -105,8 +107,6 @@ pub(crate) enum Control {
     },
     /// Replies with [`Cleared`].
     Erase,
-    /// Replies with a [`RawPage`](crate::stream::RawPage) of the key's stream.
-    Read(ReadRequest),
 }
 
 /// How far the owner has come with deleting all rows of a key.

@@ -28,7 +28,7 @@ use self::routes::{Destination, Routes};
 use crate::{
     formats::Encoded,
     keys::{CallError, MAX_CALLS, Permit},
-    protocol::{Control, Deliver, DeliverExtended, Envelope, Location, POLL_INTERVAL, Purpose, Verdict},
+    protocol::{Deliver, DeliverExtended, Envelope, Location, POLL_INTERVAL, Purpose, Verdict},
 };
 
 /// Permits limit the calls and the reads of streams, and each has at most one message in the mailbox.
@@ -129,7 +129,7 @@ impl Call {
     }
 
     fn is_stream_read(&self) -> bool {
-        self.extension.as_ref().is_some_and(|extension| matches!(extension.purpose, Purpose::Control(Control::Read(_))))
+        self.extension.as_ref().is_some_and(|extension| matches!(extension.purpose, Purpose::Read(_)))
     }
 
     fn convert(&mut self, wire: &WireType, version: u16) -> Result<(), AskError> {

@@ -207,11 +207,14 @@ impl Peers {
 
     pub(super) fn on_item_version(&mut self, address: &Address, result: Result<Option<u16>, AskError>) {
         let Some(peer) = self.known.values_mut().find(|peer| peer.address == *address) else { return };
-        (peer.release, peer.item_version) = match result {
-            Ok(version) => (Release::Current, version),
-            Err(AskError::NotUnderstood) => (Release::Before0_6, None),
-            Err(_) => (Release::Unknown, peer.item_version),
+        peer.release = match result {
+            Ok(_) => Release::Current,
+            Err(AskError::NotUnderstood) => Release::Before0_6,
+            Err(_) => Release::Unknown,
         };
+        if peer.release != Release::Unknown {
+            peer.item_version = result.unwrap_or(None);
+        }
     }
 
     pub(super) fn poll(&mut self, ctx: &mut Context<Host>) {

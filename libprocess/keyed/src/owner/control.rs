@@ -58,9 +58,6 @@ impl Owner {
         reply: Repeatable,
         ctx: &mut Context<Self>,
     ) {
-        if let Control::Read(request) = control {
-            return self.serve_read(key, request, reply, ctx);
-        }
         let shows_outbox = matches!(control, Control::Describe { .. });
         if self.handover.is_some() || (shows_outbox && !self.outbox.is_loaded()) {
             return;
@@ -96,7 +93,6 @@ impl Owner {
             }
             Control::Describe { with_state, is_brief } => self.describe(key, with_state, is_brief, ctx).map(encode).boxed(),
             Control::List(range) => tenure.list(range).map(encode).boxed(),
-            Control::Read(_) => return,
         };
         self.controls += 1;
         let result = reply.while_wanted(result);

@@ -70,10 +70,10 @@ impl Owner {
                 head["state_error"] = json!(state.as_ref().err());
                 head["state"] = state.unwrap_or_default();
             }
-            if let Some(stream) = tenure.read_stream_row::<Head>(stream::head_row(&key)).await? {
-                head["stream"] = json!({ "length": stream.len(), "last_number": stream.end() - 1 });
-            } else if tenure.keyed.types.item.is_some() {
-                head["stream"] = Value::Null;
+            if tenure.keyed.types.item.is_some() {
+                let stream = tenure.read_stream_row::<Head>(stream::head_row(&key)).await?;
+                head["stream"] =
+                    json!(stream.map(|stream| json!({ "length": stream.len(), "last_number": stream.end() - 1 })));
             }
             if let Some(failure) = last_failure {
                 head["last_failure"] = failure;

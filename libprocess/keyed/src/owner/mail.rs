@@ -154,6 +154,7 @@ impl Owner {
         let caller = sender.principal().filter(|principal| !principal.is_empty()).unwrap_or(&on_behalf_of);
         match purpose {
             Purpose::Control(control) => self.control(envelope.key, control, caller, reply, ctx),
+            Purpose::Read(request) => self.serve_read(envelope.key, request, reply, ctx),
             // A new partition moves to disk within moments.
             Purpose::Once { .. } if !self.tenure.is_on_disk() => {}
             Purpose::Once { id, .. } if id.len().max(caller.len()) > MAX_KEY_BYTES => reply.finish(Err(AskError::TooLarge)),

@@ -24,7 +24,6 @@ use crate::{
         batch::{Operation, Upkeep},
         stream::{self, Catalog},
     },
-    stream::Streams,
 };
 
 /// What the rounds and the futures of one owner share.
@@ -155,10 +154,6 @@ impl Worker {
 }
 
 impl Tenure {
-    fn stream_config(&self) -> Result<&Streams, ControlError> {
-        Ok(self.keyed.streams()?)
-    }
-
     pub(super) async fn read_stream_row<T: DeserializeOwned>(&self, row: Vec<u8>) -> Result<Option<T>, ReadError> {
         let value = self.read(vec![row]).await?.pop().flatten();
         Ok(value.as_deref().map(stream::decode).transpose()?)

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, fmt, sync::Arc, time::Duration};
 use libprocess::{WireType, codec, prelude::*};
 
 use super::{Gap, MAX_PAGE_ITEMS, Position, RawPage, ReadRequest, Start, StreamError, StreamItem, StreamPage};
-use crate::{Keys, keys::Gateway, protocol::Control};
+use crate::{Keys, keys::Gateway, protocol::Purpose};
 
 /// How long one read of a follower waits for an item.
 pub(super) const FOLLOW_WAIT: Duration = mins(1);
@@ -20,7 +20,7 @@ impl Gateway {
         request: ReadRequest,
         timeout: Duration,
     ) -> Result<RawPage, StreamError> {
-        let bytes = self.control(key, Control::Read(request), "", timeout).await.map_err(StreamError::Failed)?;
+        let bytes = self.request(key, Purpose::Read(request), "", timeout).await.map_err(StreamError::Failed)?;
         let page = codec::decode::<Result<RawPage, String>>(&bytes);
         page.map_err(|_| StreamError::Failed(AskError::NotUnderstood))?.map_err(StreamError::Refused)
     }

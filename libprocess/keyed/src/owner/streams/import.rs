@@ -56,7 +56,7 @@ impl Tenure {
         caller: &str,
         owner: &Pid<Message>,
     ) -> Result<bool, ControlError> {
-        let streams = self.stream_config()?;
+        let streams = self.keyed.streams()?;
         if items.len() > MAX_PAGE_ITEMS {
             return Err(ImportError::TooManyItems(items.len()).into());
         }

@@ -56,7 +56,7 @@ impl Owner {
 
 impl Tenure {
     async fn read_for_client(&self, key: &Arc<str>, request: &ReadRequest) -> Result<RawPage, ControlError> {
-        let own = (self.stream_config()?.wire)();
+        let own = (self.keyed.streams()?.wire)();
         let page = match request.wait_ms {
             Some(wait_ms) => self.await_page(key, request, millis(wait_ms.into())).await,
             None => self.read_current_page(key, request, PAGE_BYTES).await,
