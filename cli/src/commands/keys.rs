@@ -1,7 +1,8 @@
-//! `mesos keys`: lists, shows, exports, imports, deletes and erases the data of keyed actors.
+//! `mesos keys`: lists, shows, follows, exports, imports, deletes and erases the data of keyed actors.
 
 mod erase;
 mod import;
+mod stream;
 
 use clap::{Args, Subcommand};
 use libprocess::wire::address::unescape;
@@ -34,13 +35,18 @@ pub(crate) enum KeysCommand {
     /// Print a key's state, events, reminders and stored messages. A sleeping key is woken for its state.
     #[command(after_help = "Example:\n  mesos keys show shop/cart 17")]
     Show(KeyArgs),
-    /// Print the events, reminders and stored messages of all keys, as JSON Lines. Unlike a backup, it is no snapshot.
+    /// Print the newest items of a key's stream, and then each new one. With --json, each is one line.
+    #[command(
+        after_help = "Examples:\n  mesos keys follow chat/conversation ann\n  mesos keys follow chat/conversation ann --after-item 0"
+    )]
+    Follow(stream::FollowArgs),
+    /// Print the events, reminders, stored messages and streams of all keys, as JSON Lines. Unlike a backup, it is no snapshot.
     #[command(after_help = "Example:\n  mesos keys export shop/order >orders.jsonl")]
     Export(RangeArgs),
-    /// Store the events and reminders that `mesos keys export` has printed, for example to repair a key. Each key is logged.
+    /// Store the events, reminders and streams that `mesos keys export` has printed, for example to repair a key. Each key is logged.
     #[command(after_help = "Example:\n  mesos keys import shop/order repaired.jsonl --destroy-data")]
     Import(import::ImportArgs),
-    /// Delete a key's events and reminders for good. The request is logged.
+    /// Delete a key's events, reminders and stream for good. The request is logged.
     #[command(after_help = "Example:\n  mesos keys delete shop/cart 17 --destroy-data")]
     Delete {
         #[command(flatten)]
@@ -141,6 +147,9 @@ pub(super) fn run(command: KeysCommand, as_json: bool) -> Result<(), Failure> {
         }
         KeysCommand::Export(range) => return range.of.with(async |_, keyed| export(keyed, &range).await),
         KeysCommand::Show(args) => return args.of.with(async |cluster, keyed| show(cluster, keyed, &args, as_json).await),
+        KeysCommand::Follow(args) => {
+            return args.key.of.with(async |cluster, keyed| stream::follow(cluster, keyed, &args, as_json).await);
+        }
         KeysCommand::DeleteType { of, .. } => return delete_type(&of, as_json),
         KeysCommand::Delete { key, .. } => ("delete", key, "deleted", "has no events or reminders"),
         KeysCommand::Erase(args) => {
@@ -264,16 +273,14 @@ async fn list_keys(keyed: &KeyedType<'_>, range: &RangeArgs, mut left: u64, as_j
 async fn export(keyed: &KeyedType<'_>, range: &RangeArgs) -> Result<(), Failure> {
     let mut after = range.first_after()?;
     loop {
-        let text =
-            keyed.read(&format!("/export{}", range.query(after.as_deref())?)).await.map_err(|failure| match &after {
-                Some(key) => {
-                    Failure::new(format!("{}; to go on, add --percent-encoded --after {}", failure.why, escaped(key)))
-                }
-                None => failure,
-            })?;
-        let page: Page = parse(&text)?;
+        let advise = |failure: Failure| match &after {
+            Some(key) => Failure::new(format!("{}; to go on, add --percent-encoded --after {}", failure.why, escaped(key))),
+            None => failure,
+        };
+        let page: Page = parse(&keyed.read(&format!("/export{}", range.query(after.as_deref())?)).await.map_err(advise)?)?;
         for line in page.lines {
-            output::line(line)?;
+            output::line(&line)?;
+            stream::export(keyed, &line).await.map_err(advise)?;
         }
         after = page.next;
         if after.is_none() {
@@ -310,6 +317,9 @@ async fn show(cluster: &Remote, keyed: &KeyedType<'_>, args: &KeyArgs, as_json: 
     output::line(format!("Events: {}", events.len()))?;
     for event in events {
         output::line(printable(&format!("  {event}")))?;
+    }
+    if let Some(length) = description["stream"]["length"].as_u64() {
+        output::line(format!("Stream: {length} items; `mesos keys follow` prints them"))?;
     }
     show_stored(cluster, &description)
 }

@@ -1,6 +1,10 @@
 //! Reaches the stored data of a keyed type, through any instance that answers.
 
-use std::{cell::Cell, net::SocketAddr, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    net::SocketAddr,
+    time::Duration,
+};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use libprocess::{http::Request, time::secs};
@@ -22,7 +26,9 @@ const RETRY_DELAY: Duration = secs(1);
 
 pub(crate) struct KeyedType<'a> {
     cluster: &'a Remote,
-    nodes: Vec<SocketAddr>,
+    /// What the user has typed, unless the type was found through one of its actors.
+    full_name: Option<String>,
+    nodes: RefCell<Vec<SocketAddr>>,
     instance: Cell<SocketAddr>,
     name: String,
 }
@@ -48,7 +54,17 @@ impl<'a> KeyedType<'a> {
     /// Finds `STACK/TYPE`, or `TYPE` on the one node that was named.
     pub(crate) async fn find(cluster: &'a Remote, name: &str) -> Result<KeyedType<'a>, Failure> {
         let (nodes, type_name) = split_nodes(cluster, name).await?;
-        KeyedType::among(cluster, nodes.addresses, type_name).await
+        let keyed = KeyedType::among(cluster, nodes.addresses, type_name).await?;
+        Ok(KeyedType { full_name: Some(name.to_owned()), ..keyed })
+    }
+
+    /// An update gives the instances new addresses. If the masters do not reply, the earlier ones stay.
+    pub(crate) async fn find_nodes_again(&self) {
+        if let Some(name) = &self.full_name
+            && let Ok((nodes, _)) = split_nodes(self.cluster, name).await
+        {
+            self.nodes.replace(nodes.addresses);
+        }
     }
 
     async fn among(cluster: &'a Remote, nodes: Vec<SocketAddr>, name: &str) -> Result<KeyedType<'a>, Failure> {
@@ -62,7 +78,7 @@ impl<'a> KeyedType<'a> {
             let why = format!("{cause}; the types are {}", names.join(", "));
             return Err(Failure::new(printable(&why)).with_code(2));
         }
-        Ok(KeyedType { cluster, nodes, instance: instance.into(), name: name.to_owned() })
+        Ok(KeyedType { cluster, full_name: None, nodes: nodes.into(), instance: instance.into(), name: name.to_owned() })
     }
 
     /// The type and the key of an actor that was typed as for `mesos mailbox`, if it is keyed.
@@ -76,7 +92,7 @@ impl<'a> KeyedType<'a> {
     /// The volumes that the type's service has left on the agents. Empty for a program that runs outside a stack.
     pub(crate) async fn unused_volumes(&self) -> Result<Vec<String>, Failure> {
         let names = self.cluster.task_node_names().await;
-        match names.iter().find(|(address, _)| self.nodes.contains(address)) {
+        match names.iter().find(|(address, _)| self.nodes.borrow().contains(address)) {
             Some((_, instance)) => stacks::unused_volumes(self.cluster, instance).await,
             None => Ok(Vec::new()),
         }
@@ -103,7 +119,8 @@ impl<'a> KeyedType<'a> {
                 Err(_) => attempts += 1,
             }
             self.cluster.node.sleep(RETRY_DELAY).await;
-            if let Ok((instance, _)) = find_instance(self.cluster, &self.nodes).await {
+            let nodes = self.nodes.borrow().clone();
+            if let Ok((instance, _)) = find_instance(self.cluster, &nodes).await {
                 self.instance.set(instance);
             }
         }
@@ -178,7 +195,7 @@ pub(crate) fn inbox_length(description: &Value) -> u64 {
 
 pub(crate) fn has_data(description: &Value) -> bool {
     let Stored { events, reminders, inbox, outbox } = Stored::of(description);
-    events.len() + reminders.len() + inbox.len() + outbox.len() > 0
+    events.len() + reminders.len() + inbox.len() + outbox.len() > 0 || description["stream"].is_object()
 }
 
 /// The description of a keyed actor that has data or a problem, without waking it. Its mailbox can be inspected even if

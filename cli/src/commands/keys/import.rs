@@ -1,4 +1,4 @@
-//! `mesos keys import`: stores the lines that `mesos keys export` has written, one key at a time.
+//! `mesos keys import`: stores the lines that `mesos keys export` has written, one at a time.
 
 use std::{
     fs::File,
@@ -22,7 +22,8 @@ pub(crate) struct ImportArgs {
     /// A file with lines of `mesos keys export`, or - for the standard input.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Replace the events and reminders of the keys that have any. Without it, the import stops at such a key.
+    /// Replace the data of the keys that have any, and their streams if the file has items for them. Without it, the import
+    /// stops at such a key.
     #[arg(long)]
     destroy_data: bool,
 }
@@ -35,6 +36,8 @@ struct Line {
     inbox: Vec<IgnoredAny>,
     #[serde(default)]
     outbox: Vec<IgnoredAny>,
+    /// Only a line with a part of a stream has it.
+    items: Option<Vec<IgnoredAny>>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -45,7 +48,7 @@ enum LineError {
     TooLong,
     #[error("it is not UTF-8; save the file as UTF-8")]
     NotText,
-    #[error("it is not a line of `mesos keys export`, which has all of one key: {0}")]
+    #[error("it is not a line of `mesos keys export`: {0}")]
     Syntax(#[from] serde_json::Error),
 }
 
@@ -65,6 +68,7 @@ fn read_line(input: &mut dyn BufRead) -> Result<Option<String>, LineError> {
 struct Counts {
     imported: u64,
     unchanged: u64,
+    items: usize,
     messages: usize,
 }
 
@@ -90,20 +94,31 @@ pub(super) async fn run(keyed: &KeyedType<'_>, args: &ImportArgs, as_json: bool)
         let line: Line = serde_json::from_str(&text).map_err(|error| stopped(LineError::from(error).to_string()))?;
         let action = if args.destroy_data { "replace" } else { "import" };
         let imported = keyed.change(action, &line.key, text).await;
-        match imported.map_err(|failure| stopped(format!("cannot import {}: {}", shown(&line.key), failure.why)))? {
-            true => counts.imported += 1,
-            false => counts.unchanged += 1,
+        let has_changed =
+            imported.map_err(|failure| stopped(format!("cannot import {}: {}", shown(&line.key), failure.why)))?;
+        match (&line.items, has_changed) {
+            (None, true) => counts.imported += 1,
+            (None, false) => counts.unchanged += 1,
+            (Some(items), true) => counts.items += items.len(),
+            (Some(_), false) => {}
         }
         counts.messages += line.inbox.len() + line.outbox.len();
     }
-    let Counts { imported, unchanged, messages } = counts;
+    let Counts { imported, unchanged, items, messages } = counts;
     if messages > 0 {
         eprintln!(
             "note: the {messages} stored messages in {name} were left out, since they may have been delivered already"
         );
     }
     if as_json {
-        return output::json(&json!({ "imported": imported, "unchanged": unchanged, "skipped_messages": messages }));
+        let mut result = json!({ "imported": imported, "unchanged": unchanged, "skipped_messages": messages });
+        if items > 0 {
+            result["items"] = items.into();
+        }
+        return output::json(&result);
+    }
+    if items > 0 {
+        output::line(format!("imported {items} items of streams"))?;
     }
     output::line(printable(&format!("imported {imported} keys into {}; {unchanged} had that data already", args.of.name)))
 }
