@@ -1,0 +1,66 @@
+//! Keeps all conversations in PostgreSQL, for queries across them.
+//!
+//! A batch may come twice, and that of a deposed leader may even arrive after later ones. So each statement can be repeated, and
+//! a deletion is remembered.
+
+use std::sync::Arc;
+
+use libprocess::prelude::*;
+use mesos_keyed::StreamChange;
+use sqlx::{PgPool, postgres::PgPoolOptions};
+use tokio::sync::OnceCell;
+
+use crate::conversation::Line;
+
+/// The lock keeps the instances from creating the tables at the same time.
+const SCHEMA: &str = "
+    SELECT pg_advisory_xact_lock(1);
+    CREATE TABLE IF NOT EXISTS lines (conversation bytea, number bigint, line json, PRIMARY KEY (conversation, number));
+    CREATE TABLE IF NOT EXISTS deletions (conversation bytea, number bigint, PRIMARY KEY (conversation, number));";
+
+const ADD_LINES: &str = "
+    INSERT INTO lines SELECT conversation, number, line::json
+    FROM unnest($1::bytea[], $2::bigint[], $3::text[]) AS new (conversation, number, line)
+    WHERE NOT EXISTS (SELECT FROM deletions WHERE conversation = new.conversation AND number > new.number)
+    ON CONFLICT DO NOTHING";
+
+const DELETE_LINES: &str = "
+    WITH remembered AS (INSERT INTO deletions VALUES ($1, $2) ON CONFLICT DO NOTHING)
+    DELETE FROM lines WHERE conversation = $1 AND number < $2";
+
+#[derive(Clone)]
+pub(crate) struct Archive {
+    pool: PgPool,
+    schema: Arc<OnceCell<()>>,
+}
+
+impl Archive {
+    /// It connects for the first batch, so the chat also starts while the database is down.
+    pub(crate) fn new(url: &str) -> Result<Archive, Exit> {
+        Ok(Archive { pool: PgPoolOptions::new().max_connections(4).connect_lazy(url)?, schema: Arc::default() })
+    }
+
+    pub(crate) async fn store(self, changes: Vec<StreamChange<Line>>) -> Result<(), Exit> {
+        self.schema.get_or_try_init(|| async { sqlx::raw_sql(SCHEMA).execute(&self.pool).await.map(drop) }).await?;
+
+        // A key is stored as bytes, because it may have a NUL, which PostgreSQL's text cannot hold.
+        let mut conversations = Vec::new();
+        let mut numbers = Vec::new();
+        let mut lines = Vec::new();
+        for change in changes {
+            match change {
+                StreamChange::Appended { key, number, item } => {
+                    conversations.push(key.into_bytes());
+                    numbers.push(number.cast_signed());
+                    lines.push(serde_json::to_string(&item)?);
+                }
+                StreamChange::Deleted { key, number } => {
+                    sqlx::query(DELETE_LINES).bind(key.into_bytes()).bind(number.cast_signed()).execute(&self.pool).await?;
+                }
+                _ => {}
+            }
+        }
+        sqlx::query(ADD_LINES).bind(conversations).bind(numbers).bind(lines).execute(&self.pool).await?;
+        Ok(())
+    }
+}
