@@ -29,13 +29,19 @@ use crate::{
 /// What the rounds and the futures of one owner share.
 #[derive(Default)]
 pub(crate) struct Signals {
-    /// With the number of reads that wait for each key.
-    readers: Mutex<LookupMap<Arc<str>, (Arc<Notify>, usize)>>,
+    readers: Mutex<LookupMap<Arc<str>, Readers>>,
     sweeper: Notify,
     /// One for each of the program's projections.
     projectors: Vec<Notify>,
     /// Of the projections that have pending entries.
     lags: Mutex<BTreeMap<Arc<str>, Lag>>,
+}
+
+/// The reads that wait for one key.
+#[derive(Default)]
+struct Readers {
+    changed: Arc<Notify>,
+    count: usize,
 }
 
 /// What the rows of a command mean for those futures.
@@ -71,7 +77,7 @@ impl Signals {
     pub(super) fn wake(&self, Wakeups { keys, has_garbage, has_pending }: Wakeups) {
         for key in keys {
             // Not under the lock, since waking a read whose thread has ended drops it.
-            let readers = self.readers.lock().get(&key).map(|(changed, _)| changed.clone());
+            let readers = self.readers.lock().get(&key).map(|readers| readers.changed.clone());
             if let Some(readers) = readers {
                 readers.notify_waiters();
             }
@@ -89,7 +95,7 @@ impl Signals {
 
     fn watch<'a>(&'a self, key: &'a Arc<str>) -> Watch<'a> {
         let mut readers = self.readers.lock();
-        let (changed, count) = readers.entry(key.clone()).or_default();
+        let Readers { changed, count } = readers.entry(key.clone()).or_default();
         *count += 1;
         Watch { signals: self, key, changed: changed.clone() }
     }
@@ -105,7 +111,7 @@ struct Watch<'a> {
 impl Drop for Watch<'_> {
     fn drop(&mut self) {
         let mut readers = self.signals.readers.lock();
-        let Some((_, count)) = readers.get_mut(self.key) else { return };
+        let Some(Readers { count, .. }) = readers.get_mut(self.key) else { return };
         *count -= 1;
         if *count == 0 {
             readers.remove(self.key);

@@ -126,6 +126,11 @@ impl Head {
         }
     }
 
+    /// The numbers that the stream may have had between a backup and its restore. `None` if it has begun after that.
+    pub(crate) fn lost_before(&self, min_number: u64) -> Option<Range<u64>> {
+        Some(self.runs.iter().rfind(|run| run.end < min_number)?.end..min_number)
+    }
+
     fn held_runs(&self) -> impl Iterator<Item = Range<u64>> {
         self.runs.iter().map(|run| run.start.max(self.first)..run.end).filter(|run| !run.is_empty())
     }

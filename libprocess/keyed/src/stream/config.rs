@@ -4,6 +4,7 @@ use std::{
     collections::BTreeSet,
     fmt::{self, Display},
     marker::PhantomData,
+    ops::Range,
     panic::AssertUnwindSafe,
     sync::Arc,
     time::Duration,
@@ -14,8 +15,8 @@ use libprocess::{WireType, codec::CodecError, prelude::*, wire};
 
 use crate::{
     config::is_valid_name,
+    formats::Encoded,
     json::{self, ValueError},
-    state::stream::Entry,
 };
 
 /// Each costs a row in every commit that appends.
@@ -63,6 +64,14 @@ pub enum StreamChange<I> {
         /// The deleted items have lower numbers, and any later items of this key have higher ones.
         number: u64,
     },
+    /// A restore has taken the key back to a backup. All items that its stream holds come again after this. It is not sent for
+    /// a key that has no stream in the backup.
+    Restored {
+        /// Without the name of its type.
+        key: String,
+        /// Any items and deletions with these numbers are undone. The numbers are not used again.
+        lost: Range<u64>,
+    },
 }
 
 impl<I: Wire> Default for StreamConfig<I> {
@@ -85,7 +94,7 @@ impl<I: Wire> StreamConfig<I> {
     }
 
     /// Passes all keys' items and deletions to `project` in batches: in order for each key, and at least once. A batch that
-    /// fails, panics or takes over a minute is repeated. Each partition's leader runs one batch at a time.
+    /// fails, panics or takes over a minute is repeated, one key at a time. Each partition's leader runs one batch at a time.
     ///
     /// The projection's progress is stored under `name`. A new name starts with all items that the streams still hold.
     pub fn projection<F, E>(
@@ -174,21 +183,18 @@ impl fmt::Debug for Projection {
     }
 }
 
-/// A [`StreamChange`] whose item is encoded.
-#[derive(Clone)]
-pub(crate) struct RawChange {
-    pub(crate) key: String,
-    pub(crate) number: u64,
-    pub(crate) entry: Entry,
-}
+/// A change whose item is encoded.
+pub(crate) type RawChange = StreamChange<Encoded>;
 
 impl RawChange {
     fn decode<I: Wire>(self) -> Result<StreamChange<I>, ProjectionError> {
-        let RawChange { key, number, entry } = self;
-        let Entry::Item(item) = entry else { return Ok(StreamChange::Deleted { key, number }) };
-        match wire::internal::decode(item.version, &item.bytes) {
-            Ok(item) => Ok(StreamChange::Appended { key, number, item }),
-            Err(cause) => Err(ProjectionError::Undecodable { key, number, cause }),
+        match self {
+            StreamChange::Appended { key, number, item } => match wire::internal::decode(item.version, &item.bytes) {
+                Ok(item) => Ok(StreamChange::Appended { key, number, item }),
+                Err(cause) => Err(ProjectionError::Undecodable { key, number, cause }),
+            },
+            StreamChange::Deleted { key, number } => Ok(StreamChange::Deleted { key, number }),
+            StreamChange::Restored { key, lost } => Ok(StreamChange::Restored { key, lost }),
         }
     }
 }

@@ -28,6 +28,10 @@ const DELETE_LINES: &str = "
     WITH remembered AS (INSERT INTO deletions VALUES ($1, $2) ON CONFLICT DO NOTHING)
     DELETE FROM lines WHERE conversation = $1 AND number < $2";
 
+const UNDO: &str = "
+    WITH undeleted AS (DELETE FROM deletions WHERE conversation = $1 AND number >= $2 AND number < $3)
+    DELETE FROM lines WHERE conversation = $1 AND number >= $2 AND number < $3";
+
 #[derive(Clone)]
 pub(crate) struct Archive {
     pool: PgPool,
@@ -56,6 +60,10 @@ impl Archive {
                 }
                 StreamChange::Deleted { key, number } => {
                     sqlx::query(DELETE_LINES).bind(key.into_bytes()).bind(number.cast_signed()).execute(&self.pool).await?;
+                }
+                StreamChange::Restored { key, lost } => {
+                    let undo = sqlx::query(UNDO).bind(key.into_bytes()).bind(lost.start.cast_signed());
+                    undo.bind(lost.end.cast_signed()).execute(&self.pool).await?;
                 }
                 _ => {}
             }

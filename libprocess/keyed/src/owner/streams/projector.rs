@@ -1,6 +1,6 @@
 //! Passes a partition's pending entries to a projection. The keys take turns, so a long stream delays others by one batch.
 
-use std::{sync::Arc, time::Duration};
+use std::{convert::Infallible, ops::Range, sync::Arc, time::Duration};
 
 use libprocess::{
     internal::{backoff::doubled, within},
@@ -15,7 +15,7 @@ use crate::{
     state::{
         batch::{Progress, Upkeep},
         mail,
-        stream::{self, Pending, Stage},
+        stream::{self, Entry, Head, Pending, Stage},
     },
     stream::{Projection, ProjectionError, RawChange, Streams},
 };
@@ -25,6 +25,8 @@ const BATCH: ScanLimit = ScanLimit { rows: 1000, bytes: 256 << 10 };
 const BATCH_TIMEOUT: Duration = mins(1);
 /// After a projection has caught up, entries collect for this long, since each batch costs a round.
 const BATCHING_DELAY: Duration = millis(50);
+/// After so many keys of a batch have failed alone, the database is probably down, and the others wait for the next batch.
+const MAX_FAILED_KEYS: usize = 3;
 const FIRST_RETRY_DELAY: Duration = millis(100);
 const MAX_RETRY_DELAY: Duration = secs(5);
 /// A projection whose entries have waited for this long is a problem.
@@ -40,7 +42,11 @@ pub(super) struct Lag {
 
 enum LagCause {
     Backlog,
-    Failure(ProjectionError),
+    Failure {
+        key: String,
+        number: u64,
+        error: ProjectionError,
+    },
     /// The program does not have the projection.
     Absent,
 }
@@ -53,17 +59,22 @@ impl Signals {
 
     pub(crate) fn problem(&self, type_name: &str, time: Duration) -> Option<String> {
         let lags = self.lags.lock();
-        let (name, lag) = lags.iter().min_by_key(|(_, lag)| lag.since).filter(|(_, lag)| time >= lag.since + PROBLEM_LAG)?;
-        let explanation = match &lag.cause {
-            LagCause::Backlog => "unless it is catching up, make it faster".to_owned(),
-            LagCause::Failure(cause) => format!("it fails, and goes on by itself once this is fixed: {cause}"),
-            LagCause::Absent => {
-                format!("the program lacks it; add it again, or remove it with StreamConfig::without_projection({name:?})")
-            }
-        };
-        // In minutes, because each new text of a condition is logged and reported.
-        let minutes = (time - lag.since).as_secs() / 60;
-        Some(format!("the projection {name} of {type_name} is {minutes} min behind; {explanation}"))
+        let late = lags.iter().filter(|(_, lag)| time >= lag.since + PROBLEM_LAG);
+        let problems = late.map(|(name, lag)| {
+            let explanation = match &lag.cause {
+                LagCause::Backlog => "unless it is catching up, make it faster".to_owned(),
+                LagCause::Failure { key, number, error } => format!(
+                    "it fails on the key {key:?} from item {number} on, and goes on once its database or its function is fixed: {error}"
+                ),
+                LagCause::Absent => {
+                    format!("the program lacks it; add it again, or remove it with StreamConfig::without_projection({name:?})")
+                }
+            };
+            // In minutes, because each new text of a condition is logged and reported.
+            let minutes = (time - lag.since).as_secs() / 60;
+            format!("the projection {name} of {type_name} is {minutes} min behind; {explanation}")
+        });
+        problems.reduce(|all, next| format!("{all}; and {next}"))
     }
 
     fn set_lag(&self, name: &Arc<str>, since_ms: Option<u64>, cause: LagCause) {
@@ -73,14 +84,32 @@ impl Signals {
     }
 }
 
-#[derive(Default)]
-struct PendingBatch {
+/// One key's part of a batch.
+struct KeyBatch {
     changes: Vec<RawChange>,
-    progress: Vec<Progress>,
-    /// Of the entry that has waited longest. `None` if there are no entries.
+    first_number: u64,
+    since_ms: u64,
+    progress: Progress,
+}
+
+struct PendingBatch {
+    keys: Vec<KeyBatch>,
+    /// Whether later keys may have pending entries.
+    has_more: bool,
+}
+
+/// The failures of a projection. They are shown until a pass over all keys has had none.
+#[derive(Default)]
+struct Failures {
+    /// Of the failing entry that has waited longest in this pass.
     since_ms: Option<u64>,
-    /// The first row for the next batch. `None` if this one has taken all up to the last key.
-    next_row: Option<Vec<u8>>,
+    in_last_pass: bool,
+}
+
+impl Failures {
+    fn are_shown(&self) -> bool {
+        self.since_ms.is_some() || self.in_last_pass
+    }
 }
 
 impl Worker {
@@ -92,34 +121,116 @@ impl Worker {
         }
     }
 
-    async fn try_project(&self, projection: &Projection, position: usize) -> Result<std::convert::Infallible, ControlError> {
+    async fn try_project(&self, projection: &Projection, position: usize) -> Result<Infallible, ControlError> {
         let signal = &self.tenure.streams.projectors[position];
-        while !self.register(&projection.name).await? {
+        while !self.register(projection).await? {
             signal.notified().await;
         }
-        let mut first_row = None;
+        let mut failures = Failures::default();
+        let mut delay = FIRST_RETRY_DELAY;
         loop {
-            let is_first_of_pass = first_row.is_none();
-            let batch = self.read_batch(&projection.name, first_row.take()).await?;
-            if batch.changes.is_empty() {
-                if is_first_of_pass {
-                    self.tenure.streams.set_lag(&projection.name, None, LagCause::Backlog);
-                    signal.notified().await;
-                    self.tenure.node.sleep(BATCHING_DELAY).await;
-                }
-                continue;
+            failures = Failures { in_last_pass: failures.since_ms.is_some(), since_ms: None };
+            let has_entries = self.run_pass(projection, &mut failures, &mut delay).await?;
+            if !has_entries {
+                self.tenure.streams.set_lag(&projection.name, None, LagCause::Backlog);
+                signal.notified().await;
             }
-            self.deliver(projection, &batch).await;
-            self.submit(Upkeep::Acknowledge(projection.name.clone(), batch.progress)).await?;
-            first_row = batch.next_row;
-            if first_row.is_none() {
-                self.tenure.node.sleep(BATCHING_DELAY).await;
+            self.tenure.node.sleep(BATCHING_DELAY).await;
+        }
+    }
+
+    /// Gives each key one turn. False if none has pending entries. `delay` is the pause after a batch that wholly fails.
+    async fn run_pass(
+        &self,
+        projection: &Projection,
+        failures: &mut Failures,
+        delay: &mut Duration,
+    ) -> Result<bool, ControlError> {
+        let mut range = stream::pending_rows(&projection.name);
+        let mut has_entries = false;
+        loop {
+            let batch = self.read_batch(range.clone()).await?;
+            if batch.keys.is_empty() {
+                return Ok(has_entries);
+            }
+            has_entries = true;
+            let count = batch.keys.len();
+            let (taken, tried) = self.deliver(projection, &batch.keys, failures).await;
+            range.start = key_after(&stream::pending_row(&projection.name, &batch.keys[tried - 1].progress.key));
+            if taken.is_empty() {
+                self.tenure.node.sleep(*delay).await;
+                *delay = doubled(*delay, MAX_RETRY_DELAY);
+            } else {
+                *delay = FIRST_RETRY_DELAY;
+                self.submit(Upkeep::Acknowledge(projection.name.clone(), taken)).await?;
+            }
+            if tried == count && !batch.has_more {
+                return Ok(true);
             }
         }
     }
 
+    /// Returns the progress of the keys that the projection has taken, and how many of the first keys have had their turn.
+    ///
+    /// If the batch fails, its keys are tried alone, so that an item which the projection refuses holds up only its own key.
+    async fn deliver(&self, projection: &Projection, keys: &[KeyBatch], failures: &mut Failures) -> (Vec<Progress>, usize) {
+        if !failures.are_shown() {
+            self.tenure.streams.set_lag(&projection.name, keys.iter().map(|key| key.since_ms).min(), LagCause::Backlog);
+        }
+        if keys.len() > 1 && self.run(projection, keys.iter().flat_map(|key| key.changes.clone()).collect()).await.is_ok() {
+            return (keys.iter().map(|key| key.progress.clone()).collect(), keys.len());
+        }
+        let mut taken = Vec::new();
+        let mut failed = 0;
+        for key in keys {
+            match self.run(projection, key.changes.clone()).await {
+                Ok(()) => taken.push(key.progress.clone()),
+                Err(error) => {
+                    self.report_failure(projection, &key.progress.key, key.first_number, key.since_ms, error, failures);
+                    failed += 1;
+                }
+            }
+            if failed == MAX_FAILED_KEYS {
+                break;
+            }
+        }
+        let tried = taken.len() + failed;
+        (taken, tried)
+    }
+
+    async fn run(&self, projection: &Projection, changes: Vec<RawChange>) -> Result<(), ProjectionError> {
+        let result = within(&self.tenure.node, BATCH_TIMEOUT, projection.run(changes)).await;
+        result.unwrap_or(Err(ProjectionError::TimedOut(BATCH_TIMEOUT)))
+    }
+
+    fn report_failure(
+        &self,
+        projection: &Projection,
+        key: &str,
+        number: u64,
+        since_ms: u64,
+        error: ProjectionError,
+        failures: &mut Failures,
+    ) {
+        if !failures.are_shown() {
+            let type_name = &self.tenure.keyed.public_name;
+            tracing::warn!(
+                ?key,
+                number,
+                "the projection {} of {type_name} has failed: {error}; will retry",
+                projection.name
+            );
+        }
+        if failures.since_ms.is_none_or(|longest| since_ms < longest) {
+            failures.since_ms = Some(since_ms);
+            let cause = LagCause::Failure { key: key.to_owned(), number, error };
+            self.tenure.streams.set_lag(&projection.name, Some(since_ms), cause);
+        }
+    }
+
     /// Makes the projection active. False if the partition has had no stream yet.
-    async fn register(&self, name: &Arc<str>) -> Result<bool, ControlError> {
+    async fn register(&self, projection: &Projection) -> Result<bool, ControlError> {
+        let name = &projection.name;
         let Some(catalog) = self.tenure.read_catalog().await? else { return Ok(false) };
         let stage = catalog.projections.get(name).copied();
         if stage == Some(Stage::Active) {
@@ -135,18 +246,39 @@ impl Worker {
             let (heads, _) = self.tenure.scan_up_to(range.clone(), KEYS).await?;
             let Some((last, _)) = heads.last_key_value() else { break };
             range.start = key_after(last);
-            let keys = heads.keys().map(|row| stream::actor_key(row).map(Arc::from)).collect::<Result<_, _>>()?;
+            let mut keys = Vec::new();
+            let mut restored = Vec::new();
+            for (row, value) in &heads {
+                let key = stream::actor_key(row)?;
+                keys.push(key.into());
+                if let Some(lost) = stream::decode::<Head>(value)?.lost_before(catalog.min_number) {
+                    restored.push(RawChange::Restored { key: key.to_owned(), lost });
+                }
+            }
             self.submit(Upkeep::Backfill(name.clone(), keys)).await?;
+            self.announce_restore(projection, restored).await;
         }
         self.submit(Upkeep::SetStage(name.clone(), Some(Stage::Active))).await?;
         Ok(true)
     }
 
-    async fn read_batch(&self, name: &str, first_row: Option<Vec<u8>>) -> Result<PendingBatch, ReadError> {
+    /// Repeats these changes until the projection has taken them, since no item may pass them.
+    async fn announce_restore(&self, projection: &Projection, changes: Vec<RawChange>) {
+        let Some(RawChange::Restored { key, lost }) = changes.first() else { return };
+        let since_ms = self.tenure.node.clock().since_epoch().as_millis() as u64;
+        let mut failures = Failures::default();
+        let mut delay = FIRST_RETRY_DELAY;
+        while let Err(error) = self.run(projection, changes.clone()).await {
+            self.report_failure(projection, key, lost.start, since_ms, error, &mut failures);
+            self.tenure.node.sleep(delay).await;
+            delay = doubled(delay, MAX_RETRY_DELAY);
+        }
+    }
+
+    async fn read_batch(&self, range: Range<Vec<u8>>) -> Result<PendingBatch, ReadError> {
         let now_ms = self.tenure.node.clock().since_epoch().as_millis() as u64;
-        let all = stream::pending_rows(name);
-        let (keys, has_more_keys) = self.tenure.scan_up_to(first_row.unwrap_or(all.start)..all.end, KEYS).await?;
-        let mut batch = PendingBatch::default();
+        let (keys, has_more) = self.tenure.scan_up_to(range, KEYS).await?;
+        let mut batch = PendingBatch { keys: Vec::new(), has_more };
         let mut left = BATCH;
         for (row, value) in &keys {
             let key = stream::actor_key(row)?;
@@ -155,39 +287,23 @@ impl Worker {
             subtract(&mut left, &entries);
             let (last, _) = entries.last_key_value().ok_or(Damage::Missing)?;
             let next = stream::entry_number(last)? + 1;
+            let mut changes = Vec::with_capacity(entries.len());
             for (row, value) in &entries {
                 let number = stream::entry_number(row)?;
-                batch.changes.push(RawChange { key: key.to_owned(), number, entry: stream::decode(value)? });
+                changes.push(match stream::decode(value)? {
+                    Entry::Item(item) => RawChange::Appended { key: key.to_owned(), number, item },
+                    Entry::Deleted => RawChange::Deleted { key: key.to_owned(), number },
+                });
             }
-            batch.since_ms = Some(batch.since_ms.unwrap_or(u64::MAX).min(since_ms));
             // Any entries beyond those that were pending are newer than this read.
-            let since_ms = if next == numbers.end { now_ms } else { since_ms };
-            batch.progress.push(Progress { key: key.into(), next, since_ms });
-            batch.next_row = (is_full || has_more_keys).then(|| key_after(row));
+            let progress = Progress { key: key.into(), next, since_ms: if next == numbers.end { now_ms } else { since_ms } };
+            batch.keys.push(KeyBatch { changes, first_number: numbers.start, since_ms, progress });
             if is_full {
+                batch.has_more = true;
                 break;
             }
         }
         Ok(batch)
-    }
-
-    /// Repeats the batch until the projection has taken it.
-    async fn deliver(&self, projection: &Projection, batch: &PendingBatch) {
-        let node = &self.tenure.node;
-        let signals = &self.tenure.streams;
-        signals.set_lag(&projection.name, batch.since_ms, LagCause::Backlog);
-        let mut delay = FIRST_RETRY_DELAY;
-        loop {
-            let result = within(node, BATCH_TIMEOUT, projection.run(batch.changes.clone())).await;
-            let Err(error) = result.unwrap_or(Err(ProjectionError::TimedOut(BATCH_TIMEOUT))) else { return };
-            if delay == FIRST_RETRY_DELAY {
-                let type_name = &self.tenure.keyed.public_name;
-                tracing::warn!("the projection {} of {type_name} has failed: {error}; will retry", projection.name);
-            }
-            signals.set_lag(&projection.name, batch.since_ms, LagCause::Failure(error));
-            node.sleep(delay).await;
-            delay = doubled(delay, MAX_RETRY_DELAY);
-        }
     }
 
     /// Removes the projections that the program asks to, and reports the lag of those that it merely lacks.

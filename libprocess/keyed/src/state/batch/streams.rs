@@ -70,6 +70,7 @@ pub(crate) enum Upkeep {
 }
 
 /// What a projection has got of one key.
+#[derive(Clone)]
 pub(crate) struct Progress {
     pub(crate) key: Arc<str>,
     /// The number after its last entry.

@@ -1,6 +1,6 @@
 //! The streams of a story. Most jobs append their ids, so each stream, follower and projection must agree with its key's events.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{model::Stored, script::Target, *};
 use crate::{Followed, Position, StreamChange, StreamConfig, StreamError};
@@ -54,8 +54,7 @@ impl Streaming {
 #[derive(Default)]
 pub(super) struct Observed {
     pub(super) has_second_projection: bool,
-    /// A restore takes nothing back from a projection.
-    pub(super) was_restored: bool,
+    pub(super) restores: u32,
     /// By projection, the type's stored name, and key.
     projected: BTreeMap<(&'static str, String, String), Table>,
     batches: u64,
@@ -65,8 +64,10 @@ pub(super) struct Observed {
 #[derive(Default)]
 struct Table {
     items: BTreeMap<u64, Item>,
-    /// The items below this number are deleted.
-    deleted: u64,
+    /// The items below these numbers are deleted.
+    deletions: BTreeSet<u64>,
+    /// A projection keeps the lost items of a key that a backup lacks.
+    was_in_backup: bool,
 }
 
 struct Seen {
@@ -112,7 +113,7 @@ async fn project(
                 let is_late = table.items.last_key_value().is_some_and(|(last, _)| number < *last);
                 match table.items.get(&number) {
                     Some(known) if *known != item => violations.push(format!("a number is used again; {number} of {key}")),
-                    None if number < table.deleted => {}
+                    None if table.deletions.last().is_some_and(|deleted| number < *deleted) => {}
                     None if is_late && name == PROJECTIONS[0] => {
                         violations.push(format!("a projection gets an item out of order; {number} of {key}"));
                     }
@@ -121,8 +122,14 @@ async fn project(
             }
             StreamChange::Deleted { key, number } => {
                 let table = observed.projected.entry((name, stored_name.clone(), key)).or_default();
-                table.deleted = table.deleted.max(number);
+                table.deletions.insert(number);
                 table.items = table.items.split_off(&number);
+            }
+            StreamChange::Restored { key, lost } => {
+                let table = observed.projected.entry((name, stored_name.clone(), key)).or_default();
+                table.was_in_backup = true;
+                table.items.retain(|number, _| !lost.contains(number));
+                table.deletions.retain(|number| !lost.contains(number));
             }
         }
     }
@@ -229,12 +236,12 @@ impl Observed {
             let empty = Table::default();
             let table = self.projected.get(&(*name, TYPES[target.kind].to_owned(), target.name())).unwrap_or(&empty);
             let items = Vec::from_iter(table.items.clone());
-            let has_held =
-                held.iter().all(|(number, item)| *number < table.deleted || table.items.get(number) == Some(item));
+            let has_held = held.iter().all(|(number, item)| table.items.get(number) == Some(item));
+            let may_have_lost_items = self.restores > u32::from(table.was_in_backup);
             let is_right = match all {
                 _ if *name == PROJECTIONS[1] => has_held,
-                Some(all) if self.was_restored => has_held && all.iter().all(|item| values(&items).contains(item)),
-                None if self.was_restored => has_held,
+                Some(all) if may_have_lost_items => has_held && all.iter().all(|item| values(&items).contains(item)),
+                None if may_have_lost_items => has_held,
                 Some(all) => items.ends_with(held) && values(&items) == all,
                 None if streaming == Streaming::Trims => items.ends_with(held) && (items.is_empty() || !held.is_empty()),
                 None => items == held,

@@ -198,7 +198,7 @@ impl Story {
         // The replies that are on their way arrive first.
         self.program.wait(secs(1)).await;
         self.client.model.lock().restore(*began);
-        self.client.outside.lock().observed.was_restored = true;
+        self.client.outside.lock().observed.restores += 1;
         self.client.outside.lock().reads.retain(|read| read.ended < *began);
         for (path, bytes) in files {
             put(&self.program.node(0), Path::new("/data").join(path), bytes.clone()).await;

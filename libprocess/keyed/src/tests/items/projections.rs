@@ -28,10 +28,14 @@ impl Database {
         if contents.is_down {
             return Err("connection refused");
         }
+        if changes.iter().any(|change| matches!(change, StreamChange::Appended { item, .. } if item.0 == "refused")) {
+            return Err("constraint violated");
+        }
         for change in changes {
             contents.changes.push(match change {
                 StreamChange::Appended { key, number, item } => format!("{key}{number}:{}", item.0),
                 StreamChange::Deleted { key, number } => format!("{key}{number}:deleted"),
+                StreamChange::Restored { key, lost } => format!("{key}{}:restored", lost.start),
             });
         }
         Ok(())
@@ -66,6 +70,36 @@ fn failing_projection_is_named_and_misses_nothing() {
         journals.ask("ann", Message::Forget).await;
         database.await_changes(&journals.program, "ann5:deleted").await;
         assert_eq!(journals.program.total("bytes"), 0);
+    });
+}
+
+#[test]
+fn refused_item_holds_up_only_its_key() {
+    simulate(few_seeds(), async |sim| {
+        let database = Database::default();
+        let journals = Journals::start(&sim, 1, database.config()).await;
+        for key in ["a", "b", "c", "d"] {
+            journals.append(key, "refused").await;
+        }
+        journals.program.wait(secs(70)).await;
+        journals.append("a", "later").await;
+        journals.append("zoe", "x").await;
+        database.await_changes(&journals.program, "zoe1:x").await;
+        assert_mentions(problems(&journals.program), r#"it fails on the key \"a\" from item 1 on"#);
+    });
+}
+
+#[test]
+fn restore_undoes_a_deletion() {
+    simulate(few_seeds(), async |sim| {
+        let database = Database::default();
+        let mut journals = Journals::start(&sim, 1, database.config()).await;
+        journals.append("ann", "a").await;
+        let file = storage::back_up(&journals).await;
+        journals.ask("ann", Message::Forget).await;
+        database.await_changes(&journals.program, "ann1:a ann2:deleted").await;
+        storage::restore(&mut journals, file, database.config()).await;
+        database.await_changes(&journals.program, "ann2:restored ann1:a").await;
     });
 }
 

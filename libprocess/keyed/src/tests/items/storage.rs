@@ -43,7 +43,7 @@ fn items_are_converted_through_an_update() {
     });
 }
 
-async fn restore(journals: &mut Journals, file: Vec<u8>, config: Config) {
+pub(super) async fn restore(journals: &mut Journals, file: Vec<u8>, config: Config) {
     journals.program.wipe_all().await;
     put(&journals.program.node(0), "/data/account/backup/0".into(), file).await;
     journals.program.config = config;
@@ -52,7 +52,7 @@ async fn restore(journals: &mut Journals, file: Vec<u8>, config: Config) {
     journals.program.wait(secs(2)).await;
 }
 
-async fn back_up(journals: &Journals) -> Vec<u8> {
+pub(super) async fn back_up(journals: &Journals) -> Vec<u8> {
     journals.program.site(0).back_up(Path::new("/backup")).await.unwrap();
     journals.program.node(0).disk().read(Path::new("/backup/account/backup/0")).await.unwrap()
 }
@@ -92,8 +92,8 @@ fn format_1_opens() {
         restore(&mut journals, file, config).await;
         assert_eq!(journals.shown("ann", Position::START).await, "2:b 3:c");
         assert_eq!(journals.shown("bob", Position::START).await, "");
-        journals.program.until("the pending changes", || projected.lock().len() == 5).await;
-        assert_eq!(projected.lock()[4], crate::StreamChange::Deleted { key: "bob".to_owned(), number: 2 });
+        journals.program.until("the pending changes", || projected.lock().len() == 6).await;
+        assert_eq!(projected.lock()[5], crate::StreamChange::Deleted { key: "bob".to_owned(), number: 2 });
         journals.ask("ann", Message::Forget).await;
         journals.program.wait(secs(5)).await;
         assert_eq!(journals.program.total("bytes"), 0);
