@@ -322,6 +322,8 @@ impl AppPort<'_> {
             Some(_) => Err("MODE must be tcp or http".into()),
             None => Ok(needs_http
                 || shares_port
+                // In TCP mode, a connection to an instance that is frozen or cut off would stay open for an hour.
+                || definitions(self.app)[self.index]["takesCalls"] == true
                 || self.flag("STICKY", false)?
                 || self.label(PROXYPASS).is_some()
                 || check.is_some_and(|check| check.path.is_some())),

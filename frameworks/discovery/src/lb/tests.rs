@@ -217,6 +217,21 @@ fn stored_exclusive_claim_keeps_others_out() {
 }
 
 #[test]
+fn only_the_call_port_of_actors_is_http_by_default() {
+    let is_tcp = |takes_calls: bool, labels: Value| {
+        let mut app = app("/chat", 9000, labels);
+        app["portDefinitions"] = json!([{ "name": "call", "port": 9000, "takesCalls": takes_calls }]);
+        app["healthChecks"] = json!([]);
+        let (text, _) = rendered("--group=external", &[app]);
+        assert!(text.contains(":9000"), "{text}");
+        text.contains("mode tcp")
+    };
+    assert!(!is_tcp(true, json!({ "HAPROXY_GROUP": "external" })));
+    assert!(is_tcp(false, json!({ "HAPROXY_GROUP": "external" })));
+    assert!(is_tcp(true, json!({ "HAPROXY_GROUP": "external", "HAPROXY_0_MODE": "tcp" })));
+}
+
+#[test]
 fn ports_of_one_app_get_different_backends() {
     let mut app = labelled("/a", 80, &[("VHOST", "a.test")]);
     app["portDefinitions"] = json!([{"port": 80}, {"port": 80}]);

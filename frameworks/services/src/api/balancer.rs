@@ -44,8 +44,11 @@ fn app(service: &Service) -> Value {
             "ports": ports,
         }));
     }
-    let definitions =
-        spec.service.ports.iter().map(|port| json!({ "name": port.0.name, "port": port.0.service_port.get() }));
+    let has_actors = spec.service.actors || spec.service.keyed;
+    let definitions = spec.service.ports.iter().map(|port| {
+        let takes_calls = has_actors && port.0.name == "call";
+        json!({ "name": port.0.name, "port": port.0.service_port.get(), "takesCalls": takes_calls })
+    });
     // The load balancer restricts an app below its role's name, as one that the role's members can change.
     json!({
         "id": format!("/{role}/stacks/{}/{}", spec.stack.name, spec.name),
