@@ -75,7 +75,7 @@ enum Suite {
     Tasks,
     /// Users' own actors as tasks: deployment, membership and identities.
     Actors,
-    /// Keyed actors on three nodes, beside Restate if restate-server is on PATH.
+    /// Keyed actors on three nodes, beside Restate if restate-server is on PATH, and their streams beside Redis.
     Keyed,
     /// A framework's typed tasks, beside Dask if the python3 on PATH has it.
     Framework,

@@ -1,4 +1,4 @@
-//! Keyed actors on three nodes: their speed beside Restate's virtual objects, and the cost of many keys.
+//! Keyed actors on three nodes: their speed beside Restate's virtual objects, the cost of many keys, and their streams.
 
 mod application;
 mod cluster;
@@ -6,6 +6,7 @@ mod hosts;
 mod load;
 mod node;
 mod restate;
+mod streams;
 
 use std::time::{Duration, Instant};
 
@@ -97,6 +98,7 @@ pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
         let [seconds] = run_round(STALL, 100)?;
         figures.push(Figure::new(STALL, seconds, "s").goal(Goal::AtMost(5.0)));
     }
+    figures.extend(streams::figures(quick, only)?);
     Ok(figures)
 }
 
@@ -166,7 +168,7 @@ pub(super) async fn round(words: &[String], size: u64) -> Option<Outcome<Vec<f64
         STALL => stall(size as usize).await,
         restate::ROUND => restate::speed(secs(size)).await,
         node::ROUND => node::serve(&words[1..]).await,
-        _ => return None,
+        name => return streams::round(name, size).await,
     })
 }
 

@@ -26,7 +26,7 @@ pub(super) struct Cluster {
     addresses: Vec<SocketAddr>,
     http: reqwest::Client,
     key_file: PathBuf,
-    _client: Node,
+    client: Node,
     processes: Vec<Process>,
     hosts: Hosts,
     _directory: tempfile::TempDir,
@@ -66,7 +66,7 @@ impl Cluster {
             counters.push(Keys::connect(&client, name, addresses.clone()).await.map_err(|exit| exit.to_string())?);
         }
         let http = mesos_http_client::builder(Proxy::None).timeout(CALL_TIMEOUT).build()?;
-        Ok(Cluster { counters, addresses, http, key_file, _client: client, processes, hosts, _directory: directory })
+        Ok(Cluster { counters, addresses, http, key_file, client, processes, hosts, _directory: directory })
     }
 
     /// Starts another node that calls the counters.
@@ -79,6 +79,22 @@ impl Cluster {
     async fn ask(&self, key: usize, request: impl FnOnce(Reply<u64>) -> Message) -> Outcome<u64> {
         let counters = &self.counters[key % self.counters.len()];
         Ok(counters.pid(key.to_string()).ask(request, CALL_TIMEOUT).await?)
+    }
+
+    pub(super) async fn append_to(&self, key: usize, item: String) -> Outcome<()> {
+        Ok(self.counters[0].pid(key.to_string()).ask(|reply| Message::Append(item, reply), CALL_TIMEOUT).await?)
+    }
+
+    /// Consecutive numbers get the nodes in turn.
+    pub(super) fn address(&self, number: usize) -> SocketAddr {
+        self.addresses[number % self.addresses.len()]
+    }
+
+    pub(super) fn wait_until_all_keys_sleep(&self) -> Outcome<()> {
+        let is_asleep = |partitions: &Vec<Value>| partitions.iter().all(|partition| partition["active"] == 0);
+        wait_for_all(&self.client, &self.addresses, "all keys to sleep", |types| {
+            types.iter().all(|state| state["partitions"].as_array().is_some_and(is_asleep))
+        })
     }
 
     pub(super) fn cpu_seconds(&self) -> Outcome<f64> {
@@ -137,7 +153,7 @@ impl Server for Cluster {
             Handler::Add => "AddOnce",
             Handler::Transfer => "Transfer",
         };
-        let address = self.addresses[key % self.addresses.len()];
+        let address = self.address(key);
         self.http.post(format!("http://{address}/call/{}/{key}/{message}", node::TYPE_NAME))
     }
 }

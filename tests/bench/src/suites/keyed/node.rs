@@ -1,9 +1,9 @@
 //! One of the processes that run the keyed counters.
 
-use std::{net::SocketAddr, path::PathBuf};
+use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use libprocess::{Durable, prelude::*};
-use libprocess_keyed::{Commit, CommitContext, Config, Keyed, Site, SiteConfig};
+use libprocess_keyed::{Commit, CommitContext, Config, Keyed, Site, SiteConfig, StreamConfig};
 use serde_bytes::ByteBuf;
 
 use super::{NODES, Outcome, PARTITIONS};
@@ -11,6 +11,10 @@ use super::{NODES, Outcome, PARTITIONS};
 pub(super) const ROUND: &str = "keyed_node";
 const TYPE_NAMES: [&str; 3] = [TYPE_NAME, "counter-2", "counter-3"];
 pub(super) const TYPE_NAME: &str = "counter";
+
+/// With streams, few keys are awake at a time, and not for long. Followers could otherwise reuse the memory that they free.
+pub(super) const IDLE_AFTER: Duration = secs(2);
+const MAX_ACTIVE: usize = 1024;
 
 /// The process's argument, as JSON.
 #[derive(Serialize, Deserialize)]
@@ -28,6 +32,7 @@ pub(super) struct Variant {
     /// The bytes that each counter stores with its first increment.
     pub(super) padding: usize,
     pub(super) has_all_types: bool,
+    pub(super) has_streams: bool,
     pub(super) partitions: Option<u16>,
 }
 
@@ -42,6 +47,7 @@ pub(super) async fn serve(arguments: &[String]) -> Outcome<Vec<f64>> {
     // A program from `mesos new actors --keyed` has the system's allocator.
     mesos_memory::bypass();
     mesos_keyed::return_large_blocks();
+    libprocess::os::limits::raise_open_files()?;
     let settings: Settings = serde_json::from_str(&arguments.concat())?;
     let address = settings.addresses[usize::from(settings.instance)];
     let builder = Node::builder().bind(address.to_string()).cluster_key(settings.key_file);
@@ -53,7 +59,10 @@ pub(super) async fn serve(arguments: &[String]) -> Outcome<Vec<f64>> {
         site = site.memory_bytes(bytes);
     }
     let _site = Site::open(&node, site).await.map_err(|exit| exit.to_string())?;
-    let config = Config::new().partitions(settings.variant.partitions.unwrap_or(PARTITIONS).into());
+    let mut config = Config::new().partitions(settings.variant.partitions.unwrap_or(PARTITIONS).into());
+    if settings.variant.has_streams {
+        config = config.stream(StreamConfig::<Item>::new()).idle_after(IDLE_AFTER).max_active(MAX_ACTIVE);
+    }
     for name in settings.variant.type_names() {
         let started = Keyed::<Counter>::start_with(&node, name, settings.variant.padding, config.clone()).await;
         started.and_then(|counters| counters.accept_json()).map_err(|exit| exit.to_string())?;
@@ -71,7 +80,12 @@ pub(super) enum Message {
     Credit,
     AddQueued(u64, Reply<u64>),
     Get(Reply<u64>),
+    Append(String, Reply<()>),
 }
+
+#[derive(Debug, Serialize, Deserialize, Wire)]
+#[wire(name = "bench.keyed.item", version = 1)]
+struct Item(String);
 
 #[derive(Debug, Serialize, Deserialize, Wire)]
 #[wire(name = "bench.keyed.added", version = 1)]
@@ -117,6 +131,7 @@ impl Actor for Counter {
             }
             Message::Credit => Commit::new().event(added(1)),
             Message::AddQueued(amount, reply) => Commit::queued().event(added(amount)).reply(reply, self.total + amount),
+            Message::Append(text, reply) => Commit::queued().append(Item(text)).reply(reply, ()),
             Message::Get(reply) => {
                 reply.send(self.total);
                 return Ok(());
