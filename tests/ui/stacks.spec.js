@@ -1,7 +1,7 @@
 // The Stacks section and its catalogue. UI_SCREENSHOTS=DIRECTORY saves the pages that these tests check on a phone.
 
 import { execFile } from "node:child_process";
-import { mkdirSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { MESOS, call, eventually } from "./cluster.js";
@@ -366,6 +366,7 @@ test("a keyed stack shows its partitions, keys and actors, and takes calls", asy
     await send("Transfer", { to: key, amount: "2" }, /^Reply8$/);
     await expect(state).toContainText('"balance": 8');
     await checkLayout(page, "stack-key");
+    await expect(page.getByRole("heading", { name: "Stream", exact: true })).toHaveCount(0);
     await confirm(page, "Delete", "Delete key");
     await expect(state).toContainText("no state yet");
     await follow(page, "All keys");
@@ -377,6 +378,76 @@ test("a keyed stack shows its partitions, keys and actors, and takes calls", asy
     });
   } finally {
     await call("DELETE", `${services}/v1/stacks/bank?destroy_data=true`);
+  }
+});
+
+test("a key's page follows its stream", async ({ cluster, page, services, expectedErrors }) => {
+  const command = `echo $$ >'${cluster.directory}'/chat-$SERVICE_INDEX.pid; exec '${join(MESOS, "../examples/keyed-chat")}'`;
+  const node = { command, env: { CHAT_ORIGIN: "http://localhost" }, keyed: true, instances: 2, mem: 256, volume: 64 };
+  await call("POST", `${services}/v1/stacks`, { name: "chat", source: JSON.stringify({ services: { node } }) });
+  try {
+    const section = await cluster.onMaster("services");
+    await page.goto(`${section}#/stacks/chat`);
+    await expectReady(page, 1);
+    await page.goto(`${section}#/stacks/chat?tab=keys&key=${encodeURIComponent(`a/b&c#${MARKUP}`)}`);
+    const stream = page.locator(".card", { has: page.getByRole("heading", { name: "Stream", exact: true }) });
+    await expect(stream).toContainText("No items");
+
+    /** Returns the items that the question leads to. */
+    const say = async (text) => {
+      await field(page, "Message").selectOption("Say");
+      await field(page, "text").fill(text);
+      await click(page, "Send");
+      const words = `You said: ${text}`.split(" ").map((word) => ({ Word: word }));
+      return [{ Question: text }, ...words, { End: { was_stopped: false } }];
+    };
+    const expectItems = (items) =>
+      eventually(async () => {
+        const lines = (await stream.locator("pre > div").allTextContents()).map((line) => /^(\d+) {2}(.*)$/.exec(line));
+        expect(lines.map(([, , text]) => JSON.parse(text))).toEqual(items);
+        const numbers = lines.map(([, number]) => Number(number));
+        expect(numbers).toEqual([...new Set(numbers)].sort((a, b) => a - b));
+      });
+    const first = await say(MARKUP);
+    await expectItems(first);
+    await checkLayout(page, "stack-key-stream");
+
+    expectedErrors.push(/status of (404|50\d).*\/stream\?/);
+    const second = await say(Array.from({ length: 92 }, (_, index) => `w${index}`).join(" "));
+    await expect(stream).toContainText('{"Word":"w3"}');
+    process.kill(Number(readFileSync(join(cluster.directory, "chat-0.pid"), "utf8")), "SIGKILL");
+    const newest = [...first, ...second].slice(-100);
+    await expectItems(newest);
+    await expect(stream).toContainText("The newest 100");
+
+    // The page sends its other requests only once, so they must not go to the killed instance.
+    await eventually(async () => {
+      await page.reload();
+      await expect(stream.locator("pre > div")).toHaveCount(100, { timeout: 5000 });
+    });
+    await expectItems(newest);
+
+    // The example never trims its streams.
+    const isNextPage = (url) => url.pathname.endsWith("/stream") && url.searchParams.has("after");
+    const trim = (route) => {
+      const after = Number(new URL(route.request().url()).searchParams.get("after"));
+      return route.fulfill({ json: { gap: "trimmed", items: [], after, is_at_end: true } });
+    };
+    await page.route(isNextPage, trim, { times: 1 });
+    await expect(stream).toContainText("Some items were trimmed");
+
+    await click(page, "Delete");
+    await expect(dialog(page)).toContainText("events, reminders and stream are deleted");
+    await accept(page, "Delete key");
+    await expect(stream).toContainText(/The stream was deleted or restored.*No items/);
+    await expectItems(await say("again"));
+
+    await follow(page, "All keys");
+    await expect(stream).toHaveCount(0);
+    // A follower would send its next request within a little over three seconds.
+    await expect(page.waitForRequest(/\/stream\?/, { timeout: 5000 })).rejects.toThrow("Timeout");
+  } finally {
+    await call("DELETE", `${services}/v1/stacks/chat?destroy_data=true`);
   }
 });
 

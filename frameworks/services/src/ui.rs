@@ -30,6 +30,7 @@ pub(crate) const ASSETS: &[Asset] = ui_assets![
     "stacks/plan.js",
     "stacks/revisions.js",
     "stacks/stack.js",
+    "stacks/stream.js",
     "stacks/volumes.js",
 ];
 

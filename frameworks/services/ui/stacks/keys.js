@@ -1,4 +1,4 @@
-// The data of a service's keyed actors. Reading a key wakes its actor, so nothing here is read again by itself.
+// The data of a service's keyed actors. Reading a key wakes its actor, so only its stream is read again by itself.
 
 import { callCard } from "../actors/call.js";
 import { list, send, withQuery } from "../lib/api.js";
@@ -11,6 +11,7 @@ import { href, route } from "../lib/router.js";
 import { table } from "../lib/table.js";
 import { badge, button, card, empty, json, link, loaded, mono, muted, notice, time } from "../lib/widgets.js";
 import { TASK_NODES } from "../task-nodes.js";
+import { streamCard } from "./stream.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
 /** @typedef {Record<string, string | undefined>} Parameters */
@@ -131,15 +132,18 @@ function stateOf({ state, state_error: error, events }) {
 function keyPage(service, type, key) {
   const name = `${type}/${keyName(key)}`;
   const entry = inspect(service, `/${encodeURIComponent(type)}?${queryOf({ key })}`);
+  // It is null for a key without a stream, and absent for a type without streams.
+  const hasStreams = entry.data?.stream !== undefined;
   const operate = async (/** @type {string} */ action, /** @type {string} */ done) => {
     const path = `${service.node()}/operate/keys/${encodeURIComponent(type)}/${action}?${queryOf({ key })}`;
     const { found } = await (await send(path, { method: "POST" }).finally(entry.reload)).json();
     return found ? done : `${name} has no ${action === "delete" ? "data" : "parked message"}.`;
   };
+  const deleted = entry.data && !hasStreams ? "events and reminders" : "events, reminders and stream";
   const remove = () =>
     openDialog({
       title: `Delete ${name}?`,
-      content: h("p", "Its events and reminders are deleted for good. Its stored messages stay."),
+      content: h("p", `Its ${deleted} are deleted for good. Its stored messages stay.`),
       confirm: "Delete key",
       danger: true,
       run: () => operate("delete", `Deleted ${name}.`),
@@ -163,6 +167,7 @@ function keyPage(service, type, key) {
   return [
     card(["State of ", h("span.key", name)], loaded(entry, stateOf), tools),
     callCard(`/call/${encodeURIComponent(service.name)}`, `${type}/${key}`, entry.reload),
+    hasStreams && streamCard(service, type, key),
     messageCard("Inbox", list(inbox), [
       { title: "From", class: "text", cell: (row) => row.from },
       { title: "Failures", class: "number wide", cell: (row) => number(row.failures) },
