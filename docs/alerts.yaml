@@ -65,6 +65,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A periodic backup has failed on {{ $labels.instance }}."
+      - alert: BalancerCertificateProblem
+        expr: balancers_certificate_problems > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A load balancer cannot get or renew a certificate, or has one that will expire. Run mesos status."
+      - alert: BalancerCertificateExpiresToday
+        expr: balancers_certificate_seconds_left < 86400
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A load balancer's certificate expires within a day, or has expired. Run mesos status."
   - name: actors
     rules:
       - alert: ActorHandlerStuck

@@ -263,3 +263,25 @@ tests:
           - exp_labels: {severity: critical, instance: bad}
             exp_annotations:
               summary: "bad has a damaged replica, and cannot copy it again. Run mesos status."
+  - interval: 1m
+    input_series:
+      - {series: 'balancers_certificate_problems{instance="bad"}', values: 1+0x20}
+      - {series: 'balancers_certificate_problems{instance="good"}', values: 0+0x10 1+0x9}
+    alert_rule_test:
+      - alertname: BalancerCertificateProblem
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: "A load balancer cannot get or renew a certificate, or has one that will expire. Run mesos status."
+  - interval: 1m
+    input_series:
+      - {series: 'balancers_certificate_seconds_left{instance="bad"}', values: 87000-60x20}
+      - {series: 'balancers_certificate_seconds_left{instance="good"}', values: 172800-60x20}
+    alert_rule_test:
+      - alertname: BalancerCertificateExpiresToday
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: bad}
+            exp_annotations:
+              summary: "A load balancer's certificate expires within a day, or has expired. Run mesos status."
