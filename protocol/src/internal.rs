@@ -2,7 +2,10 @@
 
 pub use libprocess_wire::expose_methods;
 
-pub use crate::messages::leadership::{addresses::ResolveMasters, invitation::Invitation};
+pub use crate::{
+    messages::leadership::{addresses::ResolveMasters, invitation::Invitation},
+    secret_urls::SecretUrl,
+};
 use crate::{task::draft::TaskDraft, values::Labels};
 
 pub mod labels {

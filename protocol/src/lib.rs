@@ -36,6 +36,7 @@ pub mod offer;
 pub mod operation;
 pub mod resources;
 pub mod roles;
+mod secret_urls;
 pub mod status;
 pub mod task;
 pub mod units;

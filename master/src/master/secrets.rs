@@ -7,6 +7,7 @@ use mesos_access::{
 use mesos_protocol::container::Secret;
 use mesos_protocol::executor::ExecutorInfo;
 use mesos_protocol::ids::AgentId;
+use mesos_protocol::internal::SecretUrl;
 use mesos_protocol::roles::Role;
 use mesos_protocol::status::{Reason, TaskState};
 use mesos_protocol::task::TaskInfo;
@@ -30,7 +31,8 @@ impl Master {
         let of_executor = new_executor.into_iter().flat_map(HasSecrets::secrets);
         for (place, secret) in tasks.iter_mut().flat_map(HasSecrets::secrets).chain(of_executor) {
             let Secret::Reference { name: reference, key } = secret else { continue };
-            let name: SecretName = reference.parse().map_err(Refusal::invalid)?;
+            let url = SecretUrl::parse(reference);
+            let name: SecretName = url.map_or(reference.as_str(), |url| url.secret).parse().map_err(Refusal::invalid)?;
             if key.is_some() {
                 return Err(Refusal::invalid(format!("the secret {name} is a single value; remove the reference's `key`")));
             }
@@ -39,9 +41,13 @@ impl Master {
                 return Err(Refusal { state: TaskState::Error, reason: Reason::TaskUnauthorized, why });
             }
             let vault = self.vault.as_ref().ok_or_else(|| Refusal::invalid("this master has no secrets".to_owned()))?;
-            let value = vault.reveal(&name).map_err(Refusal::invalid)?;
+            let mut value = vault.reveal(&name).map_err(Refusal::invalid)?;
             if place == Place::Variable && (value.contains(&0) || str::from_utf8(&value).is_err()) {
                 return Err(Refusal::invalid(format!("the secret {name} is not UTF-8 text without NUL; use it as a file")));
+            }
+            if let Some(url) = url {
+                let not_text = |_| Refusal::invalid(format!("the secret {name} goes into a URL, so it must be UTF-8 text"));
+                value = url.fill(str::from_utf8(&value).map_err(not_text)?).into_bytes().into();
             }
             bytes += value.len();
             if bytes > MAX_LAUNCH_BYTES {
