@@ -5,6 +5,7 @@ mod balancer;
 mod changes;
 mod checks;
 pub(crate) mod control;
+mod deployers;
 pub(crate) mod failure;
 mod preview;
 pub(crate) mod secrets;

@@ -26,6 +26,7 @@ use crate::{
         backups, calls,
         members::{Dependencies, Dependency, Surroundings},
     },
+    stack::ClientUrl,
     storage,
 };
 
@@ -274,14 +275,15 @@ impl Services {
 
     fn dependencies(&self, spec: &Spec) -> Dependencies {
         let describe = |group: &String| match self.service(group) {
-            Some(service) => Dependency {
-                instances: service.members(),
-                dns: service.spec.dns_name(&self.name),
-                is_stateful: service.spec.service.stateful,
-            },
-            None => Dependency { instances: Vec::new(), dns: String::new(), is_stateful: false },
+            Some(service) => Dependency::new(&service.spec, service.members(), spec, &self.name),
+            None => Dependency::default(),
         };
         spec.service.depends_on.0.iter().map(|(alias, group)| (alias.clone(), describe(group))).collect_map()
+    }
+
+    /// The URLs of a service's dependencies, by the dependency's name, whether or not the service may use their secrets.
+    pub(crate) fn client_urls<'a>(&'a self, spec: &'a Spec) -> impl Iterator<Item = (&'a String, ClientUrl)> {
+        spec.dependencies().filter_map(|group| Some((group, self.service(group)?.spec.service.client_url_at("")?)))
     }
 
     fn surroundings(&self, service: &Service, versions: impl IntoIterator<Item = u64>) -> BTreeMap<u64, Surroundings> {

@@ -71,7 +71,7 @@ pub(crate) struct Failure {
     pub(crate) agent: Option<SocketAddr>,
     time: Duration,
     /// The service's version at that time.
-    version: u64,
+    pub(crate) version: u64,
 }
 
 /// The progress of the restarts for an outdated address.
@@ -293,6 +293,7 @@ impl Service {
     pub(crate) fn note_members(&mut self) -> bool {
         let mut hasher = DefaultHasher::new();
         self.members().hash(&mut hasher);
+        self.spec.service.client_url_at("").hash(&mut hasher);
         if self.spec.follows_peers() {
             self.peers(&self.spec).hash(&mut hasher);
         }

@@ -2,6 +2,7 @@
 
 mod backup;
 mod changes;
+mod client_url;
 mod compose;
 pub(crate) mod keyed;
 mod options;
@@ -19,6 +20,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::{
     backup::Backup,
     changes::Change,
+    client_url::ClientUrl,
     options::{hide_passwords, number},
     parse::suggestion,
     resolve::Resolver,
@@ -91,6 +93,12 @@ pub(crate) struct Service {
     pub(crate) upload: Vec<String>,
     /// The number of instances, or every_agent.
     pub(crate) instances: Param<Instances>,
+    /// The most instances that the program can work with. Scaling beyond it is refused.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) max_instances: Option<u32>,
+    /// Whether the program refuses to run as root. A stack with that user is then refused before it is created.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) refuses_root: bool,
     /// CPUs of each instance.
     pub(crate) cpus: Param<f64>,
     /// Memory of each instance, in MiB.
@@ -120,6 +128,9 @@ pub(crate) struct Service {
     pub(crate) labels: BTreeMap<String, Text>,
     /// Services that start first. One in another stack is STACK.SERVICE.
     pub(crate) depends_on: Dependencies,
+    /// What dependents get as ALIAS_URL. $ADDRESS stands for the first instance's host:port, and $NAME for one of the secrets.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) client_url: Option<String>,
     /// An instance that fails this check is killed.
     pub(crate) health: Option<Check>,
     /// An instance that fails this check gets no traffic from the load balancer, and holds up updates.
@@ -171,6 +182,8 @@ impl Default for Service {
             fetch: Vec::new(),
             upload: Vec::new(),
             instances: Param::Value(Instances::Count(1)),
+            max_instances: None,
+            refuses_root: false,
             cpus: Param::Value(0.1),
             mem: Param::Value(128.0),
             disk: Param::Value(0.0),
@@ -185,6 +198,7 @@ impl Default for Service {
             secret_files: BTreeMap::new(),
             labels: BTreeMap::new(),
             depends_on: Dependencies::default(),
+            client_url: None,
             health: None,
             ready: None,
             role_probe: None,

@@ -1,5 +1,6 @@
 //! The API and the stack file, without a cluster. `tests/simulated` has the behaviour over time.
 
+mod client_urls;
 mod data;
 mod every_agent;
 mod keyed;
@@ -265,8 +266,8 @@ fn built_in_packages_are_valid_with_their_defaults() {
             .iter()
             .filter(|(_, one)| one["default"].is_null() && one["type"] != "map" || is_secret(&one["default"]));
         let options: BTreeMap<_, _> = required.map(|(name, _)| (name, "eng/x")).collect();
-        // Generating a certificate authority needs a cluster.
-        let request = json!({ "package": name, "options": options, "dry_run": name == "kubernetes" });
+        // Generating secrets needs a cluster.
+        let request = json!({ "package": name, "options": options, "dry_run": matches!(name, "kubernetes" | "postgresql") });
         rig.send(request).unwrap_or_else(|why| panic!("{name}: {why}"));
     }
 }

@@ -6,8 +6,9 @@ use mesos_driver::access::Action;
 use mesos_framework::prelude::*;
 use serde_json::Value;
 
-use super::conflict;
+use super::{conflict, deployers};
 use crate::{
+    Services,
     deployment::Deployment,
     revision::{Revision, Spec},
     stack::{Change, Instances, Options, hide_passwords},
@@ -95,13 +96,19 @@ pub(super) fn check_volumes(stack: &Deployment, next: &Revision, call: &Call<'_>
             )));
         }
         if after > before {
-            call.approver.check(Action::ResizeVolumes, spec.stack.role.as_str())?;
+            deployers::rights(call).check(Action::ResizeVolumes, spec.stack.role.as_str())?;
         }
     }
     Ok(())
 }
 
-pub(super) fn warnings(stack: &Deployment, next: &Revision, set: &Options, call: &Call<'_>) -> Vec<String> {
+pub(super) fn warnings(
+    services: &Services,
+    stack: &Deployment,
+    next: &Revision,
+    set: &Options,
+    call: &Call<'_>,
+) -> Vec<String> {
     let mut warnings = Vec::new();
     // A scheduler on loopback cannot reach other hosts, so its cluster is on this one.
     let is_local = call.leader.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
@@ -120,6 +127,12 @@ pub(super) fn warnings(stack: &Deployment, next: &Revision, set: &Options, call:
             warnings.push(format!(
                 "services.{name}.env.{variable}: ${{...}} is passed on as text; use `secrets` for a password, or else \
                  `options` and --set"
+            ));
+        }
+        for (group, _) in services.client_urls(spec).filter(|(_, url)| !url.is_usable_in(&spec.stack.role)) {
+            warnings.push(format!(
+                "{name} does not get the URL of {group}, because the role {} may not use its secret; put both stacks into one role",
+                spec.stack.role
             ));
         }
         let count = stack.count_after(name, next, set);

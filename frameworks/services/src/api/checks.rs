@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use mesos_driver::access::Action;
 use mesos_framework::prelude::*;
 
-use super::{changes, conflict, visible};
+use super::{changes, conflict, deployers, visible};
 use crate::{
     Services,
     deployment::Deployment,
@@ -46,6 +46,7 @@ pub(super) fn check(services: &Services, call: &Call<'_>, stack: &Deployment, ne
             .and_then(|()| crate::uploads::check(spec))
             .and_then(|()| checker.check_templates(spec));
         checked.map_err(|why| ApiError::bad_request(format!("services.{name}.{why}")))?;
+        checker.check_user(spec)?;
         checker.check_for_cycle(spec)?;
         checker.check_kafka_of_events(spec)?;
         checker.check_fixed_members(spec)?;
@@ -53,10 +54,10 @@ pub(super) fn check(services: &Services, call: &Call<'_>, stack: &Deployment, ne
             checker.check_only_keyed(spec)?;
         }
         if spec.service.stateful {
-            call.approver.check(Action::ReserveResources, spec.stack.role.as_str())?;
+            deployers::rights(call).check(Action::ReserveResources, spec.stack.role.as_str())?;
         }
         if spec.service.volume.is_some() {
-            call.approver.check(Action::CreateVolumes, spec.stack.role.as_str())?;
+            deployers::rights(call).check(Action::CreateVolumes, spec.stack.role.as_str())?;
         }
     }
     for (name, service) in &stack.services {
@@ -121,14 +122,7 @@ impl Checker<'_> {
                 stack.is_none_or(|stack| self.call.approver.sees_workload(&stack.workload()))
             };
             let (other, count) = self.find(group).filter(is_visible).ok_or_else(|| self.unknown_dependency(group))?;
-            dependencies.insert(
-                alias.clone(),
-                Dependency {
-                    instances: examples(other, count),
-                    dns: other.dns_name("services"),
-                    is_stateful: other.service.stateful,
-                },
-            );
+            dependencies.insert(alias.clone(), Dependency::new(other, examples(other, count), spec, "services"));
         }
         let members = examples(spec, self.stack.count_after(&spec.name, self.next, &Options::new()));
         let surroundings = Surroundings::new(spec, members.len() as u32, &members, &dependencies);
@@ -167,6 +161,18 @@ impl Checker<'_> {
             )));
         }
         Ok(())
+    }
+
+    fn check_user(&self, spec: &Spec) -> Result<(), ApiError> {
+        let has_image_user = spec.stack.uses_image_user && !spec.program.image.is_empty();
+        if !spec.service.refuses_root || spec.stack.user != "root" || has_image_user {
+            return Ok(());
+        }
+        let place = if self.stack.revisions.is_empty() { "add" } else { "put it into a new stack, with" };
+        Err(ApiError::bad_request(format!(
+            "services.{}: its program refuses to run as root; {place} --user NAME for a Unix user that the agents have",
+            spec.name
+        )))
     }
 
     fn check_for_cycle(&self, spec: &Spec) -> Result<(), ApiError> {

@@ -4,7 +4,7 @@ use mesos_driver::access::Action;
 use mesos_framework::{http::Answer, internal::Excerpt, prelude::*, sandbox};
 use serde_json::{Value, json};
 
-use super::find;
+use super::{deployers, find};
 use crate::Services;
 
 pub(crate) fn answer(
@@ -21,7 +21,8 @@ pub(crate) fn answer(
     };
     let mut body = json!({ "task": failure.task, "message": failure.message, "output": null });
     let identity = &stack.state.identity;
-    let may_read = call.approver.allows_in(Action::AccessSandboxes, Some(&identity.role), &identity.user);
+    let may_read = call.approver.allows_in(Action::AccessSandboxes, Some(&identity.role), &identity.user)
+        || deployers::is_own_failed_deploy(call, stack, failure.version);
     let (true, Some(agent), Some(framework)) = (may_read, failure.agent, step.framework_id()) else {
         return Ok(Answer::Now(Response::json(&body)));
     };

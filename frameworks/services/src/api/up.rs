@@ -10,7 +10,7 @@ use mesos_driver::{
 use mesos_framework::{prelude::*, table};
 use sha2::{Digest, Sha256};
 
-use super::{changes, checks, conflict, find, find_to_change, preview, shares};
+use super::{changes, checks, conflict, deployers, find, preview, shares};
 use crate::{
     Services,
     deployment::{Deployment, Phase},
@@ -88,12 +88,13 @@ pub(crate) fn up_observed(
     checks::check(services, call, stack, &next)?;
     changes::check_versions(stack, &next)?;
     changes::check_volumes(stack, &next, call)?;
+    deployers::check(call, stack, &next, &request.options)?;
     observe(stack, &next);
     let revision_bytes = if is_same { 0 } else { table::size(&next.record) };
     let instance_bytes = added_instances(stack, &next, &request.options) * shares::INSTANCE_BYTES;
     shares::check_bytes(services, call, &identity.role, revision_bytes + instance_bytes, step)?;
     let plan = Plan {
-        warnings: changes::warnings(stack, &next, &request.options, call),
+        warnings: changes::warnings(services, stack, &next, &request.options, call),
         ..plan(stack, &next, number, &request.options, step)
     };
     if request.dry_run {
@@ -138,8 +139,8 @@ fn has_failed_to_install(stack: &Deployment, package: Option<&String>, step: &St
 
 pub(super) fn roll_back(services: &mut Services, call: &Call<'_>, name: &str, step: &mut Step) -> Result<Plan, ApiError> {
     let request: RollbackRequest = if call.request.body.is_empty() { RollbackRequest::default() } else { call.json()? };
-    find_to_change(services, call, name)?;
     let stack = find(services, call, name)?;
+    deployers::rights(call).check_workload(&stack.workload())?;
     if stack.is_down() {
         return Err(conflict(format!("the stack {name} is down; start it with `mesos service up`")));
     }
@@ -151,6 +152,7 @@ pub(super) fn roll_back(services: &mut Services, call: &Call<'_>, name: &str, st
     })?;
     checks::check(services, call, stack, next)?;
     changes::check_keyed_data(stack, next)?;
+    deployers::check(call, stack, next, &Options::new())?;
     if request.revision.is_none() && changes::check_versions(stack, next).is_err() {
         return Err(conflict(format!(
             "revision {number} has an older version of the program, which may not read the data; restore a backup into a new \
@@ -162,7 +164,7 @@ pub(super) fn roll_back(services: &mut Services, call: &Call<'_>, name: &str, st
         plan.changes.insert(0, describe_rollback(stack, number));
     }
 
-    let stack = find_to_change(services, call, name)?;
+    let stack = services.stacks.get_mut(name).expect("it was just found");
     stack.state.failure = None;
     stack.roll_back_to(number, step);
     services.on_stack_changed(name);
@@ -211,7 +213,8 @@ fn identity(
     file: &StackFile,
     step: &mut Step,
 ) -> Result<Arc<Identity>, ApiError> {
-    let (approver, user) = (call.approver, request.user.clone().or(file.user.clone()));
+    let approver = deployers::rights(call);
+    let user = request.user.clone().or(file.user.clone());
     let role = request.role.as_ref().or(file.role.as_ref()).map(Role::new).transpose();
     let role = role.map_err(|error| ApiError::bad_request(format!("role: {error}")))?;
     let taken = || conflict(format!("the name {name} is taken; choose another with --name"));

@@ -14,17 +14,18 @@ use crate::{
     deployment::{Deployment, Phase},
     model::{self, StackState, StackView},
     service::Service,
+    stack::ClientUrl,
 };
 
 pub(crate) fn describe(services: &Services, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {
     // Only the response for a name has instances.
     let has_instances = call.query("name").is_some();
     visible(services, call)
-        .map(|stack| describe_stack(stack, views::stack(services, stack, has_instances, step), step))
+        .map(|stack| describe_stack(services, stack, views::stack(services, stack, has_instances, step), step))
         .collect()
 }
 
-fn describe_stack(stack: &Deployment, summary: StackView, step: &Step) -> WorkloadView {
+fn describe_stack(services: &Services, stack: &Deployment, summary: StackView, step: &Step) -> WorkloadView {
     let state = match summary.state {
         StackState::Starting | StackState::Updating | StackState::RollingBack => State::Deploying,
         StackState::Paused => State::Failed,
@@ -71,7 +72,7 @@ fn describe_stack(stack: &Deployment, summary: StackView, step: &Step) -> Worklo
         for warning in &shown.warnings {
             view.report(Problem::Failing, format!("{}: {warning}", shown.name));
         }
-        view.secrets.extend(secrets(service, step));
+        view.secrets.extend(secrets(services, service, step));
         view.instances.extend(shown.instances.into_iter().map(describe_instance));
         view.groups.push(format!("{}.{}", view.id, shown.name));
         view.keywords.push(shown.name);
@@ -87,9 +88,12 @@ fn is_overdue(service: &Service, step: &Step) -> bool {
     !service.state.backups.needs_idle_tasks() && launches.any(is_late)
 }
 
-fn secrets(service: &Service, step: &Step) -> Vec<SecretUse> {
+fn secrets(services: &Services, service: &Service, step: &Step) -> Vec<SecretUse> {
     let defined = &service.spec.service;
-    let mut uses = SecretUse::of_names(defined.secrets.values().chain(defined.secret_files.values()));
+    let urls = services.client_urls(&service.spec).map(|(_, url)| url);
+    let urls = Vec::from_iter(urls.filter(|url| url.is_usable_in(&service.spec.stack.role)));
+    let own = defined.secrets.values().chain(defined.secret_files.values());
+    let mut uses = SecretUse::of_names(own.chain(urls.iter().filter_map(ClientUrl::secret)));
     if uses.is_empty() {
         return uses;
     }

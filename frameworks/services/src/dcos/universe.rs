@@ -122,6 +122,7 @@ pub(super) fn single_value(schema: &Value) -> Option<OptionSpec> {
     Some(OptionSpec {
         change: None,
         upgrades: Default::default(),
+        restores: Default::default(),
         refused: Default::default(),
         kind: OptionKind::deserialize(&schema["type"]).ok()?,
         description: schema["description"].as_str().unwrap_or_default().to_owned(),

@@ -9,21 +9,28 @@ use sha2::{Digest, Sha256};
 use super::members::{Dependencies, Member};
 use crate::revision::Spec;
 
-/// A digest of each instance's first address, by the dependency's alias and the instance's index.
+/// A digest of each instance's first address, by the dependency's alias and the instance's index. For the first instance of
+/// a dependency with a URL, it is the digest of that URL.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Addresses(BTreeMap<String, BTreeMap<u32, String>>);
 
 impl Addresses {
     pub(crate) fn of(spec: &Spec, dependencies: &Dependencies) -> Addresses {
-        if spec.reloads_dependencies() {
-            return Addresses::default();
+        let digest = |text: &str| format!("{:.8}", hex::encode(Sha256::digest(text)));
+        let mut addresses = BTreeMap::new();
+        for (alias, dependency) in dependencies.iter().filter(|(_, dependency)| dependency.is_stateful) {
+            // A reload changes files, but a URL is in a variable.
+            if spec.reloads_dependencies() && dependency.url.is_none() {
+                continue;
+            }
+            let of_member = |member: &Member| (member.index, digest(member.first_address().unwrap_or(&member.host)));
+            let mut digests: BTreeMap<u32, String> = dependency.instances.iter().map(of_member).collect_map();
+            if let Some((first, url)) = dependency.instances.first().zip(dependency.url.as_ref()) {
+                digests.insert(first.index, digest(&url.text()));
+            }
+            addresses.insert(alias.clone(), digests);
         }
-        let digest = |member: &Member| {
-            let address = member.first_address().unwrap_or(&member.host);
-            (member.index, format!("{:.8}", hex::encode(Sha256::digest(address))))
-        };
-        let stateful = dependencies.iter().filter(|(_, dependency)| dependency.is_stateful);
-        Addresses(stateful.map(|(alias, one)| (alias.clone(), one.instances.iter().map(digest).collect_map())).collect_map())
+        Addresses(addresses)
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -252,6 +252,13 @@ impl Rendered {
             None => CommandInfo { shell: false, value: None, ..CommandInfo::shell("") },
         };
         variables.retain(|name, _| !spec.service.secrets.contains_key(name));
+        for (alias, dependency) in dependencies {
+            let name = format!("{}_URL", upper(alias));
+            // The service's own variable wins.
+            if !variables.contains_key(&name) && !spec.service.secrets.contains_key(&name) {
+                command.environment.extend(dependency.url.as_ref().map(|url| url.variable(name)));
+            }
+        }
         command = variables.into_iter().fold(command, |command, (name, value)| command.env(name, value));
         if !spec.stack.uses_image_user || spec.program.image.is_empty() {
             command.user = Some(spec.stack.user.clone()).filter(|user| !user.is_empty());
@@ -319,8 +326,12 @@ fn run_init(spec: &Spec) -> String {
     }
 }
 
+/// The part of a variable's name for an alias or a port.
+fn upper(name: &str) -> String {
+    name.to_uppercase().replace('-', "_")
+}
+
 fn standard_variables(spec: &Spec, member: &Member, dependencies: &Dependencies) -> BTreeMap<String, String> {
-    let upper = |name: &str| name.to_uppercase().replace('-', "_");
     let mut variables = BTreeMap::new();
     for (alias, dependency) in dependencies {
         let (alias, instances) = (upper(alias), &dependency.instances);

@@ -10,7 +10,10 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::Service;
-use crate::{revision::Spec, stack::number};
+use crate::{
+    revision::Spec,
+    stack::{ClientUrl, number},
+};
 
 /// An instance with an address.
 #[derive(Clone, Debug, Hash, Serialize)]
@@ -64,12 +67,29 @@ impl Member {
     }
 }
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 pub(crate) struct Dependency {
     pub(crate) instances: Vec<Member>,
     pub(crate) dns: String,
     #[serde(skip)]
     pub(crate) is_stateful: bool,
+    /// `None` also if the dependent may not use its secret.
+    #[serde(skip)]
+    pub(crate) url: Option<ClientUrl>,
+}
+
+impl Dependency {
+    /// The service `spec` with its `instances`, as `dependent` sees it.
+    pub(crate) fn new(spec: &Spec, instances: Vec<Member>, dependent: &Spec, framework: &str) -> Dependency {
+        let address = instances.first().and_then(Member::first_address);
+        let url = address.and_then(|address| spec.service.client_url_at(address));
+        Dependency {
+            instances,
+            dns: spec.dns_name(framework),
+            is_stateful: spec.service.stateful,
+            url: url.filter(|url| url.is_usable_in(&dependent.stack.role)),
+        }
+    }
 }
 
 /// By alias.

@@ -30,6 +30,13 @@ impl OptionSpec {
         Err(format!("{version:.40} is not supported; choose a version of one of the series {known:.200}"))
     }
 
+    /// Whether a backup from the version `from` may be restored into the version `to`.
+    pub(crate) fn can_restore(&self, from: &str, to: &str) -> bool {
+        let (series, next) = (self.series_of(from), self.series_of(to));
+        let allowed = series.and_then(|series| self.restores.get(series));
+        series == next || allowed.zip(next).is_some_and(|(allowed, next)| allowed.contains(next))
+    }
+
     /// Checks that data of the version `from` may be given to the version `to`.
     pub(crate) fn check_upgrade(&self, from: &str, to: &str) -> Result<(), String> {
         let Some(next) = self.series_of(to) else { return Ok(()) };
@@ -39,6 +46,12 @@ impl OptionSpec {
         let allowed = &self.upgrades[series];
         if series == next || allowed.contains(next) {
             return Ok(());
+        }
+        if self.can_restore(from, to) {
+            return Err(format!(
+                "the data of {from:.40} cannot go to {to:.40} in place; run `mesos service backup`, install another stack \
+                 with that version, and run `mesos service restore` on it"
+            ));
         }
         let reachable = Vec::from_iter([series].into_iter().chain(allowed).cloned()).join(" or ");
         Err(format!("the data of {from:.40} cannot go to {to:.40} directly; choose a version of {reachable:.200}"))

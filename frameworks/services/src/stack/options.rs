@@ -40,6 +40,10 @@ pub struct OptionSpec {
     /// For the version of a program: each supported series, such as "4.1", with those that it can be upgraded to directly.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) upgrades: BTreeMap<String, Vec<String>>,
+    /// For the version of a program: each series, with the others into which its backups can be restored.
+    // Clients of release 0.5.0 would reject it in the description of a package.
+    #[serde(default, skip_serializing)]
+    pub(crate) restores: BTreeMap<String, Vec<String>>,
     /// For a map: patterns with * of the keys that cannot be set, each with advice.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) refused: BTreeMap<String, String>,
@@ -76,6 +80,11 @@ impl OptionSpec {
             && !self.choices.iter().any(|choice| self.kind.convert(choice).as_ref() == Ok(&converted))
         {
             return Err(format!("{converted} is not one of {}", Value::from(self.choices.clone())));
+        }
+        if let Some(series) =
+            self.restores.keys().chain(self.restores.values().flatten()).find(|series| !self.upgrades.contains_key(*series))
+        {
+            return Err(format!("restores: add the series {series:.40} to upgrades"));
         }
         if !self.upgrades.is_empty() {
             self.check_series(converted.as_str().ok_or("upgrades needs the type string")?)?;
@@ -172,6 +181,7 @@ impl StackFile {
                 change: None,
                 refused: BTreeMap::new(),
                 upgrades: BTreeMap::new(),
+                restores: BTreeMap::new(),
             });
         }
         all

@@ -80,6 +80,10 @@ impl Service {
             resolver.text("image", image)?;
         }
         self.image.take_if(|image| image.is_empty());
+        if let Some(url) = &mut self.client_url {
+            resolver.text("client_url", url)?;
+        }
+        self.client_url.take_if(|url| url.is_empty());
         for port in &mut self.ports {
             resolver.param("ports", &mut port.0.number)?;
             resolver.param("ports", &mut port.0.service_port)?;

@@ -14,10 +14,12 @@ const MAX_DEPENDENCIES: usize = 32;
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) fn max_instances(service: &Service) -> u32 {
-    if service.keyed {
-        return super::keyed::MAX_INSTANCES;
-    }
-    if service.stateful { 100 } else { 1000 }
+    let limit = match service {
+        Service { keyed: true, .. } => super::keyed::MAX_INSTANCES,
+        Service { stateful: true, .. } => 100,
+        _ => 1000,
+    };
+    service.max_instances.map_or(limit, |own| own.min(limit))
 }
 
 /// Names of stacks, services, packages and repositories become host names, so they cannot have `_`.
@@ -68,6 +70,7 @@ impl Service {
         require(self.ports.iter().all(|port| !port.0.name.contains(':')), || {
             format!("ports: {}", super::compose::PORT_ADVICE)
         })?;
+        require(self.max_instances != Some(0), || "max_instances: must be at least 1")?;
         let max = max_instances(self);
         match self.instances.get() {
             Instances::Count(count) => require(count <= max, || format!("instances: at most {max} are allowed"))?,
@@ -96,6 +99,7 @@ impl Service {
         self.validate_backup()?;
         self.validate_ports()?;
         self.validate_environment(role)?;
+        self.validate_client_url()?;
         if let Some(check) = &self.health {
             self.validate_check("health", check)?;
         }
@@ -113,6 +117,7 @@ impl Service {
         let conflicts = [
             ("volume", self.volume.is_some()),
             ("stateful", self.stateful),
+            ("max_instances", self.max_instances.is_some()),
             ("autoscale", self.autoscale.is_some()),
             ("hooks.leave", self.hooks.leave.is_some()),
             ("placement.spread", !self.placement.spread.is_empty()),

@@ -12,7 +12,7 @@ use mesos_client::{deploy::MIN_UPTIME, failure::Failure, logs::excerpt, rest::Wa
 use mesos_protocol::units::{display_duration, parse_duration};
 
 use super::{client::Client, views};
-use crate::model::{StackState, StackView};
+use crate::model::{InstanceView, StackState, StackView};
 
 const GOES_ON: &str = "the change goes on:";
 /// The scheduler keeps trying, but a wait ends when an instance has failed this often in a row.
@@ -69,13 +69,13 @@ pub(super) async fn until_ready(
     flags: &WaitFlags,
 ) -> Result<StackView, Failure> {
     let mut wait = Wait::new(&client.cluster().node, flags.timeout);
-    let (mut failed_task, mut failures_before) = (None, None);
+    let (mut failed, mut failures_before) = (None, None);
     loop {
         let stack: StackView = client.poll(&format!("stacks/{name}")).await?;
         let instances = stack.services.iter().flat_map(|service| &service.instances);
         let failing =
             instances.clone().filter(|instance| instance.failed_task.is_some()).max_by_key(|instance| instance.restarts);
-        failed_task = failing.and_then(|instance| instance.failed_task.clone()).or(failed_task);
+        failed = failing.cloned().or(failed);
         // Failures from before this change do not count.
         let failures = stack.services.iter().map(|service| service.failures).max().unwrap_or(0);
         let baseline = failures.min(failures_before.unwrap_or(failures));
@@ -106,11 +106,20 @@ pub(super) async fn until_ready(
                 continue;
             }
         };
-        let output = match &failed_task {
-            Some(task) => excerpt::of_task(client.cluster(), task.as_str()).await,
+        let output = match &failed {
+            Some(instance) => failed_output(client, instance).await,
             None => String::new(),
         };
         return Err(Failure::new(why + &output));
+    }
+}
+
+/// The end of the output of an instance's failed task. A caller who may not read the sandbox gets what the scheduler shows.
+async fn failed_output(client: &Client, instance: &InstanceView) -> String {
+    let Some(task) = &instance.failed_task else { return String::new() };
+    match excerpt::read(client.cluster(), task.as_str()).await {
+        Some(output) => excerpt::describe(task.as_str(), &output),
+        None => excerpt::of_failure(client.last_failure(&instance.stack, &instance.service).await.as_ref()),
     }
 }
 

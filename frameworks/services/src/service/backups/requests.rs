@@ -155,7 +155,7 @@ impl Service {
         for (name, ours) in self.program_versions() {
             let option = &self.spec.rules[&name];
             if let Some(theirs) = manifest.versions.get(&name)
-                && option.series_of(theirs) != option.series_of(&ours)
+                && !option.can_restore(theirs, &ours)
             {
                 return Err(format!("is from another version; restore it into a new stack with --set {name}={theirs}"));
             }
