@@ -3,6 +3,7 @@
 
 pub(crate) mod agents;
 mod auth;
+pub(crate) mod balancers;
 pub(crate) mod call_tokens;
 pub(crate) mod framework_ids;
 pub(crate) mod log;
@@ -22,6 +23,7 @@ use futures_util::lock::Mutex;
 use libprocess::http::{Access, Request, Response};
 use libprocess::internal::NodeInternal;
 use libprocess::prelude::*;
+use mesos_access::internal::balancers::{PUT_ROUTE, READ_ROUTE, REPORT_ROUTE};
 use mesos_access::internal::shares::{Slot, Slots};
 use mesos_access::policy::Policy;
 use mesos_access::security::Security;
@@ -33,6 +35,7 @@ use crate::framework_state::records::RecordWriter;
 use crate::http::redirect;
 use crate::replicated::Replica;
 use agents::EnforcingAgents;
+use balancers::reports::Reports;
 use passwords::Passwords;
 use publisher::Publisher;
 
@@ -63,6 +66,9 @@ const ROUTES: &[(&str, Access, &str, Handler)] = &[
     ),
     ("/master/auth/tokens", Access::Read, "the caller's valid tokens, or all for an administrator", call_tokens::api::list),
     ("/master/auth/tokens/revoke", Access::Write, "POST {\"id\"}: revokes a token", call_tokens::api::revoke),
+    (READ_ROUTE, Access::Write, "for `mesos lb`: reads the load balancers' secrets", balancers::read),
+    (PUT_ROUTE, Access::Write, "for `mesos lb`: stores a secret of the load balancers", balancers::put),
+    (REPORT_ROUTE, Access::Write, "for `mesos lb`: reports the state of its certificates", balancers::report),
     (schedulers::NAMESPACES_ROUTE, Access::Read, "?name=: where a framework stores its state", stack_schedulers::namespaces),
     (
         schedulers::FORGET_ROUTE,
@@ -96,6 +102,7 @@ pub(crate) struct Services {
     vault: secrets::Vault,
     /// Hold the lock from reading the records of call tokens until their commit has ended.
     token_writer: Arc<Mutex<RecordWriter>>,
+    balancer_reports: Arc<parking_lot::Mutex<Reports>>,
 }
 
 #[derive(Debug)]
@@ -154,7 +161,7 @@ impl Actor for Server {
         let publisher = Publisher::new(&Security::of(&node), root_submissions);
         let vault = secrets::Vault::new(node.clone(), replica.clone());
         let token_writer = Arc::new(Mutex::new(RecordWriter::new(&node, replica.clone(), call_tokens::NAMESPACE)));
-        let services = Services { node, replica, passwords, vault, token_writer };
+        let services = Services { node, replica, passwords, vault, token_writer, balancer_reports: Arc::default() };
         Ok(Server {
             services,
             publisher,
@@ -184,7 +191,10 @@ impl Actor for Server {
                 drop(slot);
                 self.refresh(ctx);
             }
-            Message::RefreshDue => self.refresh(ctx),
+            Message::RefreshDue => {
+                self.services.balancer_reports.lock().publish(node);
+                self.refresh(ctx);
+            }
         }
         Ok(())
     }

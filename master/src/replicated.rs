@@ -36,6 +36,9 @@ const ACCESS_FORMAT: u32 = 6;
 /// Format of a snapshot of a cluster that has had uploads, which an older master would silently drop.
 const UPLOADS_FORMAT: u32 = 7;
 
+/// Format of a snapshot of a cluster that has had grants or secrets which masters of release 0.5.0 do not know.
+const NEW_GRANTS_FORMAT: u32 = 8;
+
 pub(crate) type Replica = libprocess_raft::Replica<Replicated>;
 
 /// Everything that survives a failover.
@@ -136,7 +139,9 @@ impl StateMachine for Replicated {
 impl Replicated {
     /// The oldest snapshot format that can hold this state.
     fn format(&self) -> u32 {
-        if self.access.has_had_uploads() {
+        if self.access.has_had_new_grants() {
+            NEW_GRANTS_FORMAT
+        } else if self.access.has_had_uploads() {
             UPLOADS_FORMAT
         } else if self.access.is_used() {
             ACCESS_FORMAT
@@ -163,7 +168,7 @@ impl Replicated {
 
     fn from_snapshot(mut bytes: &[u8]) -> Result<Replicated, Damaged> {
         let format = read_u32(&mut bytes)?;
-        if !matches!(format, FORMAT..=UPLOADS_FORMAT) {
+        if !matches!(format, FORMAT..=NEW_GRANTS_FORMAT) {
             return Err(Damaged::Format(format));
         }
         let registry = Some(read_frame(&mut bytes)?).filter(|json| !json.is_empty()).map(Registry::from_json).transpose()?;

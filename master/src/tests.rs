@@ -3,6 +3,7 @@
 mod access;
 mod allocators;
 mod backups;
+mod balancers;
 mod calls;
 mod crowds;
 mod ending;

@@ -10,7 +10,10 @@ use std::{
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use clap::Subcommand;
-use mesos_access::secrets::{MAX_VALUE_BYTES, SecretName};
+use mesos_access::{
+    internal::balancers::StoredName,
+    secrets::{MAX_VALUE_BYTES, SecretName},
+};
 use serde_json::{Value, json};
 
 use self::users::User;
@@ -41,9 +44,9 @@ pub(crate) enum SecretCommand {
     /// Remove a secret. Running tasks keep its value. On a terminal, it asks first if workloads use the secret.
     #[command(after_help = "Example:\n  mesos secret remove eng/db-password")]
     Remove {
-        /// The secret.
+        /// The secret. An administrator can also name one of the load balancers, which then replace it.
         #[arg(value_name = "ROLE/NAME")]
-        name: SecretName,
+        name: StoredName,
         /// Do not ask, even if workloads use the secret.
         #[arg(long, short)]
         yes: bool,
@@ -79,7 +82,10 @@ pub(super) fn run(command: SecretCommand, as_json: bool) -> Result<(), Failure> 
             show(as_json, &secrets, || table(&secrets), "no secrets")
         }),
         SecretCommand::Remove { name, yes, remote } => {
-            let users = on(&remote, async |cluster| Ok(users::find(cluster, &name).await))?;
+            let users = match &name {
+                StoredName::OfRole(name) => on(&remote, async |cluster| Ok(users::find(cluster, name).await))?,
+                StoredName::OfBalancers(_) => Vec::new(),
+            };
             if !users.is_empty() {
                 eprintln!("warning: without the secret {name}, these workloads cannot start a task:{}", listed(&users));
                 if !yes && !output::confirm("Remove it anyway?", false) {
@@ -128,7 +134,7 @@ fn read_value(file: Option<&Path>) -> Result<Vec<u8>, Failure> {
 
 fn table(secrets: &Value) -> Table {
     let mut table = Table::new(&["NAME", "ROLE", "UPDATED"]);
-    for secret in list(secrets, "secrets") {
+    for secret in list(secrets, "secrets").chain(list(secrets, "balancer_secrets")) {
         table.row(["name", "role", "updated"].map(|field| text(secret, field)));
     }
     table

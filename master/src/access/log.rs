@@ -1,7 +1,7 @@
 //! The log entries and the replicated state for access control. Both are JSON.
 //!
-//! Masters of release 0.2.0 cannot read them, and those of 0.3.0 cannot read the entries about uploads. So the first entry
-//! of a format is written only when every master supports that format.
+//! Masters of release 0.2.0 cannot read them, those of 0.3.0 cannot read the entries about uploads, and those of 0.5.0 cannot
+//! read the entries about load balancers. So the first entry of a format is written only when every master supports that format.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,10 +20,12 @@ use crate::replicated::{Command, Replica};
 use crate::uploads::catalogue::{self, Catalogue};
 
 /// The newest format of entries that this master can apply.
-pub(crate) const FORMAT: u32 = UPLOADS_FORMAT;
+pub(crate) const FORMAT: u32 = NEW_GRANTS_FORMAT;
 
 const FIRST_FORMAT: u32 = 1;
 pub(crate) const UPLOADS_FORMAT: u32 = 2;
+/// Adds the grant `balancer`, and the load balancers' secrets.
+const NEW_GRANTS_FORMAT: u32 = 3;
 
 const MEMBER_TIMEOUT: std::time::Duration = secs(2);
 
@@ -55,6 +57,18 @@ pub(crate) enum Entry {
     Uploads(catalogue::Edit),
 }
 
+impl Entry {
+    /// The oldest format that has this entry.
+    fn format(&self) -> u32 {
+        match self {
+            Entry::Users(edit) if edit.change.names_new_grant() => NEW_GRANTS_FORMAT,
+            Entry::Secrets(edit) if edit.is_of_balancers() => NEW_GRANTS_FORMAT,
+            Entry::Uploads(_) => UPLOADS_FORMAT,
+            _ => FIRST_FORMAT,
+        }
+    }
+}
+
 /// An [`Entry`] as JSON. `Debug` hides it, because it may hold a password hash.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Encoded(String);
@@ -81,10 +95,16 @@ impl AccessState {
         self.format >= UPLOADS_FORMAT
     }
 
+    pub(crate) fn has_had_new_grants(&self) -> bool {
+        self.format >= NEW_GRANTS_FORMAT
+    }
+
     /// A refused entry changes nothing else.
     pub(crate) fn apply(&mut self, entry: &Encoded, identities: &mut Identities) -> Result<(), String> {
         self.format = self.format.max(FIRST_FORMAT);
-        match serde_json::from_str(&entry.0).map_err(|error| format!("the log entry is malformed: {error}"))? {
+        let entry: Entry = serde_json::from_str(&entry.0).map_err(|error| format!("the log entry is malformed: {error}"))?;
+        self.format = self.format.max(entry.format());
+        match entry {
             Entry::Users(edit) => self.users.apply(edit, identities),
             Entry::FrameworkIds(changes) => {
                 self.framework_ids.apply(changes);
@@ -93,7 +113,6 @@ impl AccessState {
             Entry::Namespace { name, member } => self.assign_namespace(name, member, identities),
             Entry::Secrets(edit) => self.secrets.apply(edit),
             Entry::Uploads(edit) => {
-                self.format = self.format.max(UPLOADS_FORMAT);
                 edit.apply(&mut self.uploads);
                 Ok(())
             }
@@ -132,8 +151,7 @@ impl From<CommitError> for Response {
 
 /// Replicates an entry. On return, this master enforces it.
 pub(crate) async fn commit(node: &Node, replica: &Replica, entry: Entry) -> Result<(), CommitError> {
-    let format = if matches!(entry, Entry::Uploads(_)) { UPLOADS_FORMAT } else { FIRST_FORMAT };
-    check_members(node, replica, format).await?;
+    check_members(node, replica, entry.format()).await?;
     let output = replica.propose(Command::Access(Encoded::new(&entry))).await;
     if let Some(why) = output.map_err(|error| CommitError::Unavailable(error.to_string()))?.access {
         return Err(CommitError::Refused(why));
@@ -189,7 +207,11 @@ pub(crate) async fn addresses_of(node: &Node, master: &str) -> Result<Vec<std::n
 
 /// Checks that the master at `host:port` can apply access entries of the format `needed`.
 async fn check_master(node: &Node, master: String, needed: u32, remedy: &str) -> Result<(), String> {
-    let feature = if needed == UPLOADS_FORMAT { "uploads" } else { "users and secrets" };
+    let feature = match needed {
+        FIRST_FORMAT => "users and secrets",
+        UPLOADS_FORMAT => "uploads",
+        _ => "the grants and secrets that release 0.6.0 has added",
+    };
     let unreachable =
         |cause: &dyn fmt::Display| format!("cannot confirm that the master {master} supports {feature}: {cause}; {remedy}");
     let addresses = addresses_of(node, &master).await.map_err(|why| unreachable(&why))?;

@@ -68,6 +68,16 @@ pub(crate) enum Change {
     Revoke(Vec<Grant>),
 }
 
+impl Change {
+    /// Whether it has a grant that masters of release 0.5.0 do not know.
+    pub(super) fn names_new_grant(&self) -> bool {
+        match self {
+            Change::Add { grants, .. } | Change::Grant(grants) | Change::Revoke(grants) => grants.contains(&Grant::Balancer),
+            Change::SetPassword(_) | Change::Remove { .. } => false,
+        }
+    }
+}
+
 impl Users {
     pub(crate) fn is_empty(&self) -> bool {
         self.records.is_empty()

@@ -1,7 +1,8 @@
 //! Who may use a namespace. A framework's state tells it what to run, so writing it is as good as launching tasks.
 
 use libprocess::{Node, Role, Sender};
-use mesos_access::{Caller, internal::ApproverInternal};
+use mesos_access::Caller;
+use mesos_access::internal::{ApproverInternal, balancers};
 use mesos_http::acl::{Action, Approver};
 use mesos_http::security::Security;
 use mesos_protocol::internal::schedulers::StackScheduler;
@@ -35,6 +36,10 @@ pub(super) fn check(
             return Err("the master requires frameworks to authenticate; set --credential".to_owned());
         }
         let approver = Approver::on(node).for_caller(&Caller::of_sender(sender, principal.as_deref()));
+        let is_shared_by_balancers = sender.role == Role::Operator && namespace == balancers::NAMESPACE;
+        if is_shared_by_balancers && crate::access::balancers::authorize(&approver).is_ok() {
+            return Ok(Client::Balancer);
+        }
         approver.check(Action::AccessFrameworkState, namespace).map_err(|denied| denied.to_string())?;
         if let Some(scheduler) = principal.as_deref().and_then(StackScheduler::of_principal)
             && scheduler.namespace() != namespace

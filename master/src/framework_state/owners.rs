@@ -1,6 +1,6 @@
 //! Keeps principals to their own namespaces, and other frameworks out of what a member has written.
 
-use mesos_access::internal::shares::Capacity;
+use mesos_access::internal::{balancers, shares::Capacity};
 use mesos_protocol::messages::state::{MAX_NAMESPACES, MAX_TOTAL_BYTES, Request, StateError};
 
 use crate::access::log::Entry;
@@ -23,6 +23,8 @@ pub(super) enum Client {
     Operator,
     /// A key holder on another node.
     Unconfined,
+    /// A load balancer, in the namespace that all of them share.
+    Balancer,
 }
 
 /// What must be committed before a request is served.
@@ -43,6 +45,7 @@ pub(super) fn decide(
 ) -> Result<Option<Prerequisite>, StateError> {
     let is_empty = || state.store.bytes_of(namespace).is_none() && !has_uncommitted();
     let decision = match (client, state.identities.owners.get(namespace)) {
+        (Client::Balancer, _) => Ok(None),
         _ if belongs_to_masters(namespace) => for_masters_records(client, namespace, request),
         (Client::Teammate(_), _) if only_reads_or_deletes(request) => Ok(None),
         (Client::Teammate(_), _) => Err(format!("only its stack's scheduler may write to the namespace {namespace:?}")),
@@ -56,12 +59,18 @@ pub(super) fn decide(
     decision.map_err(StateError::Invalid)
 }
 
-/// Whether the masters keep their own records in this namespace.
+/// Whether the masters keep their own records, or those of the load balancers, in this namespace.
 pub(crate) fn belongs_to_masters(namespace: &str) -> bool {
-    [crate::usage::NAMESPACE, crate::access::call_tokens::NAMESPACE, crate::handover::record::NAMESPACE].contains(&namespace)
+    [
+        crate::usage::NAMESPACE,
+        crate::access::call_tokens::NAMESPACE,
+        crate::handover::record::NAMESPACE,
+        balancers::NAMESPACE,
+    ]
+    .contains(&namespace)
 }
 
-/// Only the leader writes these records. Operators may read and delete them.
+/// No framework writes these records. Operators may read and delete them.
 fn for_masters_records(client: &Client, namespace: &str, request: &Request) -> Decision {
     if matches!(client, Client::Operator) && only_reads_or_deletes(request) {
         return Ok(None);

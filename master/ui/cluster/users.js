@@ -20,7 +20,7 @@ const GRANT_FIELDS = [
     path: "level",
     label: "Grant",
     full: true,
-    options: ["viewer", "member", "administrator", "framework", "reader", "writer"],
+    options: ["viewer", "member", "administrator", "framework", "balancer", "reader", "writer"],
   },
   { path: "role", label: "Role", when: isMember },
   { path: "run_as", label: "Run as", type: "list", hint: "Unix users, separated by commas", when: isMember },

@@ -21,6 +21,10 @@ pub use crate::{
     secrets::places::{HasSecrets, Place, Values},
 };
 
+pub mod balancers {
+    pub use crate::balancers::*;
+}
+
 pub mod call_tokens {
     pub use crate::call_tokens::*;
 }
@@ -54,6 +58,10 @@ expose_methods! {
         fn check_scheduler(&self, scheduler: &StackScheduler) -> Result<(), Denied>;
         fn limited_user(&self) -> Option<&str>;
         fn check_labels<'a>(&self, keys: impl Iterator<Item = &'a str>) -> Result<(), Denied>;
+    }
+
+    pub trait UserInternal for User {
+        fn is_balancer(&self) -> bool;
     }
 
     pub trait CallerInternal for Caller {

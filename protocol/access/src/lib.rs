@@ -13,6 +13,8 @@
 pub mod acl;
 mod approver;
 #[allow(missing_docs, reason = "internal")]
+mod balancers;
+#[allow(missing_docs, reason = "internal")]
 mod call_tokens;
 mod caller;
 pub mod follower;

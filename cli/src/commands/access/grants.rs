@@ -31,6 +31,8 @@ enum Level {
     Viewer,
     /// Run tasks in every role as every user, as Marathon and Chronos do.
     Framework,
+    /// Read what a viewer reads, and use the certificates that load balancers share, as `mesos lb` does.
+    Balancer,
     /// Work in --role and the roles below it.
     Member,
     /// Read the events of --topic.
@@ -70,6 +72,7 @@ impl GrantArgs {
             (Level::Administrator, None) => Ok(Grant::Administrator),
             (Level::Viewer, None) => Ok(Grant::Viewer),
             (Level::Framework, None) => Ok(Grant::Framework),
+            (Level::Balancer, None) => Ok(Grant::Balancer),
             (Level::Reader, None) => Ok(Grant::Reader { topic }),
             (Level::Writer, None) => Ok(Grant::Writer { topic }),
         }

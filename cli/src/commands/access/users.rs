@@ -56,6 +56,9 @@ pub(crate) struct AddArgs {
     /// Let the user run tasks in every role as every user, as Marathon and Chronos do.
     #[arg(long, env = "MESOS_GRANT_FRAMEWORK")]
     framework: bool,
+    /// Let the user read what a viewer reads, and use the certificates that load balancers share, as `mesos lb` does.
+    #[arg(long, env = "MESOS_GRANT_BALANCER")]
+    balancer: bool,
     #[command(flatten)]
     membership: Membership,
     /// Set no password. The user then needs a join token with its name as the principal.
@@ -118,8 +121,12 @@ async fn add(cluster: &Remote, args: &AddArgs, as_json: bool) -> Result<(), Fail
     let is_first = !Identity::of(cluster).await?.enforced;
     let name = &args.name;
     let password = if args.no_password { None } else { Some(password::read_new(args.password_file.as_deref(), name)?) };
-    let levels =
-        [(args.administrator, Grant::Administrator), (args.viewer, Grant::Viewer), (args.framework, Grant::Framework)];
+    let levels = [
+        (args.administrator, Grant::Administrator),
+        (args.viewer, Grant::Viewer),
+        (args.framework, Grant::Framework),
+        (args.balancer, Grant::Balancer),
+    ];
     let levels = levels.into_iter().filter_map(|(wanted, grant)| wanted.then_some(grant));
     let grants: Vec<Grant> = levels.chain(args.membership.grant()).collect();
     let body = json!({ "name": name, "password": password, "grants": grants });

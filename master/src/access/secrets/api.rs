@@ -4,6 +4,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use futures_util::future::BoxFuture;
 use libprocess::http::{Request, Response};
 use mesos_access::acl::Action;
+use mesos_access::internal::balancers::StoredName;
 use mesos_access::policy::{Grant, User};
 use mesos_access::secrets::{MAX_VALUE_BYTES, SecretName};
 use mesos_access::security::audit;
@@ -13,7 +14,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::Edit;
-use crate::access::{Services, body};
+use crate::access::{Services, balancers, body};
 
 type Served = BoxFuture<'static, Result<Response, Response>>;
 
@@ -31,7 +32,7 @@ struct Put {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Remove {
-    name: SecretName,
+    name: StoredName,
 }
 
 fn memberships(user: &User) -> Vec<Role> {
@@ -74,14 +75,28 @@ pub(in crate::access) fn list(services: Services, request: Request) -> Served {
                 return Err(Response::error(403, &format!("listing the secrets of {role} needs view_roles for that role")));
             }
         }
-        let all: Vec<(SecretName, u64)> = services
+        let all: Vec<(StoredName, u64)> = services
             .replica
             .read(|state| state.access.secrets.values.iter().map(|(name, stored)| (name.clone(), stored.updated)).collect());
-        let visible = all.iter().filter(|(name, _)| sees(name.role())).map(|(name, updated)| {
-            let updated = jiff::Timestamp::from_second((updated / 1000) as i64).unwrap_or_default();
-            json!({ "name": name, "role": name.role().as_str(), "updated": updated.to_string() })
-        });
-        Ok(Response::json(&json!({ "secrets": Vec::from_iter(visible) })))
+        let (mut of_roles, mut of_balancers) = (Vec::new(), Vec::new());
+        let is_administrator = approver.allows_all(Action::Administer);
+        for (name, updated) in all {
+            let updated = jiff::Timestamp::from_second((updated / 1000) as i64).unwrap_or_default().to_string();
+            match name {
+                StoredName::OfRole(name) if sees(name.role()) => {
+                    of_roles.push(json!({ "name": name, "role": name.role().as_str(), "updated": updated }));
+                }
+                StoredName::OfBalancers(name) if is_administrator => {
+                    of_balancers.push(json!({ "name": name, "updated": updated }));
+                }
+                _ => {}
+            }
+        }
+        let mut reply = json!({ "secrets": of_roles });
+        if !of_balancers.is_empty() {
+            reply["balancer_secrets"] = json!(of_balancers);
+        }
+        Ok(Response::json(&reply))
     })
 }
 
@@ -105,14 +120,14 @@ pub(in crate::access) fn put(services: Services, request: Request) -> Served {
         let mut reply = json!({ "name": name, "role": name.role().as_str() });
         if if_absent {
             audit(&request, "storing a secret unless it exists", &name);
-            services.vault.create(name.clone(), &value).await?;
+            services.vault.create(StoredName::OfRole(name.clone()), &value).await?;
             // This discloses nothing new, because the caller may run tasks that read the whole value.
             if let Ok(stored) = services.vault.reveal(&name) {
                 reply["is_plain"] = json!(is_plain(&stored));
             }
         } else {
             audit(&request, "storing a secret", &name);
-            services.vault.put(name.clone(), &value).await?;
+            services.vault.put(StoredName::OfRole(name.clone()), &value).await?;
         }
         Ok(Response::json(&reply))
     })
@@ -128,9 +143,19 @@ fn is_plain(value: &[u8]) -> bool {
 pub(in crate::access) fn remove(services: Services, request: Request) -> Served {
     Box::pin(async move {
         let Remove { name } = body(&request)?;
-        authorize(&Approver::of(&services.node, &request), &name)?;
+        let approver = Approver::of(&services.node, &request);
+        let role = match &name {
+            StoredName::OfRole(name) => {
+                authorize(&approver, name)?;
+                Some(name.role().as_str())
+            }
+            StoredName::OfBalancers(_) => {
+                balancers::authorize(&approver)?;
+                None
+            }
+        };
         audit(&request, "removing a secret", &name);
         services.vault.commit(Edit::Remove { name: name.clone() }).await?;
-        Ok(Response::json(&json!({ "name": name, "role": name.role().as_str() })))
+        Ok(Response::json(&json!({ "name": name, "role": role })))
     })
 }

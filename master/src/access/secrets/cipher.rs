@@ -5,7 +5,7 @@ use std::fmt;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use libprocess::keys::ClusterKey;
-use mesos_access::secrets::SecretName;
+use mesos_access::internal::balancers::StoredName;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::rand::{SecureRandom, SystemRandom};
 use serde::{Deserialize, Serialize};
@@ -34,7 +34,7 @@ fn random<const N: usize>() -> Result<[u8; N], String> {
 }
 
 /// Binds a value to its role and name, so that it cannot be moved to another secret.
-fn value_context(name: &SecretName) -> String {
+fn value_context(name: &StoredName) -> String {
     format!("mesos/secrets/value/{name}")
 }
 
@@ -62,11 +62,11 @@ impl Key {
         self.open(DATA_KEY_CONTEXT, wrapped)?.try_into().ok().map(Key)
     }
 
-    pub(super) fn encrypt(&self, name: &SecretName, value: &[u8]) -> Result<Sealed, String> {
+    pub(super) fn encrypt(&self, name: &StoredName, value: &[u8]) -> Result<Sealed, String> {
         self.seal(&value_context(name), value)
     }
 
-    pub(super) fn decrypt(&self, name: &SecretName, sealed: &Sealed) -> Option<Vec<u8>> {
+    pub(super) fn decrypt(&self, name: &StoredName, sealed: &Sealed) -> Option<Vec<u8>> {
         self.open(&value_context(name), sealed)
     }
 

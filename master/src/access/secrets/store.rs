@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use mesos_access::secrets::SecretName;
+use mesos_access::internal::balancers::{BalancerSecret, StoredName};
 use serde::{Deserialize, Serialize};
 
 use super::cipher::{Key, Sealed};
 
-/// For a top-level role with the roles below it, so that one team cannot use up the cluster's limit.
+/// For a top-level role with the roles below it, so that one team cannot use up the cluster's limit. The load balancers
+/// have the same.
 const ROLE_LIMIT: Usage = Usage { count: 1000, bytes: 4 << 20 };
 const CLUSTER_LIMIT: Usage = Usage { count: 10_000, bytes: 16 << 20 };
 
@@ -15,7 +16,7 @@ const CLUSTER_LIMIT: Usage = Usage { count: 10_000, bytes: 16 << 20 };
 pub(crate) struct Secrets {
     /// Present while there is a secret.
     pub(super) key: Option<WrappedKey>,
-    pub(super) values: BTreeMap<SecretName, Stored>,
+    pub(super) values: BTreeMap<StoredName, Stored>,
 }
 
 /// The data key, which encrypts all values.
@@ -40,12 +41,12 @@ pub(crate) struct Stored {
 pub(crate) enum Edit {
     /// `key` has encrypted the value. The first secret makes it the data key.
     Put {
-        name: SecretName,
+        name: StoredName,
         secret: Stored,
         key: WrappedKey,
     },
     Remove {
-        name: SecretName,
+        name: StoredName,
     },
     /// The same data key under other cluster keys.
     Rewrap(WrappedKey),
@@ -54,6 +55,23 @@ pub(crate) enum Edit {
 struct Usage {
     count: usize,
     bytes: usize,
+}
+
+/// The top-level role whose limit a secret counts towards, or `None` for the load balancers.
+fn team(name: &StoredName) -> Option<&str> {
+    match name {
+        StoredName::OfRole(name) => Some(name.role().top_level()),
+        StoredName::OfBalancers(_) => None,
+    }
+}
+
+impl Edit {
+    pub(crate) fn is_of_balancers(&self) -> bool {
+        matches!(
+            self,
+            Edit::Put { name: StoredName::OfBalancers(_), .. } | Edit::Remove { name: StoredName::OfBalancers(_) }
+        )
+    }
 }
 
 impl WrappedKey {
@@ -72,6 +90,14 @@ impl WrappedKey {
 }
 
 impl Secrets {
+    pub(crate) fn of_balancers(&self) -> Vec<BalancerSecret> {
+        let names = self.values.keys().filter_map(|name| match name {
+            StoredName::OfBalancers(name) => Some(name.clone()),
+            StoredName::OfRole(_) => None,
+        });
+        names.collect()
+    }
+
     pub(super) fn check(&self, edit: &Edit) -> Result<(), String> {
         let is_current = |key: &WrappedKey| self.key.as_ref().is_some_and(|current| current.id == key.id);
         match edit {
@@ -83,18 +109,21 @@ impl Secrets {
         }
     }
 
-    fn check_limits(&self, name: &SecretName, new: &Stored) -> Result<(), String> {
-        let top_level = name.role().top_level();
-        for (role, limit) in [(Some(top_level), ROLE_LIMIT), (None, CLUSTER_LIMIT)] {
+    fn check_limits(&self, name: &StoredName, new: &Stored) -> Result<(), String> {
+        for (only_team, limit) in [(Some(team(name)), ROLE_LIMIT), (None, CLUSTER_LIMIT)] {
             let mut usage = Usage { count: 1, bytes: new.bytes };
             for (other, stored) in &self.values {
-                if other != name && role.is_none_or(|role| other.role().top_level() == role) {
+                if other != name && only_team.is_none_or(|only_team| team(other) == only_team) {
                     usage.count += 1;
                     usage.bytes += stored.bytes;
                 }
             }
             if usage.count > limit.count || usage.bytes > limit.bytes {
-                let owner = role.map_or("the cluster".to_owned(), |role| format!("role {role} with the roles below it"));
+                let owner = match only_team {
+                    Some(Some(role)) => format!("role {role} with the roles below it"),
+                    Some(None) => "the load balancers".to_owned(),
+                    None => "the cluster".to_owned(),
+                };
                 return Err(format!(
                     "{owner} may have at most {} secrets with {} MiB in total; remove some first",
                     limit.count,

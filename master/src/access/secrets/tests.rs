@@ -1,6 +1,7 @@
 use libprocess::keys::{ClusterKey, RotationStep};
 use libprocess_raft::StateMachine;
-use mesos_access::secrets::{MAX_VALUE_BYTES, SecretName};
+use mesos_access::internal::balancers::StoredName;
+use mesos_access::secrets::MAX_VALUE_BYTES;
 
 use super::cipher::Key;
 use super::store::{Stored, WrappedKey};
@@ -8,7 +9,7 @@ use super::{Edit, Secrets, keep_retired_key, retired};
 use crate::access::log::{Encoded, Entry};
 use crate::replicated::{Command, Replicated};
 
-fn name(text: &str) -> SecretName {
+fn name(text: &str) -> StoredName {
     text.parse().unwrap()
 }
 
@@ -34,6 +35,30 @@ fn stored_entries_open() {
     assert_eq!(key.decrypt(&name("eng/db"), sealed).unwrap(), b"correct horse");
     assert_eq!(key.decrypt(&name("ops/db"), sealed), None);
     assert!(wrapped.unwrap_with(&Key::wrapping(&ClusterKey::generate())).is_none());
+}
+
+/// The fixture has a user with the grant `balancer`, and a secret of the balancers.
+#[test]
+fn entries_of_balancers_raise_the_snapshot_format() {
+    let fixture = include_str!("../../../../tests/fixtures/balancers-1.json");
+    for entry in serde_json::from_str::<Vec<Entry>>(fixture).unwrap() {
+        let mut state = Replicated::default();
+        assert_eq!(state.apply(Command::Access(Encoded::new(&entry))).access, None);
+        let snapshot = state.snapshot().unwrap();
+        assert_eq!(snapshot[..4], 8u32.to_le_bytes());
+        assert_eq!(Replicated::restore(&snapshot).unwrap(), state);
+    }
+}
+
+#[test]
+fn balancers_have_a_limit_of_their_own() {
+    let (key, mut secrets) = (Key::generate().unwrap(), Secrets::default());
+    for number in 0..64 {
+        secrets.apply(put(&key, &format!("balancers:{number}"), MAX_VALUE_BYTES)).unwrap();
+    }
+    assert!(secrets.apply(put(&key, "balancers:more", 1)).unwrap_err().contains("the load balancers"));
+    secrets.apply(put(&key, "balancers/more", 1)).unwrap();
+    secrets.apply(put(&key, "more", 1)).unwrap();
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures_util::lock::Mutex;
 use libprocess::prelude::*;
+use mesos_access::internal::balancers::StoredName;
 use mesos_access::secrets::SecretName;
 use mesos_protocol::values::Blob;
 
@@ -77,6 +78,10 @@ impl Vault {
     }
 
     pub(crate) fn reveal(&self, name: &SecretName) -> Result<Blob, String> {
+        self.reveal_stored(&StoredName::OfRole(name.clone()))
+    }
+
+    pub(in crate::access) fn reveal_stored(&self, name: &StoredName) -> Result<Blob, String> {
         let found = self.replica.read(|state| {
             let secrets = &state.access.secrets;
             secrets.key.clone().zip(secrets.values.get(name).cloned())
@@ -86,19 +91,20 @@ impl Vault {
             return Err(format!("there is no secret {name}; create it with `mesos secret put {name}`"));
         };
         let value = self.data_key(&wrapped)?.decrypt(name, &stored.value);
-        value
-            .map(Blob::from)
-            .ok_or_else(|| format!("the secret {name} is damaged; replace it with `mesos secret put {name}`"))
+        value.map(Blob::from).ok_or_else(|| match name {
+            StoredName::OfRole(_) => format!("the secret {name} is damaged; replace it with `mesos secret put {name}`"),
+            StoredName::OfBalancers(_) => format!("the secret {name} is damaged; run `mesos secret remove {name}`"),
+        })
     }
 
-    pub(super) async fn put(&self, name: SecretName, value: &[u8]) -> Result<(), CommitError> {
+    pub(in crate::access) async fn put(&self, name: StoredName, value: &[u8]) -> Result<(), CommitError> {
         let _writing = self.writing.lock().await;
         let edit = self.encrypt(name, value).await.map_err(CommitError::Refused)?;
         self.commit(edit).await
     }
 
     /// Like [`put`](Self::put), but a secret that exists keeps its value.
-    pub(super) async fn create(&self, name: SecretName, value: &[u8]) -> Result<(), CommitError> {
+    pub(in crate::access) async fn create(&self, name: StoredName, value: &[u8]) -> Result<(), CommitError> {
         let _writing = self.writing.lock().await;
         if self.replica.read(|state| state.access.secrets.values.contains_key(&name)) {
             return Ok(());
@@ -107,7 +113,7 @@ impl Vault {
         self.commit(edit).await
     }
 
-    async fn encrypt(&self, name: SecretName, value: &[u8]) -> Result<Edit, String> {
+    async fn encrypt(&self, name: StoredName, value: &[u8]) -> Result<Edit, String> {
         let wrapping = self.wrapping_keys()?;
         let key = self.unlock().await?.map_or_else(Key::generate, Ok)?;
         let updated = self.stored_since(&name, value).unwrap_or_else(|| self.node.clock().since_epoch().as_millis() as u64);
@@ -116,8 +122,8 @@ impl Vault {
     }
 
     /// When the secret got this value, if it has it. Putting the same value again does not make its users outdated.
-    fn stored_since(&self, name: &SecretName, value: &[u8]) -> Option<u64> {
-        if *self.reveal(name).ok()? != *value {
+    fn stored_since(&self, name: &StoredName, value: &[u8]) -> Option<u64> {
+        if *self.reveal_stored(name).ok()? != *value {
             return None;
         }
         self.replica.read(|state| state.access.secrets.values.get(name).map(|stored| stored.updated))

@@ -43,6 +43,8 @@ pub enum Grant {
         /// As for a reader.
         topic: String,
     },
+    /// For `mesos lb`: reads what a viewer reads, and uses the certificates that load balancers share, with their keys.
+    Balancer,
 }
 
 impl fmt::Display for Grant {
@@ -51,6 +53,7 @@ impl fmt::Display for Grant {
             Grant::Administrator => f.write_str("administrator"),
             Grant::Viewer => f.write_str("viewer"),
             Grant::Framework => f.write_str("framework"),
+            Grant::Balancer => f.write_str("balancer"),
             Grant::Reader { topic } => write!(f, "reader --topic '{topic}'"),
             Grant::Writer { topic } => write!(f, "writer --topic '{topic}'"),
             Grant::Member { role, run_as } => {
@@ -77,6 +80,8 @@ pub struct User {
     viewer: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     framework: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    balancer: bool,
     /// The run-as users of each role.
     roles: BTreeMap<String, BTreeSet<String>>,
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
@@ -165,8 +170,12 @@ fn covers_topic(patterns: &BTreeSet<String>, topic: &str) -> bool {
 impl User {
     /// All grants, with one for each role.
     pub fn grants(&self) -> Vec<Grant> {
-        let levels =
-            [(self.administrator, Grant::Administrator), (self.viewer, Grant::Viewer), (self.framework, Grant::Framework)];
+        let levels = [
+            (self.administrator, Grant::Administrator),
+            (self.viewer, Grant::Viewer),
+            (self.framework, Grant::Framework),
+            (self.balancer, Grant::Balancer),
+        ];
         let memberships = self
             .roles
             .iter()
@@ -179,7 +188,8 @@ impl User {
 
     /// The length of [`grants`](Self::grants).
     pub fn grant_count(&self) -> usize {
-        let levels = [self.administrator, self.viewer, self.framework].into_iter().filter(|held| *held).count();
+        let levels =
+            [self.administrator, self.viewer, self.framework, self.balancer].into_iter().filter(|held| *held).count();
         levels + self.roles.len() + self.reads.len() + self.writes.len()
     }
 
@@ -189,6 +199,7 @@ impl User {
             Grant::Administrator => self.administrator = true,
             Grant::Viewer => self.viewer = true,
             Grant::Framework => self.framework = true,
+            Grant::Balancer => self.balancer = true,
             Grant::Reader { topic } => self.reads.extend([topic.clone()]),
             Grant::Writer { topic } => self.writes.extend([topic.clone()]),
             Grant::Member { role, run_as } => self.roles.entry(role.to_string()).or_default().extend(run_as.iter().cloned()),
@@ -201,6 +212,7 @@ impl User {
             Grant::Administrator => std::mem::take(&mut self.administrator),
             Grant::Viewer => std::mem::take(&mut self.viewer),
             Grant::Framework => std::mem::take(&mut self.framework),
+            Grant::Balancer => std::mem::take(&mut self.balancer),
             Grant::Reader { topic } => self.reads.remove(topic),
             Grant::Writer { topic } => self.writes.remove(topic),
             Grant::Member { role, run_as } if run_as.is_empty() => self.roles.remove(role.as_str()).is_some(),
@@ -217,6 +229,10 @@ impl User {
     /// Whether it has the level administrator.
     pub fn is_administrator(&self) -> bool {
         self.administrator
+    }
+
+    pub(crate) fn is_balancer(&self) -> bool {
+        self.balancer
     }
 
     /// Whether it may read a topic of the event service.
@@ -265,10 +281,11 @@ impl User {
     pub(crate) fn allows(&self, name: &str, action: Action, role: Option<&str>, object: Option<&str>) -> bool {
         let mut memberships = role.into_iter().flat_map(lineage).filter_map(|role| self.roles.get(role));
         let may_run_as = |users: &BTreeSet<String>| users.contains(ROOT) || object.is_some_and(|user| users.contains(user));
+        let sees_all = self.viewer || self.framework || self.balancer;
         match requirement(action, object) {
             _ if self.administrator => true,
             Requirement::AnyGrant => self.grant_count() > 0,
-            Requirement::SeeRole => self.viewer || self.framework || memberships.next().is_some(),
+            Requirement::SeeRole => sees_all || memberships.next().is_some(),
             Requirement::UseRole => self.framework || memberships.next().is_some(),
             Requirement::RunAs => self.framework || memberships.any(may_run_as),
             Requirement::Owner => {
@@ -279,7 +296,7 @@ impl User {
                 let is_own = object == Some(name) || object.and_then(StackScheduler::of_principal).is_some_and(could_run);
                 runs_frameworks && (action == Action::AccessFrameworkState || is_own)
             }
-            Requirement::Viewer => self.viewer || self.framework,
+            Requirement::Viewer => sees_all,
             Requirement::Administrator => false,
         }
     }

@@ -1,6 +1,7 @@
 //! Authentication, ACLs, rate limits, the firewall and HTTPS, on real daemons.
 
 mod agents;
+mod balancers;
 mod call_tokens;
 mod callers;
 mod frameworks;
