@@ -130,7 +130,7 @@ pub(crate) enum Command {
     /// List tasks.
     #[command(after_help = "Examples:\n  mesos tasks\n  mesos tasks --all --json")]
     Tasks(TasksArgs),
-    /// Run HAProxy as a load balancer for Marathon's apps.
+    /// Run HAProxy as a load balancer for apps and the services of stacks.
     #[command(after_help = "Example:\n  mesos lb --marathon 127.0.0.1:8080 --group external")]
     Lb(crate::commands::discovery::LbArgs),
     /// Run a DNS server with records for the cluster's tasks.

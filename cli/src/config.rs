@@ -22,6 +22,7 @@ fn daemon_at(path: &[&str]) -> Option<Daemon> {
         [.., "master"] => return Some(Daemon::Master),
         [.., "agent"] => return Some(Daemon::Agent),
         [.., "local"] => return Some(Daemon::Local),
+        ["lb"] => return Some(Daemon::Balancer),
         ["start", name] => crate::frameworks::named(name),
         [name] => crate::frameworks::legacy_named(name),
         _ => None,

@@ -6,6 +6,7 @@
 //! ```
 
 mod authority;
+mod balancer;
 mod commands;
 mod frameworks;
 mod host;
@@ -34,18 +35,20 @@ enum Daemon {
     Master,
     Agent,
     Framework(&'static BuiltIn),
+    Balancer,
 }
 
 impl Daemon {
     fn all() -> impl Iterator<Item = Daemon> {
-        [Daemon::Master, Daemon::Agent].into_iter().chain(BUILT_IN.iter().map(Daemon::Framework))
+        [Daemon::Master, Daemon::Agent].into_iter().chain(BUILT_IN.iter().map(Daemon::Framework)).chain([Daemon::Balancer])
     }
 
-    /// Its name in tokens and files. For a framework, this is also its user's name.
+    /// Its name in tokens and files. For a framework or load balancer, this is also its user's name.
     fn name(self) -> &'static str {
         match self {
             Daemon::Master => "master",
             Daemon::Agent => "agent",
+            Daemon::Balancer => "lb",
             Daemon::Framework(framework) => framework.name,
         }
     }
@@ -53,7 +56,7 @@ impl Daemon {
     /// The words after `mesos` that run it.
     fn subcommand(self) -> Vec<&'static str> {
         match self {
-            Daemon::Master | Daemon::Agent => vec![self.name()],
+            Daemon::Master | Daemon::Agent | Daemon::Balancer => vec![self.name()],
             Daemon::Framework(framework) => framework.subcommand(),
         }
     }
@@ -63,6 +66,7 @@ impl Daemon {
         match self {
             Daemon::Master => "mesos-master".to_owned(),
             Daemon::Agent => "mesos-slave".to_owned(),
+            Daemon::Balancer => "mesos-lb".to_owned(),
             Daemon::Framework(framework) if framework.is_legacy => framework.name.to_owned(),
             Daemon::Framework(framework) => format!("mesos-framework@{}", framework.name),
         }
@@ -72,6 +76,7 @@ impl Daemon {
     fn settings_directory(self) -> String {
         match self {
             Daemon::Master | Daemon::Agent => self.service(),
+            Daemon::Balancer => mesos_daemon::spelling::BALANCER_DIRECTORY.to_owned(),
             Daemon::Framework(framework) => mesos_daemon::spelling::framework_directory(framework.name),
         }
     }
@@ -79,7 +84,7 @@ impl Daemon {
     /// The role in its join token. No token can have the role of a master.
     fn token_role(self) -> Role {
         match self {
-            Daemon::Master => Role::Operator,
+            Daemon::Master | Daemon::Balancer => Role::Operator,
             Daemon::Agent => Role::Agent,
             Daemon::Framework(_) => Role::Framework,
         }
@@ -89,6 +94,7 @@ impl Daemon {
         match self {
             Daemon::Master => mesos_driver::MASTER_PORT,
             Daemon::Agent => crate::daemons::AGENT_PORT,
+            Daemon::Balancer => 80,
             Daemon::Framework(framework) => framework.port,
         }
     }

@@ -35,7 +35,7 @@ pub(crate) enum ClusterCommand {
         Examples:\n  mesos cluster init --ip 10.0.0.1\n  mesos cluster init --ip 10.0.0.1 --with batch"
     )]
     Init(setup::init::InitArgs),
-    /// Configure this host as a master, an agent or a framework, as its token says, and start that daemon.
+    /// Configure this host as a master, an agent, a framework or a load balancer, as its token says, and start that daemon.
     #[command(after_help = "Examples:\n  mesos cluster join host1.agent.MTAuMC4...\n  \
         mesos cluster join file:///root/token --hostname a7.example.org --no-start")]
     Join(setup::join::JoinArgs),

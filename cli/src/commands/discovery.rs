@@ -1,15 +1,18 @@
 //! `mesos lb` and `mesos dns`.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    path::PathBuf,
+};
 
 use clap::Args;
-use libprocess::{Role, internal::BuilderInternal, os::blocking};
-use mesos_daemon::{LogFlags, LoopbackFlags, run_until_stopped};
+use libprocess::{Node, Role, internal::BuilderInternal, os::blocking};
+use mesos_daemon::{LogFlags, LoopbackFlags, UpkeepFlags, run_until_stopped};
 use mesos_detector::local_ip_towards;
 use mesos_discovery::{dns, internal::ConfigInternal, lb};
 
 use crate::{
-    config::{Loaded, Source},
+    config::{ConfigFlags, Loaded, Source},
     daemons::announce,
     embedded::SHUTDOWN_TIMEOUT,
     failure::Failure,
@@ -19,16 +22,29 @@ use crate::{
     rest, signals,
 };
 
+/// The framework that a load balancer from `mesos cluster join` serves.
+pub(crate) const DEFAULT_FRAMEWORK: &str = "services";
+/// The flags of the load balancer that name a framework.
+pub(crate) const FRAMEWORK_FLAGS: [&str; 4] = ["frameworks", "marathon", "services", "singularity"];
+
 #[derive(Args, Debug)]
 pub(crate) struct LbArgs {
     #[command(flatten)]
     config: lb::Config,
-    /// The masters to ask for Marathon's address at the start, unless --marathon, --services or --singularity is set.
+    /// The masters, for --frameworks and --acme-directory. If no flag names a framework, they are asked for Marathon's address
+    /// at the start.
     #[arg(long, env = "MESOS_MASTER", value_name = "HOST:PORT")]
     master: Option<String>,
     /// Print the HAProxy configuration and exit.
     #[arg(long)]
     dry: bool,
+    /// Directory that keeps the certificate from --join_token, so that only the first start needs the token.
+    #[arg(long = "identity_dir", value_name = "DIR", requires = "master")]
+    identity_dir: Option<PathBuf>,
+    #[command(flatten)]
+    upkeep: UpkeepFlags,
+    #[command(flatten)]
+    files: ConfigFlags,
     #[command(flatten)]
     key: KeyFlags,
     #[command(flatten)]
@@ -52,27 +68,44 @@ pub(super) fn lb(mut args: LbArgs, loaded: &Loaded, as_json: bool) -> Result<(),
     let has_default_marathon = loaded.settings.get("marathon").is_some_and(|setting| setting.source == Source::Default);
     let lacks_marathon = has_default_marathon && args.config.drop_default_marathon();
     if let Some(master) = &args.master {
+        args.key = args.key.of_framework(master, args.identity_dir.clone());
         let remote = RemoteFlags::without_contexts(master.clone(), args.key.clone());
         if has_default_marathon && !lacks_marathon {
             args.config.set_marathon(rest::locate("marathon", &remote)?);
         }
         args.key = remote.select()?.key;
     }
-    // Plain HTTP needs no cluster key, so the node then stays on loopback.
-    let node = blocking::wait(args.key.operator(args.config.marathon_node().unwrap_or((Ipv4Addr::LOCALHOST, 0).into())))?;
+    let needs_masters = args.config.needs_masters();
+    let node = start_node(&mut args)?;
     if args.dry {
         let rendered = blocking::wait(lb::preview(&node, &args.config));
         blocking::wait(node.shut_down(SHUTDOWN_TIMEOUT));
         return output::line(rendered?.trim_end());
     }
     // Otherwise Marathon names the masters.
-    if lacks_marathon && let Some(master) = &args.master {
+    if (lacks_marathon || needs_masters)
+        && let Some(master) = &args.master
+    {
         let detector = mesos_detector::Detector::new(master).map_err(Failure::new)?;
         blocking::wait(mesos_access::follower::start(&node, detector, None))?;
     }
+    blocking::wait(args.upkeep.start(&node, None))?;
     let top = blocking::wait(lb::start(&node, args.config))?;
     announce(as_json, "lb", &node)?;
     Ok(run_until_stopped("lb", &node, &top)?)
+}
+
+/// Also tells the configuration of the masters, if the node can reach them.
+fn start_node(args: &mut LbArgs) -> Result<Node, Failure> {
+    let peer = match &args.master {
+        Some(master) if args.config.needs_masters() => Some(node_at(master)?),
+        _ => args.config.marathon_node(),
+    };
+    if let (Some(master), Some(_)) = (&args.master, peer) {
+        args.config.set_masters(master);
+    }
+    // Plain HTTP needs no cluster key, so the node then stays on loopback.
+    Ok(blocking::wait(args.key.operator(peer.unwrap_or((Ipv4Addr::LOCALHOST, 0).into())))?)
 }
 
 pub(super) fn dns(args: DnsArgs, as_json: bool) -> Result<(), Failure> {

@@ -17,7 +17,7 @@ pub(super) fn groups(daemon: Daemon) -> Vec<&'static Group> {
         Daemon::Agent => &[BOTH, AGENT],
         Daemon::Local => &[BOTH, MASTER, AGENT],
         Daemon::Framework(name) if crate::frameworks::legacy_named(name).is_some() => &[super::frameworks::UNSUPPORTED],
-        Daemon::Framework(_) => &[],
+        Daemon::Framework(_) | Daemon::Balancer => &[],
     };
     tables.iter().copied().flatten().collect()
 }

@@ -52,6 +52,7 @@ pub(super) fn print(
         let (purpose, default_ttl) = match daemon {
             Daemon::Master => ("To add a master, which receives the cluster key".to_owned(), hours(1)),
             Daemon::Agent => ("To add an agent".to_owned(), hours(24)),
+            Daemon::Balancer => (format!("To add a load balancer, after `{}`", super::balancer::ADD_USER), hours(24)),
             Daemon::Framework(_) => (format!("To run the framework {daemon}"), hours(24)),
         };
         let ttl = ttl.unwrap_or(default_ttl);

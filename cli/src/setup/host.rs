@@ -52,6 +52,10 @@ pub(super) struct HostFlags {
 }
 
 impl HostFlags {
+    pub(super) fn root(&self) -> &Path {
+        &self.config.config_root
+    }
+
     /// The flags for a framework of `--with`, on the host of `master`.
     pub(super) fn of_framework(&self, framework: &BuiltIn, master: &Host) -> HostFlags {
         HostFlags {
@@ -69,9 +73,15 @@ impl HostFlags {
 
 /// The flags that a daemon would start with, without the defaults.
 pub(super) fn configured(root: &Path, daemon: Daemon) -> Result<BTreeMap<String, String>, String> {
+    configured_with(root, daemon, &[])
+}
+
+/// Like [`configured`], as if these settings were written too.
+fn configured_with(root: &Path, daemon: Daemon, settings: &[(&str, String)]) -> Result<BTreeMap<String, String>, String> {
     let root = OsString::from_iter(["--config_root=".as_ref(), root.as_os_str()]);
     let words = ["mesos"].into_iter().chain(daemon.subcommand()).map(OsString::from);
-    let cli = crate::args::read(words.chain([root]).collect()).map_err(|error| {
+    let settings = settings.iter().map(|(name, value)| OsString::from(format!("--{name}={value}")));
+    let cli = crate::args::read(words.chain([root]).chain(settings).collect()).map_err(|error| {
         let error = error.to_string();
         let cause = error.split("\nUsage:").next().unwrap_or_default().trim_start_matches("error:").trim();
         format!("the configuration of `mesos {}` is invalid: {cause}", daemon.subcommand().join(" "))
@@ -95,6 +105,7 @@ fn names(daemon: Daemon) -> Names {
         Daemon::Framework(framework) if framework.is_legacy => {
             Names { ip: "http_address", port: "http_port", work_dir: "identity_dir", masters: "master" }
         }
+        Daemon::Balancer => Names { ip: "ip", port: "http-port", work_dir: "identity_dir", masters: "master" },
         Daemon::Framework(_) => Names { ip: "ip", port: "port", work_dir: "identity_dir", masters: "master" },
     }
 }
@@ -113,9 +124,26 @@ pub(super) struct Host {
 impl Host {
     /// Merges the flags with the configuration. Fails if setting the daemon up would cut it off from its state.
     pub(super) fn new(daemon: Daemon, flags: &HostFlags, default_ip: Option<IpAddr>) -> Result<Host, String> {
+        Host::with_settings(daemon, flags, default_ip, &[])
+    }
+
+    /// Like [`new`](Self::new). It also checks further settings, which the caller will write.
+    pub(super) fn with_settings(
+        daemon: Daemon,
+        flags: &HostFlags,
+        default_ip: Option<IpAddr>,
+        settings: &[(&str, String)],
+    ) -> Result<Host, String> {
+        if daemon == Daemon::Balancer && (flags.ip.is_some() || flags.port.is_some() || flags.hostname.is_some()) {
+            return Err(
+                "a load balancer takes no --ip, --port or --hostname; write flags of `mesos lb`, such as bind-addr, \
+                        as files in /etc/mesos-lb"
+                    .to_owned(),
+            );
+        }
         let (root, names) = (flags.config.config_root.clone(), names(daemon));
         files::create_directory(&root)?;
-        let configured = configured(&root, daemon)?;
+        let configured = configured_with(&root, daemon, settings)?;
         if let Some(name) = ["advertise_ip", "advertise_port", "ip_discovery_command"]
             .into_iter()
             .find(|name| configured.contains_key(*name))
@@ -185,7 +213,11 @@ impl Host {
         self.gateway.public_url.as_ref().map(ToString::to_string).or_else(|| self.configured.get("public_url").cloned())
     }
 
-    fn masters_file(&self) -> PathBuf {
+    pub(super) fn is_configured(&self, name: &str) -> bool {
+        self.configured.contains_key(name)
+    }
+
+    pub(super) fn masters_file(&self) -> PathBuf {
         self.setting_file(names(self.daemon).masters)
     }
 
@@ -193,7 +225,7 @@ impl Host {
         self.root.join(self.daemon.settings_directory()).join(name)
     }
 
-    fn set(&self, name: &str, value: impl std::fmt::Display) -> Result<(), String> {
+    pub(super) fn set(&self, name: &str, value: impl std::fmt::Display) -> Result<(), String> {
         files::write_public(&self.setting_file(name), &format!("{value}\n"))
     }
 

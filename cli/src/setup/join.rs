@@ -15,6 +15,7 @@ use mesos_detector::{Detector, internal::DetectorInternal, local_ip_towards};
 use super::{
     Daemon,
     authority::HttpsAuthority,
+    balancer::{self, BalancerFlags},
     frameworks,
     host::{Host, HostFlags},
     start::start,
@@ -31,6 +32,8 @@ pub(crate) struct JoinArgs {
     token: String,
     #[command(flatten)]
     host: HostFlags,
+    #[command(flatten)]
+    balancer: BalancerFlags,
 }
 
 pub(crate) fn run(args: &JoinArgs, as_json: bool) -> Result<(), Failure> {
@@ -45,11 +48,12 @@ pub(crate) fn run(args: &JoinArgs, as_json: bool) -> Result<(), Failure> {
         }
         let detector = Detector::new(&token.masters).map_err(|error| error.to_string())?;
         let route = detector.route().map_err(|error| error.to_string())?;
-        let host = Host::new(token.daemon, &args.host, Some(local_ip_towards(route)))?;
+        let settings = args.balancer.settings(token.daemon, args.host.root())?;
+        let host = Host::with_settings(token.daemon, &args.host, Some(local_ip_towards(route)), &settings)?;
         let frameworks = frameworks::beside(&host, &args.host)?;
         blocking::wait(async {
             let node = enrol(&host, &token).await?;
-            let outcome = configure(&host, &token, &node, &detector).await;
+            let outcome = configure(&host, &settings, &token, &node, &detector).await;
             node.shut_down(secs(1)).await;
             outcome
         })?;
@@ -94,7 +98,13 @@ async fn find_leader(node: &Node, detector: &Detector) -> Result<SocketAddr, Str
     }
 }
 
-async fn configure(host: &Host, token: &HostToken, node: &Node, detector: &Detector) -> Result<(), String> {
+async fn configure(
+    host: &Host,
+    settings: &[(&str, String)],
+    token: &HostToken,
+    node: &Node,
+    detector: &Detector,
+) -> Result<(), String> {
     let leader = find_leader(node, detector).await?;
     // The group may have changed since the token was created.
     let masters = if host.daemon == Daemon::Master {
@@ -110,6 +120,12 @@ async fn configure(host: &Host, token: &HostToken, node: &Node, detector: &Detec
         // Written first, because a master that has the key but no list would start a cluster of its own.
         host.set_masters(&masters)?;
         return host.configure_master(&key, &authority);
+    }
+    if host.daemon == Daemon::Balancer {
+        balancer::check_grant(node, leader).await?;
+        host.set_masters(&masters)?;
+        host.set_join_token(&token.join.to_string())?;
+        return balancer::configure(host, settings);
     }
     let HostCertificate { pem, trust } = issuer::request_certificate(node, leader, host.hostname.clone()).await?;
     check_same_cluster(host, &trust.ca)?;

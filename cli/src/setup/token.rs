@@ -33,7 +33,7 @@ impl HostToken {
         let principal = match daemon {
             Daemon::Master => format!("{NEW_MASTER}{}", super::now().saturating_add(lifetime).as_secs()),
             Daemon::Agent => format!("agent-{}", crate::commands::cluster::random_suffix()),
-            Daemon::Framework(framework) => framework.name.to_owned(),
+            Daemon::Framework(_) | Daemon::Balancer => daemon.name().to_owned(),
         };
         let join =
             JoinToken::issue(key, daemon.token_role(), &principal, lifetime, None).map_err(|error| error.to_string())?;

@@ -69,8 +69,8 @@ impl KeyFlags {
         KeyFlags { identity_dir: Some(work_dir.join("identity")), ..self.enrol_at(masters) }
     }
 
-    /// The flags of a framework, which may keep its identity in a directory.
-    pub(super) fn of_framework(&self, masters: &str, identity_dir: Option<PathBuf>) -> KeyFlags {
+    /// The flags of a framework or load balancer, which may keep its identity in a directory.
+    pub fn of_framework(&self, masters: &str, identity_dir: Option<PathBuf>) -> KeyFlags {
         KeyFlags { identity_dir, ..self.enrol_at(masters) }
     }
 

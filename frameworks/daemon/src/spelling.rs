@@ -7,6 +7,9 @@ use clap::{Arg, ArgAction, Command, builder::BoolishValueParser};
 /// Flags that are no settings.
 pub const NO_SETTINGS: [&str; 2] = ["help", "version"];
 
+/// The directory of the load balancer's settings, relative to `/etc`.
+pub const BALANCER_DIRECTORY: &str = "mesos-lb";
+
 /// Applies the conventions to a command's own flags. A flag without a variable gets `PREFIX_NAME`.
 pub fn with_variables(command: Command, prefix: &str) -> Command {
     command.mut_args(|flag| with_variable(with_booleans(flag), prefix).hide_env_values(true))

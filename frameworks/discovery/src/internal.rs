@@ -23,5 +23,7 @@ pub async fn serve(
 expose_methods! {
     pub trait ConfigInternal for Config {
         fn drop_default_marathon(&mut self) -> bool;
+        fn needs_masters(&self) -> bool;
+        fn set_masters(&mut self, masters: &str);
     }
 }

@@ -3,6 +3,7 @@
 
 mod access;
 mod balancer;
+mod certificates;
 mod claims;
 mod explain;
 mod haproxy;
@@ -12,6 +13,7 @@ mod render;
 pub(crate) mod restore;
 mod restrictions;
 mod services;
+mod stamps;
 #[cfg(test)]
 mod tests;
 
@@ -23,9 +25,12 @@ use std::{
 
 use clap::Args;
 use libprocess::prelude::*;
+use mesos_detector::Detector;
 use serde_json::Value;
 
+use self::certificates::{AcmeFlags, directory::Directory, keeper};
 use crate::{
+    located::Located,
     upstream::{Instance, Kind, Upstream},
     watcher::{self, Watcher},
 };
@@ -54,6 +59,9 @@ pub struct Config {
     /// Also expose Singularity's load-balanced requests: its instances, separated by commas.
     #[arg(long, env = "MESOS_LB_SINGULARITY", value_name = "HOST:PORT", value_delimiter = ',', value_parser = parse_node)]
     singularity: Vec<Instance>,
+    /// Find the schedulers of these frameworks through --master, wherever they run, separated by commas.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    frameworks: Vec<Kind>,
     /// Basic authentication for a Marathon URL.
     #[arg(long, value_name = "USER:PASSWORD")]
     auth_credentials: Option<String>,
@@ -81,9 +89,11 @@ pub struct Config {
     /// Do not listen on --http-port and --https-port.
     #[arg(long)]
     dont_bind_http_https: bool,
-    /// Certificates for --https-port, as PEM files with their keys, separated by commas.
+    /// Certificates for --https-port, as PEM files with their keys, separated by commas. A replaced file is loaded.
     #[arg(long, value_name = "FILE", value_delimiter = ',')]
     ssl_certs: Vec<String>,
+    #[command(flatten)]
+    acme: AcmeFlags,
     /// IP address that HAProxy listens on, unless an app sets BIND_ADDR.
     #[arg(long, value_name = "IP", default_value = "0.0.0.0")]
     bind_addr: IpAddr,
@@ -111,6 +121,15 @@ pub struct Config {
     /// Whether the cluster has users, as Marathon reported with the apps.
     #[arg(skip)]
     has_users: bool,
+    /// In the syntax of `--master`, if this node can reach them.
+    #[arg(skip)]
+    masters: Option<String>,
+    /// That of the ACME account, once the masters have one.
+    #[arg(skip)]
+    thumbprint: Option<String>,
+    /// Whether the directory of ACME certificates had one when it was last read.
+    #[arg(skip)]
+    has_acme_certificates: bool,
 }
 
 fn parse_node(text: &str) -> Result<Instance, String> {
@@ -130,19 +149,53 @@ impl Config {
 
     /// The settings that apply to responses of `/v2/apps`.
     fn for_snapshots<'a>(&self, snapshots: impl IntoIterator<Item = &'a Value>) -> Config {
-        Config { has_users: snapshots.into_iter().any(|snapshot| snapshot["policyEnforced"] == true), ..self.clone() }
+        let has_users = snapshots.into_iter().any(|snapshot| snapshot["policyEnforced"] == true);
+        Config { has_users, has_acme_certificates: self.finds_acme_certificates(), ..self.clone() }
+    }
+
+    fn certificate_directory(&self) -> Directory {
+        Directory::beside(&self.haproxy_config)
+    }
+
+    fn finds_acme_certificates(&self) -> bool {
+        self.acme.is_enabled() && self.certificate_directory().has_files()
+    }
+
+    /// The files and directories with the certificates for `--https-port`.
+    fn certificates(&self) -> Vec<PathBuf> {
+        let from_acme = self.has_acme_certificates.then(|| self.certificate_directory().path().to_owned());
+        self.ssl_certs.iter().map(PathBuf::from).chain(from_acme).collect()
+    }
+
+    /// Whether `--https-port` is for the virtual hosts, even if it has no certificate yet.
+    fn serves_https(&self) -> bool {
+        !self.ssl_certs.is_empty() || self.acme.is_enabled()
+    }
+
+    pub(crate) fn needs_masters(&self) -> bool {
+        self.acme.is_enabled() || !self.frameworks.is_empty()
+    }
+
+    pub(crate) fn set_masters(&mut self, masters: &str) {
+        self.masters = Some(masters.to_owned());
+    }
+
+    fn require_masters(&self) -> Result<&str, Exit> {
+        let missing = "--acme-directory and --frameworks need the cluster's masters; set --master";
+        self.masters.as_deref().ok_or_else(|| Exit::failed(missing))
     }
 
     /// Leaves Marathon out, if the flags name another framework. Returns whether they do.
     pub(crate) fn drop_default_marathon(&mut self) -> bool {
-        if self.frameworks().any(|kind| kind != Kind::Marathon) {
+        if !self.frameworks.is_empty() || self.frameworks().any(|kind| kind != Kind::Marathon) {
             self.marathon.clear();
         }
         self.marathon.is_empty()
     }
 
     fn frameworks(&self) -> impl Iterator<Item = Kind> {
-        [Kind::Marathon, Kind::Services, Kind::Singularity].into_iter().filter(|kind| !self.instances(*kind).is_empty())
+        let is_served = |kind: &Kind| !self.instances(*kind).is_empty() || self.frameworks.contains(kind);
+        [Kind::Marathon, Kind::Services, Kind::Singularity].into_iter().filter(is_served)
     }
 
     fn instances(&self, kind: Kind) -> &[Instance] {
@@ -159,8 +212,12 @@ impl Config {
     }
 
     fn upstream(&self, kind: Kind) -> Result<Upstream, Exit> {
+        let mut instances = self.instances(kind).to_vec();
+        if self.frameworks.contains(&kind) {
+            instances.push(Instance::Located(Located::new(Detector::new(self.require_masters()?)?, kind)));
+        }
         if kind != Kind::Marathon {
-            return Upstream::framework(kind, self.instances(kind).to_vec(), None, false);
+            return Upstream::framework(kind, instances, None, false);
         }
         let from_file = self.marathon_auth_credential_file.as_ref().map(std::fs::read_to_string).transpose();
         let from_file = from_file.map_err(|error| Exit::failed(format!("--marathon-auth-credential-file: {error}")))?;
@@ -170,7 +227,7 @@ impl Config {
                 .ok_or("the credentials must have the form user:password")
         });
         let balances_all = self.group.iter().any(|group| group == "*");
-        Upstream::framework(kind, self.marathon.clone(), credentials.transpose().map_err(Exit::failed)?, balances_all)
+        Upstream::framework(kind, instances, credentials.transpose().map_err(Exit::failed)?, balances_all)
     }
 
     /// HAProxy's control socket, through which a new process takes over the listeners.
@@ -187,13 +244,17 @@ pub async fn preview(node: &Node, config: &Config) -> Result<String, Exit> {
 
 /// Starts the load balancer on a node with the operator role, and returns its supervisor.
 pub async fn start(node: &Node, config: Config) -> Result<Pid, Exit> {
+    if config.needs_masters() {
+        config.require_masters()?;
+    }
     haproxy::check_setup(&config).map_err(Exit::failed)?;
+    let keeper = keeper::Args::prepare(node, &config)?;
     // With only URLs, the node stays on loopback and need not belong to the cluster.
-    if config.marathon_node().is_some() && !config.marathon.is_empty() {
+    if config.marathon_node().is_some() && !config.marathon.is_empty() && !config.needs_masters() {
         node.spawn_future(access::follow_policy(node.clone(), config.upstream(Kind::Marathon)?));
     }
     let mut supervisor = node.supervisor("lb").strategy(Strategy::RestForOne).with::<balancer::Balancer>(
-        "balancer",
+        balancer::NAME,
         config.clone(),
         |policy| policy.blocking(),
     );
@@ -203,8 +264,11 @@ pub async fn start(node: &Node, config: Config) -> Result<Pid, Exit> {
             Kind::Services => ("services-watcher", POLL_PERIOD),
             Kind::Singularity => ("singularity-watcher", POLL_PERIOD),
         };
-        let watch = watcher::Args { upstream: config.upstream(kind)?, consumer: "balancer", period, delay: millis(10) };
+        let watch = watcher::Args { upstream: config.upstream(kind)?, consumer: balancer::NAME, period, delay: millis(10) };
         supervisor = supervisor.with::<Watcher<balancer::Message>>(name, watch, |policy| policy);
+    }
+    if let Some(args) = keeper {
+        supervisor = supervisor.with::<keeper::Keeper>("certificates", args, |policy| policy.blocking());
     }
     Ok(supervisor.start().await?.pid())
 }

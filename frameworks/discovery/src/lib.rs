@@ -8,6 +8,7 @@ pub mod dns;
 #[doc(hidden)]
 pub mod internal;
 pub mod lb;
+mod located;
 mod upstream;
 mod watcher;
 

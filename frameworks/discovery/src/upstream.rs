@@ -23,6 +23,8 @@ use mesos_http_client::Proxy;
 use reqwest::{Client, Url};
 use serde_json::Value;
 
+use crate::located::Located;
+
 const TIMEOUT: Duration = secs(20);
 const MAX_SNAPSHOT_BYTES: usize = 512 << 20;
 const MAX_CAUSE_CHARS: usize = 500;
@@ -33,6 +35,8 @@ pub(crate) enum Instance {
     Http(Url),
     /// Reached over QUIC, with the cluster key.
     Node(SocketAddr),
+    /// Like `Node`, at the address that the masters name.
+    Located(Located),
 }
 
 impl FromStr for Instance {
@@ -48,7 +52,7 @@ impl FromStr for Instance {
 }
 
 /// A framework whose workloads the load balancer serves.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub(crate) enum Kind {
     Marathon,
     Services,
@@ -56,6 +60,15 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
+    /// The name under which it subscribes by default.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Kind::Marathon => "marathon",
+            Kind::Services => "services",
+            Kind::Singularity => "singularity",
+        }
+    }
+
     /// Whether the framework has no event stream.
     pub(crate) fn is_polled(self) -> bool {
         self != Kind::Marathon
@@ -202,6 +215,7 @@ impl Upstream {
                 for index in (first..instances.len()).chain(0..first) {
                     result = match &instances[index] {
                         Instance::Node(address) => over_quic(node, *address, request.clone()).await,
+                        Instance::Located(located) => located.open(node, request.clone()).await,
                         Instance::Http(url) => {
                             let client = client.as_ref().expect("it is made if an instance has a URL");
                             response_within(node, TIMEOUT, over_http(client, url, credentials.as_ref(), &request)).await
@@ -238,7 +252,7 @@ fn accepting(media_type: &str, mut request: Request) -> Request {
     request
 }
 
-async fn over_quic(node: &Node, address: SocketAddr, request: Request) -> Result<Body, Exit> {
+pub(crate) async fn over_quic(node: &Node, address: SocketAddr, request: Request) -> Result<Body, Exit> {
     let response = node.fetch_stream(address, request, TIMEOUT).await;
     let response = response.map_err(|error| Exit::failed(format!("cannot reach {address}: {error}")))?;
     if !response.is_success() {

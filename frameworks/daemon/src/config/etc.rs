@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::{Daemon, Entry, Scope, Source, Target, values};
-use crate::spelling::framework_directory;
+use crate::spelling::{BALANCER_DIRECTORY, framework_directory};
 
 pub(super) const ROOT: &str = "/etc";
 
@@ -31,6 +31,7 @@ pub(super) fn layers(root: &Path, scope: &Scope<'_>) -> Result<Vec<Vec<Entry>>, 
         Some(Daemon::Master) => (&["mesos-master"], "zk"),
         Some(Daemon::Agent) => (&["mesos-slave", "mesos-agent"], "master"),
         Some(Daemon::Framework(name)) => (std::slice::from_ref(name), "master"),
+        Some(Daemon::Balancer) => return Ok(vec![flag_files(&root.join(BALANCER_DIRECTORY), scope)?]),
         Some(Daemon::Local) | None => return Ok(Vec::new()),
     };
     if root != Path::new(ROOT) && !root.is_dir() {
@@ -55,9 +56,7 @@ pub(super) fn layers(root: &Path, scope: &Scope<'_>) -> Result<Vec<Vec<Entry>>, 
     for program in programs {
         let directory =
             if scope.framework().is_some() { root.join(framework_directory(program)) } else { root.join(program) };
-        layers.push(
-            list(&directory)?.into_iter().map(|(name, path)| flag_file(&name, path, scope)).collect::<Result<_, _>>()?,
-        );
+        layers.push(flag_files(&directory, scope)?);
     }
     layers.reverse();
     Ok(layers)
@@ -79,6 +78,10 @@ fn list(directory: &Path) -> Result<BTreeMap<String, PathBuf>, String> {
     };
     let named = entries.iter().map(|entry| (entry.file_name().to_string_lossy().into_owned(), entry.path()));
     Ok(named.filter(|(name, _)| !is_backup(name)).collect())
+}
+
+fn flag_files(directory: &Path, scope: &Scope<'_>) -> Result<Vec<Entry>, String> {
+    list(directory)?.into_iter().map(|(name, path)| flag_file(&name, path, scope)).collect()
 }
 
 fn flag_file(name: &str, path: PathBuf, scope: &Scope<'_>) -> Result<Entry, String> {

@@ -32,6 +32,8 @@ pub enum Daemon {
     Local,
     /// A framework, with its name.
     Framework(&'static str),
+    /// `mesos lb`.
+    Balancer,
 }
 
 /// What a name refers to.
@@ -91,7 +93,9 @@ impl<'a> Scope<'a> {
 
     /// The flags that `daemon` recognises, but does not implement.
     pub fn unsupported(&self, daemon: Daemon) -> impl Iterator<Item = &'static Group> {
-        (self.rules.unsupported)(daemon).into_iter().chain(unsupported::TLS)
+        // The load balancer's own node serves no HTTPS.
+        let tls = if daemon == Daemon::Balancer { &[] } else { unsupported::TLS };
+        (self.rules.unsupported)(daemon).into_iter().chain(tls)
     }
 
     pub(super) fn find_unsupported(&self, daemon: Daemon, name: &str) -> Option<(&'static str, &'static Group)> {

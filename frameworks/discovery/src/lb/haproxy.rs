@@ -41,6 +41,11 @@ pub(super) fn check_setup(config: &Config) -> Result<(), String> {
     write_candidate(file, "").and_then(fs::remove_file).map_err(|error| unwritable(file, &error))
 }
 
+/// The configuration that an earlier run has loaded.
+pub(super) fn previous(config: &Config) -> Option<String> {
+    fs::read_to_string(&config.haproxy_config).ok().filter(|text| text.starts_with(HEADER))
+}
+
 fn unwritable(file: &Path, error: &io::Error) -> String {
     format!("cannot write {}: {error}; set --haproxy-config to a file in a writable directory", file.display())
 }

@@ -23,7 +23,7 @@ const ALLOWED: &str = "BACKEND_NETWORK_ALLOWED_ACL";
 const PROXYPASS: &str = "HTTP_BACKEND_PROXYPASS_PATH";
 
 /// The labels `HAPROXY_<n>_<NAME>` that hold a value rather than a template.
-pub(super) const LABELS: [&str; 17] = [
+pub(super) const LABELS: [&str; 19] = [
     "AUTH",
     ALLOWED,
     "BALANCE",
@@ -39,11 +39,14 @@ pub(super) const LABELS: [&str; 17] = [
     "REDIRECT_TO_HTTPS",
     "SSL_CERT",
     "STICKY",
+    "TIMEOUT_SERVER",
+    "TIMEOUT_TUNNEL",
     "USE_HSTS",
     "VHOST",
 ];
 const ALGORITHMS: [&str; 7] = ["roundrobin", "static-rr", "leastconn", "first", "source", "random", "uri"];
 const MAX_LIST_ITEMS: usize = 32;
+const MAX_TIMEOUT_SECONDS: u32 = 86_400;
 const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 
 /// The app's port mappings, or else its port definitions.
@@ -167,6 +170,19 @@ impl AppPort<'_> {
         }
     }
 
+    fn seconds(&self, name: &str) -> Result<Option<u32>, String> {
+        let expected = format!("a number of seconds from 1 to {MAX_TIMEOUT_SECONDS}");
+        match self.parsed(name, &expected)? {
+            Some(seconds) if !(1..=MAX_TIMEOUT_SECONDS).contains(&seconds) => Err(format!("{name} must be {expected}")),
+            seconds => Ok(seconds),
+        }
+    }
+
+    /// Whether this is the port `call` of a service with actors.
+    fn takes_calls(&self) -> bool {
+        definitions(self.app)[self.index]["takesCalls"] == true
+    }
+
     fn list(&self, name: &str) -> Vec<&str> {
         let items = self.label(name).unwrap_or_default().split(|c: char| c == ',' || c.is_whitespace());
         items.filter(|item| !item.is_empty()).collect()
@@ -218,6 +234,9 @@ impl AppPort<'_> {
             member_group: self.member_group(config),
             stripped_prefix: stripped_prefix.map(|prefix| word(PROXYPASS, &format!("/{prefix}"), "/._~-@")).transpose()?,
             serves_calls: definitions(self.app)[self.index]["name"] == "call",
+            has_actors: is_http && self.takes_calls(),
+            server_timeout: self.seconds("TIMEOUT_SERVER")?,
+            tunnel_timeout: self.seconds("TIMEOUT_TUNNEL")?,
             sticky: self.flag("STICKY", false)?,
             hsts: self.flag("USE_HSTS", false)?,
             servers: items(&self.app["tasks"]).iter().filter_map(|task| self.server(task, config, warn)).collect_set(),
@@ -237,6 +256,7 @@ impl AppPort<'_> {
         let unused = [
             ("STICKY", service.sticky && !is_http, "the port is in TCP mode"),
             ("USE_HSTS", service.hsts && !is_http, "the port is in TCP mode"),
+            ("TIMEOUT_SERVER", service.server_timeout.is_some() && !is_http, "the port is in TCP mode; use TIMEOUT_TUNNEL"),
             (PROXYPASS, service.stripped_prefix.is_some() && !is_http, "the port is in TCP mode"),
             (
                 "MODE",
@@ -296,7 +316,7 @@ impl AppPort<'_> {
     /// Whether the service port is one of those for virtual hosts.
     fn shares_port(&self, access: &Access, config: &Config) -> Result<bool, String> {
         let (bind, number) = (access.bind, access.bind.port());
-        let is_for_vhosts = number == config.http_port || (number == config.https_port && !config.ssl_certs.is_empty());
+        let is_for_vhosts = number == config.http_port || (number == config.https_port && config.serves_https());
         let listener = SocketAddr::new(config.bind_addr.to_canonical(), number);
         if config.dont_bind_http_https || !is_for_vhosts || !addresses_overlap(bind, listener) {
             return Ok(false);
@@ -323,7 +343,7 @@ impl AppPort<'_> {
             None => Ok(needs_http
                 || shares_port
                 // In TCP mode, a connection to an instance that is frozen or cut off would stay open for an hour.
-                || definitions(self.app)[self.index]["takesCalls"] == true
+                || self.takes_calls()
                 || self.flag("STICKY", false)?
                 || self.label(PROXYPASS).is_some()
                 || check.is_some_and(|check| check.path.is_some())),

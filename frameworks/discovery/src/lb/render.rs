@@ -52,6 +52,16 @@ defaults
 /// Without a health check, HAProxy opens a connection. Each attempt has one interval, so a dead host is down within 9 s.
 pub(super) const DEFAULT_CHECK: &str = "inter 2s fastinter 200ms fall 3";
 
+/// A frozen process still accepts connections. Any status passes, because `/health` fails when just one actor is stuck.
+const ACTOR_CHECK: &str = "  option httpchk GET /health\n  http-check expect status 100-599";
+
+/// Without the header, a page of another origin sees a network error. The response has nothing that such a page must not read.
+const ACTORS_UNAVAILABLE: &str = "  http-error status 503 content-type text/plain string 'no instance is available; retry' \
+                                  hdr Cache-Control no-cache hdr Access-Control-Allow-Origin *";
+
+/// The host of a request, without its port.
+const HOST: &str = "req.hdr(host),field(1,:)";
+
 /// A GET that an exiting instance leaves unanswered goes to another one.
 const HTTP_OPTIONS: &str = "  option forwardfor
   retry-on conn-failure empty-response
@@ -74,18 +84,29 @@ pub(super) fn render(services: &[Service], claims: &Claims, config: &Config) -> 
     lines.push(format!("\nfrontend marathon_http_appid_in\n  bind {ip}:{}\n  mode http", config.app_id_port));
     lines.extend(services.iter().flat_map(|service| service.app_id_rules(config)));
     let rules = vhost_rules(services, claims);
-    if !config.dont_bind_http_https && !rules.is_empty() {
+    if !config.dont_bind_http_https && (!rules.is_empty() || config.acme.is_enabled()) {
         lines.push(format!("\n{SECTION}{VIRTUAL_HOSTS}\nfrontend marathon_http_in\n  bind {ip}:{}", config.http_port));
-        if !config.ssl_certs.is_empty() {
-            let certificates: Vec<_> = config.ssl_certs.iter().map(|file| quoted(file)).collect();
+        let certificates: Vec<_> = config.certificates().iter().map(|path| quoted(&path.to_string_lossy())).collect();
+        if !certificates.is_empty() {
             lines.push(format!("  bind {ip}:{} ssl crt {}", config.https_port, certificates.join(" crt ")));
         }
         lines.push("  mode http".into());
+        lines.extend(challenge_rules(config));
         lines.extend(rules);
         lines.push(format!("backend {UNAVAILABLE}\n  mode http"));
     }
     lines.extend(services.iter().flat_map(Service::lines));
     lines.join("\n") + "\n"
+}
+
+/// Answers the ACME challenges for the operator's domains, before any app's route or redirect applies.
+fn challenge_rules(config: &Config) -> Vec<String> {
+    let Some(thumbprint) = &config.thumbprint else { return Vec::new() };
+    let mut lines = Vec::from_iter(config.acme.domains().iter().map(|domain| format!("  acl acme_host {HOST} -i {domain}")));
+    lines.push("  acl acme_path path_reg '^/[.]well-known/acme-challenge/[A-Za-z0-9_-]+$'".to_owned());
+    let response = format!("status 200 content-type text/plain lf-string '%[path,field(4,/)].{thumbprint}'");
+    lines.push(format!("  http-request return {response} if acme_host acme_path"));
+    lines
 }
 
 /// The health check is answered before any rule. The statistics name the apps and instances of all roles.
@@ -106,13 +127,16 @@ pub(super) fn section_at(text: &str, line: usize) -> Option<&str> {
     text.lines().take(line).filter_map(|line| line.strip_prefix(SECTION)).last()
 }
 
+pub(super) fn has_section(text: &str, name: &str) -> bool {
+    text.lines().any(|line| line.strip_prefix(SECTION) == Some(name))
+}
+
 fn quoted(path: &str) -> String {
     format!("'{}'", path.replace('\'', r"'\''"))
 }
 
 /// The requests of a claimed route never go to another app, even while its service is not exposed.
 fn vhost_rules(services: &[Service], claims: &Claims) -> Vec<String> {
-    const HOST: &str = "req.hdr(host),field(1,:)";
     let mut rules = BTreeSet::new();
     let routes = services.iter().flat_map(|service| service.routes.iter().map(|route| (route, service.name.as_str())));
     let backends = routes.collect_map();
@@ -173,6 +197,7 @@ impl Service {
         ));
         lines.extend(part("FRONTEND_BACKEND_GLUE", "  use_backend {backend}"));
         lines.extend(part("BACKEND_HEAD", "backend {backend}\n  balance {balance}\n  mode {mode}"));
+        lines.extend(self.timeout_lines());
         if !self.access.networks.is_empty() {
             // One line each, because HAProxy limits the words in a line.
             lines.extend(self.access.networks.iter().map(|network| format!("  acl network_allowed src {network}")));
@@ -205,8 +230,23 @@ impl Service {
             "BACKEND_HTTP_HEALTHCHECK_OPTIONS",
             "  option httpchk GET {healthCheckPath}\n  timeout check {healthCheckTimeoutSeconds}s",
         ));
+        if self.has_actors {
+            lines.push(ACTORS_UNAVAILABLE.to_owned());
+            if self.check.is_none() {
+                lines.push(ACTOR_CHECK.to_owned());
+            }
+        }
         lines.extend(self.server_lines());
         lines.extend(self.last_resorts());
+        lines
+    }
+
+    fn timeout_lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        if self.is_http {
+            lines.extend(self.server_timeout.map(|seconds| format!("  timeout server {seconds}s")));
+        }
+        lines.extend(self.tunnel_timeout.map(|seconds| format!("  timeout tunnel {seconds}s")));
         lines
     }
 

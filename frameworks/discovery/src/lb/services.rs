@@ -38,6 +38,12 @@ pub(super) struct Service {
     pub(super) is_http: bool,
     /// The port of JSON calls to actors.
     pub(super) serves_calls: bool,
+    /// It is in HTTP mode, and its instances are actor nodes, which serve `/health`.
+    pub(super) has_actors: bool,
+    /// How many seconds an instance may be silent during a response.
+    pub(super) server_timeout: Option<u32>,
+    /// How many seconds a WebSocket, or a connection in TCP mode, may be idle.
+    pub(super) tunnel_timeout: Option<u32>,
     pub(super) balance: String,
     /// Removed from the path of requests. It has no trailing slash.
     pub(super) stripped_prefix: Option<String>,

@@ -1,3 +1,4 @@
+mod https;
 mod members;
 mod properties;
 mod singularity;
@@ -229,6 +230,43 @@ fn only_the_call_port_of_actors_is_http_by_default() {
     assert!(!is_tcp(true, json!({ "HAPROXY_GROUP": "external" })));
     assert!(is_tcp(false, json!({ "HAPROXY_GROUP": "external" })));
     assert!(is_tcp(true, json!({ "HAPROXY_GROUP": "external", "HAPROXY_0_MODE": "tcp" })));
+}
+
+#[test]
+fn call_port_of_actors_is_checked_by_http_unless_labelled() {
+    let backend = |labels: &[(&str, &str)]| {
+        let mut app = labelled("/chat", 9000, labels);
+        app["portDefinitions"] = json!([{ "name": "call", "port": 9000, "takesCalls": true }]);
+        app["healthChecks"] = json!([]);
+        rendered("--group=*", &[app]).0
+    };
+    let plain = backend(&[]);
+    assert_eq!(
+        [lines(&plain, "option httpchk "), lines(&plain, "http-check ")],
+        [["GET /health"], ["expect status 100-599"]]
+    );
+    assert!(plain.contains("Access-Control-Allow-Origin"));
+    let own_path = backend(&[("HTTP_HEALTHCHECK_PATH", "/own")]);
+    assert!(lines(&own_path, "option httpchk ") == ["GET /own"] && !own_path.contains("http-check"), "{own_path}");
+    let tcp = backend(&[("MODE", "tcp")]);
+    assert!(!tcp.contains("httpchk") && !tcp.contains("http-error"), "{tcp}");
+}
+
+#[test]
+fn labels_set_timeouts() {
+    let timeouts = |labels: &[(&str, &str)]| {
+        let (text, warnings) = rendered("--group *", &[labelled("/a", 10, labels)]);
+        let backend = text.split_once("\nbackend a_10").unwrap_or_default().1;
+        let set = lines(backend, "timeout ").into_iter().filter(|line| !line.starts_with("check"));
+        (Vec::from_iter(set).join(", "), warnings.concat())
+    };
+    let both = [("TIMEOUT_SERVER", "600"), ("TIMEOUT_TUNNEL", "7200")];
+    assert_eq!(timeouts(&both), ("server 600s, tunnel 7200s".to_owned(), String::new()));
+    let (set, warning) = timeouts(&[both[0], both[1], ("MODE", "tcp")]);
+    assert!(set == "tunnel 7200s" && warning.contains("use TIMEOUT_TUNNEL"), "{set}: {warning}");
+    for invalid in ["0", "86401", "5m"] {
+        assert!(timeouts(&[("TIMEOUT_SERVER", invalid)]).1.contains("not exposed: TIMEOUT_SERVER must be a number"));
+    }
 }
 
 #[test]

@@ -30,6 +30,7 @@ fn deb_rpm_and_tarball_hold_the_same_files() {
         "/usr/lib/libmesos.so",
         "/usr/lib/systemd/system/chronos.service",
         "/usr/lib/systemd/system/mesos-framework@.service",
+        "/usr/lib/systemd/system/mesos-lb.service",
         "/usr/share/man/man1/mesos-master.1.gz",
         "/usr/share/bash-completion/completions/mesos",
         "/etc/mesos-master/work_dir",

@@ -217,6 +217,36 @@ fn call_ends_when_its_client_leaves() {
 }
 
 #[test]
+fn frozen_actor_node_leaves_and_a_stuck_one_stays() {
+    let Some((testbed, _)) = testbed().zip(skip::needs_program("haproxy")) else { return };
+    // The kernel accepts its connections, as for a stopped process.
+    let frozen = TcpListener::bind("127.0.0.1:0").unwrap();
+    let stuck = MockServer::start(|exchange| exchange.reply("503 Service Unavailable", "actor stuck"));
+    let [port, empty_port, stats] = [(); 3].map(|()| ports::free());
+    let task = |port: u16| json!({"host": "127.0.0.1", "ports": [port], "state": "TASK_RUNNING"});
+    let service = |id: &str, port: u16, tasks: &[Value]| json!({"id": id, "portDefinitions": [{"name": "call", "port": port, "takesCalls": true}], "tasks": tasks});
+    let instances = [frozen.local_addr().unwrap().port(), port_of(&stuck.address)];
+    let apps = vec![service("/bank", port, &instances.map(task)), service("/empty", empty_port, &[])];
+    let marathon = marathon(Arc::new(Mutex::new(apps)));
+    let flags = ["--auth-credentials=a:b", "--stats-port", &stats.to_string()];
+    let mut lb = start_lb(&testbed, &format!("http://{}", marathon.address), &flags);
+    lb.wait_for("reloaded HAProxy", TIMEOUT);
+
+    let has_states = || {
+        let table = curl(&testbed, &[&format!("127.0.0.1:{stats}/haproxy?stats;csv")]);
+        let has = |port: u16, state: &str, check: &str| {
+            table.lines().any(|row| row.contains(&format!("_{port},")) && row.contains(state) && row.contains(check))
+        };
+        has(instances[0], ",DOWN,", "L7TOUT") && has(instances[1], ",UP,", "L7OK")
+    };
+    assert!(testbed.eventually(TIMEOUT, has_states));
+    let unavailable = curl(&testbed, &[&format!("127.0.0.1:{empty_port}/call")]);
+    assert!(unavailable.contains(" 503") && unavailable.contains("access-control-allow-origin: *"), "{unavailable}");
+    lb.signal(Signal::SIGTERM);
+    assert_eq!(lb.wait(TIMEOUT).status, 0);
+}
+
+#[test]
 fn reload_command_runs_only_after_a_change() {
     let Some((testbed, _)) = testbed().zip(skip::needs_program("haproxy")) else { return };
     let marathon = marathon(Arc::default());

@@ -17,6 +17,7 @@ fn values(name: &str) -> Vec<&'static str> {
         "MODE" => vec!["tcp", "HTTP"],
         "PORT" => vec!["10", "11", "80", "443", "9090", "0"],
         "SSL_CERT" => vec!["/cert.pem"],
+        "TIMEOUT_SERVER" | "TIMEOUT_TUNNEL" => vec!["1", "86400", "0", "5s"],
         "VHOST" => vec!["a.test", "A.test:80,b.test", "*.test", "*.a.test x.a.test", "*", "a*"],
         _ if name.ends_with("PATH") => vec!["/", "/api", "api/v1 /b", "-i /API", "-m"],
         _ => vec!["true", "no"],
