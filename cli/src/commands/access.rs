@@ -29,7 +29,7 @@ pub(crate) enum Command {
         after_help = "Examples:\n  mesos grant ada administrator\n  mesos grant bob member --role eng --run-as nobody"
     )]
     Grant(grants::GrantArgs),
-    /// Take a grant from a user. With --run-as, the user stays a member of the role.
+    /// Take a grant from a user. With --run-as, the user stays a member or deployer of the role.
     #[command(after_help = "Examples:\n  mesos revoke ada viewer\n  mesos revoke bob member --role eng")]
     Revoke(grants::GrantArgs),
     /// Show who you are to the cluster, and what you may do, or get a token for calls.

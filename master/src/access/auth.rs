@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use libprocess::http::{Request, Response};
 use libprocess::internal::RequestInternal;
 use mesos_access::acl::Action;
-use mesos_access::internal::check_password_is_current;
+use mesos_access::internal::{ApproverInternal, check_password_is_current};
 use mesos_access::passwords::Refusal;
 use mesos_access::security::Security;
 use mesos_access::{Approver, Caller};
@@ -53,18 +53,29 @@ fn whoami(Services { node, .. }: &Services, request: &Request) -> Response {
     )
 }
 
+/// Deploying a stack takes several actions, and is not one that an ACL can name.
+const DEPLOY: &str = "deploy";
+
+enum Question<'a> {
+    Deploy(&'a Role),
+    Action(Action),
+}
+
 fn can_i(Services { node, .. }: &Services, request: &Request) -> Result<Response, Response> {
     let parameter = |name: &str| request.query.get(name).map(String::as_str);
     let invalid = |why: String| Response::error(400, &why);
     if let Some(unknown) = request.query.keys().find(|key| !["action", "object", "role", "user"].contains(&key.as_str())) {
         return Err(invalid(format!("unknown parameter {unknown:?}; use action, object, role and user")));
     }
-    let action = parameter("action").and_then(Action::from_key).ok_or_else(|| {
-        let keys: Vec<_> = Action::ALL.iter().map(|action| action.key()).collect();
-        invalid(format!("`action` must be one of {}", keys.join(", ")))
-    })?;
     let role = parameter("role").map(Role::new).transpose().map_err(|error| invalid(error.to_string()))?;
-    let object = parameter("object").or(parameter("role").filter(|_| action.object() == "roles"));
+    let question = match (parameter("action"), &role) {
+        (Some(DEPLOY), Some(role)) => Question::Deploy(role),
+        (Some(DEPLOY), None) => return Err(invalid(format!("the action {DEPLOY} needs a role; name one"))),
+        (key, _) => Question::Action(key.and_then(Action::from_key).ok_or_else(|| {
+            let keys: Vec<_> = Action::ALL.iter().map(|action| action.key()).collect();
+            invalid(format!("`action` must be one of {DEPLOY}, {}", keys.join(", ")))
+        })?),
+    };
 
     let mut caller = Caller::of(request);
     if let Some(other) = parameter("user").filter(|other| caller.holds_key() || caller.name() != Some(*other)) {
@@ -72,18 +83,23 @@ fn can_i(Services { node, .. }: &Services, request: &Request) -> Result<Response
         caller = Caller::new(Some(other), false);
     }
     let approver = Approver::on(node).for_caller(&caller);
-    let decision = match object {
-        Some(object) => approver.check_in(action, role.as_ref(), object),
-        None => approver.check_all_in(action, role.as_ref()),
-    };
-    let reason = match (&decision, approver.deciding_grant(action, role.as_ref(), object)) {
-        (Err(denied), _) => denied.to_string(),
-        (Ok(()), Some(grant)) => format!("the grant `{grant}` allows it"),
-        (Ok(()), None) if Security::of(node).policy().enforced => {
-            "the policy does not restrict holders of the cluster key".into()
+    let decision = match question {
+        Question::Deploy(role) => approver.check_deploy(role, parameter("object")),
+        Question::Action(action) => {
+            let object = parameter("object").or(parameter("role").filter(|_| action.object() == "roles"));
+            let checked = match object {
+                Some(object) => approver.check_in(action, role.as_ref(), object),
+                None => approver.check_all_in(action, role.as_ref()),
+            };
+            checked.map(|()| approver.deciding_grant(action, role.as_ref(), object))
         }
-        (Ok(()), None) if approver.is_enforcing() => "--acls allows it, and the cluster has no users".into(),
-        (Ok(()), None) => "the cluster has no users and no ACLs".into(),
+    };
+    let reason = match &decision {
+        Err(denied) => denied.to_string(),
+        Ok(Some(grant)) => format!("the grant `{grant}` allows it"),
+        Ok(None) if Security::of(node).policy().enforced => "the policy does not restrict holders of the cluster key".into(),
+        Ok(None) if approver.is_enforcing() => "--acls allows it, and the cluster has no users".into(),
+        Ok(None) => "the cluster has no users and no ACLs".into(),
     };
     Ok(Response::json(&json!({ "allowed": decision.is_ok(), "principal": caller.name(), "reason": reason })))
 }

@@ -24,7 +24,7 @@ pub(crate) const FORMAT: u32 = NEW_GRANTS_FORMAT;
 
 const FIRST_FORMAT: u32 = 1;
 pub(crate) const UPLOADS_FORMAT: u32 = 2;
-/// Adds the grant `balancer`, and the load balancers' secrets.
+/// Adds the grants `balancer` and `deployer`, and the load balancers' secrets.
 const NEW_GRANTS_FORMAT: u32 = 3;
 
 const MEMBER_TIMEOUT: std::time::Duration = secs(2);

@@ -31,6 +31,21 @@ fn edits_survive_a_snapshot() {
 }
 
 #[test]
+fn deployer_raises_the_snapshot_format_and_has_a_members_limits() {
+    let entry: Entry = serde_json::from_str(include_str!("../../../tests/fixtures/deployer-1.json")).unwrap();
+    let mut state = Replicated::default();
+    assert_eq!(state.apply(Command::Access(Encoded::new(&entry))).access, None);
+    assert_eq!(state.access.users.get("ci").unwrap().grants()[0].to_string(), "deployer --role eng --run-as web");
+    let snapshot = state.snapshot().unwrap();
+    assert_eq!(snapshot[..4], 8u32.to_le_bytes());
+    assert_eq!(Replicated::restore(&snapshot).unwrap(), state);
+
+    let invalid = Grant::Deployer { role: Role::new("eng").unwrap(), run_as: ["a b".to_owned()].into() };
+    assert!(apply(&mut state, "ci", Change::Grant(vec![invalid])).unwrap_err().contains("not a Unix user name"));
+    assert!(apply(&mut state, "ci", Change::Revoke(vec![member("eng", &[])])).unwrap_err().contains("has no grant"));
+}
+
+#[test]
 fn removal_and_new_password_revoke_tokens() {
     let mut state = Replicated::default();
     for name in ["ada", "bob"] {

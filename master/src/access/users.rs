@@ -72,7 +72,9 @@ impl Change {
     /// Whether it has a grant that masters of release 0.5.0 do not know.
     pub(super) fn names_new_grant(&self) -> bool {
         match self {
-            Change::Add { grants, .. } | Change::Grant(grants) | Change::Revoke(grants) => grants.contains(&Grant::Balancer),
+            Change::Add { grants, .. } | Change::Grant(grants) | Change::Revoke(grants) => {
+                grants.iter().any(|grant| matches!(grant, Grant::Balancer | Grant::Deployer { .. }))
+            }
             Change::SetPassword(_) | Change::Remove { .. } => false,
         }
     }
@@ -211,7 +213,7 @@ fn check_grants(user: &User) -> Result<(), String> {
                 "{topic:.250?} is not a topic; use up to 200 ASCII letters, digits or characters from -_. and optionally a final *"
             ));
         }
-        let Grant::Member { role, run_as } = grant else { continue };
+        let (Grant::Member { role, run_as } | Grant::Deployer { role, run_as }) = grant else { continue };
         if role.as_str().len() > MAX_ROLE_BYTES || run_as.len() > MAX_RUN_AS {
             return Err(format!("a grant can have a role of at most {MAX_ROLE_BYTES} bytes, and {MAX_RUN_AS} run-as users"));
         }

@@ -7,7 +7,7 @@ use libprocess::Node;
 use libprocess::http::{Access, Request, Response};
 use libprocess::wire::address::escape;
 use mesos_access::acl::Action;
-use mesos_access::internal::shares::Capacity;
+use mesos_access::internal::{ApproverInternal, shares::Capacity};
 use mesos_access::security::audit;
 use mesos_access::{Approver, Denied};
 use mesos_protocol::internal::uploads::{Begun, CHUNK_BYTES, Content, FileId, Files, MAX_FILES, Received};
@@ -77,7 +77,8 @@ fn admit(node: &Node, route: Route, request: &Request) -> Result<Call, Response>
     if !request.rest.is_empty() {
         return Err(redirect::unserved(request));
     }
-    let approver = Approver::of(node, request);
+    // A deployer uploads the files of the stacks that it deploys.
+    let approver = Approver::of(node, request).while_deploying();
     match route {
         Route::List => mesos_http::require_method(request, &["GET"]).map(|()| Call::List),
         Route::Begin => admit_files(&approver, request).map(Call::Begin),

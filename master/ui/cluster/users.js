@@ -12,7 +12,7 @@ import { createButton } from "./common.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
 
-const isMember = (/** @type {Row} */ { level }) => level === "member";
+const hasRole = (/** @type {Row} */ { level }) => level === "member" || level === "deployer";
 
 /** @type {import("../lib/fields.js").Field[]} */
 const GRANT_FIELDS = [
@@ -20,10 +20,10 @@ const GRANT_FIELDS = [
     path: "level",
     label: "Grant",
     full: true,
-    options: ["viewer", "member", "administrator", "framework", "balancer", "reader", "writer"],
+    options: ["viewer", "member", "deployer", "administrator", "framework", "balancer", "reader", "writer"],
   },
-  { path: "role", label: "Role", when: isMember },
-  { path: "run_as", label: "Run as", type: "list", hint: "Unix users, separated by commas", when: isMember },
+  { path: "role", label: "Role", when: hasRole },
+  { path: "run_as", label: "Run as", type: "list", hint: "Unix users, separated by commas", when: hasRole },
   { path: "topic", label: "Topic", full: true, when: ({ level }) => level === "reader" || level === "writer" },
 ];
 

@@ -33,6 +33,8 @@ pub struct Approver {
     grants: Grants,
     /// `None` also if it decides nothing, so that such callers share cached responses.
     principal: Option<String>,
+    /// `grants` counts the caller's grants `deployer` as memberships.
+    is_deploying: bool,
 }
 
 #[derive(Clone, Default, PartialEq)]
@@ -124,6 +126,17 @@ impl Approver {
         Approver { grants: Grants::Unrestricted, ..self.clone() }
     }
 
+    /// For the steps of deploying a stack, in which a deployer has the rights of a member. The handler must refuse whatever
+    /// else those rights would allow.
+    pub(crate) fn while_deploying(&self) -> Approver {
+        match self.user() {
+            Some(user) if user.is_deployer() => {
+                Approver { grants: Grants::Of(Arc::new(user.while_deploying())), is_deploying: true, ..self.clone() }
+            }
+            _ => self.clone(),
+        }
+    }
+
     pub(crate) fn new(security: Option<Arc<Security>>, caller: &Caller) -> Approver {
         let Some(security) = security else { return Approver::default() };
         let policy = security.policy();
@@ -138,7 +151,7 @@ impl Approver {
             Daemon::Other => caller.is_admitted_by_masters(),
         };
         let master_acls = policy.master_acls.clone().filter(|_| is_known_to_masters);
-        let mut approver = Approver { security: Some(security), master_acls, grants, principal: None };
+        let mut approver = Approver { security: Some(security), master_acls, grants, principal: None, is_deploying: false };
         if approver.is_enforcing() {
             approver.principal = caller.name().map(str::to_owned);
         }
@@ -238,7 +251,10 @@ impl Approver {
             Some(Objection::Policy) => {
                 let role = query.role.filter(|_| query.action.object() != "roles");
                 let role = role.map(|role| format!(" in role {role:?}")).unwrap_or_default();
-                let grant = required_grant(query.action, query.role, query.object.name());
+                let grant = match required_grant(query.action, query.role, query.object.name()) {
+                    Grant::Member { role, run_as } if self.is_deploying => Grant::Deployer { role, run_as },
+                    grant => grant,
+                };
                 return Err(self.missing_grant(&format!("{key}{}{role}", object()), &grant));
             }
             Some(Objection::OwnAcls) => "--acls",
@@ -389,6 +405,22 @@ impl Approver {
             return None;
         }
         self.user()?.only_run_as(role)
+    }
+
+    /// Checks that the caller may deploy a role's stacks, as `user` if one is given. Returns the first grant that allows that
+    /// by itself.
+    pub(crate) fn check_deploy(&self, role: &Role, user: Option<&str>) -> Result<Option<Grant>, Denied> {
+        let check = |approver: Approver| match user {
+            Some(user) => approver.check_workload(&Workload::new(role, user)),
+            None => approver.check(Action::RegisterFrameworks, role.as_str()),
+        };
+        check(Approver { is_deploying: true, ..self.while_deploying() })?;
+        let grants = self.user().map(User::grants).unwrap_or_default();
+        Ok(grants.into_iter().find(|grant| {
+            let mut alone = User::default();
+            alone.grant(grant);
+            check(Approver { grants: Grants::Of(Arc::new(alone.while_deploying())), ..self.clone() }).is_ok()
+        }))
     }
 
     /// The first grant that allows an action by itself.

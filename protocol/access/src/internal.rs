@@ -8,12 +8,12 @@ use libprocess::{
     wire::expose_methods,
 };
 
-use mesos_protocol::internal::schedulers::StackScheduler;
+use mesos_protocol::{internal::schedulers::StackScheduler, roles::Role};
 
 use crate::{
     Caller,
     approver::{Approver, Denied},
-    policy::User,
+    policy::{Grant, User},
     security::Security,
 };
 pub use crate::{
@@ -56,12 +56,15 @@ expose_methods! {
     pub trait ApproverInternal for Approver {
         fn of_member(name: &str) -> Self;
         fn check_scheduler(&self, scheduler: &StackScheduler) -> Result<(), Denied>;
+        fn while_deploying(&self) -> Self;
+        fn check_deploy(&self, role: &Role, user: Option<&str>) -> Result<Option<Grant>, Denied>;
         fn limited_user(&self) -> Option<&str>;
         fn check_labels<'a>(&self, keys: impl Iterator<Item = &'a str>) -> Result<(), Denied>;
     }
 
     pub trait UserInternal for User {
         fn is_balancer(&self) -> bool;
+        fn while_deploying(&self) -> Self;
     }
 
     pub trait CallerInternal for Caller {
@@ -71,7 +74,7 @@ expose_methods! {
     pub trait SecurityInternal for Security {
         fn wait_for_policy(&self);
         fn require_users(&self);
-        fn belong_to(&self, role: mesos_protocol::roles::Role);
+        fn belong_to(&self, role: Role);
         fn requires_users(&self) -> bool;
         fn lacks_own_credentials(&self, caller: &Caller) -> bool;
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand, builder::PossibleValuesParser};
-use mesos_access::acl::Action;
+use mesos_access::{acl::Action, internal::UserInternal};
 use mesos_protocol::{roles::Role, units::parse_duration};
 use serde_json::{Value, json};
 
@@ -16,6 +16,9 @@ use crate::{
     remote::{Remote, RemoteFlags, escaped},
     table::{Table, printable},
 };
+
+/// The masters know this action by the same name.
+const DEPLOY: &str = "deploy";
 
 const SHORT_NAMES: [(&str, Action); 6] = [
     ("run", Action::RunTasks),
@@ -71,12 +74,12 @@ pub(crate) struct TokenArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct CanIArgs {
-    /// run, view, logs, exec, use-role, reserve, administer, or an action of the ACL file, such as update_quotas.
+    /// run, deploy, view, logs, exec, use-role, reserve, administer, or an action of the ACL file, such as update_quotas.
     #[arg(value_parser = action_names(), hide_possible_values = true)]
     action: String,
-    /// The action's object: a Unix user for run, view, logs and exec, or a role for use-role and reserve [default: all].
+    /// The action's object: a Unix user for run, deploy, view, logs and exec, or a role for use-role and reserve [default: all].
     object: Option<String>,
-    /// The role of the task or container [default: a member's only role].
+    /// The role of the task, stack or container [default: the only role of a member or deployer].
     #[arg(long)]
     role: Option<Role>,
     /// Ask for another user. Only administrators may.
@@ -88,7 +91,7 @@ pub(crate) struct CanIArgs {
 
 fn action_names() -> PossibleValuesParser {
     let keys = Action::ALL.iter().map(|action| action.key());
-    PossibleValuesParser::new(SHORT_NAMES.into_iter().map(|(name, _)| name).chain(keys))
+    PossibleValuesParser::new(SHORT_NAMES.into_iter().map(|(name, _)| name).chain([DEPLOY]).chain(keys))
 }
 
 pub(super) fn run(command: Command, as_json: bool) -> Result<(), Failure> {
@@ -174,14 +177,17 @@ async fn decide(cluster: &Remote, args: &CanIArgs) -> Result<Value, Failure> {
     let short = SHORT_NAMES.into_iter().find(|(name, _)| *name == args.action);
     let key = short.map_or(args.action.as_str(), |(_, action)| action.key());
     let mut role = args.role.clone();
-    if role.is_none() && Action::from_key(key).is_some_and(|action| action.object() == "users") {
+    let needs_role = key == DEPLOY || Action::from_key(key).is_some_and(|action| action.object() == "users");
+    if role.is_none() && needs_role {
         let account = match &args.subject {
             Some(name) if identity.principal.as_ref() != Some(name) => {
                 Listing::read(cluster).await?.users.into_iter().find(|user| user.name == *name)
             }
             _ => identity.user,
         };
-        role = account.and_then(|account| account.as_member()?.only_role());
+        if let Some(user) = account.and_then(|account| account.as_member()) {
+            role = user.only_role().or_else(|| user.while_deploying().only_role());
+        }
     }
     let mut path = format!("/master/auth/can-i?action={key}");
     let parameters =

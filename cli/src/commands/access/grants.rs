@@ -35,6 +35,8 @@ enum Level {
     Balancer,
     /// Work in --role and the roles below it.
     Member,
+    /// Deploy and roll back the stacks of --role and the roles below it, as CI does.
+    Deployer,
     /// Read the events of --topic.
     Reader,
     /// Publish events to --topic.
@@ -44,18 +46,22 @@ enum Level {
 // The variables have their own names, so that `MESOS_ROLE`, which is set for `mesos run`, grants nothing.
 #[derive(Args, Debug)]
 pub(super) struct Membership {
-    /// The Mesos role of a member. It includes the roles below it.
+    /// The Mesos role of a member or deployer. It includes the roles below it.
     #[arg(long, env = "MESOS_GRANT_ROLE")]
     role: Option<Role>,
-    /// The Unix users that the member's tasks may run as, separated by commas. root includes all others, host volumes and
+    /// The Unix users that its tasks may run as, separated by commas. root includes all others, host volumes and
     /// privileged containers.
     #[arg(long = "run-as", env = "MESOS_GRANT_RUN_AS", value_name = "USERS", value_delimiter = ',', requires = "role")]
     run_as: Vec<String>,
 }
 
 impl Membership {
-    pub(super) fn grant(&self) -> Option<Grant> {
+    pub(super) fn member(&self) -> Option<Grant> {
         Some(Grant::Member { role: self.role.clone()?, run_as: self.run_as.iter().cloned().collect() })
+    }
+
+    pub(super) fn deployer(&self) -> Option<Grant> {
+        Some(Grant::Deployer { role: self.role.clone()?, run_as: self.run_as.iter().cloned().collect() })
     }
 }
 
@@ -65,10 +71,16 @@ impl GrantArgs {
             return Err(Failure::new("the levels reader and writer need --topic, and no other level takes it").with_code(2));
         }
         let topic = self.topic.clone().unwrap_or_default();
-        match (self.level, self.membership.grant()) {
-            (Level::Member, Some(grant)) => Ok(grant),
-            (Level::Member, None) => Err(Failure::new("the level member needs a role; set --role").with_code(2)),
-            (_, Some(_)) => Err(Failure::new("only the level member takes --role; the others cover all roles").with_code(2)),
+        let of_role =
+            if matches!(self.level, Level::Deployer) { self.membership.deployer() } else { self.membership.member() };
+        match (self.level, of_role) {
+            (Level::Member | Level::Deployer, Some(grant)) => Ok(grant),
+            (Level::Member | Level::Deployer, None) => {
+                Err(Failure::new("the levels member and deployer need a role; set --role").with_code(2))
+            }
+            (_, Some(_)) => {
+                Err(Failure::new("only the levels member and deployer take --role; the others cover all roles").with_code(2))
+            }
             (Level::Administrator, None) => Ok(Grant::Administrator),
             (Level::Viewer, None) => Ok(Grant::Viewer),
             (Level::Framework, None) => Ok(Grant::Framework),

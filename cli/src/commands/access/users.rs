@@ -26,7 +26,8 @@ use crate::{
 pub(crate) enum Command {
     /// Add a user. With the first one, the cluster starts to enforce its access policy.
     #[command(after_help = "Examples:\n  mesos user add ada --administrator\n  \
-        mesos user add bob --role eng --run-as nobody\n  mesos user add marathon --framework --no-password")]
+        mesos user add bob --role eng --run-as nobody\n  mesos user add ci --deployer --role eng --run-as nobody\n  \
+        mesos user add marathon --framework --no-password")]
     Add(AddArgs),
     /// List the users and their grants.
     #[command(after_help = "Example:\n  mesos user list")]
@@ -59,6 +60,9 @@ pub(crate) struct AddArgs {
     /// Let the user read what a viewer reads, and use the certificates that load balancers share, as `mesos lb` does.
     #[arg(long, env = "MESOS_GRANT_BALANCER")]
     balancer: bool,
+    /// Let the user only deploy and roll back the stacks of --role, in place of making it a member.
+    #[arg(long, env = "MESOS_GRANT_DEPLOYER", requires = "role")]
+    deployer: bool,
     #[command(flatten)]
     membership: Membership,
     /// Set no password. The user then needs a join token with its name as the principal.
@@ -128,7 +132,8 @@ async fn add(cluster: &Remote, args: &AddArgs, as_json: bool) -> Result<(), Fail
         (args.balancer, Grant::Balancer),
     ];
     let levels = levels.into_iter().filter_map(|(wanted, grant)| wanted.then_some(grant));
-    let grants: Vec<Grant> = levels.chain(args.membership.grant()).collect();
+    let of_role = if args.deployer { args.membership.deployer() } else { args.membership.member() };
+    let grants: Vec<Grant> = levels.chain(of_role).collect();
     let body = json!({ "name": name, "password": password, "grants": grants });
     let edited = edit(cluster, "/master/users/add", &body, as_json, |edited| {
         let mut text = format!("added {name}; grants: {}", edited.grants_text());

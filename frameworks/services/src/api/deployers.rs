@@ -1,6 +1,9 @@
-//! What a caller may do who can deploy a stack, but is no member of its role.
+//! The grant `deployer`, with which a caller deploys a role's stacks without being a member.
 
-use mesos_driver::access::{Action, Approver, Caller};
+use mesos_driver::{
+    access::{Action, Approver, Caller},
+    internal::ApproverInternal,
+};
 use mesos_framework::{internal::ReplicaInternal, prelude::*};
 
 use crate::{
@@ -12,7 +15,7 @@ use crate::{
 
 /// The caller's rights for creating a revision and for switching to one.
 pub(super) fn rights(call: &Call<'_>) -> Approver {
-    call.approver.clone()
+    call.approver.while_deploying()
 }
 
 /// Refuses a revision that would give up data, or run code with more rights than its deployer has.

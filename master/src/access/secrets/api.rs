@@ -4,6 +4,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use futures_util::future::BoxFuture;
 use libprocess::http::{Request, Response};
 use mesos_access::acl::Action;
+use mesos_access::internal::ApproverInternal;
 use mesos_access::internal::balancers::StoredName;
 use mesos_access::policy::{Grant, User};
 use mesos_access::secrets::{MAX_VALUE_BYTES, SecretName};
@@ -62,8 +63,8 @@ pub(in crate::access) fn list(services: Services, request: Request) -> Served {
         }
         mesos_http::require_method(&request, &["GET"])?;
         let approver = Approver::of(&services.node, &request);
-        let own_roles = approver.user().map(memberships).unwrap_or_default();
-        // A member's tasks may also use the secrets of the roles above its own.
+        let own_roles = approver.while_deploying().user().map(memberships).unwrap_or_default();
+        // The tasks of a member or a deployer may also use the secrets of the roles above its own.
         let sees = |role: &Role| {
             let mut users_of_secret = own_roles.iter().filter(|own| own.is_within(role)).chain([role]);
             users_of_secret.any(|role| approver.allows(Action::ViewRoles, role.as_str()))

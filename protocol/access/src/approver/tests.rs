@@ -1,3 +1,5 @@
+use std::collections::{BTreeMap, BTreeSet};
+
 use mesos_protocol::{
     operation::Operation,
     resources::{Reservation, Resources},
@@ -98,4 +100,57 @@ fn policy_and_acls_must_both_allow() {
     assert!(ada.allows(Action::RunTasks, "web") && !ada.for_principal(Some("eve")).allows(Action::RunTasks, "web"));
     let refusal = ada.check_run_as(&Workload::new(None, "web").privileged("a host volume")).unwrap_err();
     assert!(refusal.to_string().contains("--acls does not grant it run_tasks"), "{refusal}");
+}
+
+fn deployer(name: &str, run_as: &[&str]) -> Grant {
+    Grant::Deployer { role: role(name), run_as: run_as.iter().map(|user| user.to_string()).collect() }
+}
+
+#[test]
+fn deployer_has_no_action_that_a_viewer_lacks() {
+    let ada = with_grants(Security::default(), &[deployer("eng", &["root"])]);
+    let viewer = with_grants(Security::default(), &[Grant::Viewer]);
+    let eng = role("eng");
+    for action in Action::ALL {
+        for object in ["eng", "root", "ada"] {
+            assert!(
+                !ada.allows_in(*action, Some(&eng), object) || viewer.allows_in(*action, Some(&eng), object),
+                "{action:?}"
+            );
+        }
+    }
+    let sees = |name: &str| ada.sees_workload(&Workload::new(&role(name), "web"));
+    assert_eq!([sees("eng"), sees("eng/web"), sees("ops")], [true, true, false]);
+}
+
+#[test]
+fn deployer_deploys_only_in_its_roles_as_its_users() {
+    let ada = with_grants(Security::default(), &[deployer("eng", &["web"])]);
+    assert_eq!(ada.check_deploy(&role("eng/shop"), Some("web")).unwrap(), Some(deployer("eng", &["web"])));
+    assert!(ada.check_deploy(&role("ops"), None).is_err());
+    let refusal = ada.check_deploy(&role("eng"), Some("db")).unwrap_err().to_string();
+    assert!(refusal.contains("`mesos grant ada deployer --role eng --run-as db`"), "{refusal}");
+    assert_eq!(ada.while_deploying().default_role(&Role::any()), Some(role("eng")));
+}
+
+#[test]
+fn release_0_5_0_reads_a_deployer_as_a_user_without_grants() {
+    /// `User` as it was released.
+    #[derive(Debug, Default, PartialEq, serde::Deserialize)]
+    #[serde(default)]
+    struct Released {
+        administrator: bool,
+        viewer: bool,
+        framework: bool,
+        roles: BTreeMap<String, BTreeSet<String>>,
+        reads: BTreeSet<String>,
+        writes: BTreeSet<String>,
+        password_set: Option<u64>,
+    }
+
+    let sent = r#"{"roles":{},"deploys":{"eng":["web"]},"password_set":null}"#;
+    let user: User = serde_json::from_str(sent).unwrap();
+    assert_eq!(user.grants(), [deployer("eng", &["web"])]);
+    assert_eq!(serde_json::to_string(&user).unwrap(), sent);
+    assert_eq!(serde_json::from_str::<Released>(sent).unwrap(), Released::default());
 }

@@ -45,6 +45,14 @@ pub enum Grant {
     },
     /// For `mesos lb`: reads what a viewer reads, and uses the certificates that load balancers share, with their keys.
     Balancer,
+    /// For CI: deploys and rolls back the stacks of one role and the roles below it, and sees their listings.
+    Deployer {
+        /// The Mesos role.
+        role: Role,
+        /// The Unix users that those stacks may run as.
+        #[serde(default)]
+        run_as: BTreeSet<String>,
+    },
 }
 
 impl fmt::Display for Grant {
@@ -56,10 +64,11 @@ impl fmt::Display for Grant {
             Grant::Balancer => f.write_str("balancer"),
             Grant::Reader { topic } => write!(f, "reader --topic '{topic}'"),
             Grant::Writer { topic } => write!(f, "writer --topic '{topic}'"),
-            Grant::Member { role, run_as } => {
+            Grant::Member { role, run_as } | Grant::Deployer { role, run_as } => {
+                let level = if matches!(self, Grant::Member { .. }) { "member" } else { "deployer" };
                 match role.is_any() {
-                    true => f.write_str("member --role '*'")?,
-                    false => write!(f, "member --role {role}")?,
+                    true => write!(f, "{level} --role '*'")?,
+                    false => write!(f, "{level} --role {role}")?,
                 }
                 match run_as.is_empty() {
                     true => Ok(()),
@@ -69,6 +78,9 @@ impl fmt::Display for Grant {
         }
     }
 }
+
+/// Unix users, by role.
+type RunAs = BTreeMap<String, BTreeSet<String>>;
 
 /// A user's grants.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,7 +95,10 @@ pub struct User {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     balancer: bool,
     /// The run-as users of each role.
-    roles: BTreeMap<String, BTreeSet<String>>,
+    roles: RunAs,
+    /// The same for the roles that it deploys to. Nodes of release 0.5.0 ignore this member, and so grant nothing for it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    deploys: RunAs,
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     reads: BTreeSet<String>,
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
@@ -95,7 +110,7 @@ pub struct User {
 /// The least access that allows an action.
 enum Requirement {
     AnyGrant,
-    /// Viewers have it too.
+    /// Viewers and the role's deployers have it too.
     SeeRole,
     UseRole,
     /// Membership, with the object among the run-as users.
@@ -167,6 +182,23 @@ fn covers_topic(patterns: &BTreeSet<String>, topic: &str) -> bool {
     patterns.iter().any(|pattern| pattern.strip_suffix('*').map_or(pattern == topic, |start| topic.starts_with(start)))
 }
 
+fn add_role(held: &mut RunAs, role: &str, run_as: &BTreeSet<String>) {
+    held.entry(role.to_owned()).or_default().extend(run_as.iter().cloned());
+}
+
+fn revoke_role(held: &mut RunAs, role: &str, run_as: &BTreeSet<String>) -> bool {
+    if run_as.is_empty() {
+        return held.remove(role).is_some();
+    }
+    match held.get_mut(role) {
+        Some(users) if users.is_superset(run_as) => {
+            users.retain(|user| !run_as.contains(user));
+            true
+        }
+        _ => false,
+    }
+}
+
 impl User {
     /// All grants, with one for each role.
     pub fn grants(&self) -> Vec<Grant> {
@@ -180,20 +212,24 @@ impl User {
             .roles
             .iter()
             .filter_map(|(role, run_as)| Some(Grant::Member { role: Role::new(role).ok()?, run_as: run_as.clone() }));
+        let deploys = self
+            .deploys
+            .iter()
+            .filter_map(|(role, run_as)| Some(Grant::Deployer { role: Role::new(role).ok()?, run_as: run_as.clone() }));
         let reads = self.reads.iter().map(|topic| Grant::Reader { topic: topic.clone() });
         let writes = self.writes.iter().map(|topic| Grant::Writer { topic: topic.clone() });
         let levels = levels.into_iter().filter_map(|(held, grant)| held.then_some(grant));
-        levels.chain(memberships).chain(reads).chain(writes).collect()
+        levels.chain(memberships).chain(deploys).chain(reads).chain(writes).collect()
     }
 
     /// The length of [`grants`](Self::grants).
     pub fn grant_count(&self) -> usize {
         let levels =
             [self.administrator, self.viewer, self.framework, self.balancer].into_iter().filter(|held| *held).count();
-        levels + self.roles.len() + self.reads.len() + self.writes.len()
+        levels + self.roles.len() + self.deploys.len() + self.reads.len() + self.writes.len()
     }
 
-    /// Adds a grant. For a role that the user is a member of already, it adds the run-as users.
+    /// Adds a grant. For a role that the user has at that level already, it adds the run-as users.
     pub fn grant(&mut self, grant: &Grant) {
         match grant {
             Grant::Administrator => self.administrator = true,
@@ -202,7 +238,8 @@ impl User {
             Grant::Balancer => self.balancer = true,
             Grant::Reader { topic } => self.reads.extend([topic.clone()]),
             Grant::Writer { topic } => self.writes.extend([topic.clone()]),
-            Grant::Member { role, run_as } => self.roles.entry(role.to_string()).or_default().extend(run_as.iter().cloned()),
+            Grant::Member { role, run_as } => add_role(&mut self.roles, role.as_str(), run_as),
+            Grant::Deployer { role, run_as } => add_role(&mut self.deploys, role.as_str(), run_as),
         }
     }
 
@@ -215,15 +252,22 @@ impl User {
             Grant::Balancer => std::mem::take(&mut self.balancer),
             Grant::Reader { topic } => self.reads.remove(topic),
             Grant::Writer { topic } => self.writes.remove(topic),
-            Grant::Member { role, run_as } if run_as.is_empty() => self.roles.remove(role.as_str()).is_some(),
-            Grant::Member { role, run_as } => match self.roles.get_mut(role.as_str()) {
-                Some(held) if held.is_superset(run_as) => {
-                    held.retain(|user| !run_as.contains(user));
-                    true
-                }
-                _ => false,
-            },
+            Grant::Member { role, run_as } => revoke_role(&mut self.roles, role.as_str(), run_as),
+            Grant::Deployer { role, run_as } => revoke_role(&mut self.deploys, role.as_str(), run_as),
         }
+    }
+
+    /// Its rights while it deploys a stack: it counts as a member of the roles that it deploys to.
+    pub(crate) fn while_deploying(&self) -> User {
+        let mut user = self.clone();
+        for (role, run_as) in &self.deploys {
+            add_role(&mut user.roles, role, run_as);
+        }
+        user
+    }
+
+    pub(crate) fn is_deployer(&self) -> bool {
+        !self.deploys.is_empty()
     }
 
     /// Whether it has the level administrator.
@@ -266,7 +310,9 @@ impl User {
     pub fn view_of(&self, other: &User) -> Option<User> {
         let covers = |one: &str, two: &str| lineage(two).any(|role| role == one);
         let mut visible = User { reads: BTreeSet::new(), writes: BTreeSet::new(), ..other.clone() };
-        visible.roles.retain(|role, _| self.roles.keys().any(|own| covers(own, role) || covers(role, own)));
+        for held in [&mut visible.roles, &mut visible.deploys] {
+            held.retain(|role, _| self.roles.keys().any(|own| covers(own, role) || covers(role, own)));
+        }
         (visible.grant_count() > 0).then_some(visible)
     }
 
@@ -281,11 +327,12 @@ impl User {
     pub(crate) fn allows(&self, name: &str, action: Action, role: Option<&str>, object: Option<&str>) -> bool {
         let mut memberships = role.into_iter().flat_map(lineage).filter_map(|role| self.roles.get(role));
         let may_run_as = |users: &BTreeSet<String>| users.contains(ROOT) || object.is_some_and(|user| users.contains(user));
+        let deploys_to_role = || role.into_iter().flat_map(lineage).any(|role| self.deploys.contains_key(role));
         let sees_all = self.viewer || self.framework || self.balancer;
         match requirement(action, object) {
             _ if self.administrator => true,
             Requirement::AnyGrant => self.grant_count() > 0,
-            Requirement::SeeRole => sees_all || memberships.next().is_some(),
+            Requirement::SeeRole => sees_all || memberships.next().is_some() || deploys_to_role(),
             Requirement::UseRole => self.framework || memberships.next().is_some(),
             Requirement::RunAs => self.framework || memberships.any(may_run_as),
             Requirement::Owner => {
