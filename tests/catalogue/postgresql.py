@@ -11,6 +11,7 @@ import subprocess
 import threading
 import time
 import urllib.request
+from contextlib import suppress
 from http.client import HTTPException
 
 from cluster import Failed, run, step, wait_for
@@ -241,7 +242,11 @@ def check_secrecy(database):
     texts["tasks"] = site.mesos("ps", "--json")
     files = [*site.directory.glob("*/*.log"), *site.outputs(), *site.directory.glob("a*/data/agent/meta/**/*")]
     files += (site.master.disk / "data").glob("**/*")
-    texts |= {str(path): path.read_text(errors="replace") for path in files if path.is_file()}
+    for path in files:
+        # The daemons replace some of their files meanwhile.
+        with suppress(FileNotFoundError):
+            if path.is_file():
+                texts[str(path)] = path.read_text(errors="replace")
     assert any("{secret}@" in text for text in texts.values()), "the tasks' descriptions were not searched"
     # An agent keeps the values of running tasks, for its own recovery.
     places = [place for place, text in texts.items() if password in text and "/meta/secrets/" not in place]
