@@ -94,7 +94,7 @@ impl Daemon {
         match self {
             Daemon::Master => mesos_driver::MASTER_PORT,
             Daemon::Agent => crate::daemons::AGENT_PORT,
-            Daemon::Balancer => 80,
+            Daemon::Balancer => balancer::NODE_PORT,
             Daemon::Framework(framework) => framework.port,
         }
     }

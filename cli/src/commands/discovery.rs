@@ -39,8 +39,12 @@ pub(crate) struct LbArgs {
     #[arg(long)]
     dry: bool,
     /// Directory that keeps the certificate from --join_token, so that only the first start needs the token.
-    #[arg(long = "identity_dir", value_name = "DIR", requires = "master")]
+    #[arg(long = "identity_dir", value_name = "DIR", requires_all = ["master", "node_port"])]
     identity_dir: Option<PathBuf>,
+    /// Port of the load balancer's own node, for QUIC (UDP) and HTTP (TCP). A kept certificate is valid only for one port
+    /// [default: a free port].
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    node_port: Option<u16>,
     #[command(flatten)]
     upkeep: UpkeepFlags,
     #[command(flatten)]
@@ -62,7 +66,11 @@ pub(crate) struct DnsArgs {
 }
 
 pub(super) fn lb(mut args: LbArgs, loaded: &Loaded, as_json: bool) -> Result<(), Failure> {
-    if !args.dry {
+    if args.dry {
+        // The running load balancer may be using them.
+        args.identity_dir = None;
+        args.node_port = None;
+    } else {
         signals::hold_back()?;
     }
     let has_default_marathon = loaded.settings.get("marathon").is_some_and(|setting| setting.source == Source::Default);
@@ -98,14 +106,18 @@ pub(super) fn lb(mut args: LbArgs, loaded: &Loaded, as_json: bool) -> Result<(),
 /// Also tells the configuration of the masters, if the node can reach them.
 fn start_node(args: &mut LbArgs) -> Result<Node, Failure> {
     let peer = match &args.master {
-        Some(master) if args.config.needs_masters() => Some(node_at(master)?),
+        Some(master) if args.config.needs_masters() || args.identity_dir.is_some() => Some(node_at(master)?),
         _ => args.config.marathon_node(),
     };
     if let (Some(master), Some(_)) = (&args.master, peer) {
         args.config.set_masters(master);
     }
     // Plain HTTP needs no cluster key, so the node then stays on loopback.
-    Ok(blocking::wait(args.key.operator(peer.unwrap_or((Ipv4Addr::LOCALHOST, 0).into())))?)
+    let peer = peer.unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
+    let Some(port) = args.node_port else { return Ok(blocking::wait(args.key.operator(peer))?) };
+    let builder = args.key.builder(SocketAddr::new(local_ip_towards(peer), port), Role::Operator)?;
+    let builder = LoopbackFlags::default().apply(builder).threads(1).port_flag("--node-port");
+    Ok(blocking::wait(args.key.start(builder, Role::Operator))?)
 }
 
 pub(super) fn dns(args: DnsArgs, as_json: bool) -> Result<(), Failure> {

@@ -1,4 +1,4 @@
-//! Sets a load balancer up. It needs no HTTPS certificate of the cluster, and listens on the ports of its own flags.
+//! Sets a load balancer up. It needs no HTTPS certificate of the cluster.
 
 use std::{net::SocketAddr, path::Path};
 
@@ -15,6 +15,7 @@ use crate::{
 /// It is not run for a new cluster, because masters and commands of release 0.5.0 cannot read the grant.
 pub(super) const ADD_USER: &str = "mesos user add lb --balancer --no-password";
 
+pub(super) const NODE_PORT: u16 = 5052;
 const DEFAULT_GROUP: &str = "external";
 
 /// Flags of `mesos lb`, which checks their values. One that is left out keeps its configured value.
@@ -86,6 +87,7 @@ pub(super) fn configure(host: &Host, settings: &[(&str, String)]) -> Result<(), 
         host.set(name, value)?;
     }
     host.set("identity_dir", host.work_dir.display())?;
+    host.set("node-port", host.address.port())?;
     host.set("masters_file", host.masters_file().display())?;
     // The default is the file of the distribution's own service.
     if !host.is_configured("haproxy-config") {

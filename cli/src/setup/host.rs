@@ -30,7 +30,8 @@ pub(super) struct HostFlags {
     /// This host's IP address, as the other hosts reach it [default for join: the one that routes to the masters].
     #[arg(long, value_name = "IP")]
     ip: Option<IpAddr>,
-    /// The daemon's port [default: 5050 for a master, 5051 for an agent, or the framework's own].
+    /// The daemon's port [default: 5050 for a master, 5051 for an agent, 5052 for a load balancer's node, or the
+    /// framework's own].
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
     /// A DNS name of this host, for its HTTPS certificate and for links. The masters must resolve it to --ip.
@@ -105,7 +106,7 @@ fn names(daemon: Daemon) -> Names {
         Daemon::Framework(framework) if framework.is_legacy => {
             Names { ip: "http_address", port: "http_port", work_dir: "identity_dir", masters: "master" }
         }
-        Daemon::Balancer => Names { ip: "ip", port: "http-port", work_dir: "identity_dir", masters: "master" },
+        Daemon::Balancer => Names { ip: "ip", port: "node-port", work_dir: "identity_dir", masters: "master" },
         Daemon::Framework(_) => Names { ip: "ip", port: "port", work_dir: "identity_dir", masters: "master" },
     }
 }
@@ -134,12 +135,10 @@ impl Host {
         default_ip: Option<IpAddr>,
         settings: &[(&str, String)],
     ) -> Result<Host, String> {
-        if daemon == Daemon::Balancer && (flags.ip.is_some() || flags.port.is_some() || flags.hostname.is_some()) {
-            return Err(
-                "a load balancer takes no --ip, --port or --hostname; write flags of `mesos lb`, such as bind-addr, \
+        if daemon == Daemon::Balancer && (flags.ip.is_some() || flags.hostname.is_some()) {
+            return Err("a load balancer takes no --ip or --hostname; write flags of `mesos lb`, such as bind-addr, \
                         as files in /etc/mesos-lb"
-                    .to_owned(),
-            );
+                .to_owned());
         }
         let (root, names) = (flags.config.config_root.clone(), names(daemon));
         files::create_directory(&root)?;

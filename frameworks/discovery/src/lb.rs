@@ -6,6 +6,7 @@ mod balancer;
 mod certificates;
 mod claims;
 mod explain;
+mod fallback;
 mod haproxy;
 mod labels;
 pub(crate) mod preview;

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use super::{
     Config,
     claims::Claims,
+    fallback::{Contents, Fallback},
     haproxy, render,
     services::{self, Service},
     stamps::Stamps,
@@ -44,8 +45,9 @@ pub(super) struct Balancer {
     active: Option<String>,
     /// The certificates of `active`, as HAProxy has loaded them.
     loaded: Stamps,
-    /// The same certificates, as HAProxy has last refused them.
-    refused: Option<Stamps>,
+    /// The same certificates, at the last change that has caused a reload. A reload that fails is not repeated each second.
+    attempted: Option<Stamps>,
+    fallback: Fallback,
     /// The latest one of each framework.
     snapshots: BTreeMap<Option<Kind>, Value>,
     claims: Claims,
@@ -64,11 +66,13 @@ impl Actor for Balancer {
             ctx.after(RESUME_DELAY, "resume", Message::FrameworksLate);
         }
         let claims = Claims::load(&config.haproxy_config);
+        let fallback = Fallback::new(&config.haproxy_config);
         Ok(Balancer {
             config,
             active: None,
             loaded: Stamps::default(),
-            refused: None,
+            attempted: None,
+            fallback,
             snapshots: BTreeMap::new(),
             claims,
             warnings: BTreeSet::new(),
@@ -99,8 +103,8 @@ impl Actor for Balancer {
                 if self.config.finds_acme_certificates() != self.config.has_acme_certificates {
                     self.update(now);
                 }
+                self.load_replaced_certificates(now);
                 self.check_process();
-                self.load_replaced_certificates();
             }
             Message::FrameworksLate => self.resume(),
         }
@@ -122,10 +126,14 @@ impl Actor for Balancer {
 }
 
 impl Balancer {
+    fn has_all_snapshots(&self) -> bool {
+        self.snapshots.len() >= self.config.frameworks().count()
+    }
+
     /// Makes HAProxy serve the latest snapshots.
     fn update(&mut self, now: Duration) {
         // Without the first snapshot of one framework, its workloads would lose their claims.
-        if self.snapshots.len() < self.config.frameworks().count() {
+        if !self.has_all_snapshots() {
             return;
         }
         self.config = self.config.for_snapshots(self.snapshots.values());
@@ -161,7 +169,6 @@ impl Balancer {
         haproxy::load(&self.config, &text)?;
         self.active = Some(text);
         self.loaded = certificates;
-        self.refused = None;
         Ok(())
     }
 
@@ -174,21 +181,22 @@ impl Balancer {
         }
     }
 
-    fn load_replaced_certificates(&mut self) {
-        let Some(current) = self.loaded.changed().filter(|current| self.refused.as_ref() != Some(current)) else { return };
-        let Some(text) = self.active.clone() else { return };
-        match self.load(text, current.clone()) {
-            Ok(()) => tracing::info!("reloaded HAProxy for a replaced certificate"),
-            Err(why) => {
-                tracing::error!("cannot load a replaced certificate, so HAProxy keeps the previous one: {why}");
-                self.refused = Some(current);
-            }
+    fn load_replaced_certificates(&mut self, now: Duration) {
+        let Some(current) = self.loaded.changed().filter(|current| self.attempted.as_ref() != Some(current)) else { return };
+        self.attempted = Some(current.clone());
+        tracing::info!("a certificate file has changed");
+        if self.has_all_snapshots() {
+            self.update(now);
+        } else if let Some(text) = self.active.clone()
+            && let Err(why) = self.load(text, current)
+        {
+            tracing::error!("cannot load a replaced certificate, so HAProxy keeps the previous one: {why}");
         }
     }
 
     /// Serves the previous configuration, so that a restart during an outage of the control plane does not end the service.
     fn resume(&mut self) {
-        if self.snapshots.len() >= self.config.frameworks().count() {
+        if self.has_all_snapshots() {
             return;
         }
         let Some(text) = haproxy::previous(&self.config) else { return };
@@ -199,35 +207,60 @@ impl Balancer {
         }
     }
 
-    /// Leaves out each section that HAProxy rejects, so that one app's taken port cannot hold up the others.
+    /// Leaves out each section that HAProxy rejects, so that one app's taken port cannot hold up the others. Before that, it
+    /// tries the section with the earlier contents of its certificate files.
     fn apply(&mut self, mut services: Vec<Service>, warnings: &mut BTreeSet<String>) -> Result<(), String> {
         let mut config = self.config.clone();
+        let has_replaced_files = self.loaded.changed().is_some();
+        let of_services = Vec::from_iter(services.iter().filter_map(|service| service.access.certificate.clone()));
+        let stamps = Stamps::of(config.certificates().into_iter().chain(of_services.iter().map(PathBuf::from)).collect());
+        let own_paths = config.ssl_certs.iter().chain(&of_services);
+        let mut contents = own_paths.map(|path| (path.clone(), Contents::read(path))).collect_map();
+        let mut substituted = BTreeSet::new();
         loop {
             let text = render::render(&services, &self.claims, &config);
-            let has_replaced_files = self.loaded.changed().is_some();
             if self.active.as_ref() == Some(&text) && !has_replaced_files {
                 return Ok(());
             }
-            let Err(why) = self.load(text.clone(), certificates_of(&services, &config)) else {
+            let Err(why) = self.load(text.clone(), stamps.clone()) else {
                 tracing::info!(services = services.len(), "reloaded HAProxy");
+                contents.retain(|path, _| !substituted.contains(path));
+                self.fallback.record(contents, &substituted);
                 return Ok(());
             };
             let section = haproxy::rejected_line(&why).and_then(|line| render::section_at(&text, line)).unwrap_or_default();
-            match services.iter().position(|service| service.name == section) {
+            let index = services.iter().position(|service| service.name == section);
+            let paths = match index {
+                Some(index) => services[index].access.certificate.as_mut_slice(),
+                None if section == render::VIRTUAL_HOSTS => config.ssl_certs.as_mut_slice(),
+                None => return Err(why),
+            };
+            if let Some(refused) = self.substitute_one(paths, &why)? {
+                warnings.insert(format!("serving the previous certificate of {refused} until you correct it: {why}"));
+                substituted.insert(refused);
+                continue;
+            }
+            match index {
                 Some(index) => drop(services.remove(index)),
-                // The running process has a good certificate, so the virtual hosts must not be given up for a bad one.
-                None if has_replaced_files && self.serves_virtual_hosts() => return Err(why),
-                None if section == render::VIRTUAL_HOSTS && !config.dont_bind_http_https => {
-                    config.dont_bind_http_https = true
-                }
+                None if !config.dont_bind_http_https => config.dont_bind_http_https = true,
                 None => return Err(why),
             }
             warnings.insert(format!("not exposing {section}: {why}"));
         }
     }
-}
 
-fn certificates_of(services: &[Service], config: &Config) -> Stamps {
-    let of_services = services.iter().filter_map(|service| service.access.certificate.as_ref()).map(PathBuf::from);
-    Stamps::of(config.certificates().into_iter().chain(of_services).collect())
+    /// Points one path whose file was replaced at a copy of the earlier file, and returns the original path.
+    fn substitute_one(&self, paths: &mut [String], alert: &str) -> Result<Option<String>, String> {
+        // Most alerts name the file.
+        let (named, others): (Vec<_>, Vec<_>) = paths.iter_mut().partition(|path| alert.contains(path.as_str()));
+        for path in named.into_iter().chain(others) {
+            let copy = self.fallback.substitute(path);
+            if let Some(copy) =
+                copy.map_err(|error| format!("{alert}; cannot write a copy of the previous file: {error}"))?
+            {
+                return Ok(Some(std::mem::replace(path, copy)));
+            }
+        }
+        Ok(None)
+    }
 }

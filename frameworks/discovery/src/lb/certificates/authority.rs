@@ -15,7 +15,7 @@ use instant_acme::{
 use libprocess::{Node, time::secs};
 use mesos_http_client::Proxy;
 use parking_lot::Mutex;
-use rcgen::{CertificateParams, DistinguishedName, KeyPair};
+use rcgen::{CertificateParams, DistinguishedName, KeyPair, PKCS_ECDSA_P256_SHA256};
 use reqwest::{StatusCode, Url, header::RETRY_AFTER};
 use rustls::pki_types::PrivatePkcs8KeyDer;
 
@@ -35,6 +35,11 @@ pub(super) struct Authority {
     client: reqwest::Client,
     /// From the last response that has told this client to slow down. instant-acme does not pass it on.
     requested_delay: Arc<Mutex<Option<Duration>>>,
+}
+
+/// instant-acme takes no other kind for an account, and handshakes with it are much cheaper than with P-384.
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
 }
 
 fn read_roots(path: &Path) -> Result<Vec<reqwest::Certificate>, Error> {
@@ -65,7 +70,7 @@ impl Authority {
 
     /// Generates an account's key. The first order registers it, so the CA never has an account whose key was not stored.
     pub(super) async fn new_account(&self) -> Result<Account, Error> {
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         let unregistered = self.builder().from_parts(String::new(), key.serialize_der().into(), self.directory.to_string());
         let thumbprint = unregistered.await?.key_thumbprint().to_owned();
         Ok(Account { key: key.serialize_pem(), thumbprint })
@@ -80,7 +85,7 @@ impl Authority {
         let mut order = account.new_order(&NewOrder::new(&[Identifier::Dns(domain.to_string())])).await?;
         validate(&mut order).await?;
 
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         let mut request = CertificateParams::new([domain.to_string()])?;
         request.distinguished_name = DistinguishedName::new();
         order.finalize_csr(request.serialize_request(&key)?.der()).await?;

@@ -1,7 +1,12 @@
 //! The actor `certificates`. In each round it installs the certificates that the masters have, starts an order if one is due,
 //! and reports the state of this balancer's certificates. It has its own thread, and blocks while it uses files.
 
-use std::{fs, net::SocketAddr, path::PathBuf, time::Duration};
+use std::{
+    fs,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use libprocess::prelude::*;
 use mesos_access::internal::balancers::{CertificateStatus, MAX_ITEMS, Report};
@@ -16,10 +21,14 @@ use super::{
     records::{Attempt, Attempts, Names, next_order},
     validity::{Validity, date},
 };
-use crate::lb::{Config, balancer};
+use crate::lb::{Config, balancer, fallback, stamps::files_of};
 
 pub(super) const ROUND_PERIOD: Duration = secs(3);
 const ROUND: &str = "round";
+/// Until then, HAProxy may be waiting for the first snapshots.
+const START_GRACE: Duration = secs(15);
+
+const REFUSED: &str = "HAProxy refuses the file, and serves its previous certificate; see the load balancer's log";
 const NOT_LISTENING: &str = "HAProxy does not serve --http-port; see the load balancer's log";
 
 #[derive(Clone)]
@@ -29,7 +38,8 @@ pub(in crate::lb) struct Args {
     orderer: Option<Orderer>,
     directory: Directory,
     /// `--ssl-certs`.
-    files: Vec<PathBuf>,
+    files: Vec<String>,
+    haproxy_config: PathBuf,
     /// This balancer's name in reports.
     name: String,
 }
@@ -57,7 +67,14 @@ impl Args {
             let (node, masters, holder) = (node.clone(), masters.clone(), name.clone());
             orderer = Some(Orderer { node, masters, authority, names: Names::new(url), domains, holder });
         }
-        Ok(Some(Args { masters, orderer, directory, files: config.ssl_certs.iter().map(PathBuf::from).collect(), name }))
+        Ok(Some(Args {
+            masters,
+            orderer,
+            directory,
+            files: config.ssl_certs.clone(),
+            haproxy_config: config.haproxy_config.clone(),
+            name,
+        }))
     }
 }
 
@@ -70,6 +87,7 @@ pub(in crate::lb) enum Message {
 pub(in crate::lb) struct Keeper {
     args: Args,
     balancer: Pid<balancer::Message>,
+    started: Duration,
     is_ordering: bool,
     /// Why the last order could not even be recorded.
     order_error: Option<String>,
@@ -93,7 +111,8 @@ impl Actor for Keeper {
     async fn start(args: Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         let balancer = ctx.node().find(balancer::NAME).ok_or(Exit::NoSuchActor)?;
         ctx.after(Duration::ZERO, ROUND, Message::RoundDue);
-        Ok(Keeper { args, balancer, is_ordering: false, order_error: None, last_error: None, statuses: Vec::new() })
+        let started = ctx.clock().now();
+        Ok(Keeper { args, balancer, started, is_ordering: false, order_error: None, last_error: None, statuses: Vec::new() })
     }
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
@@ -131,7 +150,15 @@ impl Keeper {
             }
             error = progress.obstacle;
         }
-        statuses.extend(self.args.files.iter().flat_map(|path| file_statuses(path, now)));
+        for path in &self.args.files {
+            let copy = fallback::directory_for(&self.args.haproxy_config, path);
+            if copy.exists() {
+                let expires = file_statuses(&copy, now).iter().filter_map(|status| status.expires).min();
+                statuses.push(CertificateStatus { name: path.clone(), expires, problem: Some(REFUSED.to_owned()) });
+            } else {
+                statuses.extend(file_statuses(Path::new(path), now));
+            }
+        }
         // Those with a problem must not be cut off.
         statuses.sort_by_key(|status| status.problem.is_none());
         statuses.truncate(MAX_ITEMS);
@@ -162,7 +189,8 @@ impl Keeper {
         }
         let attempts = masters.attempts().await?;
         if !is_listening.unwrap_or(false) {
-            return Ok(Progress { attempts, obstacle: Some(NOT_LISTENING.to_owned()) });
+            let is_late = ctx.clock().now() > self.started + START_GRACE;
+            return Ok(Progress { attempts, obstacle: is_late.then(|| NOT_LISTENING.to_owned()) });
         }
         if !self.is_ordering && next_order(domains, names, &shared, &attempts, now).is_some() {
             self.is_ordering = true;
@@ -197,8 +225,8 @@ pub(super) fn domain_status(
 }
 
 /// `path` is a file or a directory of `--ssl-certs`. Files without a certificate, such as keys, are left out.
-pub(super) fn file_statuses(path: &std::path::Path, now: u64) -> Vec<CertificateStatus> {
-    let statuses = crate::lb::stamps::files_of(path).into_iter().filter_map(|file| {
+pub(super) fn file_statuses(path: &Path, now: u64) -> Vec<CertificateStatus> {
+    let statuses = files_of(path).into_iter().filter_map(|file| {
         let validity = Validity::of(&fs::read(&file).ok()?)?;
         let problem = format!("the certificate {}; replace the file", validity.describe_expiry(now));
         let problem = validity.is_expiring(now).then_some(problem);
