@@ -22,6 +22,7 @@ SYSTEMCTL = """#!/bin/sh
 action=$1 unit=$2
 case $unit in
 mesos-master) command=master ;;
+mesos-lb) command=lb ;;
 mesos-slave) command="agent --keep_tasks" ;;
 mesos-framework@*) command="start ${unit#*@}" ;;
 *) command=$unit ;;

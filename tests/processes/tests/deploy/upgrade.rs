@@ -193,6 +193,10 @@ fn rolling_upgrade(release: &str) {
         new_masters.push(master(new, n));
         until(testbed, &format!("{new} masters transfer {} --master {list}", site.address(n)));
         site.assert_old_clients_work(list);
+        if n < 2 {
+            let add = format!("{new} user add lb --balancer --no-password --master {list} 2>&1");
+            until(testbed, &format!("{{ {add} || true; }} | grep 'runs an older release'"));
+        }
         if predates_users && n < 2 {
             let refusal = site.add_user(n);
             assert!(refusal.contains("runs an older release"), "{refusal}");
