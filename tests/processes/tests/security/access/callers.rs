@@ -5,9 +5,10 @@ use libprocess::identity::JoinToken;
 use super::*;
 
 /// Each user's password is `password`.
-const AUTHORIZATIONS: [(&str, &str); 6] = [
+const AUTHORIZATIONS: [(&str, &str); 7] = [
     ("ada", "Basic YWRhOnBhc3N3b3Jk"),
     ("bob", "Basic Ym9iOnBhc3N3b3Jk"),
+    ("dep", "Basic ZGVwOnBhc3N3b3Jk"),
     ("kim", "Basic a2ltOnBhc3N3b3Jk"),
     ("nil", "Basic bmlsOnBhc3N3b3Jk"),
     ("vic", "Basic dmljOnBhc3N3b3Jk"),

@@ -10,6 +10,8 @@ enum Caller {
     WithoutGrants,
     OtherMember,
     Viewer,
+    /// For the hidden role.
+    Deployer,
     Removed,
     AgentIdentity,
     /// The bearer of an administrator's call token.
@@ -17,11 +19,12 @@ enum Caller {
     Administrator,
 }
 
-const CALLERS: [(Caller, &str); 8] = [
+const CALLERS: [(Caller, &str); 9] = [
     (Caller::Anonymous, ""),
     (Caller::WithoutGrants, "nil"),
     (Caller::OtherMember, "bob"),
     (Caller::Viewer, "vic"),
+    (Caller::Deployer, "dep"),
     (Caller::Removed, "zed"),
     (Caller::AgentIdentity, "rack"),
     (Caller::TokenBearer, ""),
@@ -48,6 +51,12 @@ impl Outcome {
         match (rule, caller) {
             (Internal, _) => !succeeded,
             (Changes(_), _) => succeeded == (caller == Administrator),
+            // It may see its role, and the tests of stacks cover what else it may do.
+            (Open | Authenticated | Granted, Deployer) => !refused,
+            (Listing(_) | Shows(_), Deployer) => true,
+            // Myriad as a whole runs in that role.
+            (Viewing("view_tasks"), Deployer) if is_framework => true,
+            (Scoped(action), Deployer) => action.starts_with("view_") || action.starts_with("get_") || refused || hides,
             (Shows(_), _) => succeeded == matches!(caller, Administrator | Viewer),
             (Open, Removed | AgentIdentity) => hides,
             (Open, _) => !refused && hides,
@@ -209,6 +218,7 @@ fn every_route_of_every_daemon_obeys_the_policy() {
     site.add_user("zed", &administrator);
     site.add_user("nil", &[]);
     site.add_user("bob", &[member("eng", "root")]);
+    site.add_user("dep", &[json!({ "level": "deployer", "role": "classified-role", "run_as": ["root"] })]);
     let nodes = CALLERS.map(|(caller, name)| match caller {
         // Over QUIC, only holders of the cluster key have no name.
         Caller::Anonymous | Caller::TokenBearer => None,
