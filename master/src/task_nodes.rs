@@ -288,12 +288,8 @@ impl Server {
                     |other: &Identity| other.claims.group == own.group || own.reaches.contains(&other.claims.group);
                 reply.send(self.resolve(&name, may_reach));
             }
-            Request::CheckCallToken(token) => {
-                reply.send(self.check_call_token(&token.0, &identity).map_err(Refusal::Denied))
-            }
-            Request::CheckUserToken(token) => {
-                reply.send(self.check_user_token(&token.0, &identity).map_err(Refusal::Denied))
-            }
+            Request::CheckCallToken(token) => reply.send(self.check_call_token(&token.0, &identity).map_err(Refusal::from)),
+            Request::CheckUserToken(token) => reply.send(self.check_user_token(&token.0, &identity).map_err(Refusal::from)),
             Request::Token => {
                 // A lone master may have changed its address since it wrote the list.
                 let masters = match self.args.replica.status().members {

@@ -52,4 +52,6 @@ pub use keys::{CallError, Keys};
 pub use name::KeyedName;
 pub use removed::DeleteTypeError;
 pub use site::Site;
-pub use stream::{Followed, Follower, Gap, Position, StreamChange, StreamConfig, StreamError, StreamItem, StreamPage};
+pub use stream::{
+    Followed, Follower, Gap, Position, Projection, StreamChange, StreamConfig, StreamError, StreamItem, StreamPage,
+};

@@ -7,10 +7,10 @@ pub(crate) mod http;
 use libprocess::{WireType, prelude::*, wire};
 use serde_bytes::ByteBuf;
 
-pub(crate) use self::config::{Projection, ProjectionError, RawChange, Streams};
+pub(crate) use self::config::{NamedProjection, ProjectionError, RawChange, Streams};
 pub use self::{
     client::{Followed, Follower},
-    config::{StreamChange, StreamConfig},
+    config::{Projection, StreamChange, StreamConfig},
 };
 use crate::formats::Format;
 

@@ -6,12 +6,12 @@ use libprocess::{
     http::{Request, Response},
     internal::calls::{
         self, Failure,
-        user_tokens::{self, ParentKey},
+        user_tokens::{self, ParentKey, TokenError},
     },
     prelude::*,
 };
 use mesos_access::{
-    Approver,
+    Approver, Denied,
     internal::call_tokens::{self, CallToken},
 };
 use mesos_protocol::internal::task_nodes::{self, AGENT_CALL_ROUTE, Refusal, VerificationKey, split_name};
@@ -26,6 +26,34 @@ const MAX_ATTEMPTS: usize = 8;
 
 /// A node, by its id and its agent.
 type Candidate = (String, SocketAddr);
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TokenRefusal {
+    /// With the cause that the verification of a JWT gives.
+    #[error("{0}")]
+    Invalid(String),
+    #[error("the token lacks a claim")]
+    MissingClaim,
+    #[error(
+        "the token is revoked, by `mesos auth revoke`, a new password or a restore of the masters; get another with `mesos auth \
+         token STACK`"
+    )]
+    Revoked,
+    #[error("this token is only for {0}")]
+    OtherStack(String),
+    #[error("{0}")]
+    Denied(Denied),
+    #[error(transparent)]
+    UserToken(#[from] TokenError),
+    #[error("its parent is refused: {0}")]
+    Parent(Box<TokenRefusal>),
+}
+
+impl From<TokenRefusal> for Refusal {
+    fn from(refusal: TokenRefusal) -> Refusal {
+        Refusal::Denied(refusal.to_string())
+    }
+}
 
 impl Server {
     pub(super) fn on_call(&self, request: Request, reply: Reply<Response>) {
@@ -57,7 +85,7 @@ impl Server {
         let (name, path) = plain.or_else(|| split_name(rest)).ok_or_else(usage)?;
         let token = request.principal.as_ref().and_then(CallToken::of);
         if let Some(token) = &token {
-            self.check_not_revoked(token).map_err(|why| Failure::not_handled(401, why))?;
+            self.check_not_revoked(token).map_err(|refusal| Failure::not_handled(401, refusal.to_string()))?;
         }
         let may_reach = |identity: &Identity| {
             rights::check(approver, &identity.role).is_ok() && token.as_ref().is_none_or(|token| covers(token, identity))
@@ -81,18 +109,14 @@ impl Server {
         Ok((candidates.collect(), path.to_owned()))
     }
 
-    fn check_not_revoked(&self, token: &CallToken) -> Result<(), String> {
+    fn check_not_revoked(&self, token: &CallToken) -> Result<(), TokenRefusal> {
         if self.args.replica.read(|state| is_revoked(state, token)) {
-            return Err(
-                "the token is revoked, by `mesos auth revoke`, a new password or a restore of the masters; get another \
-                        with `mesos auth token STACK`"
-                    .to_owned(),
-            );
+            return Err(TokenRefusal::Revoked);
         }
         Ok(())
     }
 
-    pub(super) fn check_call_token(&self, text: &str, identity: &Identity) -> Result<task_nodes::Response, String> {
+    pub(super) fn check_call_token(&self, text: &str, identity: &Identity) -> Result<task_nodes::Response, TokenRefusal> {
         if self.node.role() == Role::Anyone {
             return Ok(task_nodes::Response::Caller { principal: String::new(), expires: Duration::MAX });
         }
@@ -101,12 +125,12 @@ impl Server {
     }
 
     /// Checks the signature and the parent. The node applies the other claims.
-    pub(super) fn check_user_token(&self, text: &str, identity: &Identity) -> Result<task_nodes::Response, String> {
+    pub(super) fn check_user_token(&self, text: &str, identity: &Identity) -> Result<task_nodes::Response, TokenRefusal> {
         if self.node.role() == Role::Anyone {
             return Ok(task_nodes::Response::Parent { principal: String::new(), expires: Duration::MAX, key: None });
         }
-        let parent = call_tokens::parent_of(&self.node, text).map_err(|error| error.to_string())?;
-        let token = self.admit_call_token(&parent, identity).map_err(|why| format!("its parent is refused: {why}"))?;
+        let parent = call_tokens::parent_of(&self.node, text)?;
+        let token = self.admit_call_token(&parent, identity).map_err(|refusal| TokenRefusal::Parent(refusal.into()))?;
         Ok(task_nodes::Response::Parent {
             principal: token.principal.unwrap_or_default(),
             expires: token.expires,
@@ -114,14 +138,15 @@ impl Server {
         })
     }
 
-    fn admit_call_token(&self, text: &str, identity: &Identity) -> Result<CallToken, String> {
-        let token = CallToken::of(&call_tokens::verify(&self.node, text)?).ok_or("the token lacks a claim")?;
+    fn admit_call_token(&self, text: &str, identity: &Identity) -> Result<CallToken, TokenRefusal> {
+        let principal = call_tokens::verify(&self.node, text).map_err(TokenRefusal::Invalid)?;
+        let token = CallToken::of(&principal).ok_or(TokenRefusal::MissingClaim)?;
         self.check_not_revoked(&token)?;
         if !covers(&token, identity) {
-            return Err(format!("this token is only for {}", token.name));
+            return Err(TokenRefusal::OtherStack(token.name));
         }
         let approver = Approver::on(&self.node).for_principal(token.principal.as_deref());
-        rights::check(&approver, &identity.role).map_err(|denied| denied.to_string())?;
+        rights::check(&approver, &identity.role).map_err(TokenRefusal::Denied)?;
         Ok(token)
     }
 }

@@ -1,5 +1,7 @@
 //! `mesos keys follow`, and the lines with a stream's items in `mesos keys export`.
 
+use std::time::Duration;
+
 use clap::Args;
 use libprocess::time::secs;
 use serde::{Deserialize, Serialize};
@@ -13,6 +15,9 @@ use crate::{
     remote::{Remote, escaped},
     table::printable,
 };
+
+/// Longer than a restart of all instances. The stack may have been removed.
+const MAX_OUTAGE: Duration = secs(120);
 
 #[derive(Args, Debug)]
 pub(crate) struct FollowArgs {
@@ -58,7 +63,7 @@ fn to_line(value: &impl Serialize) -> Result<String, Failure> {
     serde_json::to_string(value).map_err(|error| Failure::new(format!("cannot print an item: {error}")))
 }
 
-/// Runs until it is interrupted. Only an error of the first request ends it.
+/// Runs until it is interrupted. An error ends it only in the first request, or after [`MAX_OUTAGE`].
 pub(super) async fn follow(
     cluster: &Remote,
     keyed: &KeyedType<'_>,
@@ -74,14 +79,24 @@ pub(super) async fn follow(
     loop {
         print_page(&page, as_json)?;
         let query = format!("&after={}&wait=true", page.after);
-        let mut has_warned = false;
+        let mut failing_since = None;
         page = loop {
-            match read_page(keyed, &key, &query).await {
+            let failure = match read_page(keyed, &key, &query).await {
                 Ok(page) => break page,
-                Err(failure) if !has_warned => eprintln!("{}", printable(&format!("warning: {}; will retry", failure.why))),
-                Err(_) => {}
+                Err(failure) => failure,
+            };
+            let now = cluster.node.clock().now();
+            match failing_since {
+                None => {
+                    eprintln!("{}", printable(&format!("warning: {}; will retry", failure.why)));
+                    failing_since = Some(now);
+                }
+                Some(since) if now >= since + MAX_OUTAGE => {
+                    let fix = format!("once the stack runs again, continue with --after-item {}", page.after);
+                    return Err(Failure::new(format!("no instance has replied for two minutes: {}; {fix}", failure.why)));
+                }
+                Some(_) => {}
             }
-            has_warned = true;
             cluster.node.sleep(secs(1)).await;
             keyed.find_nodes_again().await;
         };

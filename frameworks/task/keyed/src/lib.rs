@@ -20,8 +20,8 @@ pub mod testing;
 
 pub use libprocess_keyed::{
     CallError, Commit, CommitContext, CommitError, CommitErrorKind, Config, DeleteTypeError, ExportPage, Followed, Follower,
-    Gap, KeyPage, KeySummary, Keyed, KeyedContext, KeyedName, Keys, Position, Site, StreamChange, StreamConfig, StreamError,
-    StreamItem, StreamPage,
+    Gap, KeyPage, KeySummary, Keyed, KeyedContext, KeyedName, Keys, Position, Projection, Site, StreamChange, StreamConfig,
+    StreamError, StreamItem, StreamPage,
 };
 pub use mesos_task::{Client, Error};
 

@@ -120,7 +120,7 @@ impl Tokens {
             key.verify(token, clock.clone()).map_err(denied)?;
         }
         known.recheck_after(RECHECK_INTERVAL).await;
-        known.verdict().map_err(Refusal::Denied)?;
+        known.verdict()?;
         Ok(known.principal.clone())
     }
 
@@ -184,11 +184,11 @@ impl Tokens {
 }
 
 impl Known {
-    fn verdict(&self) -> Result<(), String> {
+    fn verdict(&self) -> Result<(), Refusal> {
         if self.leader.clock.since_epoch() >= self.expires {
-            return Err("the call token has expired; get another with `mesos auth token STACK`".to_owned());
+            return Err(Refusal::Denied("the call token has expired; get another with `mesos auth token STACK`".to_owned()));
         }
-        self.last_check.lock().denial.clone().map_or(Ok(()), Err)
+        self.last_check.lock().denial.clone().map_or(Ok(()), |why| Err(Refusal::Denied(why)))
     }
 
     fn is_older_than(&self, age: Duration) -> bool {

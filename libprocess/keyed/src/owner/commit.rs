@@ -141,6 +141,9 @@ impl Tenure {
             }
         }
         self.propose_rows(&mut batch, new_formats, &mut committed).await?;
+        if let Some(catalog) = batch.table.in_memory(&stream::catalog_row()) {
+            *self.streams.catalog.lock() = Some(catalog.to_vec());
+        }
         if committed.outcomes.iter().any(|outcome| matches!(outcome, Outcome::PartitionFull)) {
             *self.last_refusal.lock() = Some((self.node.clock().now(), self.free_bytes()));
         }
@@ -148,7 +151,8 @@ impl Tenure {
     }
 
     async fn propose_rows(&self, batch: &mut Batch, new_formats: Formats, committed: &mut Committed) -> Result<(), Error> {
-        let rows = std::mem::take(&mut batch.rows);
+        let mut rows = std::mem::take(&mut batch.rows);
+        stream::drop_replaced_rows(&mut rows);
         committed.tracked.extend(rows.iter().filter(|row| is_tracked(row)).cloned());
         let wakeups = Wakeups::of(&rows);
         self.propose(Command::Update { epoch: self.epoch, new_formats, totals: batch.totals.clone(), rows }).await?;
@@ -179,7 +183,12 @@ impl Tenure {
     }
 
     async fn read_stream_rows(&self, table: &mut Table, writes: &[Write]) -> Result<(), ReadError> {
-        self.read_into(table, BTreeSet::from([stream::catalog_row()])).await?;
+        // It is taken, so that a round which fails leaves none.
+        let known = self.streams.catalog.lock().take();
+        match known {
+            Some(value) => table.apply(vec![(stream::catalog_row().into(), RowChange::put(value))]),
+            None => self.read_into(table, BTreeSet::from([stream::catalog_row()])).await?,
+        }
         let catalog = table.in_memory(&stream::catalog_row()).map(stream::decode::<Catalog>).transpose()?;
         // One of these writes may add a projection of the program to the catalog.
         let mut projections = self.projections();

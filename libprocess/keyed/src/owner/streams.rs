@@ -35,6 +35,8 @@ pub(crate) struct Signals {
     projectors: Vec<Notify>,
     /// Of the projections that have pending entries.
     lags: Mutex<BTreeMap<Arc<str>, Lag>>,
+    /// The catalog's row as the last round that needed it has left it. Reading it would take each round to the file.
+    pub(super) catalog: Mutex<Option<Vec<u8>>>,
 }
 
 /// The reads that wait for one key.

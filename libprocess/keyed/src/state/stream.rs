@@ -8,9 +8,14 @@
 //! | `p` NAME FF KEY | The [`Pending`] entries, which the projection `NAME` has yet to get |
 //! | `c` | The partition's [`Catalog`] |
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    sync::Arc,
+};
 
 use libprocess::{codec, prelude::*};
+use libprocess_raft::internal::table::Rows;
 
 use super::mail::{self, SEPARATOR};
 use crate::{
@@ -75,6 +80,16 @@ pub(crate) fn actor_key(row: &[u8]) -> Result<&str, Damage> {
         [PENDING, rest @ ..] => mail::text(mail::split(rest)?.1),
         _ => Err(Damage::Key),
     }
+}
+
+/// Each append replaces its key's head and pending entries, and a command needs only the last of those changes.
+pub(crate) fn drop_replaced_rows(rows: &mut Rows) {
+    let mut later = BTreeSet::new();
+    let mut is_replaced = Vec::with_capacity(rows.len());
+    for (row, _) in rows.iter().rev() {
+        is_replaced.push(matches!(row.first(), Some(&(HEAD | PENDING))) && !later.insert(row));
+    }
+    rows.retain(|_| is_replaced.pop() == Some(false));
 }
 
 /// What a row counts against the limits.

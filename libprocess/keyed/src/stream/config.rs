@@ -26,22 +26,33 @@ const MAX_PROJECTIONS: usize = 8;
 ///
 /// ```
 /// # use libprocess::prelude::*;
-/// # use libprocess_keyed::{Config, StreamChange, StreamConfig};
+/// # use libprocess_keyed::{Config, StreamConfig};
 /// #[derive(Debug, Serialize, Deserialize, Wire)]
 /// #[wire(name = "chat.line", version = 1)]
 /// struct Line(String);
 ///
-/// async fn print(changes: Vec<StreamChange<Line>>) -> Result<(), Exit> {
-///     println!("{changes:?}");
-///     Ok(())
-/// }
-///
-/// let config = Config::new().stream(StreamConfig::<Line>::new().projection("print", print));
+/// let config = Config::new().stream(StreamConfig::<Line>::new());
 /// ```
 #[must_use]
 pub struct StreamConfig<I> {
     pub(crate) streams: Streams,
     item: PhantomData<fn(I)>,
+}
+
+/// Keeps a copy of all streams of a type, such as a table in your database. Its methods run on a thread of actors, and must not
+/// block.
+pub trait Projection<I>: Send + Sync + 'static {
+    /// `mesos status` shows it.
+    type Error: Display;
+
+    /// Gets all keys' changes in batches: in order for each key, and at least once. A batch that fails, panics or takes over a
+    /// minute is repeated, one key at a time. Each partition's leader runs one batch at a time.
+    fn apply(&self, changes: Vec<StreamChange<I>>) -> impl Future<Output = Result<(), Self::Error>> + Send;
+
+    /// The next page of the keys that the copy has, in any fixed order. An empty page ends the list.
+    ///
+    /// It is called after a restore, since the backup does not know the keys whose streams began after it.
+    fn keys_after(&self, key: Option<String>) -> impl Future<Output = Result<Vec<String>, Self::Error>> + Send;
 }
 
 /// What a projection learns.
@@ -64,8 +75,7 @@ pub enum StreamChange<I> {
         /// The deleted items have lower numbers, and any later items of this key have higher ones.
         number: u64,
     },
-    /// A restore has taken the key back to a backup. All items that its stream holds come again after this. It is not sent for
-    /// a key that has no stream in the backup.
+    /// A restore has taken the key back to a backup. All items that its stream holds come again after this.
     Restored {
         /// Without the name of its type.
         key: String,
@@ -93,24 +103,10 @@ impl<I: Wire> StreamConfig<I> {
         Self::default()
     }
 
-    /// Passes all keys' items and deletions to `project` in batches: in order for each key, and at least once. A batch that
-    /// fails, panics or takes over a minute is repeated, one key at a time. Each partition's leader runs one batch at a time.
-    ///
-    /// The projection's progress is stored under `name`. A new name starts with all items that the streams still hold.
-    pub fn projection<F, E>(
-        mut self,
-        name: &str,
-        project: impl Fn(Vec<StreamChange<I>>) -> F + Send + Sync + 'static,
-    ) -> Self
-    where
-        F: Future<Output = Result<(), E>> + Send + 'static,
-        E: Display,
-    {
-        let run = move |batch: Vec<RawChange>| match batch.into_iter().map(RawChange::decode).collect() {
-            Ok(changes) => project(changes).map(|result| result.map_err(ProjectionError::failed)).boxed(),
-            Err(error) => std::future::ready(Err(error)).boxed(),
-        };
-        self.streams.projections.push(Projection { name: name.into(), run: Arc::new(AssertUnwindSafe(Box::new(run))) });
+    /// Adds a projection, whose progress is stored under `name`. A new name starts with all items that the streams still hold.
+    pub fn projection(mut self, name: &str, projection: impl Projection<I>) -> Self {
+        let erased = Box::new(Typed { projection, item: PhantomData });
+        self.streams.projections.push(NamedProjection { name: name.into(), erased: Arc::new(AssertUnwindSafe(erased)) });
         self
     }
 
@@ -135,7 +131,7 @@ pub(crate) struct Streams {
     pub(crate) wire: fn() -> &'static WireType,
     pub(crate) to_json: fn(u16, &[u8]) -> String,
     pub(crate) from_json: fn(&str) -> Result<Vec<u8>, ValueError>,
-    pub(crate) projections: Vec<Projection>,
+    pub(crate) projections: Vec<NamedProjection>,
     pub(crate) removed: Vec<Arc<str>>,
 }
 
@@ -162,22 +158,52 @@ impl Streams {
     }
 }
 
-type Run = dyn Fn(Vec<RawChange>) -> BoxFuture<'static, Result<(), ProjectionError>> + Send + Sync;
+/// A [`Projection`] without its types.
+trait Erased: Send + Sync {
+    fn apply(&self, batch: Vec<RawChange>) -> BoxFuture<'_, Result<(), ProjectionError>>;
 
-#[derive(Clone)]
-pub(crate) struct Projection {
-    pub(crate) name: Arc<str>,
-    run: Arc<AssertUnwindSafe<Box<Run>>>,
+    fn keys_after(&self, key: Option<String>) -> BoxFuture<'_, Result<Vec<String>, ProjectionError>>;
 }
 
-impl Projection {
-    pub(crate) async fn run(&self, batch: Vec<RawChange>) -> Result<(), ProjectionError> {
-        let running = AssertUnwindSafe(async { (self.run.0)(batch).await });
-        running.catch_unwind().await.unwrap_or(Err(ProjectionError::Panicked))
+struct Typed<P, I> {
+    projection: P,
+    item: PhantomData<fn(I)>,
+}
+
+impl<P: Projection<I>, I: Wire> Erased for Typed<P, I> {
+    fn apply(&self, batch: Vec<RawChange>) -> BoxFuture<'_, Result<(), ProjectionError>> {
+        Box::pin(async move {
+            let changes = batch.into_iter().map(RawChange::decode).collect::<Result<_, _>>()?;
+            self.projection.apply(changes).await.map_err(ProjectionError::failed)
+        })
+    }
+
+    fn keys_after(&self, key: Option<String>) -> BoxFuture<'_, Result<Vec<String>, ProjectionError>> {
+        Box::pin(async move { self.projection.keys_after(key).await.map_err(ProjectionError::failed) })
     }
 }
 
-impl fmt::Debug for Projection {
+#[derive(Clone)]
+pub(crate) struct NamedProjection {
+    pub(crate) name: Arc<str>,
+    erased: Arc<AssertUnwindSafe<Box<dyn Erased>>>,
+}
+
+impl NamedProjection {
+    pub(crate) async fn apply(&self, batch: Vec<RawChange>) -> Result<(), ProjectionError> {
+        catch_panic(self.erased.apply(batch)).await
+    }
+
+    pub(crate) async fn keys_after(&self, key: Option<String>) -> Result<Vec<String>, ProjectionError> {
+        catch_panic(self.erased.keys_after(key)).await
+    }
+}
+
+async fn catch_panic<T>(call: BoxFuture<'_, Result<T, ProjectionError>>) -> Result<T, ProjectionError> {
+    AssertUnwindSafe(call).catch_unwind().await.unwrap_or(Err(ProjectionError::Panicked))
+}
+
+impl fmt::Debug for NamedProjection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)
     }
@@ -207,7 +233,7 @@ pub(crate) enum ProjectionError {
     Failed(String),
     #[error("it has panicked; see the program's log")]
     Panicked,
-    #[error("a batch has taken longer than {0:?}")]
+    #[error("a call has taken longer than {0:?}")]
     TimedOut(Duration),
     #[error("item {number} of {key:?} cannot be decoded: {cause}")]
     Undecodable { key: String, number: u64, cause: CodecError },

@@ -52,6 +52,8 @@ impl Wire for SignedLine {
 enum Message {
     /// The reply is false if the commit is too large.
     Append(Vec<String>, Reply<bool>),
+    /// Appends so many items of 60 KiB, which may be more than a message can hold.
+    AppendLarge(usize, Reply<bool>),
     /// Queues an item, and replies with the numbers of the last two.
     AppendAndRead(String, Reply<Vec<u64>>),
     TrimBefore(u64, Reply<()>),
@@ -73,6 +75,18 @@ impl<I: Wire + From<String>> Durable for Journal<I> {
     fn apply(&mut self, _: &Unused) {}
 }
 
+impl<I: Wire + From<String>> Journal<I> {
+    async fn append(&mut self, texts: Vec<String>, reply: Reply<bool>, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        let commit = texts.into_iter().map(I::from).fold(Commit::queued(), Commit::append);
+        match ctx.commit_and_reply(self, commit, reply, true).await {
+            Ok(()) => {}
+            Err(error) if error.kind() == CommitErrorKind::TooLarge => error.into_reply().send(false),
+            Err(error) => error.push_back()?,
+        }
+        Ok(())
+    }
+}
+
 impl<I: Wire + From<String>> Actor for Journal<I> {
     type Args = ();
     type Message = Message;
@@ -83,14 +97,8 @@ impl<I: Wire + From<String>> Actor for Journal<I> {
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match message {
-            Message::Append(texts, reply) => {
-                let commit = texts.into_iter().map(I::from).fold(Commit::queued(), Commit::append);
-                match ctx.commit_and_reply(self, commit, reply, true).await {
-                    Ok(()) => {}
-                    Err(error) if error.kind() == CommitErrorKind::TooLarge => error.into_reply().send(false),
-                    Err(error) => error.push_back()?,
-                }
-            }
+            Message::Append(texts, reply) => self.append(texts, reply, ctx).await?,
+            Message::AppendLarge(count, reply) => self.append(vec!["x".repeat(60 << 10); count], reply, ctx).await?,
             Message::AppendAndRead(text, reply) => {
                 ctx.commit(self, Commit::queued().append(I::from(text))).await?;
                 let page = ctx.read_stream::<I>(Position::last(2), 10).await?;
@@ -251,6 +259,8 @@ fn mistakes_are_refused() {
         let journals = Journals::start(&sim, 1, with_lines(1)).await;
         assert_eq!(journals.try_append("ann", vec!["a".to_owned(), "x".repeat(65 << 10)]).await, Ok(false));
         assert_eq!(journals.try_append("ann", vec![String::new(); 1025]).await, Ok(false));
+        assert!(!journals.ask("ann", |reply| Message::AppendLarge(18, reply)).await);
+        assert!(journals.ask("bob", |reply| Message::AppendLarge(17, reply)).await);
         assert_mentions(journals.ask("ann", Message::AppendOtherType).await, "use that type");
         assert_eq!(journals.shown("ann", Position::START).await, "");
         let misread = journals.keys.read_stream::<Unused>("ann", Position::START, 1, secs(5)).await;

@@ -3,10 +3,8 @@
 //! A batch may come twice, and that of a deposed leader may even arrive after later ones. So each statement can be repeated, and
 //! a deletion is remembered.
 
-use std::sync::Arc;
-
 use libprocess::prelude::*;
-use mesos_keyed::StreamChange;
+use mesos_keyed::{Projection, StreamChange};
 use sqlx::{PgPool, postgres::PgPoolOptions};
 use tokio::sync::OnceCell;
 
@@ -32,20 +30,31 @@ const UNDO: &str = "
     WITH undeleted AS (DELETE FROM deletions WHERE conversation = $1 AND number >= $2 AND number < $3)
     DELETE FROM lines WHERE conversation = $1 AND number >= $2 AND number < $3";
 
-#[derive(Clone)]
+const LIST_KEYS: &str = "
+    SELECT DISTINCT conversation FROM lines WHERE $1::bytea IS NULL OR conversation > $1 ORDER BY conversation LIMIT 1000";
+
 pub(crate) struct Archive {
     pool: PgPool,
-    schema: Arc<OnceCell<()>>,
+    schema: OnceCell<()>,
 }
 
 impl Archive {
     /// It connects for the first batch, so the chat also starts while the database is down.
     pub(crate) fn new(url: &str) -> Result<Archive, Exit> {
-        Ok(Archive { pool: PgPoolOptions::new().max_connections(4).connect_lazy(url)?, schema: Arc::default() })
+        Ok(Archive { pool: PgPoolOptions::new().max_connections(4).connect_lazy(url)?, schema: OnceCell::new() })
     }
 
-    pub(crate) async fn store(self, changes: Vec<StreamChange<Line>>) -> Result<(), Exit> {
+    async fn create_tables(&self) -> Result<(), Exit> {
         self.schema.get_or_try_init(|| async { sqlx::raw_sql(SCHEMA).execute(&self.pool).await.map(drop) }).await?;
+        Ok(())
+    }
+}
+
+impl Projection<Line> for Archive {
+    type Error = Exit;
+
+    async fn apply(&self, changes: Vec<StreamChange<Line>>) -> Result<(), Exit> {
+        self.create_tables().await?;
 
         // A key is stored as bytes, because it may have a NUL, which PostgreSQL's text cannot hold.
         let mut conversations = Vec::new();
@@ -70,5 +79,11 @@ impl Archive {
         }
         sqlx::query(ADD_LINES).bind(conversations).bind(numbers).bind(lines).execute(&self.pool).await?;
         Ok(())
+    }
+
+    async fn keys_after(&self, key: Option<String>) -> Result<Vec<String>, Exit> {
+        self.create_tables().await?;
+        let keys = sqlx::query_scalar(LIST_KEYS).bind(key.map(String::into_bytes)).fetch_all(&self.pool).await?;
+        Ok(keys.into_iter().map(String::from_utf8).collect::<Result<_, _>>()?)
     }
 }

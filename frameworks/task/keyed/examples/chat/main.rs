@@ -36,8 +36,7 @@ fn main() -> ExitCode {
         node.allow_origins([origin])?;
         let mut lines = StreamConfig::new();
         if let Ok(url) = env::var("DATABASE_URL") {
-            let archive = Archive::new(&url)?;
-            lines = lines.projection("archive", move |changes| archive.clone().store(changes));
+            lines = lines.projection("archive", Archive::new(&url)?);
         }
         start(node, lines).await
     })

@@ -11,7 +11,7 @@ use libprocess::{
     prelude::*,
     testing::{seeds, simulate},
 };
-use mesos_keyed::{Followed, Follower, Keys, Position, StreamChange, StreamConfig, testing::Program};
+use mesos_keyed::{Followed, Follower, Keys, Position, Projection, StreamChange, StreamConfig, testing::Program};
 
 use crate::conversation::{CONVERSATIONS, Line, Message};
 
@@ -38,21 +38,32 @@ fn whole_turn(question: &str) -> Vec<Line> {
     lines
 }
 
+#[derive(Clone, Default)]
+struct Archive(Arc<Mutex<BTreeMap<String, BTreeMap<u64, Line>>>>);
+
+impl Projection<Line> for Archive {
+    type Error = Exit;
+
+    async fn apply(&self, changes: Vec<StreamChange<Line>>) -> Result<(), Exit> {
+        for change in changes {
+            if let StreamChange::Appended { key, number, item } = change {
+                self.0.lock().unwrap().entry(key).or_default().insert(number, item);
+            }
+        }
+        Ok(())
+    }
+
+    async fn keys_after(&self, last: Option<String>) -> Result<Vec<String>, Exit> {
+        Ok(self.0.lock().unwrap().keys().filter(|key| Some(*key) > last.as_ref()).cloned().collect())
+    }
+}
+
 #[test]
 fn answers_finish_under_faults_and_reach_the_projection() {
     simulate(seeds(5).quick(1).once(), async |sim| {
-        let archive = Arc::new(Mutex::new(BTreeMap::<String, BTreeMap<u64, Line>>::new()));
+        let archive = Archive::default();
         let program = Program::start(&sim, async |node| {
-            let archive = archive.clone();
-            let store = move |changes| {
-                for change in changes {
-                    if let StreamChange::Appended { key, number, item } = change {
-                        archive.lock().unwrap().entry(key).or_default().insert(number, item);
-                    }
-                }
-                std::future::ready(Ok::<(), Exit>(()))
-            };
-            crate::start(node, StreamConfig::new().projection("archive", store)).await
+            crate::start(node, StreamConfig::new().projection("archive", archive.clone())).await
         })
         .await;
         let keys = program.keys_of(CONVERSATIONS).await;
@@ -68,7 +79,7 @@ fn answers_finish_under_faults_and_reach_the_projection() {
         };
         program.with_faults(converse).await;
 
-        let archived = archive.lock().unwrap().clone();
+        let archived = archive.0.lock().unwrap().clone();
         let archived = archived.into_iter().map(|(key, lines)| (key, Vec::from_iter(lines.into_values())));
         assert_eq!(BTreeMap::from_iter(archived), seen.into_inner());
     });

@@ -12,12 +12,13 @@ use super::{Signals, Worker};
 use crate::{
     errors::{Damage, ReadError},
     owner::{control::ControlError, listing::subtract},
+    protocol::partition_of,
     state::{
         batch::{Progress, Upkeep},
         mail,
         stream::{self, Entry, Head, Pending, Stage},
     },
-    stream::{Projection, ProjectionError, RawChange, Streams},
+    stream::{NamedProjection, ProjectionError, RawChange, Streams},
 };
 
 const KEYS: ScanLimit = ScanLimit { rows: 256, bytes: 1 << 20 };
@@ -47,6 +48,8 @@ enum LagCause {
         number: u64,
         error: ProjectionError,
     },
+    /// It fails to list its keys, or to undo their lost items.
+    Restore(ProjectionError),
     /// The program does not have the projection.
     Absent,
 }
@@ -64,8 +67,11 @@ impl Signals {
             let explanation = match &lag.cause {
                 LagCause::Backlog => "unless it is catching up, make it faster".to_owned(),
                 LagCause::Failure { key, number, error } => format!(
-                    "it fails on the key {key:?} from item {number} on, and goes on once its database or its function is fixed: {error}"
+                    "it fails on the key {key:?} from item {number} on, and goes on once its database or its code is fixed: {error}"
                 ),
+                LagCause::Restore(error) => {
+                    format!("it fails to undo what a restore took back, and goes on once its database or its code is fixed: {error}")
+                }
                 LagCause::Absent => {
                     format!("the program lacks it; add it again, or remove it with StreamConfig::without_projection({name:?})")
                 }
@@ -114,14 +120,14 @@ impl Failures {
 
 impl Worker {
     /// `position` is that of the projection among those of the program.
-    pub(super) async fn project(self, projection: Projection, position: usize) {
+    pub(super) async fn project(self, projection: NamedProjection, position: usize) {
         loop {
             let Err(error) = self.try_project(&projection, position).await;
             self.pause_after(&format!("run the projection {}", projection.name), error).await;
         }
     }
 
-    async fn try_project(&self, projection: &Projection, position: usize) -> Result<Infallible, ControlError> {
+    async fn try_project(&self, projection: &NamedProjection, position: usize) -> Result<Infallible, ControlError> {
         let signal = &self.tenure.streams.projectors[position];
         while !self.register(projection).await? {
             signal.notified().await;
@@ -142,7 +148,7 @@ impl Worker {
     /// Gives each key one turn. False if none has pending entries. `delay` is the pause after a batch that wholly fails.
     async fn run_pass(
         &self,
-        projection: &Projection,
+        projection: &NamedProjection,
         failures: &mut Failures,
         delay: &mut Duration,
     ) -> Result<bool, ControlError> {
@@ -173,7 +179,12 @@ impl Worker {
     /// Returns the progress of the keys that the projection has taken, and how many of the first keys have had their turn.
     ///
     /// If the batch fails, its keys are tried alone, so that an item which the projection refuses holds up only its own key.
-    async fn deliver(&self, projection: &Projection, keys: &[KeyBatch], failures: &mut Failures) -> (Vec<Progress>, usize) {
+    async fn deliver(
+        &self,
+        projection: &NamedProjection,
+        keys: &[KeyBatch],
+        failures: &mut Failures,
+    ) -> (Vec<Progress>, usize) {
         if !failures.are_shown() {
             self.tenure.streams.set_lag(&projection.name, keys.iter().map(|key| key.since_ms).min(), LagCause::Backlog);
         }
@@ -186,7 +197,7 @@ impl Worker {
             match self.run(projection, key.changes.clone()).await {
                 Ok(()) => taken.push(key.progress.clone()),
                 Err(error) => {
-                    self.report_failure(projection, &key.progress.key, key.first_number, key.since_ms, error, failures);
+                    self.report_failure(projection, key, error, failures);
                     failed += 1;
                 }
             }
@@ -198,20 +209,23 @@ impl Worker {
         (taken, tried)
     }
 
-    async fn run(&self, projection: &Projection, changes: Vec<RawChange>) -> Result<(), ProjectionError> {
-        let result = within(&self.tenure.node, BATCH_TIMEOUT, projection.run(changes)).await;
-        result.unwrap_or(Err(ProjectionError::TimedOut(BATCH_TIMEOUT)))
+    async fn run(&self, projection: &NamedProjection, changes: Vec<RawChange>) -> Result<(), ProjectionError> {
+        self.with_timeout(projection.apply(changes)).await
+    }
+
+    async fn with_timeout<T>(&self, call: impl Future<Output = Result<T, ProjectionError>>) -> Result<T, ProjectionError> {
+        within(&self.tenure.node, BATCH_TIMEOUT, call).await.unwrap_or(Err(ProjectionError::TimedOut(BATCH_TIMEOUT)))
     }
 
     fn report_failure(
         &self,
-        projection: &Projection,
-        key: &str,
-        number: u64,
-        since_ms: u64,
+        projection: &NamedProjection,
+        batch: &KeyBatch,
         error: ProjectionError,
         failures: &mut Failures,
     ) {
+        let key = &*batch.progress.key;
+        let KeyBatch { first_number: number, since_ms, .. } = *batch;
         if !failures.are_shown() {
             let type_name = &self.tenure.keyed.public_name;
             tracing::warn!(
@@ -229,7 +243,7 @@ impl Worker {
     }
 
     /// Makes the projection active. False if the partition has had no stream yet.
-    async fn register(&self, projection: &Projection) -> Result<bool, ControlError> {
+    async fn register(&self, projection: &NamedProjection) -> Result<bool, ControlError> {
         let name = &projection.name;
         let Some(catalog) = self.tenure.read_catalog().await? else { return Ok(false) };
         let stage = catalog.projections.get(name).copied();
@@ -258,18 +272,65 @@ impl Worker {
             self.submit(Upkeep::Backfill(name.clone(), keys)).await?;
             self.announce_restore(projection, restored).await;
         }
+        if catalog.min_number > 0 {
+            self.undo_later_streams(projection, catalog.min_number).await?;
+        }
         self.submit(Upkeep::SetStage(name.clone(), Some(Stage::Active))).await?;
         Ok(true)
     }
 
-    /// Repeats these changes until the projection has taken them, since no item may pass them.
-    async fn announce_restore(&self, projection: &Projection, changes: Vec<RawChange>) {
-        let Some(RawChange::Restored { key, lost }) = changes.first() else { return };
+    /// Announces the restore for this partition's keys that the projection has, and whose streams the backup lacks.
+    async fn undo_later_streams(&self, projection: &NamedProjection, min_number: u64) -> Result<(), ReadError> {
+        let partitions = self.tenure.keyed.config.partitions;
+        let mut last_key = None;
+        loop {
+            let mut keys = self.repeat(projection, || projection.keys_after(last_key.clone())).await;
+            // A projection that ignores the position returns the same page again.
+            if keys.is_empty() || keys.last() == last_key.as_ref() {
+                return Ok(());
+            }
+            last_key = keys.last().cloned();
+            keys.retain(|key| partition_of(key, partitions) == self.tenure.partition);
+            for keys in keys.chunks(KEYS.rows) {
+                let heads = self.tenure.read(keys.iter().map(|key| stream::head_row(key)).collect()).await?;
+                let mut restored = Vec::new();
+                for (key, head) in keys.iter().zip(heads) {
+                    let head = head.as_deref().map(stream::decode::<Head>).transpose()?.unwrap_or_default();
+                    if head.lost_before(min_number).is_none() {
+                        restored.push(RawChange::Restored { key: key.clone(), lost: 0..min_number });
+                    }
+                }
+                self.announce_restore(projection, restored).await;
+            }
+        }
+    }
+
+    async fn announce_restore(&self, projection: &NamedProjection, changes: Vec<RawChange>) {
+        if !changes.is_empty() {
+            self.repeat(projection, || projection.apply(changes.clone())).await;
+        }
+    }
+
+    /// Repeats a call about a restore until it succeeds, since no item may pass it.
+    async fn repeat<T, F>(&self, projection: &NamedProjection, call: impl Fn() -> F) -> T
+    where
+        F: Future<Output = Result<T, ProjectionError>>,
+    {
         let since_ms = self.tenure.node.clock().since_epoch().as_millis() as u64;
-        let mut failures = Failures::default();
         let mut delay = FIRST_RETRY_DELAY;
-        while let Err(error) = self.run(projection, changes.clone()).await {
-            self.report_failure(projection, key, lost.start, since_ms, error, &mut failures);
+        loop {
+            let error = match self.with_timeout(call()).await {
+                Ok(value) => return value,
+                Err(error) => error,
+            };
+            if delay == FIRST_RETRY_DELAY {
+                let type_name = &self.tenure.keyed.public_name;
+                tracing::warn!(
+                    "the projection {} of {type_name} has failed after a restore: {error}; will retry",
+                    projection.name
+                );
+            }
+            self.tenure.streams.set_lag(&projection.name, Some(since_ms), LagCause::Restore(error));
             self.tenure.node.sleep(delay).await;
             delay = doubled(delay, MAX_RETRY_DELAY);
         }

@@ -16,7 +16,7 @@ use super::{
     linearizability::{Read, View},
     script::{Detour, Ending, Job, Queueing, Target, Write},
 };
-use crate::{Commit, CommitContext, KeyedContext, Keys};
+use crate::{Commit, CommitContext, KeyedContext, Keys, Position};
 
 pub(super) const PANIC: &str = "the script panics";
 const REQUEST_TIMEOUT: Duration = secs(3);
@@ -234,6 +234,20 @@ impl Interpreter {
         true
     }
 
+    /// For half of the jobs, the number from which on the stream has `count` items once the job has appended its own.
+    async fn oldest_to_keep(&self, job: &Job, count: u64, ctx: &mut Context<Self>) -> Option<u64> {
+        if job.id.is_multiple_of(2) {
+            return None;
+        }
+        let page = ctx.read_stream::<Item>(Position::last(count - 1), 10).await.ok()?;
+        let mut outside = self.outside.lock();
+        let (expected, _) = outside.streaming.expect(&self.ids);
+        if expected.last().is_some_and(|last| page.items.last().is_none_or(|item| item.value != *last)) {
+            outside.violations.push(format!("an actor does not read its last item; in job {}", job.id));
+        }
+        Some(page.items.first()?.number)
+    }
+
     async fn write(&mut self, job: &Job, mut reply: Option<Reply<ByteBuf>>, ctx: &mut Context<Self>) -> Result<(), Exit> {
         let reminder_name = job.id.to_string();
         let reminded = job.reminded().map(|job| Message::Run(job, None));
@@ -244,7 +258,10 @@ impl Interpreter {
         if appends {
             commit = commit.append(Item::Ran(job.id));
             if let Some(count) = streaming.keeps(job.id) {
-                commit = commit.keep_last(count);
+                commit = match self.oldest_to_keep(job, count, ctx).await {
+                    Some(number) => commit.trim_before(number),
+                    None => commit.keep_last(count),
+                };
             }
         }
         match &job.script.write {

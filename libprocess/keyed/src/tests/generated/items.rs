@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{model::Stored, script::Target, *};
-use crate::{Followed, Position, StreamChange, StreamConfig, StreamError};
+use crate::{Followed, Position, Projection, StreamChange, StreamConfig, StreamError};
 
 /// The first projection is always there, and updates add and remove the second.
 const PROJECTIONS: [&str; 2] = ["first", "second"];
@@ -37,7 +37,7 @@ impl Streaming {
     }
 
     /// For a key that has stored these ids: all its items, and how many of them are trimmed.
-    fn expect(self, ids: &[u64]) -> (Vec<Item>, usize) {
+    pub(super) fn expect(self, ids: &[u64]) -> (Vec<Item>, usize) {
         let mut items = Vec::new();
         let mut trimmed = 0;
         for id in ids.iter().copied().filter(|id| self.appends(*id)) {
@@ -54,7 +54,8 @@ impl Streaming {
 #[derive(Default)]
 pub(super) struct Observed {
     pub(super) has_second_projection: bool,
-    pub(super) restores: u32,
+    /// The projections refuse its items until all other keys are checked.
+    pub(super) refused_key: Option<Target>,
     /// By projection, the type's stored name, and key.
     projected: BTreeMap<(&'static str, String, String), Table>,
     batches: u64,
@@ -66,8 +67,6 @@ struct Table {
     items: BTreeMap<u64, Item>,
     /// The items below these numbers are deleted.
     deletions: BTreeSet<u64>,
-    /// A projection keeps the lost items of a key that a backup lacks.
-    was_in_backup: bool,
 }
 
 struct Seen {
@@ -84,56 +83,77 @@ pub(super) fn stream_config(outside: &Arc<Mutex<Outside>>, node: &Node, stored_n
             config = config.without_projection(name);
             continue;
         }
-        let (outside, node, stored_name) = (outside.clone(), node.clone(), stored_name.to_owned());
-        config = config
-            .projection(name, move |changes| project(outside.clone(), node.clone(), name, stored_name.clone(), changes));
+        let database = Database { outside: outside.clone(), node: node.clone(), name, stored_name: stored_name.to_owned() };
+        config = config.projection(name, database);
     }
     config
 }
 
 /// It is slow, and some batches fail after a part of them has taken effect.
-async fn project(
+struct Database {
     outside: Arc<Mutex<Outside>>,
     node: Node,
     name: &'static str,
     stored_name: String,
-    mut changes: Vec<StreamChange<Item>>,
-) -> Result<(), &'static str> {
-    node.sleep(node.random().duration(millis(300))).await;
-    let Outside { observed, violations, .. } = &mut *outside.lock();
-    observed.batches += 1;
-    let fails = observed.batches.is_multiple_of(4);
-    if fails {
-        changes.truncate(changes.len() / 2);
-    }
-    for change in changes {
-        match change {
-            StreamChange::Appended { key, number, item } => {
-                let table = observed.projected.entry((name, stored_name.clone(), key.clone())).or_default();
-                let is_late = table.items.last_key_value().is_some_and(|(last, _)| number < *last);
-                match table.items.get(&number) {
-                    Some(known) if *known != item => violations.push(format!("a number is used again; {number} of {key}")),
-                    None if table.deletions.last().is_some_and(|deleted| number < *deleted) => {}
-                    None if is_late && name == PROJECTIONS[0] => {
-                        violations.push(format!("a projection gets an item out of order; {number} of {key}"));
+}
+
+impl Projection<Item> for Database {
+    type Error = &'static str;
+
+    async fn apply(&self, mut changes: Vec<StreamChange<Item>>) -> Result<(), &'static str> {
+        let Database { outside, node, name, stored_name } = self;
+        let name = *name;
+        node.sleep(node.random().duration(millis(300))).await;
+        let Outside { observed, violations, .. } = &mut *outside.lock();
+        if let Some(refused) = observed.refused_key
+            && TYPES[refused.kind] == stored_name
+            && changes.iter().any(|change| matches!(change, StreamChange::Appended { key, .. } if *key == refused.name()))
+        {
+            return Err("a constraint is violated");
+        }
+        observed.batches += 1;
+        let fails = observed.batches.is_multiple_of(4);
+        if fails {
+            changes.truncate(changes.len() / 2);
+        }
+        for change in changes {
+            match change {
+                StreamChange::Appended { key, number, item } => {
+                    let table = observed.projected.entry((name, stored_name.clone(), key.clone())).or_default();
+                    let is_late = table.items.last_key_value().is_some_and(|(last, _)| number < *last);
+                    match table.items.get(&number) {
+                        Some(known) if *known != item => {
+                            violations.push(format!("a number is used again; {number} of {key}"))
+                        }
+                        None if table.deletions.last().is_some_and(|deleted| number < *deleted) => {}
+                        None if is_late && name == PROJECTIONS[0] => {
+                            violations.push(format!("a projection gets an item out of order; {number} of {key}"));
+                        }
+                        _ => drop(table.items.insert(number, item)),
                     }
-                    _ => drop(table.items.insert(number, item)),
+                }
+                StreamChange::Deleted { key, number } => {
+                    let table = observed.projected.entry((name, stored_name.clone(), key)).or_default();
+                    table.deletions.insert(number);
+                    table.items = table.items.split_off(&number);
+                }
+                StreamChange::Restored { key, lost } => {
+                    let table = observed.projected.entry((name, stored_name.clone(), key)).or_default();
+                    table.items.retain(|number, _| !lost.contains(number));
+                    table.deletions.retain(|number| !lost.contains(number));
                 }
             }
-            StreamChange::Deleted { key, number } => {
-                let table = observed.projected.entry((name, stored_name.clone(), key)).or_default();
-                table.deletions.insert(number);
-                table.items = table.items.split_off(&number);
-            }
-            StreamChange::Restored { key, lost } => {
-                let table = observed.projected.entry((name, stored_name.clone(), key)).or_default();
-                table.was_in_backup = true;
-                table.items.retain(|number, _| !lost.contains(number));
-                table.deletions.retain(|number| !lost.contains(number));
-            }
         }
+        if fails { Err("the database is down") } else { Ok(()) }
     }
-    if fails { Err("the database is down") } else { Ok(()) }
+
+    async fn keys_after(&self, last: Option<String>) -> Result<Vec<String>, &'static str> {
+        self.node.sleep(self.node.random().duration(millis(100))).await;
+        let outside = self.outside.lock();
+        let tables = outside.observed.projected.keys();
+        let own = tables.filter(|(name, stored_name, _)| *name == self.name && *stored_name == self.stored_name);
+        Ok(own.map(|(_, _, key)| key).filter(|key| Some(*key) > last.as_ref()).take(20).cloned().collect())
+    }
 }
 
 impl Client {
@@ -190,8 +210,15 @@ impl Story {
         if streaming == Streaming::Never {
             return Ok(());
         }
-        let deadline = self.now() + CATCH_UP_TIME;
+        let mut deadline = self.now() + CATCH_UP_TIME;
+        let refused_key = self.client.outside.lock().observed.refused_key;
+        let mut stored = Vec::from_iter(stored);
+        stored.sort_by_key(|(target, _)| Some(**target) == refused_key);
         for (target, ids) in stored {
+            if Some(*target) == refused_key {
+                self.client.outside.lock().observed.refused_key = None;
+                deadline = self.now() + CATCH_UP_TIME;
+            }
             let held = self.client.read_items(*target).await?;
             let (all, trimmed) = streaming.expect(ids);
             // An import replaces the events of such a key, and leaves its stream.
@@ -237,11 +264,8 @@ impl Observed {
             let table = self.projected.get(&(*name, TYPES[target.kind].to_owned(), target.name())).unwrap_or(&empty);
             let items = Vec::from_iter(table.items.clone());
             let has_held = held.iter().all(|(number, item)| table.items.get(number) == Some(item));
-            let may_have_lost_items = self.restores > u32::from(table.was_in_backup);
             let is_right = match all {
                 _ if *name == PROJECTIONS[1] => has_held,
-                Some(all) if may_have_lost_items => has_held && all.iter().all(|item| values(&items).contains(item)),
-                None if may_have_lost_items => has_held,
                 Some(all) => items.ends_with(held) && values(&items) == all,
                 None if streaming == Streaming::Trims => items.ends_with(held) && (items.is_empty() || !held.is_empty()),
                 None => items == held,

@@ -93,6 +93,7 @@ impl Story {
                 self.client.outside.lock().observed.has_second_projection ^= true;
                 self.update().await;
             }
+            Step::RefuseItems(target) => self.client.outside.lock().observed.refused_key = Some(target),
             Step::Rename => {
                 self.client.outside.lock().is_renamed ^= true;
                 self.update().await;
@@ -198,7 +199,6 @@ impl Story {
         // The replies that are on their way arrive first.
         self.program.wait(secs(1)).await;
         self.client.model.lock().restore(*began);
-        self.client.outside.lock().observed.restores += 1;
         self.client.outside.lock().reads.retain(|read| read.ended < *began);
         for (path, bytes) in files {
             put(&self.program.node(0), Path::new("/data").join(path), bytes.clone()).await;

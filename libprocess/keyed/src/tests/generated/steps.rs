@@ -59,6 +59,7 @@ pub(super) enum Step {
     Rename,
     /// An update that adds or removes a second projection.
     ToggleProjection,
+    RefuseItems(Target),
     Scale(u32),
     BackUp,
     /// The last backup, into so many partitions.
@@ -238,7 +239,13 @@ impl Generator<'_> {
         }
         if self.uses(Feature::Streams, 7) {
             let target = if self.uses(Feature::Forgetting, 3) { self.forgetful().0 } else { self.target() };
-            return if self.one_in(6) { Step::ToggleProjection } else { Step::Follow(target, self.time()) };
+            return if self.one_in(6) {
+                Step::ToggleProjection
+            } else if self.one_in(6) {
+                Step::RefuseItems(target)
+            } else {
+                Step::Follow(target, self.time())
+            };
         }
         if self.one_in(3) { Step::Wait(self.time()) } else { Step::Call(self.calls()) }
     }

@@ -1,29 +1,26 @@
 //! Projections that fail, that are new, and that the program has dropped.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use parking_lot::Mutex;
 
 use super::*;
-use crate::{StreamChange, tests::repairs::problems};
+use crate::{Projection, StreamChange, tests::repairs::problems};
 
 #[derive(Clone, Default)]
-struct Database(Arc<Mutex<Contents>>);
+pub(super) struct Database(pub(super) Arc<Mutex<Contents>>);
 
 #[derive(Default)]
-struct Contents {
+pub(super) struct Contents {
     is_down: bool,
-    changes: Vec<String>,
+    keys: BTreeSet<String>,
+    pub(super) changes: Vec<String>,
 }
 
-impl Database {
-    fn config(&self) -> Config {
-        let database = self.clone();
-        let store = move |changes| std::future::ready(database.store(changes));
-        Config::new().partitions(1).stream(StreamConfig::<Line>::new().projection("sql", store))
-    }
+impl Projection<Line> for Database {
+    type Error = &'static str;
 
-    fn store(&self, changes: Vec<StreamChange<Line>>) -> Result<(), &'static str> {
+    async fn apply(&self, changes: Vec<StreamChange<Line>>) -> Result<(), &'static str> {
         let mut contents = self.0.lock();
         if contents.is_down {
             return Err("connection refused");
@@ -32,13 +29,31 @@ impl Database {
             return Err("constraint violated");
         }
         for change in changes {
-            contents.changes.push(match change {
-                StreamChange::Appended { key, number, item } => format!("{key}{number}:{}", item.0),
+            let text = match change {
+                StreamChange::Appended { key, number, item } => {
+                    contents.keys.insert(key.clone());
+                    format!("{key}{number}:{}", item.0)
+                }
                 StreamChange::Deleted { key, number } => format!("{key}{number}:deleted"),
                 StreamChange::Restored { key, lost } => format!("{key}{}:restored", lost.start),
-            });
+            };
+            contents.changes.push(text);
         }
         Ok(())
+    }
+
+    async fn keys_after(&self, key: Option<String>) -> Result<Vec<String>, &'static str> {
+        let contents = self.0.lock();
+        if contents.is_down {
+            return Err("connection refused");
+        }
+        Ok(contents.keys.iter().filter(|other| Some(*other) > key.as_ref()).take(1).cloned().collect())
+    }
+}
+
+impl Database {
+    pub(super) fn config(&self) -> Config {
+        Config::new().partitions(1).stream(StreamConfig::new().projection("sql", self.clone()))
     }
 
     async fn await_changes(&self, program: &Program, expected: &str) {
@@ -104,6 +119,25 @@ fn restore_undoes_a_deletion() {
 }
 
 #[test]
+fn restore_undoes_streams_that_the_backup_lacks() {
+    simulate(few_seeds(), async |sim| {
+        let database = Database::default();
+        let mut journals = Journals::start(&sim, 1, database.config()).await;
+        let file = storage::back_up(&journals).await;
+        journals.append("ann", "a").await;
+        journals.append("bob", "b").await;
+        database.await_changes(&journals.program, "ann1:a bob1:b").await;
+        database.0.lock().is_down = true;
+        storage::restore(&mut journals, file, database.config()).await;
+        journals.program.wait(secs(70)).await;
+        assert_mentions(problems(&journals.program), "it fails to undo what a restore took back");
+        database.0.lock().is_down = false;
+        database.await_changes(&journals.program, "ann0:restored bob0:restored").await;
+        assert_eq!(problems(&journals.program).len(), 0);
+    });
+}
+
+#[test]
 fn projection_is_added_left_out_and_removed() {
     simulate(few_seeds(), async |sim| {
         let database = Database::default();
@@ -131,24 +165,33 @@ fn projection_is_added_left_out_and_removed() {
     });
 }
 
+/// Counts its attempts.
+struct Unreliable(Arc<Mutex<u32>>);
+
+impl Projection<Line> for Unreliable {
+    type Error = Exit;
+
+    async fn apply(&self, _: Vec<StreamChange<Line>>) -> Result<(), Exit> {
+        *self.0.lock() += 1;
+        let attempt = *self.0.lock();
+        match attempt {
+            1 => panic!("the first batch"),
+            2 => std::future::pending().await,
+            _ => Ok(()),
+        }
+    }
+
+    async fn keys_after(&self, _: Option<String>) -> Result<Vec<String>, Exit> {
+        Ok(Vec::new())
+    }
+}
+
 #[test]
 fn projection_that_panics_or_hangs_gets_its_batch_again() {
     simulate(few_seeds(), async |sim| {
         sim.expect_panics("the first batch");
         let attempts = Arc::new(Mutex::new(0));
-        let counter = attempts.clone();
-        let project = move |_| {
-            *counter.lock() += 1;
-            let attempt = *counter.lock();
-            async move {
-                match attempt {
-                    1 => panic!("the first batch"),
-                    2 => std::future::pending().await,
-                    _ => Ok::<(), Exit>(()),
-                }
-            }
-        };
-        let config = with_lines(1).stream(StreamConfig::<Line>::new().projection("sql", project));
+        let config = with_lines(1).stream(StreamConfig::new().projection("sql", Unreliable(attempts.clone())));
         let journals = Journals::start(&sim, 1, config).await;
         journals.append("ann", "a").await;
         journals.program.wait(secs(70)).await;

@@ -80,20 +80,15 @@ fn restore_resets_only_the_followers_that_are_ahead() {
 #[test]
 fn format_1_opens() {
     simulate(seeds(1).once(), async |sim| {
-        let projected = std::sync::Arc::new(parking_lot::Mutex::new(Vec::new()));
-        let changes = projected.clone();
-        let project = move |batch: Vec<_>| {
-            changes.lock().extend(batch);
-            std::future::ready(Ok::<(), Exit>(()))
-        };
-        let config = with_lines(1).stream(StreamConfig::<Line>::new().projection("sql", project));
+        let database = projections::Database::default();
+        let config = database.config();
         let mut journals = Journals::start(&sim, 1, config.clone()).await;
         let file = include_bytes!("../../../fixtures/streams-1.backup").to_vec();
         restore(&mut journals, file, config).await;
         assert_eq!(journals.shown("ann", Position::START).await, "2:b 3:c");
         assert_eq!(journals.shown("bob", Position::START).await, "");
-        journals.program.until("the pending changes", || projected.lock().len() == 6).await;
-        assert_eq!(projected.lock()[5], crate::StreamChange::Deleted { key: "bob".to_owned(), number: 2 });
+        journals.program.until("the pending changes", || database.0.lock().changes.len() == 6).await;
+        assert_eq!(database.0.lock().changes[5], "bob2:deleted");
         journals.ask("ann", Message::Forget).await;
         journals.program.wait(secs(5)).await;
         assert_eq!(journals.program.total("bytes"), 0);

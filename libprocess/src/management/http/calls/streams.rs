@@ -60,14 +60,15 @@ pub(super) async fn serve(node: Node, mut request: Request) -> Result<Response, 
 
     // An authenticator such as `Jwt` states the expiry of its own tokens.
     let stated_expiry = request.principal.as_ref().and_then(|principal| principal.claims.get("exp")?.parse().ok());
-    let expires = user.map(|user| user.expires).into_iter().chain(stated_expiry).reduce(f64::min);
+    let expires = user.as_ref().map(|user| user.expires).into_iter().chain(stated_expiry).reduce(f64::min);
     let credential = match calls.credentials.get() {
         Some(find) if request.role.is_none() => Some(find(&request)?),
         _ => None,
     };
     let response = serve(key, request).await?;
     if let Some(reader) = &response.stream {
-        followers::watch(&node, Follower { stream: StreamHandle::of(reader), expires, credential });
+        let subject = user.map(|user| user.subject);
+        followers::watch(&node, Follower { stream: StreamHandle::of(reader), expires, credential, subject })?;
     }
     Ok(response)
 }

@@ -166,6 +166,29 @@ fn mutated_tokens_are_read_or_refused() {
 }
 
 #[test]
+fn one_user_cannot_take_all_places_for_followers() {
+    simulate(seeds(1), async |sim| {
+        let node = sim.node("10.0.0.1:5050").start().await;
+        serve_chat(&node).await;
+        let follow = async |subject: &str| {
+            let token = token(node.clock().since_epoch(), json!({ "sub": subject }));
+            let mut request = request_with(&token, "GET chat/ann/stream", "");
+            request.headers.insert(crate::management::http::OVER_HTTP.into(), String::new());
+            node.handle_request(request).await
+        };
+        let mut open = Vec::new();
+        for _ in 0..64 {
+            open.push(follow("ann").await);
+        }
+        assert!(open.iter().all(|response| response.status == 200));
+        assert_eq!((follow("ann").await.status, follow("bob").await.status), (429, 200));
+        open.pop();
+        node.sleep(secs(1)).await;
+        assert_eq!(follow("ann").await.status, 200);
+    });
+}
+
+#[test]
 fn token_is_limited_to_its_keys_and_messages() {
     simulate(seeds(1), async |sim| {
         let node = sim.node("10.0.0.1:5050").start().await;
