@@ -1,6 +1,7 @@
 //! The commands for users and grants, a member's tasks, and Chronos under the policy.
 
 mod batch;
+mod deployer;
 mod removal;
 mod services;
 mod singularity;
