@@ -67,7 +67,12 @@ fn main() -> ExitCode {
         _ => {}
     }
     let mut line: Vec<OsString> = vec!["mesos".into()];
-    line.extend(daemon(&program_name()).map(OsString::from));
+    match program_name().as_str() {
+        name @ ("sacct" | "scancel" | "scontrol" | "sinfo" | "squeue" | "srun") => {
+            line.extend(["slurm", "--", name].map(OsString::from))
+        }
+        name => line.extend(daemon(name).map(OsString::from)),
+    }
     line.extend(first);
     line.extend(words);
     frameworks::ADVICE.install();

@@ -1,6 +1,7 @@
 //! The REST API. [`crate::model`] lists its routes.
 
 mod control;
+mod search;
 mod views;
 pub(crate) mod workloads;
 
@@ -29,6 +30,7 @@ pub(crate) fn respond(batch: &mut Batch, call: &Call<'_>, step: &mut Step) -> Re
         ("GET", ["ui"]) => return Ok(ui::page(summaries(batch, call, step), call.request)),
         ("POST", []) => return submit(batch, call, step),
         ("POST", ["plan"]) => return preview(batch, call, step),
+        ("POST", ["search"]) => return Ok(Response::json(&search::search(batch, call)?)),
         ("GET", [id]) => find(batch, call, id)?.id,
         ("GET", [id, "tasks" | "outputs" | "previous", ..]) => {
             return views::of_tasks(find(batch, call, id)?, &path[1..], call);
@@ -45,6 +47,8 @@ pub(crate) fn respond(batch: &mut Batch, call: &Call<'_>, step: &mut Step) -> Re
         ("POST", [id, "limit"]) => control::limit(batch, call, id, step)?,
         ("POST", [id, "tasks", indexes, "cancel"]) => control::cancel_tasks(batch, call, id, indexes, step)?,
         ("POST", [id, "tasks", indexes, "retry"]) => control::retry_tasks(batch, call, id, indexes, step)?,
+        ("POST", [id, "tasks", indexes, "requeue"]) => control::requeue(batch, call, id, indexes, step)?,
+        ("POST", [id, action @ ("hold" | "release")]) => control::hold(batch, call, id, *action == "hold", step)?,
         ("DELETE", [id]) => {
             remove(batch, call, id, step)?;
             return Ok(Response { status: 204, ..Response::text("") });
@@ -120,7 +124,7 @@ fn admit(call: &Call<'_>, step: &Step) -> Result<Definition, ApiError> {
     spec.fill_name();
     spec.role = Some(role.clone());
     spec.user = if user.is_empty() { None } else { Some(user.clone()) };
-    Ok(Definition { spec, role, user, submitter, submitted: step.now(), has_details: true })
+    Ok(Definition { spec, role, user, submitter, submitted: step.now(), has_details: true, limit_before_hold: None })
 }
 
 fn check_dependencies(batch: &Batch, call: &Call<'_>, spec: &JobSpec) -> Result<(), ApiError> {
@@ -174,10 +178,25 @@ fn preview(batch: &Batch, call: &Call<'_>, step: &Step) -> Result<Response, ApiE
     Ok(Response::json(&preview))
 }
 
+fn add_namesakes(batch: &Batch, call: &Call<'_>, definition: &mut Definition) -> Result<(), ApiError> {
+    let named = definition.spec.dependencies();
+    let is_namesake =
+        |job: &&Job| job.definition.submitter == definition.submitter && job.spec().name == definition.spec.name;
+    let namesakes = batch.jobs.values().filter(|job| job.state.ended.is_none()).filter(is_namesake);
+    let added = namesakes.filter(|job| !named.contains(&job.id) && call.approver.sees_workload(&workload(job)));
+    let added = Vec::from_iter(added.map(|job| job.id));
+    definition.spec.after_any.extend(added);
+    let too_many = |_| ApiError::new(429, "a singleton waits for at most 1,000 jobs; wait for some with its name to end");
+    definition.spec.validate().map_err(too_many)
+}
+
 fn submit(batch: &mut Batch, call: &Call<'_>, step: &mut Step) -> Result<Response, ApiError> {
-    let definition = admit(call, step)?;
+    let mut definition = admit(call, step)?;
     if let Some(id) = definition.spec.token.as_ref().and_then(|token| batch.find_token(&definition.submitter, token)) {
         return Ok(Response::json(&views::job(batch, call.approver, find(batch, call, &id.to_string())?, step)));
+    }
+    if definition.spec.singleton {
+        add_namesakes(batch, call, &mut definition)?;
     }
     check_dependencies(batch, call, &definition.spec)?;
     let id = batch.submit(definition, call.approver, step)?;

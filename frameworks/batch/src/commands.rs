@@ -1,4 +1,4 @@
-//! `mesos batch`, `mesos sbatch` and `mesos mpi`.
+//! `mesos batch`, `mesos sbatch`, `mesos slurm` and `mesos mpi`.
 
 mod batch;
 mod mpi;
@@ -21,6 +21,8 @@ subcommands!(Main {
     Batch(batch::BatchCommand) => batch::run,
     /// Submit a Slurm script as a batch job, with the options and the behaviour of sbatch.
     Sbatch(batch::sbatch::SbatchArgs) => batch::sbatch::run,
+    /// Run squeue, sacct and other commands of Slurm on batch jobs, or install links with their names.
+    Slurm(batch::slurm_commands::SlurmArgs) => batch::slurm_commands::run,
     /// Run an MPI program across agents, and show its output until it ends (mpiexec-mesos).
     #[command(after_help = mpi::flags::EXAMPLES)]
     Mpi(mpi::flags::MpiArgs) => mpi::run,

@@ -45,12 +45,21 @@ pub(crate) struct Definition {
     /// False for a job of format 1, because the description of its running executors must stay the same.
     #[serde(default)]
     pub(crate) has_details: bool,
+    /// The `max_running` that a release brings back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) limit_before_hold: Option<u32>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct State {
     /// The dependencies of the whole job that are not met.
     pub(crate) waits_for: BTreeSet<JobId>,
+    /// The time of `not_before`, until it has come.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) waits_until: Option<Duration>,
+    /// The positions of the tasks that are being stopped in order to run again.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    requeued: BTreeSet<u32>,
     /// The jobs of `after_each` that have not succeeded.
     #[serde(default)]
     pub(crate) follows: BTreeSet<JobId>,
@@ -155,7 +164,7 @@ impl Job {
             Some(verdict) if self.state.ended.is_some() => verdict.state,
             Some(_) => JobState::Stopping,
             None if !self.input.is_ready(&self.spec().input) => JobState::Uploading,
-            None if !self.state.waits_for.is_empty() => JobState::Blocked,
+            None if !self.state.waits_for.is_empty() || self.state.waits_until.is_some() => JobState::Blocked,
             None if self.executors.slots() > 0 => JobState::Running,
             None if self.progress.runnable() == 0 => JobState::Blocked,
             None => JobState::Queued,
@@ -199,7 +208,7 @@ impl Job {
         }
     }
 
-    /// The timer is for the upload, or ends the delay after an executor's failure, or the avoidance of an agent.
+    /// The timer is for the upload or the start time, or ends the delay after an executor's failure, or the avoidance of an agent.
     pub(crate) fn on_timer(&mut self, step: &mut Step) {
         self.hosts.expire(step.now());
         if self.stage() == JobState::Uploading {
@@ -224,6 +233,7 @@ impl Job {
     /// Draws the conclusions from a change: the verdict, the end, and the number of slots to ask for.
     pub(crate) fn settle(&mut self, step: &mut Step) {
         self.settle_gang(step);
+        self.state.waits_until.take_if(|time| *time <= step.now());
         if self.state.verdict.is_none()
             && let Some(verdict) = self.final_verdict()
         {
@@ -277,7 +287,8 @@ impl Job {
         let may_start = matches!(self.stage(), JobState::Queued | JobState::Running);
         let delay = self.backoff.remaining(step.now());
         let end_of_delay = (!delay.is_zero()).then(|| step.now() + delay);
-        if let Some(time) = end_of_delay.or(self.hosts.next_expiry())
+        let start_time = if self.stage() == JobState::Blocked { self.state.waits_until } else { None };
+        if let Some(time) = start_time.or(end_of_delay).or(self.hosts.next_expiry())
             && self.state.verdict.is_none()
         {
             step.wake_at(&self.owner, time);

@@ -11,6 +11,8 @@
 //! | `GET /ID/tasks/INDEX` | | [`TaskView`] |
 //! | `POST /ID/cancel`, `POST /ID/retry` | | [`JobView`] |
 //! | `POST /ID/tasks/INDEXES/cancel`, `POST /ID/tasks/INDEXES/retry` | | [`JobView`] |
+//! | `POST /ID/tasks/INDEXES/requeue` | | [`JobView`]; running tasks are stopped, and all run again |
+//! | `POST /ID/hold`, `POST /ID/release` | | [`JobView`]; sets `max_running` to 0, or back |
 //! | `POST /ID/resize` | `cpus`, `mem`, `disk` or `time_limit` | [`JobView`]; the job must have ended |
 //! | `POST /ID/limit` | [`Limit`] | [`JobView`] |
 //! | `POST /ID/fetched` | | [`JobView`]; the job must have ended |
@@ -19,6 +21,7 @@
 //! | `DELETE /ID` | | 204; the job must have ended |
 
 mod indexes;
+pub(crate) mod search;
 mod validation;
 mod views;
 
@@ -147,6 +150,15 @@ pub struct JobSpec {
     /// The tasks may run on revocable resources. An evicted task runs again, and uses no retry.
     #[serde(skip_serializing_if = "is_default")]
     pub revocable: bool,
+    /// No task starts before this time, in seconds since the Unix epoch.
+    #[serde(skip_serializing_if = "is_default")]
+    pub not_before: Option<f64>,
+    /// The submitter's active jobs with the same name are added to `after_any`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub singleton: bool,
+    /// A task fails if it is interrupted or its executor is lost. Otherwise it runs again.
+    #[serde(skip_serializing_if = "is_default")]
+    pub at_most_once: bool,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -230,6 +242,9 @@ impl Default for JobSpec {
             grace_period: None,
             slurm_variables: false,
             revocable: false,
+            not_before: None,
+            singleton: false,
+            at_most_once: false,
         }
     }
 }

@@ -33,7 +33,7 @@ use crate::{
     storage::{self, key},
 };
 
-const MAX_ACTIVE_JOBS: usize = 10_000;
+pub(crate) const MAX_ACTIVE_JOBS: usize = 10_000;
 /// For the figures of single tasks, in all jobs together.
 const MAX_USAGE_BYTES: usize = 4 << 20;
 /// The timer that follows a change of the list of agents.

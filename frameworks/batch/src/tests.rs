@@ -3,6 +3,7 @@
 mod control;
 mod retention;
 mod scheduling;
+mod slurm;
 
 use std::collections::BTreeMap;
 

@@ -48,19 +48,49 @@ pub(super) fn retry_tasks(
     let job = find_to_change(batch, call, id)?;
     let id = job.id;
     let positions = positions(job, indexes)?;
-    if job.stage() == JobState::Stopping {
-        return Err(conflict(format!("job {id} is stopping; try again when it has ended")));
-    }
-    if job.stage().has_ended() {
-        check_reopening(batch, call, job, step)?;
-    } else if let Some(position) = positions.iter().find(|position| job.progress.status(**position).is_unfinished()) {
+    check_rerun(batch, call, job, step)?;
+    let mut unfinished = positions.iter().filter(|position| job.progress.status(**position).is_unfinished());
+    if !job.stage().has_ended()
+        && let Some(position) = unfinished.next()
+    {
         let index = job.spec().index_at(*position);
         return Err(conflict(format!("task {index} has not ended; wait for it, or run `mesos batch cancel {id} {index}`")));
     }
-    step.check_capacity(job.previous.progress.possible_growth())?;
     batch.change(id, step, |job, step| job.retry_tasks(&positions, step));
     batch.follow_dependencies(id, step);
     Ok(id)
+}
+
+pub(super) fn requeue(
+    batch: &mut Batch,
+    call: &Call<'_>,
+    id: &str,
+    indexes: &str,
+    step: &mut Step,
+) -> Result<JobId, ApiError> {
+    let job = find_to_change(batch, call, id)?;
+    let id = job.id;
+    let positions = positions(job, indexes)?;
+    if job.spec().at_most_once {
+        return Err(conflict(format!(
+            "job {id} was submitted with --no-requeue; cancel it, and run `mesos batch retry {id}`"
+        )));
+    }
+    check_rerun(batch, call, job, step)?;
+    batch.change(id, step, |job, step| job.requeue_tasks(&positions, step));
+    batch.follow_dependencies(id, step);
+    Ok(id)
+}
+
+/// Checks that some of a job's tasks can run again.
+fn check_rerun(batch: &Batch, call: &Call<'_>, job: &Job, step: &Step) -> Result<(), ApiError> {
+    if job.stage() == JobState::Stopping {
+        return Err(conflict(format!("job {} is stopping; try again when it has ended", job.id)));
+    }
+    if job.stage().has_ended() {
+        check_reopening(batch, call, job, step)?;
+    }
+    step.check_capacity(job.previous.progress.possible_growth())
 }
 
 fn check_reopening(batch: &Batch, call: &Call<'_>, job: &Job, step: &Step) -> Result<(), ApiError> {
@@ -98,6 +128,14 @@ pub(super) fn limit(batch: &mut Batch, call: &Call<'_>, id: &str, step: &mut Ste
     let Limit { max_running } = call.json()?;
     let spec = JobSpec { max_running, ..job.spec().clone() };
     batch.change(id, step, |job, step| job.set_spec(spec, step));
+    Ok(id)
+}
+
+pub(super) fn hold(batch: &mut Batch, call: &Call<'_>, id: &str, is_held: bool, step: &mut Step) -> Result<JobId, ApiError> {
+    let job = find_to_change(batch, call, id)?;
+    let id = job.id;
+    refuse_gang(job)?;
+    batch.change(id, step, |job, step| job.hold(is_held, step));
     Ok(id)
 }
 

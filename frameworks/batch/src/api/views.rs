@@ -68,6 +68,9 @@ fn message(job: &Job, behind: Option<String>, step: &Step) -> Option<String> {
     let failure = job.executor_failure.as_ref().map(|cause| format!("an executor failed with {cause}"));
     match job.stage() {
         JobState::Uploading => Some(format!("{} bytes of input are missing", job.input.missing(&job.spec().input))),
+        JobState::Blocked if let Some(time) = job.state.waits_until => {
+            Some(format!("waiting until {}", jiff::Timestamp::from_second(time.as_secs() as i64).ok()?))
+        }
         JobState::Blocked if job.state.waits_for.is_empty() => {
             Some(format!("waiting for the tasks of job {}", dependencies::list(&job.active_follows)))
         }
@@ -163,7 +166,7 @@ fn hide_output(tasks: &mut [TaskView], approver: &Approver, job: &Job) {
     }
 }
 
-fn state_of(job: &Job, position: u32, cell: Cell, running: &BTreeSet<u32>) -> TaskState {
+pub(super) fn state_of(job: &Job, position: u32, cell: Cell, running: &BTreeSet<u32>) -> TaskState {
     match cell.status {
         Status::Succeeded => TaskState::Succeeded,
         Status::Cancelled => TaskState::Cancelled,
@@ -174,7 +177,7 @@ fn state_of(job: &Job, position: u32, cell: Cell, running: &BTreeSet<u32>) -> Ta
     }
 }
 
-fn view(job: &Job, position: u32, cell: Cell, state: TaskState) -> TaskView {
+pub(super) fn view(job: &Job, position: u32, cell: Cell, state: TaskState) -> TaskView {
     let has_result = matches!(state, TaskState::Succeeded | TaskState::Failed);
     TaskView {
         index: job.spec().index_at(position),

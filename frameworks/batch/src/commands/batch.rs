@@ -10,6 +10,7 @@ mod progress;
 pub(super) mod sbatch;
 mod script;
 mod slurm;
+pub(super) mod slurm_commands;
 pub(crate) mod submission;
 mod submit;
 pub(crate) mod task_output;

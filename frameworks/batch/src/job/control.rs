@@ -20,6 +20,7 @@ impl Job {
         for &position in positions {
             if self.progress.get(position).status.is_unfinished() {
                 self.progress.set_status(position, Status::Cancelled);
+                self.state.requeued.remove(&position);
             }
         }
         for executor in self.executors.live.values_mut() {
@@ -33,6 +34,22 @@ impl Job {
     pub(crate) fn set_spec(&mut self, spec: JobSpec, step: &mut Step) {
         self.definition.spec = spec;
         step.put(key(storage::DEFINITION, self.id), &self.definition);
+        self.executors.poll(step);
+    }
+
+    pub(crate) fn hold(&mut self, is_held: bool, step: &mut Step) {
+        let limit = self.spec().max_running;
+        if is_held != (limit == Some(0)) {
+            let before = std::mem::replace(&mut self.definition.limit_before_hold, if is_held { limit } else { None });
+            let max_running = if is_held { Some(0) } else { before };
+            self.set_spec(JobSpec { max_running, ..self.spec().clone() }, step);
+        }
+    }
+
+    /// Queues the tasks that have ended. Those that an executor has are queued when it has given them up.
+    pub(crate) fn requeue_tasks(&mut self, positions: &[u32], step: &mut Step) {
+        self.retry_tasks(positions, step);
+        self.state.requeued.extend(positions.iter().filter(|position| self.progress.status(**position) == Status::Assigned));
         self.executors.poll(step);
     }
 
@@ -71,9 +88,16 @@ impl Job {
 
     /// Withdraws the verdict.
     pub(crate) fn reopen(&mut self) {
-        let State { waits_for, follows, executors, .. } = std::mem::take(&mut self.state);
+        let State { waits_for, waits_until, follows, executors, .. } = std::mem::take(&mut self.state);
         self.active_follows = follows.clone();
-        self.state = State { waits_for, follows, executors, earlier_failures: self.progress.failed(), ..State::default() };
+        self.state = State {
+            waits_for,
+            waits_until,
+            follows,
+            executors,
+            earlier_failures: self.progress.failed(),
+            ..State::default()
+        };
         self.backoff.reset();
         self.executor_failure = None;
     }

@@ -1,6 +1,6 @@
 //! What the result of another job means for a job that waits for it.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use mesos_framework::prelude::*;
 
@@ -18,7 +18,7 @@ pub(crate) fn list(jobs: &BTreeSet<JobId>) -> String {
 impl State {
     pub(crate) fn new(spec: &JobSpec) -> State {
         let (follows, waits_for) = spec.dependencies().into_iter().partition(|job| spec.after_each.contains(job));
-        State { waits_for, follows, ..State::default() }
+        State { waits_for, follows, waits_until: spec.not_before.map(Duration::from_secs_f64), ..State::default() }
     }
 }
 

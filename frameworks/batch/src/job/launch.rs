@@ -142,6 +142,9 @@ impl Job {
         if self.spec().group.is_some() {
             environment.push((NAME_VARIABLE.to_owned(), self.spec().index_at(position).to_string()));
         }
+        if self.spec().slurm_variables && attempt > 0 {
+            environment.push(("SLURM_RESTART_COUNT".to_owned(), attempt.to_string()));
+        }
         if self.is_slurm_array() {
             let index = self.spec().index_at(position);
             environment.push(("SLURM_ARRAY_TASK_ID".to_owned(), index.to_string()));

@@ -63,7 +63,8 @@ impl Job {
             self.executors.open.entry(executor.kind()).or_insert_with(|| id.clone());
         }
         for position in report.returned.into_iter().filter(|position| executor.items.remove(position)) {
-            self.progress.set_status(position, Status::Waiting);
+            executor.timing.starts.remove(&position);
+            self.take_back(position, step);
             self.abort_gang(format!("rank {position} was killed"), step);
         }
         self.executors.running -= executor.running.len() as u32;
@@ -96,14 +97,27 @@ impl Job {
     }
 
     fn stop_cancelled_tasks(&self, id: &ExecutorId, executor: &Executor, report: &Report, step: &mut Step) {
-        let is_cancelled = |position: &u32| {
-            !executor.items.contains(position)
-                && *position < self.spec().total()
-                && self.progress.status(*position) == Status::Cancelled
+        let is_cancelled = |position: &u32| match executor.items.contains(position) {
+            true => self.state.requeued.contains(position),
+            false => *position < self.spec().total() && self.progress.status(*position) == Status::Cancelled,
         };
         let cancelled = Vec::from_iter(report.running.iter().chain(&report.queued).copied().filter(is_cancelled));
         if !cancelled.is_empty() {
             step.send(&executor.agent, id, protocol::encode(&ToExecutor::Cancel(cancelled)));
+        }
+    }
+
+    /// Handles a task that its executor has given up without a result.
+    pub(super) fn take_back(&mut self, position: u32, step: &mut Step) {
+        let cell = self.progress.get(position);
+        if self.state.requeued.remove(&position) {
+            // The number tells the next result from a repeated one.
+            self.progress.set(position, Cell { status: Status::Waiting, attempt: cell.attempt.wrapping_add(1), ..cell });
+        } else if self.spec().at_most_once && self.state.verdict.is_none() {
+            self.progress.set(position, Cell { status: Status::Failed, exit_code: KILLED, ..cell });
+            self.keep_tail(position, "it was interrupted or lost, and may run only once".to_owned(), step);
+        } else {
+            self.progress.set_status(position, Status::Waiting);
         }
     }
 
@@ -124,8 +138,9 @@ impl Job {
         let slots = (executor.slots.len() - executor.release.len()) as u32;
         let waiting = self.progress.count(Status::Waiting);
         let part = u64::from(waiting) * u64::from(slots) / u64::from(self.executors.slots().max(1));
-        // A task in a backfilled executor's queue could start too late.
-        let ahead = if executor.timing.last_start.is_some() { 0 } else { (part / 2).min(MAX_QUEUED.into()) as u32 };
+        // A task in a backfilled executor's queue could start too late, and one that may run only once would be lost with it.
+        let has_no_queue = executor.timing.last_start.is_some() || self.spec().at_most_once;
+        let ahead = if has_no_queue { 0 } else { (part / 2).min(MAX_QUEUED.into()) as u32 };
         let count = wanted.min((slots + ahead).saturating_sub(executor.items.len() as u32)) as usize;
 
         let is_suitable = |position: &u32| !self.hosts.diverts(*position, &executor.agent, &self.definition, step);
@@ -162,6 +177,9 @@ impl Job {
 
     fn on_result(&mut self, executor: &mut Executor, result: ItemResult, details: Option<&Details>, step: &mut Step) {
         let ItemResult { position, exit_code, timed_out, tail, .. } = result;
+        if self.state.requeued.contains(&position) {
+            return self.take_back(position, step);
+        }
         let is_gang = self.spec().gang.is_some();
         let last_line = format!("{:.200}", tail.trim_end().lines().last().unwrap_or("no output"));
         let status = match details.and_then(|details| details.cause) {
@@ -174,7 +192,7 @@ impl Job {
                 return self.abort_gang(format!("rank {position} was evicted"), step);
             }
             Some(Cause::Executor) if !is_gang => {
-                self.progress.set_status(position, Status::Waiting);
+                self.take_back(position, step);
                 return self.on_broken(executor, last_line, step);
             }
             Some(Cause::Memory) => Status::OutOfMemory,

@@ -1,6 +1,9 @@
 //! A job's executors: their slots, and the tasks that they hold.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use libprocess::internal::collections::{Collect, LookupMap};
 use mesos_executors::internal::batch::protocol::{self, ToExecutor};
@@ -14,7 +17,6 @@ use mesos_protocol::{
 use super::{Job, timing::Timing};
 use crate::{
     model::{JobId, JobState, Sandbox},
-    progress::Status,
     storage::{self, item_key},
 };
 
@@ -101,6 +103,11 @@ impl Executors {
         self.live.values().flat_map(|executor| &executor.running).copied().collect_set()
     }
 
+    /// When the running tasks were first reported, by position.
+    pub(crate) fn start_times(&self) -> BTreeMap<u32, Duration> {
+        self.live.values().flat_map(|executor| executor.timing.starts.clone()).collect_map()
+    }
+
     pub(crate) fn runs_on(&self, id: &ExecutorId, agent: &AgentId) -> bool {
         self.live.get(id).is_some_and(|executor| executor.agent == *agent)
     }
@@ -130,7 +137,12 @@ impl Job {
     }
 
     /// Rebuilds the executors from the library's tasks. `assigned` has positions, each with its executor's number.
-    pub(crate) fn restore_executors(&mut self, assigned: Vec<(u32, u32)>, mut timings: BTreeMap<u32, Timing>, step: &Step) {
+    pub(crate) fn restore_executors(
+        &mut self,
+        assigned: Vec<(u32, u32)>,
+        mut timings: BTreeMap<u32, Timing>,
+        step: &mut Step,
+    ) {
         let numbers: BTreeMap<&str, u32> =
             self.sandboxes.iter().map(|(number, sandbox)| (sandbox.executor_id.as_str(), *number)).collect_map();
         for slot in step.tasks_of(&self.owner) {
@@ -144,12 +156,16 @@ impl Job {
         }
         let mut by_number: BTreeMap<u32, &mut Executor> =
             self.executors.live.values_mut().map(|executor| (executor.number, executor)).collect_map();
+        let mut lost = Vec::new();
         for (position, number) in assigned {
             match by_number.get_mut(&number) {
                 Some(executor) => _ = executor.items.insert(position),
                 // The last leader died between the commit that removed the executor and the one with this page.
-                None => self.progress.set_status(position, Status::Waiting),
+                None => lost.push(position),
             }
+        }
+        for position in lost {
+            self.take_back(position, step);
         }
     }
 
@@ -288,7 +304,7 @@ impl Job {
         let Some(executor) = self.executors.live.remove(id) else { return };
         self.executors.running -= executor.running.len() as u32;
         for position in executor.items {
-            self.progress.set_status(position, Status::Waiting);
+            self.take_back(position, step);
         }
         if self.definition.task_time().is_some() {
             step.delete(item_key(storage::TIMING, self.id, executor.number));

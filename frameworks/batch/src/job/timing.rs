@@ -49,7 +49,9 @@ impl Definition {
 impl Job {
     /// Updates an executor's times after its report.
     pub(super) fn record_timing(&self, executor: &mut Executor, step: &mut Step) {
-        if self.definition.task_time().is_none() {
+        // `squeue` shows the times too, but that is no reason to store them.
+        let is_stored = self.definition.task_time().is_some();
+        if !is_stored && !self.spec().slurm_variables {
             return;
         }
         let now = step.now();
@@ -59,10 +61,10 @@ impl Job {
         if executor.is_ready && self.spec().gang.is_none() {
             timing.last_start = timing.last_start.map(|last_start| last_start.min(now + BACKFILL_PERIOD));
         }
-        if timing != executor.timing {
+        if is_stored && timing != executor.timing {
             step.put(item_key(storage::TIMING, self.id, executor.number), &timing);
-            executor.timing = timing;
         }
+        executor.timing = timing;
     }
 
     /// When a slot's current task reaches its limit, and whether the slot ends with that task.

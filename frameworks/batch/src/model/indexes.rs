@@ -48,7 +48,7 @@ impl Indexes {
         range.first + range.step * u64::from(position - range.position)
     }
 
-    pub(super) fn position_of(&self, index: u64) -> Option<u32> {
+    pub(crate) fn position_of(&self, index: u64) -> Option<u32> {
         let range = &self.ranges[self.ranges.partition_point(|range| range.first <= index).checked_sub(1)?];
         let distance = index - range.first;
         (index <= range.last() && distance.is_multiple_of(range.step))

@@ -81,6 +81,10 @@ impl JobSpec {
         ] {
             require(!is_set || self.gang.is_none(), path, "the members of a gang start and fail together; use an array")?;
         }
+        let is_valid = self.not_before.is_none_or(|seconds| (0.0..=1e11).contains(&seconds));
+        require(is_valid, "/not_before", "expected seconds since the Unix epoch")?;
+        let may_repeat = self.gang.is_some() || self.revocable || self.retries > 0;
+        require(!(self.at_most_once && may_repeat), "/at_most_once", "it excludes gang, revocable and retries")?;
         let is_valid = self.grace_period.is_none_or(|seconds| (0.0..=3600.0).contains(&seconds));
         require(is_valid, "/grace_period", "expected seconds, from 0 to 3,600")?;
         let Some(signal) = &self.signal else { return Ok(()) };

@@ -27,6 +27,7 @@ use super::{flags::SchedulerFlags, progress::Pace, submission::Submission, views
 use crate::model::{
     INPUT_PART_BYTES, Indexes, JobId, JobSpec, JobState, JobView, Limit, OutputPage, Resize, Sandbox, TaskPage, TaskState,
     TaskView,
+    search::{FoundJob, Search, SearchPage},
 };
 
 /// After this time without an answer, a wait shows that its progress is out of date.
@@ -151,6 +152,28 @@ impl Client {
         Ok(self.get::<Listing>("").await?.jobs)
     }
 
+    /// Reads all pages.
+    pub(super) async fn search(&self, mut search: Search) -> Result<Vec<FoundJob>, Failure> {
+        let mut jobs: Vec<FoundJob> = Vec::new();
+        loop {
+            let response = self.api.send_within(&Request::post("/v1/jobs/search", &search), self.timeout.get()).await?;
+            if response.status == 404 {
+                return Err(Failure::new(
+                    "the batch scheduler is too old for this command; upgrade it, or use `mesos batch`",
+                ));
+            }
+            let page: SearchPage = self.api.decode(&response)?;
+            for job in page.jobs {
+                match jobs.last_mut() {
+                    Some(last) if last.id == job.id => last.tasks.extend(job.tasks),
+                    _ => jobs.push(job),
+                }
+            }
+            let Some(next) = page.next else { return Ok(jobs) };
+            search.from = next;
+        }
+    }
+
     pub(crate) async fn job(&self, id: JobId) -> Result<JobView, Failure> {
         self.get(&format!("/{id}")).await
     }
@@ -234,6 +257,15 @@ impl Client {
 
     pub(super) async fn limit(&self, id: JobId, limit: Limit) -> Result<JobView, Failure> {
         self.call(Request::post(&format!("/v1/jobs/{id}/limit"), &limit), "Repeat the command").await
+    }
+
+    pub(super) async fn hold(&self, id: JobId, is_held: bool) -> Result<JobView, Failure> {
+        let action = if is_held { "hold" } else { "release" };
+        self.call(request("POST", &format!("/{id}/{action}")), "Repeat the command").await
+    }
+
+    pub(super) async fn requeue(&self, id: JobId, indexes: &Indexes) -> Result<JobView, Failure> {
+        self.api.decode(&self.send_once(id, request("POST", &format!("/{id}/tasks/{indexes}/requeue"))).await?)
     }
 
     /// Tells the scheduler that the job's files have been copied. If this fails, the job is only kept for longer.

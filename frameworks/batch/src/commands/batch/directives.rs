@@ -128,7 +128,7 @@ pub(super) fn apply_one(spec: &mut JobSpec, option: &str, value: &str) -> Result
         }
         "chdir" => spec.wdir = Some(value.to_owned()),
         "cpus-per-task" => spec.cpus = parse_cpus(value)?.as_f64(),
-        "dependency" if value != "singleton" => slurm::add_dependencies(spec, value)?,
+        "dependency" => slurm::add_dependencies(spec, value)?,
         "export" => slurm::export(spec, value)?,
         "gpus" | "gpus-per-task" | "gpus-per-node" => return Ok(apply_gpus(spec, value)),
         "gres" => return Ok(apply_resources(spec, value)),
@@ -182,7 +182,6 @@ pub(super) fn apply_hosts(spec: &mut JobSpec, operator: &str, hosts: &str) -> Re
 fn advice(option: &str) -> Option<&'static str> {
     Some(match option {
         "output" | "error" => "use `mesos batch logs`, or `mesos sbatch`",
-        "dependency" => "name the earlier job with afterany",
         "partition" => "use --role or --constraint",
         "nodes" | "ntasks" | "ntasks-per-node" => "use --cpus, --gang or `mesos mpi`",
         "nodelist" | "exclude" => "list the hosts without ranges",

@@ -18,8 +18,11 @@ use mesos_protocol::roles::Role;
 use serde_json::json;
 
 use self::{job::SlurmJob, options::Options};
-use super::{client::Client, flags::SchedulerFlags, script::MAX_SCRIPT_BYTES, wait};
+use super::{client::Client, flags::SchedulerFlags, script::MAX_SCRIPT_BYTES, submission::Submission, wait};
 use crate::model::{JobId, MAX_PAGE, TaskState};
+
+/// Seconds between SIGTERM and SIGKILL, as in Slurm.
+pub(super) const KILL_WAIT: f64 = 30.0;
 
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  mesos sbatch job.sh input.txt\n  mesos sbatch --array 1-100 --mem 4G --wait job.sh")]
@@ -61,16 +64,32 @@ impl SbatchArgs {
     }
 }
 
-pub(crate) fn run(args: SbatchArgs, as_json: bool) -> Result<(), Failure> {
-    let mut job = args.read_script().and_then(|script| SlurmJob::new(&args, script)).map_err(Failure::new)?;
+/// A job whose output goes to its sandbox, and that runs at most once.
+pub(super) fn attached_job(mut options: Options, script: String, scheduler: &SchedulerFlags) -> Result<SlurmJob, Failure> {
+    options.0.insert("no-requeue", String::new());
+    let args =
+        SbatchArgs { options, shared_dir: false, role: None, user: None, scheduler: scheduler.clone(), script: Vec::new() };
+    let mut job = SlurmJob::new(&args, script.into_bytes())?;
+    job.submission.spec.env.insert("MESOS_SBATCH_ATTACHED".to_owned(), "true".to_owned());
+    Ok(job)
+}
+
+/// Checks the job against the agents, and prints its warnings.
+pub(super) async fn fit(mut job: SlurmJob, client: &Client, is_shared: bool, as_json: bool) -> Result<Submission, Failure> {
+    let agents = client.cluster().agents().await?;
+    hosts::fit(&mut job, agents.registered.iter().map(hosts::Host::of).collect(), is_shared)?;
+    job.submission.print_warnings(as_json);
+    Ok(job.submission)
+}
+
+pub(crate) fn run(mut args: SbatchArgs, as_json: bool) -> Result<(), Failure> {
+    // The value of --nice is optional, so the next word may be the script.
+    if let Some(value) = args.options.0.get_mut("nice").filter(|value| !value.is_empty() && value.parse::<i32>().is_err()) {
+        args.script.insert(0, std::mem::take(value));
+    }
+    let job = args.read_script().and_then(|script| SlurmJob::new(&args, script)).map_err(Failure::new)?;
     let options = job.options.clone();
-    let prepare = async |client: &Client| {
-        let agents = client.cluster().agents().await?;
-        let known = Vec::from_iter(agents.registered.iter().map(hosts::Host::of));
-        hosts::fit(&mut job, known, args.shared_dir).map_err(Failure::new)?;
-        job.submission.print_warnings(as_json);
-        Ok::<_, Failure>(job.submission)
-    };
+    let prepare = async |client: &Client| fit(job, client, args.shared_dir, as_json).await;
     if options.has("test-only") {
         return Client::with(&args.scheduler, async |client| {
             preview::print(client.cluster(), &client.preview(&prepare(client).await?).await?, as_json).await

@@ -1,5 +1,7 @@
 //! The syntax of Slurm's times, signals, dependencies and exported variables.
 
+pub(super) mod dates;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -58,15 +60,23 @@ pub(super) fn parse_signal(text: &str) -> Result<WarningSignal, String> {
     Ok(signal)
 }
 
-/// Reads `TYPE:JOB[:JOB...][,...]`.
+/// Reads `singleton` and `TYPE:JOB[:JOB...]`, separated by commas.
 pub(super) fn add_dependencies(spec: &mut JobSpec, text: &str) -> Result<(), String> {
     for part in text.split(',') {
+        if part == "singleton" {
+            spec.singleton = true;
+            continue;
+        }
         let (list, jobs) = match part.split_once(':').unwrap_or(("afterany", part)) {
             ("afterok", jobs) => (&mut spec.after, jobs),
-            ("afterany", jobs) if jobs != "singleton" => (&mut spec.after_any, jobs),
+            ("afterany", jobs) => (&mut spec.after_any, jobs),
             ("afternotok", jobs) => (&mut spec.after_failure, jobs),
             ("aftercorr", jobs) => (&mut spec.after_each, jobs),
-            _ => return Err("expected afterok, afterany, afternotok or aftercorr, as in afterok:7:8".to_owned()),
+            _ => {
+                return Err(
+                    "expected singleton, or afterok, afterany, afternotok or aftercorr, as in afterok:7:8".to_owned()
+                );
+            }
         };
         for job in jobs.split(':') {
             list.push(parse_job(job)?);

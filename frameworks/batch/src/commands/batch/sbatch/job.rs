@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{
-    SbatchArgs, hosts,
+    KILL_WAIT, SbatchArgs, hosts,
     options::{self, Options, Support},
 };
 use crate::{
@@ -15,7 +15,8 @@ use crate::{
         directives::{self, Directives},
         flags::shell_words,
         script,
-        slurm::{self, Session},
+        slurm::{self, Session, dates},
+        slurm_commands::PARTITION,
         submission::Submission,
     },
     model::JobSpec,
@@ -39,7 +40,7 @@ const MISSING_COMMANDS: [(&str, &str); 7] = [
     ("scontrol", "`mesos batch`; only `scontrol show job` and `scontrol show hostnames` work"),
 ];
 
-pub(super) struct SlurmJob {
+pub(crate) struct SlurmJob {
     /// Its memory is 0 if that depends on the agents.
     pub(super) submission: Submission,
     pub(super) options: Options,
@@ -76,6 +77,7 @@ impl SlurmJob {
             role: args.role.clone(),
             user: args.user.clone(),
             slurm_variables: true,
+            grace_period: Some(KILL_WAIT),
             ..JobSpec::default()
         });
         submission.warnings.extend(directives.late_warning());
@@ -100,6 +102,11 @@ impl SlurmJob {
             if !apply(spec, &known, value).map_err(|why| format!("--{}: {why}", known.name))? {
                 ignored.push(format!("--{}", known.name));
             }
+        }
+        spec.at_most_once = self.options.has("no-requeue") && !self.options.has("requeue");
+        // Slurm counts in minutes. It has no times with a unit, so those stay exact.
+        if self.options.get("time").is_some_and(|time| !time.contains(char::is_alphabetic)) {
+            spec.time_limit = spec.time_limit.map(|seconds| (seconds / 60.0).ceil() * 60.0);
         }
         if spec.time_limit.is_none() && spec.signal.take().is_some() {
             ignored.push("--signal (there is no --time)".to_owned());
@@ -158,9 +165,10 @@ impl SlurmJob {
     /// `job.sh` reads the variables that start with `MESOS_SBATCH_`.
     fn add_settings(&mut self, script: Option<&String>, advice: String) -> io::Result<()> {
         let variables = &mut self.submission.spec.env;
+        variables.insert("SLURM_JOB_PARTITION".to_owned(), PARTITION.to_owned());
         for (&name, value) in &self.options.0 {
             let prefix = match name {
-                "output" | "error" | "input" | "open-mode" | "signal" | "cpus-per-task" => "MESOS_SBATCH",
+                "output" | "error" | "input" | "open-mode" | "signal" | "cpus-per-task" | "comment" => "MESOS_SBATCH",
                 "ntasks-per-node" | "cpus-per-gpu" | "gpus" | "gpus-per-node" | "gpus-per-task" => "SLURM",
                 "account" | "partition" | "qos" | "dependency" => "SLURM_JOB",
                 _ => continue,
@@ -228,7 +236,9 @@ fn merge(directives: &Directives, given: &Options) -> Result<Options, String> {
                 directive.line
             ));
         };
-        if !(is_memory(known.name) && given.0.keys().any(|name| is_memory(name))) {
+        let is_overridden =
+            |is_of_kind: fn(&str) -> bool| is_of_kind(known.name) && given.0.keys().any(|name| is_of_kind(name));
+        if !is_overridden(is_memory) && !is_overridden(|name| name.ends_with("requeue")) {
             options.0.entry(known.key()).or_insert_with(|| directive.value.clone());
         }
     }
@@ -238,7 +248,12 @@ fn merge(directives: &Directives, given: &Options) -> Result<Options, String> {
 /// Returns false if the option, or a part of it, does not apply.
 fn apply(spec: &mut JobSpec, option: &options::Known, value: &str) -> Result<bool, String> {
     match (option.name, option.support) {
-        ("begin", _) if value == "now" => {}
+        ("begin", _) => {
+            let time = dates::parse(value, &jiff::Zoned::now(), dates::Tense::Future).map_err(|error| error.to_string())?;
+            // A scheduler of 0.5.0 refuses the member, and this value worked there.
+            spec.not_before = (value != "now").then_some(time.max(0.0));
+        }
+        ("partition", _) if value == PARTITION => {}
         (_, Support::Ignored) => return Ok(false),
         (_, Support::Refused(advice)) => return Err(format!("it is not supported; {advice}")),
         ("dependency", _) => slurm::add_dependencies(spec, value)?,

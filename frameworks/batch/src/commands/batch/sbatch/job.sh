@@ -47,6 +47,8 @@ create_state() {
     ln -sT "$state" "$MESOS_SBATCH_STATE" || return
     trap 'rm -rf "$state" "$MESOS_SBATCH_STATE"' EXIT
     export TMPDIR=$MESOS_SBATCH_STATE/tmp SLURM_TMPDIR=$MESOS_SBATCH_STATE/tmp
+    # A script may unset these, as Snakemake does, and its steps get them all the same.
+    declare -p "${!SLURM_JOB_@}" SLURM_CPUS_ON_NODE SLURM_NODELIST SLURM_NODEID SLURM_NNODES SLURM_PROCID >"$state/variables"
     mkdir "$state"/{tmp,bin,tasks} && ln -s ../../srun.sh "$state/bin/srun" && ln -s ../../scontrol.sh "$state/bin/scontrol"
 }
 
@@ -76,6 +78,11 @@ run_script() {
     PATH=$MESOS_SBATCH_STATE/bin:$PATH SLURM_TASK_PID=$BASHPID exec /usr/bin/env -- "$@"
 }
 
+report_end() {
+    local text="mesos: job $MESOS_JOB_ID was cancelled or requeued, or has reached its time limit"
+    if [[ $errors ]]; then echo "$text" >>"$errors"; else echo "$text" >&2; fi
+}
+
 forward_warning() {
     local task
     if [[ $MESOS_SBATCH_SIGNAL == B:* ]]; then
@@ -92,16 +99,20 @@ fi
 set_variables
 create_state || exit
 umask "$MESOS_SBATCH_UMASK"
-output=${MESOS_SBATCH_OUTPUT:-slurm-%A${SLURM_ARRAY_TASK_ID:+_%a}.out}
-errors=$(file_name "${MESOS_SBATCH_ERROR:-$output}")
-if ! create_files "$MESOS_SBATCH_OPEN_MODE" "$output" "$MESOS_SBATCH_ERROR"; then
-    echo "$USER cannot create the job's output files from $PWD; change --output and --error, or the permissions" >&2
-    exit 1
+# The output of an attached job stays in the sandbox, from where srun shows it.
+output='' errors=''
+if [[ -z $MESOS_SBATCH_ATTACHED ]]; then
+    output=${MESOS_SBATCH_OUTPUT:-slurm-%A${SLURM_ARRAY_TASK_ID:+_%a}.out}
+    errors=$(file_name "${MESOS_SBATCH_ERROR:-$output}")
+    if ! create_files "$MESOS_SBATCH_OPEN_MODE" "$output" "$MESOS_SBATCH_ERROR"; then
+        echo "$USER cannot create the job's output files from $PWD; change --output and --error, or the permissions" >&2
+        exit 1
+    fi
+    echo "the output is in $(realpath -- "$(file_name "$output")")"
 fi
-echo "the output is in $(realpath -- "$(file_name "$output")")"
 
 # The executor sends SIGTERM to all processes, and the warning only to this one.
-trap 'echo "mesos: job $MESOS_JOB_ID was cancelled, or has reached its time limit" >>"$errors"' TERM
+trap report_end TERM
 if [[ $MESOS_SBATCH_SIGNAL ]]; then
     warning=${MESOS_SBATCH_SIGNAL#B:}
     warning=${warning%@*}

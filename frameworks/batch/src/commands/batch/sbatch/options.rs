@@ -39,23 +39,26 @@ const OPTIONS: &[(&str, Support)] = &[
     ("open-mode=", Applied("append or truncate")),
     ("export=", Applied("ALL, NONE, NAME or NAME=VALUE, separated by commas [default: ALL]")),
     ("get-user-env", Applied("Also read the user's login profile")),
-    ("d,dependency=", Applied("Wait for other jobs, as in afterok:7:8")),
+    ("d,dependency=", Applied("Wait for other jobs, as in afterok:7:8 or singleton")),
     ("w,nodelist=", Applied("Run on one of these hosts")),
     ("x,exclude=", Applied("Run on none of these hosts")),
     ("nice=", Applied("Lower the priority among your own jobs")),
-    ("H,hold", Applied("Start nothing until `mesos batch limit JOB none`")),
+    ("H,hold", Applied("Start nothing until `scontrol release JOB` or `mesos batch limit JOB none`")),
+    ("b,begin=", Applied("Start no earlier than this, as in 16:00, now+2hours or 2027-01-31T08:00")),
+    ("comment=", Applied("A text for squeue and sacct")),
+    ("no-requeue", Applied("Fail if the script is interrupted, or its agent is lost")),
     ("requeue", Applied("Run the script again if its agent is lost, which is the default")),
     ("wrap=", Applied("Run this shell command in place of a script")),
     ("W,wait", Applied("Wait for the job, and exit with its status")),
     ("parsable", Applied("Print only the job's ID")),
     ("Q,quiet", Applied("Print no ID")),
     ("test-only", Applied("Only show the job, and whether it fits now")),
-    ("A,account= p,partition= q,qos= M,clusters= reservation= wckey= comment= L,licenses= priority= time-min=", Ignored),
-    ("mail-type= mail-user= profile= acctg-freq= v,verbose ignore-pbs k,no-kill no-requeue kill-on-invalid-dep=", Ignored),
+    ("A,account= p,partition= q,qos= M,clusters= reservation= wckey= L,licenses= priority= time-min=", Ignored),
+    ("mail-type= mail-user= profile= acctg-freq= v,verbose ignore-pbs k,no-kill kill-on-invalid-dep=", Ignored),
     ("C,constraint= prefer= exclusive s,oversubscribe O,overcommit contiguous switches= network= wait-all-nodes=", Ignored),
     ("hint= m,distribution= threads-per-core= cores-per-socket= sockets-per-node= B,extra-node-info= S,core-spec=", Ignored),
     ("ntasks-per-core= ntasks-per-socket= cpu-freq= mem-bind= gpu-bind= gpu-freq= gres-flags= use-min-nodes", Ignored),
-    ("b,begin= deadline=", Refused("a job has no start time; remove it, or schedule the submission with `mesos job`")),
+    ("deadline=", Refused("use --time, or cancel the job")),
     ("container=", Refused("use `mesos batch submit --image`")),
     ("uid= gid=", Refused("use --user on the command line")),
     ("ntasks-per-gpu=", Refused("use --ntasks")),
@@ -113,7 +116,9 @@ impl Known {
             name => name.to_uppercase().replace('-', "_"),
         };
         let flag = Arg::new(self.name).long(self.name).short(self.letter).overrides_with(self.name);
-        let flag = if self.takes_value {
+        let flag = if self.name == "nice" {
+            flag.value_name("VALUE").num_args(0..=1).default_missing_value("")
+        } else if self.takes_value {
             flag.value_name("VALUE")
         } else {
             flag.action(ArgAction::SetTrue).value_parser(clap::value_parser!(bool))
@@ -129,7 +134,7 @@ impl Known {
 
 /// The options that are set, by their long names. A switch has an empty value.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Options(pub(super) BTreeMap<&'static str, String>);
+pub(crate) struct Options(pub(crate) BTreeMap<&'static str, String>);
 
 impl Options {
     pub(super) fn get(&self, name: &str) -> Option<&str> {

@@ -5,6 +5,8 @@
 set +eu
 # shellcheck source=redirect.sh
 source "$MESOS_SBATCH_FILES/redirect.sh"
+# shellcheck source=/dev/null
+source "$MESOS_SBATCH_STATE/variables"
 
 # The job then fails, even if its script goes on.
 refuse() {
@@ -53,6 +55,11 @@ run_task() {
     if [[ $_gpus && $CUDA_VISIBLE_DEVICES && -z $_is_mpi ]]; then
         CUDA_VISIBLE_DEVICES=$(cut -sd, -f "$((SLURM_PROCID * _gpus + 1))-$(((SLURM_PROCID + 1) * _gpus))" <<<"$CUDA_VISIBLE_DEVICES,")
     fi
+    if [[ $_export && ,${_export^^}, != *,ALL,* ]]; then
+        for _variable in $(compgen -e); do
+            [[ $_variable =~ ^(SLURM|MESOS_SBATCH_|CUDA_VISIBLE_DEVICES$|PMI_FD$) || ,$_export, == *,"$_variable"[,=]* ]] || export -n "${_variable?}"
+        done
+    fi
     SLURM_LOCALID=$SLURM_PROCID SLURM_TASK_PID=$BASHPID exec -- "$@"
 }
 
@@ -84,6 +91,7 @@ while [[ $1 != -- ]]; do
     -D | --chdir) cd -- "$2" || exit ;;
     --mpi) _mpi=$2 ;;
     --export)
+        _export=$2
         IFS=, read -ra _variables <<<"$2"
         for _variable in "${_variables[@]}"; do
             if [[ $_variable == *=* ]]; then declare -x -- "$_variable"; fi
