@@ -77,6 +77,35 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A load balancer's certificate expires within a day, or has expired. Run mesos status."
+  - name: services
+    rules:
+      - alert: ServiceDown
+        expr: framework_services_down > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "A service has no ready instance. Run mesos status."
+      - alert: ServiceJobFailed
+        expr: framework_jobs_failed > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A service's job has failed or is late. Run mesos status."
+      - alert: ServiceReleaseFailed
+        expr: framework_releases_failed > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A stack's hook release has failed. Run mesos status."
+      - alert: ServiceBackupFailed
+        expr: framework_backups_failed > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A service's backup has failed or is late. Run mesos status."
+      - alert: ServicesSchedulerDown
+        expr: sum by (job) (up{job="mesos-services"}) < 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No scheduler of services responds, so nothing restarts failed instances or reports them."
   - name: actors
     rules:
       - alert: ActorHandlerStuck

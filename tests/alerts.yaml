@@ -285,3 +285,58 @@ tests:
           - exp_labels: {severity: critical, instance: bad}
             exp_annotations:
               summary: "A load balancer's certificate expires within a day, or has expired. Run mesos status."
+  - interval: 1m
+    input_series:
+      - {series: 'framework_services_down{instance="bad"}', values: 1+0x20}
+      - {series: 'framework_services_down{instance="good"}', values: 0+0x19 1}
+    alert_rule_test:
+      - alertname: ServiceDown
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: bad}
+            exp_annotations:
+              summary: "A service has no ready instance. Run mesos status."
+  - interval: 1m
+    input_series:
+      - {series: 'framework_jobs_failed{instance="bad"}', values: 1+0x20}
+      - {series: 'framework_jobs_failed{instance="good"}', values: 1+0x18 0 0}
+    alert_rule_test:
+      - alertname: ServiceJobFailed
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: "A service's job has failed or is late. Run mesos status."
+  - interval: 1m
+    input_series:
+      - {series: 'framework_releases_failed{instance="bad"}', values: 1+0x20}
+      - {series: 'framework_releases_failed{instance="good"}', values: 1+0x18 0 0}
+    alert_rule_test:
+      - alertname: ServiceReleaseFailed
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: "A stack's hook release has failed. Run mesos status."
+  - interval: 1m
+    input_series:
+      - {series: 'framework_backups_failed{instance="bad"}', values: 1+0x20}
+      - {series: 'framework_backups_failed{instance="good"}', values: 1+0x18 0 0}
+    alert_rule_test:
+      - alertname: ServiceBackupFailed
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad}
+            exp_annotations:
+              summary: "A service's backup has failed or is late. Run mesos status."
+  - interval: 1m
+    input_series:
+      - {series: 'up{instance="bad",job="mesos-services"}', values: 0+0x20}
+      - {series: 'up{instance="good",job="mesos-agent"}', values: 0+0x20}
+    alert_rule_test:
+      - alertname: ServicesSchedulerDown
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: mesos-services}
+            exp_annotations:
+              summary: "No scheduler of services responds, so nothing restarts failed instances or reports them."

@@ -532,7 +532,7 @@ pub(crate) fn read(mut line: Vec<OsString>) -> Result<Cli, clap::Error> {
 
 fn parse(line: Vec<OsString>) -> Result<Cli, clap::Error> {
     let mut definition = match line.get(1).and_then(|word| word.to_str()) {
-        Some("run") => spelling::as_in_mesos(RunOnly::command()),
+        Some("run") => crate::late_options::for_run(spelling::as_in_mesos(RunOnly::command()), &line),
         first_word => command_for(first_word),
     };
     if line.iter().any(|word| word == "-h") {

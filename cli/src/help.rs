@@ -24,6 +24,8 @@ const GROUPS: [(&str, &str); 10] = [
 
 /// With the lines around them, these fill a screen of 24.
 const MAX_ROWS: usize = 15;
+/// The same for subcommands, which leave no room for an example. Of a longer list, the last ones share a row.
+const MAX_SUBCOMMANDS: usize = 18;
 
 /// What `mesos --help` describes, in the order in which a new user needs it.
 const COMMON: &str = "local run deploy list status why logs exec login";
@@ -105,16 +107,20 @@ fn summarise(command: Command, connection: &Command) -> Command {
     flags.sort_by_key(rank);
     let subcommands = command.get_subcommands().filter(|below| !below.is_hide_set());
     let mut entries = Vec::from_iter(subcommands.map(|below| (below.get_name().to_owned(), below.get_about())));
+    let others = if entries.len() > MAX_SUBCOMMANDS { entries.split_off(MAX_SUBCOMMANDS - 1) } else { Vec::new() };
     let free = MAX_ROWS.saturating_sub(entries.len());
     entries.extend(flags.into_iter().take(free).map(|flag| (syntax(flag), flag.get_help())));
 
     let column = entries.iter().map(|(name, _)| name.len()).max().unwrap_or(0).min(28);
     let width = table::terminal_size().map_or(100, |(columns, _)| columns);
-    let rows = Vec::from_iter(entries.iter().map(|(name, help)| {
+    let mut rows = Vec::from_iter(entries.iter().map(|(name, help)| {
         let help = help.map(ToString::to_string).unwrap_or_default();
         let sentence = help.split(". ").next().unwrap_or_default();
         table::shorten(&format!("  {name:column$}  {sentence}"), width)
     }));
+    if !others.is_empty() {
+        rows.push(format!("  {}", Vec::from_iter(others.into_iter().map(|(name, _)| name)).join(", ")));
+    }
     let example = examples.lines().find(|line| line.starts_with("  ") && line.contains("mesos ") && !line.ends_with('\\'));
     let example = example.map(|line| format!("Example: {}\n", line.trim())).unwrap_or_default();
     let footer = format!("{example}--help shows all flags, with their defaults.");

@@ -2,7 +2,18 @@
 
 use std::ffi::{OsStr, OsString};
 
-use clap::ArgMatches;
+use clap::{ArgMatches, Command};
+
+/// With `--like` before the program, all later words are the program's. Takes and returns the definition of `mesos run`.
+pub(crate) fn for_run(root: Command, line: &[OsString]) -> Command {
+    if !line.iter().any(|word| word.as_encoded_bytes().starts_with(b"--like")) {
+        return root;
+    }
+    let strict = root.clone().mut_subcommand("run", |run| run.mut_arg("command", |command| command.trailing_var_arg(true)));
+    let matches = strict.clone().try_get_matches_from(line);
+    let has_flag = matches.is_ok_and(|matches| matches.subcommand().is_some_and(|(_, run)| run.contains_id("like")));
+    if has_flag { strict } else { root }
+}
 
 /// Names the options that follow the program and do not reach it.
 pub(crate) fn warning(matches: &ArgMatches, line: &[OsString]) -> Option<String> {

@@ -3,6 +3,7 @@
 //! | File | Question |
 //! |---|---|
 //! | `run/inherited.rs` | Which flags of the daemons does an embedded cluster take? |
+//! | `run/like.rs` | How does a command get the setting of a service? |
 //! | `run/framework.rs` | What happens when: offers, updates, output, Ctrl-C, the end? |
 //! | `run/verdict.rs` | Which exit status follows from how tasks ended? |
 //! | `run/progress.rs` | How far is the image pull? |
@@ -11,6 +12,7 @@
 mod explain;
 mod framework;
 mod inherited;
+mod like;
 mod networks;
 mod progress;
 pub(crate) mod secrets;
@@ -23,7 +25,7 @@ use std::{
     time::Duration,
 };
 
-use clap::Args;
+use clap::{Args, builder::ArgPredicate::IsPresent};
 use framework::{Order, Outcome, Run};
 use libprocess::{
     Exit,
@@ -79,6 +81,7 @@ Examples:
   mesos run --no-shell -- sh -c 'echo one two'
   mesos run --upload target/release/report ./report
   mesos run --image alpine cat /etc/os-release
+  mesos run --like shop.web ./manage.py createsuperuser
   mesos run --master m1,m2,m3 --name web -- python3 -m http.server 8000";
 
 /// What to run, and where.
@@ -91,6 +94,10 @@ pub(crate) struct RunArgs {
     /// The context of `mesos login` to use, or `none` [default: the one that has --master, or else the current one].
     #[arg(long, env = "MESOS_CONTEXT", value_name = "NAME")]
     pub(crate) context: Option<String>,
+    /// Run with the current code, secrets, addresses and size of a stack's service, and with this terminal or standard input.
+    /// Without COMMAND, it starts a shell. Several words reach the program as they are, options too.
+    #[arg(long, value_name = "STACK.SERVICE", conflicts_with_all = like::conflicts())]
+    like: Option<String>,
     /// Display name of the framework and its tasks.
     #[arg(long, default_value = "run")]
     pub(crate) name: String,
@@ -98,14 +105,14 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
     /// CPUs per instance.
-    #[arg(long, default_value = "0.1", value_parser = parse_cpus)]
-    pub(crate) cpus: Scalar,
+    #[arg(long, default_value = "0.1", default_value_if("like", IsPresent, None), value_parser = parse_cpus)]
+    cpus: Option<Scalar>,
     /// Memory of each instance, in MB or with a unit: 32, 512MB, 2GB.
-    #[arg(long, default_value = "32", value_name = "SIZE", value_parser = parse_size)]
-    pub(crate) mem: MiB,
+    #[arg(long, default_value = "32", default_value_if("like", IsPresent, None), value_name = "SIZE", value_parser = parse_size)]
+    mem: Option<MiB>,
     /// Disk space of each instance, in MB or with a unit.
-    #[arg(long, default_value = "0", value_name = "SIZE", value_parser = parse_size)]
-    pub(crate) disk: MiB,
+    #[arg(long, default_value = "0", default_value_if("like", IsPresent, None), value_name = "SIZE", value_parser = parse_size)]
+    disk: Option<MiB>,
     /// GPUs of each instance.
     #[arg(long, default_value_t = 0, value_name = "NUMBER")]
     pub(crate) gpus: u32,
@@ -150,7 +157,7 @@ pub(crate) struct RunArgs {
     #[command(flatten)]
     pub(crate) daemons: Inherited,
     /// The command. Its words are joined with spaces and passed to `sh -c`. Put `--` before it if it has options.
-    #[arg(required_unless_present = "image", value_name = "COMMAND")]
+    #[arg(required_unless_present_any = ["image", "like"], value_name = "COMMAND")]
     pub(crate) command: Vec<String>,
 }
 
@@ -202,8 +209,11 @@ impl RunArgs {
 
     /// What each instance needs.
     fn needs(&self) -> Resources {
-        let needs = Resources::none().cpus(self.cpus).mem(self.mem).gpus(self.gpus).ports(self.networks.host_ports());
-        if self.disk == MiB(0) { needs } else { needs.disk(self.disk) }
+        let (Some(cpus), Some(mem), Some(disk)) = (self.cpus, self.mem, self.disk) else {
+            unreachable!("only --like leaves them without defaults");
+        };
+        let needs = Resources::none().cpus(cpus).mem(mem).gpus(self.gpus).ports(self.networks.host_ports());
+        if disk == MiB(0) { needs } else { needs.disk(disk) }
     }
 
     fn info(&self) -> FrameworkInfo {
@@ -223,14 +233,17 @@ struct Asked {
 
 /// Runs the command to its end.
 pub(crate) fn run(mut args: RunArgs, as_json: bool) -> Result<(), Failure> {
-    signals::hold_back()?;
-    let signals = Inbox::watch()?;
+    if let Some(service) = &args.like {
+        return like::run(&args, service, as_json);
+    }
     if !args.no_shell
         && let Some(word) = loses_quoting(&args.command)
     {
         let advice = "use --no-shell, or quote the whole command as one argument";
         complain(&format!("warning: the words are joined for `sh -c`, so {word:?} loses its quoting; {advice}"), as_json);
     }
+    signals::hold_back()?;
+    let signals = Inbox::watch()?;
     let asked = Asked { as_json, signals: signals.clone() };
     args.master = args.remote().select().map_err(|failure| failure.with_code(NOT_RUN))?.masters;
     let done = match args.master {

@@ -28,6 +28,10 @@ pub mod lifecycle {
     pub use crate::lifecycle::*;
 }
 
+pub mod moves {
+    pub use crate::moves::*;
+}
+
 pub mod thermos {
     pub use crate::thermos::*;
 }

@@ -29,6 +29,8 @@ mod kill_mode;
 pub mod kill_policy;
 mod lifecycle;
 mod main_thread;
+#[allow(missing_docs, reason = "internal")]
+mod moves;
 pub mod runner;
 mod session;
 mod supervisor;

@@ -34,6 +34,7 @@ pub use scripted::{ScriptedRunner, Write};
 use crate::{
     backups::Transfer,
     lifecycle::{File, Headers, Volumes},
+    moves::VolumeCopy,
 };
 
 /// A boxed future that can run outside an actor.
@@ -147,6 +148,12 @@ pub trait Runner: Send + Sync + 'static {
     /// Runs a step of a backup or restore, with the task's environment and sandbox.
     #[doc(hidden)]
     fn transfer(&self, _transfer: Transfer, _node: Node, _task: TaskCommand) -> Boxed<io::Result<String>> {
+        Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
+    }
+
+    /// Runs a step of the move of a volume.
+    #[doc(hidden)]
+    fn copy_volume(&self, _copy: VolumeCopy, _node: Node, _sandbox: PathBuf) -> Boxed<io::Result<String>> {
         Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
     }
 

@@ -1,7 +1,7 @@
 """Two load balancers from `mesos cluster join` serve a member's stack over HTTPS, with certificates from Pebble.
 
 Clients verify each certificate and count their failed requests, while certificates are renewed and a file is replaced.
-Pebble resolves names only through its own test server, and the network has no route to the outside.
+The network has no route to the outside.
 """
 
 import http.client
@@ -17,10 +17,10 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from cluster import ROOT, run, step, wait_for
 from hosts import Network, join_token
+from pebble import Authority, self_signed
 from site_cluster import AGENT_FLAGS, MASTER_FLAGS, configure
 
 PASSWORD = "correct horse"
-CA_IP = "10.0.0.30"
 DOMAINS = ["shop.test", "www.shop.test"]
 # In seconds. A renewal is due after two thirds.
 SHORT_LIFETIME = 120
@@ -42,44 +42,9 @@ STACK = {
     },
 }
 
-trusted = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-
-
-def self_signed(name, subject):
-    """Returns the path of a certificate. Its key is beside it."""
-    path = network.directory / f"{name}.pem"
-    key = f"-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout {path}.key"
-    extensions = f"-addext subjectAltName={subject} -addext basicConstraints=CA:FALSE"
-    run(*f"openssl req -x509 {key} -days 90 -subj /CN={name} {extensions} -out {path}".split())
-    return path
-
 
 def with_key(path):
     return path.read_text() + path.with_suffix(".pem.key").read_text()
-
-
-class Pebble:
-    def __init__(self, port, lifetime):
-        self.directory = f"https://{CA_IP}:{port}/dir"
-        self.name = f"pebble-{port}"
-        settings = {
-            "listenAddress": f"{CA_IP}:{port}",
-            "managementListenAddress": f"{CA_IP}:{port + 1}",
-            "certificate": str(pebble_certificate),
-            "privateKey": f"{pebble_certificate}.key",
-            "httpPort": 80,
-            "tlsPort": 443,
-            "certificateValidityPeriod": lifetime,
-        }
-        ca.run(f"cat >{self.name}.json", input=json.dumps({"pebble": settings}))
-        variables = "PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 PEBBLE_AUTHZREUSE=50"
-        command = f"{variables} setsid pebble -strict -config {self.name}.json -dnsserver 127.0.0.1:8053"
-        self.pid = int(ca.run(f"{command} >$DISK/{self.name}.log 2>&1 & echo $!"))
-        fetch_root = f"curl -sSf --cacert {pebble_certificate} https://{CA_IP}:{port + 1}/roots/0"
-        trusted.load_verify_locations(cadata=wait_for("Pebble", lambda: ca.run(fetch_root)))
-
-    def issued(self):
-        return ca.log(self.name).count("Issued certificate serial")
 
 
 class RateLimited(BaseHTTPRequestHandler):
@@ -110,23 +75,12 @@ class RateLimited(BaseHTTPRequestHandler):
         pass
 
 
-def start_dns():
-    """Each balancer gets the challenges of one domain, whichever of them orders. Other names lead to a closed port."""
-    servers = "-dns01 127.0.0.1:8053 -management 127.0.0.1:8055 -http01 '' -https01 '' -tlsalpn01 ''"
-    ca.run(f"setsid pebble-challtestsrv {servers} -defaultIPv4 {CA_IP} -defaultIPv6 '' >$DISK/dns.log 2>&1 &")
-    for domain, balancer in zip(DOMAINS, balancers, strict=True):
-        point(domain, balancer)
-
-
-def point(domain, balancer):
-    ca.run("curl -sSf --retry 20 --retry-connrefused 127.0.0.1:8055/clear-a -d @-", input=json.dumps({"host": domain}))
-    ca.run("curl -sSf 127.0.0.1:8055/add-a -d @-", input=json.dumps({"host": domain, "addresses": [balancer.ip]}))
-
-
 def get(balancer, domain, path="/"):
     """Returns the serial number of the certificate. Raises an error unless that and the response are good."""
     connection = http.client.HTTPConnection(domain)
-    with trusted.wrap_socket(socket.create_connection((balancer.ip, 443), timeout=90), server_hostname=domain) as stream:
+    with authority.trusted.wrap_socket(
+        socket.create_connection((balancer.ip, 443), timeout=90), server_hostname=domain
+    ) as stream:
         serial = stream.getpeercert()["serialNumber"]
         connection.sock = stream
         connection.request("GET", path)
@@ -214,7 +168,7 @@ def get_first_certificates(pebble):
     (first.disk / "own.pem").write_text(with_key(own_certificates[0]))
     configure(first, "/etc/mesos-lb", {"ssl-certs": str(first.disk / "own.pem")})
     for balancer in balancers:
-        configure(balancer, "/etc/mesos-lb", {"acme-ca-file": str(pebble_certificate)})
+        configure(balancer, "/etc/mesos-lb", {"acme-ca-file": str(authority.certificate)})
         join(balancer, pebble, ["unknown.test", *DOMAINS])
     serials = await_shared_certificates()
     assert pebble.issued() == len(DOMAINS)
@@ -255,17 +209,17 @@ def renew_and_replace(serials):
 
 def change_the_authority(serials):
     step("change the authority and drop a domain; the balancer that orders dies")
-    pebble = Pebble(15000, lifetime=90 * 24 * 3600)
-    ca.run(f"kill -STOP {pebble.pid}")
+    pebble = authority.start_pebble(15000, lifetime=90 * 24 * 3600)
+    authority.host.run(f"kill -STOP {pebble.pid}")
     dying, surviving = balancers
     surviving.run("systemctl stop mesos-lb")
     logged = len(dying.log("mesos-lb"))
     join(dying, pebble, DOMAINS)
     wait_for("the order", lambda: "ordering a certificate" in dying.log("mesos-lb")[logged:])
     dying.run("kill -KILL $(cat /run/mesos-lb.pid)")
-    ca.run(f"kill -CONT {pebble.pid}")
+    authority.host.run(f"kill -CONT {pebble.pid}")
     # The HAProxy that it has left behind does not know the new account.
-    point(DOMAINS[0], surviving)
+    authority.point(DOMAINS[0], surviving)
     join(surviving, pebble, DOMAINS)
     wait_for("the other balancer's orders", lambda: pebble.issued() == len(DOMAINS))
     dying.run("systemctl start mesos-lb")
@@ -288,7 +242,7 @@ def obey_a_rate_limit(serials):
     step("an authority asks for a delay, which the operator can skip")
     server = ThreadingHTTPServer((Network.SWITCH, 16000), RateLimited)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(pebble_certificate, f"{pebble_certificate}.key")
+    context.load_cert_chain(authority.certificate, f"{authority.certificate}.key")
     server.socket = context.wrap_socket(server.socket, server_side=True)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     join(balancers[0], RateLimited, [*DOMAINS, "new.test"])
@@ -331,14 +285,15 @@ with Network() as network:
     laptop = network.add("laptop", "10.0.0.2")
     agent = network.add("a1", "10.0.0.11")
     balancers = [network.add(f"lb{number}", f"10.0.0.2{number}") for number in (1, 2)]
-    ca = network.add("ca", CA_IP)
-    pebble_certificate = self_signed("pebble", f"IP:{CA_IP},IP:{Network.SWITCH}")
-    own_certificates = [self_signed(f"own-{number}", "DNS:own.test") for number in (1, 2)]
+    authority = Authority(network)
+    own_certificates = [self_signed(network.directory, f"own-{number}", "DNS:own.test") for number in (1, 2)]
     for certificate in own_certificates:
-        trusted.load_verify_locations(certificate)
+        authority.trusted.load_verify_locations(certificate)
     token = set_up()
-    start_dns()
-    current = get_first_certificates(Pebble(14000, SHORT_LIFETIME))
+    # Each balancer gets the challenges of one domain, whichever of them orders.
+    for domain, balancer in zip(DOMAINS, balancers, strict=True):
+        authority.point(domain, balancer)
+    current = get_first_certificates(authority.start_pebble(14000, SHORT_LIFETIME))
     for stage in (renew_and_replace, change_the_authority, lose_the_secrets, obey_a_rate_limit):
         current = stage(current)
     reboot_without_masters(current)

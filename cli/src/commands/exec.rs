@@ -1,6 +1,6 @@
 //! `mesos exec`: runs a command in a task's container, as a session of the agent's operator API.
 
-mod input;
+pub(crate) mod input;
 
 use std::io::{self, IsTerminal};
 
@@ -64,16 +64,30 @@ pub(super) fn run(mut args: ExecArgs) -> Result<(), Failure> {
     let terminal = input::Terminal::prepare()?;
     let outcome = on(&args.remote, async |cluster| {
         let session = session_in_task(cluster, &args).await?;
-        let tty = args.tty.then(|| TtyInfo { window: input::window() });
-        let output = session.launch(&command(&args), tty).await?;
-        terminal.forward(&session, args.interactive, args.tty)?;
-        output.copy(Stream::write).await?;
-        match session.exit_code().await? {
+        let command = CommandInfo { user: args.user.clone(), ..CommandInfo::program(&args.command[0], &args.command[1..]) };
+        match run_in(&session, command, &terminal, args.interactive, args.tty).await? {
             0 => Ok(()),
             code => Err(Failure::silent(code)),
         }
     });
     outcome.map_err(|failure| if failure.why.is_empty() { failure } else { failure.with_code(NOT_RUN) })
+}
+
+/// Returns the command's exit status.
+pub(crate) async fn run_in(
+    session: &Session,
+    mut command: CommandInfo,
+    terminal: &input::Terminal,
+    interactive: bool,
+    tty: bool,
+) -> Result<u8, Failure> {
+    if tty {
+        command = command.env("TERM", std::env::var("TERM").unwrap_or_else(|_| "xterm".into()));
+    }
+    let output = session.launch(&command, tty.then(|| TtyInfo { window: input::window() })).await?;
+    terminal.forward(session, interactive, tty)?;
+    output.copy(Stream::write).await?;
+    session.exit_code().await
 }
 
 /// A flag that was probably meant for the command, as in `mesos exec web grep -i error`.
@@ -119,16 +133,16 @@ async fn session_in_task(cluster: &Remote, args: &ExecArgs) -> Result<Session, F
     {
         return Err(Failure::new(format!("several frameworks run a task {}; set --framework", args.task)));
     }
-    let not_running = || Failure::new(format!("task {} is not running; it is {}", args.task, task.state));
+    session_in(cluster, &task, &args.task).await
+}
+
+/// `name` is what the user calls the task.
+pub(crate) async fn session_in(cluster: &Remote, task: &Task, name: &str) -> Result<Session, Failure> {
+    let not_running = || Failure::new(format!("task {name} is not running; it is {}", task.state));
     if task.is_over() {
         return Err(not_running());
     }
     let agent = task.agent_address.ok_or_else(not_running)?;
     let executor = executor_container(cluster, agent, &task.framework_id, &task.executor_id).await?;
     Session::new(cluster, agent, &task_container(&task.json, executor.ok_or_else(not_running)?))
-}
-
-fn command(args: &ExecArgs) -> CommandInfo {
-    let command = CommandInfo { user: args.user.clone(), ..CommandInfo::program(&args.command[0], &args.command[1..]) };
-    if args.tty { command.env("TERM", std::env::var("TERM").unwrap_or_else(|_| "xterm".into())) } else { command }
 }

@@ -30,6 +30,12 @@ fn picked<F: clap::Args>(names: &[&str]) -> Vec<Arg> {
     wanted.map(|flag| flag.clone().help_heading(HEADING)).collect()
 }
 
+/// The ids of all those flags.
+pub(super) fn ids() -> Vec<clap::Id> {
+    let command = <Inherited as clap::Args>::augment_args(Command::new("all"));
+    command.get_arguments().map(|flag| flag.get_id().clone()).collect()
+}
+
 /// The flags of a daemon as if it had been started with what was picked.
 fn read<F: clap::Args>(matches: &ArgMatches, names: &[&str]) -> Result<F, clap::Error> {
     let mut line = vec!["mesos".into()];

@@ -21,7 +21,7 @@ use super::{
     Executor, Message,
     task::{Phase, task_environment},
 };
-use crate::{backups::Transfer, runner::TaskCommand};
+use crate::{backups::Transfer, moves::VolumeCopy, runner::TaskCommand};
 
 /// The key of the label, whose value must be `true`.
 pub const LABEL: &str = TaskLabel::Requests.key();
@@ -46,6 +46,9 @@ pub struct Request {
     /// Runs in place of `script`, which is then only for executors that lack transfers. It cancels an earlier run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transfer: Option<Transfer>,
+    /// The same holds for this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy: Option<VolumeCopy>,
 }
 
 /// The result of a request.
@@ -93,13 +96,13 @@ impl Executor {
                 run.is_sent = false;
                 return self.send_replies(ctx);
             }
-            Some(run) if run.reply.get().is_none() && request.transfer.is_none() => return,
+            Some(run) if run.reply.get().is_none() && request.transfer.is_none() && request.copy.is_none() => return,
             None if is_full => return tracing::warn!("ignoring a request: there are at most {MAX_NAMES} names"),
             _ if task.phase != Phase::Running => return,
             _ => {}
         }
 
-        let Request { name, run, script, environment: added, timeout, transfer } = request;
+        let Request { name, run, script, environment: added, timeout, transfer, copy } = request;
         let own = task.info.command.as_ref();
         let mut environment = own.map(|own| task_environment(&self.environment, own, &task.info)).unwrap_or_default();
         environment.extend(added);
@@ -111,17 +114,19 @@ impl Executor {
         let (node, runner) = (ctx.node(), self.runner.clone());
         let own_node = node.clone();
         let work = async move {
-            match (command, transfer) {
-                (Some(command), Some(transfer)) => match runner.transfer(transfer, own_node, command).await {
-                    Ok(output) => Ok((None, output)),
-                    Err(error) => Ok((Some(error.to_string()), String::new())),
-                },
-                (Some(command), None) => {
+            let result = match (command, transfer, copy) {
+                (Some(command), Some(transfer), _) => runner.transfer(transfer, own_node, command).await,
+                (Some(command), None, Some(copy)) => runner.copy_volume(copy, own_node, command.sandbox).await,
+                (Some(command), None, None) => {
                     let (status, output) = runner.capture_command(command).await?;
-                    Ok(((!status.success()).then(|| describe_status(status)), output))
+                    return Ok(((!status.success()).then(|| describe_status(status)), output));
                 }
-                (None, _) => runner.cpu_time().await.map(|time| (None, time.as_secs_f64().to_string())),
-            }
+                (None, ..) => return runner.cpu_time().await.map(|time| (None, time.as_secs_f64().to_string())),
+            };
+            Ok(match result {
+                Ok(output) => (None, output),
+                Err(error) => (Some(error.to_string()), String::new()),
+            })
         };
         let reply = Arc::new(OnceLock::new());
         let (slot, key, id) = (reply.clone(), name.clone(), run.clone());

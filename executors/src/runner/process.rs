@@ -19,7 +19,7 @@ use mesos_fetcher::subprocess::find_program;
 use mesos_protocol::{status::TaskStatus, task::CommandInfo};
 
 use super::{Boxed, Runner, Started, TaskCommand, probes, top_down};
-use crate::{backups::Transfer, main_thread, supervisor};
+use crate::{backups::Transfer, main_thread, moves::VolumeCopy, supervisor};
 
 /// Timeout for killing the remaining processes. After it, the parent process takes over.
 pub(super) const KILL_MAX: Duration = Duration::from_secs(5);
@@ -137,6 +137,10 @@ impl Runner for ProcessRunner {
 
     fn transfer(&self, transfer: Transfer, node: Node, task: TaskCommand) -> Boxed<io::Result<String>> {
         Box::pin(transfer.run(node, task))
+    }
+
+    fn copy_volume(&self, copy: VolumeCopy, _node: Node, sandbox: PathBuf) -> Boxed<io::Result<String>> {
+        Box::pin(copy.run(sandbox))
     }
 
     fn cpu_time(&self) -> Boxed<io::Result<Duration>> {

@@ -3,9 +3,15 @@
 use std::{collections::BTreeMap, fmt, net::SocketAddr};
 
 use clap::{ArgMatches, Command, Subcommand};
+use futures_util::future::LocalBoxFuture;
 use mesos_daemon::LogFlags;
 
-use crate::{failure::Failure, logs::OutputFlags, remote::RemoteFlags, workloads::ChangeRequest};
+use crate::{
+    failure::Failure,
+    logs::OutputFlags,
+    remote::{Remote, RemoteFlags},
+    workloads::ChangeRequest,
+};
 
 /// A parsed command.
 pub trait Run: fmt::Debug + 'static {
@@ -68,6 +74,30 @@ pub type PrintLogs = fn(&str, SocketAddr, &RemoteFlags, OutputFlags, bool) -> Re
 /// Applies a change, prints its progress, and returns how to undo it.
 pub type ApplyChange = fn(&ChangeRequest<'_>) -> Result<String, Failure>;
 
+/// What `mesos run --like` asks for.
+pub struct LikeRequest<'a> {
+    pub service: &'a str,
+    pub remote: RemoteFlags,
+    /// These three replace the service's. Memory and disk are in MiB.
+    pub cpus: Option<f64>,
+    pub mem: Option<f64>,
+    pub disk: Option<f64>,
+    /// Otherwise a lack of resources is an error.
+    pub waits: bool,
+}
+
+/// The command of `mesos run --like`. Both methods return its exit status.
+pub trait LikeCommand {
+    /// Runs it in a task. Its script must start with `prologue`.
+    fn run<'a>(&'a self, cluster: &'a Remote, task: &'a str, prologue: &'a str) -> LocalBoxFuture<'a, Result<u8, Failure>>;
+
+    /// Resolves when the user has interrupted it.
+    fn interrupted(&self) -> LocalBoxFuture<'_, u8>;
+}
+
+/// Starts a task with the setting of a service, runs the command in it, and ends the task.
+pub type RunLike = fn(&LikeRequest<'_>, &dyn LikeCommand) -> Result<u8, Failure>;
+
 /// All that a framework adds.
 #[derive(Clone, Copy)]
 pub struct Commands {
@@ -79,6 +109,8 @@ pub struct Commands {
     pub logs: Option<PrintLogs>,
     /// For `mesos stop` and the like, if the framework's own commands follow a rollout.
     pub change: Option<ApplyChange>,
+    /// For `mesos run --like`.
+    pub run_like: Option<RunLike>,
     /// For completion: given the words of a subcommand and the id of an argument, the command that lists its values.
     pub list_for: fn(&[&str], &str) -> Option<&'static str>,
     /// For `mesos status`: the route that lists the volumes which the framework does not know.
@@ -88,6 +120,14 @@ pub struct Commands {
 }
 
 impl Commands {
-    pub const NONE: Commands =
-        Commands { main: None, why: None, logs: None, change: None, list_for: |_, _| None, lost_volumes: None, start: None };
+    pub const NONE: Commands = Commands {
+        main: None,
+        why: None,
+        logs: None,
+        change: None,
+        run_like: None,
+        list_for: |_, _| None,
+        lost_volumes: None,
+        start: None,
+    };
 }

@@ -55,6 +55,7 @@ pub use crate::{
     replicas::{
         found::{ActiveTasks, Found},
         homes::OtherPorts,
+        stand_in::{Dismissal, Principal},
     },
     sandbox::tail::{Excerpt, File, LastLines},
     ui::SHARED_ASSETS,
@@ -138,6 +139,7 @@ expose_methods! {
         fn volumes_in(&self, resources: &Resources) -> BTreeMap<String, Reserved>;
         fn kill_within(&mut self, id: &TaskId, grace: Duration);
         fn hold_kill(&mut self, id: &TaskId);
+        fn hold_new_kill(&mut self, id: &TaskId);
         fn release_kill(&mut self, id: &TaskId);
         fn reconcile(&mut self, id: &TaskId);
         fn lost_volumes(&self, prefix: &str) -> Vec<Unknown>;
@@ -159,6 +161,9 @@ expose_methods! {
         fn disband(&mut self, step: &mut Step);
         fn take_over(&mut self, index: u32, found: Found<'_>, active: &ActiveTasks<'_>, step: &mut Step) -> bool;
         fn has_failed(&self, index: u32) -> bool;
+        fn principal(&self, index: u32) -> Option<Principal>;
+        fn move_to(&mut self, index: u32, stand_in: Replicas, step: &mut Step);
+        fn dismiss(self, dismissal: Dismissal, step: &mut Step);
     }
 
     pub trait ReplicaInternal for Replica {

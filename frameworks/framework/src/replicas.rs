@@ -141,6 +141,7 @@ pub(crate) mod replica;
 mod rollout;
 mod run;
 mod site;
+pub(crate) mod stand_in;
 #[cfg(test)]
 mod tests;
 mod unreachable;

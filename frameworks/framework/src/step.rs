@@ -335,6 +335,12 @@ impl Step {
         }
     }
 
+    /// [Holds](Self::hold_kill) a kill that was requested since the last commit.
+    pub(crate) fn hold_new_kill(&mut self, id: &TaskId) {
+        self.effects.retain(|effect| !matches!(effect, Effect::Kill(killed) if killed == id));
+        self.hold_kill(id);
+    }
+
     /// Ends a [hold](Self::hold_kill), and kills the task if it is marked.
     pub(crate) fn release_kill(&mut self, id: &TaskId) {
         let Some(task) = self.tasks.get(id).filter(|task| task.is_kill_held).cloned() else { return };

@@ -7,7 +7,9 @@ mod checks;
 pub(crate) mod control;
 mod deployers;
 pub(crate) mod failure;
+mod moves;
 mod preview;
+mod runs;
 pub(crate) mod secrets;
 mod shares;
 pub(crate) mod up;
@@ -43,6 +45,20 @@ pub(crate) fn respond(services: &mut Services, call: &Call<'_>, step: &mut Step)
         }
         ("GET", ["stacks", name]) => json!(views::stack(services, find(services, call, name)?, true, step)),
         ("GET", ["stacks", name, "source"]) => return views::source(find(services, call, name)?, call),
+        ("GET", ["stacks", name, "runs"]) => json!({ "runs": runs::list(services, find(services, call, name)?, step) }),
+        ("GET", ["stacks", name, "runs", id]) => json!(runs::describe(services, find(services, call, name)?, id, step)?),
+        ("POST", ["stacks", name, "runs", id, action @ ("renew" | "end")]) => {
+            json!(runs::change(services, call, name, id, action, step)?)
+        }
+        ("POST", ["stacks", name, "services", service, "run"]) => {
+            json!(runs::start(control::find_service(services, call, name, service)?, call, step)?)
+        }
+        ("POST", ["stacks", name, "services", service, "move"]) => {
+            json!(moves::start(control::find_service(services, call, name, service)?, call, step)?)
+        }
+        ("DELETE", ["stacks", name, "services", service, "move"]) => {
+            json!(moves::cancel(control::find_service(services, call, name, service)?, step)?)
+        }
         ("POST", ["stacks", name, "rollback"]) => json!(up::roll_back(services, call, name, step)?),
         ("DELETE", ["stacks", name]) => {
             control::down(services, call, name, flag(call, "destroy_data")?, step)?;
@@ -85,6 +101,10 @@ pub(crate) fn respond(services: &mut Services, call: &Call<'_>, step: &mut Step)
             return Ok(ui::stacks(visible(services, call).map(|stack| views::stack(services, stack, false, step)), call));
         }
         ("GET", ["ui", "stacks", name]) => json!(views::stack(services, find(services, call, name)?, false, step)),
+        ("GET", ["ui", "stacks", name, "runs"]) => {
+            let newest_first = runs::list(services, find(services, call, name)?, step).into_iter().rev();
+            return Ok(ui::page(Vec::from_iter(newest_first), call));
+        }
         ("GET", ["ui", "stacks", name, number]) => ui::revision(find(services, call, name)?, number, call)?,
         ("GET", ["ui", "instances"]) => return Ok(ui::page(views::instances(services, call, step)?, call)),
         ("GET", ["ui", "volumes"]) => return Ok(ui::volumes(volumes::list(services, call, step), call)),

@@ -14,6 +14,7 @@ pub const COMMANDS: Commands = Commands {
     main: Some(Subcommands::of::<Main>()),
     why: Some(Subcommands::of::<Why>()),
     change: Some(service::verbs::apply),
+    run_like: Some(service::like::run),
     list_for: |path, argument| match (path, argument) {
         (["service", _], "instance") => Some("service ps"),
         (_, "stack") | (["service", _], "name" | "service" | "pattern") => Some("service list"),

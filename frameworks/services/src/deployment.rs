@@ -1,5 +1,7 @@
 //! One deployed stack: its revisions, its services, and the progress of its update.
 
+pub(crate) mod release;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -10,9 +12,13 @@ use mesos_driver::access::Workload;
 use mesos_framework::{prelude::*, replicas::Replicas};
 use serde::{Deserialize, Serialize};
 
+use self::release::Release;
 use crate::{
     revision::{Identity, Record, Revision, Spec},
-    service::{self, Service},
+    service::{
+        self, Service,
+        moves::{self, Move},
+    },
     stack::{Instances, Options, max_instances},
     storage,
 };
@@ -43,6 +49,8 @@ pub(crate) struct State {
     /// It is down, but stays even without volumes. Release 0.4.0 ignores this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_kept: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) release: Option<Release>,
 }
 
 pub(crate) struct Deployment {
@@ -54,7 +62,15 @@ pub(crate) struct Deployment {
 
 impl Deployment {
     pub(crate) fn new(identity: Arc<Identity>) -> Deployment {
-        let state = State { identity, phase: Phase::Down, revision: 0, fallback: None, failure: None, is_kept: false };
+        let state = State {
+            identity,
+            phase: Phase::Down,
+            revision: 0,
+            fallback: None,
+            failure: None,
+            is_kept: false,
+            release: None,
+        };
         Deployment { state, revisions: BTreeMap::new(), services: BTreeMap::new() }
     }
 
@@ -73,7 +89,11 @@ impl Deployment {
             let group = format!("{name}.{service}");
             let spec = stack.revisions.values().rev().find_map(|revision| revision.services.get(&service));
             let spec = spec.ok_or_else(|| LoadError::new(storage::service(&group), "no revision has this service"))?;
-            stack.services.insert(service, Service::new(state, Replicas::load(&group, stored, step)?, spec.clone()));
+            let mut loaded = Service::new(state, Replicas::load(&group, stored, step)?, spec.clone());
+            if loaded.state.last_move.as_ref().is_some_and(Move::has_stand_in) {
+                loaded.mover.stand_in = Some(Replicas::load(&moves::group(&group), stored, step)?);
+            }
+            stack.services.insert(service, loaded);
         }
         stack.link_specs();
         Ok(stack)
@@ -101,6 +121,7 @@ impl Deployment {
         if self.is_down() {
             self.state.fallback = None;
             self.state.failure = None;
+            self.state.release = None;
         }
         self.save(step);
     }
@@ -119,7 +140,8 @@ impl Deployment {
     pub(crate) fn count_after(&self, name: &str, next: &Revision, set: &Options) -> u32 {
         let service = &next.services[name].service;
         let Instances::Count(written) = service.instances.get() else { return max_instances(service) };
-        let before = self.revisions.get(&self.state.revision).and_then(|revision| revision.services.get(name));
+        let applied = self.hold_of(name).and_then(|hold| hold.revision).unwrap_or(self.state.revision);
+        let before = self.revisions.get(&applied).and_then(|revision| revision.services.get(name));
         let is_unchanged = before.is_some_and(|before| before.service.instances.get() == Instances::Count(written));
         let is_removed = self.is_down() && !self.state.is_kept;
         let count = match self.services.get(name) {
@@ -133,15 +155,15 @@ impl Deployment {
 
     /// Makes a stored revision the current one.
     pub(crate) fn switch_to(&mut self, number: u64, phase: Phase, set: &Options, step: &mut Step) {
-        for (name, spec) in &self.revisions[&number].services {
-            let count = self.count_after(name, &self.revisions[&number], set);
+        let next = &self.revisions[&number];
+        let counts = next.services.keys().map(|name| (name.clone(), self.count_after(name, next, set))).collect_map();
+        self.state.release = if phase == Phase::RollingOut { self.plan_release(number, &counts, step) } else { None };
+        for (name, spec) in &next.services {
+            if self.hold_of(name).is_some_and(|hold| hold.revision.is_some()) {
+                continue;
+            }
             let new = || Service::new(service::State::default(), Replicas::new(&spec.group()), spec.clone());
-            let service = self.services.entry(name.clone()).or_insert_with(new);
-            service.state.skips_leaving &= service.state.count == count;
-            service.state.count = count;
-            service.replicas.resume(step);
-            service.has_converged = false;
-            step.put(storage::service(&spec.group()), &service.state);
+            self.services.entry(name.clone()).or_insert_with(new).begin_update(counts[name], step);
         }
         self.state.revision = number;
         if self.revisions.values().any(|revision| !revision.record.uploads.is_empty()) {
@@ -182,11 +204,16 @@ impl Deployment {
 
     /// Gives each service its specifications.
     pub(crate) fn link_specs(&mut self) {
-        for (name, service) in &mut self.services {
+        let held = self.services.keys().map(|name| self.hold_of(name).and_then(|hold| hold.revision));
+        let held = Vec::from_iter(held);
+        for ((name, service), held) in self.services.iter_mut().zip(held) {
             service.versions.clear();
-            // The current revision comes last, so that it wins.
-            for revision in self.revisions.values().chain([&self.revisions[&self.state.revision]]) {
+            service.revisions.clear();
+            // The revision that applies comes last, so that it wins.
+            let applied = self.revisions.get(&held.unwrap_or(self.state.revision));
+            for revision in self.revisions.values().chain(applied) {
                 if let Some((spec, version)) = revision.services.get(name).zip(revision.version_of(name)) {
+                    service.revisions.insert(spec.revision, spec.clone());
                     service.versions.insert(version, spec.clone());
                     service.spec = spec.clone();
                     service.version = version;
@@ -202,11 +229,15 @@ impl Deployment {
             return false;
         }
         let mut services = self.current().services.keys().filter_map(|name| self.services.get(name));
-        if services.clone().all(|service| service.has_converged) {
+        if self.state.release.is_none() && services.clone().all(|service| service.has_converged) {
             self.succeed(step);
             return true;
         }
-        let failed = services.find_map(|service| Some((service.spec.clone(), service.replicas.failure()?)));
+        let failure_of = |service: &'_ Service| Some((service.spec.clone(), service.replicas.failure()?.to_owned()));
+        let failed = match self.release_failure() {
+            Some((spec, why)) => Some((spec, why.to_owned())),
+            None => services.by_ref().filter(|service| self.hold_of(&service.spec.name).is_none()).find_map(failure_of),
+        };
         let Some((spec, why)) = failed else { return false };
         if phase == Phase::Paused {
             return false;
@@ -232,7 +263,8 @@ impl Deployment {
     fn service_with_new_program(&self, earlier: u64) -> Option<String> {
         let before = &self.revisions.get(&earlier)?.services;
         let is_upgraded = |spec: &&Arc<Spec>| {
-            spec.service.volume.is_some() && before.get(&spec.name).is_some_and(|old| !old.has_same_program(spec))
+            let may_have_run = spec.service.volume.is_some() && self.hold_of(&spec.name).is_none();
+            may_have_run && before.get(&spec.name).is_some_and(|old| !old.has_same_program(spec))
         };
         self.current().services.values().find(is_upgraded).map(|spec| spec.name.clone())
     }
@@ -256,6 +288,7 @@ impl Deployment {
         kept.extend(self.state.fallback.into_iter().chain(self.rollback_target()).chain([self.state.revision]));
         for service in self.services.values() {
             kept.insert(service.spec.revision);
+            kept.extend(service.state.runs.active.iter().map(|run| run.view.revision));
             for replica in service.replicas.all().values() {
                 let versions = replica.runs().map(|run| run.version).chain([replica.version]);
                 kept.extend(versions.map(|version| service.spec_of(version).revision));
@@ -271,7 +304,8 @@ impl Deployment {
     pub(crate) fn remove_if_empty(&mut self, name: &str, step: &mut Step) -> bool {
         let destroys_data = self.state.phase == Phase::Destroying;
         let is_empty = |service: &Service| {
-            service.conditions.stops && !service.replicas.has_tasks() && (destroys_data || service.replicas.all().is_empty())
+            let is_idle = !service.has_tasks() && service.state.runs.active.is_empty();
+            service.conditions.stops && is_idle && (destroys_data || service.replicas.all().is_empty())
         };
         if self.state.is_kept || !self.services.get(name).is_some_and(is_empty) {
             return false;

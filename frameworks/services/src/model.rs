@@ -16,6 +16,13 @@
 //! | `POST /v1/stacks/STACK/services/SERVICE/backup` | [`BackupRequest`] | [`BackupView`] |
 //! | `POST /v1/stacks/STACK/services/SERVICE/restore` | [`RestoreRequest`] | [`BackupView`] |
 //! | `POST /v1/stacks/STACK/services/SERVICE/cancel` | | The [`BackupView`] of the cancelled backup or restore |
+//! | `POST /v1/stacks/STACK/services/SERVICE/move` | [`MoveRequest`] | [`MoveView`] |
+//! | `DELETE /v1/stacks/STACK/services/SERVICE/move` | | The [`MoveView`] of the cancelled move |
+//! | `POST /v1/stacks/STACK/services/SERVICE/run` | [`RunRequest`] | [`StartedRun`] |
+//! | `GET /v1/stacks/STACK/runs`, `…/runs/ID` | | `{"runs": [`[`RunView`]`]}`, oldest first; or one |
+//! | `GET /v1/stacks/STACK/runs/ID/output` | | Its `task`, its `message` and the end of its `output`; or null |
+//! | `POST /v1/stacks/STACK/runs/ID/renew` | | [`RunView`]. A command's task ends two minutes after the last renewal. |
+//! | `POST /v1/stacks/STACK/runs/ID/end` | [`EndRequest`] | [`RunView`] |
 //! | `GET /v1/instances[?pattern=GLOB]` | | `{"instances": [`[`InstanceView`]`]}` |
 //! | `GET /v1/volumes` | | `{"volumes": [`[`VolumeView`]`]}` |
 //! | `GET /v1/volumes/lost` | | `{"volumes": […]}`: the `id`, `tasks` and `advice` of unknown volumes that nobody gave up |
@@ -86,6 +93,9 @@ pub struct Plan {
     /// Only for a dry run with uploads: the role in which the masters must have them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upload_role: Option<Role>,
+    /// The deploy begins with a hook `release`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub runs_release: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -162,6 +172,91 @@ pub struct BackupView {
     /// In seconds since the Unix epoch.
     pub started: u64,
     pub bytes: Option<u64>,
+    pub progress: Option<String>,
+    pub failure: Option<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct MoveRequest {
+    pub index: u32,
+    /// A host name. The default is any other agent that fits.
+    #[serde(default)]
+    pub to: Option<String>,
+}
+
+/// It has succeeded if it has neither `progress` nor `failure`. It is also stored.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct MoveView {
+    pub id: String,
+    pub index: u32,
+    /// These two are host names.
+    pub from: String,
+    pub to: Option<String>,
+    /// In seconds since the Unix epoch.
+    pub started: u64,
+    pub ended: Option<u64>,
+    pub progress: Option<String>,
+    pub failure: Option<String>,
+    pub is_cancelled: bool,
+}
+
+/// Starts a job now. Without one, it starts a task in which the client runs a command through the agent's API.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RunRequest {
+    pub job: Option<String>,
+    pub size: Size,
+}
+
+/// Each member replaces the service's. Memory and disk are in MiB.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Size {
+    pub cpus: Option<f64>,
+    pub mem: Option<f64>,
+    pub disk: Option<f64>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct StartedRun {
+    pub run: RunView,
+    /// The script of a client's command must start with this.
+    pub prologue: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct EndRequest {
+    /// That of a client's command. Without it, the run is cancelled.
+    pub exit_code: Option<u8>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RunKind {
+    /// The hook `release`.
+    Release,
+    Job,
+    /// One of `mesos run --like`.
+    Command,
+}
+
+/// It has succeeded if it has neither `progress` nor `failure`. It is also stored.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RunView {
+    pub id: String,
+    pub service: String,
+    pub kind: RunKind,
+    pub job: Option<String>,
+    pub revision: u64,
+    /// The user who has asked for it.
+    pub author: Option<String>,
+    /// These three are in seconds since the Unix epoch.
+    pub requested: u64,
+    pub started: Option<u64>,
+    pub ended: Option<u64>,
+    pub task: Option<TaskId>,
     pub progress: Option<String>,
     pub failure: Option<String>,
 }
@@ -248,8 +343,11 @@ pub struct ServiceView {
     pub message: Option<String>,
     /// The names of the ports.
     pub ports: Vec<String>,
+    /// Each is `STACK.SERVICE`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dependencies: Vec<String>,
     pub dns: String,
-    /// Nearly full volumes and failed backups.
+    /// Nearly full volumes, and failed backups, jobs and moves.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
     /// A restore has failed halfway, so the service does not start.
@@ -258,6 +356,9 @@ pub struct ServiceView {
     /// The last backups and restores, oldest first. Lists of stacks omit them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub backups: Vec<BackupView>,
+    /// The move in progress, or else the last one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_move: Option<MoveView>,
     /// What a client needs to connect, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub credentials: BTreeMap<String, Credential>,

@@ -63,6 +63,9 @@ pub(crate) struct Record {
     pub(crate) is_rejected: bool,
     #[serde(default, skip_serializing_if = "Uploads::is_empty")]
     pub(crate) uploads: Uploads,
+    /// The services whose hooks `release` have succeeded.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) released: BTreeSet<String>,
 }
 
 pub(crate) struct Revision {
@@ -165,11 +168,20 @@ impl Revision {
                 service,
             };
             let scripts = Purpose::ALL.map(|purpose| purpose.script(&spec));
-            let has_script = scripts.iter().flatten().any(|script| template::mentions(&script.0).contains("peers"));
+            let of_runs = spec.service.run_scripts().map(|(_, script)| script);
+            let has_script =
+                scripts.into_iter().flatten().chain(of_runs).any(|script| template::mentions(&script.0).contains("peers"));
             spec.uses_peers = has_script || spec.mentions.contains("peers");
             services.insert(name, Arc::new(spec));
         }
         Ok(Revision { record, package: file.package, options, services })
+    }
+
+    /// The services whose hooks `release` have yet to succeed.
+    pub(crate) fn unreleased(&self) -> impl Iterator<Item = &Arc<Spec>> {
+        self.services
+            .values()
+            .filter(|spec| spec.service.hooks.release.is_some() && !self.record.released.contains(&spec.name))
     }
 
     pub(crate) fn version_of(&self, service: &str) -> Option<u64> {
@@ -264,7 +276,10 @@ impl Spec {
 
     pub(crate) fn demand(&self) -> Demand {
         let service = &self.service;
-        let needs = Needs::new(service.cpus.get(), service.mem.get(), service.disk.get()).ports(self.port_numbers());
+        self.demand_for(Needs::new(service.cpus.get(), service.mem.get(), service.disk.get()).ports(self.port_numbers()))
+    }
+
+    pub(crate) fn demand_for(&self, needs: Needs) -> Demand {
         Demand::new(needs).constraints(self.constraints.clone()).role(self.stack.role.clone()).user(&self.stack.user)
     }
 
@@ -308,5 +323,10 @@ impl Spec {
 
     pub(crate) fn holds_up_drains(&self) -> bool {
         self.policy.confirms
+    }
+
+    /// Whether load balancers get it.
+    pub(crate) fn is_balanced(&self) -> bool {
+        self.service.labels.keys().any(|key| key.starts_with("HAPROXY_"))
     }
 }

@@ -1,13 +1,17 @@
 //! All stacks, and how their services depend on each other.
 
+mod runs;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use libprocess::internal::collections::{Collect, LookupMap};
+use mesos_executors::internal::requests::Reply;
 use mesos_framework::{
+    history::History,
     http::Answer,
-    internal::inventory::ActiveTask,
+    internal::{HistoryInternal, StepInternal, inventory::ActiveTask},
     prelude::*,
-    replicas::{Home, Replica, group_of, index_of},
+    replicas::{Home, Replica, index_of},
     workloads::{Change, WorkloadView},
 };
 use mesos_protocol::ids::ExecutorId;
@@ -18,13 +22,17 @@ use crate::{
     catalogue::Catalogue,
     dcos,
     deployment::{Deployment, Phase},
+    model::RunKind,
     program::preflight,
     revision::Spec,
     service::{
-        Conditions, Service,
+        self, Conditions, Part, Service,
         addresses::Addresses,
         backups, calls,
         members::{Dependencies, Dependency, Surroundings},
+        moves,
+        runs::Run,
+        service_of,
     },
     stack::ClientUrl,
     storage,
@@ -43,6 +51,7 @@ pub struct Services {
     pub(crate) dependents: LookupMap<String, BTreeSet<String>>,
     /// The services that have to be advanced before the next commit.
     changed: BTreeSet<String>,
+    history: History<Run>,
     /// The framework's name in Mesos.
     pub(crate) name: String,
 }
@@ -68,6 +77,7 @@ impl Framework for Services {
             catalogue: Catalogue::load(stored)?,
             dependents: LookupMap::new(),
             changed: BTreeSet::new(),
+            history: History::load_models(stored, storage::RUNS, runs::RETENTION)?,
             name: step.settings().name.clone().unwrap_or_else(|| Self::DESCRIPTOR.name.to_owned()),
         };
         step.look_for_volumes(&default_role(step));
@@ -94,6 +104,9 @@ impl Framework for Services {
             ["v1", "stacks", stack, "services", service, "failure"] if call.method == "GET" => {
                 api::failure::answer(self, call, stack, service, step).unwrap_or_else(|error| Answer::Now(error.into()))
             }
+            ["v1", "stacks", stack, "runs", id, "output"] if call.method == "GET" => {
+                api::failure::of_run(self, call, stack, id, step).unwrap_or_else(|error| Answer::Now(error.into()))
+            }
             ["v1", "stacks"] if call.method == "POST" => {
                 preflight::answer(self, call, step).unwrap_or_else(|error| Answer::Now(error.into()))
             }
@@ -102,12 +115,21 @@ impl Framework for Services {
     }
 
     fn on_placed(&mut self, placement: &Placement, step: &mut Step) -> Option<TaskDraft> {
-        let group = group_of(&placement.owner);
+        let group = service_of(&placement.owner);
+        let part = Part::of(&placement.owner);
         let service = self.service(group)?;
-        let version = service.replicas.all().get(&index_of(&placement.owner)?)?.version;
-        let dependencies = self.dependencies(service.spec_of(version));
+        let dependencies = self.dependencies(match part {
+            Part::Instance => service.spec_of(service.replicas.all().get(&index_of(&placement.owner)?)?.version),
+            Part::StandIn => &service.spec,
+            Part::Run => service.spec_of_run(service.run_of(&placement.owner)?),
+        });
         let framework = self.name.clone();
         let service = self.change(group)?;
+        match part {
+            Part::Instance => {}
+            Part::StandIn => return service.launch_receiver(placement, &dependencies, &framework, step),
+            Part::Run => return service.launch_run(placement, &dependencies, &framework, step),
+        }
         if let Some(Ok(address)) = placement.member().address.as_deref().map(str::parse) {
             service.agents.insert(placement.owner.to_string(), address);
         }
@@ -115,14 +137,39 @@ impl Framework for Services {
     }
 
     fn on_reserved(&mut self, owner: &str, home: Home, step: &mut Step) {
-        if let Some(service) = self.change(group_of(owner)) {
-            service.replicas.on_reserved(owner, home, &service.spec.port_numbers(), step);
+        let Some(service) = self.change(service_of(owner)) else { return };
+        let replicas =
+            if Part::of(owner) == Part::StandIn { service.mover.stand_in.as_mut() } else { Some(&mut service.replicas) };
+        if let Some(replicas) = replicas {
+            replicas.on_reserved(owner, home, &service.spec.port_numbers(), step);
         }
     }
 
     fn on_task(&mut self, task: &Task, outcome: Outcome, status: &TaskStatus, step: &mut Step) {
-        if let Some(service) = self.change(group_of(&task.owner)) {
+        let group = service_of(&task.owner);
+        if let Some(service) = self.change(group) {
             service.on_task(task, outcome, status, step);
+        }
+        self.record_ended_runs(group, step);
+    }
+
+    /// The next deploy must wait for a hook `release` that may still run.
+    fn keeps_unreachable(&self, task: &Task, _step: &Step) -> bool {
+        let run = self.service(service_of(&task.owner)).and_then(|service| service.run_of(&task.owner));
+        run.is_some_and(|run| run.view.kind == RunKind::Release)
+    }
+
+    fn on_agent_lost(&mut self, agent: &AgentId, step: &mut Step) {
+        let kept = step.tasks_on(agent).filter(|task| self.keeps_unreachable(task, step));
+        for task in Vec::from_iter(kept.map(|task| task.id.clone())) {
+            step.reconcile(&task);
+        }
+    }
+
+    /// Clients could not renew their leases while the masters were away.
+    fn on_subscribed(&mut self, _step: &mut Step) {
+        for service in self.stacks.values_mut().flat_map(|stack| stack.services.values_mut()) {
+            service.leases.clear();
         }
     }
 
@@ -154,7 +201,7 @@ impl Framework for Services {
     }
 
     fn on_maintenance(&mut self, task: &Task, _step: &mut Step) {
-        self.change(group_of(&task.owner));
+        self.change(service_of(&task.owner));
     }
 
     fn on_timer(&mut self, key: &str, step: &mut Step) {
@@ -162,17 +209,24 @@ impl Framework for Services {
             self.review(group, step);
         } else if let Some(group) = key.strip_prefix(calls::TIMER) {
             self.send_calls(group, step);
+        } else if let Some(stack) = key.strip_prefix(runs::RELEASE_TIMER) {
+            self.advance_stack(stack, step);
         } else {
-            self.change(key.strip_prefix(backups::TIMER).unwrap_or(key));
+            let timers = [backups::TIMER, moves::TIMER, service::runs::TIMER, service::draining::TIMER];
+            self.change(service_of(timers.iter().find_map(|timer| key.strip_prefix(timer)).unwrap_or(key)));
         }
     }
 
     fn on_message(&mut self, agent: &AgentId, executor: &ExecutorId, data: &[u8], step: &mut Step) {
         // A command executor has the id of its task.
         let task = TaskId::new(executor.as_str()).ok().and_then(|id| step.task(&id)).filter(|task| task.agent == *agent);
-        let Some((task, reply)) = task.cloned().zip(serde_json::from_slice(data).ok()) else { return };
-        let group = group_of(&task.owner);
-        if self.service_mut(group).is_some_and(|service| service.on_reply(&task.id, reply, step)) {
+        let Some((task, reply)) = task.cloned().zip(serde_json::from_slice::<Reply>(data).ok()) else { return };
+        let group = service_of(&task.owner);
+        if reply.name == moves::NAME {
+            if let Some(service) = self.change(group) {
+                service.on_move_reply(&task.id, reply, step);
+            }
+        } else if self.service_mut(group).is_some_and(|service| service.on_reply(&task.id, reply, step)) {
             self.change(group);
         }
     }
@@ -213,7 +267,14 @@ impl Framework for Services {
     }
 
     fn inspect(&self) -> Value {
-        json!({ "stacks": self.stacks.len() })
+        let alerts = self.stacks.values().flat_map(|stack| stack.services.values()).map(|service| service.alerts);
+        json!({
+            "stacks": self.stacks.len(),
+            "services_down": alerts.clone().filter(|alerts| alerts.is_down).count(),
+            "jobs_failed": alerts.clone().map(|alerts| alerts.failed_jobs).sum::<usize>(),
+            "backups_failed": alerts.filter(|alerts| alerts.has_failed_backup).count(),
+            "releases_failed": self.stacks.values().filter(|stack| stack.has_failed_release()).count(),
+        })
     }
 }
 
@@ -300,12 +361,18 @@ impl Services {
         let is_omitted = !stack.current().services.contains_key(&service.spec.name);
         let is_unwanted =
             stack.is_down() || (is_omitted && (state.phase == Phase::Done || service.state.ready_version.is_none()));
-        let is_needed = |dependent: &Service| dependent.spec.stack.name == stack.name() && dependent.replicas.has_tasks();
+        let is_needed = |dependent: &Service| dependent.spec.stack.name == stack.name() && dependent.has_tasks();
+        let hold = stack.hold_of(&service.spec.name);
+        let is_unreleased = hold.is_some_and(|hold| hold.revision.is_none());
         Conditions {
             stops: is_unwanted && !(service.state.ready_version.is_some() && self.dependents_of(&group).any(is_needed)),
-            is_held: is_unwanted || self.awaited(&service.spec).is_some(),
+            is_held: is_unwanted || is_unreleased || self.awaited(&service.spec).is_some(),
             may_fail: state.fallback.is_some() && state.phase != Phase::Done,
             is_rolling_back: state.phase == Phase::RollingBack,
+            is_down: stack.is_down(),
+            is_unreleased,
+            awaits_release: hold.is_some(),
+            releases: stack.releases(),
         }
     }
 
@@ -321,7 +388,7 @@ impl Services {
         let ready_version = service.state.ready_version;
         service.advance(conditions, step);
 
-        let (spec, has_stopped) = (service.spec.clone(), conditions.stops && !service.replicas.has_tasks());
+        let (spec, has_stopped) = (service.spec.clone(), conditions.stops && !service.has_tasks());
         let has_new_readiness = service.state.ready_version != ready_version;
         if (has_dependents || spec.service.stateful || spec.follows_peers()) && service.note_members() {
             self.on_members_changed(group, step);
@@ -336,6 +403,8 @@ impl Services {
             self.changed.extend(Vec::from_iter(waiting.cloned()));
         }
         self.send_calls(group, step);
+        self.record_ended_runs(group, step);
+        self.start_due_jobs(group, step);
 
         let Some(stack) = self.stacks.get_mut(stack_name) else { return };
         if stack.remove_if_empty(name, step) {
@@ -348,8 +417,16 @@ impl Services {
             if let Some(stack) = self.stacks.remove(stack_name) {
                 stack.delete(step);
             }
-        } else if stack.check_update(step) {
-            self.on_stack_changed(stack_name);
+            self.forget_runs(stack_name, step);
+        } else {
+            self.advance_stack(stack_name, step);
+        }
+    }
+
+    fn advance_stack(&mut self, name: &str, step: &mut Step) {
+        self.advance_release(name, step);
+        if self.stacks.get_mut(name).is_some_and(|stack| stack.check_update(step)) {
+            self.on_stack_changed(name);
         }
     }
 

@@ -4,10 +4,14 @@ mod actor_load;
 pub(crate) mod addresses;
 pub(crate) mod backups;
 pub(crate) mod calls;
+pub(crate) mod draining;
 mod found;
 pub(crate) mod launch;
 pub(crate) mod members;
-mod warnings;
+pub(crate) mod moves;
+pub(crate) mod runs;
+mod schedule;
+pub(crate) mod warnings;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,6 +35,9 @@ use self::{
     calls::Calls,
     launch::{Configuration, Rendered},
     members::{Dependencies, Member, Surroundings, peers},
+    moves::{Move, Mover},
+    runs::{Ending, Runs},
+    warnings::Alerts,
 };
 use crate::{program::status::Installations, recovery::Search, revision::Spec, storage};
 
@@ -53,6 +60,17 @@ pub(crate) struct State {
     pub(crate) updated: Option<u64>,
     #[serde(default, skip_serializing_if = "Backups::is_unused")]
     pub(crate) backups: Backups,
+    #[serde(default, skip_serializing_if = "Runs::is_unused")]
+    pub(crate) runs: Runs,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) last_move: Option<Move>,
+}
+
+impl State {
+    /// Whether an instance's task must hold its volume without running the program.
+    pub(crate) fn needs_idle_task(&self, index: u32) -> bool {
+        self.backups.needs_idle_tasks() || self.last_move.as_ref().and_then(Move::idle_instance) == Some(index)
+    }
 }
 
 /// What a service's stack and dependencies allow.
@@ -62,6 +80,40 @@ pub(crate) struct Conditions {
     pub(crate) is_held: bool,
     pub(crate) may_fail: bool,
     pub(crate) is_rolling_back: bool,
+    /// Its stack is.
+    pub(crate) is_down: bool,
+    /// It does not run yet, and waits for a hook `release`.
+    pub(crate) is_unreleased: bool,
+    /// It keeps an earlier revision, or does not start, until the hooks `release` have succeeded.
+    pub(crate) awaits_release: bool,
+    /// The revision whose hooks `release` may start.
+    pub(crate) releases: Option<u64>,
+}
+
+/// What an owner of tasks is to its service.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Part {
+    /// `STACK.SERVICE/INDEX`
+    Instance,
+    /// `STACK.SERVICE.move/0`
+    StandIn,
+    /// `STACK.SERVICE.` and a name
+    Run,
+}
+
+impl Part {
+    pub(crate) fn of(owner: &str) -> Part {
+        match &owner[service_of(owner).len()..] {
+            rest if rest.starts_with('/') => Part::Instance,
+            rest if rest.contains('/') => Part::StandIn,
+            _ => Part::Run,
+        }
+    }
+}
+
+/// The `STACK.SERVICE` that an owner or a group starts with.
+pub(crate) fn service_of(owner: &str) -> &str {
+    owner.match_indices(['.', '/']).nth(1).map_or(owner, |(end, _)| &owner[..end])
 }
 
 /// A task that has ended without a request.
@@ -90,6 +142,8 @@ pub(crate) struct Service {
     pub(crate) version: u64,
     /// The newest specification of each version.
     pub(crate) versions: BTreeMap<u64, Arc<Spec>>,
+    /// Its specification in each revision that has one.
+    pub(crate) revisions: BTreeMap<u64, Arc<Spec>>,
     pub(crate) conditions: Conditions,
     /// All instances are as they should be.
     pub(crate) has_converged: bool,
@@ -109,6 +163,15 @@ pub(crate) struct Service {
     /// The agent of each instance's last launch under this leader, by owner.
     pub(crate) agents: LookupMap<String, SocketAddr>,
     pub(crate) last_failure: Option<Failure>,
+    /// When each command's lease ends, by the id of its run.
+    pub(crate) leases: BTreeMap<String, Duration>,
+    /// Those that its stack has yet to record.
+    pub(crate) ended_runs: Vec<(runs::Run, Ending)>,
+    pub(crate) mover: Mover,
+    /// When each delayed kill is due.
+    draining: BTreeMap<TaskId, Duration>,
+    /// As of the last `advance`.
+    pub(crate) alerts: Alerts,
 }
 
 impl Service {
@@ -119,6 +182,7 @@ impl Service {
             spec,
             version: 0,
             versions: BTreeMap::new(),
+            revisions: BTreeMap::new(),
             conditions: Conditions::default(),
             has_converged: false,
             is_settling: false,
@@ -132,6 +196,11 @@ impl Service {
             digest: None,
             agents: LookupMap::new(),
             last_failure: None,
+            leases: BTreeMap::new(),
+            ended_runs: Vec::new(),
+            mover: Mover::default(),
+            draining: BTreeMap::new(),
+            alerts: Alerts::default(),
         }
     }
 
@@ -140,7 +209,17 @@ impl Service {
     }
 
     pub(crate) fn on_task(&mut self, task: &Task, outcome: Outcome, status: &TaskStatus, step: &mut Step) {
-        self.replicas.on_task(task, outcome, status, step);
+        match Part::of(&task.owner) {
+            Part::Instance => self.replicas.on_task(task, outcome, status, step),
+            Part::Run => return self.on_run_task(task, outcome, status, step),
+            Part::StandIn => {
+                // The task may be that of an earlier move, which the stand-in ignores.
+                if let Some(stand_in) = &mut self.mover.stand_in {
+                    stand_in.on_task(task, outcome, status, step);
+                }
+                return;
+            }
+        }
         self.installations.on_status(status);
         let replica = index_of(&task.owner).and_then(|index| self.replicas.all().get(&index));
         if let Some(replica) = replica.filter(|replica| replica.last_task.as_ref() == Some(&task.id)) {
@@ -180,9 +259,56 @@ impl Service {
         }
     }
 
+    /// Those of its instances or of its runs.
+    pub(crate) fn has_tasks(&self) -> bool {
+        self.replicas.has_tasks() || self.state.runs.active.iter().any(|run| run.view.task.is_some())
+    }
+
+    /// Whether a run that depends on this service would find it.
+    pub(crate) fn can_serve_runs(&self) -> bool {
+        self.state.ready_version.is_some() && (self.instance_count() == 0 || self.ready().next().is_some())
+    }
+
+    /// Its stack has another revision for it, or tries one again.
+    pub(crate) fn begin_update(&mut self, count: u32, step: &mut Step) {
+        self.state.skips_leaving &= self.state.count == count;
+        self.state.count = count;
+        self.replicas.resume(step);
+        self.has_converged = false;
+        step.put(storage::service(&self.spec.group()), &self.state);
+    }
+
+    /// Refuses a change that would disturb a backup, a restore or a move.
+    pub(crate) fn check_not_busy(&self) -> Result<(), String> {
+        let group = self.spec.group();
+        if let Some(progress) = self.state.backups.progress() {
+            return Err(format!("{group} is {progress}; wait, or run `mesos service backups {group} --cancel`"));
+        }
+        match self.move_progress() {
+            Some(progress) => Err(format!("{group} is {progress}; wait, or run `mesos service move {group} --cancel`")),
+            None => Ok(()),
+        }
+    }
+
+    /// Restarts the tasks that are idle and should not be, and the other way round.
+    fn switch_idle_tasks(&mut self, step: &mut Step) {
+        let runs = self.replicas.all().iter().filter_map(|(index, replica)| Some((*index, replica.run.as_ref()?)));
+        let wrong = runs
+            .filter(|(index, run)| !run.is_stopping && (run.configuration == IDLE) != self.state.needs_idle_task(*index));
+        for index in Vec::from_iter(wrong.map(|(index, _)| index)) {
+            self.replicas.restart(index, step);
+        }
+    }
+
     pub(crate) fn advance(&mut self, conditions: Conditions, step: &mut Step) {
         self.conditions = conditions;
+        let balanced = self.balanced_tasks();
         self.advance_backups(step);
+        self.advance_move(step);
+        if self.spec.service.volume.is_some() {
+            self.switch_idle_tasks(step);
+        }
+        self.advance_runs(step);
         self.restart_misdirected(step);
         let (spec, versions) = (&self.spec, &self.versions);
         let demand = |version| versions.get(&version).unwrap_or(spec).demand();
@@ -194,7 +320,7 @@ impl Service {
         target.skips_leaving = self.state.skips_leaving;
         target.data_set = Some(&spec.stack.id);
         target.waiting.clone_from(&self.search.waiting);
-        if !step.await_tasks(&spec.group()) {
+        if !step.await_tasks(&spec.group()) || conditions.is_unreleased {
             target.waiting.extend(0..target.count);
         }
         if let Some(role) = &spec.service.update.last {
@@ -212,7 +338,9 @@ impl Service {
             let version = self.version;
             self.change(step, |state| state.ready_version = Some(version));
         }
+        self.drain(balanced, step);
         self.note_redirection(step);
+        self.alerts = self.find_alerts(step);
     }
 
     fn note_redirection(&mut self, step: &Step) {
@@ -322,7 +450,7 @@ impl Service {
             configuration.addresses = Addresses::of(spec, dependencies);
             rendered.name_certificate(spec, site, framework);
             let member = Member::at(spec, index, site);
-            if state.backups.needs_idle_tasks() {
+            if state.needs_idle_task(index) {
                 return Ok((rendered.idle().task(spec, &member, dependencies), IDLE.to_owned()));
             }
             Ok((rendered.task(spec, &member, dependencies), configuration.text()))

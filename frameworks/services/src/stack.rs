@@ -4,6 +4,7 @@ mod backup;
 mod changes;
 mod client_url;
 mod compose;
+mod job;
 pub(crate) mod keyed;
 mod options;
 mod parse;
@@ -21,6 +22,7 @@ pub(crate) use self::{
     backup::Backup,
     changes::Change,
     client_url::ClientUrl,
+    job::Job,
     options::{hide_passwords, number},
     parse::suggestion,
     resolve::Resolver,
@@ -159,6 +161,9 @@ pub(crate) struct Service {
     pub(crate) backup: Option<Backup>,
     /// Scripts for the events in an instance's life.
     pub(crate) hooks: Hooks,
+    /// Scripts that run on a schedule, by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) jobs: BTreeMap<String, Job>,
     /// How long the members must be unchanged before instances are reconfigured.
     pub(crate) settle: Time,
 }
@@ -213,6 +218,7 @@ impl Default for Service {
             volume: None,
             backup: None,
             hooks: Hooks::default(),
+            jobs: BTreeMap::new(),
             settle: Time::secs(5),
         }
     }
@@ -352,6 +358,9 @@ pub(crate) struct Autoscale {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Hooks {
+    /// Runs in a task of its own until it has succeeded once for a new revision. No instance is updated before that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) release: Option<Text>,
     /// Runs before the command, until it has succeeded once on the instance's volume.
     pub(crate) init: Option<Text>,
     /// Runs beside a new instance until it succeeds. Only then is the instance ready.
@@ -366,6 +375,6 @@ pub(crate) struct Hooks {
     pub(crate) backup: Option<Text>,
     /// Reads that backup from stdin into the empty volume of instance 0. Without the hook backup, it adapts each restored volume.
     pub(crate) restore: Option<Text>,
-    /// How long one run of join, leave, reload or updated may take. The default is 10mins.
+    /// How long one run of release, join, leave, reload or updated may take. The default is 10mins.
     pub(crate) timeout: Option<Time>,
 }

@@ -6,10 +6,12 @@
 //! | `revision/<stack>/<number>` | [`crate::revision::Record`] |
 //! | `upload-references/v1/<stack>/<number>` | The uploads of that revision, if it has any. The masters read it. |
 //! | `service/<stack>.<service>` | [`crate::service::State`] |
+//! | `run/<number>` | The history of [runs](crate::service::runs::Run) |
 //! | `repository/<name>` | Its origin |
 //! | `package/<repository>/<number>` | The text of a package |
 
 pub(crate) const STACKS: &str = "stack/";
+pub(crate) const RUNS: &str = "run/";
 pub(crate) const REPOSITORIES: &str = "repository/";
 
 pub(crate) fn stack(name: &str) -> String {

@@ -90,6 +90,13 @@ fn errors_name_the_place_and_the_fix() {
         ("instances: every_agent\n    placement: {spread: [rack]}", "web.placement.spread: cannot be combined"),
         ("instances: every_agent\n    placement: {constraints: [[rack, UNIQUE]]}", "UNIQUE cannot be combined"),
         ("hooks: {join: '{{ instance.port }}'}", "services.web.hooks.join: undefined value"),
+        ("hooks: {release: '{{ instance.port }}'}", "services.web.hooks.release: undefined value"),
+        ("jobs: {report: {command: x}}", "schedule"),
+        ("jobs: {report: {command: x, schedule: nightly}}", "jobs.report.schedule: "),
+        ("jobs: {report: {command: x, schedule: '0 3 * * *', time_zone: Berlin}}", "such as Europe/Berlin"),
+        ("jobs: {report: {command: x, schedule: '', timeout: 0secs}}", "jobs.report.timeout"),
+        ("jobs: {report: {command: '{{ nothing }}', schedule: ''}}", "jobs.report.command: undefined value"),
+        ("jobs: {a.b: {command: x, schedule: ''}}", "services.web.jobs: "),
         ("backup: {}", "backup: needs a volume"),
         ("hooks: {backup: dump}", "need the service's member backup"),
         ("update: {last: primary}", "needs role_probe"),
@@ -316,6 +323,24 @@ fn records_of_a_recovery_open() {
     assert_eq!(releases(&rig), 1);
     rig.0.advance(secs(1_807_776_000 - 1_767_225_600));
     assert_eq!(releases(&rig), 0);
+}
+
+/// The fixture has a hook `release` that is being tried again, a failed job, and a cancelled move.
+#[test]
+fn records_of_runs_and_moves_open() {
+    let mut stored: BTreeMap<String, Value> = serde_json::from_str(include_str!("../fixtures/state-1.json")).unwrap();
+    stored.extend(serde_json::from_str::<BTreeMap<_, _>>(include_str!("../fixtures/runs-1.json")).unwrap());
+    let mut rig = Rig::with(stored);
+    rig.0.advance(secs(1));
+    let runs = rig.get("stacks/app/runs");
+    let failures = BTreeMap::from_iter(
+        runs["runs"].as_array().unwrap().iter().map(|run| (run["id"].as_str().unwrap(), run["failure"].as_str())),
+    );
+    assert_eq!(failures, [("bfeb770126e7-9", Some("Command exited with status 1")), ("bfeb770126e7-b", None)].into());
+    assert_eq!(rig.0.step().wanted("app.web.release"), 1);
+    let stack = rig.get("stacks/app");
+    assert_eq!(stack["services"][0]["last_move"]["to"], "host2");
+    assert!(stack.to_string().contains("Command exited with status 2"), "{stack}");
 }
 
 #[test]

@@ -29,6 +29,7 @@ pub(crate) const ASSETS: &[Asset] = ui_assets![
     "stacks/partitions.js",
     "stacks/plan.js",
     "stacks/revisions.js",
+    "stacks/runs.js",
     "stacks/stack.js",
     "stacks/stream.js",
     "stacks/volumes.js",

@@ -8,9 +8,11 @@ mod faults;
 mod files;
 mod hooks;
 mod model;
+mod moves;
 mod progress;
 mod real;
 mod requests;
+mod runs;
 mod safety;
 mod secrets;
 mod steps;
@@ -50,6 +52,8 @@ struct Story {
     log: Vec<String>,
     /// The number of releases so far.
     releases: u32,
+    /// The releases of `Web` that a rollback has named, and so has started without their hook.
+    named_releases: BTreeSet<u32>,
     settled_at: Duration,
     /// There has been a fault since then.
     has_faults: bool,
@@ -89,6 +93,7 @@ impl Story {
             schedulers,
             log: vec![format!("{shape:?}")],
             releases: 0,
+            named_releases: BTreeSet::new(),
             settled_at: Duration::ZERO,
             has_faults: false,
             checked_starts: 0,
@@ -142,6 +147,10 @@ impl Story {
                 self.settle().await;
                 self.transfer_data(if step == Step::BackUpData { "backup" } else { "restore" }).await;
             }
+            Step::MoveInstance(index) => self.move_instance(index).await,
+            Step::CancelMove => self.cancel_move().await,
+            Step::RunCommand => self.start_run(false).await,
+            Step::RunNightly => self.start_run(true).await,
             Step::PutSecret => self.put_secret(),
             Step::RemoveSecretForAWhile => self.remove_secret_for_a_while().await,
             Step::DeployJob(job, quality) => self.deploy_job(job, quality).await,

@@ -23,7 +23,7 @@ use mesos_executors::{
     command::{Args, Executor},
     driver::{self, Driver, Event},
     group,
-    internal::{batch, thermos},
+    internal::{batch, moves, thermos},
     runner::{self, Runner, Runners, ScriptedRunner, Started, TaskCommand, Write},
 };
 use mesos_framework::{
@@ -436,6 +436,23 @@ impl Runner for Counting {
         Box::pin(async move {
             node.sleep(Duration::from_secs(5)).await;
             volumes.transfer(&volume, transfer)
+        })
+    }
+
+    /// A pass takes five seconds, and copies the records that the volume had at its start.
+    fn copy_volume(&self, copy: moves::VolumeCopy, node: Node, _: PathBuf) -> runner::Boxed<io::Result<String>> {
+        let task = self.start.task_id.clone();
+        let ledger = self.ledger.clone();
+        let volume = ledger.task(&task).and_then(|task| Volumes::id_of(&task)).unwrap_or_default();
+        Box::pin(async move {
+            let records = ledger.volumes().read(&volume);
+            if let moves::Action::Send { to, .. } = &copy.action {
+                node.sleep(Duration::from_secs(5)).await;
+                if ledger.running().iter().all(|start| start.task_id.as_str() != to.token) {
+                    return Err(io::ErrorKind::ConnectionReset.into());
+                }
+            }
+            ledger.volumes().copy(&volume, &task, records, copy.action)
         })
     }
 

@@ -1,9 +1,16 @@
 //! [`Volumes`]: what the persistent volumes of a simulated cluster hold, and the backups of that.
 
-use std::{collections::BTreeMap, io, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    sync::Arc,
+};
 
-use mesos_executors::internal::backups::{Action, Manifest, Transfer};
-use mesos_protocol::task::TaskInfo;
+use mesos_executors::internal::{
+    backups::{Action, Manifest, Transfer},
+    moves::{self, Endpoint, Listening},
+};
+use mesos_protocol::{ids::TaskId, task::TaskInfo};
 use parking_lot::Mutex;
 
 /// The records in each volume, by its persistence id. Clones share them.
@@ -16,6 +23,8 @@ struct Contents {
     /// By the backup's name and the part's number.
     parts: BTreeMap<(String, u32), Vec<String>>,
     manifests: BTreeMap<String, Manifest>,
+    /// The copies that are not sealed.
+    incomplete: BTreeSet<String>,
 }
 
 impl Volumes {
@@ -32,6 +41,39 @@ impl Volumes {
     /// Adds a record, as a client of the volume's task would.
     pub fn append(&self, id: &str, record: &str) {
         self.0.lock().volumes.entry(id.to_owned()).or_default().push(record.to_owned());
+    }
+
+    /// Whether it is a copy that is not sealed.
+    pub fn is_incomplete(&self, id: &str) -> bool {
+        self.0.lock().incomplete.contains(id)
+    }
+
+    /// Runs a step of a move for the task that has `volume`. An endpoint names its volume and its task.
+    pub(crate) fn copy(
+        &self,
+        volume: &str,
+        task: &TaskId,
+        records: Vec<String>,
+        action: moves::Action,
+    ) -> io::Result<String> {
+        let mut contents = self.0.lock();
+        match action {
+            moves::Action::Listen { .. } if !records.is_empty() && !contents.incomplete.contains(volume) => {
+                return Ok(serde_json::to_string(&Listening::InUse)?);
+            }
+            moves::Action::Listen { host, port } => {
+                contents.incomplete.insert(volume.to_owned());
+                let endpoint = Endpoint { host, port, certificate: volume.to_owned(), token: task.to_string() };
+                return Ok(serde_json::to_string(&Listening::At(endpoint))?);
+            }
+            moves::Action::Send { to, .. } if contents.incomplete.contains(&to.certificate) => {
+                contents.volumes.insert(to.certificate, records);
+            }
+            moves::Action::Send { .. } => return Err(io::Error::other("the volume is sealed")),
+            moves::Action::Seal => _ = contents.incomplete.remove(volume),
+            moves::Action::Cancel => {}
+        }
+        Ok(String::new())
     }
 
     /// Runs a step of a backup or restore for the task that has `volume`. Returns the output for its reply.

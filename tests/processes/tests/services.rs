@@ -1,6 +1,7 @@
 //! `mesos service` and `mesos package` against `mesos local`. `tests/catalogue` has the real programs.
 
 mod data;
+mod runs;
 mod stopping;
 
 use std::{collections::BTreeSet, fs, net::TcpStream};

@@ -2,7 +2,9 @@
 
 mod data;
 mod every_agent;
+mod moves;
 mod restore;
+mod runs;
 mod stateful;
 mod stateless;
 

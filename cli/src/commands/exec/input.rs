@@ -15,13 +15,23 @@ pub(super) fn window() -> Option<(u16, u16)> {
 }
 
 /// Restores the terminal's mode when it is dropped, or when a signal ends the program.
-pub(super) struct Terminal(());
+pub(crate) struct Terminal(());
 
 impl Terminal {
     /// Must be called before any thread starts.
-    pub(super) fn prepare() -> Result<Terminal, Failure> {
+    pub(crate) fn hold_back_signals() -> Result<(), Failure> {
         signals::block(&[Signal::SIGWINCH]).map_err(failed)?;
-        crate::signals::hold_back()?;
+        crate::signals::hold_back()
+    }
+
+    /// For a command that has held the signals back, and handles them itself.
+    pub(crate) fn new() -> Terminal {
+        Terminal(())
+    }
+
+    /// Must be called before any thread starts.
+    pub(super) fn prepare() -> Result<Terminal, Failure> {
+        Terminal::hold_back_signals()?;
         crate::signals::watch(|signal| {
             drop(Terminal(()));
             std::process::exit(crate::signals::exit_code(signal).into());

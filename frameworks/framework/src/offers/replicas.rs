@@ -71,7 +71,9 @@ impl Pass {
                 let take = |offered: &mut Available, random| Ok((offered.take(&needs, random)?, offered.take(&disk, 0)?));
                 let (index, (matched, disk)) = self.spread(waiting, group, step, take)?;
                 let labels = data_set.as_ref().map_or_else(Labels::none, |id| data_set_labels(id, step.now));
-                let home = self.reserve(owner, index, &matched, &disk.resources, labels, step)?;
+                let principal = step.spreads.get(group).and_then(|spread| spread.principal.as_ref());
+                let name = principal.map_or(owner, |principal| &principal.owner).to_owned();
+                let home = self.reserve(&name, index, &matched, &disk.resources, labels, step)?;
                 step.queue.satisfy(owner);
                 framework.on_reserved(owner, home, step);
                 step.end_transaction();
@@ -132,6 +134,7 @@ impl Pass {
             let offer = slot.offers.offer();
             if !self.is_open(slot, &waiting.role)
                 || slot.is_full_for(&waiting.demand)
+                || spread.is_being_left(&offer.agent_id)
                 || step.maintenance.phase_of(offer, step.now).is_some()
             {
                 continue;
@@ -163,6 +166,7 @@ impl Pass {
         // Offers do not arrive together. Another framework may have the better one right now.
         let is_better = |(agent, location): (&AgentId, &Location)| {
             !spread.occupies(agent)
+                && !spread.is_being_left(agent)
                 && step.maintenance.phase(agent).is_none()
                 && spread.score(agent, location) < score
                 && waiting.demand.violated_at(location, &spread.placed).is_none()

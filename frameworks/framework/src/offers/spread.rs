@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use mesos_driver::placement::{Constraint, Location, Placed};
 use mesos_protocol::ids::AgentId;
 
+use crate::replicas::stand_in::Principal;
+
 pub(crate) struct Spread {
     /// For the constraints.
     pub(super) placed: Placed,
@@ -16,6 +18,8 @@ pub(crate) struct Spread {
     pub(crate) awaits_free_agents: bool,
     /// A replica waits in place of an unreachable task.
     pub(crate) has_unreachable: bool,
+    /// The replica that the group stands in for.
+    pub(crate) principal: Option<Principal>,
 }
 
 impl Spread {
@@ -27,6 +31,7 @@ impl Spread {
             is_one_per_agent,
             awaits_free_agents: false,
             has_unreachable: false,
+            principal: None,
         }
     }
 
@@ -45,6 +50,10 @@ impl Spread {
 
     pub(super) fn excludes(&self, agent: &AgentId) -> bool {
         self.is_one_per_agent && self.occupies(agent)
+    }
+
+    pub(super) fn is_being_left(&self, agent: &AgentId) -> bool {
+        self.principal.as_ref().is_some_and(|principal| principal.agent == *agent)
     }
 
     pub(super) fn occupies(&self, agent: &AgentId) -> bool {

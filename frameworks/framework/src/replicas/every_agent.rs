@@ -222,6 +222,7 @@ impl Replicas {
             versions: Some(&version_of),
             skips_leaving: true,
             order: None,
+            stands_in_for: None,
             waiting,
             last: target.last.clone(),
             ..*target

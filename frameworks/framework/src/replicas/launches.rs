@@ -136,6 +136,12 @@ impl Replicas {
         let constraints = (target.demand)(target.version).constraints;
         let mut spread = Spread::new(&constraints, &policy.spread, policy.is_one_per_agent);
         spread.awaits_free_agents = policy.awaits_free_agents;
+        if let Some(principal) = &target.stands_in_for {
+            for other in &principal.others {
+                spread.add(&other.agent, &other.location);
+            }
+            spread.principal = Some(principal.clone());
+        }
         for replica in self.replicas.values() {
             spread.has_unreachable |= replica.run.is_none() && replica.unreachable().is_some();
             if let Some(home) = &replica.home

@@ -55,6 +55,9 @@ pub struct Target<'a> {
     /// These replicas are updated after the others that are ready.
     #[doc(hidden)]
     pub last: BTreeSet<u32>,
+    /// The group's one replica reserves in the name of another group's, and away from that.
+    #[doc(hidden)]
+    pub stands_in_for: Option<super::stand_in::Principal>,
 }
 
 impl<'a> Target<'a> {
@@ -78,6 +81,7 @@ impl<'a> Target<'a> {
             data_set: None,
             last: BTreeSet::new(),
             waiting: BTreeSet::new(),
+            stands_in_for: None,
         }
     }
 

@@ -288,7 +288,18 @@ impl Replica {
 
     /// Any state → `Outside` and `Starting`, if it has a reservation. One without a volume is always released.
     pub(super) fn give_up_home(&mut self, volume: VolumeFate, step: &mut Step) {
-        let Some(home) = self.home.take() else { return };
+        let Some(site) = self.release_home(volume, step) else { return };
+        if self.is_member() {
+            self.replaced = Some(site);
+        }
+        self.set_membership(Membership::Outside);
+        self.set_stage(Stage::Starting);
+        self.backoff.reset();
+    }
+
+    /// Returns where the reservation was.
+    pub(super) fn release_home(&mut self, volume: VolumeFate, step: &mut Step) -> Option<Site> {
+        let home = self.home.take()?;
         if volume == VolumeFate::Destroy || !home.has_volume() {
             step.destroy_volume(&home.id, &home.role);
         } else {
@@ -299,12 +310,7 @@ impl Replica {
                 step.release_until(&home.id, step.now + UNCONFIRMED_RELEASE_TIME);
             }
         }
-        if self.is_member() {
-            self.replaced = Some(home.site);
-        }
-        self.set_membership(Membership::Outside);
-        self.set_stage(Stage::Starting);
-        self.backoff.reset();
+        Some(home.site)
     }
 }
 

@@ -18,8 +18,7 @@ pub(super) fn apps(services: &Services, call: &Call<'_>, step: &mut Step) -> Res
         step.on_agents_awaited();
     }
     let all = services.stacks.values().flat_map(|stack| stack.services.values());
-    let is_labelled = |service: &&Service| service.spec.service.labels.keys().any(|key| key.starts_with("HAPROXY_"));
-    let apps = all.filter(is_labelled).filter(|service| !service.conditions.stops).map(app);
+    let apps = all.filter(|service| service.spec.is_balanced() && !service.conditions.stops).map(app);
     let has_users = call.approver.for_principal(None).is_under_policy();
     Ok(json!({ "apps": Vec::from_iter(apps), "policyEnforced": has_users, "restore": step.recent_restore() }))
 }

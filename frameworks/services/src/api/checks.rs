@@ -61,7 +61,7 @@ pub(super) fn check(services: &Services, call: &Call<'_>, stack: &Deployment, ne
         }
     }
     for (name, service) in &stack.services {
-        service.check_no_backup().map_err(conflict)?;
+        service.check_not_busy().map_err(conflict)?;
         if !next.services.contains_key(name) {
             check_unused(services, call, &service.spec)?;
         }
@@ -129,6 +129,9 @@ impl Checker<'_> {
         let render = |surroundings: &Surroundings, member: &Member| -> Result<(), String> {
             let context = surroundings.context(member, None);
             Rendered::new(spec, &context)?;
+            for (member, script) in spec.service.run_scripts() {
+                Renderer::new(&context).render(&member, &script.0, Format::Shell)?;
+            }
             for purpose in Purpose::ALL {
                 if let Some(script) = purpose.script(spec) {
                     Renderer::new(&context).render(purpose.name(), &script.0, Format::Shell)?;

@@ -71,7 +71,7 @@ pub(super) fn change_service(
     action: &str,
     step: &mut Step,
 ) -> Result<(), ApiError> {
-    find_service(services, call, stack_name, name)?.check_no_backup().map_err(conflict)?;
+    find_service(services, call, stack_name, name)?.check_not_busy().map_err(conflict)?;
     let group = format!("{stack_name}.{name}");
     if action == "scale" {
         return scale(services, call, &group, step);

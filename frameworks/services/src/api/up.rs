@@ -75,6 +75,7 @@ pub(crate) fn up_observed(
         author: Caller::of(call.request).name().map(str::to_owned),
         has_succeeded: false,
         is_rejected: false,
+        released: Default::default(),
         uploads: uploads::choose(&file, &request.uploads, current).map_err(ApiError::bad_request)?,
     };
     let is_same = current.is_some_and(|Revision { record: old, .. }| {
@@ -93,10 +94,14 @@ pub(crate) fn up_observed(
     let revision_bytes = if is_same { 0 } else { table::size(&next.record) };
     let instance_bytes = added_instances(stack, &next, &request.options) * shares::INSTANCE_BYTES;
     shares::check_bytes(services, call, &identity.role, revision_bytes + instance_bytes, step)?;
-    let plan = Plan {
+    let mut plan = Plan {
         warnings: changes::warnings(services, stack, &next, &request.options, call),
         ..plan(stack, &next, number, &request.options, step)
     };
+    let unreleased = stack.revisions.get(&number).unwrap_or(&next).unreleased();
+    let hooks = Vec::from_iter(unreleased.map(|spec| format!("run the hook release of {}", spec.name)));
+    plan.runs_release = !hooks.is_empty();
+    plan.changes.splice(..0, hooks);
     if request.dry_run {
         let preview = preview::of(stack, &next, &request.options, plan.changes.clone());
         let upload_role = if next.record.uploads.is_empty() { None } else { Some(identity.role.clone()) };
@@ -329,6 +334,7 @@ fn plan(stack: &Deployment, next: &Revision, number: u64, set: &Options, step: &
         warnings: Vec::new(),
         preview: None,
         upload_role: None,
+        runs_release: false,
     }
 }
 

@@ -30,7 +30,7 @@ pub(crate) fn stack(services: &Services, stack: &Deployment, has_instances: bool
     });
     let mut remaining = if has_instances { MAX_INSTANCES } else { 0 };
     let describe = |one| {
-        let view = service(services, one, remaining, step);
+        let view = service(services, stack, one, remaining, step);
         remaining -= view.instances.len();
         view
     };
@@ -58,11 +58,11 @@ fn state(stack: &Deployment, step: &Step) -> StackState {
                 replica.run.is_none()
             }
         };
-        let is_busy = service.state.backups.progress().is_some() || service.awaits_updated_hook();
+        let is_busy = service.check_not_busy().is_err() || service.awaits_updated_hook();
         is_busy || service.is_settling || service.is_reloading() || !service.replicas.all().iter().all(is_in_place)
     };
     match stack.state.phase {
-        Phase::Down if !stack.services.values().any(|service| service.replicas.has_tasks()) => StackState::Down,
+        Phase::Down if !stack.services.values().any(Service::has_tasks) => StackState::Down,
         Phase::Down | Phase::Destroying => StackState::Stopping,
         _ if stack.services.values().any(Service::needs_restore) => StackState::Degraded,
         Phase::RollingOut if stack.state.fallback.is_none() => StackState::Starting,
@@ -72,6 +72,7 @@ fn state(stack: &Deployment, step: &Step) -> StackState {
         Phase::Done if stack.services.values().any(|service| service.stalled_restart(step).is_some()) => {
             StackState::Degraded
         }
+        Phase::Done if stack.services.values().any(|service| service.move_progress().is_some()) => StackState::Updating,
         Phase::Done if stack.services.values().all(Service::is_settled) => StackState::Ready,
         Phase::Done if stack.services.values().any(is_changing) => StackState::Updating,
         Phase::Done => StackState::Degraded,
@@ -84,7 +85,7 @@ fn active(service: &Service) -> impl Iterator<Item = (u32, &Replica)> {
     all.filter(|(index, replica)| *index < service.index_limit() || replica.runs().next().is_some() || replica.is_leaving)
 }
 
-fn service(services: &Services, service: &Service, max_instances: usize, step: &Step) -> ServiceView {
+fn service(services: &Services, stack: &Deployment, service: &Service, max_instances: usize, step: &Step) -> ServiceView {
     let in_service = || service.replicas.all().range(..service.index_limit()).map(|(_, replica)| replica);
     let hook_failures =
         |replica: &Replica| replica.run.as_ref().and_then(|run| service.calls.failure(&run.task)).map(|(n, _)| n);
@@ -102,6 +103,18 @@ fn service(services: &Services, service: &Service, max_instances: usize, step: &
         Some(format!("waiting for instance {index} to be ready{advice}"))
     };
     let incomplete = service.replicas.why_incomplete(step).map(str::to_owned);
+    let name = &service.spec.name;
+    let release =
+        stack.state.release.as_ref().filter(|release| release.failure.as_ref().is_some_and(|(own, _)| own == name));
+    let release_failures = release.map_or(0, |release| release.failures);
+    let release_progress = services.release_progress(stack, name, step);
+    let mut warnings = service.warnings(step);
+    if stack.releases().is_some() && services.is_release_late(stack, &service.spec, step) {
+        warnings.extend(release_progress.clone());
+    }
+    // A service that waits for another's hook has nothing to say.
+    let own_message = first_message.or(incomplete).or(awaited.map(|group| format!("waiting for {group}"))).or_else(unready);
+    let own_message = if service.conditions.is_unreleased { None } else { own_message };
     ServiceView {
         name: service.spec.name.clone(),
         stateful: service.spec.service.stateful,
@@ -114,21 +127,15 @@ fn service(services: &Services, service: &Service, max_instances: usize, step: &
         current: in_service().filter(|replica| replica.is_current(service.version) && !replica.is_deferred()).count() as u32,
         failures: active(service)
             .map(|(_, replica)| replica.failures.max(hook_failures(replica).unwrap_or(0)))
-            .max()
-            .unwrap_or(0),
-        is_failing: service.is_failing(step),
-        message: service
-            .state
-            .backups
-            .progress()
-            .or(first_message)
-            .or(incomplete)
-            .or(awaited.map(|group| format!("waiting for {group}")))
-            .or_else(unready),
+            .fold(release_failures, u32::max),
+        is_failing: release_failures > 0 || service.is_failing(step),
+        message: service.state.backups.progress().or(service.move_progress()).or(release_progress).or(own_message),
         ports: service.spec.port_names().cloned().collect(),
+        dependencies: service.spec.dependencies().cloned().collect(),
         dns: service.spec.dns_name(&services.name),
         needs_restore: service.needs_restore(),
-        warnings: service.warnings(step),
+        warnings,
+        last_move: service.move_view(),
         backups: if max_instances > 0 { service.state.backups.views() } else { Vec::new() },
         credentials: secrets::credentials(&service.spec),
         instances: active(service)
@@ -141,6 +148,12 @@ fn service(services: &Services, service: &Service, max_instances: usize, step: &
 fn message(service: &Service, index: u32, replica: &Replica, step: &Step) -> Option<String> {
     if let Some(message) = service.search.messages.get(&index) {
         return Some(message.clone());
+    }
+    if service.conditions.is_unreleased && replica.run.is_none() {
+        return Some("waiting for the hook release".to_owned());
+    }
+    if service.move_view().is_some_and(|view| view.index == index && view.progress.is_some()) {
+        return service.move_progress();
     }
     if let Some(run) = replica.unreachable()
         && !replica.is_ready()
@@ -184,6 +197,10 @@ fn message(service: &Service, index: u32, replica: &Replica, step: &Step) -> Opt
         return Some(format!(
             "waiting for its program to serve actors with {library}; if this lasts, it may be frozen or blocking its thread"
         ));
+    }
+    // The instance is shown with its old task, which is ready.
+    if failure.is_none() && is_unready && replica.old.is_some() {
+        return Some(format!("waiting for its new task {} to be ready", run.task));
     }
     failure
 }

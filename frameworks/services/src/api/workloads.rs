@@ -72,6 +72,9 @@ fn describe_stack(services: &Services, stack: &Deployment, summary: StackView, s
         for warning in &shown.warnings {
             view.report(Problem::Failing, format!("{}: {warning}", shown.name));
         }
+        if view.failed_task.is_none() {
+            view.failed_task = service.failed_job_task().cloned();
+        }
         view.secrets.extend(secrets(services, service, step));
         view.instances.extend(shown.instances.into_iter().map(describe_instance));
         view.groups.push(format!("{}.{}", view.id, shown.name));

@@ -5,8 +5,11 @@ mod build;
 pub(super) mod client;
 mod control;
 mod credentials;
+pub(super) mod like;
 mod logs;
+mod moves;
 mod platform;
+mod runs;
 pub(super) mod up;
 mod uploads;
 pub(super) mod verbs;
@@ -116,6 +119,12 @@ pub(crate) enum ServiceCommand {
         #[command(flatten)]
         change: ChangeFlags,
     },
+    /// Move an instance with its volume to another host. It stops only for the final copy.
+    #[command(after_help = "Example:\n  mesos service move shop.db-0 --to host2")]
+    Move(moves::MoveArgs),
+    /// List the runs of a stack's jobs, hooks `release` and commands, or start or cancel one.
+    #[command(after_help = "Examples:\n  mesos service runs shop\n  mesos service runs shop.web --start nightly")]
+    Runs(runs::RunsArgs),
     /// Go back to an earlier revision of a stack.
     Rollback {
         /// The stack.
@@ -241,6 +250,8 @@ pub(super) fn run(command: ServiceCommand, as_json: bool) -> Result<(), Failure>
             Report::new(as_json).line(effect)?;
             up::report(client, &Plan { notes: None, ..plan }, &change.wait, as_json).await
         }),
+        ServiceCommand::Move(args) => moves::run(&args, as_json),
+        ServiceCommand::Runs(args) => runs::run(&args, as_json),
         ServiceCommand::Credentials(args) => credentials::print(&args, as_json),
         ServiceCommand::Backup(args) => backups::back_up(args, as_json),
         ServiceCommand::Restore(args) => backups::restore(args, as_json),

@@ -23,7 +23,8 @@ use mesos_framework::prelude::*;
 use serde::{Deserialize, Serialize};
 
 use self::parts::Parts;
-use super::{Service, calls::Purpose};
+pub(super) use self::requests::OLD_AGENT_REFUSAL;
+use super::{Service, calls::Purpose, schedule::Next};
 use crate::model::{BackupKind, BackupView};
 
 /// The start of the key of a service's timer.
@@ -40,7 +41,7 @@ pub(crate) struct Backups {
     operation: Option<Operation>,
     /// The last operations, oldest first.
     results: Vec<BackupView>,
-    next: Option<schedule::Next>,
+    next: Option<Next>,
     /// A restore has begun to overwrite the volumes, and none has finished. The program must not start on them.
     is_incomplete: bool,
     /// The id of the stack whose volumes were restored.
@@ -139,18 +140,9 @@ impl Service {
         self.state.backups.is_incomplete && self.state.backups.operation.is_none() && !self.conditions.stops
     }
 
-    /// Refuses a change that would disturb an operation.
-    pub(crate) fn check_no_backup(&self) -> Result<(), String> {
-        let group = self.spec.group();
-        match self.state.backups.progress() {
-            Some(progress) => Err(format!("{group} is {progress}; wait, or run `mesos service backups {group} --cancel`")),
-            None => Ok(()),
-        }
-    }
-
     /// Whether all instances have the current revision, and none is being added or removed.
-    fn check_unchanging(&self) -> Result<(), String> {
-        self.check_no_backup()?;
+    pub(super) fn check_unchanging(&self) -> Result<(), String> {
+        self.check_not_busy()?;
         let count = self.index_limit();
         let is_current = self.replicas.all().range(..count).all(|(_, replica)| {
             // Idle tasks are all restarted at once, so it is enough that their successors will be current.
@@ -158,7 +150,7 @@ impl Service {
         });
         if count == 0 {
             Err("the service has no instances; scale it up".to_owned())
-        } else if !is_current || !self.replicas.is_placed(count) {
+        } else if !is_current || self.conditions.awaits_release || !self.replicas.is_placed(count) {
             Err("the service is being started, updated or scaled; wait for that, or roll it back".to_owned())
         } else {
             Ok(())
@@ -357,12 +349,6 @@ impl Service {
         }
         self.check_operation(step);
         self.follow_schedule(step);
-        let needs_idle = self.state.backups.needs_idle_tasks();
-        let runs = self.replicas.all().iter().filter_map(|(index, replica)| Some((*index, replica.run.as_ref()?)));
-        let wrong = runs.filter(|(_, run)| !run.is_stopping && (run.configuration == IDLE) != needs_idle);
-        for index in Vec::from_iter(wrong.map(|(index, _)| index)) {
-            self.replicas.restart(index, step);
-        }
     }
 
     fn check_operation(&mut self, step: &mut Step) {

@@ -27,7 +27,7 @@ use crate::{
 /// The start of the key of a service's timer.
 pub(crate) const TIMER: &str = "calls:";
 /// A request is repeated this often until its reply arrives.
-const RESEND_INTERVAL: Duration = secs(2);
+pub(super) const RESEND_INTERVAL: Duration = secs(2);
 const MAX_RETRY_DELAY: Duration = secs(30);
 const PROBE_TIMEOUT: Duration = secs(30);
 
@@ -173,6 +173,7 @@ impl Service {
             Some(_) => wanted.extend(ready.take(1).map(|index| (index, Purpose::Load))),
             None => {}
         }
+        wanted.retain(|(index, _)| !self.state.needs_idle_task(*index));
         wanted
     }
 
@@ -277,6 +278,7 @@ impl Service {
             environment,
             timeout: if is_hook { Time::or(spec.service.hooks.timeout, 600) } else { PROBE_TIMEOUT },
             transfer: None,
+            copy: None,
         })
     }
 

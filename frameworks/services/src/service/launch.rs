@@ -7,7 +7,7 @@ use std::{
 };
 
 use mesos_driver::access::SecretName;
-use mesos_executors::internal::{kill_mode, requests};
+use mesos_executors::internal::{kill_mode, moves::INCOMPLETE_FILE, requests};
 use mesos_framework::{
     container::with_image,
     prelude::*,
@@ -37,7 +37,7 @@ use crate::{
 };
 
 /// An idle task creates it when it has written its files.
-pub(super) const IDLE_FILE: &str = ".idle";
+const IDLE_FILE: &str = ".idle";
 /// A volume that has it needs no hook `init`.
 pub(super) const INITIALIZED_FILE: &str = ".initialized";
 const MAX_RENDERED_BYTES: usize = 512 << 10;
@@ -51,7 +51,17 @@ pub(crate) struct Rendered {
     ready: Option<String>,
     env: BTreeMap<String, String>,
     files: BTreeMap<String, String>,
-    is_idle: bool,
+    mode: Mode,
+}
+
+/// What a task is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Instance,
+    /// It holds the instance's volume.
+    Idle,
+    /// See [`super::runs`]. It has no volume.
+    Run,
 }
 
 /// Tells whether a task must be restarted or reloaded. It is stored with the task as three words, and then the addresses as JSON.
@@ -97,6 +107,17 @@ impl Configuration {
 
 impl Rendered {
     pub(crate) fn new(spec: &Spec, context: &Value) -> Result<Rendered, String> {
+        Rendered::with_command(spec, context, spec.service.command.as_ref())
+    }
+
+    /// Without a script, the task waits for a command of its client.
+    pub(crate) fn for_run(spec: &Spec, context: &Value, script: Option<&Text>) -> Result<Rendered, String> {
+        let rendered = Rendered::with_command(spec, context, script)?;
+        let command = rendered.command.as_ref().map_or_else(idle_command, |script| format!("set -e\n{script}"));
+        Ok(Rendered { command: Some(command), mode: Mode::Run, ..rendered })
+    }
+
+    fn with_command(spec: &Spec, context: &Value, command: Option<&Text>) -> Result<Rendered, String> {
         let (service, mut renderer) = (&spec.service, Renderer::new(context));
         let mut bytes = 0;
         let mut render = |member: &str, text: &Text, format| {
@@ -109,13 +130,13 @@ impl Rendered {
         };
         let mut script = |member, text: Option<&Text>| text.map(|text| render(member, text, Format::Shell)).transpose();
         let mut rendered = Rendered {
-            command: script("command", service.command.as_ref())?,
+            command: script("command", command)?,
             init: script("hooks.init", service.hooks.init.as_ref())?,
             health: script("health.command", service.health.as_ref().and_then(|check| check.command.as_ref()))?,
             ready: script("ready.command", service.ready.as_ref().and_then(|check| check.command.as_ref()))?,
             env: BTreeMap::new(),
             files: BTreeMap::new(),
-            is_idle: false,
+            mode: Mode::Instance,
         };
         for (name, text) in &service.env {
             rendered.env.insert(name.clone(), render(&format!("env.{name}"), text, Format::Plain)?);
@@ -129,8 +150,7 @@ impl Rendered {
 
     /// A task that has the instance's files and volume, but does not run its program and is never ready.
     pub(crate) fn idle(self) -> Rendered {
-        let command = Some(format!("touch {IDLE_FILE}\nexec sleep 2000000000"));
-        Rendered { command, is_idle: true, ..self }
+        Rendered { command: Some(idle_command()), mode: Mode::Idle, ..self }
     }
 
     pub(crate) fn configuration(&self, restarts: u64) -> Configuration {
@@ -174,19 +194,30 @@ impl Rendered {
         self.env.insert("SERVICE_TLS_NAMES".to_owned(), Vec::from_iter(names).join(","));
     }
 
+    /// A task that is no instance: it has no name, checks or identity, and gets no traffic.
+    pub(crate) fn plain_task(&self, spec: &Spec, member: &Member, dependencies: &Dependencies) -> TaskDraft {
+        let mut draft = TaskDraft::new(self.command(spec, member, dependencies)).kill_grace(spec.service.kill_grace());
+        if self.mode != Mode::Run {
+            draft = draft.charged_to(&spec.group(), spec.author.as_deref()).label(requests::LABEL, "true");
+        }
+        if spec.service.kill_mode == KillMode::Main {
+            draft = draft.label(kill_mode::LABEL, kill_mode::MAIN);
+        }
+        match container(spec) {
+            Some(container) => draft.container(container),
+            None => draft,
+        }
+    }
+
     pub(crate) fn task(self, spec: &Spec, member: &Member, dependencies: &Dependencies) -> TaskDraft {
         let service = &spec.service;
-        let mut draft = TaskDraft::new(self.command(spec, member, dependencies))
+        let is_idle = self.mode == Mode::Idle;
+        let mut draft = self
+            .plain_task(spec, member, dependencies)
             .name(format!("{}-{}", spec.group(), member.index))
-            .charged_to(&spec.group(), spec.author.as_deref())
-            .kill_grace(service.kill_grace())
-            .discovery(discovery(spec, member, if self.is_idle { IDLE } else { spec.digest() }))
-            .label(requests::LABEL, "true");
+            .discovery(discovery(spec, member, if is_idle { IDLE } else { spec.digest() }));
         if spec.holds_up_drains() {
             draft = draft.label(TaskLabel::Drain.key(), COOPERATIVE);
-        }
-        if service.kill_mode == KillMode::Main {
-            draft = draft.label(kill_mode::LABEL, kill_mode::MAIN);
         }
         if service.actors || service.framework || service.scheduler {
             draft = with_identity(draft, spec);
@@ -194,11 +225,8 @@ impl Rendered {
         for (key, value) in &service.labels {
             draft = draft.label(key, &value.0);
         }
-        if let Some(container) = container(spec) {
-            draft = draft.container(container);
-        }
 
-        if self.is_idle {
+        if is_idle {
             let probe = CheckProbe::Command(Box::new(CommandInfo::shell("exit 1")));
             return draft.check(CheckInfo { probe, delay: secs(1), interval: secs(3600), timeout: secs(20) });
         }
@@ -238,6 +266,11 @@ impl Rendered {
 
     fn command(&self, spec: &Spec, member: &Member, dependencies: &Dependencies) -> CommandInfo {
         let mut variables = standard_variables(spec, member, dependencies);
+        if self.mode == Mode::Run {
+            for name in ["SERVICE_INDEX", "MESOS_TASK_IDENTITY", schedulers::STACK_VARIABLE] {
+                variables.remove(name);
+            }
+        }
         variables.extend(self.env.clone());
         let mut command = match &self.command {
             Some(own) => {
@@ -245,9 +278,16 @@ impl Rendered {
                 variables.extend(contents);
                 variables.extend(self.init.clone().map(|init| ("SERVICE_INIT".to_owned(), init)));
                 let security = spec.security.as_ref().map(|security| security.script(&spec.service)).unwrap_or_default();
-                let init = if self.is_idle { String::new() } else { run_init(spec) };
+                let has_volume = spec.service.volume.is_some();
+                let (start, init) = match self.mode {
+                    Mode::Instance if has_volume => (prologue(spec) + &check_volume(), run_init(spec)),
+                    Mode::Instance => (prologue(spec), run_init(spec)),
+                    Mode::Idle => (prologue(spec), String::new()),
+                    Mode::Run if has_volume => (prologue_without_volume(spec), String::new()),
+                    Mode::Run => (prologue(spec), run_init(spec)),
+                };
                 let checks = check_kill_mode(spec) + &spec.program.checks();
-                CommandInfo::shell([prologue(spec), checks, write_files, security, init, own.clone()].concat())
+                CommandInfo::shell([start, checks, write_files, security, init, own.clone()].concat())
             }
             None => CommandInfo { shell: false, value: None, ..CommandInfo::shell("") },
         };
@@ -293,12 +333,36 @@ fn with_identity(mut draft: TaskDraft, spec: &Spec) -> TaskDraft {
 
 /// The start of every script. The sandbox's path is known only on the agent.
 pub(crate) fn prologue(spec: &Spec) -> String {
+    let mut script = prologue_without_volume(spec);
+    if spec.service.volume.is_some() {
+        script += &format!("export SERVICE_DATA=\"$PWD/{VOLUME_PATH}\"\n");
+    }
+    script
+}
+
+/// The start of a client's command in a run's task. It waits for the task's files, and for the hook `init`.
+pub(crate) fn command_prologue(spec: &Spec) -> String {
+    prologue_without_volume(spec) + &await_idle_file()
+}
+
+pub(super) fn await_idle_file() -> String {
+    format!("until [ -e {IDLE_FILE} ]; do sleep 0.2; done\n")
+}
+
+fn idle_command() -> String {
+    format!("touch {IDLE_FILE}\nexec sleep 2000000000")
+}
+
+/// A script that ends the task on the copy that an unfinished move has left.
+fn check_volume() -> String {
+    const REFUSAL: &str = "this volume is an incomplete copy; adopt the other one, see `mesos service volumes`";
+    format!("if [ -e {VOLUME_PATH}/{INCOMPLETE_FILE} ]; then echo '{REFUSAL}' >&2; exit 1; fi\n")
+}
+
+fn prologue_without_volume(spec: &Spec) -> String {
     let mut script = "cd \"$MESOS_SANDBOX\" || exit\n".to_owned();
     if let Some(security) = &spec.security {
         script += &security.prologue();
-    }
-    if spec.service.volume.is_some() {
-        script += &format!("export SERVICE_DATA=\"$PWD/{VOLUME_PATH}\"\n");
     }
     script + &spec.program.prologue()
 }

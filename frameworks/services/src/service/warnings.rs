@@ -11,7 +11,28 @@ use crate::stack::{self, Param};
 /// The share of a volume from which it is reported.
 const NEARLY_FULL: f64 = 0.8;
 
+/// What the scheduler's metrics count of a service.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Alerts {
+    /// It has been ready, and has no ready instance now.
+    pub(crate) is_down: bool,
+    /// Those that have failed or are late.
+    pub(crate) failed_jobs: usize,
+    pub(crate) has_failed_backup: bool,
+}
+
 impl Service {
+    pub(super) fn find_alerts(&self, step: &Step) -> Alerts {
+        if self.conditions.stops {
+            return Alerts::default();
+        }
+        Alerts {
+            is_down: self.state.ready_version.is_some() && !self.can_serve_runs(),
+            failed_jobs: self.job_warnings(step).len(),
+            has_failed_backup: self.state.backups.failure().is_some() || self.backup_delay(step).is_some(),
+        }
+    }
+
     pub(crate) fn warnings(&self, step: &Step) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.fullest_volume());
         let backups = &self.state.backups;
@@ -23,6 +44,8 @@ impl Service {
         }
         warnings.extend(backups.failure().map(|why| format!("the last backup failed: {why}")));
         warnings.extend(self.backup_delay(step).map(|why| format!("a scheduled backup is overdue: {why}")));
+        warnings.extend(self.job_warnings(step));
+        warnings.extend(self.move_warning(step));
         warnings.extend(self.full_agents(step));
         if let Some(index) = self.stalled_restart(step) {
             warnings.push(format!("instance {index} has an outdated address of a dependency, and its restart has stalled"));

@@ -103,6 +103,9 @@ impl Service {
                 self.secrets.insert(SECRET_VARIABLE.to_owned(), backup.secret.clone());
             }
         }
+        for (name, job) in &mut self.jobs {
+            resolver.text(&format!("jobs.{name:.60}.schedule"), &mut job.schedule)?;
+        }
         for label in self.labels.values_mut() {
             resolver.text("labels", &mut label.0)?;
         }

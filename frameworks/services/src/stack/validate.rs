@@ -47,7 +47,7 @@ fn check_distinct<'a>(member: &str, kind: &str, names: impl Iterator<Item = &'a 
     Ok(())
 }
 
-fn check_interval(member: &str, interval: Option<Time>) -> Result<(), String> {
+pub(super) fn check_interval(member: &str, interval: Option<Time>) -> Result<(), String> {
     require(interval.is_none_or(|time| time.0 >= MIN_INTERVAL), || format!("{member}: must be at least 100ms"))
 }
 
@@ -97,6 +97,7 @@ impl Service {
         require(self.update.last.is_none() || self.role_probe.is_some(), || "update.last: needs role_probe")?;
         require(!(self.scheduler && self.framework), || "scheduler: cannot be combined with framework; keep one of them")?;
         self.validate_backup()?;
+        self.validate_jobs()?;
         self.validate_ports()?;
         self.validate_environment(role)?;
         self.validate_client_url()?;

@@ -94,6 +94,8 @@ fn stalled_restart_for_a_changed_address_needs_attention() {
     let web = rig.0.offer("third", "cpus:1;mem:1024;ports:[31000-31010]").remove(0);
     rig.0.update(&web.task_id, TaskState::Running);
     rig.0.advance(secs(60));
+    // The load balancers get this time to drop the old task.
+    rig.0.advance(secs(3));
     let old = rig.0.killed[0].clone();
     rig.0.update(&old, TaskState::Killed);
     assert!(row(&mut rig)["problem"].is_null(), "{}", row(&mut rig));

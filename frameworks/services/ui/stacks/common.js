@@ -66,6 +66,9 @@ export const readyMeter = ({ ready, wanted }) =>
 /** @param {Row} row An instance or a volume. */
 export const agentLink = ({ agent, hostname }) => agent && link(onMaster(href(["agents", agent])), hostname);
 
+/** @param {string | null} task @param {string} [tab] */
+export const taskHref = (task, tab) => (task ? onMaster(href(["tasks", "-", task], { tab })) : undefined);
+
 /** Text that keeps its line breaks.
  * @param {string} text */
 export const preformatted = (text) => h("pre.code", { tabindex: 0 }, text);

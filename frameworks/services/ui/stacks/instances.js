@@ -3,17 +3,13 @@
 import { list, withQuery } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { NONE, number } from "../lib/format.js";
-import { href, hrefWith, route } from "../lib/router.js";
+import { hrefWith, route } from "../lib/router.js";
 import { pagedTable } from "../lib/table.js";
 import { button, empty, link, mono, muted, stacked } from "../lib/widgets.js";
-import { onMaster } from "../navigation.js";
 import { replace, restartInstance } from "./actions.js";
-import { INSTANCE_STATES, agentLink, isDown } from "./common.js";
+import { INSTANCE_STATES, agentLink, isDown, taskHref } from "./common.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
-
-/** @param {string | null} task @param {string} [tab] */
-const taskHref = (task, tab) => (task ? onMaster(href(["tasks", "-", task], { tab })) : undefined);
 
 /** @param {Row} instance */
 function nameCell({ service, index, task, failed_task: failed }) {

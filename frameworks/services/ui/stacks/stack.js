@@ -37,6 +37,7 @@ import { instanceList } from "./instances.js";
 import { keyBrowser } from "./keys.js";
 import { partitionList } from "./partitions.js";
 import { currentOptions, currentSource, revisionList } from "./revisions.js";
+import { runList } from "./runs.js";
 import { volumeList } from "./volumes.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
@@ -176,6 +177,7 @@ export function stackPage(name) {
         ["instances", "Instances", () => [instanceList(stack), notes(stack)]],
         ...actorsTab(stack),
         ...keyedTabs(stack),
+        ["runs", "Runs", () => runList(stack)],
         ["options", "Options", () => currentOptions(stack)],
         ["volumes", "Volumes", () => volumeList(name)],
         ["revisions", "Revisions", () => revisionList(stack)],

@@ -23,7 +23,7 @@ pub(super) const START_SECONDS: u64 = 2;
 fn command(quality: Quality, serve: &str) -> String {
     match quality {
         Quality::Good => format!("sleep {START_SECONDS}; {serve}; sleep 9999999"),
-        Quality::Crashes => "sleep 1; exit 3".to_owned(),
+        Quality::Crashes | Quality::HookFails => "sleep 1; exit 3".to_owned(),
         Quality::NeverReady => "sleep 9999999".to_owned(),
     }
 }
@@ -37,6 +37,7 @@ pub(super) fn quality_in(variables: &BTreeMap<String, String>) -> Quality {
     match variables["QUALITY"].as_str() {
         "Good" => Quality::Good,
         "Crashes" => Quality::Crashes,
+        "HookFails" => Quality::HookFails,
         _ => Quality::NeverReady,
     }
 }
@@ -62,6 +63,11 @@ pub(super) fn stack(shape: &Shape, releases: &Releases) -> Value {
     web["update"]["surge"] = shape.web_surges.into();
     if shape.web_is_on_every_agent {
         web["instances"] = "every_agent".into();
+    }
+    if shape.web_has_runs {
+        let status = u8::from(releases[&Service::Web].quality == Quality::HookFails);
+        web["hooks"] = json!({ "release": format!("sleep 3; exit {status}"), "timeout": "1mins" });
+        web["jobs"] = json!({ "nightly": { "schedule": "*/5 * * * *", "command": "sleep 2" } });
     }
     let mut db = describe(Service::Db);
     db["stateful"] = true.into();

@@ -151,6 +151,8 @@ pub(super) struct Data {
     pub(super) destroyed_store: BTreeSet<String>,
     /// The instances of `Store` that start empty, because their hosts are gone.
     pub(super) store_losses: usize,
+    /// The instances of `Db` that may get another volume with their data.
+    pub(super) moving: BTreeSet<u32>,
     /// The records of each instance of `Db` in its last backup.
     pub(super) backup: Option<BTreeMap<u32, Vec<String>>>,
 }
@@ -208,7 +210,13 @@ impl Model {
 
     /// Whether all tasks of a version can become ready.
     pub(super) fn works(&self, version: &Version) -> bool {
-        version.releases.iter().all(|(service, release)| release.quality == Quality::Good || self.wanted(*service) == 0)
+        let starts =
+            version.releases.iter().all(|(service, release)| release.quality == Quality::Good || self.wanted(*service) == 0);
+        starts && !self.fails_its_hook(&version.releases)
+    }
+
+    pub(super) fn fails_its_hook(&self, releases: &Releases) -> bool {
+        self.shape.web_has_runs && releases.get(&Service::Web).is_some_and(|web| web.quality == Quality::HookFails)
     }
 
     pub(super) fn note_change(&mut self, workload: Workload) {

@@ -9,6 +9,7 @@ use super::{
     Story,
     model::{Instances, Presence, Volume},
     requests::STACK,
+    runs::HOOK,
     steps::{AGENTS, Job, Quality, Service, Workload},
     world::{Scheduler, Task},
 };
@@ -154,6 +155,13 @@ impl Story {
     fn ending(&self, workload: Workload, row: &Value, hidden_revision: Option<u64>) -> Result<Ending, String> {
         let deployed = &self.model.definitions.workloads[&workload];
         let name = workload.name();
+        // A stack that cannot become ready goes on trying its hook.
+        if workload == Workload::Shop
+            && let Some(task) = self.leftover_run(deployed.presence == Presence::Running)
+            && (task.program != HOOK || row["problem"].is_null())
+        {
+            return Err(format!("{name} has a task that should have ended; it is {}", task.id));
+        }
         if deployed.presence != Presence::Running {
             let has_tasks = workload.services().iter().any(|service| self.running(*service).next().is_some());
             return if has_tasks { Err(format!("{name} has tasks although it was stopped")) } else { Ok(Ending::Stopped) };
@@ -254,6 +262,9 @@ impl Story {
             let history = &mut self.model.workload(workload).history;
             history.truncate(position + 1);
             history[position].is_certain = true;
+            if workload == Workload::Shop {
+                self.model.data.moving.clear();
+            }
             for service in workload.services() {
                 self.check_new_service(*service);
                 self.write_to_volumes(*service);

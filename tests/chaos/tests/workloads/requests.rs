@@ -15,7 +15,7 @@ pub(super) const STACK: &str = "/v1/stacks/shop";
 
 impl Story {
     /// Returns the reply to a request that was accepted. Like the commands, it first looks the workload up.
-    async fn request(&mut self, workload: Workload, method: &str, path: &str, body: Value) -> Option<Value> {
+    pub(super) async fn request(&mut self, workload: Workload, method: &str, path: &str, body: Value) -> Option<Value> {
         let scheduler = Scheduler::of(workload);
         self.world.get(scheduler, "/framework/list").await?;
         match self.world.send(scheduler, method, path, body).await {
@@ -171,7 +171,13 @@ impl Story {
         let is_reachable = self.world.get(Scheduler::Services, STACK).await.is_some();
         if self.request(Workload::Shop, "POST", &format!("{STACK}/rollback"), json!({})).await.is_none() {
             let is_known = !self.model.workload(Workload::Shop).is_unknown;
-            if is_reachable && is_known && before.presence == Presence::Running && before.has_certain_predecessor() {
+            let may_be_moving = !self.model.data.moving.is_empty();
+            if is_reachable
+                && is_known
+                && !may_be_moving
+                && before.presence == Presence::Running
+                && before.has_certain_predecessor()
+            {
                 self.fail("a rollback was refused, although an earlier revision had been rolled out".to_owned());
             }
             return;
@@ -191,7 +197,10 @@ impl Story {
     /// `mesos rollback --to` also leaves the revisions that it passes over.
     pub(super) async fn roll_back_to(&mut self, position: usize) {
         let before = self.model.workload(Workload::Shop).clone();
-        let Some((&revision, releases)) = before.revisions.iter().cycle().nth(position) else { return };
+        // The model does not know what a revision does without the hook that it has failed.
+        let revisions = before.revisions.iter().filter(|(_, releases)| !self.model.fails_its_hook(releases));
+        let Some((&revision, releases)) = revisions.cycle().nth(position) else { return };
+        self.named_releases.insert(releases[&Service::Web].number);
         if self
             .request(Workload::Shop, "POST", &format!("{STACK}/rollback"), json!({ "revision": revision }))
             .await

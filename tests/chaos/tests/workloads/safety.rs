@@ -33,13 +33,17 @@ impl Story {
         for service in Service::ALL {
             self.check_backends(service);
         }
+        self.write_during_moves();
     }
 
     fn check_start(&mut self, task: &Task) {
         if let Some(job) = Job::ALL.into_iter().find(|job| job.name() == task.program) {
             return self.check_run(job, task);
         }
-        let service = service_of(task).expect("it is no job");
+        let Some(service) = service_of(task) else { return self.check_run_start(task) };
+        if service == Service::Web {
+            self.check_released(task);
+        }
         let instances = self.model.service(service);
         if !instances.may_start && !instances.may_stop {
             self.fail(format!("{} started a task without a request or a fault", task.program));
@@ -52,6 +56,7 @@ impl Story {
             self.check_store_volume(volume, &task.host);
         }
         if let (Service::Db, Some(index)) = (service, task.index()) {
+            self.follow_move(task, index);
             let before = self.model.db_addresses.insert(index, task.address.clone());
             if before.as_ref() != Some(&task.address) {
                 self.model.workload(Workload::Shop).edition += u32::from(task.volume.is_some());

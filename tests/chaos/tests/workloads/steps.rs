@@ -90,6 +90,8 @@ pub(super) enum Quality {
     Good,
     Crashes,
     NeverReady,
+    /// Its hook `release` fails. For a service without one, it is like `Crashes`.
+    HookFails,
 }
 
 /// Why an agent does not talk to the leading master.
@@ -152,6 +154,12 @@ pub(super) enum Step {
     },
     BackUpData,
     RestoreData,
+    MoveInstance(u32),
+    CancelMove,
+    /// As `mesos run --like shop.web` does.
+    RunCommand,
+    /// Starts the job of `Web`.
+    RunNightly,
     /// Gives the secret of `Web` a new value.
     PutSecret,
     /// Removes that secret, and puts it back.
@@ -222,6 +230,8 @@ pub(super) struct Shape {
     pub(super) web_instances: u32,
     pub(super) web_surges: bool,
     pub(super) web_is_on_every_agent: bool,
+    /// It has a hook `release` and a job.
+    pub(super) web_has_runs: bool,
     pub(super) db_instances: u32,
     pub(super) db_has_volume: bool,
     /// It applies only to real processes, and only with a volume.
@@ -237,6 +247,7 @@ impl Default for Shape {
             web_instances: 2,
             web_surges: true,
             web_is_on_every_agent: false,
+            web_has_runs: false,
             db_instances: 1,
             db_has_volume: true,
             db_has_backup_hooks: false,
@@ -288,6 +299,7 @@ impl Dice<'_> {
             web_instances: self.pick(&[1, 2, 3]),
             web_surges: !self.one_in(4),
             web_is_on_every_agent: self.one_in(6),
+            web_has_runs: self.one_in(2),
             db_instances: self.pick(&[1, 1, 2]),
             db_has_volume: !self.one_in(4),
             db_has_backup_hooks: self.one_in(2),
@@ -302,7 +314,7 @@ impl Dice<'_> {
         let service = self.pick(services);
         let workload = service.workload();
         let job = self.pick(&Job::ALL);
-        let broken = self.pick(&[Quality::Crashes, Quality::NeverReady]);
+        let broken = self.pick(&[Quality::Crashes, Quality::NeverReady, Quality::HookFails]);
         let agents = self.pick(&[Agents::All, Agents::One(self.agent()), Agents::AllBut(self.agent())]);
         let replicated = self.pick(&[Replicated::Leader, Replicated::All]);
         vec![
@@ -317,6 +329,9 @@ impl Dice<'_> {
             Step::Remove { workload, destroys_data: self.one_in(2) },
             Step::Replace { index: self.pick(&[0, 0, 1]), destroys_data: !self.one_in(3) },
             self.pick(&[Step::BackUpData, Step::RestoreData]),
+            Step::MoveInstance(self.pick(&[0, 0, 1])),
+            self.pick(&[Step::MoveInstance(0), Step::CancelMove]),
+            self.pick(&[Step::RunCommand, Step::RunNightly]),
             self.pick(&[Step::PutSecret, Step::RemoveSecretForAWhile]),
             Step::DeployJob(job, self.pick(&[Quality::Good, Quality::Crashes])),
             self.pick(&[Step::RunJob(job), Step::StopJob(job), Step::StartJob(job)]),

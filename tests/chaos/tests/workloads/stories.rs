@@ -27,6 +27,16 @@ fn check_all_workloads(shape: Shape, steps: &[Step]) {
 }
 
 #[test]
+fn hooks_and_moves_meet_faults() {
+    let steps = [
+        &[Deploy(Web, Good), Settle, Deploy(Web, HookFails), Settle][..],
+        &[Deploy(Web, Good), Wait(1), KillSchedulers(Replicated::All), Settle, RunCommand, RunNightly],
+        &[MoveInstance(0), Wait(8), Away(Agents::All, PowerCut), Wait(20), Settle, Deploy(Web, Good)],
+    ];
+    check(Shape { web_has_runs: true, ..Shape::default() }, &steps.concat());
+}
+
+#[test]
 fn tasks_outlast_the_absence_of_all_agents() {
     let steps = [Away(Agents::All, Paused), Wait(60), Settle, Away(Agents::All, CutFromMasters), Wait(60)];
     check_all_workloads(Shape::default(), &steps);

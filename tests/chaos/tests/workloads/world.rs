@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 
 use super::{
     files::{self, START_SECONDS},
+    runs,
     steps::{AGENTS, Absence, Quality, Replicated, Service, Workload},
 };
 
@@ -62,6 +63,8 @@ pub(super) struct Task {
     /// `host:port`
     pub(super) address: String,
     pub(super) volume: Option<String>,
+    /// It holds its volume for a backup or a move, and does not run its program.
+    pub(super) is_idle: bool,
     pub(super) variables: BTreeMap<String, String>,
     pub(super) started: Duration,
     pub(super) ended: Option<Duration>,
@@ -80,12 +83,13 @@ impl Task {
         let port = info.resources.ranges(&Name::PORTS).numbers().next().unwrap_or(0);
         Task {
             id: start.task_id.clone(),
-            program: variables["PROGRAM"].clone(),
+            program: runs::program_of(&start.task_id).unwrap_or(&variables["PROGRAM"]).to_owned(),
             release: variables["RELEASE"].parse().unwrap(),
             quality: files::quality_in(&variables),
             address: format!("{host}:{port}"),
             host,
             volume: Volumes::id_of(&info),
+            is_idle: info.command.iter().flat_map(|command| &command.value).any(|script| script.contains("touch .idle")),
             variables,
             started: start.at,
             ended: start.ended,

@@ -8,7 +8,7 @@ fn identified() -> Value {
 }
 
 impl Rig {
-    async fn restore(&mut self, backup: &[u8]) {
+    pub(super) async fn restore(&mut self, backup: &[u8]) {
         for node in [&self.leader, &self.standby] {
             self.cluster.sim().kill(node);
         }
@@ -17,7 +17,7 @@ impl Rig {
         self.until("stacks", |stacks| !stacks.is_null()).await;
     }
 
-    async fn until_lost(&self, count: usize) -> Vec<String> {
+    pub(super) async fn until_lost(&self, count: usize) -> Vec<String> {
         let lost = self.until("volumes/lost", |lost| lost["volumes"].as_array().is_some_and(|all| all.len() == count)).await;
         lost["volumes"].as_array().unwrap().iter().map(|volume| volume["id"].as_str().unwrap().to_owned()).collect()
     }

@@ -1,4 +1,4 @@
-//! Finds the workloads that a drain takes down. A task with a volume cannot move, so its workload needs another instance.
+//! Finds the workloads that a drain takes down. A drain moves no task with a volume, so its workload needs another instance.
 
 use std::collections::BTreeSet;
 
@@ -10,6 +10,7 @@ use crate::{
     commands::{list, text},
     failure::Failure,
     remote::escaped,
+    table::printable,
 };
 
 /// The most rows that a master returns at once.
@@ -23,16 +24,39 @@ pub(super) async fn warnings(operator: &Operator, agent: &str, name: &str) -> Re
     }
     let stopped = without_other_instance(&bound, &active_tasks(operator).await?, agent);
     let describe = |workload: &String| {
+        let own = bound.iter().filter(|task| workload_of(task).1 == *workload);
+        let commands = Vec::from_iter(own.filter_map(move_command));
+        let advice = if commands.is_empty() {
+            String::new()
+        } else {
+            format!(". To keep it up, first run {}", commands.join(" and "))
+        };
         format!(
-            "{workload} runs only on {name}, and cannot move because its volume is there; the drain stops it at once, and it \
-             stays down until `mesos drain reactivate {name}`"
+            "{workload} runs only on {name}, and its volume is there; the drain stops it at once, and it stays down until \
+             `mesos drain reactivate {name}`{advice}"
         )
     };
+    for command in
+        bound.iter().filter(|task| !stopped.contains(&workload_of(task).1)).filter_map(move_command).take(MAX_NAMED)
+    {
+        eprintln!(
+            "{}",
+            printable(&format!("note: a drain stops an instance with a volume; {command} takes it to another host"))
+        );
+    }
     let mut warnings = Vec::from_iter(stopped.iter().take(MAX_NAMED).map(describe));
     if stopped.len() > MAX_NAMED {
         warnings.push(format!("the same holds for {} more workloads", stopped.len() - MAX_NAMED));
     }
     Ok(warnings)
+}
+
+/// For an instance of a stack, whose task has the name `STACK.SERVICE-INDEX`.
+fn move_command(task: &Value) -> Option<String> {
+    let name = text(task, "name");
+    let takes_requests = list(task, "labels").any(|label| label["key"] == TaskLabel::Requests.key());
+    let index = name.strip_prefix(&workload_of(task).1)?.strip_prefix('-')?;
+    (takes_requests && index.parse::<u32>().is_ok()).then(|| format!("`mesos service move {name}`"))
 }
 
 /// A master of release 0.5.0 or earlier marks none.

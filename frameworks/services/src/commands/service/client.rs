@@ -83,6 +83,15 @@ impl Client {
         self.0.decode(&self.0.send_within(&request, Duration::ZERO).await.map_err(|failure| advise(&failure, advice))?)
     }
 
+    /// Posts a request that is safe to repeat.
+    pub(super) async fn send_repeatable<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<T, Failure> {
+        self.0.decode(&self.0.send_within(&Request::post(&format!("/v1/{path}"), body), TIMEOUT).await?)
+    }
+
     /// Calls the DC/OS package API, once.
     pub(crate) async fn call_package_api<T: DeserializeOwned>(&self, call: &str, body: &Value) -> Result<T, Failure> {
         self.0.decode(&self.0.send_within(&Request::post(&format!("/package/{call}"), body), Duration::ZERO).await?)

@@ -95,7 +95,8 @@ pub(super) async fn report(client: &Client, plan: &Plan, wait: &WaitFlags, as_js
     for warning in &plan.warnings {
         eprintln!("warning: {}", printable(warning));
     }
-    if wait.follows_rollout() {
+    // A script must not miss a failed migration.
+    if wait.follows_rollout() || (plan.runs_release && !wait.detach) {
         let view = wait::until_ready(client, &plan.stack, Some(plan.revision), wait).await?;
         for service in &view.services {
             for warning in &service.warnings {

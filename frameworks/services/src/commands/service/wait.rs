@@ -11,7 +11,7 @@ use libprocess::internal::collections::Collect;
 use mesos_client::{deploy::MIN_UPTIME, failure::Failure, logs::excerpt, rest::Wait, table::printable};
 use mesos_protocol::units::{display_duration, parse_duration};
 
-use super::{client::Client, views};
+use super::{client::Client, runs, views};
 use crate::model::{InstanceView, StackState, StackView};
 
 const GOES_ON: &str = "the change goes on:";
@@ -21,12 +21,12 @@ const MAX_FAILURES: u32 = 4;
 #[derive(Args, Debug, Default)]
 pub(crate) struct WaitFlags {
     /// Wait until the change is complete. The exit status is 0 only if it succeeds. On a terminal, this is the default
-    /// for a rollout.
+    /// for a rollout. It is always the default for one with a hook `release`.
     #[arg(long)]
     wait: bool,
     /// Do not wait, even on a terminal.
     #[arg(long, short, conflicts_with = "wait")]
-    detach: bool,
+    pub(super) detach: bool,
     /// Give up waiting after this time [default: no limit].
     #[arg(long, value_name = "DURATION", requires = "wait", value_parser = parse_duration)]
     timeout: Option<Duration>,
@@ -106,9 +106,10 @@ pub(super) async fn until_ready(
                 continue;
             }
         };
-        let output = match &failed {
-            Some(instance) => failed_output(client, instance).await,
-            None => String::new(),
+        let output = match (runs::failed_release_output(client, name, revision.unwrap_or(stack.revision)).await, &failed) {
+            (Some(output), _) => output,
+            (None, Some(instance)) => failed_output(client, instance).await,
+            (None, None) => output_of_failed_update(client, &stack).await,
         };
         return Err(Failure::new(why + &output));
     }
@@ -120,6 +121,15 @@ async fn failed_output(client: &Client, instance: &InstanceView) -> String {
     match excerpt::read(client.cluster(), task.as_str()).await {
         Some(output) => excerpt::describe(task.as_str(), &output),
         None => excerpt::of_failure(client.last_failure(&instance.stack, &instance.service).await.as_ref()),
+    }
+}
+
+/// For an update that was rolled back between two polls, so that no failed instance was seen.
+async fn output_of_failed_update(client: &Client, stack: &StackView) -> String {
+    let place = stack.failure.as_deref().and_then(|failure| failure.split_once(':')).map(|(place, _)| place);
+    match place.and_then(|place| place.split_once(", service ")) {
+        Some((_, service)) => excerpt::of_failure(client.last_failure(&stack.name, service).await.as_ref()),
+        None => String::new(),
     }
 }
 

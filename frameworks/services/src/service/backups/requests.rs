@@ -18,13 +18,14 @@ use crate::{
     revision::Spec,
     service::{
         Service, calls,
-        launch::{IDLE_FILE, INITIALIZED_FILE, prologue},
+        launch::{INITIALIZED_FILE, await_idle_file, prologue},
     },
     stack::{Time, keyed},
 };
 
-/// An executor that lacks transfers runs this.
-const REFUSAL: &str = "echo 'the task was started by an older agent; upgrade the agent, and restart the service'; exit 1";
+/// An executor that lacks a request's action runs this.
+pub(in crate::service) const OLD_AGENT_REFUSAL: &str =
+    "echo 'the task was started by an older agent; upgrade the agent, and restart the service'; exit 1";
 const MAX_NAME_BYTES: usize = 200;
 
 impl Service {
@@ -43,20 +44,21 @@ impl Service {
         let part = keyed_part.unwrap_or(if copies_volumes { index } else { 0 });
         let mut start = prologue(spec) + "set -e\n";
         if operation.stop_deadline.is_some() {
-            start += &format!("until [ -e {IDLE_FILE} ]; do sleep 0.2; done\n");
+            start += &await_idle_file();
         }
         let erase = format!("{start}chmod -R u+rwX {VOLUME_PATH}/\nfind {VOLUME_PATH}/ -mindepth 1 -delete\n");
         let sync = format!("sync -f {VOLUME_PATH}/ 2>/dev/null || sync\n");
         let mut request = Request {
             name: operation.purpose().name().to_owned(),
             run: operation.run_id(),
-            script: Some(REFUSAL.to_owned()),
+            script: Some(OLD_AGENT_REFUSAL.to_owned()),
             environment,
             timeout: match operation.stage {
                 Stage::Begin | Stage::Find | Stage::Describe => secs(120),
                 _ => Time::or(settings.timeout, 6 * 3600),
             },
             transfer: None,
+            copy: None,
         };
         let action = match operation.stage {
             Stage::Stop => return Err("stopping needs no request".to_owned()),
@@ -105,6 +107,7 @@ impl Service {
             environment: Vec::new(),
             timeout: secs(1),
             transfer: Some(Transfer { location: String::new(), backup: String::new(), action: Action::Cancel }),
+            copy: None,
         };
         for run in operation.pending.iter().filter_map(|index| self.running(*index)) {
             calls::send(run, &request, step);

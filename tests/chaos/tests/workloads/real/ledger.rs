@@ -87,6 +87,7 @@ impl Ledger {
             address: format!("{host}:{port}"),
             host,
             volume,
+            is_idle: false,
             variables,
             started: (UNIX_EPOCH + Duration::from_secs_f64(started)).duration_since(self.origin).unwrap_or_default(),
             ended: None,

@@ -73,7 +73,7 @@ def serve():
 mode, start_seconds = sys.argv[1:]
 quality = os.environ["QUALITY"]
 record_start()
-if mode == "job" or quality == "Crashes":
+if mode == "job" or quality in ("Crashes", "HookFails"):
     time.sleep(1)
     sys.exit(0 if quality == "Good" else 3)
 elif quality == "NeverReady":

@@ -1,0 +1,91 @@
+//! `mesos service move`.
+
+use clap::Args;
+use mesos_client::{failure::Failure, output, rest::Wait, table::printable};
+use serde_json::json;
+
+use super::{
+    client::{Client, SchedulerFlags},
+    wait::{self, WaitFlags},
+};
+use crate::model::{MoveRequest, MoveView, StackState, StackView};
+
+#[derive(Args, Debug)]
+pub(crate) struct MoveArgs {
+    /// STACK.SERVICE-INDEX, as shown by `mesos service ps`. A service with one instance needs no index.
+    instance: String,
+    /// The host, as shown by `mesos agents` [default: any other that fits the service].
+    #[arg(long, value_name = "HOST")]
+    to: Option<String>,
+    /// Cancel the move in progress.
+    #[arg(long, conflicts_with_all = ["to", "detach"])]
+    cancel: bool,
+    /// Wait until it is complete. This is the default.
+    #[arg(long)]
+    wait: bool,
+    /// Do not wait. `mesos service show` has the progress.
+    #[arg(long, short, conflicts_with = "wait")]
+    detach: bool,
+    #[command(flatten)]
+    scheduler: SchedulerFlags,
+}
+
+pub(super) fn run(args: &MoveArgs, as_json: bool) -> Result<(), Failure> {
+    Client::with(&args.scheduler, async |client| {
+        let (stack, service, index) = client.find_service(&args.instance).await?;
+        let group = format!("{stack}.{}", service.name);
+        let path = format!("stacks/{stack}/services/{}/move", service.name);
+        if args.cancel {
+            let view: MoveView = client.send_once("DELETE", &path, &()).await?;
+            return print(&view, view.failure.clone().unwrap_or_default(), as_json);
+        }
+        let Some(index) = index.or((service.wanted == 1).then_some(0)) else {
+            return Err(Failure::new(format!("{}: expected an instance, as in {group}-0", args.instance)));
+        };
+        if let Some(host) = &args.to {
+            check_host(client, host).await?;
+        }
+        // These have to learn the new address.
+        let is_affected =
+            |other: &StackView| other.name == stack || other.services.iter().any(|one| one.dependencies.contains(&group));
+        let mut affected = client.stacks().await?;
+        affected.retain(|other| other.state == StackState::Ready && is_affected(other));
+        let mut view: MoveView = client.send_once("POST", &path, &MoveRequest { index, to: args.to.clone() }).await?;
+        if args.detach {
+            return print(&view, format!("the move has begun; see `mesos service show {stack}`"), as_json);
+        }
+        let mut wait = Wait::new(&client.cluster().node, None);
+        while let Some(progress) = &view.progress {
+            wait.report("it goes on:", format!("{group} is {}", printable(progress))).await?;
+            let polled: StackView = client.poll(&format!("stacks/{stack}")).await?;
+            let found = polled.services.into_iter().filter_map(|service| service.last_move).find(|one| one.id == view.id);
+            view = found.ok_or_else(|| Failure::new(format!("{stack} no longer has a record of this move")))?;
+        }
+        if let Some(why) = &view.failure {
+            return Err(Failure::new(printable(&format!("the move has failed: {why}"))));
+        }
+        print(
+            &view,
+            format!("moved {group}-{index} from {} to {}", view.from, view.to.as_deref().unwrap_or_default()),
+            as_json,
+        )?;
+        for other in affected {
+            wait::until_ready(client, &other.name, None, &WaitFlags::after_backup_or_restore()).await?;
+        }
+        Ok(())
+    })
+}
+
+/// The scheduler would wait for such an agent to appear.
+async fn check_host(client: &Client, host: &str) -> Result<(), Failure> {
+    let agents = client.cluster().agents().await?.registered;
+    if agents.iter().any(|agent| agent.hostname == host) {
+        return Ok(());
+    }
+    let examples = Vec::from_iter(agents.iter().take(5).map(|agent| agent.hostname.as_str())).join(", ");
+    Err(Failure::new(printable(&format!("--to: no agent has the host name {host:.100}; use one such as {examples}"))))
+}
+
+fn print(view: &MoveView, line: String, as_json: bool) -> Result<(), Failure> {
+    if as_json { output::json(&json!(view)) } else { output::line(printable(&line)) }
+}
