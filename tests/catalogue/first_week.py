@@ -236,4 +236,5 @@ with Site() as site:
     customers.start()
     for stage in (migrate, run_commands, move, restore):
         stage()
-    assert "Nothing needs attention" in ann("mesos status --check")
+    # The worker has failed while its database was down.
+    wait_for("a clean status", lambda: "Nothing needs attention" in ann("mesos status --check"), timeout=90, interval=10)
