@@ -50,6 +50,12 @@ impl BalancerFlags {
     pub(super) fn settings(&self, daemon: Daemon, root: &Path) -> Result<Vec<(&'static str, String)>, String> {
         let mut settings = Vec::from_iter(self.given().map(|(name, value)| (name, value.clone())));
         if daemon != Daemon::Balancer {
+            // The variables may be meant for a balancer on the same host.
+            let is_from_environment = |name: &str, value: &str| {
+                let variable = format!("MESOS_LB_{}", name.to_uppercase().replace('-', "_"));
+                std::env::var(variable).is_ok_and(|inherited| inherited == value)
+            };
+            settings.retain(|(name, value)| !is_from_environment(name, value));
             return match settings.first() {
                 Some((name, _)) => {
                     Err(format!("--{name} is for a load balancer; leave it out, or use the token `host1.lb`"))
