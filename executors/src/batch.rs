@@ -3,6 +3,7 @@
 //! The actor in `executor.rs` takes items from its scheduler as [`protocol`] describes, and runs at most one in each slot.
 //! [`Commands`] starts them: as processes on an agent, and as scripts in the simulator.
 
+pub mod calls;
 pub mod collected;
 mod executor;
 pub mod inputs;
@@ -33,6 +34,11 @@ pub async fn run(node: &Node, environment: Vec<(String, String)>, commands: Box<
 pub trait Commands: Send + Sync + 'static {
     /// Called once, before `prepare`. `slot` is the first slot, whose resources are those of each item.
     fn configure(&mut self, _options: &Options, _slot: &TaskInfo) {}
+
+    /// Lets the items inherit a descriptor of this program, and returns its number. `None` if they are no processes.
+    fn share_program(&mut self) -> io::Result<Option<i32>> {
+        Ok(None)
+    }
 
     /// Called once, before the methods below. `environment` is what all items share.
     fn prepare(&mut self, command: &str, environment: Vec<(String, String)>) -> io::Result<()>;

@@ -76,7 +76,7 @@ SCRIPTS = [
     "scancel -t PENDING -n wrap; scancel 5; await 1; squeue -t all -o '%i %T' | sort; squeue -j 2",
     "scancel 1; await 0; head -n 1 slurm-1.out",
     "srun -n2 -l sh -c 'echo $SLURM_PROCID $SLURM_NTASKS $SLURM_JOB_NAME $SLURM_JOB_PARTITION $PWD' </dev/null | sort",
-    "srun sh -c 'echo out; echo error >&2; exit 3' </dev/null 2>errors; echo $?; head -n 1 errors",
+    "srun sh -c 'echo out; echo error >&2; exit 3' </dev/null 2>errors; echo $?; grep -x error errors",
     "echo data >input; srun -i input -o output cat </dev/null; cat output",
     "printf '#!/bin/sh\\nA=1 B=2 srun --export=B /usr/bin/env | grep ^[AB]=' >job.sh",
     "sbatch -W -o out --nice job.sh 2>/dev/null; cat out",
@@ -84,9 +84,17 @@ SCRIPTS = [
     """sbatch -o out --wrap 'trap "sleep 6; echo saved; exit" TERM; echo ready; sleep 1000 & wait'
     until grep -q ready out; do sleep 0.2; done; scancel 12; await 0; grep saved out""",
     "sbatch -H --wrap 'echo released'; scontrol release 13; await 0; cat slurm-13.out",
+    """sbatch -W -o out --wrap 'kill -KILL $$' 2>/dev/null; echo $?; sbatch -W -o out --wrap 'exit 137' 2>/dev/null""",
+    "seq 3 | srun tac",
+    """printf '%s\\n' '#!/bin/sh' '#SBATCH -J new -t 5' '#PBS -N old -o pbs.out -l nodes=1:ppn=2,walltime=0:02:00,mem=100mb' \\
+        'squeue -h -j $SLURM_JOB_ID -o "%j %T %l %C %m"' | sbatch -W 2>/dev/null; cat pbs.out""",
+    """sbatch -W --exclusive --mem 100 -o out --wrap 'echo $SLURM_CPUS_ON_NODE $SLURM_JOB_CPUS_PER_NODE; sleep 3; sinfo
+        sbatch -d afterok:$SLURM_JOB_ID -o next --wrap "echo next"' 2>/dev/null; await 0; cat out next""",
     "sbatch -a 1-6%2 --wrap 'sleep 1000'; await 2 -t R; sleep 3; squeue | sort",
-    "squeue -r -o '%i %F %K %T' -j 14 | sort",
-    "scancel '14_[5-6]' 14_1; await 1 -t R -j 14_3; await 3; squeue -o '%i %T' -r | sort; scancel -u root; await 0",
+    "squeue -r -o '%i %F %K %T' -j 20 | sort",
+    "scancel '20_[5-6]' 20_1; await 1 -t R -j 20_3; await 3; squeue -o '%i %T' -r | sort",
+    """sbatch -Q -d afterany:20_2 -o out --wrap 'echo after'; sleep 3; squeue -h -n wrap -t PD -o %r | sort
+    scancel 20_2; until grep after out; do sleep 0.2; done; scancel -u root; await 0""",
 ]
 
 
@@ -111,12 +119,12 @@ with ThreadPoolExecutor() as pool, Network() as network:
     assert not differences, "\n".join(differences)
 
     step("sacct, by its manual")
-    assert result(ours, "sacct -j 11,14_5 -j 11.batch").splitlines() == [
+    assert result(ours, "sacct -j 11,20_5 -j 11.batch").splitlines() == [
         "JobID           JobName  Partition    Account  AllocCPUS      State ExitCode ",
         "------------ ---------- ---------- ---------- ---------- ---------- -------- ",
         "11                 wrap       main                     1     FAILED    200:0 ",
         "11.batch          batch                                1     FAILED    200:0 ",
-        "14_[5%2]           wrap       main                     1  CANCELLED      0:0 ",
+        "20_[5%2]           wrap       main                     1  CANCELLED      0:0 ",
         "status 0",
     ]
     named = result(ours, "sacct -nXP --name a-long-name -o jobid,state,comment")
@@ -132,5 +140,5 @@ with ThreadPoolExecutor() as pool, Network() as network:
     step("a requeued job stops, and runs again")
     script = """sbatch -Q -o again --open-mode append --wrap 'n=${SLURM_RESTART_COUNT:-0}; echo $n; [ $n = 1 ] || sleep 1000'
         until [ -s again ]; do sleep 0.2; done
-        scontrol requeue 15; await 0; grep '^[0-9]' again; sacct -nXP -j 15 -o state"""
+        scontrol requeue 22; await 0; grep '^[0-9]' again; sacct -nXP -j 22 -o state"""
     assert result(ours, script) == "0\n1\nCOMPLETED\nstatus 0\n"

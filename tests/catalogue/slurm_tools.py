@@ -1,6 +1,7 @@
 """A member runs dask-jobqueue, Snakemake's Slurm executor and submitit, unchanged, on a secure cluster.
 
-Each tool finishes a job, meets one that is killed for memory, and leaves nothing behind after a cancellation.
+Each tool finishes a job, meets one that is killed for memory, and leaves nothing behind after a cancellation. submitit also
+checkpoints and requeues at its time limit.
 """
 
 import re
@@ -30,6 +31,19 @@ job = executor.submit(time.sleep, 1000)
 wait_for(job, "RUNNING")
 job.cancel()
 wait_for(job, "CANCELLED")
+
+class Training(submitit.helpers.Checkpointable):
+    steps = 0
+
+    def __call__(self):
+        self.steps += 1
+        if self.steps == 1:
+            time.sleep(1000)
+        return self.steps, submitit.JobEnvironment().job_id
+
+executor.update_parameters(timeout_min=1, slurm_signal_delay_s=40)
+jobs = [executor.submit(Training()), *executor.submit_array([Training(), Training()])]
+assert [job.result() for job in jobs] == [(2, job.job_id) for job in jobs]
 """
 DASK = f"""
 import os

@@ -242,7 +242,15 @@ def power_cycle(names, late=None):
 def promote_the_best(absent):
     def has_promoted():
         others = [node for node in nodes() if not node["address"].startswith(f"{absent.ip}:")]
-        return "promoted" in mesos(f"exec {others[0]['task']} sh redis.sh promote")
+        promote = f"exec {others[0]['task']} sh redis.sh promote"
+        try:
+            return "promoted" in mesos(promote)
+        except Failed as refusal:
+            # A replica that has copied the primary's data just before the power cut has no mark yet.
+            if "promote force" not in str(refusal) or not all(ask(node["address"], "ping") for node in others):
+                raise
+            step("  a running replica has no position, so force the promotion")
+            return "promoted" in mesos(f"{promote} force")
 
     wait_for("the promotion", has_promoted, interval=3)
 

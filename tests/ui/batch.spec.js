@@ -93,6 +93,20 @@ test("follow the output of a running task, and cancel it", async ({ page, cluste
   await expect(rows(page)).toContainText(["cancelled"]);
 });
 
+test("a job of sbatch shows its script and its output", async ({ page, cluster, batch }) => {
+  const script = join(cluster.directory, "job.sh");
+  writeFileSync(script, "#!/bin/sh\necho hello $1\n");
+  const id = (await cluster.run("sbatch", "--parsable", "--mem=64", `--chdir=${cluster.directory}`, script, "world")).trim();
+  await page.goto(`${batch}/#/batch/${id}`);
+  await expect(page.getByText(`${script} world`)).toBeVisible();
+  await page.goto(`${batch}/#/batch/${id}/1`);
+  await expect(status(page)).toHaveText("succeeded");
+  await follow(page, "Script");
+  await expect(page.getByRole("log")).toContainText("echo hello $1");
+  await follow(page, "Output");
+  await expect(page.getByRole("log")).toContainText("hello world");
+});
+
 test("a waiting job shows its estimated start and the job ahead", async ({ page, batch }) => {
   const spec = { command: "exec sleep 600", cpus: 3, time_limit: 600, constraints: [["hostname", "IS", "agent-1"]] };
   const ids = [];

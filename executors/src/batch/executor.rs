@@ -21,7 +21,7 @@ use mesos_protocol::{
 use parking_lot::Mutex;
 
 use super::{
-    Commands, Outcome,
+    Commands, Outcome, calls,
     inputs::{Inputs, Selection, TransferGuard},
     pace::Pace,
     protocol::{self, Data, Item, Options, ToExecutor, ToScheduler},
@@ -293,13 +293,19 @@ impl BatchExecutor {
                 )));
             }
         }
-        let environment = task_environment(&self.environment, command, slot);
+        let sandbox = crate::session::variable(&self.environment, "MESOS_SANDBOX").unwrap_or(".").into();
+        let inputs = Inputs::new(ctx.node(), self.driver.clone(), sandbox);
+        let mut environment = task_environment(&self.environment, command, slot);
+        if executor.is_some_and(|info| info.labels.get(protocol::CALLS_LABEL).is_some())
+            && let Some(program) = self.commands.share_program()?
+        {
+            environment.push((calls::TOKEN_VARIABLE.to_owned(), calls::listen(&inputs)?));
+            environment.push((calls::PROGRAM_VARIABLE.to_owned(), program.to_string()));
+        }
         self.commands.configure(&options, slot);
         self.commands.prepare(&setup.command, environment).map_err(Exit::failed)?;
         let uploads = Uploads::new(setup.files, &mut *self.commands)?;
 
-        let sandbox = crate::session::variable(&self.environment, "MESOS_SANDBOX").unwrap_or(".").into();
-        let inputs = Inputs::new(ctx.node(), self.driver.clone(), sandbox);
         let mut transfer = None;
         if !options.shared_inputs.is_empty() {
             let fetch = inputs.fetch(options.shared_inputs.clone(), Selection::From(0), transfer.get_or_insert_default());

@@ -35,7 +35,7 @@ use super::{
 use crate::driver::Driver;
 
 /// The master drops messages for an agent whose connection is full.
-const MAX_IN_FLIGHT: usize = 4;
+pub(super) const MAX_IN_FLIGHT: usize = 4;
 /// The timeout of a request doubles with each repetition.
 const MIN_TIMEOUT: Duration = secs(2);
 const MAX_TIMEOUT: Duration = secs(15);
@@ -101,7 +101,7 @@ pub struct Slice {
     pub length: u64,
 }
 
-/// What every transfer of one executor needs.
+/// What every transfer and [call](super::calls) of one executor needs.
 pub(super) struct Inputs {
     node: Node,
     driver: Driver,
@@ -129,11 +129,20 @@ impl Inputs {
     }
 
     async fn ask_once(&self, job: u64, query: Query, timeout: Duration) -> Result<Blob, ReadError> {
+        self.exchange(|number| ToScheduler::ReadInputs(Request { number, job, query }), timeout).await
+    }
+
+    /// Sends a message with a new number, and waits for the reply with that number.
+    pub(super) async fn exchange(
+        &self,
+        request: impl FnOnce(u64) -> ToScheduler,
+        timeout: Duration,
+    ) -> Result<Blob, ReadError> {
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
         let _permit = self.permits[number as usize % MAX_IN_FLIGHT].lock().await;
         let (reply, replied) = Reply::pair();
         self.pending.lock().insert(number, reply);
-        let message = protocol::encode(&ToScheduler::ReadInputs(Request { number, job, query }));
+        let message = protocol::encode(&request(number));
         self.driver.send_message(message).await.map_err(|exit| ReadError::Failed(exit.to_string()))?;
         if let Either::Left((Ok(result), _)) = select(pin!(replied), pin!(self.node.sleep(timeout))).await {
             return result;

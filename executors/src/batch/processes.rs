@@ -21,6 +21,7 @@ use std::{
     collections::{BTreeMap, btree_map::Entry},
     fs::{self, File},
     io,
+    os::fd::{AsRawFd, OwnedFd},
     os::unix::fs::{FileExt, OpenOptionsExt},
     path::{Path, PathBuf},
     sync::Arc,
@@ -39,6 +40,7 @@ use nix::{
         wait::{WaitPidFlag, WaitStatus, waitpid},
     },
 };
+use rustix::fs::{Mode, OFlags};
 
 use self::{collector::Collector, directories::Directories, disk::Quota, program::Program, runner::Runner};
 use super::{
@@ -92,6 +94,8 @@ pub(crate) struct Processes {
     request: Request,
     /// Set if the agent enforces disk limits.
     disk_watch_interval: Option<Duration>,
+    /// For the [`Program`].
+    inherited: Option<OwnedFd>,
     job: Option<Arc<Job>>,
     runners: BTreeMap<u16, Runner>,
 }
@@ -115,6 +119,7 @@ impl Processes {
             options: Options::default(),
             request: Request::default(),
             disk_watch_interval: disk_watch_interval(),
+            inherited: None,
             job: None,
             runners: BTreeMap::new(),
         }
@@ -145,8 +150,15 @@ impl Commands for Processes {
             Request { cpus: slot.resources.scalar(&Name::CPUS), memory: bytes(&Name::MEM), disk: bytes(&Name::DISK) };
     }
 
+    fn share_program(&mut self) -> io::Result<Option<i32>> {
+        // Scripts use the numbers below 10.
+        const MIN_DESCRIPTOR: i32 = 20;
+        let opened = rustix::fs::open("/proc/self/exe", OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
+        Ok(Some(self.inherited.insert(rustix::io::fcntl_dupfd_cloexec(opened, MIN_DESCRIPTOR)?).as_raw_fd()))
+    }
+
     fn prepare(&mut self, command: &str, environment: Vec<(String, String)>) -> io::Result<()> {
-        let program = Program::new(command, environment, self.rlimits.clone())?;
+        let program = Program::new(command, environment, self.rlimits.clone(), self.inherited.take())?;
         fs::create_dir_all(self.sandbox.join(DIRECTORY)).map_err(cannot("create", DIRECTORY))?;
         let index = File::create(self.sandbox.join(INDEX)).map_err(cannot("create", INDEX))?;
         let sandbox = self.sandbox.clone();

@@ -20,12 +20,14 @@ use mesos_protocol::{
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::inputs;
+use super::{calls, inputs};
 
 /// The label of an [`ExecutorInfo`] that selects a built-in executor, with the value for this one.
 pub const LABEL: (&str, &str) = (ExecutorLabel::BuiltIn.key(), BATCH_EXECUTOR);
 /// The label by which a scheduler asks for [`ToScheduler::DetailedReport`]. Executors of release 0.3.0 ignore it.
 pub const DETAILS_LABEL: &str = "batch_details";
+/// The label by which a scheduler offers to answer [`calls`]. Executors of release 0.5.0 ignore it.
+pub const CALLS_LABEL: &str = "batch_calls";
 /// An executor holds at most this many items, besides one for each slot.
 pub const MAX_QUEUED: u32 = 1024;
 /// Bytes of output in a result.
@@ -149,6 +151,8 @@ pub enum ToScheduler {
     DetailedReport(Report, Vec<Details>),
     /// Asks for [`ToExecutor::Inputs`].
     ReadInputs(inputs::Request),
+    /// Asks for a [`ToExecutor::Inputs`] with this number and an encoded [`calls::Answer`].
+    Call(u64, calls::Call),
 }
 
 /// A message from the scheduler.
@@ -169,7 +173,7 @@ pub enum ToExecutor {
     },
     /// Stop the items at these positions, and give them back. It is repeated while reports list them.
     Cancel(Vec<u32>),
-    /// The reply to the [`inputs::Request`] with this number.
+    /// The reply to the [`inputs::Request`] or the [`ToScheduler::Call`] with this number.
     Inputs(u64, Result<Blob, inputs::ReadError>),
 }
 

@@ -1,6 +1,7 @@
 //! The REST API. [`crate::model`] lists its routes.
 
 mod control;
+pub(crate) mod from_job;
 mod search;
 mod views;
 pub(crate) mod workloads;
@@ -30,7 +31,8 @@ pub(crate) fn respond(batch: &mut Batch, call: &Call<'_>, step: &mut Step) -> Re
         ("GET", ["ui"]) => return Ok(ui::page(summaries(batch, call, step), call.request)),
         ("POST", []) => return submit(batch, call, step),
         ("POST", ["plan"]) => return preview(batch, call, step),
-        ("POST", ["search"]) => return Ok(Response::json(&search::search(batch, call)?)),
+        ("POST", ["search"]) => return Ok(Response::json(&search::search(batch, call, |_| true)?)),
+        ("GET", ["site"]) => return Ok(Response::json(&batch.site())),
         ("GET", [id]) => find(batch, call, id)?.id,
         ("GET", [id, "tasks" | "outputs" | "previous", ..]) => {
             return views::of_tasks(find(batch, call, id)?, &path[1..], call);
@@ -120,11 +122,13 @@ fn admit(call: &Call<'_>, step: &Step) -> Result<Definition, ApiError> {
         checked.map_err(|why| ApiError::bad_request(format!("/secrets/{variable:.100}: {why}")))?;
     }
 
-    let submitter = Caller::of(call.request).name().unwrap_or(&user).to_owned();
+    let caller = Caller::of(call.request);
+    let submitter = caller.name().unwrap_or(&user).to_owned();
+    let caller = spec.is_of_sbatch().then_some(caller);
     spec.fill_name();
     spec.role = Some(role.clone());
     spec.user = if user.is_empty() { None } else { Some(user.clone()) };
-    Ok(Definition { spec, role, user, submitter, submitted: step.now(), has_details: true, limit_before_hold: None })
+    Ok(Definition { spec, role, user, submitter, submitted: step.now(), has_details: true, limit_before_hold: None, caller })
 }
 
 fn check_dependencies(batch: &Batch, call: &Call<'_>, spec: &JobSpec) -> Result<(), ApiError> {
@@ -140,12 +144,22 @@ fn check_dependencies(batch: &Batch, call: &Call<'_>, spec: &JobSpec) -> Result<
                 )));
             }
         }
+        if let Some(index) = spec.awaited_indexes(id).find(|index| other.spec().position_of(*index).is_none()) {
+            return Err(ApiError::bad_request(format!("/after_tasks: job {id} has no task {index}; use its indexes")));
+        }
         let mut indexes = (0..spec.total()).map(|position| spec.index_at(position));
         if spec.after_each.contains(&id)
             && let Some(index) = indexes.find(|index| other.spec().position_of(*index).is_none())
         {
             return Err(ApiError::bad_request(format!("/after_each: job {id} has no task {index}; use its indexes")));
         }
+    }
+    Ok(())
+}
+
+fn check_mail(batch: &Batch, spec: &JobSpec) -> Result<(), ApiError> {
+    if spec.mail.is_some() && !batch.site().sends_mail {
+        return Err(ApiError::bad_request("/mail: the scheduler has no --mail_server; remove the member"));
     }
     Ok(())
 }
@@ -160,6 +174,7 @@ fn preview(batch: &Batch, call: &Call<'_>, step: &Step) -> Result<Response, ApiE
     let definition = admit(call, step)?;
     let spec = &definition.spec;
     check_dependencies(batch, call, spec)?;
+    check_mail(batch, spec)?;
     let tasks = match spec.total() {
         1 => "1 task".to_owned(),
         count if spec.gang.is_some() => format!("{count} tasks, which start only if all fit"),
@@ -199,6 +214,7 @@ fn submit(batch: &mut Batch, call: &Call<'_>, step: &mut Step) -> Result<Respons
         add_namesakes(batch, call, &mut definition)?;
     }
     check_dependencies(batch, call, &definition.spec)?;
+    check_mail(batch, &definition.spec)?;
     let id = batch.submit(definition, call.approver, step)?;
     Ok(Response { status: 201, ..Response::json(&views::job(batch, call.approver, &batch.jobs[&id], step)) })
 }

@@ -16,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use mesos_driver::Backoff;
+use mesos_driver::{Backoff, access::Caller};
 use mesos_framework::prelude::*;
 use serde::{Deserialize, Serialize};
 
@@ -48,6 +48,9 @@ pub(crate) struct Definition {
     /// The `max_running` that a release brings back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) limit_before_hold: Option<u32>,
+    /// Whose rights the job's own commands have. Without it, they cannot call the scheduler.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) caller: Option<Caller>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

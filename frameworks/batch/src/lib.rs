@@ -15,6 +15,7 @@ mod input;
 #[doc(hidden)]
 pub mod internal;
 mod job;
+mod mail;
 mod model;
 mod outputs;
 mod progress;

@@ -22,7 +22,8 @@
 
 mod indexes;
 pub(crate) mod search;
-mod validation;
+pub(crate) mod site;
+pub(crate) mod validation;
 mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -159,6 +160,48 @@ pub struct JobSpec {
     /// A task fails if it is interrupted or its executor is lost. Otherwise it runs again.
     #[serde(skip_serializing_if = "is_default")]
     pub at_most_once: bool,
+    /// For jobs of `after`, `after_any` and `after_failure`: the condition applies to each of these tasks instead.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub after_tasks: Vec<TasksOfJob>,
+    /// The scheduler must have a mail server.
+    #[serde(skip_serializing_if = "is_default")]
+    pub mail: Option<Mail>,
+}
+
+/// Some tasks of another job.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TasksOfJob {
+    /// The other job.
+    pub job: JobId,
+    /// It must have all of them.
+    pub indexes: Indexes,
+}
+
+/// Mail about a whole job.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Mail {
+    /// Addresses.
+    pub to: Vec<String>,
+    /// When it is sent.
+    pub on: BTreeSet<MailEvent>,
+}
+
+/// A reason for mail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MailEvent {
+    /// The job has started.
+    Begin,
+    /// It has ended in any way.
+    End,
+    /// It has failed, or was cancelled.
+    Fail,
+    /// It has ended, and a task was killed at the time limit.
+    TimeLimit,
+    /// A user has requeued some of its tasks.
+    Requeue,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -245,6 +288,8 @@ impl Default for JobSpec {
             not_before: None,
             singleton: false,
             at_most_once: false,
+            after_tasks: Vec::new(),
+            mail: None,
         }
     }
 }
@@ -276,6 +321,16 @@ impl JobSpec {
     pub fn dependencies(&self) -> BTreeSet<JobId> {
         let lists = [&self.after, &self.after_any, &self.after_failure, &self.after_each, &self.input_from];
         lists.into_iter().flatten().copied().collect_set()
+    }
+
+    /// The indexes that count in a dependency. Without any, the whole job counts.
+    pub(crate) fn awaited_indexes(&self, dependency: JobId) -> impl Iterator<Item = u64> {
+        self.after_tasks.iter().filter(move |tasks| tasks.job == dependency).flat_map(|tasks| tasks.indexes.iter())
+    }
+
+    /// Whether `mesos sbatch` has made it.
+    pub(crate) fn is_of_sbatch(&self) -> bool {
+        self.env.contains_key("MESOS_SBATCH_DIRECTORY")
     }
 
     /// Whether each task runs in a directory of its own.

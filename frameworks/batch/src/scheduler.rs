@@ -10,11 +10,15 @@ use std::{
 };
 
 use clap::{Args, value_parser};
-use libprocess::{Context, Exit, Pid, internal::collections::Collect};
-use mesos_driver::{access::Approver, internal::Capacity};
+use libprocess::{Context, Exit, Node, Pid, internal::collections::Collect};
+use mesos_driver::{
+    access::{Approver, Caller},
+    internal::Capacity,
+};
 use mesos_executors::internal::batch::protocol::{self, ToScheduler};
 use mesos_framework::{
     Handle, Host,
+    notify::MailFlags,
     prelude::*,
     table,
     workloads::{Change, WorkloadView},
@@ -27,7 +31,8 @@ use crate::{
     api,
     fair_share::FairShare,
     job::{Definition, Job, State},
-    model::JobId,
+    mail::Outbox,
+    model::{JobId, site::Site},
     outputs,
     prospects::CachedForecast,
     storage::{self, key},
@@ -50,6 +55,11 @@ pub struct Config {
     /// Time after which a submitter's past use counts half in the order of jobs. With 0secs, past use is forgotten.
     #[arg(long = "fair_share_half_life", value_name = "DURATION", default_value = "7days", value_parser = parse_duration)]
     fair_share_half_life: Duration,
+    /// Let sbatch select agents by their attributes partition, features and gpu_model.
+    #[arg(long = "slurm_attributes")]
+    slurm_attributes: bool,
+    #[command(flatten)]
+    mail: MailFlags,
 }
 
 impl Default for Config {
@@ -76,6 +86,9 @@ pub struct Batch {
     pub(crate) fair_share: FairShare,
     pub(crate) forecast: RefCell<CachedForecast>,
     pub(crate) relay: Option<Pid<outputs::Message>>,
+    pub(crate) mail: Outbox,
+    /// Tests without a cluster have none.
+    node: Option<Node>,
 }
 
 impl Framework for Batch {
@@ -104,6 +117,8 @@ impl Framework for Batch {
             fair_share: FairShare::load(config.fair_share_half_life, stored, jobs.values(), step)?,
             forecast: RefCell::default(),
             relay: None,
+            mail: Outbox::default(),
+            node: None,
         };
         // A dependency has a lower number than its dependents, so it is settled before them.
         for job in jobs.into_values() {
@@ -140,6 +155,7 @@ impl Framework for Batch {
     fn on_message(&mut self, agent: &AgentId, executor: &ExecutorId, data: &[u8], step: &mut Step) {
         let message = match protocol::decode(data) {
             Ok(ToScheduler::ReadInputs(request)) => return outputs::on_request(self, agent, executor, request, step),
+            Ok(ToScheduler::Call(number, call)) => return api::from_job::on_call(self, agent, executor, number, call, step),
             Ok(message) => message,
             Err(error) => return tracing::warn!(%executor, %error, "ignoring a malformed message"),
         };
@@ -167,10 +183,7 @@ impl Framework for Batch {
 
     fn before_commit(&mut self, step: &mut Step) {
         for id in std::mem::take(&mut self.changed) {
-            let Some(job) = self.jobs.get_mut(&id) else { continue };
-            self.reserved_bytes -= job.reserved_bytes();
-            job.flush(step);
-            self.reserved_bytes += job.reserved_bytes();
+            self.flush(id, step);
             step.end_transaction();
         }
         for id in self.ended.excess(self.config.keep_jobs as usize) {
@@ -187,6 +200,8 @@ impl Framework for Batch {
     async fn start_actors(&mut self, ctx: &mut Context<Host<Batch>>) -> Result<(), Exit> {
         let spawn = ctx.spawn::<outputs::Relay>("relay", Handle::new(ctx));
         self.relay = Some(spawn.await?);
+        self.mail = Outbox::start(&self.config.mail, ctx).await?;
+        self.node = Some(ctx.node());
         Ok(())
     }
 
@@ -218,6 +233,19 @@ impl Framework for Batch {
 impl Batch {
     fn active_jobs(&self) -> usize {
         self.jobs.len() - self.ended.len()
+    }
+
+    pub(crate) fn site(&self) -> Site {
+        Site { uses_attributes: self.config.slurm_attributes, sends_mail: self.mail.has_server() }
+    }
+
+    /// A caller's current rights, or `None` until the masters have sent them.
+    pub(crate) fn approver_for(&self, caller: &Caller) -> Option<Approver> {
+        match &self.node {
+            Some(node) if mesos_access::internal::awaits_policy(node) => None,
+            Some(node) => Some(Approver::on(node).for_caller(caller)),
+            None => Some(Approver::default()),
+        }
     }
 
     pub(crate) fn job_of(&self, owner: &str) -> Option<&Job> {
@@ -310,6 +338,7 @@ impl Batch {
     ) -> Option<T> {
         let result = self.change_one(id, step, change);
         self.update_followers(id, step);
+        self.update_task_dependents(id, step);
         self.update_dependents(step);
         result
     }
@@ -317,6 +346,7 @@ impl Batch {
     fn change_one<T>(&mut self, id: JobId, step: &mut Step, change: impl FnOnce(&mut Job, &mut Step) -> T) -> Option<T> {
         let job = self.jobs.get_mut(&id)?;
         let ended_before = job.state.ended;
+        let had_started = job.state.started.is_some();
         let slots_before = job.executors.slots();
         self.reserved_bytes -= job.reserved_bytes();
         self.usage_bytes -= job.usages.bytes();
@@ -328,10 +358,23 @@ impl Batch {
         self.reserved_bytes += job.reserved_bytes();
         self.usage_bytes += job.usages.bytes();
         self.changed.insert(id);
+        if !had_started && job.state.started.is_some() {
+            self.mail.on_start(job, step);
+        }
+        if ended_before.is_none() && job.state.ended.is_some() {
+            self.mail.on_end(job, step);
+        }
         if job.state.ended != ended_before {
             self.dependencies.ended_or_reopened.insert(id);
         }
         Some(result)
+    }
+
+    fn flush(&mut self, id: JobId, step: &mut Step) {
+        let Some(job) = self.jobs.get_mut(&id) else { return };
+        self.reserved_bytes -= job.reserved_bytes();
+        job.flush(step);
+        self.reserved_bytes += job.reserved_bytes();
     }
 
     /// Drops the figures of the oldest tasks, a quarter of all at a time.

@@ -4,12 +4,16 @@ mod control;
 mod retention;
 mod scheduling;
 mod slurm;
+mod stories;
 
 use std::collections::BTreeMap;
 
 use libprocess::http::Request;
 use mesos_driver::{access::Approver, state::Entry};
-use mesos_executors::internal::batch::protocol::{self, Item, ItemResult, Reply, Report, ToExecutor, ToScheduler};
+use mesos_executors::internal::batch::{
+    calls,
+    protocol::{self, Item, ItemResult, Reply, Report, ToExecutor, ToScheduler},
+};
 use mesos_framework::{Settings, prelude::*, testing::Harness};
 use mesos_protocol::{messages::state::MAX_NAMESPACE_BYTES, task::TaskInfo};
 use serde_json::{Value, json};
@@ -27,6 +31,20 @@ impl Rig {
         let response = self.0.call(method, &format!("/v1/jobs/{path}"), body);
         self.0.fail_over();
         response
+    }
+
+    /// Calls with the token of a slot's job.
+    fn call_from(&mut self, slot: &TaskInfo, method: &str, path: &str, body: &Value) -> (u16, Value) {
+        let body = body.to_string().into_bytes().into();
+        let call = calls::Call { method: method.to_owned(), path: format!("/v1/jobs/{path}"), query: BTreeMap::new(), body };
+        self.0.sent.clear();
+        self.0.message(&slot.agent_id, &slot.executor_id(), &protocol::encode(&ToScheduler::Call(7, call)));
+        let answer = self.0.sent.iter().find_map(|(_, data)| match protocol::decode(data).unwrap() {
+            ToExecutor::Inputs(7, answer) => Some(protocol::decode::<calls::Answer>(&answer.unwrap()).unwrap()),
+            _ => None,
+        });
+        let calls::Answer { status, body } = answer.unwrap();
+        (status, serde_json::from_slice(&body).unwrap())
     }
 
     fn get(&mut self, path: &str) -> Value {

@@ -116,11 +116,7 @@ impl Rest {
     /// Reads a JSON response; an empty one is `()`. An error status becomes the scheduler's message, which may quote other
     /// users' text.
     pub fn decode<T: DeserializeOwned>(&self, response: &Response) -> Result<T, Failure> {
-        if !response.is_success() {
-            json_of(response).map_err(|failure| Failure::new(printable(&failure.why)))?;
-        }
-        let body = if response.body.is_empty() { b"null" } else { &response.body[..] };
-        mesos_driver::internal::exact_from_slice(body).map_err(unreadable)
+        decode(response)
     }
 
     /// Finds an instance that answers, or says why there is none.
@@ -222,6 +218,16 @@ struct Refusal {
 struct Detail {
     path: String,
     errors: Vec<String>,
+}
+
+/// See [`Rest::decode`].
+#[doc(hidden)]
+pub fn decode<T: DeserializeOwned>(response: &Response) -> Result<T, Failure> {
+    if !response.is_success() {
+        json_of(response).map_err(|failure| Failure::new(printable(&failure.why)))?;
+    }
+    let body = if response.body.is_empty() { b"null" } else { &response.body[..] };
+    mesos_driver::internal::exact_from_slice(body).map_err(unreadable)
 }
 
 /// The result of [`Rest::call`] for this response.

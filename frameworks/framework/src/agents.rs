@@ -48,6 +48,8 @@ pub(crate) struct AgentList {
     pub(crate) connected: Option<BTreeMap<AgentId, Agent>>,
     /// What other frameworks did not use at the last read, if the framework itself watches. A change of it runs no timer.
     pub(crate) left_by_others: LookupMap<AgentId, Resources>,
+    /// The result of the last read, if the framework itself watches.
+    last_read: Vec<capacity::Agent>,
     /// The agents that the master keeps for frameworks that use GPUs, while this one has replicas on every agent.
     gpu_agents: BTreeSet<AgentId>,
     /// Increases with each change of `connected`.
@@ -127,6 +129,11 @@ impl Step {
         self.agents.get(agent).is_some_and(|agent| !agent.is_active)
     }
 
+    /// The [listed](Self::watch_agents) agents, or `None` before the first read has ended.
+    pub(crate) fn listed_agents(&self) -> Option<&[capacity::Agent]> {
+        (self.agents.connected.is_some() || self.agents.failure.is_some()).then_some(&self.agents.last_read)
+    }
+
     /// The current address of a [listed](Self::watch_agents) agent.
     pub fn agent_address(&self, agent: &AgentId) -> Option<SocketAddr> {
         self.agents.get(agent).map(|agent| agent.address)
@@ -174,6 +181,7 @@ impl Step {
         self.agents.failure = result.as_ref().err().map(|cause| format!("cannot list the agents: {cause}"));
         let Ok(listed) = result else { return Vec::new() };
 
+        self.agents.last_read = if self.agents.is_watched_by_framework { listed.clone() } else { Vec::new() };
         self.agents.left_by_others.clear();
         self.agents.gpu_agents.clear();
         let mut connected = BTreeMap::new();

@@ -11,7 +11,10 @@ use libprocess::{
     http::{Request, Response},
     wire::expose_methods,
 };
-use mesos_driver::placement::{Constraint, Location};
+use mesos_driver::{
+    access::Approver,
+    placement::{Constraint, Location},
+};
 use mesos_protocol::{
     framework::FrameworkInfo,
     ids::{AgentId, TaskId},
@@ -27,7 +30,7 @@ use crate::{
     descriptor::Descriptor,
     fetch::{Fetch, FetchError},
     history::{History, Retention},
-    http::ApiError,
+    http::{ApiError, Call},
     offers::Demand,
     replicas::{Replicas, replica::Replica},
     table::{LoadError, Snapshot, Table},
@@ -91,6 +94,11 @@ pub async fn run_typed_tasks<F: Framework>(node: &Node, environment: Vec<(String
     crate::typed::runner::run::<F>(node, environment).await
 }
 
+/// For a request that has not come through the node's gate.
+pub fn call<'a>(request: &'a Request, path: &'a [&'a str], approver: &'a Approver) -> Call<'a> {
+    Call { method: &request.method, path, request, approver, leader: "" }
+}
+
 pub fn check_url(text: &str) -> Result<String, FetchError> {
     crate::fetch::check_url(text)
 }
@@ -151,6 +159,7 @@ expose_methods! {
         fn on_agents_awaited(&mut self);
         fn await_tasks(&mut self, group: &str) -> bool;
         fn release_volume(&mut self, id: &str);
+        fn listed_agents(&self) -> Option<&[capacity::Agent]>;
     }
 
     pub trait ReplicasInternal for Replicas {

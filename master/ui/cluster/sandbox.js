@@ -48,6 +48,8 @@ export function sandboxPage(agentId = "", framework = "", executor = "") {
     ["output", "Output", () => output(agent, sandbox, Number(position))],
     ["files", "Sandbox", files],
   ];
+  // Only the page of a job of sbatch links to it.
+  if (route().query.tab === "script") parts.push(["script", "Script", () => logViewer(agent, `${sandbox}/slurm_script`)]);
   return {
     title: hasTask ? `Task ${index}` : "Sandbox",
     parents: [

@@ -1,6 +1,6 @@
 //! Chronos and `mesos job` as real processes.
 
-mod notifications;
+pub(crate) mod notifications;
 
 use std::{
     fs,

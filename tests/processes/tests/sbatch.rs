@@ -4,7 +4,13 @@ use std::{fs, path::Path};
 
 use mesos_conformance::{Ended, TIMEOUT, clusters::Local, skip::needs_program};
 
-use crate::{chronos::read, mpi};
+use crate::{
+    chronos::{
+        notifications::{mock, smtp},
+        read,
+    },
+    mpi,
+};
 
 fn start() -> Local {
     Local::start(1, &["--with=batch", "--batch_port=0", "--resources=cpus:4;mem:2048;disk:1024"])
@@ -48,6 +54,67 @@ fn scripts_give_slurms_results() {
     assert_eq!(read(testbed, "checkpoint.out"), "earlier\nsaved\n");
     assert!(shell(&cluster, "mesos sbatch -W --wrap 'srun -n2 true; true'", 1).stderr.contains("raise its --ntasks"));
     assert!(shell(&cluster, "mesos batch wait wrap", 1).stderr.contains("raise its --ntasks"), "the newest of that name");
+}
+
+#[test]
+fn jobs_submit_requeue_and_await_jobs() {
+    let cluster = start();
+    let testbed = &cluster.testbed;
+    shell(&cluster, r#"mesos sbatch -W "$shapes/chain.sh" && mesos batch wait 2 && mesos batch wait 3"#, 0);
+    let rounds = [1, 2, 3].map(|round| format!("round {round}: chain RUNNING on 4 CPUs\n{round}|RUNNING\n")).concat();
+    assert_eq!(read(testbed, "chain.out"), rounds);
+    assert!(shell(&cluster, "mesos logs 2", 0).stdout.ends_with("round 2: chain RUNNING on 4 CPUs\n2|RUNNING\n"));
+    assert!(shell(&cluster, "mesos batch show 2", 0).stdout.contains("chain.sh 2\n"));
+
+    let requeue = r#"mesos sbatch -W -a 5 -o again --open-mode append --wrap '
+        if [ -z "$SLURM_RESTART_COUNT" ]; then scontrol requeue $SLURM_JOB_ID; sleep 1000; fi
+        sbatch -Q -d afterok:$SLURM_JOB_ID -o again --open-mode append --wrap "echo after"; echo $MESOS_JOB_TOKEN >token; echo again'
+        mesos batch wait 5"#;
+    shell(&cluster, requeue, 0);
+    assert!(read(testbed, "again").ends_with("\nagain\nafter\n"), "{}", read(testbed, "again"));
+    let wrong_secret = "mesos sbatch -W -o refused --wrap 'MESOS_JOB_TOKEN=${MESOS_JOB_TOKEN}0 squeue'";
+    shell(&cluster, wrong_secret, 1);
+    assert!(read(testbed, "refused").contains("is not valid here"));
+    shell(&cluster, "while MESOS_JOB_TOKEN=$(<token) mesos slurm squeue; do sleep 0.1; done", 0);
+}
+
+#[test]
+fn signals_pbs_lines_and_long_output() {
+    let cluster = start();
+    shell(&cluster, "mesos sbatch -W --wrap 'kill -KILL $$'", 1);
+    shell(&cluster, "mesos sbatch -W --wrap 'exit 137'", 137);
+    let pbs =
+        |more| format!("printf '#!/bin/sh\\n#PBS -N old -o pbs.out -r n {more}\\necho $SLURM_JOB_NAME' | mesos sbatch -W");
+    assert!(shell(&cluster, &pbs(""), 0).stderr.contains("do not apply: -r n"));
+    assert_eq!(read(&cluster.testbed, "pbs.out"), "old\n");
+    assert!(shell(&cluster, &pbs("-l mem=900gb"), 0).stderr.contains("no #PBS line applies"));
+
+    let long = shell(
+        &cluster,
+        "mesos sbatch -QW -e errors --wrap 'seq 500000; echo late >&2' && mesos batch logs 5 | tail -c 70000",
+        0,
+    );
+    assert!(long.stdout.contains("bytes are left out here") && long.stdout.ends_with("\n500000\n"), "{}", long.stderr);
+    assert_eq!(shell(&cluster, "seq 3 | mesos slurm srun tac", 0).stdout, "3\n2\n1\n");
+}
+
+#[test]
+fn attributes_select_agents_and_mail_tells_the_result() {
+    let (server, mails) = mock(smtp);
+    let cluster = Local::start(1, &["--resources=cpus:2;mem:2048", "--attributes=partition:short,long;features:avx2,ib"]);
+    let flags = ["--port=0", "--slurm_attributes", "--mail_from=batch@example.com", &format!("--mail_server={server}")];
+    let mut command = cluster.testbed.command(&[&["start", "batch"], &flags[..]].concat());
+    command.env("MESOS_MASTER", &cluster.master);
+    let mut scheduler = cluster.testbed.launch(command);
+    scheduler.wait_for("subscribed", TIMEOUT);
+    let submit =
+        "mesos sbatch -W -p long -C 'ib&(avx2|neon)' --exclusive --mail-type fail --mail-user ann@example.com -o out";
+    let ended = shell(&cluster, &format!("{submit} --wrap 'echo $SLURM_CPUS_ON_NODE; sinfo -h -o \"%P %f\"; exit 3'"), 3);
+    assert!(!ended.stderr.contains("warning"), "{ended:?}");
+    assert_eq!(read(&cluster.testbed, "out"), "2\nmain* avx2,ib\nlong avx2,ib\nshort avx2,ib\n");
+    let mail = mails.recv_timeout(TIMEOUT).unwrap();
+    assert!(mail.contains("RCPT TO:<ann@example.com>") && mail.contains("Subject: Job 1 (wrap) has failed"), "{mail}");
+    assert!(shell(&cluster, "mesos sbatch -p lon --wrap true", 1).stderr.contains("no agent has the attribute partition"));
 }
 
 #[test]

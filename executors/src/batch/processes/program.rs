@@ -8,7 +8,7 @@ use std::{
     fs::File,
     io,
     os::{
-        fd::{AsFd, BorrowedFd},
+        fd::{AsFd, BorrowedFd, OwnedFd},
         unix::ffi::OsStrExt,
     },
     path::{Path, PathBuf},
@@ -38,6 +38,7 @@ pub(super) struct Program {
     /// As `NAME=value`.
     environment: Vec<CString>,
     rlimits: Vec<Rlimit>,
+    inherited: Option<OwnedFd>,
     null: File,
 }
 
@@ -50,7 +51,12 @@ struct Direct {
 }
 
 impl Program {
-    pub(super) fn new(command: &str, mut environment: Vec<(String, String)>, rlimits: Vec<Rlimit>) -> io::Result<Program> {
+    pub(super) fn new(
+        command: &str,
+        mut environment: Vec<(String, String)>,
+        rlimits: Vec<Rlimit>,
+        inherited: Option<OwnedFd>,
+    ) -> io::Result<Program> {
         environment.retain(|(name, _)| name != "PWD");
         let search_path = crate::session::variable(&environment, "PATH");
         let direct = plain_words(command).zip(search_path).map(|(words, path)| Direct::new(&words, path));
@@ -60,6 +66,7 @@ impl Program {
             direct: direct.transpose()?,
             environment: assignments(&environment)?,
             rlimits,
+            inherited,
             null: File::open("/dev/null")?,
         })
     }
@@ -96,6 +103,7 @@ impl Program {
             environment: &environment,
             directory: &CString::new(directory.as_os_str().as_bytes())?,
             stdio: [self.null.as_fd(), stdout, stderr],
+            inherited: self.inherited.as_ref().map(AsFd::as_fd),
             rlimits: &self.rlimits,
             cgroup,
         };

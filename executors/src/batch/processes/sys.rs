@@ -39,6 +39,8 @@ pub(super) struct Exec<'a> {
     pub(super) directory: &'a CStr,
     /// Descriptors above 2.
     pub(super) stdio: [BorrowedFd<'a>; 3],
+    /// It stays open, under its number.
+    pub(super) inherited: Option<BorrowedFd<'a>>,
     pub(super) rlimits: &'a [Rlimit],
     pub(super) cgroup: Option<&'a Cgroup>,
 }
@@ -205,6 +207,9 @@ fn execute(prepared: &Prepared<'_>) -> Result<(), SetupError> {
         }
         // A precaution that kernels before 5.11 lack: the executor opens everything with close-on-exec.
         libc::syscall(libc::SYS_close_range, 3, libc::c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC);
+        if let Some(descriptor) = exec.inherited {
+            Errno::result(libc::fcntl(descriptor.as_raw_fd(), libc::F_SETFD, 0))?;
+        }
         for &(resource, soft, hard) in exec.rlimits {
             Errno::result(libc::setrlimit(resource as _, &libc::rlimit { rlim_cur: soft, rlim_max: hard }))?;
         }

@@ -78,6 +78,7 @@ pub(super) fn requeue(
     }
     check_rerun(batch, call, job, step)?;
     batch.change(id, step, |job, step| job.requeue_tasks(&positions, step));
+    batch.mail.on_requeue(&batch.jobs[&id], step);
     batch.follow_dependencies(id, step);
     Ok(id)
 }

@@ -21,7 +21,7 @@ const MAX_JOBS: usize = 500;
 const MAX_ENTRIES: usize = 5000;
 const MAX_VARIABLE_BYTES: usize = 4096;
 
-pub(super) fn search(batch: &Batch, call: &Call<'_>) -> Result<SearchPage, ApiError> {
+pub(super) fn search(batch: &Batch, call: &Call<'_>, is_in_scope: impl Fn(&Job) -> bool) -> Result<SearchPage, ApiError> {
     let mut search: Search = call.json()?;
     if let Some(user) = search.own_user.as_ref().and_then(|user| search.submitters.take(user)) {
         search.submitters.insert(Caller::of(call.request).name().map_or(user, str::to_owned));
@@ -33,7 +33,9 @@ pub(super) fn search(batch: &Batch, call: &Call<'_>) -> Result<SearchPage, ApiEr
     };
     let mut page = SearchPage::default();
     let mut room = MAX_ENTRIES;
-    for job in candidates.filter(|job| is_match(job, &search) && call.approver.sees_workload(&workload(job))) {
+    for job in
+        candidates.filter(|job| is_match(job, &search) && is_in_scope(job) && call.approver.sees_workload(&workload(job)))
+    {
         if page.jobs.len() == MAX_JOBS {
             page.next = Some(Cursor { job: job.id, position: 0 });
             break;

@@ -110,12 +110,12 @@ impl Run<'_> {
     async fn run(&self, client: &Client, mut submission: Submission, guard: &mut Guard) -> Result<Failure, Failure> {
         let node = client.node();
         let start = async {
-            let is_relayed = node.is_relayed(client.cluster().require_leader().await?);
+            let is_relayed = node.is_relayed(client.cluster()?.require_leader().await?);
             if (is_relayed || is_virtual(node.address())) && self.args.client_address.is_none() {
                 gang::expect_remote_mpiexec(&mut submission);
                 return Ok(None);
             }
-            let invocation = Invocation::new(&self.installation, self.args, own_address(client.cluster()).await)?;
+            let invocation = Invocation::new(&self.installation, self.args, own_address(client.cluster()?).await)?;
             let mpiexec = Mpiexec::start(invocation, guard.directory())?;
             for command in mpiexec.daemon_commands(node).await? {
                 submission

@@ -75,6 +75,9 @@ impl Job {
         if self.definition.has_details {
             info.labels = info.labels.with(protocol::DETAILS_LABEL, "1");
         }
+        if self.definition.caller.is_some() {
+            info.labels = info.labels.with(protocol::CALLS_LABEL, "1");
+        }
         let time_limit = spec.time_limit.map(Duration::from_secs_f64);
         let prefix = if spec.slurm_variables { "export SLURM_SUBMIT_DIR=\"$PWD\"; " } else { "" };
         let setup = Setup { command: format!("{prefix}{}", spec.command), time_limit, files: spec.input.files.clone() };

@@ -31,8 +31,8 @@ impl Job {
             ToScheduler::DetailedReport(report, details) => {
                 self.on_report(id, report, &details, step).map(ToExecutor::Reply)
             }
-            // It concerns two jobs, so the scheduler answers it.
-            ToScheduler::ReadInputs(_) => None,
+            // They concern other jobs, so the scheduler answers them.
+            ToScheduler::ReadInputs(_) | ToScheduler::Call(..) => None,
             ToScheduler::ReadFile { file, offset } => {
                 let bytes = self.input.file_part(&self.spec().input, file, offset);
                 bytes.map(|bytes| ToExecutor::FilePart { file, offset, bytes })

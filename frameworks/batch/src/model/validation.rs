@@ -3,14 +3,16 @@
 use std::collections::BTreeSet;
 
 use mesos_driver::{access::SecretName, json::Error};
+use mesos_framework::notify;
 use mesos_protocol::internal::{labels::group, task_nodes::NAME_VARIABLE, uploads};
 
-use super::{JobSpec, MAX_GANG, MAX_INPUT_BYTES, MAX_TASKS, MIN_MEM};
+use super::{JobSpec, MAX_GANG, MAX_INPUT_BYTES, MAX_TASKS, MIN_MEM, TasksOfJob};
 
 const MAX_COMMAND_BYTES: usize = 64 << 10;
 const MAX_FILES: usize = 100;
 const MAX_DEPENDENCIES: usize = 1000;
 const MAX_PATTERNS: usize = 100;
+pub(crate) const MAX_RECIPIENTS: usize = 10;
 const MAX_RETRIES: u8 = 100;
 /// What the agent and the executor put into a sandbox.
 const RESERVED_FILES: [&str; 5] = [".", "..", "stdout", "stderr", ".batch"];
@@ -46,6 +48,11 @@ impl JobSpec {
         if let Some(name) = &self.group {
             group::check_name(name).map_err(|why| Error::at("/group", why))?;
         }
+        if let Some(mail) = &self.mail {
+            let is_address = |text: &String| text.len() <= 254 && notify::recipients(text) == [text.as_str()];
+            let is_valid = (1..=MAX_RECIPIENTS).contains(&mail.to.len()) && mail.to.iter().all(is_address);
+            require(is_valid, "/mail/to", "expected 1 to 10 addresses")?;
+        }
         self.validate_dependencies()?;
         self.validate_control()?;
         self.validate_directory()?;
@@ -66,6 +73,16 @@ impl JobSpec {
             require(named.len() + jobs.len() <= MAX_DEPENDENCIES, path, "expected at most 1,000 jobs")?;
             require(!jobs.iter().any(|job| named.contains(job)), path, "another dependency names the same job; keep one")?;
             named.extend(jobs.iter().copied());
+        }
+        let tasks: usize = self.after_tasks.iter().map(|tasks| tasks.indexes.len() as usize).sum();
+        require(tasks <= MAX_DEPENDENCIES, "/after_tasks", "expected at most 1,000 tasks")?;
+        for TasksOfJob { job, .. } in &self.after_tasks {
+            let is_narrowed = named.contains(job) && !self.after_each.contains(job) && !self.input_from.contains(job);
+            require(
+                is_narrowed,
+                "/after_tasks",
+                "expected a job of after, after_any or after_failure, and not of input_from",
+            )?;
         }
         require(self.after_each.len() <= 10, "/after_each", "expected at most 10 jobs")
     }

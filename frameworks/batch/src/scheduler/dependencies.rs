@@ -28,6 +28,8 @@ pub(super) struct Dependencies {
     followers: Edges,
     /// Those of `input_from`.
     readers: Edges,
+    /// Those of `after_tasks`.
+    on_tasks: Edges,
     /// Jobs whose dependents have yet to be told.
     pub(super) ended_or_reopened: BTreeSet<JobId>,
 }
@@ -38,11 +40,12 @@ impl Dependencies {
         self.all.0.extend(job.spec().dependencies().iter().map(edge));
         self.followers.0.extend(job.spec().after_each.iter().map(edge));
         self.readers.0.extend(job.spec().input_from.iter().map(edge));
+        self.on_tasks.0.extend(job.spec().after_tasks.iter().map(|tasks| edge(&tasks.job)));
     }
 
     pub(super) fn remove(&mut self, job: &Job) {
         for dependency in job.spec().dependencies() {
-            for edges in [&mut self.all, &mut self.followers, &mut self.readers] {
+            for edges in [&mut self.all, &mut self.followers, &mut self.readers, &mut self.on_tasks] {
                 edges.0.remove(&(dependency, job.id));
             }
         }
@@ -55,6 +58,22 @@ impl Batch {
         self.jobs.get(&id).map_or(JobState::Failed, Job::stage)
     }
 
+    /// The state of the part of a dependency that a job waits for.
+    fn state_for(&self, job: &Job, dependency: JobId) -> JobState {
+        let mut indexes = job.spec().awaited_indexes(dependency).peekable();
+        let (Some(other), Some(_)) = (self.jobs.get(&dependency), indexes.peek()) else { return self.state_of(dependency) };
+        let must_fail = job.spec().after_failure.contains(&dependency);
+        let mut is_met = true;
+        for position in indexes.filter_map(|index| other.spec().position_of(index)) {
+            let status = other.progress.status(position);
+            if status.is_unfinished() && other.state.ended.is_none() {
+                return JobState::Running;
+            }
+            is_met &= (status == Status::Succeeded) != must_fail;
+        }
+        if is_met != must_fail { JobState::Succeeded } else { JobState::Failed }
+    }
+
     /// An active job that needs this job's collected files.
     pub(crate) fn reader_of(&self, id: JobId) -> Option<JobId> {
         self.dependencies.readers.of(id).find(|reader| self.jobs[reader].state.ended.is_none())
@@ -63,9 +82,10 @@ impl Batch {
     /// Refuses to queue a job whose dependency has failed. A job that only handles a failure may turn out not to be needed.
     pub(crate) fn check_dependencies(&self, job: &Job) -> Result<(), ApiError> {
         for &id in job.state.waits_for.iter().chain(&job.spec().input_from) {
-            let Some(state) = self.jobs.get(&id).map(Job::stage) else {
+            if !self.jobs.contains_key(&id) {
                 return Err(ApiError::new(409, format!("job {id}, which must run first, has been removed")));
-            };
+            }
+            let state = self.state_for(job, id);
             let has_failed = state.has_ended() && state != JobState::Succeeded;
             if has_failed && job.state.waits_for.contains(&id) && !job.accepts(id, state) {
                 return Err(ApiError::new(409, format!("job {id}, which must succeed first, has not; retry it first")));
@@ -92,7 +112,7 @@ impl Batch {
             ready.retain(|position| self.is_unblocked(job, *position));
         }
         let pending = job.state.waits_for.union(&job.state.follows);
-        let states = Vec::from_iter(pending.map(|dependency| (*dependency, self.state_of(*dependency))));
+        let states = Vec::from_iter(pending.map(|dependency| (*dependency, self.state_for(job, *dependency))));
         self.change_one(id, step, |job, step| {
             if resumes {
                 job.reopen();
@@ -107,8 +127,9 @@ impl Batch {
 
     /// Whether a job has ended for a dependency that has been retried since.
     fn can_resume(&self, job: &Job, step: &Step) -> bool {
-        let is_active = |id: &JobId| !self.state_of(*id).has_ended();
-        let may_be_met = |id: &JobId| is_active(id) || (self.jobs.contains_key(id) && job.accepts(*id, self.state_of(*id)));
+        let is_active = |id: &JobId| !self.state_for(job, *id).has_ended();
+        let may_be_met =
+            |id: &JobId| is_active(id) || (self.jobs.contains_key(id) && job.accepts(*id, self.state_for(job, *id)));
         job.state.lacks_dependency
             && job.state.waits_for.iter().all(may_be_met)
             && job.state.waits_for.union(&job.state.follows).any(is_active)
@@ -154,16 +175,34 @@ impl Batch {
     /// Starts, fails or resumes the dependents of the jobs that have ended or were retried, and then theirs.
     pub(super) fn update_dependents(&mut self, step: &mut Step) {
         while let Some(dependency) = self.dependencies.ended_or_reopened.pop_first() {
-            let state = self.state_of(dependency);
             for id in Vec::from_iter(self.dependencies.all.of(dependency)) {
-                step.end_transaction();
-                let job = &self.jobs[&id];
-                if job.state.verdict.is_none() {
-                    self.change_one(id, step, |job, step| job.on_dependency(dependency, state, step));
-                } else if job.state.lacks_dependency && !state.has_ended() {
-                    self.catch_up(id, step);
-                }
+                self.update_dependent(id, dependency, step);
             }
+        }
+    }
+
+    /// The same for the jobs that wait for single tasks of this one.
+    pub(super) fn update_task_dependents(&mut self, dependency: JobId, step: &mut Step) {
+        let is_due = |id: &JobId| {
+            let job = &self.jobs[id];
+            job.state.waits_for.contains(&dependency)
+                && self.state_for(job, dependency).has_ended() == job.state.verdict.is_none()
+        };
+        for id in Vec::from_iter(self.dependencies.on_tasks.of(dependency).filter(is_due)) {
+            // The task's result must be stored before its consequence.
+            self.flush(dependency, step);
+            self.update_dependent(id, dependency, step);
+        }
+    }
+
+    fn update_dependent(&mut self, id: JobId, dependency: JobId, step: &mut Step) {
+        step.end_transaction();
+        let job = &self.jobs[&id];
+        let state = self.state_for(job, dependency);
+        if job.state.verdict.is_none() {
+            self.change_one(id, step, |job, step| job.on_dependency(dependency, state, step));
+        } else if job.state.lacks_dependency && !state.has_ended() {
+            self.catch_up(id, step);
         }
     }
 }

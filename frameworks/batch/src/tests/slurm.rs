@@ -104,6 +104,50 @@ fn task_that_may_run_only_once_fails_with_its_executor() {
 }
 
 #[test]
+fn token_covers_only_jobs_with_the_same_submitter_role_and_user() {
+    let mut rig = Rig::new();
+    rig.submit(json!({ "user": "www", "env": { "MESOS_SBATCH_DIRECTORY": "/" } }));
+    let slot = rig.offer("a", 1).remove(0);
+    for (role, user) in [("*", "www"), ("ops", "www"), ("*", "root")] {
+        rig.submit(json!({ "role": role, "user": user }));
+    }
+    let mut of_eve = Request::post("/v1/jobs", &json!({ "command": "true", "user": "www" }));
+    of_eve.principal = Some(libprocess::http::Principal { value: Some("eve".to_owned()), claims: BTreeMap::new() });
+    assert_eq!(rig.0.request(&of_eve, &Approver::default()).status, 201);
+
+    assert_eq!(rig.call_from(&slot, "POST", "search", &json!({})).1["jobs"].as_array().unwrap().len(), 2);
+    for job in 3..=5 {
+        assert_eq!(rig.call_from(&slot, "POST", &format!("{job}/cancel"), &Value::Null).0, 404);
+        assert_eq!(rig.call_from(&slot, "POST", "", &json!({ "command": "true", "after": [job] })).0, 404);
+    }
+    assert_eq!(rig.call_from(&slot, "GET", "", &Value::Null).0, 404);
+    assert_eq!(rig.call_from(&slot, "POST", "2/cancel", &Value::Null).0, 200);
+    assert_eq!(rig.call_from(&slot, "POST", "", &json!({ "command": "true", "user": "root" })).0, 403);
+    assert_eq!(rig.call_from(&slot, "POST", "", &json!({ "command": "true", "role": "ops" })).0, 403);
+    let (_, job) = rig.call_from(&slot, "POST", "", &json!({ "command": "true" }));
+    assert_eq!(json!([job["role"], job["spec"]["user"], job["submitter"]]), json!(["*", "www", "www"]));
+}
+
+#[test]
+fn job_waits_for_single_tasks_and_resumes_with_them() {
+    let mut rig = Rig::new();
+    rig.submit(json!({ "array": "1-3" }));
+    let slot = rig.offer("a", 1).remove(0);
+    for (member, indexes) in [("after", "1"), ("after", "1-2"), ("after_failure", "2"), ("after_any", "2-3")] {
+        rig.submit(json!({ member: [1], "after_tasks": [{ "job": 1, "indexes": indexes }] }));
+    }
+    for exit_code in [0, 1] {
+        let results = vec![result(&rig.take(&slot, 1)[0], exit_code)];
+        rig.report(&slot, Report { results, ..Report::default() });
+    }
+    assert_eq!([2, 3, 4, 5].map(|job| rig.state(job)), ["queued", "failed", "queued", "blocked"]);
+    assert_eq!(rig.call("POST", "1/tasks/2/requeue", Value::Null).0, 200);
+    assert_eq!(rig.state(3), "blocked");
+    let unknown = json!({ "command": "true", "after": [1], "after_tasks": [{ "job": 1, "indexes": "4" }] });
+    assert_eq!(rig.call("POST", "", unknown).0, 400);
+}
+
+#[test]
 fn stored_job_with_all_of_these_opens() {
     let stored: BTreeMap<String, Value> = serde_json::from_str(include_str!("../../fixtures/slurm-3.json")).unwrap();
     let entries = stored.into_iter().map(|(key, value)| Entry::new(key, value.to_string().into_bytes().into(), 1));
@@ -111,4 +155,6 @@ fn stored_job_with_all_of_these_opens() {
     let mut rig = Rig(Harness::load(settings, Config::default(), entries.collect()).unwrap());
     assert_eq!(rig.get("1")["message"], "waiting until 2100-01-01T00:00:00Z");
     assert_eq!(rig.call("POST", "1/release", Value::Null).1["spec"]["max_running"], 2);
+    assert_eq!(rig.get("2")["spec"]["after_tasks"], json!([{ "job": 1, "indexes": "2" }]));
+    assert_eq!(rig.get("2")["spec"]["mail"]["on"], json!(["end", "time_limit"]));
 }

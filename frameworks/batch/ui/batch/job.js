@@ -77,6 +77,13 @@ const buttons = (job) =>
 /** @param {string} command */
 const shortened = (command) => (command.length > SUBTITLE_MAX ? `${command.slice(0, SUBTITLE_MAX)}…` : command);
 
+/** For a job of sbatch, the script in place of the command that starts it.
+ * @param {Row} spec @returns {string} */
+function commandLine({ command, env }) {
+  const script = env.MESOS_SBATCH_SCRIPT;
+  return script === undefined ? command : command.replace("exec bash job.sh", () => script || "sbatch");
+}
+
 /** @param {string} id @returns {import("../lib/shell.js").View} */
 export function jobPage(id) {
   const entry = live(jobPath(id));
@@ -85,7 +92,7 @@ export function jobPage(id) {
     title: job ? `Job ${id}: ${job.name}` : `Job ${id}`,
     parents: [["Batch", href(["batch"])]],
     status: job && STATES.badge(job),
-    subtitle: job && mono(shortened(job.spec.command)),
+    subtitle: job && mono(shortened(commandLine(job.spec))),
     actions: job && buttons(job),
     content: loaded(
       entry,

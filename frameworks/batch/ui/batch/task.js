@@ -30,6 +30,7 @@ export function taskPage(id, index) {
   const entry = live(`${jobPath(id)}/tasks/${encodeURIComponent(index)}`);
   const known = entry.data;
   const output = known && outputHref(known);
+  const hasScript = live(jobPath(id)).data?.spec?.env.MESOS_SBATCH_SCRIPT !== undefined;
   return {
     title: `Task ${index}`,
     parents: [
@@ -39,6 +40,7 @@ export function taskPage(id, index) {
     status: known && STATES.badge(known),
     actions: output && [
       h("a.button.primary", { href: output }, "Output"),
+      hasScript && h("a.button", { href: outputHref(known, "script") }, "Script"),
       h("a.button", { href: outputHref(known, "files") }, "Sandbox"),
     ],
     content: loaded(entry, (task) => [details(task), task.state === "failed" && card("Last lines", lastLines(task))]),

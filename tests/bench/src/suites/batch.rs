@@ -53,6 +53,9 @@ pub(super) fn figures(quick: bool, only: &str) -> Outcome<Vec<Figure>> {
     if may_select(only, "batch_memory") {
         figures.extend(memory(&sizes)?);
     }
+    if may_select(only, "slurm_") {
+        figures.extend(lookups(&sizes)?);
+    }
     if may_select(only, "slot_rate") {
         figures.push(slot_rate(&sizes)?);
     }
@@ -169,6 +172,28 @@ fn growth(sizes: &Sizes) -> Outcome<Figure> {
         Ok((site.cpu_seconds()? - before) * 1e6 / (last - first) as f64)
     })?;
     Ok(Figure::new("batch_growth", large, "µs").beside(format!("{} lines", sizes.tasks), small).goal(Goal::WithinPeer(1.5)))
+}
+
+/// The time of a command that names one job among many, beside that among a hundred.
+fn lookups(sizes: &Sizes) -> Outcome<Vec<Figure>> {
+    const FEW: u64 = 100;
+    const CALLS: u32 = 20;
+    let sites = [Site::start()?, Site::start()?];
+    sites[0].submit_held(sizes.tasks)?;
+    sites[1].submit_held(FEW)?;
+    let mut figures = Vec::new();
+    for command in ["squeue", "sacct"] {
+        let [many, few] = interleaved(sizes.rounds, |side| {
+            let begun = Instant::now();
+            for _ in 0..CALLS {
+                sites[side].look_up(command, FEW / 2)?;
+            }
+            Ok(begun.elapsed().as_secs_f64() * 1e3 / f64::from(CALLS))
+        })?;
+        figures
+            .push(Figure::new(format!("slurm_{command}"), many, "ms").beside("100 jobs", few).goal(Goal::WithinPeer(1.1)));
+    }
+    Ok(figures)
 }
 
 /// The peak memory of the scheduler that accepts the large job, and of the one that loads it after a crash.

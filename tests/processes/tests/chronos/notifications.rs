@@ -13,14 +13,14 @@ use serde_json::{Value, json};
 use super::{Chronos, RESOURCES, read, testbed};
 
 /// Drops the first connection, then serves three. Returns the address and what each received.
-fn mock(serve: fn(&TcpStream) -> String) -> (String, Receiver<String>) {
+pub(crate) fn mock(serve: fn(&TcpStream) -> String) -> (String, Receiver<String>) {
     let (listener, (sender, received)) = (TcpListener::bind("127.0.0.1:0").unwrap(), channel());
     let address = listener.local_addr().unwrap().to_string();
     thread::spawn(move || listener.incoming().flatten().skip(1).take(3).try_for_each(|stream| sender.send(serve(&stream))));
     (address, received)
 }
 
-fn smtp(mut stream: &TcpStream) -> String {
+pub(crate) fn smtp(mut stream: &TcpStream) -> String {
     let (mut transcript, mut in_data) = (String::new(), false);
     stream.write_all(b"220 mock\r\n").unwrap();
     for line in BufReader::new(stream).lines().map_while(Result::ok) {

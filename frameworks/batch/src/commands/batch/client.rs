@@ -1,5 +1,7 @@
 //! A typed client for the batch scheduler. Its requests outlast a restart of the scheduler and an election of a master.
 
+mod in_job;
+
 use std::{cell::Cell, collections::BTreeMap, net::SocketAddr, pin::pin, time::Duration};
 
 use futures_util::{
@@ -16,26 +18,36 @@ use mesos_client::{
     failure::Failure,
     identity::apply_member_defaults,
     logs::archive::Archived,
-    remote::Remote,
-    rest::{LONG_TIMEOUT, Rest, TIMEOUT, Wait, advise},
+    remote::{
+        Remote,
+        replies::{Agent, Attribute},
+    },
+    rest::{LONG_TIMEOUT, Rest, TIMEOUT, Wait, advise, decode},
     upload,
 };
 use mesos_framework::preview::Preview;
 use serde::{Deserialize, de::DeserializeOwned};
 
+use self::in_job::InJob;
 use super::{flags::SchedulerFlags, progress::Pace, submission::Submission, views::state_name};
 use crate::model::{
     INPUT_PART_BYTES, Indexes, JobId, JobSpec, JobState, JobView, Limit, OutputPage, Resize, Sandbox, TaskPage, TaskState,
     TaskView,
     search::{FoundJob, Search, SearchPage},
+    site::{Host, Site},
 };
 
 /// After this time without an answer, a wait shows that its progress is out of date.
 const SILENCE: Duration = secs(3);
 
+enum Link {
+    Cluster(Box<Rest>),
+    InJob(InJob),
+}
+
 /// A connection to the batch scheduler.
 pub(crate) struct Client {
-    api: Rest,
+    link: Link,
     timeout: Cell<Duration>,
     /// The part of a path that selects which run of the tasks is read.
     run: Cell<&'static str>,
@@ -58,18 +70,52 @@ impl Client {
         flags: &SchedulerFlags,
         act: impl AsyncFnOnce(&Client) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let api = Rest::open("batch", "batch", flags.batch.as_deref(), crate::PORT, &flags.remote).await?;
-        let client = Client { api, timeout: Cell::new(TIMEOUT), run: Cell::new(""), archives: Mutex::default() };
-        client.api.run(act(&client)).await
+        let link = match &flags.job_token {
+            Some(token) => Link::InJob(InJob::open(token).await?),
+            None => Link::Cluster(Box::new(
+                Rest::open("batch", "batch", flags.batch.as_deref(), crate::PORT, &flags.remote).await?,
+            )),
+        };
+        let client = Client { link, timeout: Cell::new(TIMEOUT), run: Cell::new(""), archives: Mutex::default() };
+        match &client.link {
+            Link::Cluster(api) => api.run(act(&client)).await,
+            Link::InJob(_) => act(&client).await,
+        }
     }
 
     /// The connection to the masters.
-    pub(crate) fn cluster(&self) -> &Remote {
-        &self.api.cluster
+    pub(crate) fn cluster(&self) -> Result<&Remote, Failure> {
+        match &self.link {
+            Link::Cluster(api) => Ok(&api.cluster),
+            Link::InJob(_) => Err(Failure::new("a job's token reaches only the batch scheduler; run this outside the job")),
+        }
     }
 
     pub(crate) fn node(&self) -> &Node {
-        &self.cluster().node
+        match &self.link {
+            Link::Cluster(api) => &api.node,
+            Link::InJob(job) => &job.node,
+        }
+    }
+
+    async fn send_within(&self, request: &Request, timeout: Duration) -> Result<Response, Failure> {
+        match &self.link {
+            Link::Cluster(api) => api.send_within(request, timeout).await,
+            Link::InJob(job) => job.send_within(request, timeout).await,
+        }
+    }
+
+    pub(super) async fn site(&self) -> Result<Site, Failure> {
+        let response = self.send_within(&request("GET", "/site"), self.timeout.get()).await?;
+        // A scheduler of 0.5.0 has neither the route nor what it tells of.
+        if response.status == 404 { Ok(Site::default()) } else { decode(&response) }
+    }
+
+    pub(super) async fn hosts(&self) -> Result<Vec<Host>, Failure> {
+        match &self.link {
+            Link::Cluster(api) => Ok(api.cluster.agents().await?.registered.iter().map(host).collect()),
+            Link::InJob(_) => self.get("/hosts").await,
+        }
     }
 
     /// From now on, requests wait minutes for a scheduler to return.
@@ -97,7 +143,7 @@ impl Client {
         if !spec.uploads.is_empty()
             && let Err(failure) = self.store_uploads(&mut spec, submission).await
         {
-            // A cluster may lack the upload store, and files went into the input before there was one.
+            // A job cannot reach the upload store, a cluster may lack it, and files went into the input before there was one.
             let refusal =
                 || advise(&failure, "Without the upload store, a job takes up to 48 MiB of files, and no directory");
             input.extend(submission.move_uploads_to_input(&mut spec).ok_or_else(refusal)?);
@@ -118,6 +164,7 @@ impl Client {
     }
 
     async fn store_uploads(&self, spec: &mut JobSpec, submission: &Submission) -> Result<(), Failure> {
+        let cluster = self.cluster()?;
         // The scheduler chooses the role, and refuses a bad job before any file is sent.
         let preview: Preview = self.call(Request::post("/v1/jobs/plan", spec), "Nothing was submitted").await?;
         let rollout = preview.rollouts.first().ok_or_else(|| Failure::new("the scheduler names no role; upgrade it"))?;
@@ -126,7 +173,7 @@ impl Client {
             let failed = |error| Failure::new(format!("cannot upload {}: {error}", upload.name));
             files.push(file.for_sending(upload.kind).map_err(failed)?);
         }
-        upload::send(self.cluster(), &rollout.role, &files).await?;
+        upload::send(cluster, &rollout.role, &files).await?;
         spec.uploads = files.into_iter().map(|file| file.upload).collect();
         Ok(())
     }
@@ -138,8 +185,11 @@ impl Client {
 
     async fn with_defaults(&self, submission: &Submission) -> JobSpec {
         let mut spec = submission.spec.clone();
-        apply_member_defaults(self.cluster(), &mut spec.role, &mut spec.user).await;
-        spec.user = spec.user.or_else(mesos_driver::current_user);
+        // Inside a job, the scheduler fills in those of that job.
+        if let Link::Cluster(api) = &self.link {
+            apply_member_defaults(&api.cluster, &mut spec.role, &mut spec.user).await;
+            spec.user = spec.user.or_else(mesos_driver::current_user);
+        }
         spec
     }
 
@@ -156,13 +206,13 @@ impl Client {
     pub(super) async fn search(&self, mut search: Search) -> Result<Vec<FoundJob>, Failure> {
         let mut jobs: Vec<FoundJob> = Vec::new();
         loop {
-            let response = self.api.send_within(&Request::post("/v1/jobs/search", &search), self.timeout.get()).await?;
+            let response = self.send_within(&Request::post("/v1/jobs/search", &search), self.timeout.get()).await?;
             if response.status == 404 {
                 return Err(Failure::new(
                     "the batch scheduler is too old for this command; upgrade it, or use `mesos batch`",
                 ));
             }
-            let page: SearchPage = self.api.decode(&response)?;
+            let page: SearchPage = decode(&response)?;
             for job in page.jobs {
                 match jobs.last_mut() {
                     Some(last) if last.id == job.id => last.tasks.extend(job.tasks),
@@ -201,7 +251,7 @@ impl Client {
 
     /// The address and the id of the agent that has a sandbox. An agent keeps its sandboxes when it gets a new id.
     pub(crate) async fn find_agent(&self, sandbox: &Sandbox) -> Result<Option<(SocketAddr, String)>, Failure> {
-        let agents = self.cluster().agents().await?;
+        let agents = self.cluster()?.agents().await?;
         let same = agents.registered.iter().chain(&agents.recovered).find(|agent| agent.id == sandbox.agent_id);
         let agent = same.or_else(|| agents.registered.iter().rfind(|agent| agent.hostname == sandbox.host));
         Ok(agent.and_then(|agent| Some((agent.address?, agent.id.clone()))))
@@ -265,12 +315,12 @@ impl Client {
     }
 
     pub(super) async fn requeue(&self, id: JobId, indexes: &Indexes) -> Result<JobView, Failure> {
-        self.api.decode(&self.send_once(id, request("POST", &format!("/{id}/tasks/{indexes}/requeue"))).await?)
+        decode(&self.send_once(id, request("POST", &format!("/{id}/tasks/{indexes}/requeue"))).await?)
     }
 
     /// Tells the scheduler that the job's files have been copied. If this fails, the job is only kept for longer.
     pub(super) async fn mark_fetched(&self, id: JobId) {
-        let _ = self.api.send_within(&request("POST", &format!("/{id}/fetched")), Duration::ZERO).await;
+        let _ = self.send_within(&request("POST", &format!("/{id}/fetched")), Duration::ZERO).await;
     }
 
     pub(super) async fn resize(&self, id: JobId, resize: &Resize) -> Result<JobView, Failure> {
@@ -282,21 +332,20 @@ impl Client {
             Some(indexes) => format!("/{id}/tasks/{indexes}/retry"),
             None => format!("/{id}/retry"),
         };
-        self.api.decode(&self.send_once(id, request("POST", &path)).await?)
+        decode(&self.send_once(id, request("POST", &path)).await?)
     }
 
     pub(crate) async fn remove(&self, id: JobId) -> Result<(), Failure> {
-        self.api.decode(&self.send_once(id, request("DELETE", &format!("/{id}"))).await?)
+        decode(&self.send_once(id, request("DELETE", &format!("/{id}"))).await?)
     }
 
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
-        self.api.decode(&self.api.send_within(&request("GET", path), self.timeout.get()).await?)
+        decode(&self.send_within(&request("GET", path), self.timeout.get()).await?)
     }
 
     /// Sends a request that is safe to repeat. `advice` is for when no scheduler answers.
     async fn call<T: DeserializeOwned>(&self, request: Request, advice: &str) -> Result<T, Failure> {
-        self.api
-            .decode(&self.api.send_within(&request, self.timeout.get()).await.map_err(|failure| advise(&failure, advice))?)
+        decode(&self.send_within(&request, self.timeout.get()).await.map_err(|failure| advise(&failure, advice))?)
     }
 
     /// Sends a request that is not safe to repeat.
@@ -304,7 +353,20 @@ impl Client {
         // Waits for a leader, so that the one attempt is likely to reach it.
         self.job(id).await?;
         let advice = format!("The request may have been applied; check with `mesos batch show {id}`");
-        self.api.send_within(&request, Duration::ZERO).await.map_err(|failure| advise(&failure, &advice))
+        self.send_within(&request, Duration::ZERO).await.map_err(|failure| advise(&failure, &advice))
+    }
+}
+
+fn host(agent: &Agent) -> Host {
+    let attribute = |name: &str| match agent.attributes.get(name)? {
+        Attribute::Number(number) => Some(number.to_string()),
+        Attribute::Text(text) => Some(text.clone()),
+    };
+    Host {
+        name: agent.hostname.clone(),
+        address: agent.address,
+        is_active: agent.active,
+        ..Host::new(&agent.total(), &agent.used(), attribute)
     }
 }
 

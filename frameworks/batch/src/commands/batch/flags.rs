@@ -26,6 +26,16 @@ pub(crate) struct SchedulerFlags {
     pub(crate) batch: Option<String>,
     #[command(flatten)]
     pub(crate) remote: RemoteFlags,
+    /// It replaces the other flags.
+    #[arg(skip)]
+    pub(crate) job_token: Option<String>,
+}
+
+impl SchedulerFlags {
+    /// Uses the token of the job in which this command runs, if there is one.
+    pub(super) fn prefer_job_token(&mut self) {
+        self.job_token = std::env::var(mesos_executors::internal::batch::calls::TOKEN_VARIABLE).ok();
+    }
 }
 
 /// What a job's tasks need, whatever their number.

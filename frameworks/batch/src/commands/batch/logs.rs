@@ -48,7 +48,7 @@ pub(crate) fn print_logs(
     output: OutputFlags,
     as_json: bool,
 ) -> Result<(), Failure> {
-    let scheduler = SchedulerFlags { batch: Some(scheduler.to_string()), remote: remote.clone() };
+    let scheduler = SchedulerFlags { job_token: None, batch: Some(scheduler.to_string()), remote: remote.clone() };
     let mut job = JobArgs { job: job.to_owned(), id: 0, scheduler };
     job.resolve()?;
     run(&LogsArgs { job, index: None, previous: false, output }, as_json)

@@ -1,8 +1,11 @@
 //! `mesos sbatch`: submits an ordinary batch job whose command, `sbatch/job.sh`, gives a script what Slurm would.
 
+mod attributes;
 mod hosts;
 mod job;
+mod mail;
 pub(super) mod options;
+mod pbs;
 mod srun;
 #[cfg(test)]
 mod tests;
@@ -10,6 +13,7 @@ mod tests;
 use std::{
     fs::File,
     io::{self, IsTerminal, Read},
+    path::Path,
 };
 
 use clap::Args;
@@ -17,9 +21,20 @@ use mesos_client::{deploy::preview, failure::Failure, output};
 use mesos_protocol::roles::Role;
 use serde_json::json;
 
-use self::{job::SlurmJob, options::Options};
-use super::{client::Client, flags::SchedulerFlags, script::MAX_SCRIPT_BYTES, submission::Submission, wait};
-use crate::model::{JobId, MAX_PAGE, TaskState};
+use self::{job::SlurmJob, options::Options, pbs::Pbs};
+use super::{
+    client::Client,
+    flags::SchedulerFlags,
+    script::{MAX_SCRIPT_BYTES, text_of},
+    slurm_commands::selection::INDEX_RANGE,
+    submission::Submission,
+    wait,
+};
+use crate::model::{
+    JobId, JobSpec, MAX_PAGE, TaskState, TaskView, TasksOfJob,
+    search::Search,
+    site::{Host, Site},
+};
 
 /// Seconds between SIGTERM and SIGKILL, as in Slurm.
 pub(super) const KILL_WAIT: f64 = 30.0;
@@ -65,34 +80,109 @@ impl SbatchArgs {
 }
 
 /// A job whose output goes to its sandbox, and that runs at most once.
-pub(super) fn attached_job(mut options: Options, script: String, scheduler: &SchedulerFlags) -> Result<SlurmJob, Failure> {
+pub(super) fn attached_job(mut options: Options, script: &str, scheduler: &SchedulerFlags) -> Result<SlurmJob, Failure> {
     options.0.insert("no-requeue", String::new());
     let args =
         SbatchArgs { options, shared_dir: false, role: None, user: None, scheduler: scheduler.clone(), script: Vec::new() };
-    let mut job = SlurmJob::new(&args, script.into_bytes())?;
+    let mut job = SlurmJob::new(&args, script.as_bytes(), &Options::default())?;
     job.submission.spec.env.insert("MESOS_SBATCH_ATTACHED".to_owned(), "true".to_owned());
     Ok(job)
 }
 
-/// Checks the job against the agents, and prints its warnings.
-pub(super) async fn fit(mut job: SlurmJob, client: &Client, is_shared: bool, as_json: bool) -> Result<Submission, Failure> {
-    let agents = client.cluster().agents().await?;
-    hosts::fit(&mut job, agents.registered.iter().map(hosts::Host::of).collect(), is_shared)?;
-    job.submission.print_warnings(as_json);
+/// Applies the options that depend on the cluster, and checks the job against the agents.
+fn fit(mut job: SlurmJob, site: Site, mut hosts: Vec<Host>, is_shared: bool) -> Result<Submission, Failure> {
+    if site.uses_attributes {
+        attributes::apply(&mut job, &mut hosts).map_err(Failure::new)?;
+    }
+    if site.sends_mail {
+        mail::apply(&mut job);
+    }
+    hosts::fit(&mut job, hosts, is_shared)?;
+    if !job.unapplied.is_empty() {
+        job.submission
+            .warnings
+            .push(format!("these options do not apply, or only in part: --{}", job.unapplied.join(", --")));
+    }
     Ok(job.submission)
 }
 
+pub(super) async fn prepare(mut job: SlurmJob, client: &Client, is_shared: bool) -> Result<Submission, Failure> {
+    find_awaited_tasks(&mut job.submission.spec, client).await?;
+    let site = if job.unapplied.is_empty() { Site::default() } else { client.site().await? };
+    fit(job, site, client.hosts().await?, is_shared)
+}
+
+/// A dependency may name an array's task by its `$SLURM_JOB_ID`.
+async fn find_awaited_tasks(spec: &mut JobSpec, client: &Client) -> Result<(), Failure> {
+    let mut large = spec.dependencies().split_off(&INDEX_RANGE);
+    if large.is_empty() {
+        return Ok(());
+    }
+    for job in client.search(Search { jobs: large.clone(), ended_since: Some(0.0), ..Search::default() }).await? {
+        large.remove(&job.id);
+    }
+    for id in [&mut spec.after, &mut spec.after_any, &mut spec.after_failure].into_iter().flatten() {
+        if large.contains(id) {
+            spec.after_tasks.push(TasksOfJob { job: *id / INDEX_RANGE, indexes: (*id % INDEX_RANGE).to_string().parse()? });
+            *id /= INDEX_RANGE;
+        }
+    }
+    Ok(())
+}
+
+/// Release 0.5.0 has ignored `#PBS` lines, so they are no reason to refuse a script. `plain` is the job without them.
+async fn prepare_with_pbs(
+    args: &SbatchArgs,
+    script: &[u8],
+    mut plain: SlurmJob,
+    client: &Client,
+) -> Result<Submission, Failure> {
+    let pbs = if plain.options.has("ignore-pbs") { Pbs::default() } else { Pbs::parse(&text_of(script)) };
+    if !pbs.options.0.is_empty() {
+        let attempt = async {
+            let submission = prepare(SlurmJob::new(args, script, &pbs.options)?, client, args.shared_dir).await?;
+            client.preview(&submission).await?;
+            Ok::<_, Failure>(submission)
+        };
+        match attempt.await {
+            Ok(mut submission) => {
+                submission.warnings.extend(pbs.warning());
+                return Ok(submission);
+            }
+            Err(failure) => {
+                plain.submission.warnings.push(format!("no #PBS line applies, because of this: {}", failure.why))
+            }
+        }
+    }
+    plain.submission.warnings.extend(pbs.warning());
+    prepare(plain, client, args.shared_dir).await
+}
+
 pub(crate) fn run(mut args: SbatchArgs, as_json: bool) -> Result<(), Failure> {
+    // Inside a job, `mesos sbatch` goes on using the user's own login.
+    if std::env::args_os().next().is_some_and(|program| Path::new(&program).ends_with("sbatch")) {
+        args.scheduler.prefer_job_token();
+    }
     // The value of --nice is optional, so the next word may be the script.
     if let Some(value) = args.options.0.get_mut("nice").filter(|value| !value.is_empty() && value.parse::<i32>().is_err()) {
         args.script.insert(0, std::mem::take(value));
     }
-    let job = args.read_script().and_then(|script| SlurmJob::new(&args, script)).map_err(Failure::new)?;
+    let script = args.read_script()?;
+    let job = SlurmJob::new(&args, &script, &Options::default())?;
     let options = job.options.clone();
-    let prepare = async |client: &Client| fit(job, client, args.shared_dir, as_json).await;
+    let prepare = async |client: &Client| {
+        let submission = prepare_with_pbs(&args, &script, job, client).await?;
+        submission.print_warnings(as_json);
+        Ok::<_, Failure>(submission)
+    };
     if options.has("test-only") {
         return Client::with(&args.scheduler, async |client| {
-            preview::print(client.cluster(), &client.preview(&prepare(client).await?).await?, as_json).await
+            let preview = client.preview(&prepare(client).await?).await?;
+            match client.cluster() {
+                Ok(cluster) => preview::print(cluster, &preview, as_json).await,
+                Err(_) if as_json => output::json(&json!(preview)),
+                Err(_) => output::line(format!("the job would {}", preview.steps.join(", "))),
+            }
         });
     }
     let mut submitted = None;
@@ -117,13 +207,22 @@ pub(crate) fn run(mut args: SbatchArgs, as_json: bool) -> Result<(), Failure> {
     }
 }
 
-/// Of a job that has not succeeded.
+/// An exit code alone does not tell, so `job.sh` reports it.
+fn was_signalled(task: &TaskView) -> bool {
+    let last_line = task.tail.as_ref().and_then(|tail| tail.lines().last());
+    task.timed_out
+        || task.exceeded.is_some()
+        || last_line.is_some_and(|line| line.starts_with("the script was ended by signal"))
+}
+
+/// Of a job that has not succeeded. As in Slurm, it is 1 after a signal.
 async fn highest_status(client: &Client, id: JobId) -> Result<u8, Failure> {
     let mut highest = 1;
     let mut next = Some(0);
     while let Some(from) = next {
         let page = client.tasks(id, Some(TaskState::Failed), from, MAX_PAGE).await?;
-        highest = page.tasks.iter().filter_map(|task| task.exit_code).fold(highest, u8::max);
+        highest =
+            page.tasks.iter().filter(|task| !was_signalled(task)).filter_map(|task| task.exit_code).fold(highest, u8::max);
         next = page.next;
     }
     Ok(highest)

@@ -11,7 +11,7 @@ use libprocess::internal::collections::Collect;
 use mesos_protocol::units::parse_duration;
 
 use super::flags::parse_job;
-use crate::model::{JobSpec, WarningSignal};
+use crate::model::{JobSpec, TasksOfJob, WarningSignal};
 
 /// Any of our flags can come from a variable with one of these prefixes, including keys, tokens and passwords.
 const CREDENTIAL_PREFIXES: [&str; 6] = ["MESOS_", "MESOSPHERE_", "LIBPROCESS_", "MARATHON_", "CHRONOS_", "DCOS_"];
@@ -60,8 +60,9 @@ pub(super) fn parse_signal(text: &str) -> Result<WarningSignal, String> {
     Ok(signal)
 }
 
-/// Reads `singleton` and `TYPE:JOB[:JOB...]`, separated by commas.
+/// Reads `singleton` and `TYPE:JOB[:JOB...]`, separated by commas. A job may be `JOB_INDEX`.
 pub(super) fn add_dependencies(spec: &mut JobSpec, text: &str) -> Result<(), String> {
+    let mut whole_jobs = Vec::new();
     for part in text.split(',') {
         if part == "singleton" {
             spec.singleton = true;
@@ -78,11 +79,23 @@ pub(super) fn add_dependencies(spec: &mut JobSpec, text: &str) -> Result<(), Str
                 );
             }
         };
-        for job in jobs.split(':') {
-            list.push(parse_job(job)?);
+        for word in jobs.split(':') {
+            let (job, indexes) = word.split_once('_').unwrap_or((word, "*"));
+            let job = parse_job(job)?;
+            list.push(job);
+            if indexes == "*" {
+                whole_jobs.push(job);
+            } else if part.starts_with("aftercorr") {
+                return Err("aftercorr takes whole arrays; remove the index".to_owned());
+            } else {
+                spec.after_tasks.push(TasksOfJob { job, indexes: indexes.trim_matches(['[', ']']).parse()? });
+            }
         }
     }
-    Ok(())
+    match spec.after_tasks.iter().find(|tasks| whole_jobs.contains(&tasks.job)) {
+        Some(tasks) => Err(format!("name either job {} or its tasks", tasks.job)),
+        None => Ok(()),
+    }
 }
 
 /// Reads `ALL`, `NONE`, `NAME` and `NAME=VALUE`, separated by commas. Variables that the job has already stay.

@@ -6,17 +6,19 @@ mod rows;
 mod sacct;
 mod scancel;
 mod scontrol;
-mod selection;
+pub(super) mod selection;
 mod sinfo;
 mod squeue;
 mod srun;
+
+use std::{os::unix::process::CommandExt, path::Path, process::Command};
 
 use clap::{Arg, ArgAction, Args, CommandFactory, FromArgMatches};
 use mesos_client::{failure::Failure, table::printable};
 
 use super::flags::SchedulerFlags;
 
-/// The only partition.
+/// The default partition, which has all hosts.
 pub(super) const PARTITION: &str = "main";
 const CLUSTER: &str = "mesos";
 
@@ -30,7 +32,8 @@ pub(crate) struct SlurmArgs {
     words: Vec<String>,
 }
 
-pub(crate) fn run(SlurmArgs { scheduler, words }: SlurmArgs, as_json: bool) -> Result<(), Failure> {
+pub(crate) fn run(SlurmArgs { mut scheduler, words }: SlurmArgs, as_json: bool) -> Result<(), Failure> {
+    scheduler.prefer_job_token();
     if as_json {
         return Err(Failure::new("the commands of Slurm have no JSON; use `mesos batch`").with_code(2));
     }
@@ -38,6 +41,12 @@ pub(crate) fn run(SlurmArgs { scheduler, words }: SlurmArgs, as_json: bool) -> R
         "link" => return link::run(&parse(&words)?),
         "sacct" => parse(&words).and_then(|args| sacct::run(&args, &scheduler)),
         "scancel" => parse(&words).and_then(|args| scancel::run(&args, &scheduler)),
+        "scontrol"
+            if words.join(" ").contains("show hostname")
+                && let Some(state) = std::env::var_os("MESOS_SBATCH_STATE") =>
+        {
+            Err(Failure::new(Command::new(Path::new(&state).join("bin/scontrol")).args(&words[1..]).exec()))
+        }
         "scontrol" => parse(&words).and_then(|args| scontrol::run(&args, &scheduler)),
         "sinfo" => parse(&words).and_then(|args| sinfo::run(&args, &scheduler)),
         "squeue" => parse(&words).and_then(|args| squeue::run(&args, &scheduler)),

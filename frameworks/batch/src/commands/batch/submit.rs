@@ -43,7 +43,7 @@ pub(super) fn run(args: &SubmitArgs, as_json: bool) -> Result<(), Failure> {
     }
     if args.dry_run {
         return Client::with(&args.scheduler, async |client| {
-            preview::print(client.cluster(), &client.preview(&submission).await?, as_json).await
+            preview::print(client.cluster()?, &client.preview(&submission).await?, as_json).await
         });
     }
     if !args.wait {

@@ -193,7 +193,8 @@ impl<'a> Reader<'a> {
         if !archives.contains_key(executor_id) {
             let query = [("executor_id", executor_id.clone()), ("framework_id", framework_id.clone())];
             let own = self.agent.map_or(OwnAgent::Unknown, OwnAgent::At);
-            let found = archive::find(self.client.cluster(), &query, own).await.ok().flatten();
+            let Ok(cluster) = self.client.cluster() else { return false };
+            let found = archive::find(cluster, &query, own).await.ok().flatten();
             archives.insert(executor_id.clone(), found.filter(Archived::is_complete));
         }
         self.archived = archives[executor_id].clone();
@@ -225,7 +226,7 @@ impl<'a> Reader<'a> {
             Ok(response) => response.status < 500,
             Err(error) => *error == AskError::Refused,
         };
-        match self.client.cluster().checked(agent, &route, answer) {
+        match self.client.cluster().map_err(ReadError::Final)?.checked(agent, &route, answer) {
             Ok(response) => Ok(Some(response.body)),
             Err(failure) if is_final => Err(ReadError::Final(failure)),
             Err(failure) => Err(ReadError::Unavailable(failure)),

@@ -153,7 +153,11 @@ fn spec_fields(spec: &JobSpec) -> Vec<(&'static str, String)> {
     }
     let unless_zero = |number: i64| joined(Some(number).filter(|number| *number != 0));
     vec![
-        ("command", spec.command.clone()),
+        match spec.env.get("MESOS_SBATCH_SCRIPT").zip(spec.command.strip_prefix("exec bash job.sh ")) {
+            Some((path, arguments)) if path.is_empty() => ("script", format!("slurm_script in the sandbox {arguments}")),
+            Some((path, arguments)) => ("script", format!("{path} {arguments}")),
+            None => ("command", spec.command.clone()),
+        },
         ("user", joined(&spec.user)),
         ("array", joined(&spec.array)),
         ("lines", unless_zero(spec.input.lines.into())),
@@ -163,6 +167,8 @@ fn spec_fields(spec: &JobSpec) -> Vec<(&'static str, String)> {
         ("after any", joined(&spec.after_any)),
         ("if failed", joined(&spec.after_failure)),
         ("after each", joined(&spec.after_each)),
+        ("only tasks", joined(spec.after_tasks.iter().map(|tasks| format!("{}_[{}]", tasks.job, tasks.indexes)))),
+        ("mail to", joined(spec.mail.iter().flat_map(|mail| &mail.to))),
         ("input from", joined(&spec.input_from)),
         ("max running", joined(spec.max_running)),
         ("max failures", joined(spec.max_failures)),

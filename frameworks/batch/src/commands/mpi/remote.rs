@@ -159,13 +159,13 @@ impl<'a> Container<'a> {
         let host = printable(&sandbox.host).to_string();
         let lost = || Failure::new(format!("the ranks on {host} were lost before they started; run the command again"));
         let (agent, _) = client.find_agent(sandbox).await?.ok_or_else(lost)?;
-        let id = session::executor_container(client.cluster(), agent, &sandbox.framework_id, &sandbox.executor_id).await?;
+        let id = session::executor_container(client.cluster()?, agent, &sandbox.framework_id, &sandbox.executor_id).await?;
         let id = id.ok_or_else(lost)?;
         Ok(Container { client, host, agent, id })
     }
 
     fn session(&self) -> Result<Session, Failure> {
-        Session::new(self.client.cluster(), self.agent, &self.id)
+        Session::new(self.client.cluster()?, self.agent, &self.id)
     }
 
     /// Returns the output of a script.

@@ -9,9 +9,13 @@ use std::{
     time::Instant,
 };
 
-use libprocess::time::{millis, mins};
+use libprocess::{
+    http::Request,
+    os::blocking,
+    time::{millis, mins},
+};
 use mesos_conformance::{ports, processes};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::suites::ha::daemons::{Cluster, Outcome, Process, cpu_seconds, wait_for};
 
@@ -86,6 +90,22 @@ impl Site {
             return Err(format!("expected {lines} tasks, but the job is {job}").into());
         }
         Ok(())
+    }
+
+    pub(super) fn submit_held(&self, jobs: u64) -> Outcome<()> {
+        let request = Request::post("/v1/jobs", &json!({ "command": "true", "max_running": 0 }));
+        for _ in 0..jobs {
+            let response = blocking::wait(self.cluster.client().fetch(self.address, request.clone(), mins(1)))?;
+            if response.status != 201 {
+                return Err(format!("a job was refused: {}", String::from_utf8_lossy(&response.body)).into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs `squeue -j` or `sacct -j`.
+    pub(super) fn look_up(&self, command: &str, job: u64) -> Outcome<()> {
+        self.cluster.spawn("slurm", &["--master", self.cluster.list(), command, "-j", &job.to_string()])?.succeed()
     }
 
     /// Waits until at least this many tasks of the newest job have succeeded, and returns their number. Fails if a task fails.

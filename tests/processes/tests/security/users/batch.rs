@@ -70,6 +70,29 @@ fn batch_jobs_belong_to_roles() {
 }
 
 #[test]
+fn commands_in_a_job_have_the_current_rights_of_its_submitter() {
+    if !skip::needs_root() {
+        return;
+    }
+    let site = Site::new(&[]);
+    let _agent = site.agent();
+    let mut scheduler = site.start(KEY, &words(&format!("start batch --port={}", ports::free())));
+    scheduler.wait_for("subscribed", TIMEOUT);
+    site.add_user("bob --role eng --run-as nobody,daemon");
+    site.add_user("eve --role eng --run-as nobody");
+    expect(&site.run("eve", "batch submit --max-running 0 true"), 0, "1\n");
+    let script = "scancel 1; echo jobs: $(squeue -h -o %i); sbatch --user daemon --wrap true; while squeue >/dev/null; do sleep 0.2; done";
+    let submit = ["sbatch", "--user=nobody", "--chdir=/", "--output=/dev/stdout", "--mem=500", "--wrap", script];
+    expect(&site.start("bob", &submit).wait(TIMEOUT), 0, "job 2");
+    let mut logs = site.start(KEY, &words("batch logs --follow 2"));
+    logs.wait_for("only with its own role and user", TIMEOUT);
+    expect(&site.run(KEY, "revoke bob member --role eng --run-as nobody"), 0, "daemon");
+    let ended = logs.wait(TIMEOUT);
+    assert!(ended.stdout.contains("jobs: 2\n") && ended.stdout.contains("not authorized"), "{ended:?}");
+    assert!(!site.run("eve", "batch show 1").stdout.contains("cancelled"));
+}
+
+#[test]
 fn viewer_cannot_read_what_sbatch_exports() {
     if skip::needs_program("curl").is_none() {
         return;

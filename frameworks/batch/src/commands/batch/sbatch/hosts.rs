@@ -1,40 +1,24 @@
 //! Checks a job against the agents, so that one which could never run is refused at once.
 
-use std::{fs, io, os::unix::fs::MetadataExt, path::Path};
+use std::{fs, io, net::SocketAddr, os::unix::fs::MetadataExt, path::Path};
 
-use mesos_client::remote::replies::Agent;
 use mesos_detector::local_ip_towards;
-use mesos_protocol::{resources::Name, values::Scalar};
 
 use super::job::SlurmJob;
-use crate::{commands::batch::directives, model::MIN_MEM};
+use crate::{
+    commands::batch::directives,
+    model::{JobSpec, MIN_MEM, site::Host},
+};
 
 /// The magic numbers of ext4, XFS, Btrfs, ZFS, F2FS, tmpfs and overlayfs.
 const LOCAL_FILE_SYSTEMS: [&str; 7] = ["ef53", "58465342", "9123683e", "2fc12fc1", "f2f52010", "1021994", "794c7630"];
 /// In MiB, for a cluster that has no agents yet.
 const DEFAULT_MEM_PER_CPU: f64 = 1024.0;
 
-pub(super) struct Host {
-    pub(super) name: String,
-    pub(super) is_this_host: bool,
-    pub(super) cpus: f64,
-    pub(super) mem: f64,
-    pub(super) gpus: f64,
-}
-
 impl Host {
-    pub(super) fn of(agent: &Agent) -> Host {
-        let total = agent.total();
-        let amount = |name: &Name| total.scalar(name).map_or(0.0, Scalar::as_f64);
-        let has_own_address =
-            agent.address.is_some_and(|address| address.ip().is_loopback() || local_ip_towards(address) == address.ip());
-        Host {
-            name: agent.hostname.clone(),
-            is_this_host: has_own_address || agent.hostname == kernel_value("hostname"),
-            cpus: amount(&Name::CPUS),
-            mem: amount(&Name::MEM),
-            gpus: amount(&Name::GPUS),
-        }
+    fn is_this_host(&self) -> bool {
+        let is_own = |address: SocketAddr| address.ip().is_loopback() || local_ip_towards(address) == address.ip();
+        self.address.is_some_and(is_own) || self.name == kernel_value("hostname")
     }
 
     fn is_among(&self, list: &str) -> bool {
@@ -81,9 +65,9 @@ pub(super) fn fit(job: &mut SlurmJob, mut hosts: Vec<Host>, is_shared: bool) -> 
     if hosts.is_empty() {
         return Err("--nodelist or --exclude leaves no agent; list names from `mesos agents`, without ranges".to_owned());
     }
-    if !is_shared && is_only_here(&job.directory) && hosts.iter().any(|host| !host.is_this_host) {
+    if !is_shared && is_only_here(&job.directory) && hosts.iter().any(|host| !host.is_this_host()) {
         let cause = format!("{} is on a disk of this host", job.directory.display());
-        hosts.retain(|host| host.is_this_host);
+        hosts.retain(|host| host.is_this_host());
         if hosts.is_empty() {
             return Err(format!("{cause}, which the agents do not share (if they do, add --shared-dir); {}", job.advice));
         }
@@ -91,6 +75,9 @@ pub(super) fn fit(job: &mut SlurmJob, mut hosts: Vec<Host>, is_shared: bool) -> 
         job.submission.warnings.push(format!("{cause}, so the job runs only here"));
     }
     hosts.retain(|host| host.cpus >= spec.cpus && host.mem >= spec.mem && host.gpus >= f64::from(spec.gpus));
+    if job.options.get("exclusive") == Some("") && take_whole_host(spec, &mut hosts)? {
+        job.unapplied.retain(|option| *option != "exclusive");
+    }
     // In Slurm, --mem=0 asks for all memory of the host.
     let share = |host: &Host| if job.options.has("mem") { host.mem } else { (host.mem / host.cpus * spec.cpus).floor() };
     let Some(default) = hosts.iter().map(share).min_by(f64::total_cmp) else {
@@ -104,4 +91,21 @@ pub(super) fn fit(job: &mut SlurmJob, mut hosts: Vec<Host>, is_shared: bool) -> 
     }
     spec.mem = spec.mem.max(MIN_MEM);
     Ok(())
+}
+
+/// A job has one size, so it gets that of most hosts, and is kept off the larger ones. Returns false if that is not possible.
+fn take_whole_host(spec: &mut JobSpec, hosts: &mut Vec<Host>) -> Result<bool, String> {
+    let mut sizes = Vec::from_iter(hosts.iter().map(|host| host.cpus));
+    sizes.sort_by(|size, other| other.total_cmp(size));
+    let Some(&[cpus, ..]) = sizes.chunk_by(|size, next| size == next).max_by_key(|same| same.len()) else {
+        return Ok(false);
+    };
+    let larger = Vec::from_iter(hosts.iter().filter(|host| host.cpus > cpus).map(|host| host.name.as_str()));
+    if !larger.is_empty() && !directives::apply_hosts(spec, "UNLIKE", &larger.join(","))? {
+        return Ok(false);
+    }
+    hosts.retain(|host| host.cpus == cpus);
+    spec.cpus = cpus;
+    spec.env.insert("SLURM_JOB_CPUS_PER_NODE".to_owned(), cpus.ceil().to_string());
+    Ok(true)
 }

@@ -1,6 +1,7 @@
 //! Turns a script and its options into a batch job.
 
 use std::{
+    collections::BTreeMap,
     fs::File,
     io::{self, Read},
     path::{Path, PathBuf},
@@ -22,28 +23,24 @@ use crate::{
     model::JobSpec,
 };
 
-const SANDBOX_FILES: [(&str, &str); 4] = [
+const SANDBOX_FILES: [(&str, &str); 5] = [
     ("job.sh", include_str!("job.sh")),
     ("redirect.sh", include_str!("redirect.sh")),
     ("srun.sh", super::srun::SCRIPT),
-    ("scontrol.sh", include_str!("scontrol.sh")),
+    ("commands.sh", include_str!("commands.sh")),
+    ("copy_output.sh", include_str!("copy_output.sh")),
 ];
 
 /// Commands that a job does not have, each with what replaces it.
-const MISSING_COMMANDS: [(&str, &str); 7] = [
-    ("sbatch salloc", "`mesos sbatch`"),
-    ("scancel", "`mesos batch cancel`"),
-    ("squeue", "`mesos batch list`"),
-    ("sinfo", "`mesos agents`"),
-    ("sacct sstat seff", "`mesos batch show`"),
-    ("sbcast sgather", "cp"),
-    ("scontrol", "`mesos batch`; only `scontrol show job` and `scontrol show hostnames` work"),
-];
+const MISSING_COMMANDS: [(&str, &str); 3] = [("salloc", "sbatch"), ("sstat seff", "sacct"), ("sbcast sgather", "cp")];
+const SCONTROL_ACTIONS: [&str; 5] = ["show", "hold", "uhold", "release", "requeue"];
 
 pub(crate) struct SlurmJob {
     /// Its memory is 0 if that depends on the agents.
-    pub(super) submission: Submission,
+    pub(crate) submission: Submission,
     pub(super) options: Options,
+    /// The options that have had no effect so far, or only in part. Some depend on the cluster.
+    pub(super) unapplied: Vec<&'static str>,
     pub(super) directory: PathBuf,
     /// What to do if the agents lack the directory. Only the submitter may see it.
     pub(super) advice: String,
@@ -58,14 +55,15 @@ enum Readers {
 }
 
 impl SlurmJob {
-    pub(super) fn new(args: &SbatchArgs, script: Vec<u8>) -> Result<SlurmJob, String> {
-        let text = script::text_of(&script);
+    /// `pbs` has the options of the script's `#PBS` lines.
+    pub(super) fn new(args: &SbatchArgs, script: &[u8], pbs: &Options) -> Result<SlurmJob, String> {
+        let text = script::text_of(script);
         if !text.starts_with("#!") {
             return Err("the script must start with #! and its interpreter, as in #!/bin/bash".to_owned());
         }
         check_commands(&text)?;
         let directives = Directives::parse(&text)?;
-        let options = merge(&directives, &args.options)?;
+        let options = merge(&directives, &with_defaults(&args.options, pbs))?;
         let (name, arguments) = match args.script.split_first() {
             Some((path, arguments)) => (path.rsplit('/').next().unwrap_or(path), arguments),
             None => (if options.has("wrap") { "wrap" } else { "sbatch" }, &[][..]),
@@ -85,22 +83,21 @@ impl SlurmJob {
             std::path::absolute(options.get("chdir").unwrap_or(".")).map_err(|error| format!("--chdir: {error}"))?;
         let advice_in_job = advice(args, &options, &text, &directory, Readers::Viewers);
         let advice = advice(args, &options, &text, &directory, Readers::Submitter);
-        let mut job = SlurmJob { submission, options, directory, advice };
+        let mut job = SlurmJob { submission, options, unapplied: Vec::new(), directory, advice };
         job.apply_options()?;
         job.apply_sizes()?;
         job.add_settings(args.script.first(), advice_in_job)
             .map_err(|error| format!("cannot run in {}: {error}", job.directory.display()))?;
-        job.add_files(&script::converted(&script).map_or(script, String::into_bytes))?;
+        job.add_files(script::converted(script).as_ref().map_or(script, String::as_bytes))?;
         Ok(job)
     }
 
     fn apply_options(&mut self) -> Result<(), String> {
         let spec = &mut self.submission.spec;
-        let mut ignored = Vec::new();
         for known in options::all() {
             let Some(value) = self.options.get(known.name) else { continue };
             if !apply(spec, &known, value).map_err(|why| format!("--{}: {why}", known.name))? {
-                ignored.push(format!("--{}", known.name));
+                self.unapplied.push(known.name);
             }
         }
         spec.at_most_once = self.options.has("no-requeue") && !self.options.has("requeue");
@@ -109,10 +106,7 @@ impl SlurmJob {
             spec.time_limit = spec.time_limit.map(|seconds| (seconds / 60.0).ceil() * 60.0);
         }
         if spec.time_limit.is_none() && spec.signal.take().is_some() {
-            ignored.push("--signal (there is no --time)".to_owned());
-        }
-        if !ignored.is_empty() {
-            self.submission.warnings.push(format!("these options do not apply, or only in part: {}", ignored.join(", ")));
+            self.unapplied.push("signal (there is no --time)");
         }
         Ok(())
     }
@@ -205,7 +199,11 @@ impl SlurmJob {
             let salt = salt().map_err(|error| format!("cannot read /dev/urandom: {error}"))?;
             environment += &format!("MESOS_SBATCH_SALT={salt:x}\0");
         }
-        for (name, value) in exported.map_err(|why| format!("--export: {why}"))? {
+        let mut exported = exported.map_err(|why| format!("--export: {why}"))?;
+        if let Ok(state) = std::env::var("MESOS_SBATCH_STATE") {
+            forget_directory(&mut exported, &state);
+        }
+        for (name, value) in exported {
             environment += &format!("{name}={value}\0");
         }
         let mut files = vec![("slurm_script", script, 0o700), ("environment", environment.as_bytes(), 0o600)];
@@ -219,15 +217,35 @@ impl SlurmJob {
     }
 }
 
+/// The files of a job that submits another end with that job.
+fn forget_directory(variables: &mut BTreeMap<String, String>, directory: &str) {
+    if let Some(path) = variables.get_mut("PATH") {
+        *path = Vec::from_iter(path.split(':').filter(|entry| !entry.starts_with(directory))).join(":");
+    }
+    variables.retain(|_, value| !value.starts_with(directory));
+}
+
 fn salt() -> io::Result<u128> {
     let mut bytes = [0; 16];
     File::open("/dev/urandom")?.read_exact(&mut bytes)?;
     Ok(u128::from_be_bytes(bytes))
 }
 
+fn is_memory(name: &str) -> bool {
+    name == "mem" || name.starts_with("mem-per-")
+}
+
+fn with_defaults(given: &Options, defaults: &Options) -> Options {
+    let mut options = defaults.clone();
+    if given.0.keys().any(|name| is_memory(name)) {
+        options.0.remove("mem");
+    }
+    options.0.extend(given.0.clone());
+    options
+}
+
 /// The command line overrides the script.
 fn merge(directives: &Directives, given: &Options) -> Result<Options, String> {
-    let is_memory = |name: &str| name == "mem" || name.starts_with("mem-per-");
     let mut options = given.clone();
     for (name, directive) in &directives.options {
         let Some(known) = options::find(name) else {
@@ -254,7 +272,9 @@ fn apply(spec: &mut JobSpec, option: &options::Known, value: &str) -> Result<boo
             spec.not_before = (value != "now").then_some(time.max(0.0));
         }
         ("partition", _) if value == PARTITION => {}
-        (_, Support::Ignored) => return Ok(false),
+        ("partition" | "constraint" | "exclusive" | "mail-type" | "mail-user", _) | (_, Support::Ignored) => {
+            return Ok(false);
+        }
         (_, Support::Refused(advice)) => return Err(format!("it is not supported; {advice}")),
         ("dependency", _) => slurm::add_dependencies(spec, value)?,
         ("signal", _) => spec.signal = Some(slurm::parse_signal(value)?),
@@ -273,8 +293,9 @@ fn apply(spec: &mut JobSpec, option: &options::Known, value: &str) -> Result<boo
 fn check_commands(script: &str) -> Result<(), String> {
     for (number, words) in script::commands(script) {
         let Some((&program, arguments)) = words.split_first() else { continue };
-        if program == "scontrol" && ["show job", "show hostname"].iter().any(|known| arguments.join(" ").contains(known)) {
-            continue;
+        let may_be_action = |word: &&str| SCONTROL_ACTIONS.contains(word) || word.contains(['$', '"', '\'']);
+        if program == "scontrol" && !arguments.iter().any(may_be_action) {
+            return Err(format!("line {number}: scontrol can only show, hold, release and requeue; remove it"));
         }
         if let Some((_, advice)) = MISSING_COMMANDS.iter().find(|(names, _)| names.split(' ').any(|name| name == program)) {
             return Err(format!("line {number}: a job has no {program}; remove it, or use {advice}"));

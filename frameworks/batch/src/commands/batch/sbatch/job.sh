@@ -4,6 +4,8 @@
 export MESOS_SBATCH_FILES=$PWD
 # shellcheck source=redirect.sh
 source ./redirect.sh
+# shellcheck source=copy_output.sh
+source ./copy_output.sh
 
 # Whether the current directory is the submitter's, and not only one of the same name.
 is_shared() {
@@ -36,12 +38,17 @@ set_variables() {
     IFS=: read -r USER _ _ _ _ HOME _ < <(getent passwd "$UID")
     export HOSTNAME HOME USER LOGNAME=$USER SLURM_JOB_USER=$USER SLURM_JOB_UID=$UID
     if [[ $SLURM_GPUS_ON_NODE ]]; then export SLURM_JOB_GPUS=$CUDA_VISIBLE_DEVICES; fi
+    # This path also works for a process that has closed its descriptors. /proc may be that of another PID namespace.
+    local own_id
+    read -r own_id _ </proc/self/stat
+    export MESOS_JOB_PROGRAM=/proc/$own_id/fd/$MESOS_JOB_PROGRAM_FD
     # MPICH and Intel MPI would start their daemons with srun.
     export HYDRA_LAUNCHER=fork I_MPI_HYDRA_BOOTSTRAP=fork
 }
 
 # The files are in the sandbox. A link gives them a path that is short enough for Unix sockets.
 create_state() {
+    local name
     state=$(mktemp -d "$MESOS_SBATCH_FILES/task.XXXXXX") || return
     export MESOS_SBATCH_STATE=/tmp/mesos-$SLURM_JOB_ID.${state##*.}
     ln -sT "$state" "$MESOS_SBATCH_STATE" || return
@@ -49,13 +56,19 @@ create_state() {
     export TMPDIR=$MESOS_SBATCH_STATE/tmp SLURM_TMPDIR=$MESOS_SBATCH_STATE/tmp
     # A script may unset these, as Snakemake does, and its steps get them all the same.
     declare -p "${!SLURM_JOB_@}" SLURM_CPUS_ON_NODE SLURM_NODELIST SLURM_NODEID SLURM_NNODES SLURM_PROCID >"$state/variables"
-    mkdir "$state"/{tmp,bin,tasks} && ln -s ../../srun.sh "$state/bin/srun" && ln -s ../../scontrol.sh "$state/bin/scontrol"
+    mkdir "$state"/{tmp,bin,tasks} && ln -s ../../srun.sh "$state/bin/srun" || return
+    for name in sacct sbatch scancel scontrol sinfo squeue; do ln -s ../../commands.sh "$state/bin/$name" || return; done
 }
 
 # These remain if the script or its profile replaces PATH.
 srun() { "$MESOS_SBATCH_FILES/srun.sh" "$@"; }
-scontrol() { "$MESOS_SBATCH_FILES/scontrol.sh" "$@"; }
-export -f srun scontrol
+sacct() { "$MESOS_SBATCH_STATE/bin/sacct" "$@"; }
+sbatch() { "$MESOS_SBATCH_STATE/bin/sbatch" "$@"; }
+scancel() { "$MESOS_SBATCH_STATE/bin/scancel" "$@"; }
+scontrol() { "$MESOS_SBATCH_STATE/bin/scontrol" "$@"; }
+sinfo() { "$MESOS_SBATCH_STATE/bin/sinfo" "$@"; }
+squeue() { "$MESOS_SBATCH_STATE/bin/squeue" "$@"; }
+export -f srun sacct sbatch scancel scontrol sinfo squeue
 
 # Runs in a subshell. The submitter's variables may replace any of ours, so the command is built in the arguments.
 run_script() {
@@ -74,13 +87,13 @@ run_script() {
     while IFS= read -rd '' MESOS_VARIABLE; do
         declare -gx -- "$MESOS_VARIABLE" 2>/dev/null || set -- "$MESOS_VARIABLE" "$@"
     done <"$MESOS_SBATCH_FILES/environment"
-    if [[ ! -d $TMPDIR ]]; then TMPDIR=$SLURM_TMPDIR; fi
+    if [[ ! -d $TMPDIR || ! -w $TMPDIR ]]; then TMPDIR=$SLURM_TMPDIR; fi
     PATH=$MESOS_SBATCH_STATE/bin:$PATH SLURM_TASK_PID=$BASHPID exec /usr/bin/env -- "$@"
 }
 
 report_end() {
     local text="mesos: job $MESOS_JOB_ID was cancelled or requeued, or has reached its time limit"
-    if [[ $errors ]]; then echo "$text" >>"$errors"; else echo "$text" >&2; fi
+    if [[ $errors ]]; then echo "$text" >>"$errors"; else echo "$text" >&6; fi
 }
 
 forward_warning() {
@@ -100,7 +113,7 @@ set_variables
 create_state || exit
 umask "$MESOS_SBATCH_UMASK"
 # The output of an attached job stays in the sandbox, from where srun shows it.
-output='' errors=''
+output='' errors='' copier=''
 if [[ -z $MESOS_SBATCH_ATTACHED ]]; then
     output=${MESOS_SBATCH_OUTPUT:-slurm-%A${SLURM_ARRAY_TASK_ID:+_%a}.out}
     errors=$(file_name "${MESOS_SBATCH_ERROR:-$output}")
@@ -108,7 +121,12 @@ if [[ -z $MESOS_SBATCH_ATTACHED ]]; then
         echo "$USER cannot create the job's output files from $PWD; change --output and --error, or the permissions" >&2
         exit 1
     fi
-    echo "the output is in $(realpath -- "$(file_name "$output")")"
+    output_file=$(file_name "$output")
+    if [[ $output_file != /dev/std* ]]; then echo "the output is in $(realpath -- "$output_file")"; fi
+    open_at_end 3 "$output_file"
+    if [[ $errors -ef $output_file ]]; then open_at_end 4 /dev/null; else open_at_end 4 "$errors"; fi
+    exec 5> >(copy_output) 3<&- 4<&-
+    copier=$!
 fi
 
 # The executor sends SIGTERM to all processes, and the warning only to this one.
@@ -118,16 +136,25 @@ if [[ $MESOS_SBATCH_SIGNAL ]]; then
     warning=${warning%@*}
     trap forward_warning "$warning"
 fi
-(run_script "$@") &
-script=$!
-# A signal interrupts the wait.
-while kill -0 "$script" 2>/dev/null; do wait "$script"; done
-wait "$script"
-status=$?
+# Only its message on stderr tells that bash has seen a process die of a signal, and not exit with such a status.
+exec 6>&2
+{
+    (exec 2>&6 5>&- 6>&- && run_script "$@") &
+    script=$!
+    # A signal interrupts the wait.
+    while kill -0 "$script" 2>/dev/null; do wait "$script"; done
+    wait "$script"
+    status=$?
+} 2>"$state/messages"
+if [[ $copier ]]; then
+    exec 5>&-
+    while kill -0 "$copier" 2>/dev/null; do wait "$copier"; done
+fi
 if [[ -s $state/refused ]]; then
     cat "$state/refused" >&2
     exit 1
 fi
-# For `mesos batch show` and `mesos why`.
-if [[ $status != 0 && -f $errors ]]; then tail -c 400 -- "$errors" >&2; fi
+if ((status > 128)) && [[ -s $state/messages ]]; then
+    printf '\nthe script was ended by signal %d\n' $((status - 128)) >&2
+fi
 exit "$status"

@@ -1,20 +1,58 @@
-use super::{hosts::Host, *};
+use super::*;
 use crate::{
     commands::{Main, read},
     model::JobSpec,
 };
 
 fn host(name: &str, is_this_host: bool) -> Host {
-    Host { name: name.to_owned(), is_this_host, cpus: 8.0, mem: 4096.0, gpus: 2.0 }
+    let address = is_this_host.then(|| ([127, 0, 0, 1], 5051).into());
+    Host { name: name.to_owned(), address, cpus: 8.0, mem: 4096.0, gpus: 2.0, ..Host::default() }
 }
 
 fn spec(flags: &str, script: &str, hosts: Vec<Host>) -> Result<JobSpec, String> {
+    submission(flags, script, Site::default(), hosts).map(|submission| submission.spec)
+}
+
+fn submission(flags: &str, script: &str, site: Site, hosts: Vec<Host>) -> Result<Submission, String> {
     let words = ["mesos", "sbatch"].into_iter().chain(flags.split_whitespace()).map(Into::into);
     let Main::Sbatch(args) = read(words.collect()).map_err(|error| error.to_string())? else { panic!("another command") };
-    let mut job = SlurmJob::new(&args, format!("#!/bin/sh\n{script}").into_bytes())?;
-    hosts::fit(&mut job, hosts, args.shared_dir)?;
-    job.submission.validate().map_err(|failure| failure.why)?;
-    Ok(job.submission.spec)
+    let job = SlurmJob::new(&args, format!("#!/bin/sh\n{script}").as_bytes(), &Options::default())?;
+    let submission = fit(job, site, hosts, args.shared_dir).map_err(|failure| failure.why)?;
+    submission.validate().map_err(|failure| failure.why)?;
+    Ok(submission)
+}
+
+#[test]
+fn attributes_and_mail_are_a_warning_until_they_are_turned_on() {
+    let list = |text: &str| text.split(',').map(str::to_owned).collect();
+    let gpu = Host { partitions: list("gpu,long"), features: list("ib"), gpu_models: list("a30"), ..host("a", true) };
+    let hosts = || vec![gpu.clone(), Host { features: list("avx2"), ..host("b", true) }];
+    let flags = "-p long -C ib|opa --gres gpu:a30:1 --mail-type fail --mail-user ann@example.com";
+    let before = submission(flags, "", Site::default(), hosts()).unwrap();
+    assert!(before.warnings[0].ends_with("--gres, --partition, --constraint, --mail-type, --mail-user"));
+    assert!(before.spec.constraints.is_empty() && before.spec.mail.is_none());
+
+    let site = Site { uses_attributes: true, sends_mail: true };
+    let after = submission(flags, "", site, hosts()).unwrap();
+    assert_eq!((after.warnings.len(), after.spec.constraints.len()), (0, 3));
+    assert_eq!(json!(after.spec.mail), json!({ "to": ["ann@example.com"], "on": ["fail"] }));
+    for (flags, cause) in
+        [("-p cpu", "partition with cpu"), ("-G v100:1", "gpu_model with v100"), ("-p gpu -C avx2", "together")]
+    {
+        let refusal = submission(flags, "", site, hosts()).err().unwrap();
+        assert!(refusal.contains(cause), "{refusal}");
+    }
+    for flags in ["--mail-type end", "--mail-type array_tasks", "--gres gpu:a30:1,scratch:5"] {
+        assert!(!submission(flags, "", site, hosts()).unwrap().warnings.is_empty(), "{flags}");
+    }
+}
+
+#[test]
+fn exclusive_job_takes_a_host_of_the_usual_size() {
+    let hosts = [("a", 2.0), ("b", 8.0), ("c", 8.0), ("d", 64.0)].map(|(name, cpus)| Host { cpus, ..host(name, true) });
+    let usual = spec("--exclusive", "", hosts.to_vec()).unwrap();
+    assert_eq!((usual.cpus, usual.constraints[0].to_string()), (8.0, r"hostname:UNLIKE:(d)(\..*)?".to_owned()));
+    assert_eq!(spec("--exclusive -c 9", "", hosts.to_vec()).unwrap().cpus, 64.0);
 }
 
 #[test]
@@ -44,8 +82,9 @@ fn what_would_change_the_result_is_refused() {
         ("#SBATCH --tiem=5", "line 2: the option \"tiem\""),
         ("#SBATCH --mem=1G --mem-per-cpu=1G", "exclude each other"),
         ("#SBATCH -D /nonexistent", "cannot run in /nonexistent"),
-        ("# sbatch job.sh\necho use sbatch\nid=$(sbatch next.sh)", "line 4: a job has no sbatch"),
-        ("scontrol show hostnames\nif true; then scontrol requeue 1; fi", "line 3"),
+        ("# salloc job.sh\necho use salloc\nid=$(salloc next.sh)", "line 4: a job has no salloc"),
+        ("#SBATCH -d afterok:7:7_3", "either job 7 or its tasks"),
+        ("scontrol show hostnames\nif true; then scontrol update job=1; fi", "line 3"),
         ("srun --multi-prog tasks", "no --multi-prog"),
     ] {
         let refusal = spec("", script, vec![host("a", true)]).unwrap_err();

@@ -1,4 +1,6 @@
-//! `scontrol`, outside of jobs.
+//! `scontrol`.
+
+use std::collections::BTreeMap;
 
 use clap::{Parser, Subcommand};
 use mesos_client::{failure::Failure, output, table::printable};
@@ -30,7 +32,7 @@ pub(super) struct Scontrol {
 
 #[derive(Subcommand)]
 enum Action {
-    /// Show jobs, hosts, the partition or the limits.
+    /// Show jobs, hosts, partitions or the limits.
     Show {
         #[arg(value_parser = ["job", "jobs", "jobid", "node", "nodes", "partition", "partitions", "config"], ignore_case = true)]
         kind: String,
@@ -120,9 +122,16 @@ async fn show(client: &Client, kind: &str, name: Option<&String>) -> Result<Vec<
     }
     let mut nodes = Node::list(client).await?;
     if kind.starts_with("partition") {
+        let mut partitions = BTreeMap::from([(PARTITION, Vec::new())]);
+        for node in &nodes {
+            for partition in &node.partitions {
+                partitions.entry(partition).or_default().push(node.clone());
+            }
+        }
+        partitions.retain(|partition, _| name.is_none_or(|name| name == partition));
         return match name {
-            Some(name) if name != PARTITION => Err(fail(&format!("Partition {name} not found"), 1)),
-            _ => Ok(vec![describe_partition(&nodes)]),
+            Some(name) if partitions.is_empty() => Err(fail(&format!("Partition {name} not found"), 1)),
+            _ => Ok(partitions.iter().map(|(name, nodes)| describe_partition(name, nodes)).collect()),
         };
     }
     nodes.retain(|node| name.is_none_or(|names| names.split(',').any(|name| name == node.name)));
@@ -172,11 +181,11 @@ fn describe_job(row: &Row) -> Vec<String> {
     lines
 }
 
-fn describe_partition(nodes: &[Node]) -> Vec<String> {
+fn describe_partition(name: &str, nodes: &[Node]) -> Vec<String> {
     let cpus: u64 = nodes.iter().map(|node| node.cpus).sum();
     vec![
-        format!("PartitionName={PARTITION}"),
-        "Default=YES".to_owned(),
+        format!("PartitionName={name}"),
+        format!("Default={}", if name == PARTITION { "YES" } else { "NO" }),
         "DefaultTime=NONE MaxTime=UNLIMITED".to_owned(),
         format!("Nodes={}", sinfo::names(nodes)),
         format!("State=UP TotalCPUs={cpus} TotalNodes={}", nodes.len()),
@@ -187,9 +196,10 @@ fn describe_node(node: &Node) -> Vec<String> {
     vec![
         format!("NodeName={}", node.name),
         format!("CPUAlloc={} CPUTot={}", node.used_cpus, node.cpus),
+        format!("AvailableFeatures={}", node.features()),
         format!("Gres={}", node.gres()),
         format!("RealMemory={} AllocMem={}", node.mem, node.used_mem),
         format!("State={}", node.state().1.to_uppercase()),
-        format!("Partitions={PARTITION}"),
+        format!("Partitions={}", node.partitions.join(",")),
     ]
 }

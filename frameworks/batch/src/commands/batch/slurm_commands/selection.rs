@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// `$SLURM_JOB_ID` in an array is the job's number times this, plus the index.
-pub(super) const INDEX_RANGE: u64 = 10_000_000;
+pub(crate) const INDEX_RANGE: u64 = 10_000_000;
 
 /// `JOB`, `JOB_INDEX` or `JOB_[INDEXES]`, and perhaps `.STEP`.
 #[derive(Clone, Debug, PartialEq)]
@@ -149,7 +149,8 @@ impl Selection {
     fn allows(&self, job: &FoundJob) -> bool {
         let allows =
             |list: &[String], value: Option<&str>| list.is_empty() || list.iter().any(|item| Some(&**item) == value);
-        allows(&self.partitions, Some(job.partition())) && allows(&self.accounts, job.variable("SLURM_JOB_ACCOUNT"))
+        job.partition().split(',').any(|name| allows(&self.partitions, Some(name)))
+            && allows(&self.accounts, job.variable("SLURM_JOB_ACCOUNT"))
     }
 }
 

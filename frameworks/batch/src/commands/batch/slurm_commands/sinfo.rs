@@ -3,17 +3,16 @@
 use std::collections::BTreeMap;
 
 use clap::Parser;
-use mesos_client::{failure::Failure, remote::replies::Agent};
-use mesos_protocol::{
-    resources::{Name, Resources},
-    values::Scalar,
-};
+use mesos_client::failure::Failure;
 
 use super::{
     PARTITION,
     columns::{Field, Format, field},
 };
-use crate::commands::batch::{client::Client, flags::SchedulerFlags};
+use crate::{
+    commands::batch::{client::Client, flags::SchedulerFlags},
+    model::site::{Host, Site},
+};
 
 /// The fields that sum several nodes up.
 const SUMS: &str = "DNCF";
@@ -28,28 +27,44 @@ pub(super) struct Node {
     pub(super) mem: u64,
     pub(super) used_mem: u64,
     gpus: u64,
+    gpu_models: Vec<String>,
+    features: Vec<String>,
+    /// The default one comes first.
+    pub(super) partitions: Vec<String>,
 }
 
 impl Node {
     pub(super) async fn list(client: &Client) -> Result<Vec<Node>, Failure> {
-        let mut nodes = Vec::from_iter(client.cluster().agents().await?.registered.iter().map(Node::of));
+        let site = client.site().await?;
+        let mut nodes = Vec::from_iter(client.hosts().await?.into_iter().map(|host| Node::of(host, site)));
         nodes.sort_by(|node, other| node.name.cmp(&other.name));
         Ok(nodes)
     }
 
-    fn of(agent: &Agent) -> Node {
-        let amount = |resources: &Resources, name: &Name| resources.scalar(name).map_or(0.0, Scalar::as_f64).ceil() as u64;
-        let total = agent.total();
-        let used = agent.used();
+    fn of(host: Host, site: Site) -> Node {
+        let if_used = |names: Vec<String>| if site.uses_attributes { names } else { Vec::new() };
+        let named = if_used(host.partitions).into_iter().filter(|name| name != PARTITION);
         Node {
-            name: agent.hostname.clone(),
-            is_active: agent.active,
-            cpus: amount(&total, &Name::CPUS),
-            used_cpus: amount(&used, &Name::CPUS).min(amount(&total, &Name::CPUS)),
-            mem: amount(&total, &Name::MEM),
-            used_mem: amount(&used, &Name::MEM),
-            gpus: amount(&total, &Name::GPUS),
+            name: host.name,
+            is_active: host.is_active,
+            cpus: host.cpus.ceil() as u64,
+            used_cpus: host.used_cpus.min(host.cpus).ceil() as u64,
+            mem: host.mem.ceil() as u64,
+            used_mem: host.used_mem.ceil() as u64,
+            gpus: host.gpus.ceil() as u64,
+            gpu_models: if_used(host.gpu_models),
+            features: if_used(host.features),
+            partitions: [PARTITION.to_owned()].into_iter().chain(named).collect(),
         }
+    }
+
+    /// A copy for each of its partitions.
+    fn by_partition(&self) -> impl Iterator<Item = Node> {
+        self.partitions.iter().map(|name| Node { partitions: vec![name.clone()], ..self.clone() })
+    }
+
+    pub(super) fn features(&self) -> String {
+        if self.features.is_empty() { "(null)".to_owned() } else { self.features.join(",") }
     }
 
     /// The short and the long name.
@@ -64,7 +79,11 @@ impl Node {
     }
 
     pub(super) fn gres(&self) -> String {
-        if self.gpus == 0 { "(null)".to_owned() } else { format!("gpu:{}", self.gpus) }
+        match (self.gpus, self.gpu_models.first()) {
+            (0, _) => "(null)".to_owned(),
+            (count, None) => format!("gpu:{count}"),
+            (count, Some(model)) => format!("gpu:{model}:{count}"),
+        }
     }
 }
 
@@ -73,6 +92,10 @@ type Group = Vec<Node>;
 
 fn first(group: &Group, value: fn(&Node) -> String) -> String {
     group.first().map_or("n/a".to_owned(), value)
+}
+
+fn partition(group: &Group) -> &str {
+    group.first().map_or(PARTITION, |node| &node.partitions[0])
 }
 
 pub(super) fn names(nodes: &[Node]) -> String {
@@ -91,8 +114,11 @@ fn by_state(group: &Group, share: fn(&Node) -> (u64, u64)) -> String {
 }
 
 const FIELDS: &[Field<Group>] = &[
-    field('P', "Partition", "PARTITION", |_| format!("{PARTITION}*")),
-    field('R', "PartitionName", "PARTITION", |_| PARTITION.to_owned()),
+    field('P', "Partition", "PARTITION", |group| match partition(group) {
+        PARTITION => format!("{PARTITION}*"),
+        name => name.to_owned(),
+    }),
+    field('R', "PartitionName", "PARTITION", |group| partition(group).to_owned()),
     field('a', "Available", "AVAIL", |_| "up".to_owned()),
     field('l', "Time", "TIMELIMIT", |_| "infinite".to_owned()),
     field('D', "Nodes", "NODES", |group| group.len().to_string()),
@@ -105,6 +131,7 @@ const FIELDS: &[Field<Group>] = &[
     field('c', "CPUs", "CPUS", |group| first(group, |node| node.cpus.to_string())),
     field('m', "Memory", "MEMORY", |group| first(group, |node| node.mem.to_string())),
     field('G', "Gres", "GRES", |group| first(group, Node::gres)),
+    field('f', "Features", "AVAIL_FEATURES", |group| first(group, Node::features)),
     field(' ', "AllocMem", "ALLOCMEM", |group| first(group, |node| node.used_mem.to_string())),
 ];
 
@@ -141,12 +168,13 @@ pub(super) struct Sinfo {
 pub(super) fn run(args: &Sinfo, scheduler: &SchedulerFlags) -> Result<(), Failure> {
     let mut nodes = Client::with(scheduler, Node::list)?;
     let width = nodes.iter().map(|node| node.name.len()).fold(9, usize::max);
+    let partition_width = nodes.iter().flat_map(|node| &node.partitions).map(String::len).fold(9, usize::max);
     let format = match (&args.long_format, &args.format) {
         (Some(text), _) => Format::long(text, FIELDS)?,
         (None, Some(text)) => Format::short(text, FIELDS)?,
-        (None, None) if args.each_node => Format::short(&format!("%{width}N %.6D %.9P %6t"), FIELDS)?,
-        (None, None) if args.summarize => Format::short("%9P %.5a %.10l %.16F %N", FIELDS)?,
-        (None, None) => Format::short("%9P %.5a %.10l %.6D %.6t %N", FIELDS)?,
+        (None, None) if args.each_node => Format::short(&format!("%{width}N %.6D %.{partition_width}P %6t"), FIELDS)?,
+        (None, None) if args.summarize => Format::short(&format!("%{partition_width}P %.5a %.10l %.16F %N"), FIELDS)?,
+        (None, None) => Format::short(&format!("%{partition_width}P %.5a %.10l %.6D %.6t %N"), FIELDS)?,
     };
     let has_agents = !nodes.is_empty();
     let has_state = |node: &Node| {
@@ -155,19 +183,25 @@ pub(super) fn run(args: &Sinfo, scheduler: &SchedulerFlags) -> Result<(), Failur
     };
     nodes.retain(|node| has_state(node) && (args.nodes.is_empty() || args.nodes.contains(&node.name)));
 
-    let mut groups: BTreeMap<(usize, Vec<String>), Group> = BTreeMap::new();
-    for (number, node) in nodes.into_iter().enumerate() {
+    let is_selected = |name: &str| args.partitions.is_empty() || args.partitions.iter().any(|selected| selected == name);
+    let mut groups: BTreeMap<(usize, bool, Vec<String>), Group> = BTreeMap::new();
+    let shows_partitions = format.fields().any(|field| "PR".contains(field.letter));
+    for (number, node) in
+        nodes.iter().flat_map(Node::by_partition).filter(|node| is_selected(&node.partitions[0])).enumerate()
+    {
+        let is_named = shows_partitions && node.partitions[0] != PARTITION;
         let alone = vec![node];
         let values = format.fields().filter(|field| !SUMS.contains(field.letter)).map(|field| (field.value)(&alone));
-        let key = (if args.each_node { number } else { 0 }, values.collect());
-        groups.entry(key).or_default().extend(alone);
+        let key = (if args.each_node { number } else { 0 }, is_named, values.collect());
+        let group = groups.entry(key).or_default();
+        // Without a column for them, a node's partitions share a line.
+        if group.last().is_none_or(|last| last.name != alone[0].name || shows_partitions) {
+            group.extend(alone);
+        }
     }
     let mut groups = Vec::from_iter(groups.into_values());
-    if !has_agents && !args.each_node {
+    if !has_agents && !args.each_node && is_selected(PARTITION) {
         groups.push(Vec::new());
-    }
-    if !args.partitions.is_empty() && !args.partitions.iter().any(|partition| partition == PARTITION) {
-        groups.clear();
     }
     format.print(&groups, !args.noheader)
 }

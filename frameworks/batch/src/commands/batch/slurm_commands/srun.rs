@@ -1,7 +1,7 @@
 //! `srun` outside of a job: submits a job of `sbatch` that has one step, and shows its output.
 
 use std::{
-    fs,
+    fs, io,
     os::unix::{fs::FileTypeExt, process::CommandExt},
     path::Path,
     process::Command,
@@ -16,6 +16,7 @@ use mesos_client::{
     signals::{self, Inbox},
 };
 use mesos_executors::internal::batch::output::Stream;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::parse;
 use crate::{
@@ -95,7 +96,7 @@ struct Srun {
 }
 
 impl Srun {
-    fn script(&self) -> String {
+    fn script(&self, passes_stdin: bool) -> String {
         let input = self.input.as_deref().map(|input| if input == "none" { "/dev/null" } else { input });
         let mut words = vec!["srun"];
         for (option, value) in
@@ -106,7 +107,21 @@ impl Srun {
         words.extend(self.label.then_some("--label"));
         words.push("--");
         words.extend(self.command.iter().map(String::as_str));
-        format!("#!/bin/sh\nexec {}\n", shell_words(&words))
+        let redirection = if passes_stdin { r#" <"$MESOS_SBATCH_FILES/stdin""# } else { "" };
+        format!("#!/bin/sh\nexec {}{redirection}\n", shell_words(&words))
+    }
+}
+
+/// Whether stdin is a file or a pipe. It is read to its end before the job is submitted, so a pipe that nobody uses, as under
+/// `ssh`, is refused.
+fn has_stdin() -> Result<bool, Failure> {
+    let Ok(kind) = fs::metadata("/dev/stdin").map(|stdin| stdin.file_type()) else { return Ok(false) };
+    if !kind.is_fifo() {
+        return Ok(kind.is_file());
+    }
+    match poll(&mut [PollFd::new(&io::stdin(), PollFlags::IN)], Some(&Timespec { tv_sec: 5, tv_nsec: 0 })) {
+        Ok(1..) => Ok(true),
+        _ => Err(Failure::new("stdin is a pipe that has had no data for 5 s; use --input none, or --input FILE")),
     }
 }
 
@@ -116,20 +131,22 @@ pub(super) fn run(words: &[String], scheduler: &SchedulerFlags) -> Result<(), Fa
         return Err(Failure::new(Command::new(Path::new(&files).join("srun.sh")).args(&words[1..]).exec()));
     }
     let args: Srun = parse(words)?;
-    let has_data =
-        fs::metadata("/dev/stdin").is_ok_and(|stdin| stdin.file_type().is_fifo() || (stdin.is_file() && stdin.len() > 0));
-    if has_data && args.input.is_none() {
-        return Err(Failure::new("stdin does not reach the job; use --input FILE or --input none, or `mesos run`"));
-    }
+    let passes_stdin = args.input.is_none() && has_stdin()?;
     let mut options = args.job.0.clone();
     let program = &args.command[0];
     options.0.entry("job-name").or_insert_with(|| program.rsplit('/').next().unwrap_or(program).to_owned());
-    let job = sbatch::attached_job(options, args.script(), scheduler)?;
+    let mut job = sbatch::attached_job(options, &args.script(passes_stdin), scheduler)?;
+    if passes_stdin {
+        let added = job.submission.add_stream("stdin", io::stdin());
+        added.map_err(|_| Failure::new("cannot read stdin, or it has more than 48 MiB; use --input FILE"))?;
+    }
 
     signals::hold_back()?;
     let signals = Inbox::watch()?;
     let task = blocking::wait(Client::run(scheduler, async |client| {
-        let id = client.submit(&sbatch::fit(job, client, false, false).await?).await?.id;
+        let submission = sbatch::prepare(job, client, false).await?;
+        submission.print_warnings(false);
+        let id = client.submit(&submission).await?.id;
         if let Some(task) = signals.unless_signalled(show_output(client, id)).await {
             return task.map(Some);
         }
