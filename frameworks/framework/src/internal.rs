@@ -11,10 +11,7 @@ use libprocess::{
     http::{Request, Response},
     wire::expose_methods,
 };
-use mesos_driver::{
-    access::Approver,
-    placement::{Constraint, Location},
-};
+use mesos_driver::placement::{Constraint, Location};
 use mesos_protocol::{
     framework::FrameworkInfo,
     ids::{AgentId, TaskId},
@@ -30,7 +27,7 @@ use crate::{
     descriptor::Descriptor,
     fetch::{Fetch, FetchError},
     history::{History, Retention},
-    http::{ApiError, Call},
+    http::ApiError,
     offers::Demand,
     replicas::{Replicas, replica::Replica},
     table::{LoadError, Snapshot, Table},
@@ -94,11 +91,6 @@ pub async fn run_typed_tasks<F: Framework>(node: &Node, environment: Vec<(String
     crate::typed::runner::run::<F>(node, environment).await
 }
 
-/// For a request that has not come through the node's gate.
-pub fn call<'a>(request: &'a Request, path: &'a [&'a str], approver: &'a Approver) -> Call<'a> {
-    Call { method: &request.method, path, request, approver, leader: "" }
-}
-
 pub fn check_url(text: &str) -> Result<String, FetchError> {
     crate::fetch::check_url(text)
 }
@@ -159,7 +151,6 @@ expose_methods! {
         fn on_agents_awaited(&mut self);
         fn await_tasks(&mut self, group: &str) -> bool;
         fn release_volume(&mut self, id: &str);
-        fn listed_agents(&self) -> Option<&[capacity::Agent]>;
     }
 
     pub trait ReplicasInternal for Replicas {

@@ -21,6 +21,7 @@ pub(crate) mod calls;
 mod client;
 mod connection;
 mod credential;
+mod duplicates;
 mod files;
 mod gate;
 pub(crate) mod gateway;

@@ -38,7 +38,7 @@ pub(super) struct Connection {
 impl Connection {
     /// Returns `None` if there are too many connections.
     pub(super) fn accept(stream: &Stream, identify: bool, budget: &'static Budget) -> Option<Connection> {
-        let (encrypted, stream) = (matches!(stream, Stream::Tls(_)), stream.tcp());
+        let (encrypted, stream) = (stream.is_encrypted(), stream.tcp());
         let permit = budget.acquire()?;
         let ends = stream.peer_addr().ok().zip(stream.local_addr().ok());
         let same_host = ends.is_some_and(|(peer, local)| peer.ip() == local.ip() || peer.ip().is_loopback());

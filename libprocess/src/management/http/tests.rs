@@ -190,8 +190,14 @@ async fn http_clients_get_the_same_answers() {
     let address = listener.local_addr().unwrap();
     let server = server::start(&node.core, listener, AnonymousAccess::All).unwrap();
     let answers = tokio::task::spawn_blocking(move || {
-        ["GET /echo/deep HTTP/1.1", "GET /nothing HTTP/1.1", "POST /echo HTTP/1.1\r\nOrigin: http://elsewhere", "GARBAGE"]
-            .map(|first| http(address, &format!("{first}\r\nHost: {address}\r\nConnection: close\r\n\r\n")))
+        // gorealis repeats this header.
+        [
+            "GET /echo/deep HTTP/1.1\r\nContent-Type: a/b\r\nContent-Type: a/b",
+            "GET /nothing HTTP/1.1",
+            "POST /echo HTTP/1.1\r\nOrigin: http://elsewhere",
+            "GARBAGE",
+        ]
+        .map(|first| http(address, &format!("{first}\r\nHost: {address}\r\nConnection: close\r\n\r\n")))
     });
     let [deep, nothing, foreign, garbage] = answers.await.unwrap();
     assert!(deep.starts_with("HTTP/1.1 200") && deep.ends_with("/echo/deep||None"), "{deep}");

@@ -17,6 +17,7 @@ use rustls::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
+use super::duplicates::Position;
 use crate::Node;
 
 /// The first byte of a TLS handshake. No HTTP method starts with it.
@@ -89,67 +90,86 @@ impl Node {
 }
 
 /// An accepted connection.
-pub(super) enum Stream {
+pub(super) struct Stream {
+    transport: Transport,
+    position: Position,
+}
+
+enum Transport {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
 }
 
-impl Stream {
+impl Transport {
     /// Completes the handshake if the client starts one, or if `tls_only` demands one.
-    pub(super) async fn accept(tcp: TcpStream, https: Option<Https>, tls_only: bool) -> io::Result<Stream> {
+    async fn accept(tcp: TcpStream, https: Option<Https>, tls_only: bool) -> io::Result<Transport> {
         // Nagle's algorithm would delay the last TLS record of a response, and relayed datagrams.
         tcp.set_nodelay(true)?;
-        let Some(https) = https else { return Ok(Stream::Plain(tcp)) };
+        let Some(https) = https else { return Ok(Transport::Plain(tcp)) };
         let handshake = async move {
             let mut first = [0];
             tcp.peek(&mut first).await?;
             if first[0] != HANDSHAKE_RECORD && !tls_only {
-                return Ok(Stream::Plain(tcp));
+                return Ok(Transport::Plain(tcp));
             }
             let config = https.config.read().clone();
-            TlsAcceptor::from(config).accept(tcp).await.map(|tls| Stream::Tls(Box::new(tls)))
+            TlsAcceptor::from(config).accept(tcp).await.map(|tls| Transport::Tls(Box::new(tls)))
         };
         #[allow(clippy::disallowed_methods, reason = "the HTTP server's thread has no node clock")]
         let limited = actix_rt::time::timeout(HANDSHAKE_TIMEOUT, handshake);
         limited.await?
     }
+}
+
+impl Stream {
+    pub(super) async fn accept(tcp: TcpStream, https: Option<Https>, tls_only: bool) -> io::Result<Stream> {
+        Ok(Stream { transport: Transport::accept(tcp, https, tls_only).await?, position: Position::START })
+    }
+
+    pub(super) fn is_encrypted(&self) -> bool {
+        matches!(self.transport, Transport::Tls(_))
+    }
 
     pub(super) fn tcp(&self) -> &TcpStream {
-        match self {
-            Stream::Plain(tcp) => tcp,
-            Stream::Tls(tls) => tls.get_ref().0,
+        match &self.transport {
+            Transport::Plain(tcp) => tcp,
+            Transport::Tls(tls) => tls.get_ref().0,
         }
     }
 }
 
 impl AsyncRead for Stream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Stream::Plain(tcp) => Pin::new(tcp).poll_read(cx, buffer),
-            Stream::Tls(tls) => Pin::new(tls).poll_read(cx, buffer),
-        }
+        let Stream { transport, position } = self.get_mut();
+        let before = buffer.filled().len();
+        let result = match transport {
+            Transport::Plain(tcp) => Pin::new(tcp).poll_read(cx, buffer),
+            Transport::Tls(tls) => Pin::new(tls).poll_read(cx, buffer),
+        };
+        position.repair(&mut buffer.filled_mut()[before..]);
+        result
     }
 }
 
 impl AsyncWrite for Stream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            Stream::Plain(tcp) => Pin::new(tcp).poll_write(cx, bytes),
-            Stream::Tls(tls) => Pin::new(tls).poll_write(cx, bytes),
+        match &mut self.get_mut().transport {
+            Transport::Plain(tcp) => Pin::new(tcp).poll_write(cx, bytes),
+            Transport::Tls(tls) => Pin::new(tls).poll_write(cx, bytes),
         }
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Stream::Plain(tcp) => Pin::new(tcp).poll_flush(cx),
-            Stream::Tls(tls) => Pin::new(tls).poll_flush(cx),
+        match &mut self.get_mut().transport {
+            Transport::Plain(tcp) => Pin::new(tcp).poll_flush(cx),
+            Transport::Tls(tls) => Pin::new(tls).poll_flush(cx),
         }
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Stream::Plain(tcp) => Pin::new(tcp).poll_shutdown(cx),
-            Stream::Tls(tls) => Pin::new(tls).poll_shutdown(cx),
+        match &mut self.get_mut().transport {
+            Transport::Plain(tcp) => Pin::new(tcp).poll_shutdown(cx),
+            Transport::Tls(tls) => Pin::new(tls).poll_shutdown(cx),
         }
     }
 }
