@@ -232,6 +232,19 @@ public final class DriverTest {
         Checks.contains(errorOf(Recorder.framework("x").setRole("a b"), MASTER, "right"), "role");
         Checks.contains(errorOf(Recorder.framework("x"), MASTER, "wrong"), "java");
 
+        // In Spark, the callback can need a lock that is held until run has returned.
+        java.util.concurrent.Semaphore returned = new java.util.concurrent.Semaphore(0);
+        Recorder blocked = new Recorder() {
+            @Override
+            public void error(SchedulerDriver driver, String message) {
+                returned.acquireUninterruptibly();
+                super.error(driver, message);
+            }
+        };
+        Checks.same(new MesosSchedulerDriver(blocked, Recorder.framework("x").build(), "local").run(), Status.DRIVER_ABORTED);
+        returned.release();
+        Checks.contains(blocked.errors.next(), "mesos local");
+
         Recorder recorder = new Recorder();
         Credential credential = Credential.newBuilder().setPrincipal("java").setSecret("right").build();
         SchedulerDriver driver = new MesosSchedulerDriver(recorder, Recorder.framework("known").build(), MASTER, credential);

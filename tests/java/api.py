@@ -77,7 +77,11 @@ with cluster, socket.create_server(("127.0.0.1", 5999)):
     classes = cluster.directory / "classes"
     javac = ["javac", "-J-XX:TieredStopAtLevel=1", "-Xlint:all", "-Werror", "-encoding", "UTF-8"]
     run(*javac, "-cp", JARS, "-d", classes, *sources)
-    permissions = ["--enable-native-access=ALL-UNNAMED", "--sun-misc-unsafe-memory-access=allow"]
+    permissions = ["--enable-native-access=ALL-UNNAMED"]
+    # Spark's tests run this on Java 17, which refuses the option.
+    unsafe_access = "--sun-misc-unsafe-memory-access=allow"
+    if subprocess.run(["java", unsafe_access, "-version"], capture_output=True).returncode == 0:
+        permissions.append(unsafe_access)
     java = ["java", *permissions, "-Xcheck:jni", "-XX:TieredStopAtLevel=1", "-cp", f"{JARS}:{classes}"]
     logs = {name: run_program(*java, name) for name in PROGRAMS}
     assert "thrown on purpose" in logs["DriverTest"]

@@ -16,6 +16,8 @@ use crate::java::{self, Result};
 
 /// `stop` and `join` wait this long for the last messages to be sent, because the program may exit as soon as they return.
 const SHUTDOWN_TIMEOUT: Duration = secs(10);
+/// `join` waits this long for the callback `error`. In Spark, that can need a lock which is held until `join` has returned.
+const REPORT_TIMEOUT: Duration = secs(10);
 
 /// The numbers are those of `Protos.Status`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +43,7 @@ pub(crate) struct Lifecycle {
 struct State {
     status: Status,
     has_thread: bool,
-    /// `join` waits until the callback `error` has returned.
+    /// The callback `error` has not returned.
     is_reporting: bool,
     stop: Option<Reply<()>>,
 }
@@ -138,7 +140,8 @@ impl Lifecycle {
 
     pub(crate) fn join(&self) -> Status {
         let mut state = self.state.lock();
-        self.changed.wait_while(&mut state, |state| state.status == Status::Running || state.is_reporting);
+        self.changed.wait_while(&mut state, |state| state.status == Status::Running);
+        self.changed.wait_while_for(&mut state, |state| state.is_reporting, REPORT_TIMEOUT);
         if state.status == Status::Stopped {
             self.changed.wait_while_for(&mut state, |state| state.has_thread, SHUTDOWN_TIMEOUT);
         }
