@@ -37,7 +37,10 @@ def busybox_image(tag, files=None, user=""):
 
 
 def libraries_of(program):
-    return {path[1:]: Path(path).read_bytes() for path in run("ldd", program).split() if path.startswith("/")}
+    """An image has no ld.so.cache, so a library outside the default directories goes into /lib."""
+    paths = [Path(word) for word in run("ldd", program).split() if word.startswith("/")]
+    defaults = ("/lib", "/usr/lib")
+    return {str(path)[1:] if str(path).startswith(defaults) else f"lib/{path.name}": path.read_bytes() for path in paths}
 
 
 def use_images(cluster):

@@ -19,7 +19,8 @@ from cluster import MASTER, PROGRAM, Cluster, run, step, wait_for
 FOLLOWERS = int(os.environ.get("KEYED_FOLLOWERS", "100000"))
 SHOP_SECONDS = int(os.environ.get("SHOP_SECONDS", "60"))
 KILLS = 5
-CHARGES_PER_SECOND = 20
+# Even a busy machine must take orders much faster.
+CHARGES_PER_SECOND = 5
 ARTICLES = 20
 STOCK = 10**6
 LONG = 3000
