@@ -142,3 +142,11 @@ with ThreadPoolExecutor() as pool, Network() as network:
         until [ -s again ]; do sleep 0.2; done
         scontrol requeue 22; await 0; grep '^[0-9]' again; sacct -nXP -j 22 -o state"""
     assert result(ours, script) == "0\n1\nCOMPLETED\nstatus 0\n"
+
+    step("a job submits its successor during an outage")
+    script = """sbatch -Q --wrap 'touch waiting; until [ -e down ]; do sleep 0.2; done; sbatch -o successor --wrap "echo ran"'
+        until [ -e waiting ]; do sleep 0.2; done"""
+    result(ours, script)
+    ours.run("pkill -KILL -f '^mesos start batch'; touch /run/work/down; sleep 50")
+    ours.run("MESOS_MASTER=127.0.0.1:5050 setsid mesos start batch >>$DISK/batch.log 2>&1 &")
+    assert result(ours, "await 0; cat successor") == "ran\nstatus 0\n"

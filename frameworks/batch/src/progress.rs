@@ -60,6 +60,11 @@ pub(crate) struct Cell {
 }
 
 impl Cell {
+    /// It never returns to 0, which means the first run.
+    pub(crate) fn next_attempt(&self) -> u8 {
+        self.attempt.wrapping_add(1).max(1)
+    }
+
     /// How a failed task ended, as the rest of a sentence.
     pub(crate) fn failure(self) -> String {
         match self.status {

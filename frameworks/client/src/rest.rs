@@ -220,8 +220,7 @@ struct Detail {
     errors: Vec<String>,
 }
 
-/// See [`Rest::decode`].
-#[doc(hidden)]
+/// Like [`Rest::decode`], for a response that has come in another way.
 pub fn decode<T: DeserializeOwned>(response: &Response) -> Result<T, Failure> {
     if !response.is_success() {
         json_of(response).map_err(|failure| Failure::new(printable(&failure.why)))?;

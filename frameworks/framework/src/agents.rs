@@ -129,9 +129,9 @@ impl Step {
         self.agents.get(agent).is_some_and(|agent| !agent.is_active)
     }
 
-    /// The [listed](Self::watch_agents) agents, or `None` before the first read has ended.
-    pub(crate) fn listed_agents(&self) -> Option<&[capacity::Agent]> {
-        (self.agents.connected.is_some() || self.agents.failure.is_some()).then_some(&self.agents.last_read)
+    /// The [listed](Self::watch_agents) agents, or `None` while the list is so old that it lacks `connected`.
+    pub fn listed_agents(&self, connected: &AgentId) -> Option<&[crate::ListedAgent]> {
+        (self.agents.get(connected).is_some() || self.agents.failure.is_some()).then_some(&self.agents.last_read)
     }
 
     /// The current address of a [listed](Self::watch_agents) agent.

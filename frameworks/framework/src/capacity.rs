@@ -11,7 +11,8 @@ use mesos_protocol::{
 };
 use serde::Deserialize;
 
-/// An element of `/master/capacity`.
+/// An agent, as the master lists it.
+#[allow(missing_docs, reason = "the names and types of the other fields say what they are")]
 #[derive(Clone, Debug, Deserialize)]
 #[non_exhaustive]
 pub struct Agent {

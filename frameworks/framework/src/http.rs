@@ -71,7 +71,12 @@ pub struct Call<'a> {
     pub leader: &'a str,
 }
 
-impl Call<'_> {
+impl<'a> Call<'a> {
+    /// For a request that has come in another way, such as in an executor's message. Its `leader` is empty.
+    pub fn new(request: &'a Request, path: &'a [&'a str], approver: &'a Approver) -> Call<'a> {
+        Call { method: &request.method, path, request, approver, leader: "" }
+    }
+
     /// Reads the body as JSON. An error names the line or the member.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
         Ok(json::from_slice(&self.request.body)?)

@@ -67,6 +67,7 @@ pub mod volumes;
 pub mod workloads;
 
 #[doc(inline)]
+pub use capacity::Agent as ListedAgent;
 pub use daemon::main;
 pub use descriptor::Descriptor;
 pub use framework::Framework;

@@ -95,6 +95,10 @@ fn signals_pbs_lines_and_long_output() {
         0,
     );
     assert!(long.stdout.contains("bytes are left out here") && long.stdout.ends_with("\n500000\n"), "{}", long.stderr);
+    // Only a wrapper that ends by itself, and not by SIGKILL after the grace period, reports the signal.
+    let cancel = "mesos sbatch -o started --wrap 'echo yes; sleep 1000'; until [ -s started ]; do sleep 0.1; done
+        mesos slurm scancel 6; mesos batch wait 6; mesos batch logs --stderr 6";
+    assert!(shell(&cluster, cancel, 0).stdout.contains("ended by signal 15"));
     assert_eq!(shell(&cluster, "seq 3 | mesos slurm srun tac", 0).stdout, "3\n2\n1\n");
 }
 

@@ -7,10 +7,7 @@ use mesos_executors::internal::batch::{
     calls,
     protocol::{self, ToExecutor},
 };
-use mesos_framework::{
-    internal::{self, StepInternal, capacity},
-    prelude::*,
-};
+use mesos_framework::{ListedAgent, prelude::*};
 use mesos_protocol::ids::ExecutorId;
 
 use super::{admit, search::search, unknown_job};
@@ -25,6 +22,7 @@ struct Scope {
     submitter: String,
     role: Role,
     user: String,
+    agent: AgentId,
 }
 
 impl Scope {
@@ -32,7 +30,13 @@ impl Scope {
     fn of(batch: &Batch, agent: &AgentId, executor: &ExecutorId) -> Option<Scope> {
         let job = batch.jobs.get(&Job::id_of_executor(executor)?).filter(|job| job.executors.runs_on(executor, agent))?;
         let Definition { caller, submitter, role, user, .. } = &job.definition;
-        Some(Scope { caller: caller.clone()?, submitter: submitter.clone(), role: role.clone(), user: user.clone() })
+        Some(Scope {
+            caller: caller.clone()?,
+            submitter: submitter.clone(),
+            role: role.clone(),
+            user: user.clone(),
+            agent: agent.clone(),
+        })
     }
 
     fn covers(&self, job: &Definition) -> bool {
@@ -89,7 +93,7 @@ fn respond(batch: &mut Batch, scope: &Scope, call: calls::Call, step: &mut Step)
         ..Request::default()
     };
     scope.caller.restore(&mut request);
-    let call = internal::call(&request, &path, &approver);
+    let call = Call::new(&request, &path, &approver);
     approver.check_workload(&mesos_driver::access::Workload::new(&scope.role, &scope.user))?;
 
     match (call.method, call.path) {
@@ -109,7 +113,8 @@ fn respond(batch: &mut Batch, scope: &Scope, call: calls::Call, step: &mut Step)
             return Ok(Response::json(&search(batch, &call, |job| scope.covers(&job.definition))?));
         }
         ("GET", ["v1", "jobs", "hosts"]) => {
-            return Ok(Response::json(&Vec::from_iter(step.listed_agents().ok_or_else(not_ready)?.iter().map(host))));
+            let agents = step.listed_agents(&scope.agent).ok_or_else(not_ready)?;
+            return Ok(Response::json(&Vec::from_iter(agents.iter().map(host))));
         }
         ("GET", ["v1", "jobs", "site"]) => {}
         (_, ["v1", "jobs", id, ..]) => scope.check(batch, id.parse().map_err(|_| call.no_route())?)?,
@@ -118,7 +123,7 @@ fn respond(batch: &mut Batch, scope: &Scope, call: calls::Call, step: &mut Step)
     super::respond(batch, &call, step)
 }
 
-fn host(agent: &capacity::Agent) -> Host {
+fn host(agent: &ListedAgent) -> Host {
     let mut used = agent.total.clone();
     used.subtract_what_is_there(&agent.unused);
     let attribute = |name: &str| agent.attributes.get(name).map(|attribute| attribute.value().to_string());

@@ -48,7 +48,16 @@ impl Job {
 
     /// Queues the tasks that have ended. Those that an executor has are queued when it has given them up.
     pub(crate) fn requeue_tasks(&mut self, positions: &[u32], step: &mut Step) {
+        let before = Vec::from_iter(positions.iter().map(|position| self.progress.get(*position)));
         self.retry_tasks(positions, step);
+        if self.spec().is_of_sbatch() {
+            // As in Slurm, SLURM_RESTART_COUNT goes on counting.
+            for (&position, cell) in positions.iter().zip(before).filter(|(_, cell)| !cell.status.is_unfinished()) {
+                let attempt = if cell.executor == 0 { cell.attempt } else { cell.next_attempt() };
+                let queued = self.progress.get(position);
+                self.progress.set(position, Cell { attempt, ..queued });
+            }
+        }
         self.state.requeued.extend(positions.iter().filter(|position| self.progress.status(**position) == Status::Assigned));
         self.executors.poll(step);
     }

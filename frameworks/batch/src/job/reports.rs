@@ -84,16 +84,16 @@ impl Job {
         let missing: Vec<u32> = executor.items.iter().copied().filter(is_missing).collect();
         let release = if must_leave { &executor.slots } else { &executor.release };
         let release = release.iter().cloned().collect();
+        let host = self.spec().is_of_sbatch().then(|| ("MESOS_SBATCH_HOST".to_owned(), self.host_of(&executor)));
         self.executors.live.insert(id.clone(), executor);
 
         self.begin_gang(step);
         let may_run = !is_stopping && self.state.gang.as_ref().is_none_or(|gang| gang.is_running());
-        Some(Reply {
-            sequence: report.sequence,
-            items: if may_run { missing.into_iter().map(|position| self.item(position)).collect() } else { Vec::new() },
-            is_exhausted: is_stopping || (may_run && !has_work),
-            release,
-        })
+        let mut items = if may_run { missing.into_iter().map(|position| self.item(position)).collect() } else { Vec::new() };
+        for item in &mut items {
+            item.environment.extend(host.clone());
+        }
+        Some(Reply { sequence: report.sequence, items, is_exhausted: is_stopping || (may_run && !has_work), release })
     }
 
     fn stop_cancelled_tasks(&self, id: &ExecutorId, executor: &Executor, report: &Report, step: &mut Step) {
@@ -112,12 +112,15 @@ impl Job {
         let cell = self.progress.get(position);
         if self.state.requeued.remove(&position) {
             // The number tells the next result from a repeated one.
-            self.progress.set(position, Cell { status: Status::Waiting, attempt: cell.attempt.wrapping_add(1), ..cell });
+            self.progress.set(position, Cell { status: Status::Waiting, attempt: cell.next_attempt(), ..cell });
         } else if self.spec().at_most_once && self.state.verdict.is_none() {
             self.progress.set(position, Cell { status: Status::Failed, exit_code: KILLED, ..cell });
             self.keep_tail(position, "it was interrupted or lost, and may run only once".to_owned(), step);
         } else {
-            self.progress.set_status(position, Status::Waiting);
+            // A script tells from SLURM_RESTART_COUNT that it must resume.
+            let is_restart = self.spec().is_of_sbatch() && self.state.verdict.is_none();
+            let attempt = if is_restart { cell.next_attempt() } else { cell.attempt };
+            self.progress.set(position, Cell { status: Status::Waiting, attempt, ..cell });
         }
     }
 
@@ -139,7 +142,8 @@ impl Job {
         let waiting = self.progress.count(Status::Waiting);
         let part = u64::from(waiting) * u64::from(slots) / u64::from(self.executors.slots().max(1));
         // A task in a backfilled executor's queue could start too late, and one that may run only once would be lost with it.
-        let has_no_queue = executor.timing.last_start.is_some() || self.spec().at_most_once;
+        // One of sbatch would count as restarted.
+        let has_no_queue = executor.timing.last_start.is_some() || self.spec().at_most_once || self.spec().is_of_sbatch();
         let ahead = if has_no_queue { 0 } else { (part / 2).min(MAX_QUEUED.into()) as u32 };
         let count = wanted.min((slots + ahead).saturating_sub(executor.items.len() as u32)) as usize;
 

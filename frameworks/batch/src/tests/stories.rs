@@ -103,7 +103,7 @@ impl Story {
         let not_before = if shape.is_delayed { rig.0.step().now().as_secs() + 100 } else { 0 };
         let mut spec = json!({
             "command": "true", "array": format!("1-{TASKS}"), "env": { "MESOS_SBATCH_DIRECTORY": "/" }, "not_before": not_before,
-            "singleton": shape.is_singleton, "at_most_once": shape.at_most_once, "max_running": shape.is_held.then_some(0),
+            "slurm_variables": true, "singleton": shape.is_singleton, "at_most_once": shape.at_most_once, "max_running": shape.is_held.then_some(0),
         });
         if let Some((condition, (job, index))) = &mut shape.after {
             *job = self.job(*job);
@@ -153,6 +153,9 @@ impl Story {
         assert!(shape.after.is_none_or(|after| self.was_met(after)), "{task:?} starts before its dependency");
         assert!(namesakes.iter().all(|job| self.ended_jobs.contains(job)), "{task:?} is no singleton");
         let starts = self.starts.entry(task).or_default();
+        let restarts = item.environment.iter().find(|(name, _)| name == "SLURM_RESTART_COUNT");
+        assert_eq!(restarts.is_some(), *starts > 0, "{task:?} is told wrongly whether it has run before");
+        assert_eq!(variable(&item, "MESOS_SBATCH_HOST"), slot.agent_id.as_str());
         *starts += 1;
         assert!(*starts == 1 || !shape.at_most_once, "{task:?} runs again");
         self.running.push(Run { task, slot, item });

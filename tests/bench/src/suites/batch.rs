@@ -191,7 +191,7 @@ fn lookups(sizes: &Sizes) -> Outcome<Vec<Figure>> {
             Ok(begun.elapsed().as_secs_f64() * 1e3 / f64::from(CALLS))
         })?;
         figures
-            .push(Figure::new(format!("slurm_{command}"), many, "ms").beside("100 jobs", few).goal(Goal::WithinPeer(1.1)));
+            .push(Figure::new(&format!("slurm_{command}"), many, "ms").beside("100 jobs", few).goal(Goal::WithinPeer(1.1)));
     }
     Ok(figures)
 }

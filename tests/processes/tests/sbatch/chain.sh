@@ -3,7 +3,7 @@
 # Submits its successor, and ends with its own accounting.
 set -e
 round=${1:-1}
-echo "round $round: $(squeue -h -j "$SLURM_JOB_ID" -o '%j %T') on $(sinfo -h -o %c) CPUs"
+echo "round $round: $(squeue -h -j "$SLURM_JOB_ID" -o '%j %T') on $(sinfo -h -n "$SLURMD_NODENAME" -o %c) CPUs"
 touch "$TMPDIR/scratch"
 if ((round < 3)); then
     script=$(scontrol show job "$SLURM_JOB_ID" | sed -n 's/ *Command=//p')

@@ -76,7 +76,9 @@ impl Client {
                 Rest::open("batch", "batch", flags.batch.as_deref(), crate::PORT, &flags.remote).await?,
             )),
         };
-        let client = Client { link, timeout: Cell::new(TIMEOUT), run: Cell::new(""), archives: Mutex::default() };
+        // Nobody is there to repeat a job's command.
+        let timeout = if flags.job_token.is_some() { LONG_TIMEOUT } else { TIMEOUT };
+        let client = Client { link, timeout: Cell::new(timeout), run: Cell::new(""), archives: Mutex::default() };
         match &client.link {
             Link::Cluster(api) => api.run(act(&client)).await,
             Link::InJob(_) => act(&client).await,
@@ -345,7 +347,13 @@ impl Client {
 
     /// Sends a request that is safe to repeat. `advice` is for when no scheduler answers.
     async fn call<T: DeserializeOwned>(&self, request: Request, advice: &str) -> Result<T, Failure> {
-        decode(&self.send_within(&request, self.timeout.get()).await.map_err(|failure| advise(&failure, advice))?)
+        let response = self.send_within(&request, self.timeout.get()).await.map_err(|failure| advise(&failure, advice))?;
+        decode(&response).map_err(|failure| match failure.why.split_once(", expected one of") {
+            Some((unknown, _known)) if unknown.contains("unknown field") => {
+                Failure::new(format!("the batch scheduler is too old for this job ({unknown}); upgrade it"))
+            }
+            _ => failure,
+        })
     }
 
     /// Sends a request that is not safe to repeat.

@@ -107,6 +107,7 @@ fn fit(mut job: SlurmJob, site: Site, mut hosts: Vec<Host>, is_shared: bool) -> 
 }
 
 pub(super) async fn prepare(mut job: SlurmJob, client: &Client, is_shared: bool) -> Result<Submission, Failure> {
+    client.extend_timeout();
     find_awaited_tasks(&mut job.submission.spec, client).await?;
     let site = if job.unapplied.is_empty() { Site::default() } else { client.site().await? };
     fit(job, site, client.hosts().await?, is_shared)
@@ -162,6 +163,7 @@ pub(crate) fn run(mut args: SbatchArgs, as_json: bool) -> Result<(), Failure> {
     // Inside a job, `mesos sbatch` goes on using the user's own login.
     if std::env::args_os().next().is_some_and(|program| Path::new(&program).ends_with("sbatch")) {
         args.scheduler.prefer_job_token();
+        args.shared_dir |= std::env::var_os("MESOS_SBATCH_SHARED_DIR").is_some();
     }
     // The value of --nice is optional, so the next word may be the script.
     if let Some(value) = args.options.0.get_mut("nice").filter(|value| !value.is_empty() && value.parse::<i32>().is_err()) {

@@ -62,6 +62,9 @@ pub(super) fn parse_signal(text: &str) -> Result<WarningSignal, String> {
 
 /// Reads `singleton` and `TYPE:JOB[:JOB...]`, separated by commas. A job may be `JOB_INDEX`.
 pub(super) fn add_dependencies(spec: &mut JobSpec, text: &str) -> Result<(), String> {
+    if text.contains('?') {
+        return Err("alternatives with ? are not supported; a job waits for all its dependencies".to_owned());
+    }
     let mut whole_jobs = Vec::new();
     for part in text.split(',') {
         if part == "singleton" {
@@ -96,6 +99,15 @@ pub(super) fn add_dependencies(spec: &mut JobSpec, text: &str) -> Result<(), Str
         Some(tasks) => Err(format!("name either job {} or its tasks", tasks.job)),
         None => Ok(()),
     }
+}
+
+/// Reads host names, separated by commas. A job's variables have the name that its host gives itself, which can differ from that
+/// of its agent.
+pub(super) fn agent_names(list: &str) -> String {
+    let (Ok(own), Ok(agent)) = (std::env::var("SLURMD_NODENAME"), std::env::var("MESOS_SBATCH_HOST")) else {
+        return list.to_owned();
+    };
+    Vec::from_iter(list.split(',').map(|name| if name == own { &agent } else { name })).join(",")
 }
 
 /// Reads `ALL`, `NONE`, `NAME` and `NAME=VALUE`, separated by commas. Variables that the job has already stay.

@@ -9,7 +9,7 @@ fi
 
 if [[ $name == scontrol && $* == *'show job'* ]] && [[ -z $MESOS_JOB_TOKEN || " $* " == *[\ =]"$SLURM_JOB_ID "* ]]; then
     # Scripts find their own directory in this way, which must also work while the scheduler is down.
-    if [[ $MESOS_JOB_TOKEN ]] && (exec -a scontrol "$MESOS_JOB_PROGRAM" "$@"); then exit; fi
+    if [[ $MESOS_JOB_TOKEN ]] && timeout 30 "$MESOS_JOB_PROGRAM" slurm -- scontrol "$@"; then exit; fi
     echo "JobId=$SLURM_JOB_ID JobName=$SLURM_JOB_NAME"
     echo "   JobState=RUNNING NodeList=$SLURMD_NODENAME NumNodes=1 NumCPUs=$SLURM_CPUS_ON_NODE NumTasks=${SLURM_NTASKS:-1}"
     echo "   Command=$MESOS_SBATCH_SCRIPT"

@@ -63,7 +63,10 @@ impl SlurmJob {
         }
         check_commands(&text)?;
         let directives = Directives::parse(&text)?;
-        let options = merge(&directives, &with_defaults(&args.options, pbs))?;
+        let mut options = merge(&directives, &with_defaults(&args.options, pbs))?;
+        for name in ["nodelist", "exclude"] {
+            options.0.entry(name).and_modify(|hosts| *hosts = slurm::agent_names(hosts));
+        }
         let (name, arguments) = match args.script.split_first() {
             Some((path, arguments)) => (path.rsplit('/').next().unwrap_or(path), arguments),
             None => (if options.has("wrap") { "wrap" } else { "sbatch" }, &[][..]),
@@ -84,6 +87,11 @@ impl SlurmJob {
         let advice_in_job = advice(args, &options, &text, &directory, Readers::Viewers);
         let advice = advice(args, &options, &text, &directory, Readers::Submitter);
         let mut job = SlurmJob { submission, options, unapplied: Vec::new(), directory, advice };
+        for (name, is_set) in [("MESOS_SBATCH_SHARED_DIR", args.shared_dir), ("MESOS_SBATCH_PBS", text.contains("\n#PBS"))] {
+            if is_set {
+                job.submission.spec.env.insert(name.to_owned(), "true".to_owned());
+            }
+        }
         job.apply_options()?;
         job.apply_sizes()?;
         job.add_settings(args.script.first(), advice_in_job)
@@ -272,6 +280,7 @@ fn apply(spec: &mut JobSpec, option: &options::Known, value: &str) -> Result<boo
             spec.not_before = (value != "now").then_some(time.max(0.0));
         }
         ("partition", _) if value == PARTITION => {}
+        ("kill-on-invalid-dep", _) if value == "yes" => {}
         ("partition" | "constraint" | "exclusive" | "mail-type" | "mail-user", _) | (_, Support::Ignored) => {
             return Ok(false);
         }

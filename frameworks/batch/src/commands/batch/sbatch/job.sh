@@ -38,6 +38,10 @@ set_variables() {
     IFS=: read -r USER _ _ _ _ HOME _ < <(getent passwd "$UID")
     export HOSTNAME HOME USER LOGNAME=$USER SLURM_JOB_USER=$USER SLURM_JOB_UID=$UID
     if [[ $SLURM_GPUS_ON_NODE ]]; then export SLURM_JOB_GPUS=$CUDA_VISIBLE_DEVICES; fi
+    if [[ $MESOS_SBATCH_PBS ]]; then
+        export PBS_O_WORKDIR=$SLURM_SUBMIT_DIR
+        if [[ $SLURM_ARRAY_TASK_ID ]]; then export PBS_ARRAYID=$SLURM_ARRAY_TASK_ID PBS_ARRAY_INDEX=$SLURM_ARRAY_TASK_ID; fi
+    fi
     # This path also works for a process that has closed its descriptors. /proc may be that of another PID namespace.
     local own_id
     read -r own_id _ </proc/self/stat
@@ -94,6 +98,7 @@ run_script() {
 report_end() {
     local text="mesos: job $MESOS_JOB_ID was cancelled or requeued, or has reached its time limit"
     if [[ $errors ]]; then echo "$text" >>"$errors"; else echo "$text" >&6; fi
+    echo "$text" >>"$state/messages"
 }
 
 forward_warning() {
@@ -113,7 +118,7 @@ set_variables
 create_state || exit
 umask "$MESOS_SBATCH_UMASK"
 # The output of an attached job stays in the sandbox, from where srun shows it.
-output='' errors='' copier=''
+output='' errors=''
 if [[ -z $MESOS_SBATCH_ATTACHED ]]; then
     output=${MESOS_SBATCH_OUTPUT:-slurm-%A${SLURM_ARRAY_TASK_ID:+_%a}.out}
     errors=$(file_name "${MESOS_SBATCH_ERROR:-$output}")
@@ -125,8 +130,10 @@ if [[ -z $MESOS_SBATCH_ATTACHED ]]; then
     if [[ $output_file != /dev/std* ]]; then echo "the output is in $(realpath -- "$output_file")"; fi
     open_at_end 3 "$output_file"
     if [[ $errors -ef $output_file ]]; then open_at_end 4 /dev/null; else open_at_end 4 "$errors"; fi
-    exec 5> >(copy_output) 3<&- 4<&-
-    copier=$!
+    # The copier must be no child: if a signal and the script's end coincide, bash waits for another child to end.
+    mkfifo "$state"/{running,copying} || exit
+    (copy_output <"$state/running" 7>"$state/copying" &)
+    exec 5>"$state/running" 7<"$state/copying" 3<&- 4<&-
 fi
 
 # The executor sends SIGTERM to all processes, and the warning only to this one.
@@ -136,19 +143,21 @@ if [[ $MESOS_SBATCH_SIGNAL ]]; then
     warning=${warning%@*}
     trap forward_warning "$warning"
 fi
-# Only its message on stderr tells that bash has seen a process die of a signal, and not exit with such a status.
+# Only a message, from bash or from the trap, tells a death by a signal from an exit with such a status.
 exec 6>&2
 {
-    (exec 2>&6 5>&- 6>&- && run_script "$@") &
+    (exec 2>&6 5>&- 6>&- 7<&- && run_script "$@") &
     script=$!
     # A signal interrupts the wait.
     while kill -0 "$script" 2>/dev/null; do wait "$script"; done
     wait "$script"
     status=$?
 } 2>"$state/messages"
-if [[ $copier ]]; then
+# Bash loses the status if one SIGTERM has ended the script and interrupted the wait.
+if ((status < 0)); then status=143; fi
+if [[ -z $MESOS_SBATCH_ATTACHED ]]; then
     exec 5>&-
-    while kill -0 "$copier" 2>/dev/null; do wait "$copier"; done
+    read -ru 7
 fi
 if [[ -s $state/refused ]]; then
     cat "$state/refused" >&2

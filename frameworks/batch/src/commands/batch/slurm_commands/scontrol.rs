@@ -14,7 +14,7 @@ use super::{
     squeue::{self, MIN_JOB_AGE, UNKNOWN_JOB},
 };
 use crate::{
-    commands::batch::{client::Client, flags::SchedulerFlags, sbatch::KILL_WAIT},
+    commands::batch::{client::Client, flags::SchedulerFlags, sbatch::KILL_WAIT, slurm::agent_names},
     model::MAX_TASKS,
     scheduler::MAX_ACTIVE_JOBS,
 };
@@ -134,7 +134,7 @@ async fn show(client: &Client, kind: &str, name: Option<&String>) -> Result<Vec<
             _ => Ok(partitions.iter().map(|(name, nodes)| describe_partition(name, nodes)).collect()),
         };
     }
-    nodes.retain(|node| name.is_none_or(|names| names.split(',').any(|name| name == node.name)));
+    nodes.retain(|node| name.is_none_or(|names| agent_names(names).split(',').any(|name| name == node.name)));
     match name {
         Some(name) if nodes.is_empty() => Err(fail(&format!("Node {name} not found"), 1)),
         _ => Ok(nodes.iter().map(describe_node).collect()),

@@ -10,7 +10,7 @@ use super::{
     columns::{Field, Format, field},
 };
 use crate::{
-    commands::batch::{client::Client, flags::SchedulerFlags},
+    commands::batch::{client::Client, flags::SchedulerFlags, slurm::agent_names},
     model::site::{Host, Site},
 };
 
@@ -148,6 +148,9 @@ pub(super) struct Sinfo {
     #[arg(short = 't', long, value_delimiter = ',', ignore_case = true)]
     #[arg(value_parser = ["idle", "mix", "mixed", "alloc", "allocated", "drain", "drained", "drng", "draining", "down"])]
     states: Vec<String>,
+    /// Include hidden partitions, of which there are none.
+    #[arg(short, long)]
+    all: bool,
     /// Give each host a line.
     #[arg(short = 'N', long = "Node")]
     each_node: bool,
@@ -181,7 +184,9 @@ pub(super) fn run(args: &Sinfo, scheduler: &SchedulerFlags) -> Result<(), Failur
         let (short, long) = node.state();
         args.states.is_empty() || args.states.iter().any(|state| [short, long].contains(&state.to_lowercase().as_str()))
     };
-    nodes.retain(|node| has_state(node) && (args.nodes.is_empty() || args.nodes.contains(&node.name)));
+    nodes.retain(|node| {
+        has_state(node) && (args.nodes.is_empty() || args.nodes.iter().any(|name| agent_names(name) == node.name))
+    });
 
     let is_selected = |name: &str| args.partitions.is_empty() || args.partitions.iter().any(|selected| selected == name);
     let mut groups: BTreeMap<(usize, bool, Vec<String>), Group> = BTreeMap::new();

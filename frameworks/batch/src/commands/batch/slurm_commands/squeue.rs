@@ -10,7 +10,7 @@ use super::{
     rows::{Row, State, date, memory, now, short_duration},
     selection::{Id, Owners, Selection},
 };
-use crate::commands::batch::{client::Client, flags::SchedulerFlags};
+use crate::commands::batch::{client::Client, flags::SchedulerFlags, slurm::agent_names};
 
 const DEFAULT_FORMAT: &str = "%.18i %.9P %.8j %.8u %.2t %.10M %.6D %R";
 const LONG_FORMAT: &str = "%.18i %.9P %.8j %.8u %.8T %.10M %.9l %.6D %R";
@@ -145,8 +145,9 @@ pub(super) fn run(args: &Squeue, scheduler: &SchedulerFlags) -> Result<(), Failu
         }
         Ok(rows)
     })?;
-    let is_on_wanted_host =
-        |row: &Row| args.nodelist.is_empty() || row.host().is_some_and(|host| args.nodelist.contains(&host));
+    let is_on_wanted_host = |row: &Row| {
+        args.nodelist.is_empty() || row.host().is_some_and(|host| args.nodelist.iter().any(|name| agent_names(name) == host))
+    };
     rows.retain(|row| states.contains(&row.state) && is_on_wanted_host(row));
     rows.sort_by_key(|row| (row.state, row.reason() == "JobHeldUser"));
     if args.long && !args.noheader {
