@@ -283,7 +283,7 @@ def actors():
         cluster.apply(definition)
     expect_event("misnamed", "not the name of a group")
     address = in_phase("actors", "Running")["podIP"]
-    until("a peer's reply", lambda: f'"{address}:' in cluster.mesos("state", "shop.a.actors/counter"))
+    until("a peer's reply", lambda: f'"{address}:' in cluster.mesos("state", "shop.a.actors/pinger"))
     assert "counter@" in cluster.mesos("mailbox", "shop.b.actors.default/counter")
     cluster.kubectl("delete", "pod", "actors", "misnamed")
 
