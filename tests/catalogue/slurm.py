@@ -86,7 +86,8 @@ SCRIPTS = [
     "sbatch -H --wrap 'echo released'; scontrol release 13; await 0; cat slurm-13.out",
     """sbatch -W -o out --wrap 'kill -KILL $$' 2>/dev/null; echo $?; sbatch -W -o out --wrap 'exit 137' 2>/dev/null""",
     "seq 3 | srun tac",
-    """printf '%s\\n' '#!/bin/sh' '#SBATCH -J new -t 5' '#PBS -N old -o pbs.out -l nodes=1:ppn=2,walltime=0:02:00,mem=100mb' \\
+    """printf '%s\\n' '#!/bin/sh' '#SBATCH -J new -t 5' \\
+        '#PBS -N old -o pbs.out -l nodes=1:ppn=2,walltime=0:02:00,mem=100mb' \\
         'squeue -h -j $SLURM_JOB_ID -o "%j %T %l %C %m"' | sbatch -W 2>/dev/null; cat pbs.out""",
     """sbatch -W --exclusive --mem 100 -o out --wrap 'echo $SLURM_CPUS_ON_NODE $SLURM_JOB_CPUS_PER_NODE; sleep 3; sinfo
         sbatch -d afterok:$SLURM_JOB_ID -o next --wrap "echo next"' 2>/dev/null; await 0; cat out next""",
@@ -144,7 +145,8 @@ with ThreadPoolExecutor() as pool, Network() as network:
     assert result(ours, script) == "0\n1\nCOMPLETED\nstatus 0\n"
 
     step("a job submits its successor during an outage")
-    script = """sbatch -Q --wrap 'touch waiting; until [ -e down ]; do sleep 0.2; done; sbatch -o successor --wrap "echo ran"'
+    script = """sbatch -Q --wrap 'touch waiting; until [ -e down ]; do sleep 0.2; done
+        sbatch -o successor --wrap "echo ran"'
         until [ -e waiting ]; do sleep 0.2; done"""
     result(ours, script)
     ours.run("pkill -KILL -f '^mesos start batch'; touch /run/work/down; sleep 50")

@@ -65,8 +65,9 @@ public final class DriverTest {
     }
 
     private static TaskInfo echoTask(String id, String executor, Offer offer) {
+        String unsafeAccess = Runtime.version().feature() >= 23 ? " --sun-misc-unsafe-memory-access=allow" : "";
         String java = "exec '" + System.getProperty("java.home") + "/bin/java' -Xcheck:jni -Xshare:auto"
-            + " --enable-native-access=ALL-UNNAMED --sun-misc-unsafe-memory-access=allow -XX:TieredStopAtLevel=1 -cp '"
+            + " --enable-native-access=ALL-UNNAMED" + unsafeAccess + " -XX:TieredStopAtLevel=1 -cp '"
             + System.getProperty("java.class.path") + "' EchoExecutor";
         ExecutorInfo.Builder info = ExecutorInfo.newBuilder().setExecutorId(ExecutorID.newBuilder().setValue(executor))
             .setName("Echo").setCommand(CommandInfo.newBuilder().setValue(java));
