@@ -204,6 +204,11 @@ async fn http_clients_get_the_same_answers() {
     assert!(nothing.starts_with("HTTP/1.1 404"), "{nothing}");
     assert!(foreign.starts_with("HTTP/1.1 403"), "{foreign}");
     assert!(garbage.starts_with("HTTP/1.1 400"), "{garbage}");
+    let send = move |host| http(address, &format!("GET /echo HTTP/1.1\r\n{host}\r\nConnection: close\r\n\r\n"));
+    let answers = tokio::task::spawn_blocking(move || ["Host: elsewhere", "Host: ", "Host:"].map(send)).await.unwrap();
+    let [elsewhere, spaced, empty] = answers.each_ref().map(|answer| &answer[.."HTTP/1.1 200".len()]);
+    assert_eq!([spaced, empty], [elsewhere; 2]);
+    assert_ne!(elsewhere, "HTTP/1.1 400");
     server.stop().await;
 }
 

@@ -17,7 +17,7 @@ use rustls::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
-use super::duplicates::Position;
+use super::heads::Position;
 use crate::Node;
 
 /// The first byte of a TLS handshake. No HTTP method starts with it.

@@ -1,7 +1,8 @@
-//! Lets a request repeat its `Content-Type`, as Aurora's client gorealis does. actix-http refuses that before a handler runs.
+//! Repairs two things that release 0.5.0 has accepted, and that actix-http now refuses before a handler runs: an empty `Host`,
+//! and a repeated `Content-Type`, which Aurora's client gorealis sends.
 //!
-//! The repetition is renamed in place, so no length changes. This follows only simple connections: after a head that arrives
-//! in pieces, a chunked body or an upgrade, it changes nothing more.
+//! Bytes are replaced in place, so no length changes. This follows only simple connections: after a head that arrives in
+//! pieces, a chunked body or an upgrade, it changes nothing more.
 
 /// As long as `Content-Type`.
 const REPLACEMENT: &[u8; 12] = b"X-Duplicated";
@@ -46,12 +47,19 @@ fn repair_head(bytes: &mut [u8]) -> Option<u64> {
         Some(header) => str::from_utf8(header.value).ok()?.parse().ok()?,
         None => 0,
     };
+    let offset = |header: &httparse::Header<'_>| header.name.as_ptr().addr() - bytes.as_ptr().addr();
     let mut types = named("content-type");
-    if let (Some(first), Some(second)) = (types.next(), types.next())
-        && first.value == second.value
-    {
-        let offset = second.name.as_ptr().addr() - bytes.as_ptr().addr();
+    let repetition = types.next().zip(types.next()).filter(|(first, second)| first.value == second.value);
+    let repetition = repetition.map(|(_, second)| offset(second));
+    let empty_host = named("host").next().filter(|host| host.value.is_empty()).map(offset);
+    if let Some(offset) = repetition {
         bytes[offset..][..REPLACEMENT.len()].copy_from_slice(REPLACEMENT);
+    }
+    // The value takes the place of a space, or of the line's CR. Like an empty one, it does not name this machine.
+    if let Some(offset) = empty_host
+        && let byte @ (b' ' | b'\t' | b'\r') = &mut bytes[offset + "Host:".len()]
+    {
+        *byte = b'-';
     }
     body_length.checked_add(head_length as u64)
 }
