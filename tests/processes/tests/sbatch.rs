@@ -83,10 +83,13 @@ fn signals_pbs_lines_and_long_output() {
     let cluster = start();
     shell(&cluster, "mesos sbatch -W --wrap 'kill -KILL $$'", 1);
     shell(&cluster, "mesos sbatch -W --wrap 'exit 137'", 137);
-    let pbs =
-        |more| format!("printf '#!/bin/sh\\n#PBS -N old -o pbs.out -r n {more}\\necho $SLURM_JOB_NAME' | mesos sbatch -W");
+    let pbs = |more| {
+        format!(
+            "printf '#!/bin/sh\\n#PBS -N old -o pbs.out -r n {more}\\necho $SLURM_JOB_NAME $PBS_O_WORKDIR | cut -d/ -f1' | mesos sbatch -W"
+        )
+    };
     assert!(shell(&cluster, &pbs(""), 0).stderr.contains("do not apply: -r n"));
-    assert_eq!(read(&cluster.testbed, "pbs.out"), "old\n");
+    assert_eq!(read(&cluster.testbed, "pbs.out"), "old \n");
     assert!(shell(&cluster, &pbs("-l mem=900gb"), 0).stderr.contains("no #PBS line applies"));
 
     let long = shell(
@@ -113,7 +116,7 @@ fn attributes_select_agents_and_mail_tells_the_result() {
     scheduler.wait_for("subscribed", TIMEOUT);
     let submit =
         "mesos sbatch -W -p long -C 'ib&(avx2|neon)' --exclusive --mail-type fail --mail-user ann@example.com -o out";
-    let ended = shell(&cluster, &format!("{submit} --wrap 'echo $SLURM_CPUS_ON_NODE; sinfo -h -o \"%P %f\"; exit 3'"), 3);
+    let ended = shell(&cluster, &format!("{submit} --wrap 'echo $SLURM_CPUS_ON_NODE; sinfo -ah -o \"%P %f\"; exit 3'"), 3);
     assert!(!ended.stderr.contains("warning"), "{ended:?}");
     assert_eq!(read(&cluster.testbed, "out"), "2\nmain* avx2,ib\nlong avx2,ib\nshort avx2,ib\n");
     let mail = mails.recv_timeout(TIMEOUT).unwrap();

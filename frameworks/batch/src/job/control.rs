@@ -24,11 +24,23 @@ impl Job {
             }
         }
         for executor in self.executors.live.values_mut() {
-            executor.items.retain(|position| self.progress.status(*position) != Status::Cancelled);
+            let is_cancelled = |position: &u32| self.progress.status(*position) == Status::Cancelled;
+            if let Some(stopping) = &mut executor.stopping {
+                stopping.extend(executor.items.iter().copied().filter(is_cancelled));
+            }
+            executor.items.retain(|position| !is_cancelled(position));
             executor.running.retain(|position| executor.items.contains(position));
         }
         self.executors.running = self.executors.live.values().map(|executor| executor.running.len() as u32).sum();
         self.executors.poll(step);
+    }
+
+    /// Whether a cancelled task may still be within its grace period.
+    pub(crate) fn is_stopping_task(&self, position: u32) -> bool {
+        self.executors.live.values().any(|executor| match &executor.stopping {
+            Some(stopping) => stopping.contains(&position),
+            None => self.progress.cells(position).next().is_some_and(|(_, cell)| cell.executor == executor.number),
+        })
     }
 
     pub(crate) fn set_spec(&mut self, spec: JobSpec, step: &mut Step) {

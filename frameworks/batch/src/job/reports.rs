@@ -48,7 +48,7 @@ impl Job {
         // It is taken out while the tasks' states change.
         let mut executor = self.executors.live.remove(id)?;
         executor.is_ready |= report.wanted > 0 || !report.running.is_empty();
-        self.stop_cancelled_tasks(id, &executor, &report, step);
+        executor.stopping = Some(self.stop_cancelled_tasks(id, &executor, &report, step));
         for (number, result) in report.results.into_iter().enumerate() {
             // A result is repeated if its acknowledgement was lost.
             if executor.items.contains(&result.position) && self.progress.get(result.position).attempt == result.attempt {
@@ -82,6 +82,11 @@ impl Job {
         let queued = BTreeSet::from_iter(report.queued);
         let is_missing = |position: &u32| !executor.running.contains(position) && !queued.contains(position);
         let missing: Vec<u32> = executor.items.iter().copied().filter(is_missing).collect();
+        // These have no queue. A script may ask for its own state before the next report tells that it runs.
+        if self.spec().is_of_sbatch() && !is_stopping {
+            self.executors.running += missing.len() as u32;
+            executor.running.extend(&missing);
+        }
         let release = if must_leave { &executor.slots } else { &executor.release };
         let release = release.iter().cloned().collect();
         let host = self.spec().is_of_sbatch().then(|| ("MESOS_SBATCH_HOST".to_owned(), self.host_of(&executor)));
@@ -96,15 +101,17 @@ impl Job {
         Some(Reply { sequence: report.sequence, items, is_exhausted: is_stopping || (may_run && !has_work), release })
     }
 
-    fn stop_cancelled_tasks(&self, id: &ExecutorId, executor: &Executor, report: &Report, step: &mut Step) {
+    /// Returns their positions.
+    fn stop_cancelled_tasks(&self, id: &ExecutorId, executor: &Executor, report: &Report, step: &mut Step) -> BTreeSet<u32> {
         let is_cancelled = |position: &u32| match executor.items.contains(position) {
             true => self.state.requeued.contains(position),
             false => *position < self.spec().total() && self.progress.status(*position) == Status::Cancelled,
         };
         let cancelled = Vec::from_iter(report.running.iter().chain(&report.queued).copied().filter(is_cancelled));
         if !cancelled.is_empty() {
-            step.send(&executor.agent, id, protocol::encode(&ToExecutor::Cancel(cancelled)));
+            step.send(&executor.agent, id, protocol::encode(&ToExecutor::Cancel(cancelled.clone())));
         }
+        cancelled.into_iter().collect_set()
     }
 
     /// Handles a task that its executor has given up without a result.

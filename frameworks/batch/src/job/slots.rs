@@ -53,6 +53,8 @@ pub(super) struct Executor {
     pub(super) items: BTreeSet<u32>,
     /// Those of them that its last report listed as running.
     pub(super) running: BTreeSet<u32>,
+    /// The cancelled tasks that it may still run. `None` until this leader has its first report.
+    pub(super) stopping: Option<BTreeSet<u32>>,
     /// It has its files, and has asked for work.
     pub(super) is_ready: bool,
     pub(super) has_failed: bool,
@@ -72,6 +74,7 @@ impl Executor {
             release: BTreeSet::new(),
             items: BTreeSet::new(),
             running: BTreeSet::new(),
+            stopping: None,
             is_ready: false,
             has_failed: false,
             is_broken: false,

@@ -66,7 +66,8 @@ impl Batch {
         let mut is_met = true;
         for position in indexes.filter_map(|index| other.spec().position_of(index)) {
             let status = other.progress.status(position);
-            if status.is_unfinished() && other.state.ended.is_none() {
+            let is_stopping = status == Status::Cancelled && other.is_stopping_task(position);
+            if is_stopping || (status.is_unfinished() && other.state.ended.is_none()) {
                 return JobState::Running;
             }
             is_met &= (status == Status::Succeeded) != must_fail;

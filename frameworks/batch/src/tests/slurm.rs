@@ -148,6 +148,21 @@ fn job_waits_for_single_tasks_and_resumes_with_them() {
 }
 
 #[test]
+fn dependent_waits_until_a_cancelled_task_has_stopped() {
+    let mut rig = Rig::new();
+    rig.submit(json!({ "array": "1-2" }));
+    let slot = rig.offer("a", 1).remove(0);
+    rig.take(&slot, 1);
+    rig.submit(json!({ "after_any": [1], "after_tasks": [{ "job": 1, "indexes": "1" }] }));
+    assert_eq!(rig.call("POST", "1/tasks/1/cancel", Value::Null).0, 200);
+    assert_eq!(rig.state(2), "blocked");
+    rig.report(&slot, Report { running: vec![0], ..Report::default() });
+    assert_eq!(rig.state(2), "blocked");
+    rig.report(&slot, Report { returned: vec![0], ..Report::default() });
+    assert_eq!(rig.state(2), "queued");
+}
+
+#[test]
 fn stored_job_with_all_of_these_opens() {
     let stored: BTreeMap<String, Value> = serde_json::from_str(include_str!("../../fixtures/slurm-3.json")).unwrap();
     let entries = stored.into_iter().map(|(key, value)| Entry::new(key, value.to_string().into_bytes().into(), 1));

@@ -151,6 +151,11 @@ impl Story {
         let Expected { shape, not_before, namesakes, .. } = &self.jobs[&task.0];
         assert!(!shape.is_held && rig.0.step().now().as_secs() >= *not_before, "{task:?} starts too early");
         assert!(shape.after.is_none_or(|after| self.was_met(after)), "{task:?} starts before its dependency");
+        let still_runs = |(_, other): (Condition, TaskId)| {
+            !self.requeued_jobs.contains(&other.0) && self.running.iter().any(|run| run.task == other)
+        };
+        assert!(!shape.after.is_some_and(still_runs), "{task:?} starts while its dependency runs");
+        assert_eq!(rig.get(&format!("{}/tasks/{}", task.0, task.1))["state"], "running");
         assert!(namesakes.iter().all(|job| self.ended_jobs.contains(job)), "{task:?} is no singleton");
         let starts = self.starts.entry(task).or_default();
         let restarts = item.environment.iter().find(|(name, _)| name == "SLURM_RESTART_COUNT");
@@ -187,7 +192,10 @@ impl Story {
                 let job = self.job(job);
                 if rig.call("POST", &format!("{job}/tasks/{index}/cancel"), Value::Null).0 == 200 {
                     self.jobs.get_mut(&job).unwrap().was_cancelled = true;
-                    self.stop(rig, (job, index));
+                    // The other task uses its grace period.
+                    if index == 1 {
+                        self.stop(rig, (job, index));
+                    }
                 }
             }
             Action::Requeue((job, index)) => {
