@@ -82,7 +82,7 @@ impl Job {
         let queued = BTreeSet::from_iter(report.queued);
         let is_missing = |position: &u32| !executor.running.contains(position) && !queued.contains(position);
         let missing: Vec<u32> = executor.items.iter().copied().filter(is_missing).collect();
-        // These have no queue. A script may ask for its own state before the next report tells that it runs.
+        // A task of sbatch starts as soon as it is sent, and may ask for its own state before the next report.
         if self.spec().is_of_sbatch() && !is_stopping {
             self.executors.running += missing.len() as u32;
             executor.running.extend(&missing);
@@ -101,7 +101,7 @@ impl Job {
         Some(Reply { sequence: report.sequence, items, is_exhausted: is_stopping || (may_run && !has_work), release })
     }
 
-    /// Returns their positions.
+    /// Tells an executor to stop the tasks that were cancelled or requeued, and returns their positions.
     fn stop_cancelled_tasks(&self, id: &ExecutorId, executor: &Executor, report: &Report, step: &mut Step) -> BTreeSet<u32> {
         let is_cancelled = |position: &u32| match executor.items.contains(position) {
             true => self.state.requeued.contains(position),

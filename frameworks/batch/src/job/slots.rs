@@ -51,9 +51,9 @@ pub(super) struct Executor {
     pub(super) release: BTreeSet<TaskId>,
     /// The positions of the tasks that are assigned to it.
     pub(super) items: BTreeSet<u32>,
-    /// Those of them that its last report listed as running.
+    /// Those of them that its last report listed as running. In a job of sbatch, also those that were sent since.
     pub(super) running: BTreeSet<u32>,
-    /// The cancelled tasks that it may still run. `None` until this leader has its first report.
+    /// The cancelled and requeued tasks that it may still run. `None` until this leader has its first report.
     pub(super) stopping: Option<BTreeSet<u32>>,
     /// It has its files, and has asked for work.
     pub(super) is_ready: bool,
