@@ -157,8 +157,8 @@ def set_up():
 def deploy():
     step("deploy the generated stack")
     laptop.run(f"mesos new actors bank --keyed --source '{ROOT}' && mkdir -p bank/target/release")
-    # The clients need an account that records the numbers of its bookings, as that of release 0.4.0 does.
-    laptop.run(f"strip -o {BANK} '{PROGRAM.parent}/examples/released_keyed_bank' && cp {BANK} client")
+    # The clients need an account that records the numbers of its bookings.
+    laptop.run(f"strip -o {BANK} '{PROGRAM.parent}/bank-bookings' && cp {BANK} client")
     laptop.refuses("mesos run --mem 128 --upload client ./client", "`keyed: true`")
     site.mesos("service", "up", "bank/bank.yaml", "--wait")
     laptop.run("./client bank/account deposit ann 100")

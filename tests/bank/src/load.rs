@@ -1,17 +1,17 @@
-//! Calls the accounts of a released example `bank`, and prints each call as a line of JSON.
+//! Calls the accounts of a bank, and prints each call as a line of JSON.
 //!
 //! `bank-load NAME ACCOUNTS open` deposits into every account, and `read` reads every balance. `transfer FIRST_NUMBER` makes
 //! transfers until the file `stop` exists. A failed request is repeated, so one call spans all its attempts.
 //!
-//! The bank is that of release 0.4.0, unless the first argument is `--release=0.5.0`. In that bank a transfer is one call with an
-//! idempotency key, and its line names the receiver as `to`.
+//! The bank is `bank-bookings`, or the example `keyed-bank` if the first argument is `--example`. In the example a transfer is one
+//! call with an idempotency key, and its line names the receiver as `to`.
 
 #[expect(dead_code, reason = "only the messages are needed")]
-#[path = "../../examples/0.4.0/keyed/bank/account.rs"]
-mod bank_0_4;
+#[path = "bookings/account.rs"]
+mod bookings;
 #[expect(dead_code, reason = "only the messages are needed")]
-#[path = "../../examples/0.5.0/keyed/bank/account.rs"]
-mod bank_0_5;
+#[path = "../../../frameworks/task/keyed/examples/bank/account.rs"]
+mod example;
 
 use std::{error::Error, fmt::Debug, path::Path, time::Duration};
 
@@ -31,9 +31,9 @@ const TIMEOUT: Duration = secs(15);
 
 enum Accounts {
     /// The client books both halves of a transfer.
-    Release04(Keys<bank_0_4::Message>),
+    Bookings(Keys<bookings::Message>),
     /// The sender commits the second half as a stored message.
-    Release05(Keys<bank_0_5::Message>),
+    Example(Keys<example::Message>),
 }
 
 struct Load {
@@ -72,18 +72,18 @@ impl Load {
         }
     }
 
-    async fn book(&self, accounts: &Keys<bank_0_4::Message>, key: u64, number: u64, amount: i64) -> Option<u64> {
-        let book = |reply| bank_0_4::Message::Book { number, amount, reply };
+    async fn book(&self, accounts: &Keys<bookings::Message>, key: u64, number: u64, amount: i64) -> Option<u64> {
+        let book = |reply| bookings::Message::Book { number, amount, reply };
         self.record(key, amount, None, async |key| accounts.pid(key).ask(book, TIMEOUT).await).await
     }
 
     async fn open(&self, key: u64) {
         match &self.accounts {
-            Accounts::Release04(accounts) => {
+            Accounts::Bookings(accounts) => {
                 self.book(accounts, key, 0, OPENING_BALANCE.into()).await;
             }
-            Accounts::Release05(accounts) => {
-                let deposit = |reply| bank_0_5::Message::Deposit { amount: OPENING_BALANCE, reply };
+            Accounts::Example(accounts) => {
+                let deposit = |reply| example::Message::Deposit { amount: OPENING_BALANCE, reply };
                 let attempt = async |key: &str| accounts.call(key, "open", deposit, TIMEOUT).await;
                 self.record(key, OPENING_BALANCE.into(), None, attempt).await;
             }
@@ -92,8 +92,8 @@ impl Load {
 
     async fn read(&self, key: u64) {
         let attempt = async |key: &str| match &self.accounts {
-            Accounts::Release04(accounts) => accounts.pid(key).ask(bank_0_4::Message::Balance, TIMEOUT).await,
-            Accounts::Release05(accounts) => accounts.pid(key).ask(bank_0_5::Message::Balance, TIMEOUT).await,
+            Accounts::Bookings(accounts) => accounts.pid(key).ask(bookings::Message::Balance, TIMEOUT).await,
+            Accounts::Example(accounts) => accounts.pid(key).ask(example::Message::Balance, TIMEOUT).await,
         };
         self.record(key, 0, None, attempt).await;
     }
@@ -113,13 +113,13 @@ impl Load {
             return;
         }
         match &self.accounts {
-            Accounts::Release04(accounts) => {
+            Accounts::Bookings(accounts) => {
                 if self.book(accounts, from, number, debit).await.is_some() {
                     self.book(accounts, to, number, amount.into()).await;
                 }
             }
-            Accounts::Release05(accounts) => {
-                let transfer = |reply| bank_0_5::Message::Transfer { to: to.to_string(), amount, reply };
+            Accounts::Example(accounts) => {
+                let transfer = |reply| example::Message::Transfer { to: to.to_string(), amount, reply };
                 let attempt = async |key: &str| accounts.call(key, &number.to_string(), transfer, TIMEOUT).await;
                 self.record(from, debit, Some(to), attempt).await;
             }
@@ -136,17 +136,17 @@ impl Load {
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    const USAGE: &str = "usage: bank-load [--release=0.5.0] NAME ACCOUNTS open|read|transfer FIRST_NUMBER";
+    const USAGE: &str = "usage: bank-load [--example] NAME ACCOUNTS open|read|transfer FIRST_NUMBER";
     let arguments = Vec::from_iter(std::env::args().skip(1));
-    let is_release_0_5 = arguments.first().is_some_and(|first| first == "--release=0.5.0");
-    let positional = if is_release_0_5 { &arguments[1..] } else { &arguments[..] };
+    let is_example = arguments.first().is_some_and(|first| first == "--example");
+    let positional = if is_example { &arguments[1..] } else { &arguments[..] };
     let [name, count, command, rest @ ..] = positional else { return Err(USAGE.into()) };
     blocking::wait(async {
         let client = Client::connect().await?;
-        let accounts = if is_release_0_5 {
-            Accounts::Release05(mesos_keyed::connect(&client, name).await?)
+        let accounts = if is_example {
+            Accounts::Example(mesos_keyed::connect(&client, name).await?)
         } else {
-            Accounts::Release04(mesos_keyed::connect(&client, name).await?)
+            Accounts::Bookings(mesos_keyed::connect(&client, name).await?)
         };
         let load = Load { node: client.node().clone(), accounts, count: count.parse()? };
         let keys = stream::iter(0..load.count);

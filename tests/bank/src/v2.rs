@@ -1,7 +1,7 @@
-//! The next version of release 0.4.0's example `bank`. Its event has another layout, which is converted in both directions.
+//! The next version of `bank-bookings`. Its event has another layout, which is converted in both directions.
 
 #[expect(dead_code, reason = "only the types of the first version are needed")]
-#[path = "../../examples/0.4.0/keyed/bank/account.rs"]
+#[path = "bookings/account.rs"]
 mod v1;
 
 use std::{collections::BTreeMap, process::ExitCode};

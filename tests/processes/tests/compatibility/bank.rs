@@ -12,8 +12,8 @@ use super::fixture;
 pub(super) struct Sample {
     /// A fixture with the volumes in `keyed-sample/node-N`, and a backup in `keyed-sample/backup`.
     pub(super) archive: &'static str,
-    /// The frozen example that reads them.
-    pub(super) example: &'static str,
+    /// The program that reads them, as a path from the directory of `mesos`.
+    pub(super) program: &'static str,
 }
 
 /// The stack `bank`, with three instances.
@@ -39,10 +39,10 @@ impl Bank {
         bank
     }
 
-    fn unpack(Sample { archive, example }: &Sample) -> Bank {
+    fn unpack(Sample { archive, program }: &Sample) -> Bank {
         let cluster = Local::start(3, &["--with=services", "--services_port=0", "--resources=cpus:4;mem:2048;disk:1024"]);
-        let program = Path::new(&cluster.testbed.mesos()).with_file_name(format!("examples/{example}"));
-        assert!(program.exists(), "run `cargo build --workspace --example {example}` first");
+        let program = Path::new(&cluster.testbed.mesos()).with_file_name(program);
+        assert!(program.exists(), "run `cargo build --workspace --bins --examples` first");
         // The program `tar` also reads xz, and is much faster than an unoptimised library.
         let mut tar = cluster.testbed.command_at("tar", &["--no-same-owner", "-xf"]);
         tar.arg(fixture(archive));

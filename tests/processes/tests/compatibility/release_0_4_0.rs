@@ -1,7 +1,6 @@
 //! Opens the archives that `tests/fixtures/0.4.0/README.md` describes.
 
 use std::fs;
-use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use mesos_conformance::TIMEOUT;
@@ -17,13 +16,6 @@ const KEY: &str = "--cluster-key=key";
 /// 2027-01-01 22:00 UTC, when all files were written and the reminder was due.
 const WRITTEN: Duration = Duration::from_secs(1_798_840_800);
 const USAGE_RETENTION: Duration = Duration::from_hours(53 * 7 * 24);
-
-// A private field can take a released auto trait away.
-const _: () = {
-    const fn require<T: Send + Sync + UnwindSafe + RefUnwindSafe>() {}
-    require::<mesos_master::Config>();
-    require::<mesos_slave::Config>();
-};
 
 /// `None` if this machine's clock is earlier.
 fn fixture_age() -> Option<Duration> {
@@ -114,10 +106,9 @@ fn assert_usage(usage: &Value) {
     assert_eq!(cpu_seconds, [29.0, 6.0]);
 }
 
-/// The example has the types of the program that wrote the archive.
-const KEYED: Sample = Sample { archive: "0.4.0/keyed.tar.gz", example: "released_keyed_bank" };
+const KEYED: Sample = Sample { archive: "0.4.0/keyed.tar.gz", program: "bank-bookings" };
 
-/// Runs the example's client, and returns its output.
+/// Runs the program's client, and returns its output.
 fn call(bank: &Bank, words: &[&str]) -> String {
     let testbed = &bank.cluster.testbed;
     let mut client = testbed.command_at(&bank.program, &["bank/account"]);

@@ -56,12 +56,12 @@ async fn run(arguments: &[&str]) -> Outcome<()> {
     Ok(())
 }
 
-fn parse<T: FromStr>(text: &str) -> Result<T, String> {
-    text.parse().map_err(|_| format!("{text:?} is not a whole number, or is negative or too large"))
+fn parse<T: FromStr>(text: &str) -> Outcome<T> {
+    text.parse().map_err(|_| format!("{text:?} is not a whole number, or is negative or too large").into())
 }
 
 /// Withdraws, and then deposits. To complete an interrupted transfer, repeat it with the same number.
-pub(crate) async fn transfer(accounts: &Keys<Message>, number: u64, from: &str, to: &str, amount: u32) -> Outcome<()> {
+async fn transfer(accounts: &Keys<Message>, number: u64, from: &str, to: &str, amount: u32) -> Outcome<()> {
     if from == to {
         return Err("a transfer needs two different accounts".into());
     }
@@ -69,7 +69,7 @@ pub(crate) async fn transfer(accounts: &Keys<Message>, number: u64, from: &str, 
     book(accounts, to, number, amount.into()).await
 }
 
-pub(crate) async fn book(accounts: &Keys<Message>, key: &str, number: u64, amount: i64) -> Outcome<()> {
+async fn book(accounts: &Keys<Message>, key: &str, number: u64, amount: i64) -> Outcome<()> {
     match ask(accounts, key, |reply| Message::Book { number, amount, reply }).await? {
         Some(_) => Ok(()),
         None => Err(format!("the balance of {key} does not allow a booking of {amount}").into()),
@@ -77,7 +77,7 @@ pub(crate) async fn book(accounts: &Keys<Message>, key: &str, number: u64, amoun
 }
 
 /// A failed request may have been handled. Repeating it is safe only because an account books each number once.
-pub(crate) async fn ask<T: Send + 'static>(
+async fn ask<T: Send + 'static>(
     accounts: &Keys<Message>,
     key: &str,
     request: impl Fn(Reply<T>) -> Message,
