@@ -97,7 +97,7 @@ with cluster:
     step("refuse to scale below an index's copies")
     request("elasticsearch.node-0", "PUT", "items/_settings", {"number_of_replicas": 2})
     wait_green(3)
-    cluster.mesos("service", "scale", "elasticsearch", 2)
+    cluster.mesos("service", "scale", "elasticsearch", 2, "--detach")
     wait_for("the refusal", lambda: "shards of items to move" in (cluster.instance("elasticsearch.node-2")["message"] or ""))
     cluster.scale("elasticsearch", 3)
     wait_for("shards to return", lambda: shards_on("node-2", "single"))

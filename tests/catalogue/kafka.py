@@ -135,7 +135,7 @@ with SeparateHosts(agents=5) as cluster:
     assert consume(brokers, "single") == ["only-on-broker-3"]
 
     step("refuse to scale below the topics' replication factor")
-    cluster.mesos("service", "scale", "kafka", 2)
+    cluster.mesos("service", "scale", "kafka", 2, "--detach")
     wait_for("the refusal", lambda: "more replicas than brokers" in (cluster.instance("kafka.broker-2")["message"] or ""))
     cluster.scale("kafka", 3)
     wait_in_sync(brokers, {0, 1, 2})

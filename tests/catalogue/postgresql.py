@@ -156,7 +156,7 @@ def install_through_a_power_cut():
     site.master.refuses("mesos package install postgresql --user root", "add --user NAME")
 
     step(f"install {OLD}, and cut the power during initdb")
-    site.mesos("package", "install", "postgresql", "--name", "db", "--set", f"version={OLD}")
+    site.mesos("package", "install", "postgresql", "--name", "db", "--set", f"version={OLD}", "--detach")
 
     def initialising():
         for agent in site.agents:
@@ -222,7 +222,7 @@ def rotate(database, ledger):
         assert ("stack shop" in warning) == (secret == "password"), warning
     # The status compares times in whole seconds.
     time.sleep(2)
-    site.mesos("service", "up", "--name", "db")
+    site.mesos("service", "up", "--name", "db", "--detach")
     database.restart()
     assert database.credentials["password"] != old["password"] and database.credentials["ca"] != old["ca"]
     database.check_refuses("password authentication failed", PGPASSWORD=old["password"])

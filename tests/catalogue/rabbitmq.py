@@ -123,7 +123,7 @@ with SeparateHosts() as cluster:
     publish(nodes()[3], [b"only copy"], "unreplicated", {"x-queue-type": "classic"})
     publish(nodes()[3], [b"only replica"], "single", {"x-queue-type": "quorum", "x-quorum-initial-group-size": 1})
     publish(nodes()[3], [b"only replica"], "stream", {"x-queue-type": "stream", "x-initial-cluster-size": 1})
-    cluster.mesos("service", "scale", "rabbitmq", 3)
+    cluster.mesos("service", "scale", "rabbitmq", 3, "--detach")
     wait_for("the refusal", lambda: "unreplicated" in message_of("rabbitmq.node-3"))
     assert consume(nodes()[0], "unreplicated") == {b"only copy"}
     for queue in ("single", "stream"):

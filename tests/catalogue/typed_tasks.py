@@ -114,7 +114,7 @@ def check_rights():
     ]:
         service = {"upload": [BUILD], "command": f"exec ./mesos-tune {flags}", "scheduler": True, "mem": 256}
         (laptop.disk / "ann/other.yaml").write_text(json.dumps({"name": name, "services": {"main": service}}))
-        ann("mesos service up other.yaml")
+        ann("mesos service up other.yaml --detach")
         wait_for(cause, lambda name=name, cause=cause: cause in ann(f"mesos logs --stderr {name}"))
         ann(f"mesos service down {name} --wait")
     for name in ("eng:services", "other"):

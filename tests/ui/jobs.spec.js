@@ -50,7 +50,7 @@ test("deleting a job disables its child", async ({ page, cluster }) => {
   await call("POST", `${cluster.chronos}/scheduler/dependency`, { name: "publish", command: "true", parents: ["build"] });
   await page.goto(`${cluster.chronos}/#/jobs/build`);
   await confirm(page, "Delete", "Delete job");
-  await expect(page.getByText("the jobs that ran after build are now disabled: publish")).toBeVisible();
+  await expect(page.getByText("Side effect: disable the jobs that run after build: publish")).toBeVisible();
   await follow(page, "publish");
   await expect(page.getByRole("button", { name: "Enable" })).toBeVisible();
   await call("DELETE", `${cluster.chronos}/scheduler/job/publish`);

@@ -3,6 +3,7 @@
 use mesos_driver::prelude::{Context, Exit};
 use mesos_framework::{
     Host,
+    plan::Effect,
     prelude::*,
     workloads::{Change, WorkloadView},
 };
@@ -59,8 +60,8 @@ impl Framework for Jobs {
         api::workloads::change(self, id, change, call, step)
     }
 
-    fn change_warnings(&self, id: &str, change: Change, call: &Call<'_>, step: &Step) -> Vec<String> {
-        api::workloads::warnings(self, id, change, call, step)
+    fn change_warnings(&self, id: &str, change: Change, call: &Call<'_>, step: &Step) -> Vec<impl Into<Effect>> {
+        api::workloads::side_effects(self, id, change, call, step)
     }
 
     fn workloads(&self, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {

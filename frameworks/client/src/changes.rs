@@ -2,10 +2,7 @@
 
 use std::fmt::Display;
 
-use serde::Deserialize;
-use serde_json::Value;
-
-use crate::{failure::Failure, output, table::printable};
+use crate::{failure::Failure, output, plan::Plan, table::printable};
 
 /// Where the changes are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,21 +38,10 @@ impl Report {
         Ok(())
     }
 
-    /// Prints the `message` and the `warnings` of a reply, if it has them.
-    pub fn remarks(self, reply: &Value) -> Result<(), Failure> {
-        #[derive(Default, Deserialize)]
-        #[serde(default)]
-        struct Remarks {
-            message: Option<String>,
-            warnings: Vec<String>,
-        }
-
-        let Remarks { message, warnings } = Remarks::deserialize(reply).unwrap_or_default();
-        if let Some(message) = message {
-            self.line(message)?;
-        }
-        for warning in warnings {
-            eprintln!("warning: {}", printable(&warning));
+    /// Prints the effects of an applied plan that the command has not named.
+    pub fn side_effects(self, plan: &Plan) -> Result<(), Failure> {
+        for effect in plan.effects().iter().filter(|effect| !effect.is_named) {
+            self.line(format_args!("  {}", effect.description))?;
         }
         Ok(())
     }

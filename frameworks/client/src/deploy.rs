@@ -10,6 +10,3 @@ pub mod states;
 mod yaml;
 
 pub use yaml::describe as describe_yaml_error;
-
-/// The default of `--min-uptime`.
-pub const MIN_UPTIME: &str = "3secs";

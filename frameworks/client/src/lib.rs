@@ -14,6 +14,7 @@ pub mod identity;
 pub mod json;
 pub mod logs;
 pub mod output;
+pub mod plan;
 pub mod remote;
 pub mod rest;
 pub mod session;

@@ -11,7 +11,7 @@ use mesos_framework::workloads::WorkloadView;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
-    change::ChangeRequest,
+    change::{ChangeRequest, WorkloadChange},
     names::{Target, suggest},
 };
 use crate::{

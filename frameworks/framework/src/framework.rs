@@ -12,6 +12,7 @@ use mesos_protocol::{
 use serde_json::Value;
 
 use crate::{
+    plan::Effect,
     Descriptor, Host, Step,
     fetch::Fetched,
     http::{Answer, ApiError, Call},
@@ -162,10 +163,11 @@ pub trait Framework: Sized + Send + 'static {
         Err(change.refuse("this framework has only its own API for that; `mesos kill TASK` ends one of its tasks"))
     }
 
-    /// Describes the side effects of a change, such as those on other workloads. It is called just before
-    /// [`change_workload`](Self::change_workload). If that succeeds, the commands and the web UI show these warnings.
-    fn change_warnings(&self, _id: &str, _change: Change, _call: &Call<'_>, _step: &Step) -> Vec<String> {
-        Vec::new()
+    /// The side effects that a change would have, such as those on other workloads. They join its [plan](crate::plan), so a
+    /// command asks for consent before [`change_workload`](Self::change_workload) is called. Return an [`Effect`] for each, or
+    /// a `String` that continues "this would also", which needs `--yes`.
+    fn change_warnings(&self, _id: &str, _change: Change, _call: &Call<'_>, _step: &Step) -> Vec<impl Into<Effect>> {
+        Vec::<Effect>::new()
     }
 
     /// The names of the workloads that a user defined last, and that can still start tasks. `mesos user workloads` lists them.

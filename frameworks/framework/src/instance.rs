@@ -144,6 +144,7 @@ impl<F: Framework> Instance<F> {
                 [_, "change"] if method == "POST" => {
                     self.apply(|framework, step| crate::workloads::change::respond(framework, &call, step))
                 }
+                [_, "plan"] if method == "POST" => crate::workloads::change::preview(&self.framework, &call, &self.step),
                 [_, "list"] if method == "GET" => {
                     Ok(crate::list_workloads(self.framework.workloads(&call, &self.step), request))
                 }

@@ -51,7 +51,7 @@ pub use crate::{
         recent::RecentOffers,
         subscription::{RoleChange, Subscription, Work},
     },
-    preview::instances::{Effect, Instance, Size},
+    preview::instances::{Instance, InstanceEffect, Size},
     replicas::{
         found::{ActiveTasks, Found},
         homes::OtherPorts,

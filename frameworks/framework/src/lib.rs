@@ -49,6 +49,7 @@ mod maintenance;
 mod messages;
 pub mod notify;
 pub mod offers;
+pub mod plan;
 pub mod preview;
 pub mod replicas;
 pub mod sandbox;

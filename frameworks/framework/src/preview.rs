@@ -6,13 +6,14 @@
 //! # Example
 //! ```
 //! use mesos_framework::{
+//!     plan::{Action, Effect},
 //!     prelude::*,
 //!     preview::{Preview, Rollout},
 //! };
 //! use serde_json::json;
 //!
 //! let mut preview = Preview::new(Some("7".to_owned()));
-//! preview.steps.push("replace backup".to_owned());
+//! preview.add(Effect::named(Action::Update, "backup", "replace backup"));
 //! preview.rollouts.push(Rollout::new("backup", Demand::new(Needs::new(2.0, 128.0, 0.0))));
 //! preview.compare("backup", json!({ "cpus": 1 }), json!({ "cpus": 2 }));
 //! assert!(preview.diff.iter().any(|line| line.starts_with('+') && line.ends_with(r#""cpus": 2"#)));
@@ -30,7 +31,10 @@ use serde_json::Value;
 use similar::TextDiff;
 
 pub(crate) use self::instances::{Instance, Size};
-use crate::offers::Demand;
+use crate::{
+    offers::Demand,
+    plan::{Effect, Plan},
+};
 
 const MAX_DIFF_LINES: usize = 2000;
 
@@ -42,7 +46,9 @@ pub struct Preview {
     pub version: Option<String>,
     /// Problems that do not make the request fail, such as unknown members.
     pub warnings: Vec<String>,
-    /// One line for each effect.
+    /// What the change does. [`add`](Self::add) adds to it.
+    pub effects: Plan,
+    /// The description of each effect.
     pub steps: Vec<String>,
     /// Lines that start with `+`, `-` or a space, in hunks that start with `@@`.
     pub diff: Vec<String>,
@@ -54,6 +60,12 @@ impl Preview {
     /// A preview without effects, of a change to this [version](Self::version).
     pub fn new(version: Option<String>) -> Preview {
         Preview { version, ..Preview::default() }
+    }
+
+    /// Adds an effect and its step.
+    pub fn add(&mut self, effect: Effect) {
+        self.steps.push(effect.description.clone());
+        self.effects.push(effect);
     }
 
     /// Adds the differences between two versions of a file.

@@ -6,6 +6,7 @@ mod changes;
 mod checks;
 pub(crate) mod control;
 mod deployers;
+pub(crate) mod effects;
 pub(crate) mod failure;
 mod moves;
 mod preview;
@@ -68,7 +69,7 @@ pub(crate) fn respond(services: &mut Services, call: &Call<'_>, step: &mut Step)
             json!(backups::respond(control::find_service(services, call, name, service)?, call, action, step)?)
         }
         ("GET", ["stacks", name, "services", service, "scale"]) => {
-            json!({ "warnings": control::scale_warnings(services, call, name, service)? })
+            json!(control::plan_scale(services, call, name, service)?)
         }
         ("POST", ["stacks", name, "services", service, action]) => {
             control::change_service(services, call, name, service, action, step)?;

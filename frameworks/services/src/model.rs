@@ -9,7 +9,7 @@
 //! | `POST /v1/stacks/STACK/rollback` | [`RollbackRequest`] | [`Plan`] |
 //! | `DELETE /v1/stacks/STACK[?destroy_data=true]` | | 202 |
 //! | `POST /v1/stacks/STACK/services/SERVICE/scale` | [`ScaleRequest`] | [`StackView`] |
-//! | `GET /v1/stacks/STACK/services/SERVICE/scale?instances=N` | | `{"warnings": […]}`: what that scale would put at risk |
+//! | `GET /v1/stacks/STACK/services/SERVICE/scale?instances=N` | | [`ScalePlan`] |
 //! | `POST /v1/stacks/STACK/services/SERVICE/restart` | [`RestartRequest`] | [`StackView`] |
 //! | `POST /v1/stacks/STACK/services/SERVICE/replace` | [`ReplaceRequest`] | [`StackView`] |
 //! | `GET /v1/stacks/STACK/services/SERVICE/failure` | | The last failed `task`, its `message` and the end of its `output`; or null |
@@ -34,12 +34,14 @@
 //! | `GET /v1/repositories` | | `{"repositories": [`[`RepositoryView`]`]}` |
 //! | `PUT /v1/repositories/NAME` | [`RepositoryRequest`] | [`RepositoryView`] |
 //! | `DELETE /v1/repositories/NAME` | | 204 |
+//!
+//! With `?if_plan=DIGEST`, a deploy, a rollback or a change of scale applies only if its [effects](plan) still have that digest.
 
 #![allow(missing_docs, reason = "members are described where their names do not suffice")]
 
 use std::collections::BTreeMap;
 
-use mesos_framework::preview::Preview;
+use mesos_framework::{plan, preview::Preview};
 use mesos_protocol::{
     ids::{AgentId, TaskId},
     internal::uploads::Upload,
@@ -82,7 +84,9 @@ pub struct Plan {
     pub stack: String,
     /// The stack's revision afterwards.
     pub revision: u64,
-    /// One line for each change.
+    /// What it does, and what of that needs consent.
+    pub effects: plan::Plan,
+    /// The description of each effect.
     pub changes: Vec<String>,
     pub notes: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -93,9 +97,14 @@ pub struct Plan {
     /// Only for a dry run with uploads: the role in which the masters must have them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upload_role: Option<Role>,
-    /// The deploy begins with a hook `release`.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub runs_release: bool,
+}
+
+/// What a change of scale would do.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ScalePlan {
+    pub effects: plan::Plan,
+    /// The description of each effect that needs consent.
+    pub warnings: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -103,6 +112,8 @@ pub struct Plan {
 pub struct RollbackRequest {
     /// The default is the last other revision that was rolled out completely.
     pub revision: Option<u64>,
+    /// Changes nothing.
+    pub dry_run: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -303,6 +314,9 @@ pub struct StackView {
     /// All options, with their defaults filled in.
     pub options: Options,
     pub revisions: Vec<RevisionView>,
+    /// After this many seconds without progress, a change counts as stalled. There is no limit during a backup or a move.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stall_timeout: Option<u64>,
     pub services: Vec<ServiceView>,
 }
 

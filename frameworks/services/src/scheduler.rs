@@ -10,6 +10,7 @@ use mesos_framework::{
     history::History,
     http::Answer,
     internal::{HistoryInternal, StepInternal, inventory::ActiveTask},
+    plan::Effect,
     prelude::*,
     replicas::{Home, Replica, index_of},
     workloads::{Change, WorkloadView},
@@ -239,14 +240,24 @@ impl Framework for Services {
     }
 
     fn change_workload(&mut self, id: &str, change: Change, call: &Call<'_>, step: &mut Step) -> Result<String, ApiError> {
-        if change != Change::Stop {
-            return Err(change.refuse("this route only stops a stack; the routes below /v1/stacks do the rest"));
+        match change {
+            Change::Stop => {
+                api::control::down(self, call, id, false, step)?;
+                if let Some(stack) = self.stacks.get_mut(id) {
+                    stack.keep_definition(step);
+                }
+                Ok(format!("run `mesos restart {id}`"))
+            }
+            Change::Remove { destroy_data } => {
+                api::control::down(self, call, id, destroy_data, step)?;
+                Ok("deploy its file or install its package again".to_owned())
+            }
+            _ => Err(change.refuse("this route only stops or removes a stack; the routes below /v1/stacks do the rest")),
         }
-        api::control::down(self, call, id, false, step)?;
-        if let Some(stack) = self.stacks.get_mut(id) {
-            stack.keep_definition(step);
-        }
-        Ok(format!("run `mesos restart {id}`"))
+    }
+
+    fn change_warnings(&self, id: &str, change: Change, _call: &Call<'_>, _step: &Step) -> Vec<impl Into<Effect>> {
+        Vec::from_iter(self.stacks.get(id).and_then(|stack| api::effects::of_change(stack, change)))
     }
 
     fn workloads(&self, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {

@@ -6,6 +6,7 @@ mod every_agent;
 mod keyed;
 mod kill_mode;
 mod outages;
+mod plans;
 mod programs;
 mod released;
 mod secrets;

@@ -114,7 +114,7 @@ fn kill_ends_the_process_tree() {
     chronos.await_status("long", "killed");
     assert!(testbed.eventually(TIMEOUT, || processes::with(&marker).is_empty()));
     assert!(chronos.job(&["list"]).stdout.contains("idle"));
-    assert_eq!(chronos.job(&["remove", "long"]).stdout, "removed long\n");
+    assert!(chronos.job(&["remove", "long"]).stdout.starts_with("removing the job long"));
     assert_eq!(chronos.job(&["history", "long"]).stderr, "mesos: Job 'long' not found\n");
 }
 

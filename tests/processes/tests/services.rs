@@ -1,5 +1,6 @@
 //! `mesos service` and `mesos package` against `mesos local`. `tests/catalogue` has the real programs.
 
+mod consent;
 mod data;
 mod runs;
 mod stopping;
@@ -156,7 +157,7 @@ services:
 ";
     cluster.write("auto.yaml", source);
     cluster.write("length", "many");
-    cluster.expect("service up auto.yaml", 0, &[]);
+    cluster.expect("service up auto.yaml --detach", 0, &[]);
     let has = |service: &str, count: usize| {
         cluster.testbed.eventually(TIMEOUT, || cluster.column(service, "state") == vec!["ready"; count])
     };
@@ -209,12 +210,12 @@ fn package_comes_from_a_repository_and_its_program_from_an_archive() {
     }
     cluster.expect("service show greeter", 1, &["there is no stack"]);
     cluster.expect("package install greeter --set path=/none --wait", 1, &["greet is not on PATH; install it"]);
-    cluster.expect("package install greeter --set path=/other", 0, &["revision 2"]);
+    cluster.expect("package install greeter --set path=/other --detach", 0, &["revision 2"]);
 
     let archive = cluster.testbed.path("program.tgz");
     let checksum = digest(fs::read(&archive).unwrap()).replace("sha256:", "");
     let upgrade = format!("package upgrade greeter --set url={} --set path=greeter-1 --set sha256", archive.display());
-    cluster.expect(&format!("{upgrade}={}", "0".repeat(64)), 0, &["for program"]);
+    cluster.expect(&format!("{upgrade}={} --detach", "0".repeat(64)), 0, &["for program"]);
     let names_checksum = || cluster.column("greeter", "message")[0].as_str().is_some_and(|text| text.contains(&checksum));
     assert!(cluster.testbed.eventually(TIMEOUT, names_checksum));
     cluster.expect(&format!("{upgrade}={checksum} --wait"), 0, &["1/1 ready"]);

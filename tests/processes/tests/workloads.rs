@@ -146,7 +146,7 @@ fn stack_dry_run_and_crash() {
     cluster.expect("service up shop.yaml --dry-run", 0, &["-     command: exec sleep 600", "restart shop.web-0", "1 of 1"]);
     cluster.expect("service up shop.yaml --wait --min-uptime 2mins", 1, &CAUSE);
     cluster.expect("why service shop.web", 0, &CAUSE);
-    cluster.expect("service rollback shop --to 1", 0, &["revision 1"]);
+    cluster.expect("service rollback shop --to 1 --min-uptime 0secs", 0, &["revision 1"]);
     cluster.expect("service rollback shop", 1, &["no earlier revision"]);
     cluster.expect("service remove shop --wait", 0, &["removed"]);
 }

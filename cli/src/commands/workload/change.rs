@@ -1,13 +1,13 @@
 //! `mesos stop`, `remove`, `restart`, `scale` and `rollback`.
 
 use clap::{Args, Subcommand};
+use mesos_client::plan::{ConsentFlags, WaitFlags, YesFlag};
 use mesos_framework::workloads::Change;
-use serde_json::json;
 
 use crate::{
     commands::on,
     failure::Failure,
-    frameworks, output,
+    frameworks,
     remote::{Remote, RemoteFlags},
     table::printable,
     workloads::{ChangeRequest, Workload, Workloads},
@@ -53,9 +53,10 @@ pub(crate) enum Command {
 pub(crate) struct Target {
     /// The whole name, as in `mesos list`, or FRAMEWORK:NAME.
     name: String,
-    /// Do not wait for the rollout of an app or stack.
-    #[arg(long, short)]
-    detach: bool,
+    #[command(flatten)]
+    consent: YesFlag,
+    #[command(flatten)]
+    wait: WaitFlags,
     /// Override a running deployment of an app.
     #[arg(long)]
     force: bool,
@@ -71,7 +72,8 @@ pub(crate) fn run(command: Command, as_json: bool) -> Result<(), Failure> {
         Command::Scale { target, instances } => (target, Change::Scale(instances), None),
         Command::Rollback { target, to } => (target, Change::Rollback, to),
     };
-    let Target { name, detach, force, remote } = target;
+    let Target { name, consent: YesFlag { yes }, wait, force, remote } = target;
+    let consent = ConsentFlags { yes, destroy_data: change == Change::Remove { destroy_data: true } };
     let Workload { scheduler, view, .. } = on(&remote, async |cluster| find(cluster, &name, change).await)?;
     let Some(scheduler) = &scheduler else {
         return Err(Failure::new(printable(&format!("{name} is a task, not a workload; `mesos kill {name}` ends it"))));
@@ -90,19 +92,14 @@ pub(crate) fn run(command: Command, as_json: bool) -> Result<(), Failure> {
         remote: &remote,
         to: to.as_deref(),
         force,
-        detach,
+        consent,
+        wait,
         as_json,
     };
     let own_command = scheduler.kind.as_deref().and_then(frameworks::named).and_then(|built_in| built_in.commands.change);
     let undo = match own_command {
         Some(apply) => apply(&request)?,
-        None => {
-            let undo = on(&remote, async |cluster| request.send(cluster).await)?;
-            if as_json {
-                output::json(&json!({ "id": view.id, "result": request.doing() }))?;
-            }
-            undo
-        }
+        None => request.run()?,
     };
     if undo.is_empty() {
         eprintln!("Its definition is unchanged, so there is nothing to undo.");

@@ -44,9 +44,9 @@ pub(crate) fn add_flags(root: Command) -> Command {
 pub(crate) fn command_for(file: &Path) -> Result<Cli, Failure> {
     let kind = Kind::of(file, &peek_text(file)?).map_err(|why| printable(&format!("{}: {why}", file.display())))?;
     let mut words = Vec::from_iter(env::args_os().skip(1));
-    // An app's deploy waits by default, and a job has no rollout.
-    if kind != Kind::Stack && !words.iter().any(|word| word == "--detach") {
-        words.retain(|word| word != "--wait");
+    // The outcome for a job is that it is stored, which leaves nothing to wait for.
+    if kind == Kind::Job {
+        words.retain(|word| word != "--wait" && word != "--detach");
     }
     let position = words.iter().position(|word| word == NAME).unwrap_or(0);
     words.insert(position, kind.command().into());

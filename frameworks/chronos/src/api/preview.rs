@@ -5,6 +5,7 @@ use std::hash::{DefaultHasher, Hasher};
 use mesos_framework::{
     Step,
     http::Call,
+    plan::{Action, Effect},
     preview::{Preview, Rollout, changed_members},
 };
 use serde_json::json;
@@ -47,10 +48,13 @@ pub(super) fn of(jobs: &Jobs, call: &Call<'_>, step: &Step) -> Result<Preview, E
     rollout.image_containerizer = new.definition.image_containerizer();
     preview.rollouts.push(rollout);
     preview.compare(&name, json!(old.map(|old| &old.definition)), json!(new.definition));
-    preview.steps = match old {
-        Some(old) => replacement_steps(old, &new, &counters, now),
-        None => vec![format!("add {name}, which {}", next_run(&new, now))],
+    let (action, steps) = match old {
+        Some(old) => (Action::Update, replacement_steps(old, &new, &counters, now)),
+        None => (Action::Start, vec![format!("add {name}, which {}", next_run(&new, now))]),
     };
+    for step in steps {
+        preview.add(Effect::named(action, &name, step));
+    }
     Ok(preview)
 }
 

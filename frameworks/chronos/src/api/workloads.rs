@@ -1,6 +1,7 @@
 //! Jobs in the form that all frameworks share.
 
 use mesos_framework::{
+    plan::{Action, Effect},
     prelude::{ApiError, Call, Framework, Step},
     workloads::{Change, InstanceView, Problem, SecretUse, State, WorkloadView},
 };
@@ -44,7 +45,7 @@ pub(crate) fn change(
 }
 
 /// Names the children that [`remove`] disables, as far as the caller may see them.
-pub(crate) fn warnings(jobs: &Jobs, name: &str, change: Change, call: &Call<'_>, step: &Step) -> Vec<String> {
+pub(crate) fn side_effects(jobs: &Jobs, name: &str, change: Change, call: &Call<'_>, step: &Step) -> Vec<Effect> {
     let children = jobs.children(name);
     if !matches!(change, Change::Remove { .. }) || children.is_empty() {
         return Vec::new();
@@ -57,7 +58,8 @@ pub(crate) fn warnings(jobs: &Jobs, name: &str, change: Change, call: &Call<'_>,
         unnamed if names.is_empty() => format!("{unnamed} of other roles"),
         unnamed => format!("{} and {unnamed} more", names.join(", ")),
     };
-    vec![format!("the jobs that ran after {name} are now disabled: {list}")]
+    let description = format!("disable the jobs that run after {name}: {list}");
+    vec![Effect::implied(Action::Stop, list, description)]
 }
 
 /// Chronos's own route lets the children go on without the job. Here they are disabled, since they may need its results.

@@ -19,12 +19,13 @@ use mesos_client::{
     failure::Failure,
     logs::{self, LogsArgs, OutputFlags},
     output::{self, show},
+    plan::{self, ConsentFlags, Progress, STALL_TIMEOUT, WaitFlags, YesFlag},
     remote::{RemoteFlags, escaped, on},
     rest::{self, Rest, typed},
     table::Table,
-    workloads::{self, Page},
+    workloads::{self, Page, WorkloadChange},
 };
-use mesos_framework::workloads::Change;
+use mesos_framework::workloads::{Change, State, WorkloadView};
 use mesos_protocol::units::parse_duration;
 use serde_json::{Value, json};
 
@@ -40,6 +41,8 @@ pub(crate) enum JobCommand {
     Add {
         #[command(flatten)]
         file: DefinitionArgs,
+        #[command(flatten)]
+        consent: YesFlag,
         #[command(flatten)]
         chronos: ChronosFlags,
     },
@@ -70,9 +73,21 @@ pub(crate) enum JobCommand {
     History(JobArgs),
     /// Kill a job's running tasks, and drop its queued run.
     #[command(visible_alias = "cancel")]
-    Kill(JobArgs),
+    Kill {
+        #[command(flatten)]
+        job: JobArgs,
+        #[command(flatten)]
+        wait: WaitFlags,
+    },
     /// Delete a job, kill its tasks, and disable the jobs that run after it.
-    Remove(JobArgs),
+    Remove {
+        #[command(flatten)]
+        job: JobArgs,
+        #[command(flatten)]
+        consent: YesFlag,
+        #[command(flatten)]
+        wait: WaitFlags,
+    },
     /// Print the output of a job's latest task.
     Logs {
         #[command(flatten)]
@@ -117,29 +132,33 @@ impl JobArgs {
         self.chronos.with(async |api| api.get(&format!("{}/history", self.path("job")?)).await)
     }
 
-    fn kill(&self) -> Result<Value, Failure> {
-        self.chronos.with(async |api| api.call("DELETE", &self.path("task/kill")?, None).await)
-    }
-
-    /// Does what `mesos remove` does. Chronos's own route would let the job's children run without it.
-    fn remove(&self) -> Result<Value, Failure> {
-        let own_route = self.path("job")?;
-        let body = json!({ "id": self.name, "change": Change::Remove { destroy_data: false } });
-        self.chronos.with(async |api| {
-            let response = api.send(Request::post("/framework/change", &body)).await?;
-            // There is no such job, or Chronos is older than release 0.5.0. Its own route serves both cases.
-            if response.status == 404 {
-                return api.call("DELETE", &own_route, None).await;
-            }
-            rest::json_of(&response)
-        })
-    }
-
     /// Whether the job is known to have no running or queued run.
-    fn is_idle(&self) -> Result<bool, Failure> {
+    async fn is_idle(&self, api: &Rest) -> Result<bool, Failure> {
+        Ok(self.view(api).await?.is_some_and(|job| job.wanted == 0 && job.instances.is_empty()))
+    }
+
+    async fn view(&self, api: &Rest) -> Result<Option<WorkloadView>, Failure> {
         let request = Request::get(&format!("{}?name={}", workloads::ROUTE, escaped(&self.name)));
-        let page = Page::of(&self.chronos.with(async |api| api.send(request).await)?)?.unwrap_or_default();
-        Ok(page.rows.iter().any(|job| job.id == self.name && job.wanted == 0 && job.instances.is_empty()))
+        let page = Page::of(&api.send(request).await?)?.unwrap_or_default();
+        Ok(page.rows.into_iter().find(|job| job.id == self.name))
+    }
+
+    /// Returns whether there was a run to kill.
+    async fn kill(&self, api: &Rest, flags: WaitFlags) -> Result<bool, Failure> {
+        let was_idle = self.is_idle(api).await?;
+        api.call("DELETE", &self.path("task/kill")?, None).await?;
+        // The next scheduled run may start meanwhile, so only the killed tasks count.
+        let progress = async || {
+            let runs = self.view(api).await?.map(|job| job.instances).unwrap_or_default();
+            Ok(match runs.iter().find(|run| run.state == State::Stopping) {
+                Some(run) => Progress::Stalled { summary: format!("{} is stopping", run.name), limit: STALL_TIMEOUT },
+                None => Progress::Done,
+            })
+        };
+        if !flags.detach {
+            plan::wait(&api.node, flags, progress).await?;
+        }
+        Ok(!was_idle)
     }
 }
 
@@ -149,7 +168,7 @@ pub(super) fn run(command: JobCommand, as_json: bool) -> Result<(), Failure> {
         false => output::line(format!("{result} {}", job.name)),
     };
     match command {
-        JobCommand::Add { file, chronos } => add(&file, &chronos, as_json),
+        JobCommand::Add { file, consent, chronos } => add(&file, consent, &chronos, as_json),
         JobCommand::List { filter, chronos } => list_jobs(&chronos, &filter, as_json),
         JobCommand::Show(job) => details::show(&job, as_json),
         JobCommand::Run { job, arguments, wait, timeout } => {
@@ -166,19 +185,17 @@ pub(super) fn run(command: JobCommand, as_json: bool) -> Result<(), Failure> {
             let History { runs } = typed(&history)?;
             show(as_json, &history, || run_table(runs), "no runs yet")
         }
-        JobCommand::Kill(job) => {
-            let was_idle = job.is_idle()?;
-            job.kill()?;
-            if was_idle {
+        JobCommand::Kill { job, wait } => {
+            let had_run = job.chronos.with(async |api| job.kill(api, wait).await)?;
+            if !had_run {
                 Report::new(as_json).line(changes::nothing(format_args!("{} has no running or queued run", job.name)))?;
             }
-            if was_idle && !as_json { Ok(()) } else { done(&job, "killing") }
+            if had_run || as_json { done(&job, if wait.detach { "killing" } else { "killed" }) } else { Ok(()) }
         }
-        JobCommand::Remove(job) => {
-            let reply = job.remove()?;
-            done(&job, "removed")?;
-            Report::new(as_json).remarks(&reply)
-        }
+        JobCommand::Remove { job, consent, wait } => job.chronos.with(async |api| {
+            let removal = WorkloadChange::of(api, &job.name, Change::Remove { destroy_data: false }, as_json).await?;
+            removal.run(consent.into(), wait).await.map(drop)
+        }),
         JobCommand::Logs { job, output } => {
             let task = typed::<History>(&job.history()?)?.runs.into_iter().find_map(|run| run.task_id);
             let task =
@@ -189,22 +206,22 @@ pub(super) fn run(command: JobCommand, as_json: bool) -> Result<(), Failure> {
     }
 }
 
-fn add(file: &DefinitionArgs, chronos: &ChronosFlags, as_json: bool) -> Result<(), Failure> {
+fn add(file: &DefinitionArgs, consent: YesFlag, chronos: &ChronosFlags, as_json: bool) -> Result<(), Failure> {
     let definition = file.read(Kind::Job, crate::unknown_members)?;
     if file.dry_run {
         let planned = chronos.with(async |api| preview::request(api, "/v1/scheduler/plan", &definition).await)?;
         return on(&chronos.remote, async |cluster| preview::print(cluster, &planned, as_json).await);
     }
     chronos.with(async |api| {
-        // If the definition is invalid, the request below says so. Chronos 0.2.0 makes no plans.
-        let plan = preview::request(api, "/v1/scheduler/plan", &definition).await;
+        let plan = preview::request(api, "/v1/scheduler/plan", &definition).await?;
+        ConsentFlags::from(consent).require(&plan.effects)?;
         api.call("POST", "/v1/scheduler/iso8601", Some(&definition)).await?;
         let added: Added = typed(&definition)?;
         let name = added.name();
         let report = Report::new(as_json);
-        match plan {
-            Ok(plan) if plan.version.is_some() => report.steps(&name, &plan.steps)?,
-            _ => report.line(format_args!("added {name}: {}", added.trigger()))?,
+        match plan.version {
+            Some(_) => report.steps(&name, &plan.steps)?,
+            None => report.line(format_args!("added {name}: {}", added.trigger()))?,
         }
         if as_json {
             output::json(&api.get(&format!("/v1/scheduler/job/{}", escaped(&name))).await?)?;

@@ -47,6 +47,6 @@ export const remove = (name) =>
     run: async () => {
       const { data } = await request("POST", "/framework/change", { id: name, change: { remove: { destroy_data: false } } });
       location.hash = "#/jobs";
-      return [`Deleted ${name}.`, ...list(data.warnings).map((warning) => `Warning: ${warning}.`)].join(" ");
+      return [`Deleted ${name}.`, ...list(data.warnings).map((warning) => `Side effect: ${warning}.`)].join(" ");
     },
   });

@@ -9,7 +9,7 @@ use libprocess::internal::collections::Collect;
 use mesos_driver::internal::LocationInternal;
 use mesos_driver::placement::{Available, Location, Placed};
 use mesos_framework::{
-    internal::{DemandInternal, Effect, Size},
+    internal::{DemandInternal, InstanceEffect, Size},
     offers::Demand,
     preview::Rollout,
 };
@@ -105,7 +105,7 @@ pub(super) fn estimate(listed: &replies::Agents, images: &BTreeMap<String, Image
         .collect();
     let mut fits = Vec::new();
     for rollout in rollouts {
-        let starts_first = rollout.surges && rollout.instances.iter().any(|instance| instance.effect == Effect::Restart);
+        let starts_first = rollout.surges && rollout.instances.iter().any(|instance| instance.effect == InstanceEffect::Restart);
         let beside_old = if starts_first { Some(place(&mut agents.clone(), rollout, 1)) } else { None };
         for instance in &rollout.instances {
             if let (Some(agent), Some(size)) = (agents.get_mut(instance.agent.as_str()), &instance.frees) {

@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 
 use libprocess::http::Request;
-use mesos_framework::{internal::Effect, preview::Preview};
+use mesos_framework::{internal::InstanceEffect, preview::Preview};
 use serde_json::{Value, json};
 
 use super::{fit, images};
 use crate::{
     failure::Failure,
     output,
+    plan::Consent,
     remote::Remote,
-    rest::{Rest, json_of},
+    rest::{Rest, TIMEOUT, json_of, typed},
     table::printable,
 };
 
@@ -20,13 +21,7 @@ const MAX_INSTANCES: usize = 20;
 
 /// Asks Marathon or Chronos.
 pub async fn request(rest: &Rest, path: &str, definition: &Value) -> Result<Preview, Failure> {
-    let response = rest.send(Request::post(path, definition)).await?;
-    let reply = json_of(&response).map_err(|failure| match response.status {
-        404 | 405 => Failure::new(format!("{}; --dry-run needs a framework of release 0.3.0 or later", failure.why)),
-        _ => failure,
-    })?;
-    mesos_driver::internal::exact_from_value(&reply)
-        .map_err(|error| Failure::new(format!("the reply to POST {path} is no plan: {error}")))
+    typed(&json_of(&rest.send_within(&Request::post(path, definition), TIMEOUT).await?)?)
 }
 
 pub async fn print(cluster: &Remote, preview: &Preview, as_json: bool) -> Result<(), Failure> {
@@ -50,9 +45,16 @@ pub async fn print(cluster: &Remote, preview: &Preview, as_json: bool) -> Result
         lines.push(String::new());
     }
     lines.push(if preview.steps.is_empty() { "Dry run: no changes" } else { "Dry run: this would" }.to_owned());
-    lines.extend(preview.steps.iter().map(|step| format!("  {step}")));
+    for effect in preview.effects.effects() {
+        let consent = match effect.consent() {
+            Some(Consent::Yes) => " (needs --yes)",
+            Some(Consent::DestroyData) => " (needs --destroy-data)",
+            None => "",
+        };
+        lines.push(format!("  {}{consent}", effect.description));
+    }
     for rollout in &preview.rollouts {
-        for (effect, verb) in [(Effect::Restart, "restart"), (Effect::Stop, "stop")] {
+        for (effect, verb) in [(InstanceEffect::Restart, "restart"), (InstanceEffect::Stop, "stop")] {
             let affected: Vec<_> = rollout.instances.iter().filter(|instance| instance.effect == effect).collect();
             lines.extend(affected.iter().take(MAX_INSTANCES).map(|instance| format!("  {verb} {}", instance.name)));
             if affected.len() > MAX_INSTANCES {

@@ -1,15 +1,20 @@
 //! A request of `mesos stop`, `remove`, `restart`, `scale` or `rollback`.
 
+mod outcome;
+
 use libprocess::http::Request;
 use mesos_framework::workloads::{Change, State, WorkloadView};
 use serde_json::json;
 
-use super::title;
+use self::outcome::Watch;
+use super::{Page, ROUTE, title};
 use crate::{
     changes::{self, Report},
     failure::Failure,
-    remote::{Remote, RemoteFlags},
-    rest::{Framework, json_of, typed},
+    output,
+    plan::{self, ApplyError, Consent, ConsentFlags, Operation, Outcome, Plan, Progress, WaitFlags},
+    remote::{RemoteFlags, escaped},
+    rest::{Framework, LONG_TIMEOUT, Rest, TIMEOUT, decode},
     table::printable,
 };
 
@@ -28,7 +33,8 @@ pub struct ChangeRequest<'a> {
     /// The version to roll back to.
     pub to: Option<&'a str>,
     pub force: bool,
-    pub detach: bool,
+    pub consent: ConsentFlags,
+    pub wait: WaitFlags,
     pub as_json: bool,
 }
 
@@ -45,35 +51,57 @@ impl ChangeRequest<'_> {
         )))
     }
 
-    /// Has the framework apply the change, and prints what that changes. Returns how to undo it.
-    pub async fn send(&self, cluster: &Remote) -> Result<String, Failure> {
+    /// Changes the workload through the routes that every framework has. Returns how to undo that.
+    pub fn run(&self) -> Result<String, Failure> {
         self.require_whole()?;
         if self.force || self.to.is_some() {
             return Err(self.error("--force and --to do not apply to it; omit them"));
         }
-        let request = Request::post("/framework/change", &json!({ "id": self.workload.id, "change": self.change }));
-        let response = self.scheduler.send(cluster, request).await?;
-        if response.status == 404 {
-            return Err(self.error("it is gone, or its framework is older than release 0.5.0 and needs an upgrade"));
-        }
-        let reply = json_of(&response).map_err(|failure| self.error(failure.why))?;
-        let Changed { undo } = typed(&reply)?;
-        let report = Report::new(self.as_json);
-        report.line(self.effect())?;
-        report.remarks(&reply)?;
-        Ok(if self.has_no_effect() { String::new() } else { undo })
+        let address = self.scheduler.address.to_string();
+        Rest::with_flag(&self.scheduler.name, "master", Some(&address), 0, self.remote, async |rest| {
+            let request = WorkloadChange::new(rest, self.workload.clone(), self.change, self.as_json);
+            request.run(self.consent, self.wait).await
+        })
+    }
+}
+
+/// A change through `/framework/plan` and `/framework/change`. A framework's own commands use it too.
+pub struct WorkloadChange<'a> {
+    rest: &'a Rest,
+    /// As it was before the change.
+    workload: WorkloadView,
+    change: Change,
+    as_json: bool,
+    watch: Watch,
+    undo: String,
+}
+
+impl<'a> WorkloadChange<'a> {
+    pub fn new(rest: &'a Rest, workload: WorkloadView, change: Change, as_json: bool) -> WorkloadChange<'a> {
+        let watch = Watch::new(&workload, change);
+        WorkloadChange { rest, workload, change, as_json, watch, undo: String::new() }
     }
 
-    /// The verb's form for a change that is under way.
-    pub fn doing(&self) -> &'static str {
-        match self.change {
-            Change::Stop => "stopping",
-            Change::Remove { .. } => "removing",
-            Change::Restart => "restarting",
-            Change::Scale(_) => "scaling",
-            Change::Rollback => "rolling back",
-            _ => "changing",
+    /// For the workload with this id.
+    pub async fn of(rest: &'a Rest, id: &str, change: Change, as_json: bool) -> Result<WorkloadChange<'a>, Failure> {
+        let unknown = || Failure::new(printable(&format!("the workload {id} was not found; `mesos list` lists the workloads")));
+        Ok(WorkloadChange::new(rest, find(rest, id).await?.ok_or_else(unknown)?, change, as_json))
+    }
+
+    /// Prints what changes. Returns how to undo it.
+    pub async fn run(mut self, consent: ConsentFlags, wait: WaitFlags) -> Result<String, Failure> {
+        let outcome = plan::run(&self.rest.node, &mut self, consent, wait).await?;
+        if self.as_json {
+            let (doing, done) = verb_forms(self.change);
+            let result = if outcome == Outcome::Holds { done } else { doing };
+            let WorkloadView { id, name, .. } = &self.workload;
+            output::json(&json!({ "id": id, "name": name, "result": result }))?;
         }
+        Ok(if self.has_no_effect() { String::new() } else { self.undo })
+    }
+
+    fn error(&self, failure: &Failure) -> Failure {
+        Failure::new(format!("{} {}: {}", self.workload.kind, printable(&self.workload.id), failure.why))
     }
 
     fn has_no_effect(&self) -> bool {
@@ -84,10 +112,10 @@ impl ChangeRequest<'_> {
         }
     }
 
-    fn effect(&self) -> String {
-        let WorkloadView { kind, state, wanted, .. } = self.workload;
-        let subject = format!("the {kind} {}", title(self.workload));
-        let doing = self.doing();
+    fn describe(&self) -> String {
+        let WorkloadView { kind, state, wanted, .. } = &self.workload;
+        let subject = format!("the {kind} {}", title(&self.workload));
+        let (doing, _) = verb_forms(self.change);
         match self.change {
             Change::Stop if self.has_no_effect() => changes::nothing(format_args!("{subject} is stopped already")),
             Change::Scale(instances) if *state != State::Stopped => changes::scaling(&subject, *wanted, instances),
@@ -95,5 +123,55 @@ impl ChangeRequest<'_> {
             _ if *wanted == 0 => format!("{doing} {subject}, whose state was {state}"),
             _ => format!("{doing} {subject}, whose state was {state}, with {} of {wanted} ready", self.workload.ready),
         }
+    }
+}
+
+impl Operation for WorkloadChange<'_> {
+    async fn plan(&mut self) -> Result<Plan, Failure> {
+        let request = Request::post("/framework/plan", &json!({ "id": self.workload.id, "change": self.change }));
+        let response = self.rest.send_within(&request, TIMEOUT).await?;
+        // A scheduler of the last release has no plans. If the workload is gone instead, the change says so.
+        if response.status == 404 {
+            return Ok(Plan::from_iter([self.change.effect(&self.workload.id)]));
+        }
+        decode(&response).map_err(|failure| self.error(&failure))
+    }
+
+    async fn apply(&mut self, plan: &Plan) -> Result<(), ApplyError> {
+        let mut change = self.change;
+        // The consent may have come from a terminal.
+        if let Change::Remove { destroy_data } = &mut change {
+            *destroy_data |= plan.needs(Consent::DestroyData);
+        }
+        let path = format!("/framework/change?{}", plan::if_plan(plan));
+        let response = self.rest.send(Request::post(&path, &json!({ "id": self.workload.id, "change": change }))).await?;
+        let Changed { undo } = decode(&plan::accepted(response)?).map_err(|failure| self.error(&failure))?;
+        self.undo = undo;
+        let report = Report::new(self.as_json);
+        report.line(self.describe())?;
+        Ok(report.side_effects(plan)?)
+    }
+
+    async fn progress(&mut self) -> Result<Progress, Failure> {
+        let workload = find(self.rest, &self.workload.id).await?;
+        self.watch.judge(workload.as_ref()).map_err(|failure| self.error(&failure))
+    }
+}
+
+async fn find(rest: &Rest, id: &str) -> Result<Option<WorkloadView>, Failure> {
+    let request = Request::get(&format!("{ROUTE}?name={}", escaped(id)));
+    let page = Page::of(&rest.send_within(&request, LONG_TIMEOUT).await?)?.unwrap_or_default();
+    Ok(page.rows.into_iter().find(|workload| workload.id == id))
+}
+
+/// The verb's forms for a change that is under way, and for one that is complete.
+fn verb_forms(change: Change) -> (&'static str, &'static str) {
+    match change {
+        Change::Stop => ("stopping", "stopped"),
+        Change::Remove { .. } => ("removing", "removed"),
+        Change::Restart => ("restarting", "restarted"),
+        Change::Scale(_) => ("scaling", "scaled"),
+        Change::Rollback => ("rolling back", "rolled back"),
+        _ => ("changing", "changed"),
     }
 }

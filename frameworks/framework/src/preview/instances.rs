@@ -1,14 +1,14 @@
 //! What a rollout does to each instance.
 
 use super::*;
-use mesos_driver::internal::NeedsInternal; //ADDED
+use mesos_driver::internal::NeedsInternal;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "internal")]
 pub struct Instance {
     pub name: String,
     pub agent: AgentId,
-    pub effect: Effect,
+    pub effect: InstanceEffect,
     /// What it gives back. `None` if it keeps running or keeps a reservation.
     pub frees: Option<Size>,
 }
@@ -16,7 +16,7 @@ pub struct Instance {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[allow(missing_docs, reason = "internal")]
-pub enum Effect {
+pub enum InstanceEffect {
     Keep,
     Restart,
     Stop,

@@ -8,7 +8,6 @@ use serde_json::Value;
 
 use super::{conflict, deployers};
 use crate::{
-    Services,
     deployment::Deployment,
     revision::{Revision, Spec},
     stack::{Change, Instances, Options, hide_passwords},
@@ -102,13 +101,21 @@ pub(super) fn check_volumes(stack: &Deployment, next: &Revision, call: &Call<'_>
     Ok(())
 }
 
-pub(super) fn warnings(
-    services: &Services,
-    stack: &Deployment,
-    next: &Revision,
-    set: &Options,
-    call: &Call<'_>,
-) -> Vec<String> {
+/// Docker Compose would expand `${NAME}` in a variable. Here it would stay text, and become a password that all can guess.
+pub(super) fn check_variables(next: &Revision) -> Result<(), ApiError> {
+    for (name, spec) in &next.services {
+        if let Some((variable, _)) = spec.service.env.iter().find(|(_, value)| has_shell_variable(&value.0)) {
+            return Err(ApiError::bad_request(format!(
+                "services.{name}.env.{variable}: ${{...}} is not expanded; use `secrets` for a password, or else `options` and \
+                 --set. For that very text, write {{{{ '$' }}}}{{...}}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// What the request asks for, and its author may not have had in mind.
+pub(super) fn warnings(stack: &Deployment, next: &Revision, set: &Options, call: &Call<'_>) -> Vec<String> {
     let mut warnings = Vec::new();
     // A scheduler on loopback cannot reach other hosts, so its cluster is on this one.
     let is_local = call.leader.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
@@ -123,22 +130,7 @@ pub(super) fn warnings(
         warnings.push("a password in an option is stored unencrypted; --set auth=true uses the secret store".to_owned());
     }
     for (name, spec) in &next.services {
-        for (variable, _) in spec.service.env.iter().filter(|(_, value)| has_shell_variable(&value.0)) {
-            warnings.push(format!(
-                "services.{name}.env.{variable}: ${{...}} is passed on as text; use `secrets` for a password, or else \
-                 `options` and --set"
-            ));
-        }
-        for (group, _) in services.client_urls(spec).filter(|(_, url)| !url.is_usable_in(&spec.stack.role)) {
-            warnings.push(format!(
-                "{name} does not get the URL of {group}, because the role {} may not use its secret; put both stacks into one role",
-                spec.stack.role
-            ));
-        }
         let count = stack.count_after(name, next, set);
-        if let Some(service) = stack.services.get(name) {
-            warnings.extend(service.keyed_shortages(&spec.service, count));
-        }
         let has_kept_volumes = stack.is_down() && stack.services.contains_key(name) && spec.service.volume.is_some();
         if has_kept_volumes && spec.service.instances.get() != Instances::Count(count) {
             warnings.push(format!(

@@ -5,11 +5,11 @@ use mesos_framework::internal::ReplicaInternal;
 use mesos_framework::internal::ReplicasInternal;
 use mesos_framework::prelude::*;
 
-use super::{checks::check_unused, conflict, find, find_to_change, shares};
+use super::{checks::check_unused, conflict, effects, find, find_to_change, shares};
 use crate::{
     Services,
     deployment::Phase,
-    model::{ReplaceRequest, RestartRequest, ScaleRequest},
+    model::{ReplaceRequest, RestartRequest, ScalePlan, ScaleRequest},
     service::Service,
     stack::{max_instances, suggestion},
 };
@@ -101,20 +101,22 @@ fn check_index(service: &Service, index: u32) -> Result<u32, ApiError> {
     is_active.then_some(index).ok_or_else(|| ApiError::not_found(unknown()))
 }
 
-/// What scaling to `?instances=` would put at risk.
-pub(super) fn scale_warnings(
+/// What scaling to `?instances=` would do.
+pub(super) fn plan_scale(
     services: &Services,
     call: &Call<'_>,
     stack_name: &str,
     name: &str,
-) -> Result<Vec<String>, ApiError> {
+) -> Result<ScalePlan, ApiError> {
     let Some(service) = find(services, call, stack_name)?.services.get(name) else {
         return Err(ApiError::not_found(format!("the stack {stack_name} has no service {name:.60?}")));
     };
     let Some(Ok(instances)) = call.query("instances").map(str::parse) else {
         return Err(ApiError::bad_request("instances: expected a number, as in ?instances=3"));
     };
-    Ok(service.keyed_shortages(&service.spec.service, instances))
+    let effects = effects::of_scale(services, call, service, instances);
+    let side_effects = effects.effects().iter().filter(|effect| !effect.is_named);
+    Ok(ScalePlan { warnings: side_effects.map(|effect| effect.description.clone()).collect(), effects })
 }
 
 fn scale(services: &mut Services, call: &Call<'_>, group: &str, step: &mut Step) -> Result<(), ApiError> {
@@ -133,6 +135,7 @@ fn scale(services: &mut Services, call: &Call<'_>, group: &str, step: &mut Step)
     if instances > max {
         return Err(ApiError::bad_request(format!("instances: at most {max} are allowed")));
     }
+    effects::of_scale(services, call, service, instances).check(call.request)?;
     let bytes = instances.saturating_sub(service.state.count) as usize * shares::INSTANCE_BYTES;
     shares::check_bytes(services, call, &service.spec.stack.role, bytes, step)?;
     let service = services.change(group).ok_or_else(|| call.no_route())?;

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use mesos_framework::{
-    internal::{DemandInternal, Effect, Instance, ReplicaInternal, Size},
+    internal::{DemandInternal, InstanceEffect, Instance, ReplicaInternal, Size},
+    plan::Plan,
     preview::{Preview, Rollout},
 };
 use mesos_protocol::container::ContainerKind;
@@ -14,10 +15,12 @@ use crate::{
     stack::Options,
 };
 
-pub(super) fn of(stack: &Deployment, next: &Revision, set: &Options, steps: Vec<String>) -> Preview {
+pub(super) fn of(stack: &Deployment, next: &Revision, set: &Options, effects: Plan) -> Preview {
     let current = stack.revisions.get(&stack.state.revision);
     let mut preview = Preview::new(current.map(|_| stack.state.revision.to_string()));
-    preview.steps = steps;
+    for effect in effects {
+        preview.add(effect);
+    }
     if let Some(current) = current {
         preview.compare_text(stack.name(), &current.record.source, &next.record.source);
     }
@@ -52,11 +55,11 @@ fn rollout(stack: &Deployment, spec: &Spec, count: u32, version: Option<u64>) ->
         let is_surplus =
             if rollout.is_on_every_agent { !is_first_on_agent || !demand.allows(&site.location) } else { *index >= count };
         let effect = match run {
-            Some(_) if is_surplus => Effect::Stop,
-            Some(run) if Some(run.version) != version => Effect::Restart,
-            _ => Effect::Keep,
+            Some(_) if is_surplus => InstanceEffect::Stop,
+            Some(run) if Some(run.version) != version => InstanceEffect::Restart,
+            _ => InstanceEffect::Keep,
         };
-        let is_leaving = effect != Effect::Keep && replica.home.is_none();
+        let is_leaving = effect != InstanceEffect::Keep && replica.home.is_none();
         let frees = match run {
             Some(run) if is_leaving => {
                 Some(Size { ports: site.ports.clone(), ..Size::of(&service.spec_of(run.version).demand()) })
@@ -64,7 +67,7 @@ fn rollout(stack: &Deployment, spec: &Spec, count: u32, version: Option<u64>) ->
             _ => None,
         };
         if rollout.is_on_every_agent {
-            rollout.starts += u32::from(effect == Effect::Restart);
+            rollout.starts += u32::from(effect == InstanceEffect::Restart);
         } else if !is_surplus && frees.is_none() {
             rollout.starts -= 1;
         }

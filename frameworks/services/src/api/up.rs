@@ -7,10 +7,14 @@ use mesos_driver::{
     access::{Caller, Workload},
     json,
 };
-use mesos_framework::{prelude::*, table};
+use mesos_framework::{
+    plan::{self, Action, Effect},
+    prelude::*,
+    table,
+};
 use sha2::{Digest, Sha256};
 
-use super::{changes, checks, conflict, deployers, find, preview, shares};
+use super::{changes, checks, conflict, deployers, effects, find, preview, shares};
 use crate::{
     Services,
     deployment::{Deployment, Phase},
@@ -18,7 +22,7 @@ use crate::{
     recovery,
     revision::{Identity, Record, Revision},
     scheduler::default_role,
-    stack::{Options, StackFile, check_name, hide_passwords},
+    stack::{Options, StackFile, check_name},
     storage, uploads,
 };
 
@@ -87,6 +91,9 @@ pub(crate) fn up_observed(
     let mut next = Revision::new(&identity, number, record).map_err(ApiError::bad_request)?;
     assign_versions(stack, &mut next, number);
     checks::check(services, call, stack, &next)?;
+    if request.source.is_some() || request.package.is_some() {
+        changes::check_variables(&next)?;
+    }
     changes::check_versions(stack, &next)?;
     changes::check_volumes(stack, &next, call)?;
     deployers::check(call, stack, &next, &request.options)?;
@@ -94,16 +101,15 @@ pub(crate) fn up_observed(
     let revision_bytes = if is_same { 0 } else { table::size(&next.record) };
     let instance_bytes = added_instances(stack, &next, &request.options) * shares::INSTANCE_BYTES;
     shares::check_bytes(services, call, &identity.role, revision_bytes + instance_bytes, step)?;
-    let mut plan = Plan {
-        warnings: changes::warnings(services, stack, &next, &request.options, call),
-        ..plan(stack, &next, number, &request.options, step)
-    };
     let unreleased = stack.revisions.get(&number).unwrap_or(&next).unreleased();
-    let hooks = Vec::from_iter(unreleased.map(|spec| format!("run the hook release of {}", spec.name)));
-    plan.runs_release = !hooks.is_empty();
-    plan.changes.splice(..0, hooks);
+    let hooks = unreleased.map(|spec| Effect::named(Action::Start, spec.group(), format!("run the hook release of {}", spec.name)));
+    let mut effects = plan::Plan::from_iter(hooks);
+    effects.extend(effects::of_revision(services, call, stack, &next, number, &request.options, step));
+    effects.check(call.request)?;
+    let warnings = changes::warnings(stack, &next, &request.options, call);
+    let plan = Plan { warnings, ..describe(stack, &next, number, effects) };
     if request.dry_run {
-        let preview = preview::of(stack, &next, &request.options, plan.changes.clone());
+        let preview = preview::of(stack, &next, &request.options, plan.effects.clone());
         let upload_role = if next.record.uploads.is_empty() { None } else { Some(identity.role.clone()) };
         return Ok(Plan { preview: Some(preview), upload_role, ..plan });
     }
@@ -164,9 +170,15 @@ pub(super) fn roll_back(services: &mut Services, call: &Call<'_>, name: &str, st
              stack, or add --to {number} if the program's guide allows that downgrade"
         )));
     }
-    let mut plan = plan(stack, next, number, &Options::new(), step);
+    let mut effects = plan::Plan::default();
     if number != stack.state.revision {
-        plan.changes.insert(0, describe_rollback(stack, number));
+        effects.push(Effect::named(Action::Update, format!("{name}, revision {number}"), describe_rollback(stack, number)));
+    }
+    effects.extend(effects::of_revision(services, call, stack, next, number, &Options::new(), step));
+    effects.check(call.request)?;
+    let plan = describe(stack, next, number, effects);
+    if request.dry_run {
+        return Ok(plan);
     }
 
     let stack = services.stacks.get_mut(name).expect("it was just found");
@@ -284,62 +296,15 @@ fn added_instances(stack: &Deployment, next: &Revision, set: &Options) -> usize 
     next.services.keys().map(added).sum()
 }
 
-fn plan(stack: &Deployment, next: &Revision, number: u64, set: &Options, step: &Step) -> Plan {
-    let current = stack.revisions.get(&stack.state.revision);
-    let mut changes = current.map(|current| option_changes(&current.options, &next.options)).unwrap_or_default();
-    for (name, spec) in &next.services {
-        let count = stack.count_after(name, next, set);
-        let instances = if count == 1 { "instance" } else { "instances" };
-        let Some(running) = stack.services.get(name).filter(|service| !service.conditions.stops) else {
-            let kept = stack.services.get(name).map_or(0, |service| service.replicas.all().range(..count).count());
-            let volumes = if kept > 0 { format!(", {kept} on their kept volumes") } else { String::new() };
-            if spec.service.is_on_every_agent() {
-                changes.push(format!("start {name} on every agent"));
-            } else {
-                changes.push(format!("start {name} with {count} {instances}{volumes}"));
-            }
-            if kept == 0 && recovery::lost_volumes(&spec.group(), step).iter().any(|one| one.offer.role == spec.stack.role) {
-                changes.push(format!("use the volumes that {name} had before the restore, and restart the tasks on them"));
-            }
-            continue;
-        };
-        if spec.service.is_on_every_agent() {
-            if !running.spec.service.is_on_every_agent() {
-                changes.push(format!("scale {name} to one instance on every agent"));
-            }
-        } else if count != running.state.count {
-            changes.push(format!("scale {name} from {} to {count} {instances}", running.instance_count()));
-        }
-        let (before, after) = (running.spec.task_members(), spec.task_members());
-        let members = before.keys().chain(after.keys()).collect_set();
-        let changed = Vec::from_iter(members.into_iter().filter(|key| before.get(*key) != after.get(*key)).cloned());
-        if !changed.is_empty() {
-            changes.push(format!("update the instances of {name}, for {}", changed.join(", ")));
-        } else if !running.of_unknown_revision().is_empty() {
-            changes.push(format!("update the instances of {name} whose revision the restored state lacks"));
-        }
-    }
-    let omitted =
-        stack.services.iter().filter(|(name, service)| !next.services.contains_key(*name) && service.index_limit() > 0);
-    changes.extend(omitted.map(|(name, _)| format!("stop {name}")));
-    if changes.is_empty() && number != stack.state.revision {
-        changes.push("store the revision, which restarts no instance".to_owned());
-    }
-    let notes = next.package.as_ref().and_then(|package| package.notes.clone());
+fn describe(stack: &Deployment, next: &Revision, number: u64, effects: plan::Plan) -> Plan {
     Plan {
         stack: stack.name().to_owned(),
         revision: number,
-        changes,
-        notes,
+        changes: effects.descriptions(),
+        effects,
+        notes: next.package.as_ref().and_then(|package| package.notes.clone()),
         warnings: Vec::new(),
         preview: None,
         upload_role: None,
-        runs_release: false,
     }
-}
-
-fn option_changes(before: &Options, after: &Options) -> Vec<String> {
-    let changed = after.keys().filter(|name| before.get(*name).is_some_and(|old| *old != after[*name]));
-    let [old, new] = [before, after].map(hide_passwords);
-    changed.map(|name| format!("change the option {name} from {} to {}", old[name], new[name])).collect()
 }

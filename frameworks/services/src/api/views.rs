@@ -1,5 +1,7 @@
 //! Describes stacks, services and instances.
 
+use std::time::Duration;
+
 use mesos_framework::{
     internal::{ReplicaInternal, ReplicasInternal},
     prelude::*,
@@ -13,11 +15,13 @@ use crate::{
     deployment::{Deployment, Phase},
     model::{InstanceView, RevisionView, ServiceView, StackState, StackView},
     service::{Service, members::Member},
-    stack::hide_passwords,
+    stack::{Time, hide_passwords},
 };
 
 /// A response between nodes has at most a few MiB.
 const MAX_INSTANCES: usize = 5000;
+/// Covers the time until a scheduler has noticed a timeout, and an instance has stopped.
+const STALL_MARGIN: Duration = Duration::from_secs(15);
 
 pub(crate) fn stack(services: &Services, stack: &Deployment, has_instances: bool, step: &Step) -> StackView {
     let (current, identity) = (stack.current(), &stack.state.identity);
@@ -45,8 +49,29 @@ pub(crate) fn stack(services: &Services, stack: &Deployment, has_instances: bool
         version: current.package.as_ref().map(|package| package.version.clone()),
         options: hide_passwords(&current.options),
         revisions: revisions.collect(),
+        stall_timeout: stall_timeout(stack).map(|timeout| timeout.as_secs()),
         services: stack.services.values().map(describe).collect(),
     }
+}
+
+/// The longest time that one step of a change may take, so that the scheduler fails an update before a command gives up.
+fn stall_timeout(stack: &Deployment) -> Option<Duration> {
+    let mut longest = Duration::ZERO;
+    for service in stack.services.values() {
+        if service.check_not_busy().is_err() {
+            return None;
+        }
+        let (policy, hooks) = (&service.spec.policy, &service.spec.service.hooks);
+        let mut step = policy.timeout + policy.watch + STALL_MARGIN;
+        if policy.canaries > 0 {
+            step += policy.canary_watch;
+        }
+        if [&hooks.release, &hooks.join, &hooks.leave, &hooks.reload, &hooks.updated].iter().any(|hook| hook.is_some()) {
+            step += Time::or(hooks.timeout, 600);
+        }
+        longest = longest.max(step);
+    }
+    Some(longest)
 }
 
 fn state(stack: &Deployment, step: &Step) -> StackState {

@@ -46,7 +46,7 @@ pub(crate) enum PackageCommand {
         scheduler: SchedulerFlags,
     },
     /// Create a stack from a package. Manage it with `mesos service`.
-    #[command(after_help = "Example:\n  mesos package install kafka --set brokers=3 --wait")]
+    #[command(after_help = "Example:\n  mesos package install kafka --set brokers=3")]
     #[command(visible_alias = "deploy")]
     Install {
         /// The package.
@@ -66,7 +66,7 @@ pub(crate) enum PackageCommand {
     /// List the stacks and Marathon apps that were installed from packages.
     List(SchedulerFlags),
     /// Update an installed stack to its package's newest version, and change its options.
-    #[command(after_help = "Example:\n  mesos package upgrade kafka --set config.log.retention.hours=24 --wait")]
+    #[command(after_help = "Example:\n  mesos package upgrade kafka --set config.log.retention.hours=24")]
     Upgrade {
         /// The stack.
         stack: String,
@@ -80,7 +80,7 @@ pub(crate) enum PackageCommand {
         #[command(flatten)]
         change: ChangeFlags,
     },
-    /// Stop an installed stack. Its volumes are kept. For a Universe package, give its app's id, such as /nginx.
+    /// Remove an installed stack. Its volumes are kept. For a Universe package, give its app's id, such as /nginx.
     #[command(visible_alias = "remove")]
     Uninstall(DownArgs),
     /// Manage the repositories of packages.
@@ -138,7 +138,7 @@ pub(super) fn run(command: PackageCommand, as_json: bool) -> Result<(), Failure>
             })
         }
         PackageCommand::Uninstall(args) if args.stack.starts_with('/') => universe::uninstall(&args, as_json),
-        PackageCommand::Uninstall(args) => service::down(&args, as_json),
+        PackageCommand::Uninstall(args) => service::down::remove(&args, as_json),
         PackageCommand::Repo(command) => repositories::run(command, as_json),
     }
 }

@@ -5,6 +5,7 @@ mod build;
 pub(super) mod client;
 mod control;
 mod credentials;
+pub(super) mod down;
 pub(super) mod like;
 mod logs;
 mod moves;
@@ -21,29 +22,27 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use mesos_client::{
-    changes::{self, Report},
     deploy::{kind::Kind, states::StateFilter},
     failure::Failure,
     output,
+    plan::{self, Operation, Outcome, WaitFlags, YesFlag},
     remote::escaped,
     rest::read_text,
 };
 use serde_json::json;
 
-pub(super) use self::control::down;
 use self::{
     client::{Client, SchedulerFlags},
     control::Control,
     up::{NameFlags, OptionFlags},
-    wait::WaitFlags,
 };
-use crate::model::{self, Plan, RollbackRequest, ScaleRequest, StackView, UpRequest};
+use crate::model::{self, ScaleRequest, StackView, UpRequest};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ServiceCommand {
     /// Create or update a stack.
     #[command(
-        after_help = "Examples:\n  mesos service up shop.yaml --wait\n  mesos service up --name shop --set replicas=5"
+        after_help = "Examples:\n  mesos service up shop.yaml\n  mesos service up --name shop --set replicas=5"
     )]
     #[command(visible_alias = "deploy")]
     Up {
@@ -143,7 +142,7 @@ pub(crate) enum ServiceCommand {
     Restore(backups::RestoreArgs),
     /// List a service's last backups and restores, or cancel the one in progress.
     Backups(backups::ListArgs),
-    /// Stop a stack. Its volumes are kept.
+    /// Remove a stack. Its volumes are kept.
     #[command(visible_alias = "remove")]
     Down(DownArgs),
     /// List volumes, or adopt or destroy one.
@@ -191,7 +190,9 @@ pub(crate) struct StackArgs {
 #[derive(Args, Debug)]
 pub(crate) struct ChangeFlags {
     #[command(flatten)]
-    wait: WaitFlags,
+    pub(super) consent: YesFlag,
+    #[command(flatten)]
+    pub(super) wait: WaitFlags,
     #[command(flatten)]
     pub(super) scheduler: SchedulerFlags,
 }
@@ -210,10 +211,11 @@ pub(crate) struct DownArgs {
 pub(super) fn run(command: ServiceCommand, as_json: bool) -> Result<(), Failure> {
     match command {
         ServiceCommand::Up { stack, dry_run, change } => {
-            Client::with(&change.scheduler, async |client| stack.up(client, dry_run, &change.wait, as_json).await)
+            Client::with(&change.scheduler, async |client| stack.up(client, dry_run, &change, as_json).await)
         }
         ServiceCommand::Plan { stack, scheduler } => {
-            Client::with(&scheduler, async |client| stack.up(client, true, &WaitFlags::default(), as_json).await)
+            let flags = ChangeFlags { consent: YesFlag::default(), wait: WaitFlags::unless_detached(true), scheduler };
+            Client::with(&flags.scheduler, async |client| stack.up(client, true, &flags, as_json).await)
         }
         ServiceCommand::List { filter, scheduler } => {
             let stacks = Client::with(&scheduler, async |client| client.stacks_in(&filter).await)?;
@@ -238,25 +240,16 @@ pub(super) fn run(command: ServiceCommand, as_json: bool) -> Result<(), Failure>
         ServiceCommand::Replace { instance, destroy_data, force, change } => {
             change.control(as_json, async |control| control.replace(&instance, destroy_data, force).await)
         }
-        ServiceCommand::Rollback { stack, to, change } => Client::with(&change.scheduler, async |client| {
-            let path = format!("stacks/{}/rollback", escaped(&stack));
-            let from = client.stack(&stack).await?.revision;
-            let plan: Plan = client.send_once("POST", &path, &RollbackRequest { revision: to }).await?;
-            let effect = if plan.revision == from {
-                changes::nothing(format_args!("{stack} has revision {from} already"))
-            } else {
-                format!("rolling {stack} back from revision {from} to {}", plan.revision)
-            };
-            Report::new(as_json).line(effect)?;
-            up::report(client, &Plan { notes: None, ..plan }, &change.wait, as_json).await
-        }),
+        ServiceCommand::Rollback { stack, to, change } => {
+            Client::with(&change.scheduler, async |client| change.roll_back(client, &stack, to, as_json).await)
+        }
         ServiceCommand::Move(args) => moves::run(&args, as_json),
         ServiceCommand::Runs(args) => runs::run(&args, as_json),
         ServiceCommand::Credentials(args) => credentials::print(&args, as_json),
         ServiceCommand::Backup(args) => backups::back_up(args, as_json),
         ServiceCommand::Restore(args) => backups::restore(args, as_json),
         ServiceCommand::Backups(args) => backups::list(&args, as_json),
-        ServiceCommand::Down(args) => down(&args, as_json),
+        ServiceCommand::Down(args) => down::remove(&args, as_json),
         ServiceCommand::Volumes { action: None, scheduler } => {
             Client::with(&scheduler, async |client| views::volumes(client, as_json).await)
         }
@@ -266,6 +259,10 @@ pub(super) fn run(command: ServiceCommand, as_json: bool) -> Result<(), Failure>
 }
 
 impl ChangeFlags {
+    async fn run(&self, client: &Client, operation: &mut impl Operation) -> Result<Outcome, Failure> {
+        plan::run(&client.cluster().node, operation, self.consent.into(), self.wait).await
+    }
+
     /// Applies a change, and prints the stack's state afterwards.
     fn control(
         &self,
@@ -273,24 +270,25 @@ impl ChangeFlags {
         change: impl AsyncFnOnce(&Control<'_>) -> Result<StackView, Failure>,
     ) -> Result<(), Failure> {
         Client::with(&self.scheduler, async |client| {
-            let control = Control { client, wait: &self.wait, as_json };
+            let control = Control { client, flags: self, as_json };
             control.print(&change(&control).await?)
         })
     }
 }
 
 impl StackArgs {
-    async fn up(&self, client: &Client, dry_run: bool, wait: &WaitFlags, as_json: bool) -> Result<(), Failure> {
+    async fn up(&self, client: &Client, dry_run: bool, flags: &ChangeFlags, as_json: bool) -> Result<(), Failure> {
         let mut request = UpRequest { dry_run, ..self.names.request(&self.options) };
+        let mut files = Vec::new();
         if let Some(file) = &self.file {
             let source = read_text(file)?;
             Kind::Stack.check(file, &source)?;
             let stack =
                 model::StackFile::parse(&source).map_err(|why| Failure::new(format!("{}: {why}", file.display())))?;
             request.source = Some(source);
-            uploads::attach(client, file, &stack, self.build.as_deref(), &mut request).await?;
+            files = uploads::attach(client, file, &stack, self.build.as_deref(), &mut request).await?;
         }
-        up::submit(client, &request, wait, as_json).await
+        flags.submit_with_uploads(client, &request, &files, as_json).await
     }
 }
 

@@ -48,7 +48,7 @@ pub(crate) fn answer(services: &mut Services, call: &Call<'_>, step: &mut Step) 
         let trial = UpRequest { dry_run: true, ..request.clone() };
         up_observed(services, call, trial, step, |stack, next| {
             checks = checks_of(stack, next);
-            findings = overridden_options(next);
+            findings = overridden_options(next, &request);
         })?;
     }
     if checks.is_empty() {
@@ -81,7 +81,7 @@ fn apply(
         Ok(mut plan) => {
             plan.warnings.extend(warnings);
             if let Some(preview) = &mut plan.preview {
-                preview.steps.extend(plan.warnings.iter().map(|warning| format!("warning: {warning}")));
+                preview.warnings.clone_from(&plan.warnings);
             }
             Answer::Now(Response::json(&json!(plan)))
         }
@@ -89,13 +89,14 @@ fn apply(
     }))
 }
 
-fn overridden_options(next: &Revision) -> Vec<Finding> {
+/// An option that an earlier request has set just gives way to the path, URL or image.
+fn overridden_options(next: &Revision, request: &UpRequest) -> Vec<Finding> {
     let names = next.services.values().flat_map(|spec| &spec.program.overridden_options).collect_set();
-    let warn = |name| Finding {
-        message: format!("the option {name} installs nothing while path, url or image is set"),
-        is_fatal: false,
+    let refuse = |name| Finding {
+        message: format!("the option {name} installs nothing while path, url or image is set; omit it, or unset that"),
+        is_fatal: true,
     };
-    names.into_iter().map(warn).collect()
+    names.into_iter().filter(|name| request.options.contains_key(*name)).map(refuse).collect()
 }
 
 /// A running service whose program stays the same is not checked.

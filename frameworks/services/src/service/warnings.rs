@@ -60,14 +60,14 @@ impl Service {
         warnings
     }
 
-    /// Warns beforehand if the instances of a keyed service would lack more memory or volume than they do now.
+    /// The effects of a change after which the instances of a keyed service would lack more memory or volume than they do now.
     pub(crate) fn keyed_shortages(&self, next: &stack::Service, instances: u32) -> Vec<String> {
         let volume_of = |service: &stack::Service| service.volume.as_ref().map_or(0.0, Param::get);
         let current = &self.spec.service;
         let mem = self.shortage(|needs| &needs.mem, current.mem.get(), next.mem.get(), instances);
         let volume = self.shortage(|needs| &needs.volume, volume_of(current), volume_of(next), instances);
 
-        let subject = format!("at a scale of {instances}, each instance of {}", self.spec.group());
+        let subject = format!("leave {} too small: at a scale of {instances}, each instance", self.spec.group());
         let mut warnings = Vec::new();
         if let Some(needed) = mem {
             warnings.push(format!(

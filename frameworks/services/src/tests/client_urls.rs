@@ -87,10 +87,12 @@ fn changed_url_restarts_a_dependent_that_reloads_its_files() {
 }
 
 #[test]
-fn dependent_in_another_role_is_warned() {
+fn dependent_in_another_role_needs_consent() {
     let source = with_members("depends_on: {database: db.server}");
     let (_, plan) = Rig::with_database(URL).0.call("POST", "/v1/stacks", json!({ "source": source, "role": "ops" }));
-    assert!(plan["warnings"].to_string().contains("web does not get the URL of db.server"), "{plan}");
+    let effect = &plan["effects"][1];
+    assert!(effect["action"] == "break" && effect["is_named"] == false, "{plan}");
+    assert!(effect["description"].to_string().contains("start web without the URL of db.server"), "{plan}");
 }
 
 #[test]

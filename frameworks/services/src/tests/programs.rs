@@ -55,10 +55,11 @@ fn older_agent_runs_its_own_program_but_not_as_a_chosen_version() {
 }
 
 #[test]
-fn overridden_version_is_reported() {
+fn overridden_version_is_refused() {
     let request = json!({ "source": STACK, "options": {"version": "2", "path": "/opt/db"} });
-    let (_, plan) = Rig::new().0.call("POST", "/v1/stacks?check_programs=true", request);
-    assert_eq!(plan["warnings"][0], "the option version installs nothing while path, url or image is set");
+    let (status, reply) = Rig::new().0.call("POST", "/v1/stacks?check_programs=true", request);
+    assert_eq!(status, 409);
+    assert!(reply["message"].to_string().contains("the option version installs nothing while path"), "{reply}");
 }
 
 #[test]

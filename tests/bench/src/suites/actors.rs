@@ -145,7 +145,7 @@ impl Site {
     }
 
     fn up(&self) -> Outcome<Vec<SocketAddr>> {
-        self.mesos("service up", &["ping.yaml"])?;
+        self.mesos("service up", &["ping.yaml", "--detach"])?;
         self.await_answers(|| self.nodes("ping"))
     }
 

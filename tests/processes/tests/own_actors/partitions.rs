@@ -83,7 +83,7 @@ fn scaling_warns_of_small_instances_which_still_start() {
     cluster.expect("call bank/account/ann Deposit amount=5", 0, &["5"]);
     assert!(!cluster.expect("status", 0, &[]).contains("of memory"));
 
-    let memory_warning = "each instance of bank.node needs 128 MiB of memory for its replicas, and has 120";
+    let memory_warning = "bank.node too small: at a scale of 3, each instance needs 128 MiB of memory for its replicas, and has 120";
     write_stack(3, 120);
     assert!(testbed.eventually(TIMEOUT, || plan().contains(memory_warning)), "{}", plan());
     write_stack(3, 128);
@@ -93,10 +93,10 @@ fn scaling_warns_of_small_instances_which_still_start() {
     let mut on_terminal = testbed.command_at("sh", &["-c", r#"echo n | script -qec "$0" /dev/null"#, &scale]);
     on_terminal.env("MESOS_MASTER", &cluster.master);
     let declined = testbed.launch(on_terminal).wait(TIMEOUT);
-    assert!(declined.status == 1 && declined.stdout.contains("Scale down anyway?"), "{declined:?}");
+    assert!(declined.status == 1 && declined.stdout.contains("Continue? [y/N]"), "{declined:?}");
     cluster.expect("service list", 0, &["4/4"]);
 
-    cluster.expect("service scale bank 3 --wait", 0, &[memory_warning, "needs a volume of"]);
+    cluster.expect("service scale bank 3 --yes", 0, &[memory_warning, "needs a volume of"]);
     cluster.expect("service restart bank.node-0 --wait", 0, &["3/3 ready"]);
     cluster.expect("status", 0, &["bank.node-0", "8 replicas of keyed actors need 128 MiB of memory"]);
     cluster.expect("call bank/account/ann Deposit amount=1", 0, &["6"]);

@@ -90,7 +90,7 @@ fn hooks_back_up_and_restore() {
     let tasks = cluster.column("old", "task");
     let manual: Value = serde_json::from_str(&cluster.expect("service backup old --json", 0, &[])).unwrap();
     cluster.write("often.yaml", &format!("{STORE}{HOOKS}").replace("default: \"\"", "default: '* * * * * *'"));
-    cluster.expect("service up often.yaml --name old", 0, &[]);
+    cluster.expect("service up often.yaml --name old --detach", 0, &[]);
     assert!(
         cluster
             .testbed
@@ -99,7 +99,7 @@ fn hooks_back_up_and_restore() {
     // It is refused while a backup runs.
     assert!(
         cluster.testbed.eventually(TIMEOUT, || cluster
-            .start_command("service up store.yaml --name old")
+            .start_command("service up store.yaml --name old --detach")
             .wait(TIMEOUT)
             .status
             == 0)

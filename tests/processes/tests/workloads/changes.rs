@@ -54,14 +54,14 @@ fn stack_commands_print_their_effect() {
             ("deploy shop.yaml --wait --min-uptime 0secs", "start web with 1 instance"),
             ("deploy next.yaml --wait --min-uptime 0secs", "update the instances of web, for command"),
             ("service rollback shop --wait --min-uptime 0secs", "from revision 2 to 1"),
-            ("service scale shop.web 2", "scaling shop.web from 1 to 2 instances"),
+            ("service scale shop.web 2 --detach", "scaling shop.web from 1 to 2 instances"),
             ("service scale shop.web 2 --wait --min-uptime 0secs", NOTHING),
             ("restart shop.web-1 --detach", "restarting shop.web-1\n"),
             ("restart shop --detach", "restarting 2 instances of shop.web"),
         ],
     );
     assert_eq!(json(&cluster, "restart shop --detach")["name"], "shop");
-    check(&cluster, &[("stop shop", "stopping the stack shop, whose state was "), ("stop shop", NOTHING)]);
+    check(&cluster, &[("stop shop", "stopping the stack shop with 3 instances"), ("stop shop", NOTHING)]);
     assert_eq!(json(&cluster, "remove shop")["result"], "removed");
 }
 
@@ -84,24 +84,26 @@ fn job_commands_print_their_effect() {
         ],
     );
     assert_eq!(json(&cluster, "deploy one.yaml")["retries"], 2);
-    assert_eq!(json(&cluster, "remove report")["result"], "removing");
+    assert_eq!(json(&cluster, "remove report")["result"], "removed");
 }
 
 #[test]
-fn removing_a_job_disables_and_names_its_children() {
+fn removing_a_job_with_children_needs_consent() {
     let cluster = Cluster::with("chronos", 1);
     cluster.write("build.yaml", "name: build\nschedule: R1/2999-01-01T00:00:00Z/PT1H\ncommand: date");
     cluster.write("publish.yaml", "name: publish\nparents: [build]\ncommand: date");
     for command in ["remove build", "job remove build"] {
         cluster.expect("deploy build.yaml", 0, &[]);
         cluster.expect("deploy publish.yaml", 0, &[]);
+        let effect = "  disable the jobs that run after build: publish\n";
+        cluster.expect(command, 1, &["nothing was changed", effect, "add --yes"]);
         assert_eq!(json(&cluster, "job show publish")["disabled"], false);
-        cluster.expect(command, 0, &["warning: the jobs that ran after build are now disabled: publish\n"]);
+        cluster.expect(&format!("{command} --yes"), 0, &[effect]);
         assert_eq!(json(&cluster, "job show publish")["disabled"], true);
     }
     cluster.expect("job remove build", 1, &["not found"]);
     let ended = cluster.start_command("job remove publish").wait(TIMEOUT);
-    assert_eq!((ended.stdout.as_str(), ended.stderr.as_str()), ("removed publish\n", ""));
+    assert!(ended.stdout.starts_with("removing the job publish") && ended.stderr.is_empty(), "{ended:?}");
 }
 
 #[test]

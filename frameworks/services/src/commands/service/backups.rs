@@ -4,7 +4,7 @@ use clap::Args;
 use mesos_client::{
     failure::Failure,
     output,
-    rest::Wait,
+    plan::{self, Action, ConsentFlags, Effect, Plan, Progress, WaitFlags},
     table::{Table, printable},
 };
 use serde::Serialize;
@@ -12,8 +12,7 @@ use serde_json::json;
 
 use super::{
     client::{Client, SchedulerFlags},
-    views,
-    wait::{self, WaitFlags},
+    views, wait,
 };
 use crate::model::{BackupKind, BackupRequest, BackupView, RestoreRequest, ServiceView, StackState, StackView};
 
@@ -77,7 +76,9 @@ pub(super) fn restore(
     RestoreArgs { from, backup, destroy_data, common }: RestoreArgs,
     as_json: bool,
 ) -> Result<(), Failure> {
-    run(&common, "restore", &RestoreRequest { from, backup, destroy_data }, as_json)
+    let loss = Effect::implied(Action::DestroyData, &common.service, format!("replace all present data of {}", common.service));
+    ConsentFlags { yes: false, destroy_data }.require(&Plan::from_iter([loss]))?;
+    run(&common, "restore", &RestoreRequest { from, backup, destroy_data: true }, as_json)
 }
 
 async fn find(client: &Client, name: &str) -> Result<(String, ServiceView), Failure> {
@@ -94,15 +95,18 @@ fn run(args: &CommonArgs, action: &str, request: &impl Serialize, as_json: bool)
         let mut view: BackupView = client.send_once("POST", &path, request).await?;
         let was_ready = service.ready == service.wanted;
         let mut state = StackState::Ready;
-        let mut wait = Wait::new(&client.cluster().node, None);
-        while let Some(progress) = &view.progress
-            && !args.detach
-        {
-            wait.report("it goes on:", format!("{stack} is {}", printable(progress))).await?;
+        let progress = async || {
             let polled: StackView = client.poll(&format!("stacks/{stack}")).await?;
             state = polled.state;
             let found = polled.services.into_iter().flat_map(|service| service.backups).find(|one| one.id == view.id);
             view = found.ok_or_else(|| Failure::new(format!("{stack} no longer has a record of this {action}")))?;
+            Ok(match &view.progress {
+                Some(progress) => Progress::Pending(format!("{stack} is {}", printable(progress))),
+                None => Progress::Done,
+            })
+        };
+        if !args.detach {
+            plan::wait(&client.cluster().node, WaitFlags::unless_detached(false), progress).await?;
         }
         let BackupView { name, location, .. } = &view;
         let is_restore = view.kind == BackupKind::Restore;
@@ -120,7 +124,7 @@ fn run(args: &CommonArgs, action: &str, request: &impl Serialize, as_json: bool)
         }
         // A degraded service may be backed up, and stays degraded.
         if state != StackState::Ready && (is_restore || was_ready) {
-            wait::until_ready(client, &stack, None, &WaitFlags::after_backup_or_restore()).await?;
+            wait::until_ready_again(client, &stack).await?;
         }
         Ok(())
     })

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use clap::Args;
-use libprocess::{http::Request, os::blocking};
+use libprocess::{http::{Request, Response}, os::blocking};
 use mesos_client::{
     deploy::states::StateFilter,
     failure::Failure,
     logs::excerpt::FailedTask,
+    plan::{self, ApplyError, Plan},
     remote::{Remote, RemoteFlags, escaped},
     rest::{LONG_TIMEOUT, Rest, TIMEOUT, advise},
 };
@@ -76,11 +77,32 @@ impl Client {
         path: &str,
         body: &impl Serialize,
     ) -> Result<T, Failure> {
+        let request = Request { method: method.to_owned(), ..Request::post(&format!("/v1/{path}"), body) };
+        self.0.decode(&self.attempt(&request).await?)
+    }
+
+    /// Asks what a change would do. The path is absolute.
+    pub(super) async fn plan<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Result<T, Failure> {
+        self.0.decode(&self.0.send_within(&Request::post(path, body), TIMEOUT).await?)
+    }
+
+    /// Posts a change that applies only if its plan still holds. The path is absolute.
+    pub(super) async fn apply<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+        plan: &Plan,
+    ) -> Result<T, ApplyError> {
+        let separator = if path.contains('?') { '&' } else { '?' };
+        let request = Request::post(&format!("{path}{separator}{}", plan::if_plan(plan)), body);
+        Ok(self.0.decode(&plan::accepted(self.attempt(&request).await?)?)?)
+    }
+
+    async fn attempt(&self, request: &Request) -> Result<Response, Failure> {
         // Waits for a leader, so that the one attempt is likely to reach it.
         self.get::<Value>("repositories").await?;
-        let request = Request { method: method.to_owned(), ..Request::post(&format!("/v1/{path}"), body) };
         let advice = "The request may have been applied; check with `mesos service list`";
-        self.0.decode(&self.0.send_within(&request, Duration::ZERO).await.map_err(|failure| advise(&failure, advice))?)
+        self.0.send_within(request, Duration::ZERO).await.map_err(|failure| advise(&failure, advice))
     }
 
     /// Posts a request that is safe to repeat.

@@ -1,28 +1,43 @@
-//! The commands that change a stack without a new revision: `scale`, `restart`, `replace` and `down`.
+//! The commands that change the instances of a service: `scale`, `restart` and `replace`.
 
 use mesos_client::{
     changes::{self, Report},
     failure::Failure,
     output,
-    remote::escaped,
-    table::printable,
+    plan::{Action, ApplyError, Effect, Operation, Plan, Progress},
 };
+use mesos_framework::workloads::Change;
 use serde::Serialize;
 use serde_json::json;
 
-use super::{
-    DownArgs,
-    client::Client,
-    views,
-    wait::{self, WaitFlags},
-};
-use crate::model::{ReplaceRequest, RestartRequest, ScaleRequest, ServiceView, StackView, VolumeView};
+use super::{ChangeFlags, client::Client, views, wait::Rollout};
+use crate::model::{ReplaceRequest, RestartRequest, ScalePlan, ScaleRequest, ServiceView, StackView};
 
 /// Changes services. Each change prints its effect, and returns the stack as it is afterwards.
 pub(super) struct Control<'a> {
     pub(super) client: &'a Client,
-    pub(super) wait: &'a WaitFlags,
+    pub(super) flags: &'a ChangeFlags,
     pub(super) as_json: bool,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Request {
+    Scale(ScaleRequest),
+    Restart(RestartRequest),
+    Replace(ReplaceRequest),
+}
+
+struct ServiceChange<'a> {
+    control: &'a Control<'a>,
+    /// The service's route.
+    path: String,
+    /// `STACK.SERVICE`.
+    group: String,
+    request: Request,
+    /// Printed once the change is accepted.
+    description: String,
+    rollout: Rollout,
 }
 
 impl Control<'_> {
@@ -30,37 +45,18 @@ impl Control<'_> {
         let (stack, service, None) = self.client.find_service(name).await? else {
             return Err(Failure::new(format!("{name}: expected a service, not one of its instances")));
         };
-        self.confirm_scale(&stack, &service, request.instances).await?;
-        let effect = changes::scaling(&format!("{stack}.{}", service.name), service.wanted, request.instances);
-        self.apply(&stack, &service, "scale", &request, effect).await
-    }
-
-    /// Fewer instances of a keyed service each hold more replicas, for which they may be too small.
-    async fn confirm_scale(&self, stack: &str, service: &ServiceView, instances: u32) -> Result<(), Failure> {
-        if !service.keyed || instances >= service.wanted {
-            return Ok(());
-        }
-        let path = format!("stacks/{stack}/services/{}/scale?instances={instances}", service.name);
-        // A scheduler of release 0.5.0 lacks this route.
-        let warnings: Vec<String> = self.client.list(&path).await.unwrap_or_default();
-        for warning in &warnings {
-            eprintln!("warning: {}", printable(warning));
-        }
-        if warnings.is_empty() || output::confirm("Scale down anyway?", false) {
-            Ok(())
-        } else {
-            Err(Failure::new(format!("{stack}.{} was not scaled", service.name)))
-        }
+        let description = changes::scaling(&format!("{stack}.{}", service.name), service.wanted, request.instances);
+        self.run(&stack, &service, Request::Scale(request), description).await
     }
 
     pub(super) async fn restart(&self, name: &str) -> Result<StackView, Failure> {
         let (stack, service, index) = self.client.find_service(name).await?;
         let group = format!("{stack}.{}", service.name);
-        let effect = match index {
+        let description = match index {
             Some(index) => format!("restarting {group}-{index}"),
             None => changes::restarting(&group, service.wanted),
         };
-        self.apply(&stack, &service, "restart", &RestartRequest { index }, effect).await
+        self.run(&stack, &service, Request::Restart(RestartRequest { index }), description).await
     }
 
     /// Restarts one service after the other.
@@ -84,23 +80,23 @@ impl Control<'_> {
         let instance = service.instances.iter().find(|instance| instance.index == index);
         let place = instance.and_then(|instance| instance.hostname.as_ref()).map(|host| format!(" on {host}"));
         let fate = if destroy_data { "destroying" } else { "keeping" };
-        let effect =
+        let description =
             format!("replacing {name}{} with an empty instance, and {fate} its old data", place.unwrap_or_default());
-        self.apply(&stack, &service, "replace", &ReplaceRequest { index, destroy_data, force }, effect).await
+        self.run(&stack, &service, Request::Replace(ReplaceRequest { index, destroy_data, force }), description).await
     }
 
-    async fn apply(
-        &self,
-        stack: &str,
-        service: &ServiceView,
-        action: &str,
-        body: &impl Serialize,
-        effect: String,
-    ) -> Result<StackView, Failure> {
-        let path = format!("stacks/{stack}/services/{}/{action}", service.name);
-        let view = self.client.send_once("POST", &path, body).await?;
-        Report::new(self.as_json).line(effect)?;
-        if self.wait.follows_rollout() { wait::until_ready(self.client, stack, None, self.wait).await } else { Ok(view) }
+    async fn run(&self, stack: &str, service: &ServiceView, request: Request, description: String) -> Result<StackView, Failure> {
+        let name = &service.name;
+        // The dependents of a replaced instance have to learn its new address.
+        let rollout = match request {
+            Request::Replace(_) => Rollout::of_stack(stack),
+            Request::Scale(_) | Request::Restart(_) => Rollout::of_service(stack, name),
+        };
+        let path = format!("stacks/{stack}/services/{name}");
+        let mut change =
+            ServiceChange { control: self, path, group: format!("{stack}.{name}"), request, description, rollout };
+        self.flags.run(self.client, &mut change).await?;
+        Ok(change.rollout.view.expect("the reply to the change has the stack"))
     }
 
     pub(super) fn print(&self, stack: &StackView) -> Result<(), Failure> {
@@ -108,42 +104,34 @@ impl Control<'_> {
     }
 }
 
-/// The volumes of replaced instances no longer belong to the stack, so `down` does not destroy them.
-async fn confirm_unowned_volumes(client: &Client, stack: &str) -> Result<(), Failure> {
-    let mut volumes: Vec<VolumeView> = client.list("volumes").await?;
-    volumes.retain(|volume| volume.state == "unknown" && volume.id.split('.').next() == Some(stack));
-    for VolumeView { id, .. } in &volumes {
-        let advice =
-            format!("`mesos service volumes destroy {id}` destroys it, which needs an administrator once the stack is gone");
-        eprintln!("warning: {}", printable(&format!("the volume {id} stays, because no instance owns it; {advice}")));
-    }
-    if volumes.is_empty() || output::confirm("Remove the stack anyway?", false) {
-        return Ok(());
-    }
-    Err(Failure::new(format!("{stack} was not removed")))
-}
-
-pub(crate) fn down(args: &DownArgs, as_json: bool) -> Result<(), Failure> {
-    let DownArgs { stack, destroy_data, change } = args;
-    Client::with(&change.scheduler, async |client| {
-        let before = client.stack(stack).await?;
-        if *destroy_data {
-            confirm_unowned_volumes(client, stack).await?;
-        }
-        let () = client.send_once("DELETE", &format!("stacks/{}?destroy_data={destroy_data}", escaped(stack)), &()).await?;
-        let instances: u32 = before.services.iter().map(|service| service.wanted).sum();
-        let data = if *destroy_data { ", and destroying its volumes" } else { "" };
-        Report::new(as_json)
-            .line(format_args!("removing {stack} with {}{data}", changes::counted(instances, "instance")))?;
-        let result = match change.wait.is_set() {
-            false => "stopping",
-            true if wait::until_down(client, stack, &change.wait).await? => "down, and keeps its volumes",
-            true => "removed",
+impl Operation for ServiceChange<'_> {
+    async fn plan(&mut self) -> Result<Plan, Failure> {
+        // The other two requests have no effect but the one that they name.
+        let effect = match self.request {
+            Request::Scale(ScaleRequest { instances, .. }) => {
+                let path = format!("{}/scale?instances={instances}", self.path);
+                return Ok(self.control.client.get::<ScalePlan>(&path).await?.effects);
+            }
+            Request::Restart(_) => Change::Restart.effect(&self.group),
+            Request::Replace(_) => Effect::named(Action::Update, &self.group, &self.description),
         };
-        if as_json {
-            output::json(&json!({ "stack": stack, "result": result }))
-        } else {
-            output::line(format!("{stack} is {result}"))
-        }
-    })
+        Ok(Plan::from_iter([effect]))
+    }
+
+    async fn apply(&mut self, plan: &Plan) -> Result<(), ApplyError> {
+        let action = match self.request {
+            Request::Scale(_) => "scale",
+            Request::Restart(_) => "restart",
+            Request::Replace(_) => "replace",
+        };
+        let path = format!("/v1/{}/{action}", self.path);
+        self.rollout.view = Some(self.control.client.apply(&path, &self.request, plan).await?);
+        let report = Report::new(self.control.as_json);
+        report.line(&self.description)?;
+        Ok(report.side_effects(plan)?)
+    }
+
+    async fn progress(&mut self) -> Result<Progress, Failure> {
+        self.rollout.progress(self.control.client).await
+    }
 }

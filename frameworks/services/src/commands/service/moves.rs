@@ -1,12 +1,12 @@
 //! `mesos service move`.
 
 use clap::Args;
-use mesos_client::{failure::Failure, output, rest::Wait, table::printable};
+use mesos_client::{failure::Failure, output, plan::{self, Progress, WaitFlags}, table::printable};
 use serde_json::json;
 
 use super::{
     client::{Client, SchedulerFlags},
-    wait::{self, WaitFlags},
+    wait,
 };
 use crate::model::{MoveRequest, MoveView, StackState, StackView};
 
@@ -54,13 +54,16 @@ pub(super) fn run(args: &MoveArgs, as_json: bool) -> Result<(), Failure> {
         if args.detach {
             return print(&view, format!("the move has begun; see `mesos service show {stack}`"), as_json);
         }
-        let mut wait = Wait::new(&client.cluster().node, None);
-        while let Some(progress) = &view.progress {
-            wait.report("it goes on:", format!("{group} is {}", printable(progress))).await?;
+        let progress = async || {
             let polled: StackView = client.poll(&format!("stacks/{stack}")).await?;
             let found = polled.services.into_iter().filter_map(|service| service.last_move).find(|one| one.id == view.id);
             view = found.ok_or_else(|| Failure::new(format!("{stack} no longer has a record of this move")))?;
-        }
+            Ok(match &view.progress {
+                Some(progress) => Progress::Pending(format!("{group} is {}", printable(progress))),
+                None => Progress::Done,
+            })
+        };
+        plan::wait(&client.cluster().node, WaitFlags::unless_detached(false), progress).await?;
         if let Some(why) = &view.failure {
             return Err(Failure::new(printable(&format!("the move has failed: {why}"))));
         }
@@ -70,7 +73,7 @@ pub(super) fn run(args: &MoveArgs, as_json: bool) -> Result<(), Failure> {
             as_json,
         )?;
         for other in affected {
-            wait::until_ready(client, &other.name, None, &WaitFlags::after_backup_or_restore()).await?;
+            wait::until_ready_again(client, &other.name).await?;
         }
         Ok(())
     })

@@ -1,21 +1,21 @@
-//! Uploads the paths that the services of a stack file list.
+//! Reads the paths that the services of a stack file upload.
 
 use std::path::Path;
 
 use libprocess::internal::collections::Collect;
-use mesos_client::{failure::Failure, upload};
+use mesos_client::{failure::Failure, upload::{self, LocalFile}};
 
 use super::{build, client::Client, platform};
-use crate::model::{Plan, StackFile, UpRequest};
+use crate::model::{StackFile, UpRequest};
 
-/// Adds the checksums to the request, and sends the files unless it is a dry run. `file` is where the stack was read.
+/// Adds the checksums to the request, and returns the files to send. `file` is where the stack was read.
 pub(super) async fn attach(
     client: &Client,
     file: &Path,
     stack: &StackFile,
     build_profile: Option<&str>,
     request: &mut UpRequest,
-) -> Result<(), Failure> {
+) -> Result<Vec<LocalFile>, Failure> {
     let directory = file.parent().unwrap_or(Path::new(""));
     let mut paths = stack.upload_paths().iter().map(|path| (path.clone(), directory.join(path))).collect_map();
     if let Some(profile) = build_profile {
@@ -34,12 +34,5 @@ pub(super) async fn attach(
         }
     }
     request.uploads = paths.into_keys().zip(local.iter().map(|file| file.upload.clone())).collect_map();
-    if local.is_empty() || request.dry_run {
-        return Ok(());
-    }
-    // The scheduler chooses the role, and refuses an invalid stack before any byte is sent.
-    let plan: Plan = client.send_once("POST", "stacks", &UpRequest { dry_run: true, ..request.clone() }).await?;
-    let role =
-        plan.upload_role.ok_or_else(|| Failure::new("the services scheduler does not support uploads; upgrade it"))?;
-    upload::send(client.cluster(), &role, &local).await.map(drop)
+    Ok(local)
 }

@@ -1,17 +1,17 @@
 //! `mesos stop`, `remove`, `restart`, `scale` and `rollback` of a stack, which run the commands of `mesos service`.
 
-use mesos_client::{failure::Failure, output, workloads::ChangeRequest};
+use mesos_client::{failure::Failure, plan::YesFlag, workloads::ChangeRequest};
 use mesos_framework::workloads::{Change, State};
-use serde_json::json;
 
-use super::{ChangeFlags, Client, DownArgs, SchedulerFlags, ServiceCommand, WaitFlags, up, wait};
-use crate::model::UpRequest;
+use super::{ChangeFlags, Client, DownArgs, SchedulerFlags, ServiceCommand, down};
+use crate::model::{StackState, UpRequest};
 
 pub(crate) fn apply(request: &ChangeRequest<'_>) -> Result<String, Failure> {
     let stack = request.workload.id.clone();
     let name = request.part.unwrap_or(&stack).to_owned();
     let scheduler = SchedulerFlags { services: Some(request.scheduler.address.to_string()), remote: request.remote.clone() };
-    let flags = || ChangeFlags { wait: WaitFlags::unless_detached(request.detach), scheduler: scheduler.clone() };
+    let consent = YesFlag { yes: request.consent.yes };
+    let flags = || ChangeFlags { consent, wait: request.wait, scheduler: scheduler.clone() };
     let run = |command| super::run(command, request.as_json);
     let read_stack = || Client::with(&scheduler, async |client| client.stack(&stack).await);
     if request.force {
@@ -21,7 +21,10 @@ pub(crate) fn apply(request: &ChangeRequest<'_>) -> Result<String, Failure> {
         request.require_whole()?;
     }
     match request.change {
-        Change::Stop => Client::with(&scheduler, async |client| stop(client, request).await),
+        Change::Stop => match down::run(&stack, Change::Stop, &flags(), request.as_json)? {
+            StackState::Down => Ok(String::new()),
+            _ => Ok(format!("run `mesos restart {stack}`")),
+        },
         Change::Remove { destroy_data } => {
             run(ServiceCommand::Down(DownArgs { stack, destroy_data, change: flags() }))?;
             let loss = if destroy_data { ", and restore a backup of its data" } else { "" };
@@ -32,7 +35,7 @@ pub(crate) fn apply(request: &ChangeRequest<'_>) -> Result<String, Failure> {
         }
         Change::Restart if matches!(request.workload.state, State::Stopping | State::Stopped) => {
             let start = UpRequest { name: Some(name), ..UpRequest::default() };
-            Client::with(&scheduler, async |client| up::submit(client, &start, &flags().wait, request.as_json).await)?;
+            Client::with(&scheduler, async |client| flags().submit(client, &start, request.as_json).await)?;
             Ok(format!("run `mesos stop {stack}`"))
         }
         Change::Restart => {
@@ -56,19 +59,4 @@ pub(crate) fn apply(request: &ChangeRequest<'_>) -> Result<String, Failure> {
         }
         other => Err(request.error(other.refuse("see `mesos stack --help`"))),
     }
-}
-
-async fn stop(client: &Client, request: &ChangeRequest<'_>) -> Result<String, Failure> {
-    let stack = &request.workload.id;
-    let undo = request.send(client.cluster()).await?;
-    if !request.detach {
-        wait::until_down(client, stack, &WaitFlags::default()).await?;
-    }
-    let result = if request.detach { "stopping" } else { "stopped" };
-    if request.as_json {
-        output::json(&json!({ "stack": stack, "result": result }))?;
-    } else {
-        output::line(format!("{stack} is {result}"))?;
-    }
-    Ok(undo)
 }

@@ -1,96 +1,143 @@
-//! `--wait`: polls a stack, and shows its progress on stderr.
+//! Tells from a stack's state whether a change has reached its outcome.
 
-use std::{
-    collections::BTreeMap,
-    io::{IsTerminal, stdout},
-    time::Duration,
+use std::{collections::BTreeMap, time::Duration};
+
+use libprocess::internal::collections::Collect;
+use mesos_client::{
+    failure::Failure,
+    logs::excerpt,
+    plan::{self, Progress, WaitFlags},
+    table::printable,
 };
 
-use clap::Args;
-use libprocess::internal::collections::Collect;
-use mesos_client::{deploy::MIN_UPTIME, failure::Failure, logs::excerpt, rest::Wait, table::printable};
-use mesos_protocol::units::{display_duration, parse_duration};
-
 use super::{client::Client, runs, views};
-use crate::model::{InstanceView, StackState, StackView};
+use crate::model::{InstanceView, ServiceView, StackState, StackView};
 
-const GOES_ON: &str = "the change goes on:";
 /// The scheduler keeps trying, but a wait ends when an instance has failed this often in a row.
 const MAX_FAILURES: u32 = 4;
 
-#[derive(Args, Debug, Default)]
-pub(crate) struct WaitFlags {
-    /// Wait until the change is complete. The exit status is 0 only if it succeeds. On a terminal, this is the default
-    /// for a rollout. It is always the default for one with a hook `release`.
-    #[arg(long)]
-    wait: bool,
-    /// Do not wait, even on a terminal.
-    #[arg(long, short, conflicts_with = "wait")]
-    pub(super) detach: bool,
-    /// Give up waiting after this time [default: no limit].
-    #[arg(long, value_name = "DURATION", requires = "wait", value_parser = parse_duration)]
-    timeout: Option<Duration>,
-    /// Succeed only if no instance fails for this long after all are ready.
-    #[arg(long, value_name = "DURATION", requires = "wait", value_parser = parse_duration, default_value = MIN_UPTIME)]
-    min_uptime: Duration,
-    #[arg(skip)]
+/// Follows a change after which instances must be ready.
+#[derive(Default)]
+pub(super) struct Rollout {
+    stack: String,
+    /// It is a failure if the stack ends up at another revision.
+    revision: Option<u64>,
+    /// The change concerns only this service, so the trouble of the others does not count.
+    service: Option<String>,
     ignores_pause: bool,
+    /// The instance that was last seen to fail.
+    failed: Option<InstanceView>,
+    /// Failures from before this change do not count.
+    earlier_failures: Option<u32>,
+    /// The restarts of each instance when all were first ready.
+    restarts: Option<BTreeMap<String, u32>>,
+    last_counts: Vec<Counts>,
+    /// The stack at the last poll.
+    pub(super) view: Option<StackView>,
 }
 
-impl WaitFlags {
-    pub(super) fn unless_detached(detach: bool) -> WaitFlags {
-        WaitFlags {
-            wait: !detach,
-            detach,
-            min_uptime: parse_duration(MIN_UPTIME).unwrap_or_default(),
-            ..WaitFlags::default()
+/// While these keep changing, the change has not stalled.
+#[derive(PartialEq, Eq)]
+struct Counts {
+    state: StackState,
+    ready: u32,
+    current: u32,
+    instances: usize,
+}
+
+impl Rollout {
+    pub(super) fn of_stack(stack: &str) -> Rollout {
+        Rollout { stack: stack.to_owned(), ..Rollout::default() }
+    }
+
+    pub(super) fn of_revision(stack: &str, revision: u64) -> Rollout {
+        Rollout { revision: Some(revision), ..Rollout::of_stack(stack) }
+    }
+
+    pub(super) fn of_service(stack: &str, service: &str) -> Rollout {
+        Rollout { service: Some(service.to_owned()), ..Rollout::of_stack(stack) }
+    }
+
+    pub(super) async fn progress(&mut self, client: &Client) -> Result<Progress, Failure> {
+        let stack: StackView = client.poll(&format!("stacks/{}", self.stack)).await?;
+        let progress = self.judge(client, &stack).await;
+        self.view = Some(stack);
+        progress
+    }
+
+    async fn judge(&mut self, client: &Client, stack: &StackView) -> Result<Progress, Failure> {
+        let is_concerned = |service: &&ServiceView| self.service.as_ref().is_none_or(|name| *name == service.name);
+        let services: Vec<&ServiceView> = stack.services.iter().filter(is_concerned).collect();
+        let instances: Vec<&InstanceView> = services.iter().flat_map(|service| &service.instances).collect();
+        if let Some(failed) = instances.iter().find(|instance| self.has_restarted(instance)) {
+            return Err(did_not_stay_up(client, failed).await);
+        }
+        let failing = instances.iter().filter(|instance| instance.failed_task.is_some());
+        if let Some(failing) = failing.max_by_key(|instance| instance.restarts) {
+            self.failed = Some((*failing).clone());
+        }
+        if self.holds(stack, &services) {
+            let restarts = instances.iter().map(|instance| (instance.name.clone(), instance.restarts));
+            self.restarts.get_or_insert_with(|| restarts.collect_map());
+            return Ok(if instances.is_empty() { Progress::Done } else { Progress::Up });
+        }
+        if let Some(why) = self.failure(stack, &services) {
+            return Err(Failure::new(why + &self.failed_output(client, stack).await));
+        }
+        let counts = services.iter().map(|service| Counts {
+            state: stack.state,
+            ready: service.ready,
+            current: service.current,
+            instances: service.instances.len(),
+        });
+        let previous_counts = std::mem::replace(&mut self.last_counts, counts.collect());
+        let summary = views::summary(stack);
+        Ok(match stack.stall_timeout {
+            Some(limit) if previous_counts == self.last_counts => {
+                Progress::Stalled { summary, limit: Duration::from_secs(limit) }
+            }
+            _ => Progress::Pending(summary),
+        })
+    }
+
+    fn has_restarted(&self, instance: &InstanceView) -> bool {
+        let before = self.restarts.as_ref().and_then(|restarts| restarts.get(&instance.name));
+        before.is_some_and(|before| instance.restarts > *before)
+    }
+
+    fn is_replaced(&self, stack: &StackView) -> bool {
+        self.revision.is_some_and(|revision| revision != stack.revision)
+    }
+
+    fn holds(&self, stack: &StackView, services: &[&ServiceView]) -> bool {
+        let is_complete = |service: &&ServiceView| {
+            let wanted = service.wanted;
+            let is_ready = service.instances.iter().all(|instance| instance.state == "ready");
+            is_ready && service.ready == wanted && service.current == wanted && service.instances.len() == wanted as usize
+        };
+        match stack.state {
+            StackState::Ready => !self.is_replaced(stack),
+            StackState::Stopping | StackState::Down => false,
+            _ if self.service.is_none() => false,
+            // Without another service in trouble, the stack is still applying this change.
+            _ => services.iter().all(is_complete) && !stack.services.iter().all(|service| is_complete(&service)),
         }
     }
 
-    /// An update that was paused before a restore ends when the restored instances are ready.
-    pub(super) fn after_backup_or_restore() -> WaitFlags {
-        WaitFlags { ignores_pause: true, ..WaitFlags::default() }
-    }
+    /// Why the change has failed, if it has.
+    fn failure(&mut self, stack: &StackView, services: &[&ServiceView]) -> Option<String> {
+        let failures = services.iter().map(|service| service.failures).max().unwrap_or(0);
+        let baseline = failures.min(self.earlier_failures.unwrap_or(failures));
+        self.earlier_failures = Some(baseline);
 
-    pub(super) fn follows_rollout(&self) -> bool {
-        self.wait || (!self.detach && stdout().is_terminal())
-    }
-
-    pub(super) fn is_set(&self) -> bool {
-        self.wait
-    }
-}
-
-/// With a `revision`, it is a failure if the stack ends up at another one.
-pub(super) async fn until_ready(
-    client: &Client,
-    name: &str,
-    revision: Option<u64>,
-    flags: &WaitFlags,
-) -> Result<StackView, Failure> {
-    let mut wait = Wait::new(&client.cluster().node, flags.timeout);
-    let (mut failed, mut failures_before) = (None, None);
-    loop {
-        let stack: StackView = client.poll(&format!("stacks/{name}")).await?;
-        let instances = stack.services.iter().flat_map(|service| &service.instances);
-        let failing =
-            instances.clone().filter(|instance| instance.failed_task.is_some()).max_by_key(|instance| instance.restarts);
-        failed = failing.cloned().or(failed);
-        // Failures from before this change do not count.
-        let failures = stack.services.iter().map(|service| service.failures).max().unwrap_or(0);
-        let baseline = failures.min(failures_before.unwrap_or(failures));
-        failures_before = Some(baseline);
-
-        let is_replaced = revision.is_some_and(|revision| revision != stack.revision);
+        let name = &self.stack;
+        let is_replaced = self.is_replaced(stack);
         let cause = printable(stack.failure.as_deref().unwrap_or_default());
-        let why = match stack.state {
-            StackState::Ready if !is_replaced => {
-                return watch_uptime(client, &stack, flags.min_uptime).await.map(|()| stack);
-            }
-            _ if stack.services.iter().any(|service| service.needs_restore) => {
+        Some(match stack.state {
+            _ if services.iter().any(|service| service.needs_restore) => {
                 format!("the change is stored, but a restore of {name} has failed; run `mesos service restore` again")
             }
-            StackState::Paused if !flags.ignores_pause => {
+            StackState::Paused if !self.ignores_pause && !self.is_shrinking(services) => {
                 format!("the update has failed and is paused: {cause}; run `mesos service up` or `rollback`")
             }
             StackState::Stopping | StackState::Down => format!("{name} has been taken down"),
@@ -100,23 +147,37 @@ pub(super) async fn until_ready(
             _ if is_replaced && stack.failure.is_none() => {
                 format!("another request has moved {name} to revision {}", stack.revision)
             }
-            _ if failures >= baseline + MAX_FAILURES => format!("{}; the scheduler keeps trying", views::summary(&stack)),
-            _ => {
-                wait.report(GOES_ON, views::summary(&stack)).await?;
-                continue;
-            }
-        };
-        let output = match (runs::failed_release_output(client, name, revision.unwrap_or(stack.revision)).await, &failed) {
+            _ if failures >= baseline + MAX_FAILURES => format!("{}; the scheduler keeps trying", views::summary(stack)),
+            _ => return None,
+        })
+    }
+
+    /// A paused update does not keep surplus instances from stopping.
+    fn is_shrinking(&self, services: &[&ServiceView]) -> bool {
+        self.service.is_some() && services.iter().any(|service| service.instances.len() > service.wanted as usize)
+    }
+
+    /// The end of the output of the task that explains a failure.
+    async fn failed_output(&self, client: &Client, stack: &StackView) -> String {
+        let revision = self.revision.unwrap_or(stack.revision);
+        match (runs::failed_release_output(client, &self.stack, revision).await, &self.failed) {
             (Some(output), _) => output,
-            (None, Some(instance)) => failed_output(client, instance).await,
-            (None, None) => output_of_failed_update(client, &stack).await,
-        };
-        return Err(Failure::new(why + &output));
+            (None, Some(instance)) => output_of_instance(client, instance).await,
+            (None, None) => output_of_failed_update(client, stack).await,
+        }
     }
 }
 
-/// The end of the output of an instance's failed task. A caller who may not read the sandbox gets what the scheduler shows.
-async fn failed_output(client: &Client, instance: &InstanceView) -> String {
+/// Waits until a stack is ready again after a backup, restore or move. An update that was paused before ends then too.
+pub(super) async fn until_ready_again(client: &Client, stack: &str) -> Result<(), Failure> {
+    let mut rollout = Rollout { ignores_pause: true, ..Rollout::of_stack(stack) };
+    let mut flags = WaitFlags::unless_detached(false);
+    flags.min_uptime = Duration::ZERO;
+    plan::wait(&client.cluster().node, flags, async || rollout.progress(client).await).await
+}
+
+/// A caller who may not read the sandbox gets what the scheduler shows.
+async fn output_of_instance(client: &Client, instance: &InstanceView) -> String {
     let Some(task) = &instance.failed_task else { return String::new() };
     match excerpt::read(client.cluster(), task.as_str()).await {
         Some(output) => excerpt::describe(task.as_str(), &output),
@@ -133,41 +194,12 @@ async fn output_of_failed_update(client: &Client, stack: &StackView) -> String {
     }
 }
 
-/// Fails if a task of a ready stack ends by itself within `uptime`.
-async fn watch_uptime(client: &Client, ready: &StackView, uptime: Duration) -> Result<(), Failure> {
-    let wait = Wait::new(&client.cluster().node, Some(uptime));
-    let instances = ready.services.iter().flat_map(|service| &service.instances);
-    let restarts: BTreeMap<&String, u32> = instances.map(|instance| (&instance.name, instance.restarts)).collect_map();
-    while !restarts.is_empty() && !wait.is_over() {
-        wait.pause().await;
-        let stack: StackView = client.poll(&format!("stacks/{}", ready.name)).await?;
-        let mut instances = stack.services.iter().flat_map(|service| &service.instances);
-        if let Some(failed) = instances.find(|one| restarts.get(&one.name).is_some_and(|before| one.restarts > *before)) {
-            let failure = client.last_failure(&failed.stack, &failed.service).await;
-            return Err(Failure::new(format!(
-                "{} did not stay up for {}: {}; the scheduler keeps trying{}",
-                failed.name,
-                display_duration(uptime),
-                printable(failure.as_ref().and_then(|failure| failure.message.as_deref()).unwrap_or_default()),
-                excerpt::of_failure(failure.as_ref())
-            )));
-        }
-    }
-    Ok(())
-}
-
-/// Returns whether the stack is still listed, for its volumes.
-pub(super) async fn until_down(client: &Client, name: &str, flags: &WaitFlags) -> Result<bool, Failure> {
-    let mut wait = Wait::new(&client.cluster().node, flags.timeout);
-    loop {
-        let listing: BTreeMap<String, Vec<StackView>> = client.poll("stacks").await?;
-        match listing.into_values().flatten().find(|stack| stack.name == name) {
-            None => return Ok(false),
-            Some(StackView { state: StackState::Down, .. }) => return Ok(true),
-            Some(stack @ StackView { state: StackState::Stopping, .. }) => {
-                wait.report(GOES_ON, views::summary(&stack)).await?
-            }
-            Some(_) => return Err(Failure::new(format!("another request has started {name} again"))),
-        }
-    }
+async fn did_not_stay_up(client: &Client, instance: &InstanceView) -> Failure {
+    let failure = client.last_failure(&instance.stack, &instance.service).await;
+    Failure::new(format!(
+        "{} did not stay up: {}; the scheduler keeps trying{}",
+        instance.name,
+        printable(failure.as_ref().and_then(|failure| failure.message.as_deref()).unwrap_or_default()),
+        excerpt::of_failure(failure.as_ref())
+    ))
 }

@@ -25,7 +25,7 @@ fn workloads_of_a_removed_user_are_listed_and_stopped() {
         expect(&site.run(user, "app deploy app.json --detach"), 0, "");
         fs::write(site.testbed.path("stack.yaml"), format!("{{name: {user}, services: {{main: {{command: env}}}}}}"))
             .unwrap();
-        expect(&site.run(user, "service up stack.yaml"), 0, "");
+        expect(&site.run(user, "service up stack.yaml --detach"), 0, "");
         expect(&site.add_job(user, &json!({ "name": user, "command": "true", "schedule": "R//P1D" })), 0, "");
         expect(&site.run(user, "batch submit true"), 0, "");
     }

@@ -72,7 +72,7 @@ fn member_can_neither_read_another_roles_volume_nor_hold_up_a_drain() {
     let service = "{stateful: true, instances: 2, volume: 1, ready: {command: 'test $SERVICE_INDEX = 0'}, \
                    command: 'echo classified > data/rows; exec sleep 1000'}";
     fs::write(site.testbed.path("db.yaml"), format!("{{name: db, services: {{main: {service}}}}}")).unwrap();
-    expect(&site.run("eve", "service up db.yaml"), 0, "");
+    expect(&site.run("eve", "service up db.yaml --detach"), 0, "");
     let files = || crate::deploy::shell(&site.testbed, "find \"$PWD/agent/volumes\" -name rows -size +0");
     assert!(site.testbed.eventually(TIMEOUT, || files().lines().count() == 4), "{}", files());
 
@@ -87,7 +87,7 @@ fn member_can_neither_read_another_roles_volume_nor_hold_up_a_drain() {
         format!("{{name: spy, services: {{main: {{command: sleep 1000, fetch: [{file}]}}}}}}"),
     )
     .unwrap();
-    expect(&site.run("bob", "service up spy.yaml"), 0, "");
+    expect(&site.run("bob", "service up spy.yaml --detach"), 0, "");
     assert!(site.testbed.eventually(TIMEOUT, || site.run("bob", "service show spy").stdout.contains("denied")));
     expect(&site.run("bob", "service down spy --wait"), 0, "");
 
