@@ -1,0 +1,96 @@
+"""The outcomes that the manual allows for a step.
+
+- A command exits with 0 only if what it asks for holds, unless it has --detach.
+- To stop or remove what its words do not name, it needs --yes. To destroy data, it needs --destroy-data.
+- Each word and member is applied, or the command is refused. A refusal changes nothing.
+
+Where the manual leaves a choice, a step has several outcomes, and the story goes on from each that matches.
+"""
+
+from .. import steps
+from . import batch, data, workloads
+from .state import FAILURE, SUCCESS, succeeded
+
+
+def outcomes(state, step, world):
+    """Returns no outcome for a step that the story must leave out."""
+    if would_stall(state, step):
+        return []
+    allowed = allowed_by_rules(state, step, world)
+    if "--detach" in step.flags:
+        allowed += [detached(outcome) for outcome in allowed if outcome.is_eventual and outcome.statuses == FAILURE]
+        for outcome in allowed:
+            outcome.is_eventual |= not outcome.is_refusal
+    for outcome in allowed:
+        outcome.state.create_volumes()
+    return allowed
+
+
+def detached(failure):
+    outcome = failure.copy()
+    outcome.statuses = SUCCESS
+    return outcome
+
+
+def would_stall(state, step):
+    """Whether the step may start a task that lacks its secret or its agent. Such a command waits for minutes."""
+    match step:
+        case steps.Deploy(file):
+            starts = [file]
+            units = [unit for unit, _ in file.units]
+        case steps.Change(verb=verb, names=units) if verb not in ("stop", "remove"):
+            starts = []
+        case steps.RunJob(unit) | steps.KillJob(unit) | steps.Backup(unit) | steps.Restore(unit) | steps.Replace(unit):
+            starts, units = [], [unit]
+        case steps.Move() | steps.Drain() | steps.Reactivate():
+            starts, units = [], []
+        case _:
+            return False
+    files = starts + [file for workload in state.workloads.values() for file in workload.releases]
+    if state.secret is None and any(file.uses_secret for file in files):
+        return True
+    with_volumes = {steps.workload_of(unit) for unit in state.owned + state.spare}
+    return state.drained is not None and any(steps.workload_of(unit) in with_volumes for unit in units)
+
+
+def allowed_by_rules(state, step, world):
+    match step:
+        case steps.Deploy():
+            return workloads.deploy(state, step)
+        case steps.Change():
+            return workloads.change(state, step)
+        case steps.RunJob():
+            return workloads.run_job(state, step)
+        case steps.KillJob():
+            return workloads.kill_job(state, step)
+        case steps.Backup():
+            return data.backup(state, step, world)
+        case steps.Restore():
+            return data.restore(state, step)
+        case steps.Replace():
+            return data.replace(state, step)
+        case steps.Move():
+            return data.move(state, step)
+        case steps.DestroyVolume():
+            return data.destroy_volume(state, step, world)
+        case steps.Drain():
+            return data.drain(state, step, world)
+        case steps.Reactivate():
+            return data.reactivate(state, step)
+        case steps.PutSecret():
+            return data.put_secret(state, step)
+        case steps.RemoveSecret():
+            return data.remove_secret(state, step)
+        case steps.Probe():
+            return batch.probe(state, step, world)
+        case steps.SubmitEndless():
+            return batch.submit_endless(state, step)
+        case steps.ChangeBatch():
+            return batch.change(state, step)
+        case steps.Get():
+            return batch.get(state, step, world)
+        case steps.LoseResult():
+            return batch.lose_result(state, step)
+        case steps.WriteOwnFile():
+            return [succeeded(state)]
+    raise AssertionError(f"the model has no rule for {step}")

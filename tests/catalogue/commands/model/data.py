@@ -1,0 +1,129 @@
+"""Backups, volumes, drains and secrets: docs/service-backups.md, services.md, operating.md and secrets.md."""
+
+from collections import Counter
+
+from ..steps import has_volume, workload_of
+from .state import FAILURE, REFUSAL, SUCCESS, Backup, succeeded, unchanged
+from .workloads import with_or_without_record
+
+
+def backup(state, step, world):
+    instances = state.running()[step.unit]
+    if not instances:
+        return without_instances(state, step.unit)
+    has_hooks = state.workloads[workload_of(step.unit)].file.has_hooks
+    if not has_hooks and "--stop" not in step.flags:
+        return [unchanged(state)]
+    outcome = succeeded(state)
+    outcome.state.backups[step.unit] = Backup(instances, frozenset(world.records_of(step.unit)))
+    if "--stop" in step.flags:
+        outcome.touched.add(step.unit)
+    return [outcome]
+
+
+def without_instances(state, unit):
+    """A missing service is refused. The manual does not say what happens to one that does not run."""
+    return [] if workload_of(unit) in state.workloads else [unchanged(state)]
+
+
+def restore(state, step):
+    instances = state.running()[step.unit]
+    if not instances:
+        return without_instances(state, step.unit)
+    # Another stack's backup must be named.
+    saved = state.backups.get(step.source or step.unit)
+    if saved is None or "--destroy-data" not in step.flags:
+        return [unchanged(state)]
+    if saved.instances != instances and not state.workloads[workload_of(step.unit)].file.has_hooks:
+        return [unchanged(state)]
+    outcome = succeeded(state)
+    outcome.renewed.add(step.unit)
+    outcome.loses.add(step.unit)
+    outcome.restored = step.unit, saved
+    return [outcome]
+
+
+def replace(state, step):
+    instances = state.running()[step.unit]
+    if not instances:
+        return without_instances(state, step.unit)
+    if "--force" not in step.flags:
+        return [unchanged(state)]
+    outcome = succeeded(state)
+    outcome.touched.add(step.unit)
+    if "--destroy-data" in step.flags:
+        outcome.loses.add(step.unit)
+        return [outcome]
+    outcome.state.spare[step.unit] += 1
+    # The only instance may have the only copy of the data.
+    return [outcome, *([unchanged(state)] if instances == 1 else [])]
+
+
+def move(state, step):
+    if not state.running()[step.unit]:
+        return without_instances(state, step.unit)
+    outcome = succeeded(state)
+    outcome.touched.add(step.unit)
+    outcome.moved = step.unit
+    return [outcome]
+
+
+def destroy_volume(state, step, world):
+    """The command names its effect, so it needs no flag."""
+    workload = state.workloads.get(workload_of(step.unit))
+    if not world.idle_volumes(step.unit) or (workload and workload.is_broken):
+        return []
+    outcomes = []
+    if state.spare[step.unit]:
+        outcomes.append(succeeded(state))
+        outcomes[-1].state.spare[step.unit] -= 1
+    if state.owned[step.unit] > state.running()[step.unit]:
+        outcomes.append(succeeded(state))
+        outcomes[-1].state.owned[step.unit] -= 1
+    for outcome in outcomes:
+        outcome.loses.add(step.unit)
+    return [each for outcome in outcomes for each in with_or_without_record(outcome, workload_of(step.unit))]
+
+
+def drain(state, step, world):
+    # With both agents drained, or with broken code, a drain waits for its deadline.
+    if state.drained is not None or any(workload.is_broken for workload in state.workloads.values()):
+        return []
+    units = [task.unit for task in world.tasks if task.agent == step.agent]
+    cannot_move = Counter(unit for unit in units if has_volume(unit))
+    if cannot_move and "--yes" not in step.flags:
+        return [unchanged(state, FAILURE)]
+    outcome = succeeded(state)
+    outcome.state.drained = step.agent
+    outcome.state.away = cannot_move
+    outcome.touched |= {unit for unit in units if not has_volume(unit)}
+    return [outcome]
+
+
+def reactivate(state, step):
+    if state.drained != step.agent:
+        return [unchanged(state, SUCCESS | REFUSAL)]
+    outcome = succeeded(state)
+    outcome.state.drained = None
+    outcome.state.away = Counter()
+    # The command names only the agent. Its instances return afterwards.
+    outcome.is_eventual = True
+    return [outcome]
+
+
+def put_secret(state, step):
+    outcome = succeeded(state)
+    outcome.state.secret = step.value
+    return [outcome]
+
+
+def remove_secret(state, step):
+    if state.secret is None:
+        return [unchanged(state)]
+    outcome = succeeded(state)
+    outcome.state.secret = None
+    users = [workload for workload in state.workloads.values() if workload.file.uses_secret]
+    if not users or "--yes" in step.flags:
+        return [outcome]
+    all_are_stopped = all(user.is_stopped or not any(user.scale.values()) for user in users)
+    return [unchanged(state, FAILURE), *([outcome] if all_are_stopped else [])]
