@@ -2,11 +2,15 @@
 
 pub use libprocess_wire::expose_methods;
 
+use crate::{images::ImageDigest, task::draft::TaskDraft, values::Labels};
 pub use crate::{
     messages::leadership::{addresses::ResolveMasters, invitation::Invitation},
     secret_urls::SecretUrl,
 };
-use crate::{task::draft::TaskDraft, values::Labels};
+
+pub mod images {
+    pub use crate::images::*;
+}
 
 pub mod labels {
     pub use crate::labels::*;
@@ -44,5 +48,6 @@ pub const UI_TASK_NODES: (&str, &str) = ("task-nodes.js", include_str!("../ui/ta
 expose_methods! {
     pub trait TaskDraftInternal for TaskDraft {
         fn group_labels(self, labels: &Labels) -> Self;
+        fn pin_image(&mut self, digest: &ImageDigest);
     }
 }

@@ -139,6 +139,10 @@ pub enum StatusLabel {
     ///
     /// Set by a custom executor's driver.
     Result,
+    /// The [digest](crate::internal::images::ImageDigest) of the task's image, in a container of type `MESOS`.
+    ///
+    /// Set by the agent, which removes an executor's value.
+    ImageDigest,
 }
 
 impl StatusLabel {
@@ -149,6 +153,7 @@ impl StatusLabel {
             StatusLabel::LifecycleReport => "mesos.lifecycle.report.v1",
             StatusLabel::ExitCode => "mesos.lifecycle.exit_code",
             StatusLabel::Result => "mesos.result",
+            StatusLabel::ImageDigest => "mesos.image_digest",
         }
     }
 }

@@ -22,6 +22,7 @@ pub mod executor;
 pub mod flags;
 pub mod framework;
 pub mod ids;
+mod images;
 #[doc(hidden)]
 pub mod internal;
 mod labels;

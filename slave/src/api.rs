@@ -67,7 +67,11 @@ const ROUTES: [(&str, Route, &str); 12] = [
     ("/slave(1)/containers", Route::Containers, "the same as /containers"),
     ("/monitor/statistics", Route::Statistics, "the resource usage of each executor"),
     ("/containerizer/debug", Route::Pending, "containers that are being launched or destroyed"),
-    ("/containerizer/programs", Route::Programs, "whether a service's program is there or can be installed: ?query="),
+    (
+        "/containerizer/programs",
+        Route::Programs,
+        "whether a program can be had: ?query=; or the digest of an image: ?image=",
+    ),
     ("/files/read", Route::Read, "part of a file: ?path=&offset=&length=[&format=raw]; at most 64 KB"),
     ("/files/browse", Route::Browse, "the entries of a directory: ?path="),
     ("/files/download", Route::Download, "a whole file: ?path="),

@@ -7,6 +7,7 @@ use crate::checks::{CheckInfo, HealthCheck};
 use crate::container::{ContainerInfo, DiscoveryInfo};
 use crate::executor::ExecutorInfo;
 use crate::ids::{AgentId, TaskId};
+use crate::images::ImageDigest;
 use crate::resources::{Resource, ResourceLimits, Resources};
 use crate::values::{Blob, Labels, MiB, Ranges, Scalar};
 
@@ -166,6 +167,13 @@ impl TaskDraft {
             }
         }
         self
+    }
+
+    /// [Pins](ImageDigest::pin) the task's container.
+    pub(crate) fn pin_image(&mut self, digest: &ImageDigest) {
+        if let Some(container) = &mut self.container {
+            digest.pin(container);
+        }
     }
 
     /// Sets the service discovery information.

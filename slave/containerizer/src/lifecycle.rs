@@ -3,7 +3,7 @@
 use std::{io, path::Path, sync::Arc};
 
 use libprocess::os::{blocking, descriptors, process::ProcessId};
-use mesos_protocol::container::NetworkInfo;
+use mesos_protocol::{container::NetworkInfo, internal::images::ImageDigest};
 use tokio::{io::AsyncWriteExt, net::UnixStream};
 
 use crate::{
@@ -137,6 +137,10 @@ impl Instance for Monitor {
 
     fn networks(&self) -> Vec<NetworkInfo> {
         self.layout.get().map(|layout| layout.networks.clone()).unwrap_or_default()
+    }
+
+    fn image_digest(&self) -> Option<ImageDigest> {
+        self.layout.get()?.image_digest.clone()
     }
 
     fn stop_signal(&self) -> Option<i32> {

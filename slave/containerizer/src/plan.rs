@@ -8,6 +8,7 @@ use std::{
 use libprocess::os::process::{Account, ProcessId};
 use mesos_protocol::{
     container::{LinuxInfo, NetworkInfo, TtyInfo},
+    internal::images::ImageDigest,
     resources::{Name, ResourceLimits, Resources},
     values::Scalar,
 };
@@ -144,6 +145,9 @@ pub(crate) struct Layout {
     pub(crate) tty: Option<TtyInfo>,
     /// The provisioned root file system and image volumes.
     pub(crate) images: Vec<PathBuf>,
+    /// That of the root file system's image.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) image_digest: Option<ImageDigest>,
     /// Set for a Docker container. No isolator applies to it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) docker: Option<DockerContainer>,

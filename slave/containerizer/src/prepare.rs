@@ -13,7 +13,10 @@ use libprocess::{
     os::{blocking, process::Account},
 };
 use mesos_fetcher::internal::FetcherInternal;
-use mesos_images::{ImageConfig, Rootfs, internal::ProvisionerInternal};
+use mesos_images::{
+    ImageConfig, Rootfs,
+    internal::{ProvisionerInternal, RootfsInternal},
+};
 use mesos_protocol::{
     container::{ContainerInfo, ContainerKind, Image, ImageSource},
     task::{CommandInfo, VariableValue},
@@ -285,6 +288,7 @@ impl Preparation {
         }
         let rootfs = rootfs?;
         layout.images.push(rootfs.path.clone());
+        layout.image_digest = rootfs.digest();
         (self.plan.rootfs, self.image) = (Some(rootfs.path), rootfs.config);
         if let Some(command) = self.order.command_info() {
             override_image(&mut self.image, command)?;

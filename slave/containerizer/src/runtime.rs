@@ -11,6 +11,7 @@ use libprocess::os::process::ProcessId;
 use mesos_protocol::{
     container::{Image, NetworkInfo},
     ids::ContainerId,
+    internal::images::{ImageDigest, Resolution},
     status::TaskStatus,
 };
 
@@ -77,6 +78,10 @@ pub(crate) trait Runtime: Send + Sync {
         unsupported()
     }
 
+    fn resolve_image(self: Arc<Self>, _name: String) -> Boxed<Resolution> {
+        Box::pin(async { Resolution::Disabled })
+    }
+
     fn metrics(&self) -> Vec<(&'static str, f64)> {
         Vec::new()
     }
@@ -121,6 +126,11 @@ pub(crate) trait Instance: Send + Sync {
     /// The networks that it has joined, with its addresses.
     fn networks(&self) -> Vec<NetworkInfo> {
         Vec::new()
+    }
+
+    /// That of the image that it runs in.
+    fn image_digest(&self) -> Option<ImageDigest> {
+        None
     }
 
     /// What its first process gets in place of SIGTERM.

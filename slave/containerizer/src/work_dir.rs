@@ -14,8 +14,8 @@ use libprocess::{
     os::{blocking, folder_lock::FolderLock, process::Account},
 };
 use mesos_fetcher::{Fetcher, internal::programs::Programs};
-use mesos_images::Provisioner;
-use mesos_protocol::{container::Image, ids::ContainerId};
+use mesos_images::{Provisioner, internal::ProvisionerInternal};
+use mesos_protocol::{container::Image, ids::ContainerId, internal::images::Resolution};
 use nix::unistd::{User, geteuid};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -325,6 +325,10 @@ impl Runtime for WorkDir {
 
     fn prune_images(self: Arc<Self>, excluded: Vec<Image>) -> Boxed<Result<(), ContainerError>> {
         Box::pin(async move { Ok(blocking::run(move || self.provisioner.prune(&excluded)).await?) })
+    }
+
+    fn resolve_image(self: Arc<Self>, name: String) -> Boxed<Resolution> {
+        Box::pin(async move { self.provisioner.resolve(&name).await })
     }
 
     fn metrics(&self) -> Vec<(&'static str, f64)> {

@@ -14,7 +14,7 @@ use crate::{
     digest::Digest,
     manifest::{Descriptor, Index, Manifest},
     name::Name,
-    pull::{Blob, JSON_MAX, Source},
+    pull::{Blob, Contents, JSON_MAX, Source},
 };
 
 /// The layers that this source returns have a member's path in place of a digest.
@@ -96,12 +96,14 @@ impl Archive {
 }
 
 impl Source for Archive {
-    fn image(&self) -> io::Result<(Vec<u8>, Vec<Descriptor>)> {
+    fn image(&self) -> io::Result<Contents> {
         let is_saved = self.name.digest.is_none() && self.members.contains_key(Path::new("manifest.json"));
         let image = if is_saved { self.saved()? } else { self.layout()? };
         let describe =
             |path: String| Ok(Descriptor { size: self.member(&path)?.size, digest: path, ..Descriptor::default() });
-        Ok((self.read(&image.config)?, image.layers.into_iter().map(describe).collect::<io::Result<_>>()?))
+        let configuration = self.read(&image.config)?;
+        let layers = image.layers.into_iter().map(describe).collect::<io::Result<_>>()?;
+        Ok(Contents { manifest: None, configuration, layers })
     }
 
     fn layer(&self, blob: &Descriptor, _: &Path, _: &mut dyn FnMut(u64)) -> io::Result<Blob> {

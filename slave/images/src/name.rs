@@ -49,6 +49,11 @@ impl Name {
         Ok(Name { host: host.map(Into::into), repository: repository.into(), tag: tag.into(), digest })
     }
 
+    /// The name under which the image is found when the tag has moved.
+    pub(crate) fn with_digest(&self, digest: Digest) -> Name {
+        Name { digest: Some(digest), ..self.clone() }
+    }
+
     /// Where to pull from, given `--docker_registry`. A directory serves all names.
     pub(crate) fn origin(&self, default: Option<&Origin>) -> Origin {
         match (self.host.as_deref().map(canonical_host), default) {

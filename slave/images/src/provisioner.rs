@@ -5,7 +5,10 @@ use std::{
     fs::File,
     io::{self, Write},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -15,7 +18,10 @@ use mesos_fetcher::{
     internal::{Progress, integrity::Verifier},
     paths, subprocess,
 };
-use mesos_protocol::container::{Image, ImageSource, Secret};
+use mesos_protocol::{
+    container::{Image, ImageSource, Secret},
+    internal::images::{ImageDigest, Resolution},
+};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
@@ -38,6 +44,9 @@ const PROBE: &str = ".probe";
 
 const PULLS_MAX: usize = 16;
 
+/// Concurrent resolutions of tags. They do not wait for pulls, which can take minutes.
+const RESOLUTIONS_MAX: usize = 8;
+
 /// Concurrent calls on the blocking pool, which the agent's journal needs too.
 const BLOCKING_MAX: usize = 4;
 
@@ -49,6 +58,14 @@ pub struct Rootfs {
     pub path: PathBuf,
     /// Empty with `--docker_ignore_runtime`.
     pub config: ImageConfig,
+    pub(crate) digest: Option<ImageDigest>,
+}
+
+impl Rootfs {
+    /// `None` for a cached image that release 0.6.0 has pulled.
+    pub(crate) fn digest(&self) -> Option<ImageDigest> {
+        self.digest.clone()
+    }
 }
 
 /// Whether a container was destroyed. The lock keeps a blocking call that outlives its future from racing with `destroy`.
@@ -65,6 +82,7 @@ pub struct Provisioner {
     containers: Mutex<BTreeMap<String, Destroyed>>,
     pulls: SingleFlight<(crate::digest::Digest, bool), Result<(), String>>,
     pullers: Semaphore,
+    resolvers: Semaphore,
     blocking_calls: Semaphore,
     verifier: Arc<Verifier>,
 }
@@ -84,6 +102,7 @@ impl Provisioner {
             containers: Mutex::default(),
             pulls: SingleFlight::default(),
             pullers: Semaphore::new(PULLS_MAX),
+            resolvers: Semaphore::new(RESOLUTIONS_MAX),
             blocking_calls: Semaphore::new(BLOCKING_MAX),
             verifier: Arc::default(),
         };
@@ -143,6 +162,24 @@ impl Provisioner {
             Err(io::Error::other("it was pruned or damaged right after the pull; check the agent's disk"))
         };
         provisioned.await.map_err(context::<io::Error>(format!("cannot provision the image {name:.200}")))
+    }
+
+    /// Finds out what a name means now, with the agent's login. Pulls nothing. Dropping the future cancels it.
+    pub(crate) async fn resolve(&self, name: &str) -> Resolution {
+        if self.store.is_none() {
+            return Resolution::Disabled;
+        }
+        let resolved = async {
+            let request = Request { use_cache: false, only_resolves: true, ..self.request(name, None)? };
+            let _permit = self.resolvers.acquire().await;
+            let output =
+                subprocess::run(mesos_fetcher::worker(&self.program, "puller"), serde_json::to_vec(&request)?).await?;
+            Ok::<_, io::Error>(serde_json::from_slice(&output)?)
+        };
+        match resolved.await {
+            Ok(digest) => Resolution::Found(digest),
+            Err(error) => Resolution::Failed(error.to_string()),
+        }
     }
 
     /// Unmounts and removes the root file systems of a container, if it has any. Blocks.
@@ -215,7 +252,18 @@ impl Provisioner {
             Origin::Directory(_) => None,
         };
         let (stall_timeout, holder) = (self.stall_timeout, PathBuf::new());
-        Ok(Request { name, origin, login, store, backend, stall_timeout, holder, use_cache: true, log: None })
+        Ok(Request {
+            name,
+            origin,
+            login,
+            store,
+            backend,
+            stall_timeout,
+            holder,
+            use_cache: true,
+            log: None,
+            only_resolves: false,
+        })
     }
 
     /// Returns `None` if the image is not in the store, or was damaged.
@@ -223,7 +271,7 @@ impl Provisioner {
         let (request, ignore_settings) = (request.clone(), self.flags.docker_ignore_runtime);
         let verifier = self.verifier.clone();
         let mount = move || {
-            let Some((layers, settings)) = request.lease_stored()? else { return Ok(None) };
+            let Some((layers, image)) = request.lease_stored()? else { return Ok(None) };
             for layer in &layers {
                 request.store.discard_if_damaged(layer, &verifier)?;
             }
@@ -231,8 +279,8 @@ impl Provisioner {
                 return Ok(None);
             }
             let path = request.backend.mount(&layers, &request.holder)?;
-            let config = ImageConfig::new(if ignore_settings { Settings::default() } else { settings }, &path)?;
-            Ok(Some(Rootfs { path, config }))
+            let config = ImageConfig::new(if ignore_settings { Settings::default() } else { image.settings }, &path)?;
+            Ok(Some(Rootfs { path, config, digest: image.digest }))
         };
         self.blocking(destroyed, mount).await
     }
@@ -242,15 +290,24 @@ impl Provisioner {
         // The sandbox belongs to the task's user, so an existing file is never opened.
         let create = move || File::create_new(path).and_then(|mut log| log.write_all(line.as_bytes()).map(|()| log));
         let log = blocking::run(create).await.ok();
-        let pull = async {
+        let is_own = AtomicBool::new(false);
+        let pull = || async {
+            is_own.store(true, Ordering::Relaxed);
             let _permit = self.pullers.acquire().await;
             let mut launch = mesos_fetcher::worker(&self.program, "puller");
+            let log = log.as_ref().and_then(|log| log.try_clone().ok());
             let request = Request { log: log.map(|log| subprocess::share(&mut launch, log)), ..request.clone() };
             let input = serde_json::to_vec(&request).map_err(|error| error.to_string())?;
             let output = mesos_fetcher::internal::memory_file(&[]).map_err(|error| error.to_string())?;
             mesos_fetcher::internal::run_reporting(launch, input, output, progress).await.map_err(|error| error.to_string())
         };
-        self.pulls.run((request.key()?, request.use_cache), pull).await.map_err(io::Error::other)
+        let key = (request.key()?, request.use_cache);
+        self.pulls.run(key.clone(), pull()).await.map_err(io::Error::other)?;
+        // A pull that was under way may have read the tag before it moved. The next one has begun after this call.
+        if !request.use_cache && !is_own.load(Ordering::Relaxed) {
+            self.pulls.run(key, pull()).await.map_err(io::Error::other)?;
+        }
+        Ok(())
     }
 
     async fn blocking<T: Send + 'static>(

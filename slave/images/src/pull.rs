@@ -1,4 +1,4 @@
-//! The process that pulls one image into the store.
+//! The process that pulls one image into the store, or only prints its digest.
 
 use std::{
     fs::{self, File},
@@ -13,6 +13,7 @@ use std::{
 };
 
 use mesos_fetcher::{compression::decompress, context, internal::integrity, subprocess};
+use mesos_protocol::internal::images::ImageDigest;
 use nix::sys::resource::{Resource, setrlimit};
 use serde::{Deserialize, Serialize};
 
@@ -52,12 +53,33 @@ pub(crate) struct Request {
     pub(crate) holder: PathBuf,
     pub(crate) use_cache: bool,
     pub(crate) log: Option<PathBuf>,
+    /// Prints the image's digest as JSON, and pulls nothing.
+    #[serde(default)]
+    pub(crate) only_resolves: bool,
+}
+
+/// What an image's name means at the moment.
+pub(crate) struct Contents {
+    /// The digest of its manifest or index, if it is from a registry.
+    pub(crate) manifest: Option<Digest>,
+    /// Verified.
+    pub(crate) configuration: Vec<u8>,
+    /// From the lowest.
+    pub(crate) layers: Vec<Descriptor>,
+}
+
+impl Contents {
+    fn digest(&self) -> ImageDigest {
+        match &self.manifest {
+            Some(manifest) => ImageDigest::of_manifest(manifest),
+            None => ImageDigest::of_archive(&Digest::of(&self.configuration)),
+        }
+    }
 }
 
 /// A registry or an archive.
 pub(crate) trait Source: Sync {
-    /// The image's verified configuration, and its layers from the lowest.
-    fn image(&self) -> io::Result<(Vec<u8>, Vec<Descriptor>)>;
+    fn image(&self) -> io::Result<Contents>;
 
     /// Opens a layer. A download goes to the directory `scratch`, and reports its bytes so far.
     fn layer(&self, blob: &Descriptor, scratch: &Path, progress: &mut dyn FnMut(u64)) -> io::Result<Blob>;
@@ -107,29 +129,40 @@ pub fn main() -> ExitCode {
         if request.use_cache && request.lease_stored()?.is_some() {
             return Ok(());
         }
-        match &request.origin {
-            Origin::Directory(directory) => request.pull(&Archive::open(directory, &request.name)?),
-            Origin::Registry { host, tls } => request.pull(&Registry::connect(host, *tls, &request)?),
+        let source: &dyn Source = match &request.origin {
+            Origin::Directory(directory) => &Archive::open(directory, &request.name)?,
+            Origin::Registry { host, tls } => &Registry::connect(host, *tls, &request)?,
+        };
+        if request.only_resolves {
+            mesos_fetcher::internal::progress::report(&serde_json::to_string(&source.image()?.digest())?);
+            return Ok(());
         }
+        request.pull(source)
     })
 }
 
 impl Request {
     /// Includes the login, so a task cannot get a private image from the cache by its name alone.
     pub(crate) fn key(&self) -> io::Result<Digest> {
-        Ok(Digest::of(serde_json::to_vec(&(self.name.to_string(), &self.origin, &self.login))?))
+        self.key_of(&self.name)
     }
 
-    /// Leases the image and returns its layers, if the store has all of them.
-    pub(crate) fn lease_stored(&self) -> io::Result<Option<(Vec<PathBuf>, Settings)>> {
+    fn key_of(&self, name: &Name) -> io::Result<Digest> {
+        Ok(Digest::of(serde_json::to_vec(&(name.to_string(), &self.origin, &self.login))?))
+    }
+
+    /// Leases the image and returns its layers and its record, if the store has all of them.
+    pub(crate) fn lease_stored(&self) -> io::Result<Option<(Vec<PathBuf>, StoredImage)>> {
         let Some(image) = self.store.image(&self.key()?) else { return Ok(None) };
         self.store.lease(&self.holder, &image.layers)?;
         let layers: Vec<_> = image.layers.iter().map(|layer| self.store.layer(layer, self.backend)).collect();
-        Ok(layers.iter().all(|layer| layer.exists()).then_some((layers, image.settings)))
+        Ok(layers.iter().all(|layer| layer.exists()).then_some((layers, image)))
     }
 
     fn pull(&self, source: &dyn Source) -> io::Result<()> {
-        let (configuration, blobs) = source.image()?;
+        let contents = source.image()?;
+        let digest = contents.digest();
+        let Contents { manifest, configuration, layers: blobs } = contents;
         let Configuration { config, rootfs: Layers { diff_ids: layers } } =
             serde_json::from_slice(&configuration).map_err(context("invalid image configuration"))?;
         let count = blobs.len();
@@ -159,9 +192,18 @@ impl Request {
                 }
             }
         }
-        let image = StoredImage { name: self.name.to_string(), layers: stored, settings: config.unwrap_or_default() };
+        let settings = config.unwrap_or_default();
+        let image = StoredImage { name: self.name.to_string(), layers: stored, settings, digest: Some(digest) };
         self.store.put_image(&self.key()?, &image)?;
-        self.report(format!("pulled {}", self.name));
+        match manifest.filter(|_| self.name.digest.is_none()) {
+            Some(manifest) => {
+                // The tasks that follow name the digest, and then need no registry.
+                let name = self.name.with_digest(manifest.clone());
+                self.store.put_image(&self.key_of(&name)?, &StoredImage { name: name.to_string(), ..image })?;
+                self.report(format!("pulled {}@{manifest}", self.name));
+            }
+            None => self.report(format!("pulled {}", self.name)),
+        }
         Ok(())
     }
 

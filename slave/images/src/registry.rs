@@ -20,7 +20,7 @@ use crate::{
     digest::{Digest, Hashing},
     manifest::{Descriptor, MEDIA_TYPES, Manifest},
     name::{DOCKER_HUB, loopback_name},
-    pull::{Blob, JSON_MAX, Request, Source},
+    pull::{Blob, Contents, JSON_MAX, Request, Source},
 };
 
 pub(crate) struct Registry<'a> {
@@ -119,8 +119,8 @@ impl<'a> Registry<'a> {
         Ok(bytes)
     }
 
-    /// Reads the manifest with this digest, or else the one with the image's tag.
-    fn manifest(&self, digest: Option<&Digest>) -> io::Result<Manifest> {
+    /// Reads the manifest with this digest, or else the one with the image's tag. Also returns its digest.
+    fn manifest(&self, digest: Option<&Digest>) -> io::Result<(Manifest, Digest)> {
         let reference = digest.map_or(self.request.name.tag.clone(), Digest::to_string);
         http::retry(|| {
             let response = self.get(&format!("manifests/{reference}"))?;
@@ -128,24 +128,27 @@ impl<'a> Registry<'a> {
             let announced = announced.and_then(|text| Digest::try_from(text.to_owned()).ok());
             let bytes = self.document(response)?;
             let manifest = Manifest::parse(&bytes)?;
+            let actual = Digest::of(&bytes);
             if let Some(expected) = digest.or(announced.as_ref()) {
-                expected.verify(&Digest::of(&bytes))?;
+                expected.verify(&actual)?;
             }
-            Ok(manifest)
+            Ok((manifest, actual))
         })
     }
 }
 
 impl Source for Registry<'_> {
-    fn image(&self) -> io::Result<(Vec<u8>, Vec<Descriptor>)> {
-        let manifest = self.manifest(self.request.name.digest.as_ref())?.resolve(|digest| self.manifest(Some(digest)))?;
+    fn image(&self) -> io::Result<Contents> {
+        // The digest of an index holds for agents of all architectures.
+        let (top, top_digest) = self.manifest(self.request.name.digest.as_ref())?;
+        let manifest = top.resolve(|digest| Ok(self.manifest(Some(digest))?.0))?;
         if manifest.config.size > JSON_MAX {
             return Err(io::Error::other(format!("its configuration is larger than {JSON_MAX} bytes")));
         }
         let digest = Digest::try_from(manifest.config.digest)?;
         let configuration = http::retry(|| self.document(self.get(&format!("blobs/{digest}"))?))?;
         digest.verify(&Digest::of(&configuration))?;
-        Ok((configuration, manifest.layers))
+        Ok(Contents { manifest: Some(top_digest), configuration, layers: manifest.layers })
     }
 
     fn layer(&self, blob: &Descriptor, scratch: &Path, progress: &mut dyn FnMut(u64)) -> io::Result<Blob> {

@@ -1,7 +1,7 @@
 //! The image store. Everything here blocks.
 //!
 //! ```text
-//!   v1/images/KEY             an image's name, layers and settings, in JSON
+//!   v1/images/KEY             an image's name, layers, settings and digest, in JSON
 //!   v1/layers/DIGEST.overlay  an unpacked layer; DIGEST.tar for the copy backend
 //!   v1/checksums/LAYER        those of the files in the layer of that name
 //!   v1/staging/NAME/          work in progress, locked by its process
@@ -26,6 +26,7 @@ use std::{
 
 use libprocess::internal::{Durability, FileAccess, checked_json};
 use mesos_fetcher::{context, internal::integrity::Verifier, paths};
+use mesos_protocol::internal::images::ImageDigest;
 use serde::{Deserialize, Serialize};
 
 use crate::{backend::Backend, config::Settings, digest::Digest, name::Name};
@@ -39,6 +40,9 @@ pub(crate) struct StoredImage {
     /// The names of the stored layers, lowest first.
     pub(crate) layers: Vec<Digest>,
     pub(crate) settings: Settings,
+    /// Release 0.6.0 did not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) digest: Option<ImageDigest>,
 }
 
 /// An empty directory that is locked, and removed when this is dropped.
@@ -149,14 +153,17 @@ impl Store {
     pub(crate) fn prune(&self, excluded: &[Name]) -> io::Result<()> {
         let lock = self.lock(File::lock)?;
         let mut kept = self.leased()?;
-        for path in list(&self.0.join("images"))? {
-            let is_needed = |image: &StoredImage| {
-                excluded.iter().any(|name| name.to_string() == image.name)
-                    || image.layers.iter().all(|layer| kept.contains(layer.hex()))
-            };
-            match read_image(&path).filter(is_needed) {
-                Some(image) => kept.extend(image.layers.iter().map(|layer| layer.hex().to_owned())),
-                None => paths::remove(&path)?,
+        let records = list(&self.0.join("images"))?;
+        // These come first, so that an excluded image also keeps the record under its digest.
+        for image in records.iter().filter_map(|path| read_image(path)) {
+            if excluded.iter().any(|name| name.to_string() == image.name) {
+                kept.extend(image.layers.iter().map(|layer| layer.hex().to_owned()));
+            }
+        }
+        for path in &records {
+            let is_needed = |image: StoredImage| image.layers.iter().all(|layer| kept.contains(layer.hex()));
+            if !read_image(path).is_some_and(is_needed) {
+                paths::remove(path)?;
             }
         }
         for layer in list(&self.0.join("layers"))? {
@@ -225,9 +232,10 @@ mod tests {
 
     #[test]
     fn reads_version_1() {
-        let text = include_str!("../fixtures/image-v1.json");
-        let image: StoredImage = serde_json::from_str(text).unwrap();
-        assert_eq!(serde_json::to_string(&image).unwrap(), text.trim());
+        for text in [include_str!("../fixtures/image-v1.json"), include_str!("../fixtures/image-v1-digest.json")] {
+            let image: StoredImage = serde_json::from_str(text).unwrap();
+            assert_eq!(serde_json::to_string(&image).unwrap(), text.trim());
+        }
     }
 
     #[test]
@@ -239,7 +247,12 @@ mod tests {
         let layer = |name| store.layer(&Digest::of(name), Backend::Copy);
         let names = ["leased:1", "excluded:latest", "unused:1"];
         for name in names {
-            let image = StoredImage { name: name.into(), layers: vec![Digest::of(name)], settings: Settings::default() };
+            let image = StoredImage {
+                name: name.into(),
+                layers: vec![Digest::of(name)],
+                settings: Settings::default(),
+                digest: None,
+            };
             store.put_image(&Digest::of(name), &image).unwrap();
             fs::write(layer(name), "").unwrap();
         }

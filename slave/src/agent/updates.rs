@@ -3,6 +3,7 @@
 use libprocess::prelude::*;
 use mesos_protocol::{
     ids::{ContainerId, FrameworkId, TaskId, UpdateUuid},
+    internal::labels::StatusLabel,
     messages::{agent_executor::ToExecutor, master_agent::ToMaster},
     status::{Reason, Source, StatusUpdate, TaskState, TaskStatus, USER_LABEL},
 };
@@ -13,6 +14,8 @@ use crate::{
     state::Entry,
     status_updates::{self, News, TaskKey},
 };
+
+const IMAGE_LABEL: &str = StatusLabel::ImageDigest.key();
 
 /// Whether an executor may report this state.
 pub(super) fn is_for_executors(state: TaskState) -> bool {
@@ -79,7 +82,12 @@ impl Agent {
                 .get_or_insert_with(|| last.and_then(|last| last.container_status.clone()).unwrap_or_default());
             executor.complete(container, ctx.node().address().ip(), &self.args.host.actors);
         }
-        status.labels = status.labels.iter().filter(|label| label.key != USER_LABEL).cloned().collect();
+        let is_from_executor = |key: &str| key != USER_LABEL && key != IMAGE_LABEL;
+        status.labels = status.labels.iter().filter(|label| is_from_executor(&label.key)).cloned().collect();
+        let container_id = status.container_status.as_ref().and_then(|container| container.container_id.clone());
+        if let Some(digest) = container_id.as_ref().and_then(|id| self.args.host.actors.image_digest(id)) {
+            status.labels = status.labels.with(IMAGE_LABEL, digest.to_string());
+        }
         let requested = super::spec::user(true, super::spec::command_of(&entry.info), &framework.info);
         if let Some(user) = entry.task.user.as_ref().filter(|_| entry.task.user != requested) {
             status.labels = status.labels.with(USER_LABEL, user);
@@ -87,7 +95,6 @@ impl Agent {
         if entry.take(&status) {
             tracing::info!(state = %status.state, detail = status.message, "task changed state");
             self.metrics.count_final(status.state);
-            let container_id = status.container_status.as_ref().and_then(|container| container.container_id.clone());
             self.archive_manifest(key, container_id, ctx);
             if status.state.is_terminal() {
                 self.account_for_task(key, ctx);

@@ -10,6 +10,7 @@ use libprocess::{
 use mesos_protocol::{
     container::{Image, NetworkInfo},
     ids::ContainerId,
+    internal::images::{ImageDigest, Resolution},
 };
 
 use super::{
@@ -63,6 +64,16 @@ impl Client {
     /// The networks that a container has joined, with its addresses. They are known before its first process starts.
     pub fn networks(&self, id: &ContainerId) -> Vec<NetworkInfo> {
         self.table.get(id).map(|entry| entry.instance.networks()).unwrap_or_default()
+    }
+
+    /// The digest of the image that a container runs in. It is known before its first process starts.
+    pub fn image_digest(&self, id: &ContainerId) -> Option<ImageDigest> {
+        self.table.get(id).ok()?.instance.image_digest()
+    }
+
+    /// Finds out what an image's name means now, without pulling the image.
+    pub fn resolve_image(&self, name: String) -> Boxed<Resolution> {
+        self.runtime.clone().resolve_image(name)
     }
 
     /// The progress, while a container's program is being installed.
