@@ -1,10 +1,13 @@
-//! Files and programs of earlier releases keep working. The files in `tests/fixtures` must never be regenerated.
+//! What each release has stored opens whole. The files in `tests/fixtures` must never be regenerated.
 
 mod bank;
+mod bookings;
 mod keyed_0_5_0;
 mod release_0_4_0;
 mod release_0_5_0;
-mod routes;
+mod release_0_6_0;
+mod streams_0_6_0;
+mod typed_tasks_0_6_0;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -74,18 +77,24 @@ fn master_log_1_and_backup_2_open() {
 }
 
 fn unpack(name: &str, testbed: &Testbed) {
-    let archive = fs::File::open(fixture(name)).unwrap();
-    tar::Archive::new(flate2::read::GzDecoder::new(archive)).unpack(testbed.path("")).unwrap();
+    let file = fs::File::open(fixture(name)).unwrap();
+    let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(file));
+    // A volume belongs to the user of its task.
+    archive.set_preserve_ownerships(true);
+    archive.unpack(testbed.path("")).unwrap();
 }
 
-/// Unpacks a release's `cluster.tar.gz`. The files name the default ports, so the test runs again in a network namespace,
-/// and gets the directory only there.
 fn unpack_cluster(release: &str, from_backup: bool) -> Option<Testbed> {
+    unpack_work_directories(&format!("{release}/cluster.tar.gz"), from_backup)
+}
+
+/// The files name the default ports, so the test runs again in a network namespace, and gets the directory only there.
+fn unpack_work_directories(archive: &str, from_backup: bool) -> Option<Testbed> {
     if !docker::isolate() {
         return None;
     }
     let testbed = Testbed::new(binary::mesos());
-    unpack(&format!("{release}/cluster.tar.gz"), &testbed);
+    unpack(archive, &testbed);
     if from_backup {
         fs::rename(testbed.path("master"), testbed.path("lost")).unwrap();
         assert_eq!(testbed.run(&["registry", "restore", "backup", "--work_dir=master"], TIMEOUT).status, 0);

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::bank::{Bank, Sample};
 use super::column;
 
-const KEYED: Sample = Sample { archive: "0.5.0/keyed.tar.xz", program: "bank-ledger" };
+const KEYED: Sample = Sample { archive: "0.5.0/keyed.tar.xz", program: "bank-ledger", stack: "bank", env: &[] };
 
 /// Each hub has sent one message to each leaf.
 const HUBS: u64 = 32;

@@ -1,4 +1,4 @@
-//! Opens the archives that `tests/fixtures/0.4.0/README.md` describes.
+//! Opens the cluster that `tests/fixtures/0.4.0/README.md` describes.
 
 use std::fs;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -6,14 +6,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use mesos_conformance::TIMEOUT;
 use serde_json::{Value, json};
 
-use super::bank::{Bank, Sample};
 use super::{AGENT, MASTER, column, poll, running, unpack_cluster};
 
 const BATCH: &str = "127.0.0.1:7070";
 const SERVICES: &str = "127.0.0.1:7080";
 const KEY: &str = "--cluster-key=key";
 
-/// 2027-01-01 22:00 UTC, when all files were written and the reminder was due.
+/// 2027-01-01 22:00 UTC, when all files were written.
 const WRITTEN: Duration = Duration::from_secs(1_798_840_800);
 const USAGE_RETENTION: Duration = Duration::from_hours(53 * 7 * 24);
 
@@ -104,39 +103,4 @@ fn assert_usage(usage: &Value) {
     assert_eq!(column(&usage["rows"], "/name"), json!(["ping.node", "squares"]));
     let cpu_seconds = [0, 1].map(|row| (usage["rows"][row]["cpu_hours_allocated"].as_f64().unwrap() * 3600.0).round());
     assert_eq!(cpu_seconds, [29.0, 6.0]);
-}
-
-const KEYED: Sample = Sample { archive: "0.4.0/keyed.tar.gz", program: "bank-bookings" };
-
-/// Runs the program's client, and returns its output.
-fn call(bank: &Bank, words: &[&str]) -> String {
-    let testbed = &bank.cluster.testbed;
-    let mut client = testbed.command_at(&bank.program, &["bank/account"]);
-    client.args(words).env("MESOS_MASTER", &bank.cluster.master);
-    let ended = testbed.launch(client).wait(TIMEOUT);
-    assert_eq!(ended.status, 0, "{ended:?}");
-    ended.stdout
-}
-
-fn assert_accounts(bank: &Bank, balance_of_bob: u64) {
-    // Both accounts remember transfer number 1, so repeating it changes nothing.
-    call(bank, &["transfer", "ann", "bob", "30", "1"]);
-    for (account, balance) in [("ann", 70), ("bob", balance_of_bob), ("zoë/x", 7)] {
-        assert_eq!(call(bank, &["balance", account]), format!("{account} has {balance}\n"));
-    }
-    if fixture_age().is_some() {
-        let is_booked = || call(bank, &["balance", "cy"]) == "cy has 5\n";
-        assert!(bank.cluster.testbed.eventually(TIMEOUT, is_booked), "the stored reminder was not delivered");
-    }
-    assert_eq!(call(bank, &["deposit", "ann", "1"]), "ann has 71\n");
-}
-
-#[test]
-fn keyed_volumes_open() {
-    assert_accounts(&Bank::from_volumes(&KEYED), 42);
-}
-
-#[test]
-fn keyed_backup_opens() {
-    assert_accounts(&Bank::from_backup(&KEYED), 30);
 }
