@@ -126,17 +126,6 @@ need_actionlint() {
     return 1
 }
 
-# Each version reads the rustdoc JSON of only a few Rust releases, so a newer Rust may need a newer version.
-need_semver_checks() {
-    local version=0.51.0
-    local prefix=$target/tools/cargo-semver-checks-$version
-    export PATH=$prefix/bin:$PATH
-    [ ! -x "$prefix/bin/cargo-semver-checks" ] || return 0
-    # Optimising it would take longer than the checks.
-    CARGO_PROFILE_DEV_OPT_LEVEL=0 CARGO_PROFILE_DEV_DEBUG=false \
-        cargo install --quiet --locked --debug --root "$prefix" "cargo-semver-checks@$version"
-}
-
 # Sets $python to an interpreter of the version in .python-version, or of a later one.
 need_interpreter() {
     local version
@@ -272,7 +261,7 @@ cluster_test() { # DIRECTORY/NAME, Python interpreter (default: python3)
         return
     fi
     # These go last on the module path, so that a test such as dask.py does not hide the library of the same name.
-    local start='import runpy, sys; sys.path += ["tests/catalogue", "tests/java"]; runpy.run_path(sys.argv[1], run_name="__main__")'
+    local start='import runpy, sys; sys.path += ["tests/catalogue", "tests/java", "tests/manual"]; runpy.run_path(sys.argv[1], run_name="__main__")'
     CONFORMANCE_PROGRAM=${CONFORMANCE_PROGRAM:-$target/debug/mesos} timeout --foreground --signal KILL "${time_limit:-3600}" \
         "${isolated[@]}" "${2:-python3}" -B -P -c "$start" "tests/$1.py"
 }

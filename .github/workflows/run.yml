@@ -37,7 +37,7 @@ jobs:
         run: find /unused -mindepth 2 -delete
       - uses: actions/checkout@v5
         with:
-          # The upgrade tests and the semver check build the commits of earlier releases.
+          # The tests read the last release's manual from its commit, and the upgrade tests build that commit.
           fetch-depth: 0
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2

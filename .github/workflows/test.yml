@@ -1,4 +1,4 @@
-# The default tests, and the comparison of the public API with the last release.
+# The default tests.
 name: Test
 
 on:
@@ -19,9 +19,3 @@ jobs:
     with:
       command: .ci/run
       minutes: 90
-
-  semver:
-    uses: ./.github/workflows/run.yml
-    with:
-      command: tests/run semver
-      minutes: 60

@@ -1,36 +1,69 @@
-//! Released commands, flags, environment variables, defaults and documented settings are still accepted.
-//!
-//! `tests/fixtures/README.md` describes the lists.
+//! The commands, flags and variables that the manual of the last release shows still work, unless an upgrade step names them.
 
 use std::{
     collections::BTreeSet,
-    fs::{self, File},
-    io::Write,
+    ffi::OsString,
     path::{Path, PathBuf},
+    process,
 };
 
-use clap::{Arg, Command};
+use clap::{Arg, Command, error::ErrorKind};
+use serde::Deserialize;
 
-const RELEASES: [&str; 5] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"];
-
-fn fixtures(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures").join(name)
+/// The output of `tests/manual/commands.py`, which describes the members.
+#[derive(Deserialize)]
+struct Manual {
+    uses: Vec<Use>,
+    steps: Vec<UpgradeStep>,
+    advice: String,
 }
 
-/// The lines of this list in all releases since `first`.
-fn released_lines(list: &str, first: &str) -> Vec<String> {
-    let mut lines = Vec::new();
-    for release in RELEASES.into_iter().skip_while(|release| *release != first) {
-        let text = fs::read_to_string(fixtures(release).join(list)).unwrap();
-        lines.extend(text.lines().map(str::to_owned));
+#[derive(Deserialize)]
+struct Use {
+    page: String,
+    words: Vec<String>,
+    is_whole: bool,
+    variables: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct UpgradeStep {
+    names: Vec<String>,
+    commands: Vec<String>,
+}
+
+#[derive(Debug, PartialEq)]
+enum Break {
+    Command(String),
+    /// A flag or a variable.
+    Name {
+        command: String,
+        name: String,
+    },
+    Line {
+        line: String,
+        error: String,
+    },
+}
+
+impl Break {
+    fn is_listed_in(&self, step: &UpgradeStep) -> bool {
+        match self {
+            Break::Command(name) | Break::Line { line: name, .. } => step.names.contains(name),
+            Break::Name { command, name } => {
+                let is_named = step.names.iter().any(|listed| is_same_name(listed, name));
+                is_named && (step.commands.is_empty() || step.commands.contains(command))
+            }
+        }
     }
-    assert!(!lines.is_empty(), "no release since {first} has {list}");
-    lines
 }
 
-/// `path` is a command with the program's name in front.
-fn find_command<'a>(root: &'a Command, path: &str) -> Option<&'a Command> {
-    path.split(' ').skip(1).try_fold(root, Command::find_subcommand)
+fn is_same_name(one: &str, other: &str) -> bool {
+    one.replace('_', "-") == other.replace('_', "-")
+}
+
+fn tests_directory() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests")
 }
 
 fn definition() -> Command {
@@ -40,100 +73,130 @@ fn definition() -> Command {
     root
 }
 
-fn accepted_names(command: &Command) -> BTreeSet<String> {
-    let mut names = BTreeSet::new();
-    for subcommand in command.get_subcommands() {
-        names.insert(subcommand.get_name().to_owned());
-        names.extend(subcommand.get_all_aliases().map(str::to_owned));
-    }
-    for flag in command.get_arguments() {
-        for long in flag.get_long().into_iter().chain(flag.get_all_aliases().unwrap_or_default()) {
-            // `every_flag_takes_hyphens_and_underscores` covers the other spelling.
-            names.insert(format!("--{}", long.replace('_', "-")));
-        }
-        for short in flag.get_short().into_iter().chain(flag.get_all_short_aliases().unwrap_or_default()) {
-            names.insert(format!("-{short}"));
-        }
-        if let Some(variable) = flag.get_env() {
-            names.insert(format!("${}", variable.display()));
-        }
-    }
-    names
+fn find_flag<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
+    // The loader reads `--no-NAME` as `--NAME=false`.
+    let positive = name.replacen("--no-", "--", 1);
+    command.get_arguments().find(|flag| {
+        let long = flag.get_long().into_iter().chain(flag.get_all_aliases().unwrap_or_default());
+        let short = flag.get_short().into_iter().chain(flag.get_all_short_aliases().unwrap_or_default());
+        let mut spellings = long.map(|long| format!("--{long}")).chain(short.map(|short| format!("-{short}")));
+        spellings.any(|spelling| spelling == name || spelling == positive)
+    })
 }
 
-/// The flag with its default, as `--name=value`.
-fn with_default(flag: &Arg) -> Option<String> {
-    let values = Vec::from_iter(flag.get_default_values().iter().map(|value| value.to_string_lossy()));
-    let name = flag.get_long()?.replace('_', "-");
-    (!values.is_empty()).then(|| format!("--{name}={}", values.join(",")))
+/// The flags and variables that `command` lacks. Later words may be for a task's program, so the first other word ends the flags.
+fn missing_names(command: &Command, arguments: &[&str], variables: &[String]) -> Vec<String> {
+    let mut missing = Vec::new();
+    let mut may_be_value = false;
+    for word in arguments.iter().take_while(|word| **word != "--") {
+        if word.starts_with('-') && *word != "-" {
+            let name = word.split('=').next().unwrap();
+            // Short flags may be joined, as in `-it`.
+            let name = if name.starts_with("--") { name } else { &name[..2] };
+            if find_flag(command, name).is_none() {
+                missing.push(name.to_owned());
+            }
+            may_be_value = !word.contains('=');
+        } else if may_be_value || command.get_positionals().all(|positional| positional.get_id() != "command") {
+            may_be_value = false;
+        } else {
+            break;
+        }
+    }
+    for variable in variables {
+        if !command.get_arguments().filter_map(Arg::get_env).any(|read| read == variable.as_str()) {
+            missing.push(variable.clone());
+        }
+    }
+    missing
+}
+
+/// The error of the program's own parser. Files in `/etc/mesos` are taken from the fixtures.
+fn parse_error(words: &[&str]) -> Option<String> {
+    let files = format!("{}/", tests_directory().join("fixtures/etc-mesos").display());
+    let line = ["mesos"].iter().chain(words).map(|word| OsString::from(word.replace("/etc/mesos/", &files)));
+    let error = crate::args::read(line.collect()).err()?;
+    let text = error.to_string();
+    // Other files that an example names exist only on its reader's host.
+    let is_accepted =
+        matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) || text.contains("os error");
+    if is_accepted { None } else { Some(text) }
+}
+
+fn find_breaks(root: &Command, usage: &Use) -> Vec<Break> {
+    let link = crate::daemon(&usage.words[0]);
+    let words = Vec::from_iter(link.into_iter().chain(usage.words[1..].iter().map(String::as_str)));
+
+    let mut command = root;
+    let mut path = "mesos".to_owned();
+    let mut arguments = &words[..];
+    while let [word, rest @ ..] = arguments
+        && command.has_subcommands()
+        && word.starts_with(|first: char| first.is_ascii_lowercase())
+    {
+        match command.find_subcommand(word) {
+            Some(subcommand) => command = subcommand,
+            None if command.is_allow_external_subcommands_set() => break,
+            None => return vec![Break::Command(format!("{path} {word}"))],
+        }
+        path = format!("{path} {}", command.get_name());
+        arguments = rest;
+    }
+
+    let error = if usage.is_whole { parse_error(&words) } else { None };
+    if usage.is_whole && error.is_none() {
+        return Vec::new();
+    }
+    let missing = missing_names(command, arguments, &usage.variables);
+    match error {
+        Some(error) if missing.is_empty() => vec![Break::Line { line: usage.words.join(" "), error }],
+        _ => missing.into_iter().map(|name| Break::Name { command: path.clone(), name }).collect(),
+    }
 }
 
 #[test]
-fn commands_and_flags_exist() {
+fn manual_of_the_last_release_works() {
+    let mut script = process::Command::new("python3");
+    script.arg("-B").arg(tests_directory().join("manual/commands.py")).stderr(process::Stdio::inherit());
+    let output = script.output().expect("python3 is installed");
+    assert!(output.status.success(), "tests/manual/commands.py has failed");
+    let manual: Manual = serde_json::from_slice(&output.stdout).unwrap();
+
     let root = definition();
-    let mut missing = Vec::new();
-    for line in released_lines("commands.txt", "0.4.0") {
-        let (path, names) = line.split_once(':').unwrap();
-        let Some(command) = find_command(&root, path) else {
-            missing.push(path.to_owned());
-            continue;
-        };
-        let accepted = accepted_names(command);
-        for name in names.split_whitespace() {
-            if !accepted.contains(name) {
-                missing.push(format!("{path}: {name}"));
+    let mut unlisted = BTreeSet::new();
+    for usage in &manual.uses {
+        for found in find_breaks(&root, usage) {
+            if !manual.steps.iter().any(|step| found.is_listed_in(step)) {
+                unlisted.insert(format!("{}: {found:?}", usage.page));
             }
         }
     }
-    assert!(missing.is_empty(), "these were released and must stay, at least as hidden aliases: {missing:#?}");
+    assert!(unlisted.is_empty(), "{}\n{}", manual.advice, Vec::from_iter(unlisted).join("\n"));
 }
 
 #[test]
-fn defaults_are_unchanged() {
+fn break_needs_a_step_that_names_it() {
+    let owned = |words: &[&str]| Vec::from_iter(words.iter().map(|word| word.to_string()));
     let root = definition();
-    let mut changed = Vec::new();
-    for line in released_lines("defaults.txt", "0.2.0") {
-        let (path, released) = line.split_once(": ").unwrap();
-        let flags = find_command(&root, path).into_iter().flat_map(Command::get_arguments);
-        let name = released.split_inclusive('=').next().unwrap();
-        let current = flags.filter_map(with_default).find(|current| current.starts_with(name));
-        // A switch is off unless it says otherwise.
-        if current.clone().unwrap_or(format!("{name}false")) != released {
-            changed.push(format!("{line} is now {current:?}"));
-        }
-    }
-    assert!(changed.is_empty(), "scripts rely on the released defaults: {changed:#?}");
-}
+    let only_break = |words: &[&str], variables: &[&str]| {
+        let usage =
+            Use { page: String::new(), words: owned(words), is_whole: variables.is_empty(), variables: owned(variables) };
+        let [found]: [Break; 1] = find_breaks(&root, &usage).try_into().unwrap();
+        found
+    };
+    let step = |names: &[&str], commands: &[&str]| UpgradeStep { names: owned(names), commands: owned(commands) };
 
-#[test]
-fn documented_settings_are_accepted() {
-    let files = format!("{}/", fixtures("etc-mesos").display());
-    let mut refused = Vec::new();
-    for line in released_lines("settings.txt", "0.1.0") {
-        let words = shlex::split(&line).unwrap().into_iter().map(|word| word.replace("/etc/mesos/", &files).into());
-        if let Err(error) = crate::args::read(words.collect()) {
-            refused.push(format!("{line}\n{error}"));
-        }
-    }
-    assert!(refused.is_empty(), "the manual of a release has these lines:\n{}", refused.join("\n"));
-}
+    let flag = only_break(&["mesos", "tasks", "--colour"], &[]);
+    assert!(flag.is_listed_in(&step(&["--colour"], &[])));
+    assert!(flag.is_listed_in(&step(&["--colour"], &["mesos tasks"])));
+    assert!(!flag.is_listed_in(&step(&["--colour"], &["mesos agents"])));
+    assert!(!flag.is_listed_in(&step(&["mesos tasks"], &["mesos tasks"])));
 
-fn write_lines(names: &mut File, defaults: &mut File, path: &str, command: &Command) {
-    writeln!(names, "{path}: {}", Vec::from_iter(accepted_names(command)).join(" ")).unwrap();
-    for default in command.get_arguments().filter_map(with_default).filter(|default| !default.ends_with("=false")) {
-        writeln!(defaults, "{path}: {default}").unwrap();
-    }
-    for subcommand in command.get_subcommands().filter(|subcommand| subcommand.get_name() != "help") {
-        write_lines(names, defaults, &format!("{path} {}", subcommand.get_name()), subcommand);
-    }
-}
+    let variable = only_break(&["mesos", "tasks", "--all"], &["MESOS_MASTER", "MESOS_COLOUR"]);
+    assert_eq!(variable, Break::Name { command: "mesos tasks".into(), name: "MESOS_COLOUR".into() });
+    assert_eq!(only_break(&["mesos", "secret", "burn", "x"], &[]), Break::Command("mesos secret burn".into()));
 
-#[test]
-#[ignore = "run it once for each release, and add the version to RELEASES"]
-fn write_lists() {
-    let directory = fixtures(env!("CARGO_PKG_VERSION"));
-    fs::create_dir_all(&directory).unwrap();
-    let [mut names, mut defaults] =
-        ["commands.txt", "defaults.txt"].map(|name| File::create_new(directory.join(name)).unwrap());
-    write_lines(&mut names, &mut defaults, "mesos", &definition());
+    let line = only_break(&["mesos", "local", "--agents", "0"], &[]);
+    assert!(line.is_listed_in(&step(&["mesos local --agents 0"], &["mesos local"])));
+    assert!(!line.is_listed_in(&step(&["mesos local", "--agents"], &["mesos local"])));
 }

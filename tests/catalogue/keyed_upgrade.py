@@ -1,29 +1,20 @@
-"""The bank of an earlier release is updated in part, rolled back, and updated wholly, under transfers. No call may fail.
-
-KEYED_RELEASE names that release. The new program is its example, built with today's libraries.
-"""
+"""The bank of the last release is updated in part, rolled back, and updated wholly, under transfers. No call may fail."""
 
 import json
-import os
-import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
-from cluster import MASTER, PROGRAM, ROOT, Cluster, Failed, run, step, wait_for
+from cluster import MASTER, PROGRAM, ROOT, Cluster, run, step, wait_for
 
-RELEASE = os.environ["KEYED_RELEASE"]
-EXAMPLE, LOAD_FLAGS = {
-    "0.4.0": ("released_keyed_bank", []),
-    "0.5.0": ("released_0_5_keyed_bank", ["--release=0.5.0"]),
-}[RELEASE]
+RELEASE = (ROOT / "tests/last-release").read_text().split()[0]
 OLD = ROOT / "target" / RELEASE / "keyed-bank"
-NEW = PROGRAM.parent / "examples" / EXAMPLE
+NEW = PROGRAM.parent / "examples/keyed-bank"
 ACCOUNTS = 2000
 
 
 def load(*arguments):
     environment = cluster.environment({"MESOS_MASTER": MASTER})
-    command = [PROGRAM.parent / "bank-load", *LOAD_FLAGS, "bank/account", ACCOUNTS, *arguments]
+    command = [PROGRAM.parent / "bank-load", "--example", "bank/account", ACCOUNTS, *arguments]
     output = run(*command, cwd=cluster.directory, env=environment, timeout=1200)
     return [json.loads(line) for line in output.splitlines()]
 
@@ -37,48 +28,13 @@ def deploy(upgraded):
     cluster.mesos("service", "up", "bank.yaml", "--wait")
 
 
-def tables():
-    return list(cluster.directory.glob("agent*/volumes/roles/*/*/keyed/account/*/table-*"))
-
-
-def tasks():
-    return [instance["task"] for instance in cluster.instances()]
-
-
-def refused(*arguments):
-    try:
-        cluster.mesos(*arguments)
-    except Failed as refusal:
-        return str(refusal)
-    raise AssertionError(f"{arguments} has succeeded")
-
-
 def replace_instance(index):
     """The instance gets a snapshot from an instance of the other release."""
     cluster.replace(f"bank.node-{index}")
     cluster.wait_ready("bank")
 
 
-def update_from_0_4_0():
-    deploy(2)
-    refusal = refused("service", "backup", "bank", "--to", cluster.directory)
-    assert "runs release 0.4.0" in refusal, refusal
-    for index in (2, 0):
-        replace_instance(index)
-    assert not tables()
-    step("roll back")
-    cluster.mesos("service", "rollback", "bank", "--wait")
-
-    deploy(3)
-    wait_for("the move to disk", lambda: len(tables()) == 3 * 8)
-    # The scheduler asks the instances every 5 s.
-    time.sleep(12)
-    before = tasks()
-    assert "cannot read" in refused("service", "rollback", "bank")
-    assert tasks() == before
-
-
-def update_from_0_5_0():
+def update():
     """Stored messages, idempotency keys and copies of tables pass between the releases in both directions."""
     deploy(2)
     step("back up instances of both releases")
@@ -96,7 +52,6 @@ def balances():
     return {call["key"]: call["balance"] for call in load("read")}
 
 
-update = {"0.4.0": update_from_0_4_0, "0.5.0": update_from_0_5_0}[RELEASE]
 step(f"upgrade from release {RELEASE}")
 with Cluster(agents=4) as cluster:
     deploy(0)
@@ -121,7 +76,6 @@ with Cluster(agents=4) as cluster:
     # The last credits may still be on their way as stored messages.
     wait_for("the expected balances", lambda: balances() == dict(expected), ignore=())
 
-    if RELEASE == "0.5.0":
-        step("repeat the opening deposits, whose idempotency keys the old release has stored")
-        assert [call["balance"] for call in load("open")] == [call["balance"] for call in opened]
-        assert balances() == dict(expected)
+    step("repeat the opening deposits, whose idempotency keys the old release has stored")
+    assert [call["balance"] for call in load("open")] == [call["balance"] for call in opened]
+    assert balances() == dict(expected)

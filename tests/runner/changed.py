@@ -98,7 +98,7 @@ def select_mentions(selection: Selection, words: str) -> None:
 
 def select_framework(selection: Selection, name: str) -> None:
     words = FRAMEWORKS[name]
-    selection.steps |= RUST_CHECKS | {"doctests", "python", "ui"}
+    selection.steps |= RUST_CHECKS | {"doctests", "python", "routes", "ui"}
     selection.rust_tests.add(f"package(mesos-{name})")
     select_mentions(selection, words)
     for file in (ROOT / "tests/ui").glob("*.js"):
@@ -128,7 +128,11 @@ def select_path(selection: Selection, path: str) -> None:
             selection.steps.add("alerts")
         case ["docs", name] if name.endswith(".py"):
             selection.steps |= {"book", "python"}
-        case ["docs", *_] | ["README.md" | "CHANGELOG.md"]:
+        case ["CHANGELOG.md"]:
+            # Its upgrade steps exempt commands and routes from their checks.
+            selection.steps |= {"book", "routes"}
+            select_mentions(selection, re.escape(path))
+        case ["docs", *_] | ["README.md"]:
             selection.steps |= {"book", "doctests"}
             select_mentions(selection, re.escape(Path(path).name))
         case ["tests", "ui", *_, name]:

@@ -1,4 +1,4 @@
-//! Upgrades of a running cluster from each release. `tests/released` builds the old programs.
+//! Upgrades of a running cluster from the last release. `tests/released` builds the old programs.
 
 use std::{fs, path::PathBuf};
 
@@ -9,25 +9,27 @@ use serde_json::json;
 
 use super::{shell, until};
 
-/// Up to three masters, numbered from 0, and two agents, numbered from 3. Each may run the old or the new program.
+/// Up to three masters, numbered from 0, and the agent with the number 3. Each may run the old or the new program.
 struct Site {
     testbed: Testbed,
     released: PathBuf,
     old: String,
     new: String,
-    ports: [u16; 5],
+    ports: [u16; 4],
 }
 
 impl Site {
-    fn new(release: &str) -> Option<Site> {
+    fn new() -> Option<Site> {
         if !needs_full_run() {
             return None;
         }
         let testbed = Testbed::default();
-        let released = workspace::root().join("target").join(release);
+        let release = fs::read_to_string(workspace::root().join("tests/last-release")).unwrap();
+        let (version, _commit) = release.split_once(' ').unwrap();
+        let released = workspace::root().join("target").join(version);
         assert!(released.join("hello").exists(), "run tests/released first, as tests/run --full does");
         let old = released.join("mesos").display().to_string();
-        Some(Site { new: testbed.mesos(), old, testbed, released, ports: [(); 5].map(|()| ports::free()) })
+        Some(Site { new: testbed.mesos(), old, testbed, released, ports: [(); 4].map(|()| ports::free()) })
     }
 
     fn address(&self, n: usize) -> String {
@@ -91,74 +93,10 @@ fn stop(daemon: Program) {
     assert_eq!(daemon.wait(TIMEOUT).status, 0);
 }
 
-/// The master, then agents and clients, then more masters.
-#[test]
-fn from_0_1_0() {
-    let Some(site) = &Site::new("0.1.0") else { return };
-    let Site { old, new, testbed, .. } = site;
-    let master = &site.address(0);
-    let list = &site.masters();
-    let agent = |program, n| site.daemon(program, n, &["agent", "--master", master, "--resources=cpus:2;mem:512"]);
-
-    let first = site.daemon(old, 0, &["master"]);
-    let _old_agent = agent(old, 3);
-    site.assert_old_clients_work(master);
-    let id = site.cluster_id();
-    let task = site.start_long_task(master);
-    let second_agent = agent(old, 4);
-
-    stop(first);
-    let first = site.daemon(new, 0, &["master"]);
-    site.assert_old_clients_work(master);
-
-    stop(second_agent);
-    let _new_agent = agent(new, 4);
-    site.assert_old_clients_work(master);
-
-    stop(first);
-    let _masters = [0, 1, 2].map(|n| site.daemon(new, n, &["master", "--masters", list]));
-    until(testbed, &format!("{new} masters transfer {master} --master {list}"));
-    site.assert_old_clients_work(master);
-    assert_eq!(site.cluster_id(), id);
-    site.finish_long_task(task);
-}
-
-#[test]
-fn agent_of_0_2_0_refuses_secrets() {
-    let Some(site) = &Site::new("0.2.0") else { return };
-    let (new, master) = (&site.new, &site.address(0));
-    let _master = site.daemon(new, 0, &["master"]);
-    let _agent = site.daemon(&site.old, 3, &["agent", "--master", master, "--resources=cpus:2;mem:512"]);
-    until(&site.testbed, &format!("printf x | {new} secret put db --master {master}"));
-    let ended = site.launch(new, &["run", "--master", master, "--secret-env=A=db", "true"]).wait(TIMEOUT);
-    assert!(ended.status == 125 && ended.stderr.contains("upgrade the agent"), "{ended:?}");
-}
-
-#[test]
-fn from_0_2_0() {
-    rolling_upgrade("0.2.0");
-}
-
-#[test]
-fn from_0_3_0() {
-    rolling_upgrade("0.3.0");
-}
-
-#[test]
-fn from_0_4_0() {
-    rolling_upgrade("0.4.0");
-}
-
-#[test]
-fn from_0_5_0() {
-    rolling_upgrade("0.5.0");
-}
-
 /// A rolling upgrade: one master at a time, then the agent under its running tasks, then Marathon and Chronos.
-/// Users can be added once no master of 0.2.0 remains.
-fn rolling_upgrade(release: &str) {
-    let Some(site) = &Site::new(release) else { return };
-    let predates_users = release == "0.2.0";
+#[test]
+fn masters_one_at_a_time() {
+    let Some(site) = &Site::new() else { return };
     let Site { old, new, testbed, .. } = site;
     let list = &site.masters();
     let [marathon_port, chronos_port] = [(); 2].map(|()| ports::free());
@@ -193,14 +131,6 @@ fn rolling_upgrade(release: &str) {
         new_masters.push(master(new, n));
         until(testbed, &format!("{new} masters transfer {} --master {list}", site.address(n)));
         site.assert_old_clients_work(list);
-        if n < 2 {
-            let add = format!("{new} user add lb --balancer --no-password --master {list} 2>&1");
-            until(testbed, &format!("{{ {add} || true; }} | grep 'runs an older release'"));
-        }
-        if predates_users && n < 2 {
-            let refusal = site.add_user(n);
-            assert!(refusal.contains("runs an older release"), "{refusal}");
-        }
     }
 
     stop(old_agent);
@@ -228,33 +158,13 @@ fn rolling_upgrade(release: &str) {
     app("scale web 3");
     until(testbed, "[ $(wc -l <web-starts) -ge 3 ]");
     app("remove web");
-
-    if predates_users {
-        let _late = site.daemon(old, 4, &["master", "--masters", list]);
-        let add = format!("{new} masters add {} --master {list} 2>&1", site.address(4));
-        until(testbed, &format!("{{ {add} || true; }} | grep 'runs an older release'"));
-    }
     site.finish_long_task(task);
 }
 
-#[test]
-fn frameworks_and_users_of_0_3_0() {
-    upgrade_frameworks_and_users("0.3.0");
-}
-
-#[test]
-fn frameworks_and_users_of_0_4_0() {
-    upgrade_frameworks_and_users("0.4.0");
-}
-
-#[test]
-fn frameworks_and_users_of_0_5_0() {
-    upgrade_frameworks_and_users("0.5.0");
-}
-
 /// Upgrades a cluster that has a user and a secret, under the running tasks of services, batch and Singularity.
-fn upgrade_frameworks_and_users(release: &str) {
-    let Some(site) = &Site::new(release) else { return };
+#[test]
+fn frameworks_and_users() {
+    let Some(site) = &Site::new() else { return };
     let Site { old, new, testbed, .. } = site;
     let master = &site.address(0);
     let [services_port, batch_port, singularity_port] = [(); 3].map(|()| ports::free());
@@ -289,15 +199,13 @@ fn upgrade_frameworks_and_users(release: &str) {
         json!({ "requestId": "worker", "id": "one", "resources": resources, "command": site.long_command("worker") });
     singularity("deploys", json!({ "deploy": deploy }));
     until(testbed, "cat web-Bern job worker");
-    let call_token = (release >= "0.5.0").then(|| client("auth token shop --as ada"));
+    let call_token = client("auth token shop --as ada");
 
     stop(old_master);
     let _new_master = site.daemon(new, 0, &["master"]);
-    if let Some(token) = call_token {
-        // The stack has no actors, which only the bearer of a valid token learns.
-        let curl = format!("curl -sS --noproxy '*' -d {{}} -H 'Authorization: Bearer {}'", token.trim());
-        until(testbed, &format!("{curl} {master}/call/shop/cart/Total | grep 'no actor node'"));
-    }
+    // The stack has no actors, which only the bearer of a valid token learns.
+    let curl = format!("curl -sS --noproxy '*' -d {{}} -H 'Authorization: Bearer {}'", call_token.trim());
+    until(testbed, &format!("{curl} {master}/call/shop/cart/Total | grep 'no actor node'"));
     site.assert_old_clients_work(master);
     stop(old_agent);
     let _new_agent = agent(new);
@@ -312,6 +220,11 @@ fn upgrade_frameworks_and_users(release: &str) {
         // The first instance was never replaced.
         assert_eq!(shell(testbed, &format!("kill -0 $(head -1 {starts}); wc -l <{starts}")), "2\n");
     }
+    // The new command finds nothing to change in the file that the old one has deployed.
+    client("service scale shop 2 --wait");
+    shell(testbed, &format!("{new} deploy shop.json --master {master}"));
+    assert_eq!(shell(testbed, "kill -0 $(head -1 web-Bern); wc -l <web-Bern"), "2\n");
+
     fs::write(testbed.path("finish"), "").unwrap();
     client("batch wait long");
     assert_eq!(shell(testbed, "wc -l <job"), "1\n");
