@@ -176,7 +176,7 @@ for word; do printf '%s\\0' "$word"; done > "$record/arguments"
 cat > "$record/input"
 echo "$index" >> scratch
 cp scratch "$record/scratch"
-echo "job $MESOS_JOB_ID, task $index" > "{result_name("$index")}"
+[ "$index" = {3 if probe.omits_a_result else 0} ] || echo "job $MESOS_JOB_ID, task $index" > "{result_name("$index")}"
 mv "$record" "{journal}/$index"
 exit {probe.status}
 """

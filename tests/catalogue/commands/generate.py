@@ -18,9 +18,8 @@ THEMES = {
     "batch": [],
     "run": [],
 }
+CONSENT = ["--yes", "--destroy-data"]
 HABITS = [
-    "--yes",
-    "--destroy-data",
     "--detach",
     "--wait",
     "--dry-run",
@@ -45,9 +44,11 @@ class Author:
         self.random = random.Random(seed)
         # Consecutive seeds cover all themes.
         self.theme = list(THEMES)[seed % len(THEMES)]
-        self.habits = {habit for habit in HABITS if self.chance(0.5)}
+        self.habits = {habit for habit in HABITS if self.chance(0.5)} | {flag for flag in CONSENT if self.chance(0.8)}
         self.files = []
         self.batch_jobs = 0
+        self.collecting_jobs = []
+        self.backed_up = []
 
     def story(self):
         story = []
@@ -64,24 +65,32 @@ class Author:
             others += [self.put_secret, self.remove_secret]
         actions = usual + [action for action in others if self.chance(0.6)]
         for _ in range(self.random.randint(6, 10)):
-            step = self.random.choice(actions)()
-            story.append(step)
-            # Little else can be done without the agent or the secret, so they mostly return at once.
-            if isinstance(step, steps.Drain) and self.chance(0.7):
-                story.append(steps.Reactivate(step.agent))
-            if isinstance(step, steps.RemoveSecret) and self.chance(0.8):
-                story.append(self.put_secret())
+            story.append(self.random.choice(actions)())
+            story += self.undoing(story[-1]) if self.chance(0.7) else []
+        if self.files and self.chance(0.6):
+            story.append(self.remove())
         return story
+
+    def undoing(self, step):
+        """Little can be done without the agent, the secret or the workload, so a story mostly brings it back."""
+        match step:
+            case steps.Drain(agent):
+                return [steps.Reactivate(agent)]
+            case steps.RemoveSecret():
+                return [self.put_secret()]
+            case steps.Change(verb="remove", names=names):
+                earlier = [file for file in self.files if file.name == names[0].partition("/")[0]]
+                return [self.deploy_file(replace(earlier[-1], flaw=None))]
+        return []
 
     def actions(self):
         """The actions that the theme always has, and those that a seed may turn on."""
         changes = [self.stop, self.restart, self.scale, self.rollback, self.remove, self.deploy_again]
         match self.theme:
             case "apps" | "groups" | "stacks":
-                return [self.deploy, self.deploy], [*changes, self.scale, self.rollback, self.remove, self.destroy_volume]
+                return [self.deploy, self.deploy, self.rollback], [*changes, self.scale, self.remove, self.destroy_volume]
             case "data":
-                others = [self.replace, self.move, self.destroy_volume, self.scale, self.remove, self.deploy_again]
-                return [self.backup, self.restore], [*others, self.remove, self.deploy_again]
+                return [self.backup, self.restore, self.replace], [self.move, self.destroy_volume, self.scale, self.remove]
             case "drains":
                 return [self.drain, self.drain], [self.deploy, self.scale, self.restart, self.reactivate]
             case "jobs":
@@ -124,7 +133,7 @@ class Author:
                 units = [name]
         counts = [1, 2] if kind == "pod" else [1, 1, 2, None]
         may_break = name not in (steps.ENDLESS_JOB, steps.CHILD_JOB)
-        is_broken = may_break and self.has("broken", 0.1 if is_first else 0.4)
+        is_broken = may_break and self.has("broken", 0.2 if is_first else 0.4)
         is_flawed = not is_first and self.has("flaws", 0.4)
         return File(
             kind,
@@ -190,10 +199,13 @@ class Author:
         return frozenset(f"--{name.replace('_', '-')}" for name, probability in odds.items() if self.chance(probability))
 
     def backup(self):
-        return steps.Backup(self.unit()[1], flags=self.flags_at_random(stop=0.8))
+        self.backed_up.append(self.unit()[1])
+        return steps.Backup(self.backed_up[-1], flags=self.flags_at_random(stop=0.8))
 
     def restore(self):
-        source = self.unit()[1] if self.chance(0.3) else None
+        if not self.backed_up and self.chance(0.8):
+            return self.backup()
+        source = self.random.choice(self.backed_up or [self.unit()[1]]) if self.chance(0.4) else None
         flags = self.flags_at_random(destroy_data=0.75, yes=0.2)
         return steps.Restore(self.unit()[1], source, **{**self.manner(), "flags": flags})
 
@@ -223,14 +235,18 @@ class Author:
 
     def probe(self):
         is_batch = self.theme == "batch"
+        collects = is_batch and self.chance(0.7)
         self.batch_jobs += 1
+        if collects:
+            self.collecting_jobs.append(self.batch_jobs)
         return steps.Probe(
             "batch" if is_batch else "run",
             quoting=self.random.choice(["line", "dashes", "inline", "bare"]),
             arguments=tuple(self.random.choices(WORDS, k=self.random.randint(0, 4))),
             status=3 if self.has("broken", 0.4) else 0,
             tasks=self.random.choice([1, 3]) if is_batch else 1,
-            collects=is_batch and self.chance(0.6),
+            collects=collects,
+            omits_a_result=collects and self.chance(0.25),
             input=self.random.choice(["pipe", "file"]) if self.chance(0.15) else None,
             **self.manner(*(["--wait"] if is_batch else [])),
         )
@@ -242,16 +258,19 @@ class Author:
     def batch_job(self):
         return self.random.randint(1, self.batch_jobs)
 
+    def job_with_results(self):
+        return self.collecting_jobs[-1] if self.collecting_jobs and self.chance(0.8) else self.batch_job()
+
     def change_batch(self):
         verb = self.random.choice(["stop", "stop", "restart", "remove", "remove"])
-        jobs = [self.batch_job()]
+        jobs = [self.job_with_results() if verb == "remove" else self.batch_job()]
         if verb != "restart" and self.has("several", 0.6):
             jobs = list(dict.fromkeys([*jobs, self.batch_job(), self.batch_job()]))
         flags = ["--yes", "--destroy-data"] if verb == "remove" else []
         return steps.ChangeBatch(verb, tuple(jobs), **self.manner(*flags))
 
     def get(self):
-        return steps.Get(self.batch_job())
+        return steps.Get(self.job_with_results())
 
     def lose_result(self):
-        return steps.LoseResult(self.batch_job())
+        return steps.LoseResult(self.job_with_results())

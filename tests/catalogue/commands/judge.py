@@ -106,7 +106,7 @@ def side_effects(outcome, step, before, after):
             yield f"a result of job {outcome.fetched} was not copied"
     if outcome.ran and after.runs[outcome.ran][-1] != state.workloads[outcome.ran].file.version:
         yield f"the job {outcome.ran} ran v{after.runs[outcome.ran][-1]}"
-    for stack, password in after.passwords.items():
+    for stack, password in after.passwords.items() - before.passwords.items():
         if password in state.destroyed_passwords:
             yield f"{stack} has the password of a stack that was destroyed"
         elif state.passwords.get(stack, password) != password:

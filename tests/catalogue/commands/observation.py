@@ -142,11 +142,13 @@ def probes(site):
 def observe(site):
     running = started_processes()
     tasks = {process.task for process in running}
+    # The other secrets are the generated passwords of stacks.
+    secrets = site.get("/master/secrets")["secrets"]
     world = World(
         tasks=tasks,
         volumes=volumes(site, tasks),
         passwords={process.task.unit.partition(".")[0]: process.password for process in running if process.password},
-        stored={SECRET: None for secret in site.get("/master/secrets")["secrets"] if secret["name"] == SECRET},
+        stored={secret["name"]: None for secret in secrets if secret["name"] == SECRET},
         disabled_jobs=set(),
         busy=set(),
         runs={

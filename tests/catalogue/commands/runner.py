@@ -132,10 +132,8 @@ class Teller:
             (self.site.home / files.result_name(1)).write_text("the user's own\n")
             self.report.lines.append(f'$ echo "the user\'s own" > {files.result_name(1)}')
         else:
-            for path in self.site.directory.glob(f"agent*/slaves/**/{files.result_name(1)}"):
-                if path.read_text() == files.result_text(step.job, 1):
-                    path.unlink()
-            self.report.lines.append(f"# {files.result_name(1)} of job {step.job} is deleted on its agent")
+            self.site.delete_collected_files(files.result_text(step.job, 1))
+            self.report.lines.append(f"# the first result of job {step.job} is deleted on its agent")
         self.world = observe(self.site)
 
     def run_command(self, step, watch):

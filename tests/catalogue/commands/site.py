@@ -71,6 +71,12 @@ class Site(Cluster):
     def newest_backup(self, unit):
         return max((path.stem for path in self.backups.glob(f"index/{unit}-*.json")), default=f"{unit}-missing")
 
+    def delete_collected_files(self, text):
+        """Deletes the collected files of the sandbox whose results include this text."""
+        for directory in list(self.directory.glob("agent*/slaves/**/.batch/collected-1")):
+            if any(path.is_file() and text.encode() in path.read_bytes() for path in directory.rglob("*")):
+                shutil.rmtree(directory)
+
     def instance_with_volume(self, volume):
         """Marathon's instance that has this volume. One that was released is listed once its agent has been offered."""
 

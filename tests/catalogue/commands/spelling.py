@@ -129,4 +129,6 @@ def probe(step, cluster):
             *(["--collect", "*.csv"] if step.collects else []),
         ]
     remark = f"the script exits with {step.status}" + (f"; with input from a {step.input}" if step.input else "")
+    if step.omits_a_result and step.tasks == 3:
+        remark += "; task 3 writes no result"
     return Command(verb, [*options, *words], files.INPUT if step.input else None, step.input == "file", remark)

@@ -132,6 +132,8 @@ class Probe(Step):
     status: int = 0
     tasks: int = 1
     collects: bool = False
+    # The third task writes no result.
+    omits_a_result: bool = False
     # How the command gets text on its standard input: from a pipe, from a file, or not at all.
     input: str | None = None
 
@@ -154,7 +156,7 @@ class Get(Step):
 
 @dataclass(frozen=True)
 class LoseResult(Step):
-    """Deletes a collected file in its sandbox, as an agent with a full disk does."""
+    """Deletes the collected files in the sandbox of a job's first task, as an agent with a full disk does."""
 
     job: int
 

@@ -19,6 +19,7 @@ def probe(state, step, world):
 
     number = len(state.batch) + 1
     job = outcome.state.batch[number] = BatchJob(step.tasks, has_results=step.collects and step.status == 0)
+    job.lacks_a_result = step.collects and (step.status != 0 or (step.omits_a_result and step.tasks == 3))
     if "--wait" not in step.flags:
         outcome.is_eventual = True
     elif step.status != 0:
@@ -42,6 +43,10 @@ def fetch(outcome, number, world):
     failure.statuses = FAILURE
     may_fail = job.has_lost_a_result or has_name_conflict(number, job, world)
     job.is_fetched = True
+    if job.lacks_a_result:
+        # Whatever there is may have been copied.
+        outcome.statuses = FAILURE
+        return [outcome, failure]
     outcome.fetched = number
     return [outcome, *([failure] if may_fail else [])]
 
@@ -63,7 +68,7 @@ def get(state, step, world):
     if job is None:
         return [unchanged(state)]
     if not job.has_results:
-        return [unchanged(state, SUCCESS | REFUSAL)]
+        return [unchanged(state, FAILURE if job.lacks_a_result else SUCCESS | REFUSAL)]
     return fetch(succeeded(state), step.job, world)
 
 

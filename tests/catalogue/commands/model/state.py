@@ -44,6 +44,8 @@ class BatchJob:
     is_endless: bool = False
     is_running: bool = False
     has_results: bool = False
+    # A task has failed, or has written no result.
+    lacks_a_result: bool = False
     is_fetched: bool = False
     has_lost_a_result: bool = False
     is_removed: bool = False
