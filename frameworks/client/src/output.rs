@@ -2,8 +2,7 @@
 
 use std::{
     cell::RefCell,
-    fs::File,
-    io::{self, BufRead, BufReader, ErrorKind, IsTerminal, Read, Write},
+    io::{self, ErrorKind, Write},
     os::fd::AsFd,
     sync::{
         Arc,
@@ -179,23 +178,6 @@ impl Printer {
         let written = self.output.write_while(bytes, is_wanted);
         if self.stream == Stream::Out { written.inspect_err(report_write_error) } else { written }
     }
-}
-
-/// Asks on a terminal. Elsewhere the answer is yes, so that scripts keep working.
-pub fn confirm(question: &str, stdin_has_data: bool) -> bool {
-    let has_keyboard = io::stdin().is_terminal() || stdin_has_data;
-    if !has_keyboard || !io::stderr().is_terminal() {
-        return true;
-    }
-    // A process may have a terminal as its input without having a controlling one, as under `su -c`.
-    let terminal: Box<dyn Read> = match File::open("/dev/tty") {
-        _ if io::stdin().is_terminal() => Box::new(io::stdin()),
-        Ok(terminal) => Box::new(terminal),
-        Err(_) => return true,
-    };
-    eprint!("{question} [y/N] ");
-    let mut answer = String::new();
-    BufReader::new(terminal).read_line(&mut answer).is_ok() && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
 }
 
 /// Prints a value as JSON or as a table. Prints `nothing` for a table without rows.

@@ -223,7 +223,7 @@ struct Detail {
 /// Like [`Rest::decode`], for a response that has come in another way.
 pub fn decode<T: DeserializeOwned>(response: &Response) -> Result<T, Failure> {
     if !response.is_success() {
-        json_of(response).map_err(|failure| Failure::new(printable(&failure.why)))?;
+        return Err(refusal(response, printable));
     }
     let body = if response.body.is_empty() { b"null" } else { &response.body[..] };
     mesos_driver::internal::exact_from_slice(body).map_err(unreadable)
@@ -231,20 +231,24 @@ pub fn decode<T: DeserializeOwned>(response: &Response) -> Result<T, Failure> {
 
 /// The result of [`Rest::call`] for this response.
 pub fn json_of(response: &Response) -> Result<Value, Failure> {
-    let body = serde_json::from_slice(&response.body).unwrap_or(Value::Null);
-    if response.is_success() {
-        return Ok(body);
+    if !response.is_success() {
+        return Err(refusal(response, str::to_owned));
     }
-    let Refusal { message, details } = Refusal::deserialize(body).unwrap_or_default();
-    let mut why = message.unwrap_or_else(|| String::from_utf8_lossy(&response.body).trim().to_owned());
+    Ok(serde_json::from_slice(&response.body).unwrap_or(Value::Null))
+}
+
+/// The server's message, and a line for each detail. Each of them passes through `clean`.
+fn refusal(response: &Response, clean: fn(&str) -> String) -> Failure {
+    let Refusal { message, details } = serde_json::from_slice(&response.body).unwrap_or_default();
+    let mut why = clean(&message.unwrap_or_else(|| String::from_utf8_lossy(&response.body).trim().to_owned()));
     // Marathon says this of a value of the wrong type too, and the user may have written YAML.
     if why == "Invalid JSON" {
         why = "a member has an invalid value".to_owned();
     }
     for Detail { path, errors } in details.into_iter().flatten() {
-        why += &format!("\n  {path}: {}", errors.join("; "));
+        why += &format!("\n  {}", clean(&format!("{path}: {}", errors.join("; "))));
     }
-    Err(Failure::new(why))
+    Failure::new(why)
 }
 
 /// Resolves the value of the flag `name` to at least one address.

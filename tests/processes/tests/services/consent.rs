@@ -61,8 +61,8 @@ fn scaling_a_dependency_away_needs_consent() {
 #[test]
 fn deploy_that_cannot_start_fails() {
     let cluster = Cluster::start(1);
-    cluster.write("broken.yaml", "name: broken\nservices: {web: {command: exit 1, ready: {command: 'false'}}}");
-    cluster.expect("deploy broken.yaml", 1, &["the scheduler keeps trying"]);
+    cluster.write("broken.yaml", "name: broken\nservices: {web: {command: exit 1, update: {watch: 1ms}}}");
+    cluster.expect("deploy broken.yaml --min-uptime 5mins", 1, &["the scheduler keeps trying"]);
     cluster.write("huge.yaml", "name: huge\nservices: {web: {command: date, cpus: 64, update: {timeout: 1s, watch: 1ms}}}");
     cluster.expect("deploy huge.yaml --detach", 0, &["start web"]);
     cluster.expect("deploy huge.yaml", 1, &["the change has stalled", "cpus: needs 64"]);

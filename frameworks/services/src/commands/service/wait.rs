@@ -29,6 +29,8 @@ pub(super) struct Rollout {
     failed: Option<InstanceView>,
     /// Failures from before this change do not count.
     earlier_failures: Option<u32>,
+    /// The restarts of each instance when it was first seen.
+    earlier_restarts: BTreeMap<String, u32>,
     /// The restarts of each instance when all were first ready.
     restarts: Option<BTreeMap<String, u32>>,
     last_counts: Vec<Counts>,
@@ -129,6 +131,7 @@ impl Rollout {
         let failures = services.iter().map(|service| service.failures).max().unwrap_or(0);
         let baseline = failures.min(self.earlier_failures.unwrap_or(failures));
         self.earlier_failures = Some(baseline);
+        let is_crashing = failures >= baseline + MAX_FAILURES || self.most_restarts(services) >= MAX_FAILURES;
 
         let name = &self.stack;
         let is_replaced = self.is_replaced(stack);
@@ -147,9 +150,19 @@ impl Rollout {
             _ if is_replaced && stack.failure.is_none() => {
                 format!("another request has moved {name} to revision {}", stack.revision)
             }
-            _ if failures >= baseline + MAX_FAILURES => format!("{}; the scheduler keeps trying", views::summary(stack)),
+            _ if is_crashing => format!("{}; the scheduler keeps trying", views::summary(stack)),
             _ => return None,
         })
+    }
+
+    /// Of one instance during this change. A task that is ready for a moment ends its row of failures, but still counts here.
+    fn most_restarts(&mut self, services: &[&ServiceView]) -> u32 {
+        let mut most = 0;
+        for instance in services.iter().flat_map(|service| &service.instances) {
+            let earlier = self.earlier_restarts.entry(instance.name.clone()).or_insert(instance.restarts);
+            most = most.max(instance.restarts.saturating_sub(*earlier));
+        }
+        most
     }
 
     /// A paused update does not keep surplus instances from stopping.
