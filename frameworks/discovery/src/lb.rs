@@ -4,6 +4,7 @@
 mod access;
 mod balancer;
 mod certificates;
+mod check;
 mod claims;
 mod explain;
 mod fallback;
@@ -11,6 +12,7 @@ mod haproxy;
 mod labels;
 pub(crate) mod preview;
 mod render;
+mod reporter;
 pub(crate) mod restore;
 mod restrictions;
 mod services;
@@ -36,6 +38,7 @@ use crate::{
     upstream::{Instance, Kind, Upstream},
     watcher::{self, Watcher},
 };
+pub use check::{InvalidLabels, LabelProblems, check_app, check_definition};
 pub use explain::label_problems;
 
 const REFRESH_PERIOD: Duration = secs(30);
@@ -275,6 +278,14 @@ pub async fn start(node: &Node, config: Config) -> Result<Pid, Exit> {
     }
     if let Some(args) = keeper {
         supervisor = supervisor.with::<keeper::Keeper>("certificates", args, |policy| policy.blocking());
+    }
+    for kind in config.frameworks() {
+        let name = match kind {
+            Kind::Marathon => "reporter",
+            Kind::Services => "services-reporter",
+            Kind::Singularity => "singularity-reporter",
+        };
+        supervisor = supervisor.with::<reporter::Reporter>(name, (kind, config.upstream(kind)?), |policy| policy);
     }
     Ok(supervisor.start().await?.pid())
 }

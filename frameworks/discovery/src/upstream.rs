@@ -190,6 +190,12 @@ impl Upstream {
         self.read(node, Request::get(path)).await
     }
 
+    pub(crate) async fn post(&self, node: &Node, path: &str, body: &Value) -> Result<(), Exit> {
+        let mut request = Request::post(path, body);
+        request.headers.insert("content-type".into(), "application/json".into());
+        self.open(node, request).await.map(drop)
+    }
+
     async fn read(&self, node: &Node, request: Request) -> Result<Value, Exit> {
         let path = request.path.clone();
         let mut request = accepting("application/json", request);
@@ -272,7 +278,8 @@ async fn over_http(
     request: &Request,
 ) -> Result<Body, Exit> {
     let target = format!("{}{}", url.as_str().trim_end_matches('/'), request.path);
-    let mut call = client.get(target).query(&request.query);
+    let call = if request.method == "POST" { client.post(target).body(request.body.clone()) } else { client.get(target) };
+    let mut call = call.query(&request.query);
     for (name, value) in &request.headers {
         call = call.header(name, value);
     }

@@ -24,6 +24,7 @@ use crate::{
     tasks::{self, Outcome, Task},
     typed::TaskTypes,
     volumes::inventory::Listing,
+    workloads::routes::RouteReports,
 };
 
 /// Due timers beyond this number wait for the next message, so that requests are answered in between.
@@ -39,6 +40,7 @@ pub(crate) struct Instance<F> {
     pub(crate) pool: Pool,
     pub(crate) task_types: TaskTypes<F>,
     reviewed_at: Duration,
+    routes: RouteReports,
     /// The tasks that have finished with a result that has not arrived yet, each with the time at which it counts as lost.
     awaited_results: BTreeMap<TaskId, Duration>,
 }
@@ -81,6 +83,7 @@ impl<F: Framework> Instance<F> {
             pool: Pool::default(),
             task_types,
             reviewed_at: now,
+            routes: RouteReports::default(),
             awaited_results: BTreeMap::new(),
         })
     }
@@ -145,8 +148,11 @@ impl<F: Framework> Instance<F> {
                     self.apply(|framework, step| crate::workloads::change::respond(framework, &call, step))
                 }
                 [_, "plan"] if method == "POST" => crate::workloads::change::preview(&self.framework, &call, &self.step),
+                [_, "routes"] if method == "POST" => self.routes.record(request, approver, self.step.now),
                 [_, "list"] if method == "GET" => {
-                    Ok(crate::list_workloads(self.framework.workloads(&call, &self.step), request))
+                    let mut workloads = self.framework.workloads(&call, &self.step);
+                    self.routes.add_to(&mut workloads, self.step.now);
+                    Ok(crate::list_workloads(workloads, request))
                 }
                 _ => http::status(&F::DESCRIPTOR, &call, &self.step),
             };

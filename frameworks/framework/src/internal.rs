@@ -59,7 +59,10 @@ pub use crate::{
     },
     sandbox::tail::{Excerpt, File, LastLines},
     ui::SHARED_ASSETS,
-    workloads::listing::list_workloads,
+    workloads::{
+        listing::list_workloads,
+        routes::{ROUTE_REASON, RouteReports},
+    },
 };
 
 pub mod capacity {
@@ -144,6 +147,7 @@ expose_methods! {
         fn reconcile(&mut self, id: &TaskId);
         fn lost_volumes(&self, prefix: &str) -> Vec<Unknown>;
         fn is_lost(&self, unknown: &Unknown) -> bool;
+        fn undestroyed_volumes(&self) -> &[Unknown];
         fn list_volumes(&mut self) -> Ticket;
         fn await_volumes(&mut self, group: &str, ticket: Ticket) -> bool;
         fn has_searched_tasks(&self) -> bool;

@@ -16,6 +16,7 @@
 pub(crate) mod change;
 pub(crate) mod listing;
 pub(crate) mod owners;
+pub(crate) mod routes;
 
 use std::{collections::BTreeSet, fmt, time::Duration};
 

@@ -119,6 +119,7 @@ impl Actor for Scheduler {
             leaving: Default::default(),
             volumes: Default::default(),
             recent_offers: Default::default(),
+            routes: Default::default(),
         });
         let registry =
             ctx.spawn::<Registry>("registry", (shared.clone(), preloaded(stored))).capacity(REGISTRY_MAILBOX).await?;

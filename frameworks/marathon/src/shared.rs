@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use libprocess::{Node, Pid, Reply, time::millis};
 use mesos_driver::{Driver, state::Store};
-use mesos_framework::internal::RecentOffers;
+use mesos_framework::internal::{RecentOffers, RouteReports};
 use parking_lot::Mutex;
 use serde_json::Value;
 
@@ -23,6 +23,7 @@ pub(crate) struct Shared {
     pub(crate) leaving: Mutex<scheduler::maintenance::Leaving>,
     pub(crate) volumes: Mutex<scheduler::inventory::Volumes>,
     pub(crate) recent_offers: Mutex<RecentOffers>,
+    pub(crate) routes: Mutex<RouteReports>,
 }
 
 impl Shared {

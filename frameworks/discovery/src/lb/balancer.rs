@@ -14,7 +14,8 @@ use super::{
     claims::Claims,
     fallback::{Contents, Fallback},
     haproxy, render,
-    services::{self, Service},
+    reporter::{Problems, problems_of},
+    services::{self, Service, Warning},
     stamps::Stamps,
 };
 use crate::{items, upstream::Kind, watcher::Snapshot};
@@ -29,6 +30,8 @@ pub(super) enum Message {
     Snapshot(Snapshot),
     /// The thumbprint of the ACME account, if there is one. The reply tells whether HAProxy answers its challenges.
     Account(Option<String>, Reply<bool>),
+    /// The routes of a framework's workloads that are not served.
+    Problems(Kind, Reply<Problems>),
     CheckDue,
     FrameworksLate,
 }
@@ -52,6 +55,7 @@ pub(super) struct Balancer {
     snapshots: BTreeMap<Option<Kind>, Value>,
     claims: Claims,
     warnings: BTreeSet<String>,
+    problems: BTreeMap<Option<Kind>, Problems>,
     /// When unchanged snapshots are applied again, in case a taken port has become free.
     retry_at: Duration,
 }
@@ -76,6 +80,7 @@ impl Actor for Balancer {
             snapshots: BTreeMap::new(),
             claims,
             warnings: BTreeSet::new(),
+            problems: BTreeMap::new(),
             retry_at: Duration::ZERO,
         })
     }
@@ -99,6 +104,7 @@ impl Actor for Balancer {
                 }
                 reply.send(self.answers_challenges());
             }
+            Message::Problems(kind, reply) => reply.send(self.problems.get(&Some(kind)).cloned().unwrap_or_default()),
             Message::CheckDue => {
                 if self.config.finds_acme_certificates() != self.config.has_acme_certificates {
                     self.update(now);
@@ -141,7 +147,9 @@ impl Balancer {
         let selection = services::select(apps, &self.config, &self.claims);
         let mut warnings = selection.warnings.iter().map(ToString::to_string).collect_set();
         self.claims = selection.claims;
-        let applied = self.apply(selection.services, &mut warnings);
+        let mut unserved = selection.warnings;
+        let exposed = Vec::from_iter(selection.services.iter().flat_map(|service| service.apps.clone()));
+        let applied = self.apply(selection.services, &mut warnings, &mut unserved);
         for warning in warnings.difference(&self.warnings) {
             tracing::warn!("{warning}");
         }
@@ -149,7 +157,10 @@ impl Balancer {
         self.retry_at = now + super::REFRESH_PERIOD;
         if let Err(why) = applied {
             tracing::error!("cannot configure HAProxy: {why}");
+            unserved.extend(exposed.iter().map(|app| Warning::new(app, format!("cannot configure HAProxy: {why}"))));
         }
+        let problems = |snapshot| problems_of(snapshot, &unserved, self.config.has_users);
+        self.problems = self.snapshots.iter().map(|(kind, snapshot)| (*kind, problems(snapshot))).collect_map();
     }
 
     fn serves_virtual_hosts(&self) -> bool {
@@ -209,7 +220,12 @@ impl Balancer {
 
     /// Leaves out each section that HAProxy rejects, so that one app's taken port cannot hold up the others. Before that, it
     /// tries the section with the earlier contents of its certificate files.
-    fn apply(&mut self, mut services: Vec<Service>, warnings: &mut BTreeSet<String>) -> Result<(), String> {
+    fn apply(
+        &mut self,
+        mut services: Vec<Service>,
+        warnings: &mut BTreeSet<String>,
+        unserved: &mut BTreeSet<Warning>,
+    ) -> Result<(), String> {
         let mut config = self.config.clone();
         let has_replaced_files = self.loaded.changed().is_some();
         let of_services = Vec::from_iter(services.iter().filter_map(|service| service.access.certificate.clone()));
@@ -241,8 +257,16 @@ impl Balancer {
                 continue;
             }
             match index {
-                Some(index) => drop(services.remove(index)),
-                None if !config.dont_bind_http_https => config.dont_bind_http_https = true,
+                Some(index) => {
+                    let Service { apps, index, .. } = services.remove(index);
+                    unserved.extend(apps.iter().map(|app| Warning::new(app, format!("port {index} is not exposed: {why}"))));
+                }
+                None if !config.dont_bind_http_https => {
+                    config.dont_bind_http_https = true;
+                    let apps =
+                        services.iter().filter(|service| !service.routes.is_empty()).flat_map(|service| &service.apps);
+                    unserved.extend(apps.map(|app| Warning::new(app, format!("no virtual host is served: {why}"))));
+                }
                 None => return Err(why),
             }
             warnings.insert(format!("not exposing {section}: {why}"));

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::{
     Config,
     claims::Claims,
-    labels::{AppPort, PREFIX, definitions},
+    labels::{AppPort, definitions, is_labelled},
     services::select,
 };
 use crate::{items, text};
@@ -21,7 +21,7 @@ use crate::{items, text};
 pub fn label_problems(snapshot: &Value, id: &str) -> Vec<String> {
     let apps = items(&snapshot["apps"]);
     let Some(app) = apps.iter().find(|app| app["id"] == id) else { return Vec::new() };
-    if !app["labels"].as_object().is_some_and(|labels| labels.keys().any(|name| name.to_uppercase().starts_with(PREFIX))) {
+    if !is_labelled(app) {
         return Vec::new();
     }
     let mut lists = vec![text(&app["labels"]["HAPROXY_GROUP"]).to_owned()];
@@ -44,8 +44,8 @@ pub fn label_problems(snapshot: &Value, id: &str) -> Vec<String> {
 
 /// The flags must be valid, and include `--group`.
 pub(super) fn with_flags(flags: &[&str]) -> Config {
-    // The flag overrides MESOS_MARATHON, which may not resolve.
-    let words = ["lb", "--marathon=127.0.0.1:8080"].iter().chain(flags);
-    let matches = Config::augment_args(Command::new("lb")).try_get_matches_from(words);
+    // This process's variables are not those of a load balancer, and may be invalid for one.
+    let command = Config::augment_args(Command::new("lb")).mut_args(|flag| flag.env(None));
+    let matches = command.try_get_matches_from(["lb"].iter().chain(flags));
     matches.and_then(|matches| Config::from_arg_matches(&matches)).expect("the flags are valid")
 }

@@ -4,9 +4,14 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
     str::FromStr,
+    time::Duration,
 };
 
-use libprocess::internal::collections::Collect;
+use libprocess::{
+    internal::collections::Collect,
+    time::{hours, millis},
+};
+use mesos_protocol::units::parse_duration;
 use serde_json::Value;
 
 use super::{
@@ -18,7 +23,7 @@ use super::{
 };
 use crate::{items, port, text};
 
-pub(super) const PREFIX: &str = "HAPROXY_";
+const PREFIX: &str = "HAPROXY_";
 const ALLOWED: &str = "BACKEND_NETWORK_ALLOWED_ACL";
 const PROXYPASS: &str = "HTTP_BACKEND_PROXYPASS_PATH";
 
@@ -46,13 +51,24 @@ pub(super) const LABELS: [&str; 19] = [
 ];
 const ALGORITHMS: [&str; 7] = ["roundrobin", "static-rr", "leastconn", "first", "source", "random", "uri"];
 const MAX_LIST_ITEMS: usize = 32;
-const MAX_TIMEOUT_SECONDS: u32 = 86_400;
+const MIN_TIMEOUT: Duration = millis(1);
+const MAX_TIMEOUT: Duration = hours(24);
 const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 
 /// The app's port mappings, or else its port definitions.
 pub(super) fn definitions(app: &Value) -> &[Value] {
     let lists = [&app["container"]["portMappings"], &app["container"]["docker"]["portMappings"], &app["portDefinitions"]];
     lists.into_iter().map(items).find(|list| !list.is_empty()).unwrap_or_default()
+}
+
+/// The service port of one of the [`definitions`].
+pub(super) fn defined_port(definition: &Value) -> Option<u16> {
+    port(&definition["servicePort"]).or(port(&definition["port"]))
+}
+
+/// Whether a label is meant for a load balancer, even if it is misspelt.
+pub(super) fn is_labelled(app: &Value) -> bool {
+    app["labels"].as_object().is_some_and(|labels| labels.keys().any(|name| name.to_uppercase().starts_with(PREFIX)))
 }
 
 /// Accepts ASCII letters, digits and the characters in `extra`. A leading `-` would be an ACL flag.
@@ -170,12 +186,29 @@ impl AppPort<'_> {
         }
     }
 
-    fn seconds(&self, name: &str) -> Result<Option<u32>, String> {
-        let expected = format!("a number of seconds from 1 to {MAX_TIMEOUT_SECONDS}");
-        match self.parsed(name, &expected)? {
-            Some(seconds) if !(1..=MAX_TIMEOUT_SECONDS).contains(&seconds) => Err(format!("{name} must be {expected}")),
-            seconds => Ok(seconds),
+    /// A number without a unit counts seconds.
+    fn timeout(&self, name: &str) -> Result<Option<Duration>, String> {
+        let Some(label) = self.label(name) else { return Ok(None) };
+        match label.parse().map(Duration::from_secs).or_else(|_| parse_duration(label)) {
+            Ok(timeout) if (MIN_TIMEOUT..=MAX_TIMEOUT).contains(&timeout) => Ok(Some(timeout)),
+            _ => Err(format!("{name} must be a time from 1ms to 24h, such as 120s or 5m")),
         }
+    }
+
+    fn has_labels(&self) -> bool {
+        let prefix = self.full_name("");
+        self.app["labels"].as_object().is_some_and(|labels| labels.keys().any(|name| name.starts_with(&prefix)))
+    }
+
+    fn has_service_port(&self) -> bool {
+        let definition = &definitions(self.app)[self.index];
+        self.label("PORT").is_some() || definition["usesHttpPort"] == true || defined_port(definition).is_some()
+    }
+
+    /// Whether nothing asks to expose this port, and the app's labels are for its other ports.
+    fn is_internal(&self) -> bool {
+        let mut ports = (0..definitions(self.app).len()).map(|index| AppPort { app: self.app, index });
+        !self.has_labels() && !self.has_service_port() && ports.any(|other| other.has_service_port())
     }
 
     /// Whether this is the port `call` of a service with actors.
@@ -205,8 +238,10 @@ impl AppPort<'_> {
             return Ok(None);
         }
         if definitions(self.app)[self.index]["protocol"] == "udp" {
-            let has_labels = LABELS.iter().any(|name| self.label(name).is_some());
-            return if has_labels { Err("HAProxy cannot forward UDP".into()) } else { Ok(None) };
+            return if self.has_labels() { Err("HAProxy cannot forward UDP".into()) } else { Ok(None) };
+        }
+        if self.is_internal() {
+            return Ok(None);
         }
         let (app_id, name) = id_and_name(self.app)?;
         let access = self.access(config)?;
@@ -235,8 +270,8 @@ impl AppPort<'_> {
             stripped_prefix: stripped_prefix.map(|prefix| word(PROXYPASS, &format!("/{prefix}"), "/._~-@")).transpose()?,
             serves_calls: definitions(self.app)[self.index]["name"] == "call",
             has_actors: is_http && self.takes_calls(),
-            server_timeout: self.seconds("TIMEOUT_SERVER")?,
-            tunnel_timeout: self.seconds("TIMEOUT_TUNNEL")?,
+            server_timeout: self.timeout("TIMEOUT_SERVER")?,
+            tunnel_timeout: self.timeout("TIMEOUT_TUNNEL")?,
             sticky: self.flag("STICKY", false)?,
             hsts: self.flag("USE_HSTS", false)?,
             servers: items(&self.app["tasks"]).iter().filter_map(|task| self.server(task, config, warn)).collect_set(),
@@ -281,8 +316,8 @@ impl AppPort<'_> {
             }
             return Ok(config.http_port);
         }
-        let number = label.or(port(&definition["servicePort"])).or(port(&definition["port"]));
-        number.filter(|number| *number != 0).ok_or_else(|| "it has no service port".into())
+        let number = label.or(defined_port(definition));
+        number.filter(|number| *number != 0).ok_or_else(|| "it has no service port; give it one, or set PORT".into())
     }
 
     fn access(&self, config: &Config) -> Result<Access, String> {

@@ -1,6 +1,6 @@
 //! Renders `haproxy.cfg`.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use libprocess::internal::collections::Collect;
 
@@ -131,6 +131,10 @@ pub(super) fn has_section(text: &str, name: &str) -> bool {
     text.lines().any(|line| line.strip_prefix(SECTION) == Some(name))
 }
 
+fn time(duration: Duration) -> String {
+    if duration.subsec_millis() == 0 { format!("{}s", duration.as_secs()) } else { format!("{}ms", duration.as_millis()) }
+}
+
 fn quoted(path: &str) -> String {
     format!("'{}'", path.replace('\'', r"'\''"))
 }
@@ -244,9 +248,9 @@ impl Service {
     fn timeout_lines(&self) -> Vec<String> {
         let mut lines = Vec::new();
         if self.is_http {
-            lines.extend(self.server_timeout.map(|seconds| format!("  timeout server {seconds}s")));
+            lines.extend(self.server_timeout.map(|timeout| format!("  timeout server {}", time(timeout))));
         }
-        lines.extend(self.tunnel_timeout.map(|seconds| format!("  timeout tunnel {seconds}s")));
+        lines.extend(self.tunnel_timeout.map(|timeout| format!("  timeout tunnel {}", time(timeout))));
         lines
     }
 

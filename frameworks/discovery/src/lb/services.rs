@@ -4,6 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
     net::SocketAddr,
+    time::Duration,
 };
 
 use libprocess::internal::collections::Collect;
@@ -40,10 +41,10 @@ pub(super) struct Service {
     pub(super) serves_calls: bool,
     /// It is in HTTP mode, and its instances are actor nodes, which serve `/health`.
     pub(super) has_actors: bool,
-    /// How many seconds an instance may be silent during a response.
-    pub(super) server_timeout: Option<u32>,
-    /// How many seconds a WebSocket, or a connection in TCP mode, may be idle.
-    pub(super) tunnel_timeout: Option<u32>,
+    /// How long an instance may be silent during a response.
+    pub(super) server_timeout: Option<Duration>,
+    /// How long a WebSocket, or a connection in TCP mode, may be idle.
+    pub(super) tunnel_timeout: Option<Duration>,
     pub(super) balance: String,
     /// Removed from the path of requests. It has no trailing slash.
     pub(super) stripped_prefix: Option<String>,
@@ -97,6 +98,14 @@ pub(super) struct Server {
 pub(super) struct Warning {
     pub(super) app: String,
     pub(super) message: String,
+    /// The app that holds the claim, if the message names one.
+    pub(super) rival: Option<String>,
+}
+
+impl Warning {
+    pub(super) fn new(app: &str, message: String) -> Warning {
+        Warning { app: app.to_owned(), message, rival: None }
+    }
 }
 
 impl fmt::Display for Warning {
@@ -163,7 +172,7 @@ pub(super) fn select<'a>(apps: impl IntoIterator<Item = &'a Value>, config: &Con
 
 impl Selection {
     fn warn(&mut self, app: &str, message: String) {
-        self.warnings.insert(Warning { app: app.to_owned(), message });
+        self.warnings.insert(Warning::new(app, message));
     }
 
     /// Returns the ids of the apps that have a port with invalid labels.
@@ -260,7 +269,7 @@ impl Selection {
                 self.services[position].give_up(&claim);
                 let message = format!("port {index} conflicts with {rival} over {claim}; the earlier claim is served");
                 for app in &apps {
-                    self.warn(app, message.clone());
+                    self.warnings.insert(Warning { rival: Some(rival.clone()), ..Warning::new(app, message.clone()) });
                 }
             } else {
                 holders.insert(claim.clone(), position);

@@ -1,3 +1,4 @@
+mod check;
 mod https;
 mod members;
 mod properties;
@@ -264,8 +265,11 @@ fn labels_set_timeouts() {
     assert_eq!(timeouts(&both), ("server 600s, tunnel 7200s".to_owned(), String::new()));
     let (set, warning) = timeouts(&[both[0], both[1], ("MODE", "tcp")]);
     assert!(set == "tunnel 7200s" && warning.contains("use TIMEOUT_TUNNEL"), "{set}: {warning}");
-    for invalid in ["0", "86401", "5m"] {
-        assert!(timeouts(&[("TIMEOUT_SERVER", invalid)]).1.contains("not exposed: TIMEOUT_SERVER must be a number"));
+    for (label, time) in [("120s", "120s"), ("5m", "300s"), ("1.5mins", "90s"), ("2500ms", "2500ms"), ("1d", "86400s")] {
+        assert_eq!(timeouts(&[("TIMEOUT_SERVER", label)]), (format!("server {time}"), String::new()));
+    }
+    for invalid in ["0", "86401", "25h", "500us", "-1s", "soon"] {
+        assert!(timeouts(&[("TIMEOUT_SERVER", invalid)]).1.contains("not exposed: TIMEOUT_SERVER must be a time"));
     }
 }
 

@@ -1,6 +1,7 @@
 //! Apps and pods in the form that all frameworks share.
 
 use libprocess::http::Response;
+use mesos_driver::access::Approver;
 use mesos_framework::workloads::{InstanceView, Problem, SecretUse, State, WorkloadView};
 use serde::Serialize;
 
@@ -56,10 +57,17 @@ impl Call {
         for definition in self.members(&Id::root()) {
             workloads.push(self.describe(&definition, &self.status(&definition.id).await?));
         }
+        self.shared.routes.lock().add_to(&mut workloads, self.shared.node.clock().now());
         Ok(mesos_framework::internal::list_workloads(workloads, &self.request))
     }
 
-    fn describe(&self, definition: &Definition, status: &Status) -> WorkloadView {
+    pub(super) fn record_routes(&self) -> Response {
+        let node = &self.shared.node;
+        let approver = Approver::of(node, &self.request);
+        self.shared.routes.lock().record(&self.request, &approver, node.clock().now()).unwrap_or_else(Response::from)
+    }
+
+    pub(super) fn describe(&self, definition: &Definition, status: &Status) -> WorkloadView {
         let id = definition.id.as_str();
         let why = self.explain(definition, status);
         let activity = Activity::of(&why, status);

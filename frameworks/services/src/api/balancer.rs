@@ -1,10 +1,11 @@
 //! Describes the labelled services to `mesos lb`, in the form of Marathon's `/v2/apps`.
 
+use mesos_discovery::lb::{LabelProblems, check_app};
 use mesos_driver::access::Action;
 use mesos_framework::{internal::StepInternal, prelude::*};
 use serde_json::{Value, json};
 
-use crate::{Services, service::Service};
+use crate::{Services, revision::Spec, service::Service};
 
 /// A partial list would make the load balancer drop the others, so the caller must see all roles.
 pub(super) fn apps(services: &Services, call: &Call<'_>, step: &mut Step) -> Result<Value, ApiError> {
@@ -19,12 +20,20 @@ pub(super) fn apps(services: &Services, call: &Call<'_>, step: &mut Step) -> Res
     }
     let all = services.stacks.values().flat_map(|stack| stack.services.values());
     let apps = all.filter(|service| service.spec.is_balanced() && !service.conditions.stops).map(app);
-    let has_users = call.approver.for_principal(None).is_under_policy();
-    Ok(json!({ "apps": Vec::from_iter(apps), "policyEnforced": has_users, "restore": step.recent_restore() }))
+    Ok(json!({ "apps": Vec::from_iter(apps), "policyEnforced": has_users(call), "restore": step.recent_restore() }))
+}
+
+/// Fails if no load balancer could apply the labels of a service.
+pub(super) fn check(spec: &Spec, call: &Call<'_>) -> Result<(), LabelProblems> {
+    check_app(&definition(spec), has_users(call))
+}
+
+fn has_users(call: &Call<'_>) -> bool {
+    call.approver.for_principal(None).is_under_policy()
 }
 
 fn app(service: &Service) -> Value {
-    let (spec, role) = (&service.spec, &service.spec.stack.role);
+    let spec = &service.spec;
     let mut tasks = Vec::new();
     let staying = service.replicas.all().iter().filter(|(_, replica)| !replica.is_leaving);
     for (index, run) in staying.flat_map(|(index, replica)| replica.serving().map(move |run| (index, run))) {
@@ -43,6 +52,15 @@ fn app(service: &Service) -> Value {
             "ports": ports,
         }));
     }
+    let mut app = definition(spec);
+    app["instances"] = service.index_limit().into();
+    app["tasks"] = tasks.into();
+    app
+}
+
+/// A service as an app without instances.
+fn definition(spec: &Spec) -> Value {
+    let role = &spec.stack.role;
     let has_actors = spec.service.actors || spec.service.keyed;
     let definitions = spec.service.ports.iter().map(|port| {
         let takes_calls = has_actors && port.0.name == "call";
@@ -52,9 +70,9 @@ fn app(service: &Service) -> Value {
     json!({
         "id": format!("/{role}/stacks/{}/{}", spec.stack.name, spec.name),
         "role": role,
-        "instances": service.index_limit(),
+        "workload": spec.stack.name,
+        "service": spec.name,
         "labels": spec.service.labels,
         "portDefinitions": Vec::from_iter(definitions),
-        "tasks": tasks,
     })
 }

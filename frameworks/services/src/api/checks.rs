@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use mesos_driver::access::Action;
 use mesos_framework::prelude::*;
 
-use super::{changes, conflict, deployers, visible};
+use super::{balancer, changes, conflict, deployers, visible};
 use crate::{
     Services,
     deployment::Deployment,
@@ -46,6 +46,7 @@ pub(super) fn check(services: &Services, call: &Call<'_>, stack: &Deployment, ne
             .and_then(|()| crate::uploads::check(spec))
             .and_then(|()| checker.check_templates(spec));
         checked.map_err(|why| ApiError::bad_request(format!("services.{name}.{why}")))?;
+        checker.check_labels(spec)?;
         checker.check_user(spec)?;
         checker.check_for_cycle(spec)?;
         checker.check_kafka_of_events(spec)?;
@@ -164,6 +165,17 @@ impl Checker<'_> {
             )));
         }
         Ok(())
+    }
+
+    fn check_labels(&self, spec: &Spec) -> Result<(), ApiError> {
+        let Err(problems) = balancer::check(spec, self.call) else { return Ok(()) };
+        // A stored revision may be older than this check. A rollback to it goes on, if that makes nothing worse.
+        let running = self.stack.services.get(&spec.name).map(|service| &service.spec).filter(|spec| spec.is_balanced());
+        let has_same_problems = |running| balancer::check(running, self.call).is_err_and(|known| known == problems);
+        if self.next.record.has_succeeded && running.is_none_or(|running| has_same_problems(running)) {
+            return Ok(());
+        }
+        Err(ApiError::bad_request(format!("services.{}.labels: {problems}", spec.name)))
     }
 
     fn check_user(&self, spec: &Spec) -> Result<(), ApiError> {

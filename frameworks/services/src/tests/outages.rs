@@ -10,8 +10,7 @@ use mesos_protocol::{
 use super::*;
 
 fn shop(release: u32) -> String {
-    let web =
-        format!("{{command: sleep 99999{release}, depends_on: [db], ports: [http], labels: {{HAPROXY_GROUP: external}}}}");
+    let web = format!("{{command: sleep 99999{release}, depends_on: [db], ports: [http]}}");
     format!("name: shop\nservices:\n  db: {{command: sleep 99999, stateful: true, ports: [sql]}}\n  web: {web}\n")
 }
 

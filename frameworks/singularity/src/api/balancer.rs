@@ -63,6 +63,7 @@ fn app(entry: &Entry) -> Value {
     // The load balancer restricts an app below its role's name, as one that the role's members can change.
     json!({
         "id": format!("/{role}/singularity/{}", entry.id()),
+        "workload": entry.id(),
         "role": role,
         "labels": crate::views::with(labels, service["options"].clone()),
         "portDefinitions": [{ "usesHttpPort": true }],

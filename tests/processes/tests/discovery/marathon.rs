@@ -58,6 +58,8 @@ fn manual_works_and_local_keeps_its_state() {
     curl(&testbed, &["-H", "Content-Type: application/json", "localhost:8080/v2/apps", "-d", twin]);
     let why = testbed.run(&["why", "app", "twin"], TIMEOUT).stdout;
     assert!(why.contains("conflicts with /web") && why.contains("ignoring the label \"HAPROXY_0_COLOUR\""), "{why}");
+    let status = || testbed.run(&["status", "twin"], TIMEOUT).stdout;
+    assert!(testbed.eventually(TIMEOUT, || status().contains("port 0 conflicts with /web")), "{}", status());
     curl(
         &testbed,
         &["localhost:4400/scheduler/iso8601", "-d", r#"{"name": "kept", "schedule": "@yearly", "command": "true"}"#],

@@ -263,7 +263,7 @@ fn instance_leaves_the_balancer_before_it_is_killed() {
     for fails_over in [false, true] {
         simulate(seeds(5).quick(1), async |sim| {
             let mut rig = Rig::new(&sim, 3).await;
-            let web = json!({"instances": 2, "labels": {"HAPROXY_GROUP": "external"}});
+            let web = json!({"instances": 2, "labels": {"HAPROXY_GROUP": "external", "HAPROXY_0_PORT": "9000"}});
             rig.up(json!({"web": service(web)})).await;
             rig.becomes("ready").await;
             let old = rig.starts("web-0")[0].task_id.clone();

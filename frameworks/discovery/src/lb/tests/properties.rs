@@ -17,7 +17,7 @@ fn values(name: &str) -> Vec<&'static str> {
         "MODE" => vec!["tcp", "HTTP"],
         "PORT" => vec!["10", "11", "80", "443", "9090", "0"],
         "SSL_CERT" => vec!["/cert.pem"],
-        "TIMEOUT_SERVER" | "TIMEOUT_TUNNEL" => vec!["1", "86400", "0", "5s"],
+        "TIMEOUT_SERVER" | "TIMEOUT_TUNNEL" => vec!["1", "86400", "0", "5s", "1.5m", "25h"],
         "VHOST" => vec!["a.test", "A.test:80,b.test", "*.test", "*.a.test x.a.test", "*", "a*"],
         _ if name.ends_with("PATH") => vec!["/", "/api", "api/v1 /b", "-i /API", "-m"],
         _ => vec!["true", "no"],
@@ -71,6 +71,18 @@ proptest! {
             for backend in text.split("\nbackend ").filter(|backend| backend.contains(&format!("server host{position}_"))) {
                 prop_assert_eq!(has("BACKEND_NETWORK_ALLOWED_ACL"), backend.contains("unless network_allowed"), "{}", text);
                 prop_assert_eq!(has("AUTH"), backend.contains("mode http") && backend.contains("http-request auth"), "{}", text);
+            }
+        }
+    }
+
+    #[test]
+    fn check_refuses_only_what_is_reported(apps in apps()) {
+        for app in &apps {
+            let (_, warnings) = rendered(FLAGS, std::slice::from_ref(app));
+            let depends_on_flags = matches!(crate::text(&app["labels"]["HAPROXY_0_PORT"]).trim(), "80" | "443" | "9090");
+            match crate::lb::check_app(app, false) {
+                Ok(()) => prop_assert!(warnings.is_empty() || depends_on_flags, "{app}: {warnings:?}"),
+                Err(problems) => prop_assert!(!warnings.is_empty(), "{app}: {problems}"),
             }
         }
     }

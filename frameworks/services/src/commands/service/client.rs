@@ -127,6 +127,13 @@ impl Client {
         self.get(&format!("stacks/{}", escaped(name))).await
     }
 
+    /// What `mesos status` says of a stack.
+    pub(super) async fn reasons(&self, stack: &str) -> Result<Vec<String>, Failure> {
+        let path = format!("{}?name={}", mesos_client::workloads::ROUTE, escaped(stack));
+        let page: mesos_client::workloads::Page = self.0.read(&path).await?;
+        Ok(page.rows.into_iter().flat_map(|view| view.reasons).collect())
+    }
+
     pub(super) async fn last_failure(&self, stack: &str, service: &str) -> Option<FailedTask> {
         self.get(&format!("stacks/{stack}/services/{service}/failure")).await.unwrap_or_default()
     }

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use mesos_client::{failure::Failure, logs::excerpt, output, table::printable};
+use mesos_framework::internal::ROUTE_REASON;
 use serde_json::json;
 
 use super::{
@@ -37,6 +38,12 @@ pub(crate) fn explain(args: &WhyArgs, as_json: bool) -> Result<(), Failure> {
                 }
                 excerpts += &excerpt::of_failure(failure.as_ref());
                 failures.extend(failure);
+            }
+        }
+        for reason in client.reasons(&stack.name).await? {
+            let is_selected = stack.services.iter().any(|service| reason.contains(&format!(": {}: ", service.name)));
+            if reason.starts_with(ROUTE_REASON) && is_selected {
+                reasons.push(reason);
             }
         }
         if as_json {
