@@ -27,6 +27,7 @@ mod mailbox;
 pub(crate) mod masters;
 pub(crate) mod new;
 pub(crate) mod operator;
+pub(crate) mod outcome;
 mod partitions;
 pub(crate) mod ps;
 pub(crate) mod registry;

@@ -190,7 +190,7 @@ def follow_the_agents():
         add_agent(4)
         await_group(4)
         agents = json.loads(master.run("mesos agents --json"))["slaves"]
-        master.run(f"mesos drain start {agents[0]['id']}")
+        master.run(f"mesos drain start {agents[0]['id']} --detach")
         await_group(3)
 
 

@@ -219,7 +219,7 @@ def replace():
 
 def drain():
     agent = hosts[chance.choice(AGENTS)].ip
-    master.run(f"mesos drain start {agent} --wait && mesos drain reactivate {agent}")
+    master.run(f"mesos drain start {agent} --deadline 0secs --yes && mesos drain reactivate {agent}")
 
 
 def power_cycle(names, late=None):

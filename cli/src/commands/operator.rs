@@ -1,6 +1,7 @@
 //! Commands on top of the master's operator API.
 
 mod drain;
+mod effects;
 mod maintenance;
 pub(super) mod reservations;
 mod roles;
@@ -13,9 +14,12 @@ use super::{list, on, show, text};
 use crate::{
     failure::Failure,
     output,
-    remote::{Remote, RemoteFlags, names},
+    remote::{Remote, RemoteFlags, escaped, names},
     table::Table,
 };
+
+/// The most rows that a master returns at once.
+const PAGE_SIZE: usize = 500;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
@@ -79,19 +83,40 @@ impl Operator {
 
     /// Makes the call whose member is `name`, and prints `done`.
     async fn call(&self, name: &str, member: Value, done: String) -> Result<(), Failure> {
-        self.post("api/v1", &json!({ "type": name.to_uppercase(), name: member }), done).await
+        self.send(name, member).await?;
+        self.report(done)
     }
 
-    async fn post(&self, path: &str, body: &Value, done: String) -> Result<(), Failure> {
+    async fn send(&self, name: &str, member: Value) -> Result<(), Failure> {
+        self.post("api/v1", &json!({ "type": name.to_uppercase(), name: member })).await
+    }
+
+    async fn post(&self, path: &str, body: &Value) -> Result<(), Failure> {
         let mut request = Request::post(&format!("/master/{path}"), body);
         request.headers.insert("content-type".into(), "application/json".into());
-        self.cluster.operate(request).await?;
+        self.cluster.operate(request).await.map(drop)
+    }
+
+    fn report(&self, done: String) -> Result<(), Failure> {
         if self.as_json { output::json(&json!({ "message": done })) } else { output::line(done) }
     }
 
     /// Finds an agent by id or name.
     async fn agent(&self, name: &str) -> Result<Value, Failure> {
         find_agent(&self.get("slaves").await?, name)
+    }
+
+    /// The agent's tasks that are `active` or `unreachable`, as the web UI lists them.
+    async fn tasks_on(&self, agent: &str, state: &str) -> Result<Vec<Value>, Failure> {
+        let mut tasks = Vec::new();
+        loop {
+            let query = format!("slave_id={}&state={state}&offset={}&limit={PAGE_SIZE}", escaped(agent), tasks.len());
+            let page = self.get(&format!("ui/tasks?{query}")).await?;
+            tasks.extend(list(&page, "rows").cloned());
+            if list(&page, "rows").count() < PAGE_SIZE {
+                return Ok(tasks);
+            }
+        }
     }
 
     /// Prints objects whose fields are the columns in lower case.

@@ -4,10 +4,15 @@ use std::{net::IpAddr, time::Duration};
 
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
+use mesos_client::{
+    identity::decode,
+    plan::{ConsentFlags, Plan, YesFlag},
+    remote::replies::Agent,
+};
 use mesos_protocol::units::{display_duration, parse_duration};
 use serde_json::{Value, json};
 
-use super::Operator;
+use super::{Operator, effects::Occupants};
 use crate::{
     commands::{list, text},
     failure::Failure,
@@ -40,7 +45,12 @@ pub(crate) enum Maintenance {
     /// Remove machines from the schedule before their maintenance starts.
     Cancel(Machines),
     /// Start maintenance: kill the machines' tasks and refuse their agents.
-    Down(Machines),
+    Down {
+        #[command(flatten)]
+        machines: Machines,
+        #[command(flatten)]
+        consent: YesFlag,
+    },
     /// End maintenance: admit the machines' agents again.
     Up(Machines),
 }
@@ -80,7 +90,8 @@ pub(super) async fn run(operator: &Operator, action: Maintenance) -> Result<(), 
     let schedule = operator.get("maintenance/schedule").await?;
     let (windows, done) = match action {
         Maintenance::List => return show(operator, &schedule).await,
-        Maintenance::Down(Machines { machines }) => {
+        Maintenance::Down { machines: Machines { machines }, consent } => {
+            ConsentFlags::from(consent).require(&plan_shutdown(operator, &machines).await?)?;
             return operator
                 .call("start_maintenance", json!({ "machines": machines }), format!("down: {}", names(&machines)))
                 .await;
@@ -117,6 +128,29 @@ pub(super) async fn run(operator: &Operator, action: Maintenance) -> Result<(), 
         }
     };
     operator.call("update_maintenance_schedule", json!({ "schedule": { "windows": windows } }), done).await
+}
+
+async fn plan_shutdown(operator: &Operator, machines: &[Value]) -> Result<Plan, Failure> {
+    let (agents, mut plan) = (operator.get("slaves").await?, Plan::default());
+    for listed in list(&agents, "slaves").chain(list(&agents, "recovered_slaves")) {
+        let agent: Agent = decode(listed.clone())?;
+        if machines.iter().any(|machine| may_run(machine, &agent)) {
+            let occupants = Occupants::read(operator, &agents, listed, agent.name()).await?;
+            plan.extend(occupants.unknown());
+            plan.extend(occupants.killed());
+        }
+    }
+    Ok(plan)
+}
+
+/// An agent that has not reregistered has no address yet.
+fn may_run(machine: &Value, agent: &Agent) -> bool {
+    let has_name = machine["hostname"].as_str().is_none_or(|name| name.eq_ignore_ascii_case(&agent.hostname));
+    let has_address = match (machine["ip"].as_str(), agent.address) {
+        (Some(ip), Some(address)) => ip == address.ip().to_string(),
+        _ => true,
+    };
+    has_name && has_address
 }
 
 async fn show(operator: &Operator, schedule: &Value) -> Result<(), Failure> {

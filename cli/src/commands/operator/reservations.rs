@@ -92,7 +92,7 @@ fn encode(resource: &Resource) -> Value {
     serde_json::from_slice(&mesos_v1::json::encode(&mesos_v1::Resource::from(resource))).unwrap_or_default()
 }
 
-fn volume_id(resource: &Resource) -> Option<&str> {
+pub(super) fn volume_id(resource: &Resource) -> Option<&str> {
     Some(&resource.disk()?.persistence.as_ref()?.id)
 }
 

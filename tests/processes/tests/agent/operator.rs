@@ -104,20 +104,25 @@ fn commands_set_policy_and_decommission_an_agent() {
         ("roles", 0, "web 2.5 0"),
         ("quota remove web", 0, "removed"),
         ("maintenance schedule host-1 10.9.9.9 --start 2030-01-31T22:00Z --duration 1hrs", 0, "scheduled"),
+        ("maintenance down host-1", 1, "kill the tasks of t on host-1"),
         ("maintenance down 10.9.9.9", 0, "down"),
         ("maintenance", 0, "host-1 DRAINING 2030-01-31T22:00:00Z 1hrs"),
         ("maintenance up 10.9.9.9", 0, "up"),
         ("maintenance cancel host-1", 0, "cancelled"),
         ("drain deactivate host-1", 0, "deactivated"),
         ("why framework test", 0, "deactivated"),
-        ("drain start host-1 --wait", 0, "draining"),
+        ("drain start host-1", 1, "fits on no other agent"),
+        ("drain start host-1 --deadline 1secs --yes", 0, "is drained"),
         ("drain", 0, "host-1 DRAINED"),
         ("drain reactivate host-1", 0, "active"),
     ]);
     assert!(!runs(pid));
     assert_eq!(site.end("t").reason, Some(Reason::AgentDraining));
     site.start("u", WAITS);
-    site.mesos("drain mark-gone host-1", 0);
+    site.expect(&[
+        ("drain mark-gone host-1", 1, "kill the tasks of u on host-1"),
+        ("drain mark-gone host-1 --yes", 0, "is gone"),
+    ]);
     assert_eq!(site.end("u").state, TaskState::GoneByOperator);
     assert_eq!(agent.wait(TIMEOUT).status, 0);
 }

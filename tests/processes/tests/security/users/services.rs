@@ -94,14 +94,14 @@ fn member_can_neither_read_another_roles_volume_nor_hold_up_a_drain() {
     assert!(site.testbed.eventually(TIMEOUT, || site.run("eve", "service list").stdout.contains("1/2")));
     let agents: serde_json::Value = serde_json::from_str(&site.run(KEY, "agents --json").stdout).unwrap();
     let agent = agents["slaves"][0]["id"].as_str().unwrap();
-    let mut drain = site.start(KEY, &words(&format!("drain start {agent} --max-grace-period 2secs --wait")));
+    let mut drain = site.start(KEY, &words(&format!("drain start {agent} --deadline 1secs --max-grace-period 2secs --yes")));
     drain.wait_for("--force kills it", TIMEOUT);
     drain.wait_for("waiting for db", TIMEOUT);
+    assert!(site.testbed.eventually(TIMEOUT, || site.run(KEY, "status").stdout.contains("waiting for db")));
     let status = site.run(KEY, "status");
-    expect(&status, 0, "waiting for db");
     expect(&status, 0, &format!("mesos drain start {agent} --force"));
     expect(&site.run(KEY, &format!("drain start {agent} --force --wait")), 0, "killing the task db");
-    expect(&drain.wait(TIMEOUT), 0, "draining");
+    expect(&drain.wait(TIMEOUT), 0, "is drained");
 }
 
 #[test]

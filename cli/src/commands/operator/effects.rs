@@ -1,0 +1,228 @@
+//! What the workloads lose when an agent is drained, shut down or removed.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use mesos_client::{
+    identity::decode,
+    plan::{Action, Effect},
+    remote::replies::Agent,
+};
+use mesos_protocol::{internal::labels::TaskLabel, resources::Resources, roles::Role, units::display_duration};
+use serde_json::Value;
+
+use super::{Operator, reservations::volume_id};
+use crate::{
+    commands::{list, text},
+    failure::Failure,
+};
+
+/// The framework's id, and the workload's name.
+type Workload = (String, String);
+
+/// What the master knows to be on one agent.
+pub(super) struct Occupants {
+    id: String,
+    /// What the user calls the agent.
+    name: String,
+    active: Vec<Value>,
+    unreachable: Vec<Value>,
+    volumes: Resources,
+    /// Why there may be more.
+    gap: Option<&'static str>,
+}
+
+impl Occupants {
+    /// `agent` is from `agents`, the reply to `/master/slaves`.
+    pub(super) async fn read(operator: &Operator, agents: &Value, agent: &Value, name: &str) -> Result<Occupants, Failure> {
+        let id = text(agent, "id");
+        let mut gap = None;
+        if list(agents, "recovered_slaves").any(|other| other["id"] == id) {
+            gap = Some("it has not reregistered with this leader");
+        }
+        // The master leaves out what the caller may not see.
+        for action in ["view_frameworks", "view_tasks"] {
+            if operator.get(&format!("auth/can-i?action={action}")).await?["allowed"] != true {
+                gap = Some("you may not see all tasks");
+            }
+        }
+        Ok(Occupants {
+            name: name.to_owned(),
+            active: operator.tasks_on(&id, "active").await?,
+            unreachable: operator.tasks_on(&id, "unreachable").await?,
+            volumes: decode::<Agent>(agent.clone())?.reserved().persistent_volumes(),
+            id,
+            gap,
+        })
+    }
+
+    pub(super) fn unknown(&self) -> Option<Effect> {
+        let description = format!("stop whatever runs on {}, which is not known, because {}", self.name, self.gap?);
+        Some(Effect::implied(Action::Stop, &self.id, description))
+    }
+
+    /// The effects of ending the running tasks at once.
+    pub(super) fn killed(&self) -> Vec<Effect> {
+        let Occupants { name: agent, .. } = self;
+        let advice = format!("to move them, first run `mesos drain start {agent}`");
+        let effects = by_workload(&self.active)
+            .into_keys()
+            .map(|(_, name)| Effect::implied(Action::Stop, &name, format!("kill the tasks of {name} on {agent}; {advice}")));
+        effects.collect()
+    }
+
+    /// The master knows the volumes of an unreachable agent only by their tasks.
+    pub(super) fn abandoned_volumes(&self) -> Vec<Effect> {
+        let of_tasks = by_workload(self.unreachable.iter().filter(|task| has_volume(task))).into_keys();
+        let of_tasks = of_tasks.map(|(_, workload)| format!("the volume of {workload}"));
+        let listed = self.volumes.iter().filter_map(volume_id).map(|id| format!("the volume {id}"));
+        let effects = listed.chain(of_tasks).map(|volume| {
+            let description = format!("give up {volume}, whose data stays on the disk of {}", self.name);
+            Effect::implied(Action::Break, volume, description)
+        });
+        effects.collect()
+    }
+
+    /// The workloads that a graceful drain leaves without a running task.
+    pub(super) async fn unable_to_move(
+        &self,
+        operator: &Operator,
+        agents: &Value,
+        deadline: Duration,
+    ) -> Result<Vec<Effect>, Failure> {
+        if self.active.is_empty() {
+            return Ok(Vec::new());
+        }
+        let frameworks = operator.get("frameworks").await?;
+        let all = list(&frameworks, "frameworks").flat_map(|framework| list(framework, "tasks"));
+        let mut free = Vec::new();
+        for agent in list(agents, "slaves") {
+            if agent["id"] != self.id && agent["active"] == true && agent["deactivated"] != true {
+                free.push(decode::<Agent>(agent.clone())?.free());
+            }
+        }
+        Ok(self.outages(all, free, deadline))
+    }
+
+    /// `free` has the unused resources of each other agent.
+    fn outages<'a>(
+        &self,
+        all: impl Iterator<Item = &'a Value>,
+        mut free: Vec<Resources>,
+        deadline: Duration,
+    ) -> Vec<Effect> {
+        let elsewhere = all.filter(|task| task["slave_id"] != self.id && task["state"] == "TASK_RUNNING");
+        let served = BTreeSet::from_iter(elsewhere.map(workload_of));
+        let (agent, mut effects) = (&self.name, Vec::new());
+        for (workload, tasks) in by_workload(&self.active) {
+            // Successors take resources also if their workload runs elsewhere.
+            let mut has_successor = false;
+            for task in tasks.iter().filter(|task| !has_volume(task)) {
+                has_successor |= take_resources(&mut free, task);
+            }
+            if has_successor || served.contains(&workload) {
+                continue;
+            }
+            let (_, name) = workload;
+            let description = if tasks.iter().any(|task| has_volume(task)) {
+                let moves = Vec::from_iter(tasks.iter().filter_map(|task| move_command(task))).join(" and ");
+                let advice = if moves.is_empty() { moves } else { format!("; to keep it up, first run {moves}") };
+                format!("stop {name} until {agent} is back, because it runs only there and its volume is there{advice}")
+            } else {
+                let deadline = display_duration(deadline);
+                format!("kill {name} after {deadline}, because it runs only on {agent} and fits on no other agent")
+            };
+            effects.push(Effect::implied(Action::Stop, name, description));
+        }
+        effects
+    }
+}
+
+/// Takes what a task has from the first agent that can spare it. Returns whether there is one.
+fn take_resources(free: &mut [Resources], task: &Value) -> bool {
+    let role = Role::new(text(task, "role")).unwrap_or_else(|_| Role::any());
+    let amount = |name| Some(format!("{name}:{}", task["resources"][name].as_f64().filter(|amount| *amount > 0.0)?));
+    let amounts = Vec::from_iter(["cpus", "mem", "disk", "gpus"].into_iter().filter_map(amount));
+    let Ok(wanted) = amounts.join(";").parse::<Resources>() else { return false };
+    for resources in free {
+        if let Some(found) = resources.allocatable_to(&role).find(&wanted) {
+            resources.subtract_what_is_there(&found);
+            return true;
+        }
+    }
+    false
+}
+
+fn has_volume(task: &Value) -> bool {
+    task["has_volume"] == true
+}
+
+/// For an instance of a stack, whose task has the name `STACK.SERVICE-INDEX`.
+fn move_command(task: &Value) -> Option<String> {
+    let name = text(task, "name");
+    let takes_requests = list(task, "labels").any(|label| label["key"] == TaskLabel::Requests.key());
+    let index = name.strip_prefix(&workload_of(task).1)?.strip_prefix('-')?;
+    (takes_requests && index.parse::<u32>().is_ok()).then(|| format!("`mesos service move {name}`"))
+}
+
+fn by_workload<'a>(tasks: impl IntoIterator<Item = &'a Value>) -> BTreeMap<Workload, Vec<&'a Value>> {
+    let mut grouped = BTreeMap::<Workload, Vec<&Value>>::new();
+    for task in tasks {
+        grouped.entry(workload_of(task)).or_default().push(task);
+    }
+    grouped
+}
+
+fn workload_of(task: &Value) -> Workload {
+    let label = list(task, "labels").find(|label| label["key"] == TaskLabel::Workload.key());
+    let name = match label {
+        Some(label) => text(label, "value"),
+        None => text(task, "name"),
+    };
+    (text(task, "framework_id"), name)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn task(framework: &str, workload: &str, agent: &str, state: &str) -> Value {
+        let labels = json!([{ "key": TaskLabel::Workload.key(), "value": workload }]);
+        json!({ "framework_id": framework, "labels": labels, "slave_id": agent, "state": state, "resources": { "cpus": 1 } })
+    }
+
+    /// The workloads that go down in a drain of the agent `a`.
+    fn stopped(all: &[Value], free: &[&str]) -> Vec<String> {
+        let active = all.iter().filter(|task| task["slave_id"] == "a").cloned().collect();
+        let (id, name) = ("a".to_owned(), "host".to_owned());
+        let occupants = Occupants { id, name, active, unreachable: Vec::new(), volumes: Resources::none(), gap: None };
+        let free = free.iter().map(|text| text.parse().unwrap()).collect();
+        occupants.outages(all.iter(), free, Duration::ZERO).into_iter().map(|effect| effect.subject).collect()
+    }
+
+    #[test]
+    fn volume_needs_a_running_instance_on_another_agent() {
+        let names = ["alone", "alone", "namesake", "replicated", "staging"];
+        let mut all = Vec::from(names.map(|name| task("f", name, "a", "TASK_RUNNING")));
+        for task in &mut all {
+            task["has_volume"] = true.into();
+        }
+        all.push(task("other", "namesake", "b", "TASK_RUNNING"));
+        all.push(task("f", "replicated", "b", "TASK_RUNNING"));
+        all.push(task("f", "staging", "b", "TASK_STAGING"));
+        assert_eq!(stopped(&all, &["cpus:100"]), ["alone", "namesake", "staging"]);
+    }
+
+    #[test]
+    fn other_work_needs_free_resources_of_its_role() {
+        let all = ["one", "two"].map(|name| task("f", name, "a", "TASK_RUNNING"));
+        assert_eq!(stopped(&all, &[]), ["one", "two"]);
+        assert_eq!(stopped(&all, &["cpus:0.5", "cpus:0.5", "cpus(eng):8"]), ["one", "two"]);
+        assert_eq!(stopped(&all, &["cpus:1.5"]), ["two"]);
+        assert!(stopped(&all, &["cpus:1", "cpus:1"]).is_empty());
+    }
+}
