@@ -7,8 +7,11 @@ use crate::{
     failure::Failure,
     remote::{Remote, escaped},
     rest::{Framework, json_of, typed},
+    table::printable,
     workloads::{PAGE_SIZE, Workloads},
 };
+
+const KIND: &str = "services";
 
 #[derive(Deserialize)]
 struct Volumes {
@@ -21,10 +24,17 @@ struct Volume {
     state: String,
 }
 
-/// The schedulers that have a stack with this name. It warns of those that do not answer.
+/// The schedulers that have a stack with this name. It fails if a scheduler of stacks does not answer.
 pub(crate) async fn schedulers_of(cluster: &Remote, stack: &str) -> Result<Vec<Framework>, Failure> {
-    let listed = Workloads::open(cluster, None).await?.list(&format!("name={}", escaped(stack)), PAGE_SIZE).await;
-    listed.warn_of_failures();
+    let mut workloads = Workloads::open(cluster, None).await?;
+    workloads.trusted.frameworks.retain(|framework| framework.kind.as_deref() == Some(KIND));
+    let listed = workloads.list(&format!("name={}", escaped(stack)), PAGE_SIZE).await;
+    let disconnected = workloads.trusted.disconnected.iter().filter(|name| *name == KIND);
+    if let Some(name) = listed.failures.iter().map(|(name, _)| name).chain(disconnected).next() {
+        return Err(Failure::new(printable(&format!(
+            "{name} does not answer, and may have the stack {stack}; try again later"
+        ))));
+    }
     let stacks = listed.workloads.into_iter().filter(|workload| workload.view.kind == "stack");
     Ok(stacks.filter_map(|workload| workload.scheduler).collect())
 }

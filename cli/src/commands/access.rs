@@ -7,13 +7,14 @@ mod workloads;
 
 use clap::Subcommand;
 use libprocess::{AskError, http::Request};
+use mesos_client::plan::{ConsentFlags, Effect, Plan, YesFlag};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::complain;
 use crate::{
     failure::Failure,
-    identity::{Account, decode},
+    identity::{Account, Identity, decode},
     output,
     remote::{ANSWER_MAX, Remote},
     rest::json_of,
@@ -31,7 +32,12 @@ pub(crate) enum Command {
     Grant(grants::GrantArgs),
     /// Take a grant from a user. With --run-as, the user stays a member or deployer of the role.
     #[command(after_help = "Examples:\n  mesos revoke ada viewer\n  mesos revoke bob member --role eng")]
-    Revoke(grants::GrantArgs),
+    Revoke {
+        #[command(flatten)]
+        args: grants::GrantArgs,
+        #[command(flatten)]
+        consent: YesFlag,
+    },
     /// Show who you are to the cluster, and what you may do, or get a token for calls.
     #[command(subcommand)]
     Auth(auth::Command),
@@ -40,8 +46,8 @@ pub(crate) enum Command {
 pub(super) fn run(command: Command, as_json: bool) -> Result<(), Failure> {
     match command {
         Command::User(command) => users::run(command, as_json),
-        Command::Grant(args) => grants::run("grant", &args, as_json),
-        Command::Revoke(args) => grants::run("revoke", &args, as_json),
+        Command::Grant(args) => grants::grant(&args, as_json),
+        Command::Revoke { args, consent } => grants::revoke(&args, consent, as_json),
         Command::Auth(command) => auth::run(command, as_json),
     }
 }
@@ -106,6 +112,30 @@ impl Edited {
     fn grants_text(&self) -> String {
         self.user.as_ref().map_or_else(|| "none".to_owned(), Account::grants_text)
     }
+}
+
+/// For a caller without the cluster key, who could then not undo the change.
+fn lockout() -> Effect {
+    Effect::from(
+        "leave the cluster without an administrator, so that only holders of the cluster key can manage it".to_owned(),
+    )
+}
+
+/// Needs consent if the caller takes that grant from itself, and no other user has it.
+async fn require_other_administrator(
+    cluster: &Remote,
+    identity: &Identity,
+    name: &str,
+    consent: YesFlag,
+) -> Result<(), Failure> {
+    let is_own_grant = identity.user.as_ref().is_some_and(|user| user.name == name && user.is_administrator());
+    if !is_own_grant || identity.holds_key {
+        return Ok(());
+    }
+    if Listing::read(cluster).await?.users.iter().any(|user| user.name != name && user.is_administrator()) {
+        return Ok(());
+    }
+    ConsentFlags::from(consent).require(&Plan::from_iter([lockout()]))
 }
 
 fn warn_of_no_administrator(as_json: bool) {

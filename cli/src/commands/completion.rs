@@ -65,7 +65,10 @@ pub(super) fn print_names(words: &[String]) -> Result<(), Failure> {
     for line in lines {
         let cli = args::read(line).map_err(Failure::new)?;
         let (text, outcome) = output::capture(|| super::carry(cli.command, &cli.config, true));
-        outcome?;
+        // An incomplete list still has names.
+        if text.is_empty() {
+            outcome?;
+        }
         names.extend(names_in(&serde_json::from_str(&text).map_err(Failure::new)?));
     }
     for name in names {

@@ -54,9 +54,9 @@ pub(crate) enum StateCommand {
     Delete {
         #[command(flatten)]
         row: Row,
-        /// Do not ask for confirmation.
-        #[arg(long, short)]
-        yes: bool,
+        /// No effect: the command deletes only the key that it names.
+        #[arg(long = "yes", short = 'y', hide = true)]
+        _yes: bool,
     },
 }
 
@@ -124,12 +124,9 @@ fn run_on_state(command: StateCommand, as_json: bool) -> Result<(), Failure> {
             "without {}, a build would misread the rows; deploy a build that reads this format, or use `mesos framework remove`",
             row.key
         ))),
-        StateCommand::Delete { row, yes } => {
+        StateCommand::Delete { row, .. } => {
             let entry = on(&row.remote, async |cluster| row.read(cluster).await)?;
             let shown = printable(&format!("{} of {}", row.key, row.namespace));
-            if !yes && !output::confirm(&format!("Delete {shown}?"), false) {
-                return Err(Failure::new(format!("{shown} was not deleted")));
-            }
             on(&row.remote, async |cluster| row.delete(cluster, &entry).await)?;
             eprintln!("deleted {shown}");
             export(&entry)

@@ -14,13 +14,14 @@ use mesos_access::{
     internal::balancers::StoredName,
     secrets::{MAX_VALUE_BYTES, SecretName},
 };
+use mesos_client::plan::{ConsentFlags, YesFlag};
 use serde_json::{Value, json};
 
-use self::users::User;
+use self::users::{User, Users};
 use super::{complain, list, on, show, text};
 use crate::{failure::Failure, output, remote::RemoteFlags, table::Table};
 
-/// A warning names this many users. `--json` lists all.
+/// A note names this many users. `--json` lists all.
 const MAX_NAMED: usize = 20;
 
 #[derive(Subcommand, Debug)]
@@ -41,15 +42,14 @@ pub(crate) enum SecretCommand {
     /// List the secrets, without their values.
     #[command(after_help = "Example:\n  mesos secret list")]
     List(RemoteFlags),
-    /// Remove a secret. Running tasks keep its value. On a terminal, it asks first if workloads use the secret.
+    /// Remove a secret. Running tasks keep its value. It needs consent if workloads use the secret.
     #[command(after_help = "Example:\n  mesos secret remove eng/db-password")]
     Remove {
         /// The secret. An administrator can also name one of the load balancers, which then replace it.
         #[arg(value_name = "ROLE/NAME")]
         name: StoredName,
-        /// Do not ask, even if workloads use the secret.
-        #[arg(long, short)]
-        yes: bool,
+        #[command(flatten)]
+        consent: YesFlag,
         #[command(flatten)]
         remote: RemoteFlags,
     },
@@ -66,7 +66,10 @@ pub(super) fn run(command: SecretCommand, as_json: bool) -> Result<(), Failure> 
             let body = json!({ "name": name, "value": BASE64_STANDARD.encode(value) });
             on(&remote, async |cluster| {
                 let mut result = cluster.post("/master/secrets/put", &body).await?;
-                let users = users::find(cluster, &name).await;
+                let Users { known: users, gaps } = users::find(cluster, &name).await;
+                for gap in &gaps {
+                    eprintln!("note: more workloads may use the secret, but {gap}");
+                }
                 if !users.is_empty() {
                     eprintln!("note: these workloads use the secret {name}:{}", listed(&users));
                 }
@@ -81,20 +84,15 @@ pub(super) fn run(command: SecretCommand, as_json: bool) -> Result<(), Failure> 
             let secrets = cluster.json(cluster.master, "/master/secrets").await?;
             show(as_json, &secrets, || table(&secrets), "no secrets")
         }),
-        SecretCommand::Remove { name, yes, remote } => {
+        SecretCommand::Remove { name, consent, remote } => {
             let users = match &name {
                 StoredName::OfRole(name) => on(&remote, async |cluster| Ok(users::find(cluster, name).await))?,
-                StoredName::OfBalancers(_) => Vec::new(),
+                StoredName::OfBalancers(_) => Users::default(),
             };
-            if !users.is_empty() {
-                eprintln!("warning: without the secret {name}, these workloads cannot start a task:{}", listed(&users));
-                if !yes && !output::confirm("Remove it anyway?", false) {
-                    return Err(Failure::new(format!("the secret {name} was not removed")));
-                }
-            }
+            ConsentFlags::from(consent).require(&users.plan_removal())?;
             let body = json!({ "name": name });
             let mut result = on(&remote, async |cluster| cluster.post("/master/secrets/remove", &body).await)?;
-            result["users"] = json!(users);
+            result["users"] = json!(users.known);
             report(result, format!("removed the secret {name}"))
         }
     }

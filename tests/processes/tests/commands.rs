@@ -38,14 +38,14 @@ fn user_finds_reads_and_kills_a_task() {
 
     let killed = testbed.run(&["kill", "--master", &address, &id], TIMEOUT);
     assert_eq!(killed.status, 0, "{}", killed.stderr);
+    let at_once = testbed.json(&["tasks", "--all", "--master", &address]).unwrap();
+    assert_eq!(at_once["tasks"][0]["state"], "TASK_KILLED");
     let ended = run.wait(TIMEOUT);
     assert!(ended.status != 0 && ended.stderr.contains("TASK_KILLED"), "{}: {}", ended.status, ended.stderr);
     let followed = follow.wait(TIMEOUT);
     assert_eq!((followed.status, &followed.stdout), (0, &ended.stdout), "all that there was, to its end");
     let errors = testbed.run(&["logs", "--stderr", "--master", &address, &id], TIMEOUT);
     assert_eq!((errors.status, errors.stdout.as_str()), (0, "other\n"), "{}", errors.stderr);
-    let all = testbed.json(&["tasks", "--all", "--master", &address]).unwrap();
-    assert!(all.to_string().contains("TASK_KILLED"), "{all}");
     let unknown = testbed.run(&["kill", "--master", &address, "no-such-task"], TIMEOUT);
     assert!(unknown.status == 1 && unknown.stderr.contains("no-such-task"), "{}: {}", unknown.status, unknown.stderr);
 }

@@ -2,11 +2,17 @@
 
 use clap::{Args, ValueEnum};
 use mesos_access::policy::Grant;
+use mesos_client::plan::YesFlag;
 use mesos_protocol::roles::Role;
 use serde_json::json;
 
-use super::{check_administrators, edit};
-use crate::{commands::on, failure::Failure, identity::Identity, remote::RemoteFlags};
+use super::{check_administrators, edit, require_other_administrator};
+use crate::{
+    commands::on,
+    failure::Failure,
+    identity::Identity,
+    remote::{Remote, RemoteFlags},
+};
 
 #[derive(Args, Debug)]
 pub(crate) struct GrantArgs {
@@ -17,7 +23,7 @@ pub(crate) struct GrantArgs {
     #[command(flatten)]
     membership: Membership,
     /// The topic of a reader or writer. A final * matches any ending.
-    #[arg(long, env = "MESOS_GRANT_TOPIC")]
+    #[arg(long)]
     topic: Option<String>,
     #[command(flatten)]
     remote: RemoteFlags,
@@ -47,11 +53,11 @@ enum Level {
 #[derive(Args, Debug)]
 pub(super) struct Membership {
     /// The Mesos role of a member or deployer. It includes the roles below it.
-    #[arg(long, env = "MESOS_GRANT_ROLE")]
+    #[arg(long)]
     role: Option<Role>,
     /// The Unix users that its tasks may run as, separated by commas. root includes all others, host volumes and
     /// privileged containers.
-    #[arg(long = "run-as", env = "MESOS_GRANT_RUN_AS", value_name = "USERS", value_delimiter = ',', requires = "role")]
+    #[arg(long = "run-as", value_name = "USERS", value_delimiter = ',', requires = "role")]
     run_as: Vec<String>,
 }
 
@@ -91,17 +97,30 @@ impl GrantArgs {
     }
 }
 
-/// `verb` is `grant` or `revoke`.
-pub(super) fn run(verb: &str, args: &GrantArgs, as_json: bool) -> Result<(), Failure> {
+pub(super) fn grant(args: &GrantArgs, as_json: bool) -> Result<(), Failure> {
     let grant = args.grant()?;
     on(&args.remote, async |cluster| {
         Identity::of(cluster).await?;
-        let (name, path) = (&args.name, format!("/master/users/{verb}"));
-        let body = json!({ "name": name, "grants": [grant] });
-        edit(cluster, &path, &body, as_json, |edited| format!("grants of {name}: {}", edited.grants_text())).await?;
-        if verb == "revoke" && grant == Grant::Administrator {
+        send(cluster, "/master/users/grant", &args.name, &grant, as_json).await
+    })
+}
+
+pub(super) fn revoke(args: &GrantArgs, consent: YesFlag, as_json: bool) -> Result<(), Failure> {
+    let grant = args.grant()?;
+    on(&args.remote, async |cluster| {
+        let identity = Identity::of(cluster).await?;
+        if grant == Grant::Administrator {
+            require_other_administrator(cluster, &identity, &args.name, consent).await?;
+        }
+        send(cluster, "/master/users/revoke", &args.name, &grant, as_json).await?;
+        if grant == Grant::Administrator {
             check_administrators(cluster, as_json).await;
         }
         Ok(())
     })
+}
+
+async fn send(cluster: &Remote, path: &str, name: &str, grant: &Grant, as_json: bool) -> Result<(), Failure> {
+    let body = json!({ "name": name, "grants": [grant] });
+    edit(cluster, path, &body, as_json, |edited| format!("grants of {name}: {}", edited.grants_text())).await.map(drop)
 }

@@ -7,14 +7,15 @@ use std::{
 
 use clap::{Args, Subcommand};
 use mesos_access::policy::Grant;
+use mesos_client::plan::{self, ConsentFlags, Effect, Plan, YesFlag};
 use serde_json::json;
 
 use super::{
-    Listing, check_administrators, edit, edit_own_login, grants::Membership, warn_of_no_administrator,
-    warn_of_principals_without_user, workloads::Workloads,
+    Listing, check_administrators, edit, edit_own_login, grants::Membership, lockout, require_other_administrator,
+    warn_of_no_administrator, warn_of_principals_without_user, workloads::Workloads,
 };
 use crate::{
-    commands::{on, show},
+    commands::{on, outcome::OutcomeFlags, show},
     failure::Failure,
     identity::{Account, Identity},
     password,
@@ -49,19 +50,19 @@ pub(crate) struct AddArgs {
     /// The user's name.
     name: String,
     /// Allow the user everything.
-    #[arg(long, env = "MESOS_GRANT_ADMINISTRATOR")]
+    #[arg(long)]
     administrator: bool,
     /// Let the user read the listings and metrics of all roles.
-    #[arg(long, env = "MESOS_GRANT_VIEWER")]
+    #[arg(long)]
     viewer: bool,
     /// Let the user run tasks in every role as every user, as Marathon and Chronos do.
-    #[arg(long, env = "MESOS_GRANT_FRAMEWORK")]
+    #[arg(long)]
     framework: bool,
     /// Let the user read what a viewer reads, and use the certificates that load balancers share, as `mesos lb` does.
-    #[arg(long, env = "MESOS_GRANT_BALANCER")]
+    #[arg(long)]
     balancer: bool,
     /// Let the user only deploy and roll back the stacks of --role, in place of making it a member.
-    #[arg(long, env = "MESOS_GRANT_DEPLOYER", requires = "role")]
+    #[arg(long, requires = "role")]
     deployer: bool,
     #[command(flatten)]
     membership: Membership,
@@ -71,6 +72,8 @@ pub(crate) struct AddArgs {
     /// File with the user's password; - reads stdin [default: ask on the terminal].
     #[arg(long = "password-file", env = "MESOS_NEW_PASSWORD_FILE", value_name = "FILE")]
     password_file: Option<PathBuf>,
+    #[command(flatten)]
+    consent: YesFlag,
     #[command(flatten)]
     remote: RemoteFlags,
 }
@@ -97,6 +100,8 @@ pub(crate) struct RemoveArgs {
     #[arg(long = "disable_policy")]
     disable_policy: bool,
     #[command(flatten)]
+    consent: YesFlag,
+    #[command(flatten)]
     remote: RemoteFlags,
 }
 
@@ -107,6 +112,8 @@ pub(crate) struct WorkloadsArgs {
     /// Stop them. Their volumes are kept.
     #[arg(long)]
     stop: bool,
+    #[command(flatten)]
+    outcome: OutcomeFlags,
     #[command(flatten)]
     remote: RemoteFlags,
 }
@@ -122,7 +129,11 @@ pub(super) fn run(command: Command, as_json: bool) -> Result<(), Failure> {
 }
 
 async fn add(cluster: &Remote, args: &AddArgs, as_json: bool) -> Result<(), Failure> {
-    let is_first = !Identity::of(cluster).await?.enforced;
+    let identity = Identity::of(cluster).await?;
+    let is_first = !identity.enforced;
+    if is_first {
+        ConsentFlags::from(args.consent).require(&plan_enforcement(cluster, &identity, args).await?)?;
+    }
     let name = &args.name;
     let password = if args.no_password { None } else { Some(password::read_new(args.password_file.as_deref(), name)?) };
     let levels = [
@@ -147,6 +158,18 @@ async fn add(cluster: &Remote, args: &AddArgs, as_json: bool) -> Result<(), Fail
         warn_of_no_administrator(as_json);
     }
     Ok(())
+}
+
+/// What else changes when the first user turns the policy on.
+async fn plan_enforcement(cluster: &Remote, identity: &Identity, args: &AddArgs) -> Result<Plan, Failure> {
+    let mut plan = Plan::default();
+    for principal in Listing::read(cluster).await?.without_user.iter().filter(|principal| **principal != args.name) {
+        plan.push(Effect::from(format!("lock out the connected principal {principal}, until you add it as a user")));
+    }
+    if !args.administrator && !identity.holds_key {
+        plan.push(lockout());
+    }
+    Ok(plan)
 }
 
 async fn list(cluster: &Remote, as_json: bool) -> Result<(), Failure> {
@@ -195,6 +218,10 @@ async fn passwd(cluster: &Remote, args: &PasswdArgs, as_json: bool) -> Result<()
 async fn remove(cluster: &Remote, args: &RemoveArgs, as_json: bool) -> Result<(), Failure> {
     let identity = Identity::of(cluster).await?;
     let name = &args.name;
+    // Without a policy, the caller keeps its access.
+    if !args.disable_policy || Listing::read(cluster).await?.users.len() > 1 {
+        require_other_administrator(cluster, &identity, name, args.consent).await?;
+    }
     let body = json!({ "name": name, "disable_policy": args.disable_policy });
     if cluster.node.principal().as_ref() == Some(name) {
         let done = format!("removed {name}, which was your own user");
@@ -226,7 +253,7 @@ async fn warn_of_workloads(cluster: &Remote, name: &str) -> Result<(), Failure> 
 
 async fn workloads(
     cluster: &Remote,
-    WorkloadsArgs { name, stop, .. }: &WorkloadsArgs,
+    WorkloadsArgs { name, stop, outcome, .. }: &WorkloadsArgs,
     as_json: bool,
 ) -> Result<(), Failure> {
     let found = Workloads::of(cluster, name, *stop).await?;
@@ -234,5 +261,8 @@ async fn workloads(
         crate::output::line("stopping:")?;
     }
     show(as_json, &json!(found), || found.table(), &format!("found no active workload of {name}"))?;
+    if *stop && !outcome.detach {
+        plan::wait(&cluster.node, (*outcome).into(), async || found.progress(cluster, name).await).await?;
+    }
     found.check_complete(name)
 }

@@ -1,6 +1,8 @@
 //! `mesos user workloads`: lists and stops what a user has left in the frameworks.
 
 use libprocess::http::Request;
+use mesos_client::plan::{Progress, STALL_TIMEOUT};
+use mesos_framework::workloads::State;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -10,6 +12,7 @@ use crate::{
     remote::{Remote, escaped},
     rest::{Trusted, json_of},
     table::{Table, printable},
+    workloads::{self, MAX_LISTED},
 };
 
 #[derive(Serialize)]
@@ -66,6 +69,31 @@ impl Workloads {
             }
         }
         Ok(())
+    }
+
+    /// How far the stop of these workloads of the user has come.
+    pub(super) async fn progress(&self, cluster: &Remote, user: &str) -> Result<Progress, Failure> {
+        let mut remaining = Vec::new();
+        let listed = workloads::Workloads::open(cluster, None).await?.list("", MAX_LISTED).await;
+        for Workload { framework, name } in &self.workloads {
+            let is_silent = listed.failures.iter().any(|(other, _)| other == framework);
+            let found = listed.workloads.iter().find(|one| one.framework == *framework && one.view.id == *name);
+            if is_silent || found.is_some_and(|one| one.view.state == State::Stopping) {
+                remaining.push(name.clone());
+            }
+        }
+        let all = cluster.json(cluster.master, "/master/frameworks").await?;
+        for framework in list(&all, "frameworks").filter(|framework| framework["principal"] == user) {
+            let running = list(framework, "tasks").filter(|task| is_active(task) || task["state"] == "TASK_KILLING");
+            remaining.extend(running.map(|task| text(task, "id")));
+        }
+        Ok(match remaining.first() {
+            Some(first) => {
+                let summary = printable(&format!("{} still stopping, such as {first}", remaining.len()));
+                Progress::Stalled { summary, limit: STALL_TIMEOUT }
+            }
+            None => Progress::Done,
+        })
     }
 
     pub(super) fn table(&self) -> Table {

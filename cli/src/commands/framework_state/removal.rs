@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use clap::Args;
-use libprocess::{
-    http::Request,
-    time::{millis, mins},
-};
+use libprocess::{http::Request, time::mins};
+use mesos_client::plan::{self, Action, ConsentFlags, Effect, Plan, Progress, WaitFlags};
 use mesos_driver::state::{Store, Write};
 use mesos_protocol::{
     internal::{
@@ -31,7 +29,6 @@ use crate::{
 
 const FRAMEWORK_ID: &str = "framework_id";
 const STOP_TIMEOUT: Duration = mins(2);
-const POLL_INTERVAL: Duration = millis(250);
 /// Half of what fits into a commit if all keys are as long as they may be.
 const KEYS_PER_COMMIT: usize = MAX_BATCH_BYTES / MAX_NAME_BYTES / 2;
 
@@ -61,13 +58,10 @@ struct Service {
 
 pub(super) fn run(args: &RemoveArgs, as_json: bool) -> Result<(), Failure> {
     let name = printable(&args.name);
-    if !args.destroy_data {
-        return Err(Failure::new(format!(
-            "this would kill the tasks of {name} and delete its state; add --destroy-data, after `mesos framework state export \
-             {name}` if you need a copy"
-        ))
-        .with_code(2));
-    }
+    let description =
+        format!("kill the tasks of {name}, and delete its state, which `mesos framework state export {name}` saves");
+    let consent = ConsentFlags { yes: false, destroy_data: args.destroy_data };
+    consent.require(&Plan::from_iter([Effect::implied(Action::DestroyData, &args.name, description)]))?;
     let deleted = on(&args.remote, async |cluster| {
         let namespace = namespace_of(cluster, &args.name).await?;
         if let Some((role, stack)) = split_namespace(&namespace) {
@@ -101,14 +95,17 @@ async fn take_stack_down(cluster: &Remote, role: &str, stack: &str) -> Result<()
         }
         eprintln!("taking the stack {} down", printable(stack));
         json_of(&services.send(cluster, Request { method: "DELETE".to_owned(), ..Request::get(&path) }).await?)?;
-        let deadline = cluster.node.clock().now() + STOP_TIMEOUT;
-        while is_up(cluster, services, &path, role).await? {
-            if cluster.node.clock().now() >= deadline {
-                let advice = format!("see `mesos status {stack}`, and run this command again");
-                return Err(Failure::new(printable(&format!("the stack {stack} is still stopping; {advice}"))));
+        let progress = async || {
+            if !is_up(cluster, services, &path, role).await? {
+                return Ok(Progress::Done);
             }
-            cluster.node.sleep(POLL_INTERVAL).await;
-        }
+            Ok(Progress::Stalled { summary: printable(&format!("the stack {stack} is stopping")), limit: STOP_TIMEOUT })
+        };
+        plan::wait(&cluster.node, WaitFlags::unless_detached(false), progress).await.map_err(|_| {
+            Failure::new(printable(&format!(
+                "the stack {stack} is not down; see `mesos status {stack}`, and run this command again"
+            )))
+        })?;
     }
     Ok(())
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use mesos_access::secrets::SecretName;
+use mesos_client::plan::{Effect, Plan};
 use mesos_framework::workloads::{Problem, SecretUse, State, WorkloadView};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -35,19 +36,32 @@ impl User {
     }
 }
 
-/// Warns of frameworks that do not answer, since their workloads may use the secret too.
-pub(super) async fn find(cluster: &Remote, secret: &SecretName) -> Vec<User> {
+/// The workloads that use one secret.
+#[derive(Default)]
+pub(super) struct Users {
+    pub(super) known: Vec<User>,
+    /// The reasons why there may be more.
+    pub(super) gaps: Vec<String>,
+}
+
+impl Users {
+    pub(super) fn plan_removal(&self) -> Plan {
+        let known = self.known.iter().map(|user| format!("keep the {} from starting a task", user.describe()));
+        let unknown = self.gaps.iter().map(|gap| format!("break other workloads that may use the secret: {gap}"));
+        known.chain(unknown).map(Effect::from).collect()
+    }
+}
+
+pub(super) async fn find(cluster: &Remote, secret: &SecretName) -> Users {
     let workloads = match Workloads::open(cluster, None).await {
         Ok(workloads) => workloads,
         Err(failure) => {
-            eprintln!("warning: cannot tell which workloads use the secret: {}", failure.why);
-            return Vec::new();
+            return Users { known: Vec::new(), gaps: vec![format!("the frameworks cannot be listed: {}", failure.why)] };
         }
     };
     let listed = workloads.list(&format!("secret={}", escaped(&secret.to_string())), MAX_LISTED).await;
-    for framework in listed.failures.iter().map(|(name, _)| name).chain(&workloads.trusted.disconnected) {
-        eprintln!("warning: {} does not answer, and its workloads may use the secret", printable(framework));
-    }
+    let silent = listed.failures.iter().map(|(name, _)| name).chain(&workloads.trusted.disconnected);
+    let gaps = silent.map(|framework| printable(&format!("{framework} does not answer"))).collect();
     let mut users = Vec::new();
     for Workload { framework, view, .. } in &listed.workloads {
         for used in view.secrets.iter().filter(|used| used.name == *secret) {
@@ -59,7 +73,7 @@ pub(super) async fn find(cluster: &Remote, secret: &SecretName) -> Vec<User> {
             });
         }
     }
-    users
+    Users { known: users, gaps }
 }
 
 /// The name that `mesos restart` takes.

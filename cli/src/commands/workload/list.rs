@@ -62,6 +62,7 @@ async fn print(cluster: &Remote, prefetched: Prefetched, args: &ListArgs, as_jso
     for name in &workloads.trusted.disconnected {
         listed.failures.push((name.clone(), "it is disconnected".to_owned()));
     }
+    let is_partial = !listed.failures.is_empty() || listed.omitted > 0;
     for name in &listed.unsupported {
         listed.failures.push((name.clone(), "it does not list them; `mesos tasks` has its tasks".to_owned()));
     }
@@ -79,7 +80,8 @@ async fn print(cluster: &Remote, prefetched: Prefetched, args: &ListArgs, as_jso
         () => args.filter.if_empty("no workloads; add one with `mesos deploy FILE`"),
     };
     let is_complete = listed.failures.is_empty() && listed.omitted == 0;
-    show(as_json, &json!({ "workloads": listed.workloads, "complete": is_complete }), || table(&listed.workloads), nothing)
+    show(as_json, &json!({ "workloads": listed.workloads, "complete": is_complete }), || table(&listed.workloads), nothing)?;
+    if is_partial { Err(Failure::new("the list is incomplete")) } else { Ok(()) }
 }
 
 fn table(workloads: &[Workload]) -> Table {

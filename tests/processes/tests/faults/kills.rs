@@ -64,7 +64,7 @@ fn a_killed_task_is_asked_first_and_then_every_descendant_ends(cluster: &Cluster
     let tasks = cluster.testbed.json(&["tasks", "--master", &cluster.address]).unwrap();
     let id = tasks["tasks"][0]["id"].as_str().unwrap_or_else(|| panic!("{tasks}")).to_owned();
     let begun = Instant::now();
-    assert_eq!(cluster.testbed.run(&["kill", "--master", &cluster.address, &id], TIMEOUT).status, 0);
+    assert_eq!(cluster.testbed.run(&["kill", "--detach", "--master", &cluster.address, &id], TIMEOUT).status, 0);
     run.wait_until("it is asked to end", TIMEOUT, |it| it.stdout().contains("asked"));
     assert!(naps.running().len() >= 2, "those that ignore it have their grace: {:#?}", naps.running());
     failed(run, &["TASK_KILLED"]);

@@ -116,7 +116,9 @@ fn commands_manage_users_and_grants() {
     let site = Site::new(&[]);
     expect(&site.run(KEY, "user list"), 0, "no users");
     expect(&site.run(KEY, "user add bob"), 1, "--password-file");
-    let first = site.add_user("bob --role eng --run-as nobody,www");
+    expect(&site.run("eve", "user add bob --viewer --no-password"), 1, "lock out the connected principal eve");
+    expect(&site.run("eve", "user add eve --viewer --no-password"), 1, "leave the cluster without an administrator");
+    let first = site.add_user("bob --yes --role eng --run-as nobody,www");
     expect(&first, 0, "now enforced");
     expect(&first, 0, "no administrator");
     expect(&site.run(KEY, "user add ada --administrator --no-password"), 0, "grants: administrator");
@@ -138,7 +140,10 @@ fn commands_manage_users_and_grants() {
     expect(&site.run("bob", "user passwd --password-file password --current-password-file password"), 0, "set the password");
     expect(&site.run(KEY, "revoke ada administrator"), 0, "no administrator");
     expect(&site.run(KEY, "grant ada administrator"), 0, "grants of ada: administrator");
-    expect(&site.run("ada", "user remove ada"), 0, "your own user");
+    for line in ["revoke ada administrator", "user remove ada", "user remove ada --disable_policy"] {
+        expect(&site.run("ada", line), 1, "leave the cluster without an administrator");
+    }
+    expect(&site.run("ada", "user remove ada --yes"), 0, "your own user");
     let listed: Value = serde_json::from_str(&site.run(KEY, "user list --json").stdout).unwrap();
     let grant = json!({ "level": "member", "role": "eng", "run_as": ["nobody"] });
     assert_eq!(listed["users"], json!([{ "name": "bob", "has_password": true, "grants": [grant] }]));

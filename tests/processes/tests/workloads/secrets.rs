@@ -57,9 +57,12 @@ fn users_of_a_secret_are_named_and_need_attention() {
         cluster.testbed.command_at("/bin/sh", &["-c", "echo n | script -qec '$MESOS secret remove eng/password' /dev/null"]);
     command.env("MESOS", cluster.testbed.mesos()).env("MESOS_MASTER", &cluster.master);
     let ended = cluster.testbed.launch(command).wait(TIMEOUT);
-    assert!(ended.status == 1 && ended.stdout.contains("Remove it anyway?"), "{ended:?}");
+    assert!(ended.status == 1 && ended.stdout.contains("Continue?"), "{ended:?}");
 
-    let removed: Value = serde_json::from_str(&cluster.expect("secret remove eng/password --json", 0, &USERS)).unwrap();
+    cluster.expect("secret remove eng/password", 1, &USERS);
+    assert_eq!(problems(), [""; 0]);
+
+    let removed: Value = serde_json::from_str(&cluster.expect("secret remove eng/password --yes --json", 0, &[])).unwrap();
     assert_eq!(removed["users"].as_array().unwrap().len(), 3);
     assert_eq!(problems(), ["report: secret missing", "/eng/web: secret missing", "shop: secret missing"]);
 }

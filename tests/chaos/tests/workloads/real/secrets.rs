@@ -17,7 +17,7 @@ impl RealCluster {
     /// Returns the value to put back, unless no master leads. A command that fails may still have removed the secret.
     pub(in crate::workloads) fn remove_secret(&self) -> Option<String> {
         self.leading_master()?;
-        self.run_on_master(&["secret", "remove", SECRET]);
+        self.run_on_master(&["secret", "remove", SECRET, "--yes"]);
         Some(fs::read_to_string(self.testbed.path(VALUE_FILE)).unwrap())
     }
 }
