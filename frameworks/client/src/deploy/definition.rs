@@ -1,4 +1,4 @@
-//! Reads the definition of an app or job, and reports its unknown members.
+//! Reads the definition of an app or job, and refuses its unknown members.
 
 use std::path::{Path, PathBuf};
 
@@ -7,7 +7,7 @@ use mesos_driver::{internal::Unknown, json};
 use serde_json::Value;
 
 use super::{kind::Kind, near_misses, yaml};
-use crate::{failure::Failure, output, rest::read_text, table::printable};
+use crate::{failure::Failure, rest::read_text, table::printable};
 
 #[derive(Args, Debug)]
 pub struct DefinitionArgs {
@@ -16,12 +16,9 @@ pub struct DefinitionArgs {
     /// Only show the differences, the instances that would restart, and whether the new ones fit.
     #[arg(long)]
     pub dry_run: bool,
-    /// Refuse a definition that has unknown members.
+    /// Refuse a definition that has unknown members. This is the default.
     #[arg(long)]
     strict: bool,
-    /// Continue even if a member looks misspelled or mistaken.
-    #[arg(long, short)]
-    yes: bool,
 }
 
 impl DefinitionArgs {
@@ -33,24 +30,16 @@ impl DefinitionArgs {
         if !definition.is_object() && !definition.is_array() {
             return Err(refusal("expected a definition in JSON or YAML, but found no members".into()));
         }
-        let unknown = unknown_members(&definition);
         let mut mistakes = near_misses::find(kind, &definition, "");
-        let misspelled = unknown.iter().filter(|member| near_misses::is_misspelling(member, &definition));
-        mistakes.extend(misspelled.map(|member| printable(&member.to_string())));
-        if !mistakes.is_empty() && !self.yes {
+        for member in unknown_members(&definition) {
+            let has_advice = mistakes.iter().any(|mistake| mistake.starts_with(&format!("{}: ", member.path)));
+            if !has_advice {
+                mistakes.push(printable(&member.to_string()));
+            }
+        }
+        if !mistakes.is_empty() {
             let heading = refusal("nothing was changed; correct these members".into()).why;
             return Err(Failure::new(format!("{heading}\n  {}", mistakes.join("\n  "))));
-        }
-        for member in &unknown {
-            eprintln!("warning: {}", printable(&member.to_string()));
-        }
-        if self.strict && !unknown.is_empty() {
-            return Err(refusal("--strict refuses unknown members; correct or remove them".into()));
-        }
-        let looks_misspelled = unknown.iter().any(|member| member.nearest.is_some());
-        let confirm = || output::confirm("Unknown members have no effect. Continue anyway?", self.file.as_os_str() == "-");
-        if looks_misspelled && !self.yes && !self.dry_run && !confirm() {
-            return Err(refusal("nothing was changed; correct the members, or add --yes".into()));
         }
         Ok(definition)
     }

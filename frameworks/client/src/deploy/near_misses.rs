@@ -1,7 +1,5 @@
-//! Finds members that are misspelled or written as other systems write them, and without which a workload would do something
-//! else.
+//! Finds members that are written as other systems write them, and says what to write instead.
 
-use mesos_driver::internal::Unknown;
 use serde_json::Value;
 
 use super::kind::Kind;
@@ -16,6 +14,7 @@ const APP: Corrections = &[
     ("command", "cmd"),
     ("environment", "env"),
     ("memory", "mem"),
+    ("volumes", "container.volumes"),
 ];
 const POD: Corrections = &[("replicas", "scaling.instances"), ("instances", "scaling.instances"), ("env", "environment")];
 const JOB: Corrections = &[
@@ -27,9 +26,6 @@ const JOB: Corrections = &[
     ("env", "environmentVariables"),
     ("environment", "environmentVariables"),
 ];
-
-/// From this length on, a misspelling may differ from the name in two letters.
-const LONG_NAME: usize = 8;
 
 /// One line for each near miss in a definition, or in the lists and groups that it has.
 pub(super) fn find(kind: Kind, definition: &Value, path: &str) -> Vec<String> {
@@ -44,6 +40,10 @@ pub(super) fn find(kind: Kind, definition: &Value, path: &str) -> Vec<String> {
         if !definition[wrong].is_null() && !has_right {
             found.push(format!("{path}/{wrong}: unknown member; write \"{right}\""));
         }
+    }
+    // Marathon prints this member, but does nothing with it.
+    if definition["storeUrls"].as_array().is_some_and(|urls| !urls.is_empty()) {
+        found.push(format!("{path}/storeUrls: has no effect; write \"fetch\""));
     }
     for name in ["mem", "disk"] {
         if let Some(text) = definition[name].as_str()
@@ -64,41 +64,11 @@ pub(super) fn find(kind: Kind, definition: &Value, path: &str) -> Vec<String> {
     found
 }
 
-/// Whether an unknown member is a slip for a known one that the definition lacks. A name that only resembles a known one may
-/// be meant for another program.
-pub(super) fn is_misspelling(member: &Unknown, definition: &Value) -> bool {
-    let (Some(right), Some((parent, wrong))) = (member.nearest, member.path.rsplit_once('/')) else { return false };
-    let parent = parent.replace('(', "/").replace(')', "");
-    if definition.pointer(&format!("{parent}/{right}")).is_some_and(|value| !value.is_null()) {
-        return false;
-    }
-    let letters = |name: &str| name.replace(['_', '-'], "").to_lowercase();
-    let max_edits = if right.len() >= LONG_NAME { 2 } else { 1 };
-    strsim::osa_distance(&letters(wrong), &letters(right)) <= max_edits
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
-
-    #[test]
-    fn slips_are_told_from_foreign_members() {
-        let is_refused = |job: Value| {
-            let list = json!([job]);
-            let members = mesos_driver::internal::Members::of(&list);
-            members.allow(&list[0], &["schedule", "retries", "cpus", "healthChecks", "owner"]);
-            is_misspelling(&members.unknown()[0], &list)
-        };
-        for name in ["shedule", "Schedule", "scheduel", "retires", "cpu", "health_checks"] {
-            assert!(is_refused(json!({ name: 1 })), "{name}");
-        }
-        for name in ["ownerTeam", "scheduledBy", "team"] {
-            assert!(!is_refused(json!({ name: 1 })), "{name}");
-        }
-        assert!(!is_refused(json!({ "schedule": "@daily", "schedule2": "@hourly" })));
-    }
 
     #[test]
     fn nested_definitions_are_checked_but_not_their_maps() {
