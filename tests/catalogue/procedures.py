@@ -126,13 +126,13 @@ def rotate_the_key_without_marathon():
 def adopt_volumes():
     step("adopt the volume of an app that was removed")
     deploy("ann", "cache")
-    assert "keeping the volumes" in as_user("ann", "app remove /eng/cache --keep-data")
+    assert "keeping the volumes" in as_user("ann", "app remove /eng/cache")
     listed = wait_for("the volume", lambda: re.search(r"(\S+) +/eng/cache +unknown", as_user("ann", "app volumes")))
     deploy("ann", "cache", instances=0)
     as_user("ann", f"app volumes adopt {listed.group(1)}")
     as_user("ann", "app scale /eng/cache 1")
     assert data("cache") == ["ann", "ann"]
-    assert listed.group(1) in as_user("ann", "app remove /eng/cache")
+    assert listed.group(1) in as_user("ann", "app remove /eng/cache --destroy-data")
     wait_for("the removal", lambda: not data("cache"))
 
 

@@ -65,7 +65,7 @@ test("list all kinds of workloads, and change them with the commands' verbs", as
   await expect(rows(page)).toContainText(["2 of 2"]);
 
   await page.goto(all);
-  await change("/web", "Roll back", "Roll back deployment");
+  await change("/web", "Roll back", "Roll back app");
   await expect(row("/web")).toContainText(/running.*2 of 2/);
   await change("/web", "Stop", "Stop app");
   await expect(row("/web")).toContainText("stopped");
@@ -77,8 +77,6 @@ test("list all kinds of workloads, and change them with the commands' verbs", as
   await call("POST", `${cluster.marathon}/v2/apps`, { id: "/store/main", role: "store", cmd: "true", instances: 0, container });
   await page.goto(all);
   await click(row("/store/main"), "Remove");
-  await click(dialog, "Remove app");
-  await expect(dialog).toContainText("To keep the volumes");
   await dialog.getByLabel("Also destroy its persistent volumes").check();
   await click(dialog, "Remove app");
   await expect(dialog).toBeHidden();

@@ -207,7 +207,7 @@ impl Rights {
             }
             if let Some(old) = old.filter(|old| old.runs()) {
                 self.check_definition(old)?;
-                if new.is_none() && old.spec.as_app().is_resident() {
+                if new.is_none() && !edit.keeps_volumes && old.spec.as_app().is_resident() {
                     self.check_destroys_volumes(&old.spec.effective_role(&self.config))?;
                 }
             }

@@ -4,7 +4,9 @@
 //! the caller's rights.
 
 mod apps;
+mod change;
 mod deployments;
+mod effects;
 mod failure;
 mod groups;
 mod overview;
@@ -171,8 +173,10 @@ impl Call {
             [] if is_overview && method == "GET" => self.overview().await,
             ["workloads"] if is_overview && matches!(method, "GET" | "POST") => self.workloads(method == "POST").await,
             ["list"] if is_overview && method == "GET" => self.list_workloads().await,
+            ["routes"] if is_overview && method == "POST" => Ok(self.record_routes()),
             _ if is_overview => Err(self.no_route()),
             ["apps", rest @ ..] => self.apps(method, rest).await,
+            ["change"] if method == "POST" => self.change_by_intent().await,
             ["deployments", rest @ ..] => self.deployments(method, rest).await,
             ["failure", id @ ..] if method == "GET" => self.last_failure(&path_id("app", method, id)?).await,
             ["groups", rest @ ..] => self.groups(method, rest).await,
@@ -228,6 +232,20 @@ impl Call {
         dry_run: bool,
         edit: impl FnOnce(&Catalog, &Rights) -> Result<Edits> + Send + 'static,
     ) -> Result<Arc<Plan>> {
+        self.submit(self.new_change(force || dry_run, dry_run, edit)?).await
+    }
+
+    async fn submit(&self, change: Change) -> Result<Arc<Plan>> {
+        ask(&self.registry, |reply| registry::Message::Change(change, reply)).await?
+    }
+
+    /// A change with the query parameters that all routes take.
+    fn new_change(
+        &self,
+        force: bool,
+        dry_run: bool,
+        edit: impl FnOnce(&Catalog, &Rights) -> Result<Edits> + Send + 'static,
+    ) -> Result<Change> {
         if self.flag("dryRun", false)? && !dry_run {
             return Err(Error::Status(400, "Only PUT /v2/groups takes dryRun; use POST /v2/plan.".into()));
         }
@@ -244,8 +262,8 @@ impl Call {
             }
             Ok(edits)
         };
-        let change = Change { edit: Box::new(edit), rights: self.rights.clone(), force, dry_run, timeout_seconds };
-        ask(&self.registry, |reply| registry::Message::Change(change, reply)).await?
+        let rights = self.rights.clone();
+        Ok(Change { edit: Box::new(edit), check: None, rights, force, dry_run, timeout_seconds, max_failures: None })
     }
 
     /// Whether an app or pod exists, or still has instances.

@@ -11,6 +11,7 @@ pub(crate) mod placement;
 pub(crate) mod rollout;
 mod updates;
 pub(crate) mod volumes;
+mod watch;
 
 use std::{collections::BTreeSet, mem::take, sync::Arc, time::Duration};
 
@@ -32,6 +33,7 @@ use self::{
     instance::{Failure, Instance},
     placement::OfferLog,
     rollout::{Decision, Rollout},
+    watch::FailureWaiter,
 };
 use crate::{
     model::{Action, App, Definition, Id, Time},
@@ -60,6 +62,12 @@ pub(crate) enum Message {
     Deploy(Arc<Definition>, Reply<()>),
     /// Keeps up the number of instances. Replies when that is stored, or for a removed app when all instances are gone.
     Maintain(Arc<Definition>, Reply<()>),
+    /// Replies when this many tasks have failed since this version became the target.
+    AwaitFailures {
+        version: Time,
+        count: u32,
+        reply: Reply<()>,
+    },
     Offers(Vec<Slot>, Reply<Placement>),
     /// Replies when all earlier changes are stored.
     Flush(Reply<()>),
@@ -133,6 +141,9 @@ pub(crate) struct AppActor {
     awaits_free_agent: bool,
     /// Callers that wait for convergence.
     waiters: Vec<Reply<()>>,
+    failure_waiters: Vec<FailureWaiter>,
+    /// The tasks of the target's generation that have failed since it became the target.
+    failed_tasks: u32,
     /// An app that runs on every agent has not converged before this time: an agent that it left may be offered again.
     refill_until: Time,
     /// The items that have changed since the last commit began.
@@ -173,6 +184,8 @@ impl Actor for AppActor {
             spread_deadline: None,
             awaits_free_agent: false,
             waiters: Vec::new(),
+            failure_waiters: Vec::new(),
+            failed_tasks: 0,
             refill_until: Time::default(),
             dirty: BTreeSet::new(),
             wiped: Vec::new(),
@@ -190,6 +203,10 @@ impl Actor for AppActor {
         match message {
             Message::Deploy(definition, reply) => self.retarget(definition, true, reply),
             Message::Maintain(definition, reply) => self.retarget(definition, false, reply),
+            Message::AwaitFailures { version, count, reply } => {
+                self.failure_waiters.push(FailureWaiter { version, count, reply });
+                self.unsettled = true;
+            }
             Message::Offers(slots, reply) => reply.send(self.place(slots, ctx)?),
             Message::Flush(reply) => self.effects.push(Effect::Reply(reply)),
             Message::Owns(instance, reply) if self.state.instances.contains_key(&instance) => reply.send(true),
@@ -267,6 +284,7 @@ impl AppActor {
                     self.announce_checks(&definition);
                 }
                 self.adopt_rules(is_new);
+                self.failed_tasks = 0;
                 self.dirty.insert(TARGET.into());
                 let victims = if definition.runs() {
                     definition.victims.clone()
@@ -274,7 +292,7 @@ impl AppActor {
                     self.state.instances.keys().cloned().collect()
                 };
                 for instance in &victims {
-                    self.retire(instance, !definition.runs());
+                    self.retire(instance, !definition.runs() && !definition.keeps_volumes);
                 }
             }
         }
@@ -303,6 +321,7 @@ impl AppActor {
             rules: &self.rules,
             constraints: &self.constraints,
             generation: replaces.then_some(definition.generation),
+            watched_at: self.is_watching().then(|| self.shared.now()),
             agents: *agents,
             shrinks: definition.action == Action::ScaleDown,
             leaving: &leaving,
@@ -317,10 +336,13 @@ impl AppActor {
     fn settle(&mut self, ctx: &mut Context<Self>) {
         self.unsettled = false;
         self.apply_deadlines();
+        let watch_wait = self.note_ready_instances();
+        self.answer_failure_waiters();
         for instance in &self.decide().kill {
             self.retire(instance, false);
         }
         self.balance_volumes();
+        let has_volumes_to_release = self.release_kept_volumes();
         // This asks for the master's list before offers arrive. `place` reports the error.
         let _ = self.find_volumes();
         let deadline = self.apply_deadlines();
@@ -342,10 +364,11 @@ impl AppActor {
             self.spread_deadline = None;
         }
         let refill = if decision.every_agent { self.refill_until.since(self.shared.now()) } else { Duration::ZERO };
-        if decision.converged && refill.is_zero() {
+        if decision.converged && refill.is_zero() && !has_volumes_to_release {
             self.effects.extend(take(&mut self.waiters).into_iter().map(Effect::Reply));
         }
-        match [delay, refill, spread_wait].into_iter().filter(|wait| !wait.is_zero()).chain(deadline).min() {
+        match [delay, refill, spread_wait].into_iter().filter(|wait| !wait.is_zero()).chain(deadline).chain(watch_wait).min()
+        {
             Some(delay) => ctx.after(delay + millis(1), "wake", Message::Wake),
             None => ctx.cancel("wake"),
         }

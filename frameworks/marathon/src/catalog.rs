@@ -87,30 +87,35 @@ impl Catalog {
         self.history(id).iter().rev().take_while(|definition| !definition.is_removed())
     }
 
-    /// The newest version that differs from the current one, and that no rollback has undone. It stops no running app.
-    pub(crate) fn rollback_target(&self, current: &Definition) -> Option<Time> {
+    /// The newest version that differs from the current one in more than its count, and that no rollback has undone.
+    pub(crate) fn rollback_target(&self, current: &Definition) -> Option<&Arc<Definition>> {
         let mut restored = None;
         for old in self.versions(&current.id) {
             if restored.is_some_and(|restored| old.version > restored) {
                 continue;
             }
-            let would_stop = old.spec.instances() == 0 && current.spec.instances() > 0;
-            if old.spec != current.spec && !would_stop {
-                return Some(old.version);
+            if old.spec.with_instances(current.spec.instances()) != current.spec {
+                return Some(old);
             }
             restored = old.restores;
         }
         None
     }
 
+    /// The version that a watched one returns to if its deployment fails.
+    pub(crate) fn fallback(&self, watched: &Definition) -> Option<&Arc<Definition>> {
+        let version = watched.watch?.fallback?;
+        self.history(&watched.id).iter().find(|old| old.version == version)
+    }
+
+    /// The present number of instances, or that before a stop.
+    pub(crate) fn running_count(&self, id: &Id) -> Option<u32> {
+        self.versions(id).map(|version| version.spec.instances()).find(|count| *count > 0)
+    }
+
     pub(crate) fn version(&self, kind: &str, id: &Id, version: &str) -> Result<&Arc<Definition>> {
         self.find(kind, id)?;
         self.versions(id).find(|old| version.parse() == Ok(old.version)).ok_or_else(|| Error::no_version(kind, id, version))
-    }
-
-    /// Whether the current version only repeats the one before it, as when a stuck deployment is forced again.
-    pub(crate) fn is_repeat(&self, current: &Definition) -> bool {
-        self.previous(&current.id).is_some_and(|old| old.spec == current.spec && old.generation == current.generation)
     }
 
     /// The definition that the newest version replaced or removed.

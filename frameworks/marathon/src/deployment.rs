@@ -16,6 +16,9 @@ use crate::{
     shared::Shared,
 };
 
+/// The end of the reason of a deployment that Marathon reverts by itself.
+pub(crate) const ROLLED_BACK: &str = "is being rolled back";
+
 /// The stored part of a deployment. Its definitions are those of the same version.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -24,6 +27,9 @@ pub(crate) struct Record {
     pub(crate) version: Time,
     /// When it is rolled back.
     pub(crate) deadline: Option<Time>,
+    /// It is rolled back when this many new tasks of one app have failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) max_failures: Option<u32>,
     pub(crate) state: State,
     /// Why it failed.
     pub(crate) reason: Option<String>,
@@ -84,12 +90,14 @@ pub(crate) enum Progress {
     Step(usize),
     Succeeded,
     TimedOut,
+    TasksFailed,
 }
 
 #[derive(Debug)]
 pub(crate) enum Message {
     Begin(usize),
     TimedOut,
+    TasksFailed,
 }
 
 #[derive(Clone)]
@@ -116,6 +124,7 @@ impl Actor for Deployment {
         let progress = match message {
             Message::Begin(step) => self.begin(step, ctx),
             Message::TimedOut => Progress::TimedOut,
+            Message::TasksFailed => Progress::TasksFailed,
         };
         // The registry awaits this actor's exit, so never wait for it. Failing here repeats the deployment.
         Ok(self.registry.tell(registry::Message::Progress(self.plan.record.version, progress))?)
@@ -140,6 +149,16 @@ impl Deployment {
             Some(async move { shared.call(&app, |reply| app::Message::Deploy(definition.clone(), reply)).await })
         });
         ctx.pipe(join_all(converging), move |_| Message::Begin(number + 1));
+        for definition in definitions.iter().filter(|definition| definition.runs()) {
+            self.await_failures(definition, ctx);
+        }
         Progress::Step(number)
+    }
+
+    fn await_failures(&self, definition: &Definition, ctx: &mut Context<Self>) {
+        let (Some(count), Some(app)) = (self.plan.record.max_failures, self.apps.get(&definition.id)) else { return };
+        let (shared, app, version) = (self.shared.clone(), app.clone(), definition.version);
+        let failed = async move { shared.call(&app, |reply| app::Message::AwaitFailures { version, count, reply }).await };
+        ctx.pipe(failed, |()| Message::TasksFailed);
     }
 }

@@ -25,6 +25,7 @@ mod config;
 mod deployment;
 mod error;
 mod events;
+mod intent;
 #[doc(hidden)]
 pub mod internal;
 mod metrics;

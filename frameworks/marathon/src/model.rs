@@ -107,6 +107,21 @@ impl Spec {
         spec
     }
 
+    /// Whether both have the same images and artifacts.
+    pub(crate) fn has_same_program(&self, other: &Spec) -> bool {
+        match (self, other) {
+            (Spec::App(one), Spec::App(other)) => {
+                let image = |app: &App| Some(app.container.as_ref()?.docker.as_ref()?.image.clone());
+                image(one) == image(other) && one.fetch == other.fetch
+            }
+            (Spec::Pod(one), Spec::Pod(other)) => {
+                let others = other.containers.iter().map(|container| (&container.image, &container.artifacts));
+                one.containers.iter().map(|container| (&container.image, &container.artifacts)).eq(others)
+            }
+            _ => false,
+        }
+    }
+
     pub(crate) fn dependencies(&self) -> &[String] {
         match self {
             Spec::App(App { dependencies, .. }) | Spec::Group(Group { dependencies, .. }) => dependencies,
@@ -175,7 +190,19 @@ pub(crate) struct Definition {
     /// The user who submitted this configuration. Scaling and rollbacks keep it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) author: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) watch: Option<Watch>,
+    /// This tombstone leaves the volumes of its instances, which become unknown.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) keeps_volumes: bool,
     pub(crate) spec: Spec,
+}
+
+/// Marks a version whose instances replace older ones only after they have stayed ready for a while.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Watch {
+    /// The version to return to if the deployment fails. It is the newest one whose own deployment was not overridden.
+    pub(crate) fallback: Option<Time>,
 }
 
 impl Definition {

@@ -16,6 +16,7 @@ use mesos_protocol::roles::Role;
 use serde_json::json;
 
 pub(crate) use self::changes::Change;
+use self::changes::Revert;
 use crate::{
     access::Rights,
     app::{self, AppActor},
@@ -120,7 +121,7 @@ impl Actor for Registry {
             Message::Change(_, reply) if !reply.is_wanted() => {}
             Message::Change(change, reply) => reply.send(self.change(change, ctx).await?),
             Message::Revert(version, rights, reply) => {
-                reply.send(self.revert(version, &rights, "it was reverted", ctx).await?)
+                reply.send(self.revert(version, &rights, Revert::Requested, ctx).await?)
             }
             Message::Cancel(version, rights, reply) => reply.send(self.cancel(version, &rights, ctx).await?),
             Message::Progress(version, progress) => self.on_progress(version, progress, ctx).await?,

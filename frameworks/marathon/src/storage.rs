@@ -29,7 +29,9 @@ use crate::{
     model::{Definition, Id, Time},
 };
 
-const FORMAT: u32 = 1;
+/// Format 2 has tombstones that keep volumes. A reader of format 1 would destroy those volumes.
+const FORMAT: u32 = 2;
+const FIRST_FORMAT: u32 = 1;
 pub(crate) const HEAD: &str = "head";
 pub(crate) const TARGET: &str = "target";
 pub(crate) const FAILURE: &str = "failure";
@@ -49,9 +51,16 @@ struct Format {
     format: u32,
 }
 
+impl Head {
+    /// Raises the format. Until a change needs that, an instance of the last release can still take over.
+    pub(crate) fn note_kept_volumes(&mut self) {
+        self.format = FORMAT;
+    }
+}
+
 impl Default for Head {
     fn default() -> Head {
-        Head { format: FORMAT, version: Time::default(), horizon: Time::default() }
+        Head { format: FIRST_FORMAT, version: Time::default(), horizon: Time::default() }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Marathon and `mesos app` on real processes.
 
+mod changes;
 mod commands;
 mod containers;
 mod definitions;

@@ -23,14 +23,10 @@ fn json(cluster: &Cluster, line: &str) -> Value {
 fn app_dry_run_and_logs() {
     let cluster = Cluster::with("marathon", 1);
     cluster.write("typo.yaml", "id: g\napps:\n- {id: a, cmd: x, instance: 2, memory: 9, healthChecks: [{pth: /}]}");
-    let warnings = [r#"/apps(0)/instance: unknown member; did you mean "instances"?"#, r#""mem"?"#, r#""path"?"#];
-    cluster.expect("app deploy typo.yaml", 1, &[warnings[0], r#"write "mem""#, warnings[2]]);
-    cluster.expect("app deploy typo.yaml --yes --strict", 1, &warnings);
-    cluster.expect(
-        "app deploy typo.yaml --yes --dry-run",
-        0,
-        &[warnings[0], "start /g/a with 1 instance", "1 of 1 new tasks"],
-    );
+    let mistakes = [r#"/apps(0)/instance: unknown member; did you mean "instances"?"#, r#"write "mem""#, r#""path"?"#];
+    for flags in ["", " --yes --strict", " --yes --dry-run"] {
+        cluster.expect(&format!("app deploy typo.yaml{flags}"), 1, &mistakes);
+    }
     cluster.expect("app list", 0, &["no apps"]);
 
     let web = "id: web\ninstances: 2\ncpus: 1.5\nenv: {V: 1.10}\ncmd: seq 30000; echo v$V >&2; exec sleep 600\n";
@@ -72,14 +68,16 @@ fn crashing_app_fails_and_rollbacks_go_back() {
         cluster.expect("app deploy web.yaml --min-uptime 0secs", 0, &[]);
     }
     write(CRASH);
+    cluster.expect("app deploy web.yaml --max_failures 1", 1, &CAUSE);
+    assert_eq!(json(&cluster, "app show web")["cmd"], "exec sleep 602");
+    cluster.expect("app rollback web --min-uptime 0secs", 0, &[]);
+    assert_eq!(json(&cluster, "app show web")["cmd"], "exec sleep 601");
+    cluster.expect("app rollback web", 1, &["no earlier version"]);
+
+    cluster.expect("app remove web", 0, &[]);
     cluster.expect("app deploy web.yaml --min-uptime 2mins --max_failures 1", 1, &CAUSE);
     cluster.expect("why app web", 0, &CAUSE);
     cluster.expect("app logs web", 0, &CAUSE);
-    for command in ["exec sleep 602", "exec sleep 601"] {
-        cluster.expect("app rollback web --min-uptime 0secs", 0, &[]);
-        assert_eq!(json(&cluster, "app show web")["cmd"], command);
-    }
-    cluster.expect("app rollback web", 1, &["no earlier version"]);
 
     let container = format!("{{name: main, resources: {{cpus: 0.1, mem: 32}}, exec: {{command: {{shell: '{CRASH}'}}}}}}");
     cluster.write("pod.yaml", &format!("id: team\npods: [{{id: pod, containers: [{container}]}}]"));
@@ -91,21 +89,14 @@ fn job_is_checked_awaited_and_explained() {
     let cluster = Cluster::with("chronos", 1);
     cluster.write("typo.yaml", "name: typo\ncommand: date\nshedule: '@daily'");
     cluster.expect("deploy typo.yaml", 1, &["nothing was changed", r#"/shedule: unknown member; did you mean "schedule"?"#]);
-    cluster.expect("job add typo.yaml --yes --dry-run", 0, &["add typo, which is due at once", "1 of 1 new tasks"]);
-    cluster.write("typo.yaml", "name: typo\ncommand: date\nscheduledBy: cron");
-    cluster.expect("job add typo.yaml --strict", 1, &["/scheduledBy: unknown member"]);
-    for (answer, status, listed) in [("", 1, "no jobs"), ("y", 0, "typo")] {
-        // `script` gives the command a terminal.
-        let line = format!("echo {answer} | script -qec '$MESOS job add typo.yaml' /dev/null");
-        let mut command = cluster.testbed.command_at("/bin/sh", &["-c", &line]);
-        command
-            .env("MESOS", cluster.testbed.mesos())
-            .env("MESOS_MASTER", &cluster.master)
-            .current_dir(cluster.testbed.path(""));
-        let ended = cluster.testbed.launch(command).wait(TIMEOUT);
-        assert!(ended.status == status && ended.stdout.contains("Continue anyway?"), "{ended:?}");
-        cluster.expect("job list", 0, &[listed]);
+    for member in ["scheduledBy", "enabled"] {
+        cluster.write("typo.yaml", &format!("name: typo\ncommand: date\n{member}: false"));
+        cluster.expect("job add typo.yaml", 1, &[&format!("/{member}: unknown member")]);
     }
+    cluster.expect("job list", 0, &["no jobs"]);
+    cluster.write("typo.yaml", "name: typo\ncommand: date\nx-team: blue");
+    cluster.expect("job add typo.yaml --dry-run", 0, &["add typo, which is due at once", "1 of 1 new tasks"]);
+    cluster.expect("job add typo.yaml", 0, &["added typo"]);
 
     let job = "name: report\nschedule: R0//P1D\nretries: 0\ncommand: seq 3; echo no such table >&2; exit\n";
     cluster.write("job.yaml", job);

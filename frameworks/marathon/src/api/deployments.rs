@@ -32,6 +32,7 @@ impl Call {
                 let mut value = self.deployment_json(plan, *step).await?;
                 value["state"] = json!(plan.record.state);
                 value["deadline"] = json!(plan.record.deadline);
+                value["maxFailures"] = json!(plan.record.max_failures);
                 ok(value)
             }
             ("DELETE", [id]) => {

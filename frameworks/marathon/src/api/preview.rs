@@ -2,18 +2,25 @@
 
 use libprocess::http::Response;
 use mesos_framework::{
-    internal::{Effect, Instance, Size},
+    internal::{Instance, InstanceEffect, Size},
     offers::Demand,
-    preview::{Preview, Rollout, changed_members},
+    preview::{Preview, Rollout},
 };
 use mesos_protocol::container::ContainerKind;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::{Call, apps::Update, groups::edit_group, pods::edit_pod};
+use super::{
+    Call,
+    apps::Update,
+    effects::{Asked, effects, members},
+    groups::edit_group,
+    pods::edit_pod,
+};
 use crate::{
     access::Rights,
     app::{placement::needs, rollout::limits},
     catalog::{Catalog, Edits},
+    deployment::Plan,
     error::Result,
     model::{
         App, Definition, Id, Spec,
@@ -29,18 +36,24 @@ impl Call {
         let file = self.body()?;
         let catalog = &self.state.catalog;
         let id = input::read_id(FileKind::of(&file).1, &Id::root()).ok();
-        let mut preview = Preview::new(id.and_then(|id| catalog.get(&id)).map(|current| current.version.to_string()));
-        preview.warnings = unknown_members(&file).iter().map(ToString::to_string).collect();
-        let plan = self.change_with(false, true, move |catalog, rights| edits(catalog, rights, &file)).await?;
+        let warnings = unknown_members(&file).iter().map(ToString::to_string).collect();
+        let plan = self.change_with(false, true, move |catalog, rights| edits_of_file(catalog, rights, &file)).await?;
+        let mut preview = self.preview_of(&plan, Asked::default()).await?;
+        preview.version = id.and_then(|id| catalog.get(&id)).map(|current| current.version.to_string());
+        preview.warnings = warnings;
+        Ok(Response::json(&preview))
+    }
+
+    pub(super) async fn preview_of(&self, plan: &Plan, asked: Asked) -> Result<Preview> {
+        let mut preview = Preview::new(None);
+        for effect in effects(&self.state, plan, asked).effects() {
+            preview.add(effect.clone());
+        }
         for new in &plan.changed {
-            let old = catalog.get(&new.id).map(|old| &**old);
+            let old = self.state.catalog.get(&new.id).map(|old| &**old);
             if new.spec.is_group() && old.is_none() {
                 continue;
             }
-            if self.state.lock(&new.id).is_some() {
-                preview.steps.push(format!("override the running deployment of {}, as --force does", new.id));
-            }
-            preview.steps.push(step(old, new));
             if !new.is_removed() {
                 preview.compare(new.id.as_str(), old.map(members).unwrap_or_default(), members(new));
             }
@@ -48,7 +61,7 @@ impl Call {
                 preview.rollouts.push(self.rollout(new).await?);
             }
         }
-        Ok(Response::json(&preview))
+        Ok(preview)
     }
 
     async fn rollout(&self, new: &Definition) -> Result<Rollout> {
@@ -68,13 +81,13 @@ impl Call {
         rollout.surges = ready == instances.len() && ready <= min_ready && !app.has_flag(SINGLE_INSTANCE);
         for one in instances.iter().filter(|one| one.is_active() || one.reservation.is_some()) {
             let effect = match wanted {
-                _ if !one.is_active() => Effect::Keep,
-                0 => Effect::Stop,
-                _ if one.generation != new.generation => Effect::Restart,
-                _ => Effect::Keep,
+                _ if !one.is_active() => InstanceEffect::Keep,
+                0 => InstanceEffect::Stop,
+                _ if one.generation != new.generation => InstanceEffect::Restart,
+                _ => InstanceEffect::Keep,
             };
             let mut frees = None;
-            if effect == Effect::Keep || one.reservation.is_some() {
+            if effect == InstanceEffect::Keep || one.reservation.is_some() {
                 rollout.starts = rollout.starts.saturating_sub(1);
             } else if let Some(old) = self.state.catalog.versions(&new.id).find(|old| old.generation == one.generation) {
                 let ports = one.tasks.iter().flat_map(|task| &task.ports).filter_map(|port| port.host).collect();
@@ -86,7 +99,7 @@ impl Call {
     }
 }
 
-fn edits(catalog: &Catalog, rights: &Rights, file: &Value) -> Result<Edits> {
+pub(super) fn edits_of_file(catalog: &Catalog, rights: &Rights, file: &Value) -> Result<Edits> {
     let (kind, body) = FileKind::of(file);
     let update = Update { must_exist: false, partial: false };
     if kind == FileKind::Apps {
@@ -114,38 +127,4 @@ fn image_containerizer(spec: &Spec) -> Option<ContainerKind> {
         Spec::Pod(pod) if pod.containers.iter().any(|container| container.image.is_some()) => Some(ContainerKind::Mesos),
         _ => None,
     }
-}
-
-/// The canonical form, which has each setting once.
-fn members(definition: &Definition) -> Value {
-    json!(definition.spec)[definition.spec.kind()].take()
-}
-
-fn step(old: Option<&Definition>, new: &Definition) -> String {
-    let (id, count) = (&new.id, new.spec.instances());
-    match old {
-        _ if new.is_removed() && new.spec.as_app().is_resident() => format!("remove {id}, and destroy its volumes"),
-        _ if new.is_removed() => format!("remove {id}"),
-        None if count > 0 && new.spec.as_app().has_flag(EVERY_AGENT) => format!("start {id} on every agent"),
-        None if count == 1 => format!("start {id} with 1 instance"),
-        None => format!("start {id} with {count} instances"),
-        Some(old) if old.spec.instances() == count => format!("update {id}{}", differences(old, new)),
-        Some(old) => {
-            let verb = if old.generation == new.generation { "scale" } else { "update and scale" };
-            format!("{verb} {id} from {} to {count} instances{}", old.spec.instances(), differences(old, new))
-        }
-    }
-}
-
-/// The end of a step that names the changed members, apart from the number of instances.
-fn differences(old: &Definition, new: &Definition) -> String {
-    let [before, after] = [old, new].map(|definition| {
-        let mut members = members(definition);
-        if let Some(members) = members.as_object_mut() {
-            members.retain(|name, _| name != "instances" && name != "scaling");
-        }
-        members
-    });
-    let changed = changed_members(&before, &after);
-    if changed.is_empty() { changed } else { format!(", for {changed}") }
 }

@@ -97,10 +97,6 @@ impl Call {
     }
 
     pub(super) async fn why(&self, id: &Id) -> Result<Response> {
-        let warnings = self.state.catalog.missing_dependencies(id);
-        if self.flag("warningsOnly", false)? {
-            return ok(json!({ "warnings": warnings }));
-        }
         let definition =
             self.state.catalog.get(id).filter(|found| found.runs()).ok_or_else(|| Error::not_found("app", id))?;
         let status = self.status(id).await?;
@@ -121,12 +117,8 @@ impl Call {
         {
             reasons.push(format!("{unknown} unknown instances have left volumes; see `mesos app volumes`").into());
         }
-        explanation["warnings"] = warnings.into();
-        explanation["isRollback"] = definition.restores.is_some().into();
-        explanation["isRepeat"] = self.state.catalog.is_repeat(definition).into();
-        explanation["rollbackVersion"] = json!(self.state.catalog.rollback_target(definition));
-        let mut counts = self.state.catalog.versions(id).map(|version| version.spec.instances());
-        explanation["lastInstances"] = json!(counts.find(|count| *count > 0));
+        explanation["warnings"] = self.state.catalog.missing_dependencies(id).into();
+        explanation["lastInstances"] = json!(self.state.catalog.running_count(id));
         ok(explanation)
     }
 

@@ -40,6 +40,9 @@ pub(crate) struct Instance {
     /// When a kill or a reconciliation was last requested.
     #[serde(skip)]
     pub(super) last_request: Option<Time>,
+    /// Since when this leader has seen it ready without a break.
+    #[serde(skip)]
+    pub(super) ready_since: Option<Time>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -73,6 +73,7 @@ impl Launch<'_> {
             inactive: false,
             reservation: claim.reservation,
             last_request: None,
+            ready_since: None,
         };
         Ok((instance, claim.operations))
     }

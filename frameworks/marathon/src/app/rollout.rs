@@ -1,6 +1,6 @@
 //! Decides from an app's instances alone how many to launch and which to kill, so any incarnation can continue an upgrade.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use libprocess::internal::collections::Collect;
 use mesos_driver::placement::{Constraint, Placed};
@@ -15,11 +15,16 @@ use crate::{
     scheduler::maintenance::Leaving,
 };
 
+/// How long an instance of a watched version must stay ready before it replaces an old one.
+pub(super) const WATCH_TIME: Duration = Duration::from_secs(5);
+
 pub(super) struct Rollout<'a> {
     pub(super) rules: &'a App,
     pub(super) constraints: &'a [Constraint],
     /// If set, instances of other generations are replaced.
     pub(super) generation: Option<Time>,
+    /// The present time, if a new instance counts as ready only after [`WATCH_TIME`].
+    pub(super) watched_at: Option<Time>,
     pub(super) agents: usize,
     /// Scaling down does not wait for the remaining instances.
     pub(super) shrinks: bool,
@@ -88,6 +93,11 @@ impl Rollout<'_> {
         self.generation.is_none_or(|generation| instance.generation == generation)
     }
 
+    fn is_proven(&self, instance: &Instance) -> bool {
+        let has_stayed_ready = |now| instance.ready_since.is_some_and(|since| since + WATCH_TIME <= now);
+        instance.is_ready() && self.watched_at.is_none_or(has_stayed_ready)
+    }
+
     /// Replaces the instances that are outdated or have to move.
     fn plan<'a>(
         &self,
@@ -102,7 +112,7 @@ impl Rollout<'_> {
             .clone()
             .filter(|one| one.is_live() && one.kill_at.is_some() && one.unreachable_since.is_none())
             .collect();
-        let ready: Vec<_> = current.iter().filter(|one| one.is_ready()).map(|one| &one.agent_id).collect();
+        let ready: Vec<_> = current.iter().filter(|one| self.is_proven(one)).map(|one| &one.agent_id).collect();
         let upgrading = !old.is_empty() || !dying.iter().all(is_current);
 
         let every_agent = self.rules.has_flag(EVERY_AGENT) && self.rules.instances > 0;

@@ -148,6 +148,9 @@ impl AppActor {
     pub(super) fn record_failure(&mut self, id: &str, task: usize, state: TaskState, message: &str) {
         let instance = &self.state.instances[id];
         tracing::info!(task = %instance.tasks[task].id, %state, cause = message, "task failed");
+        if self.state.target.iter().any(|target| target.definition.generation == instance.generation) {
+            self.failed_tasks = self.failed_tasks.saturating_add(1);
+        }
         self.dirty.insert(FAILURE.into());
         self.state.failure = Some(Failure {
             app_id: self.id.clone(),

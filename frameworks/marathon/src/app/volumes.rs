@@ -148,6 +148,17 @@ impl AppActor {
         self.dirty.extend(volumes::balance(self.rules.instances, owners).into_iter().cloned());
     }
 
+    /// Forgets the ended instances of an app that was removed without its volumes. Returns whether any instance is left.
+    pub(super) fn release_kept_volumes(&mut self) -> bool {
+        if !self.state.target.as_ref().is_some_and(|target| target.definition.keeps_volumes) {
+            return false;
+        }
+        for id in Vec::from_iter(self.state.instances.keys().cloned()) {
+            self.release(&id);
+        }
+        !self.state.instances.is_empty()
+    }
+
     /// Makes an unknown reservation a stopped instance, or says why it does not fit the app.
     pub(super) fn adopt(&mut self, Unknown { reserved, offer, tasks, .. }: Unknown) -> Result<(), String> {
         if self.state.instances.contains_key(&reserved.owner) {
@@ -224,7 +235,7 @@ impl AppActor {
                 if size < wanted { Err(format!("they have {size} MiB, not {wanted}")) } else { self.adopt(unknown) };
             adopted.map_err(|why| {
                 let advice = format!(
-                    "run `mesos app remove {} --keep-data`, and deploy it as it was; for other volumes, use another id",
+                    "run `mesos app remove {}`, and deploy it as it was; for other volumes, use another id",
                     self.id
                 );
                 format!("it cannot use its volumes of {instance}: {why}; {advice}")

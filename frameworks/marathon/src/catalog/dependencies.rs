@@ -1,7 +1,12 @@
 //! What the paths in `dependencies` refer to.
 
+use std::sync::Arc;
+
 use super::{Catalog, Edits};
-use crate::model::{Id, Spec};
+use crate::{
+    error::{Error, Result},
+    model::{Definition, Id, Spec},
+};
 
 const MAX_WARNINGS: usize = 100;
 
@@ -36,15 +41,33 @@ impl Catalog {
     /// A sentence for each dependency that names nothing: those of `id`, of its members and of the groups around it.
     pub(crate) fn missing_dependencies(&self, id: &Id) -> Vec<String> {
         let owners = id.ancestors().filter_map(|group| self.get(&group)).chain(self.subtree(id));
-        let exists = |target: &Id| self.unfiltered_history(target).last().is_some_and(|latest| !latest.is_removed());
-        let is_missing = |path: &&String| Id::parse(path).is_ok_and(|target| !target.is_root() && !exists(&target));
         let mut warnings = Vec::new();
         for owner in owners {
-            let missing = owner.spec.dependencies().iter().filter(is_missing).take(MAX_WARNINGS - warnings.len());
+            let missing = self.missing_of(owner).take(MAX_WARNINGS - warnings.len());
             warnings.extend(missing.map(|path| {
                 format!("{} depends on {path}, which does not exist, so deployments do not wait for it", owner.id)
             }));
         }
         warnings
+    }
+
+    /// Refuses new versions with a dependency that names nothing, since their deployment would not wait for it.
+    pub(crate) fn check_dependencies(&self, changed: &[Arc<Definition>]) -> Result<()> {
+        for owner in changed.iter().filter(|one| !one.is_removed()) {
+            if let Some(path) = self.missing_of(owner).next() {
+                let advice = "deploy that first, or correct the dependency";
+                return Err(Error::invalid(
+                    "/dependencies",
+                    format!("{} depends on {path}, which does not exist; {advice}", owner.id),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn missing_of<'a>(&'a self, owner: &'a Definition) -> impl Iterator<Item = &'a String> {
+        let exists = move |target: &Id| self.unfiltered_history(target).last().is_some_and(|latest| !latest.is_removed());
+        let is_missing = move |path: &&String| Id::parse(path).is_ok_and(|target| !target.is_root() && !exists(&target));
+        owner.spec.dependencies().iter().filter(is_missing)
     }
 }

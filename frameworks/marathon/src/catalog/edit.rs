@@ -7,7 +7,7 @@ use mesos_driver::internal::Capacity;
 use super::Catalog;
 use crate::{
     error::{Error, Result},
-    model::{Action, App, Definition, Group, Id, Spec, Time, app::SINGLE_INSTANCE, validation},
+    model::{Action, App, Definition, Group, Id, Spec, Time, Watch, app::SINGLE_INSTANCE, validation},
     storage,
 };
 
@@ -27,6 +27,9 @@ pub(crate) struct Edit {
     /// Marks a rollback to this version.
     pub(crate) restores: Option<Time>,
     pub(crate) author: Option<String>,
+    /// The new version gets a [`Watch`].
+    pub(crate) is_watched: bool,
+    pub(crate) keeps_volumes: bool,
     restart: bool,
     victims: Vec<String>,
 }
@@ -38,6 +41,10 @@ impl Edit {
 
     pub(crate) fn remove() -> Edit {
         Edit::default()
+    }
+
+    pub(crate) fn remove_keeping_volumes() -> Edit {
+        Edit { keeps_volumes: true, ..Edit::default() }
     }
 
     pub(crate) fn restart(current: &Definition) -> Edit {
@@ -131,15 +138,22 @@ impl Catalog {
 
     fn next_version(&mut self, id: &Id, edit: Edit, interrupted: bool) -> Result<Option<Definition>> {
         let (version, current) = (self.head.version, self.get(id).cloned());
+        let watch = edit.is_watched.then(|| Watch { fallback: self.next_fallback(id, interrupted) });
         let Some(mut spec) = edit.spec else {
             let has_members = self.subtree(id).nth(1).is_some();
             if has_members {
                 return Ok(None);
             }
+            let keeps_volumes = edit.keeps_volumes && current.as_ref().is_some_and(|old| old.spec.as_app().is_resident());
+            if keeps_volumes {
+                self.head.note_kept_volumes();
+            }
             return Ok(current.map(|old| Definition {
                 version,
                 action: Action::Stop,
                 victims: Vec::new(),
+                watch,
+                keeps_volumes,
                 ..Definition::clone(&old)
             }));
         };
@@ -169,6 +183,8 @@ impl Catalog {
             victims: edit.victims,
             restores: edit.restores,
             author,
+            watch,
+            keeps_volumes: false,
             spec,
         };
         if let Some(old) = current {
@@ -193,6 +209,16 @@ impl Catalog {
             return Err(Error::invalid("/", format!("the definition of {id} exceeds {} KiB", MAX_DEFINITION_BYTES >> 10)));
         }
         Ok(Some(new))
+    }
+
+    /// The fallback for an id's next version. A version whose deployment is `interrupted` has not proven itself.
+    fn next_fallback(&self, id: &Id, interrupted: bool) -> Option<Time> {
+        let current = self.get(id)?;
+        match current.watch {
+            _ if !interrupted => Some(current.version),
+            Some(watch) => watch.fallback,
+            None => self.previous(id).map(|old| old.version),
+        }
     }
 
     /// Only one app may mount an external volume, apart from those that declare it as `shared`.

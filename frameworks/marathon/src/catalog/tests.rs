@@ -135,18 +135,31 @@ fn stored_rollback_is_not_undone() {
     let mut catalog = Catalog::new(Head::default(), 100..103);
     for (definition, target) in stored.iter().zip([None, Some(stored[0].version), None]) {
         catalog.push(definition.clone());
-        assert_eq!(catalog.rollback_target(definition), target);
+        assert_eq!(catalog.rollback_target(definition).map(|old| old.version), target);
     }
 }
 
 #[test]
-fn rollback_skips_a_stop() {
+fn scaling_is_no_release() {
     let catalog = &mut Catalog::new(Head::default(), 100..200);
-    for (command, instances) in [("old", 2), ("old", 0), ("new", 2)] {
+    let mut targets = Vec::new();
+    for (command, instances) in [("old", 2), ("old", 0), ("new", 2), ("new", 3)] {
         apply(catalog, json!({ "a": { "cmd": command, "instances": instances } })).unwrap();
+        let target = catalog.rollback_target(catalog.get(&id("a")).unwrap());
+        targets.push(target.and_then(|old| old.app()?.cmd.clone()));
     }
-    let history = catalog.history(&id("a"));
-    assert_eq!(catalog.rollback_target(&history[2]), Some(history[0].version));
+    assert_eq!(targets, [None, None, Some("old".to_owned()), Some("old".to_owned())]);
+}
+
+#[test]
+fn stored_watches_and_kept_volumes_are_read() {
+    let stored: Vec<Arc<Definition>> = serde_json::from_str(include_str!("../../fixtures/removal-2.json")).unwrap();
+    let mut catalog = Catalog::new(Head::default(), 100..103);
+    for definition in &stored {
+        catalog.push(definition.clone());
+    }
+    assert_eq!(catalog.fallback(&stored[1]), Some(&stored[0]));
+    assert_eq!(Vec::from_iter(stored.iter().map(|one| one.keeps_volumes)), [false, false, true]);
 }
 
 #[test]

@@ -2,9 +2,9 @@
 
 mod changes;
 mod logs;
+mod outcome;
 mod removal;
 mod replies;
-mod uptime;
 pub(super) mod verbs;
 mod views;
 mod volumes;
@@ -18,15 +18,19 @@ use mesos_client::{
         excerpt::{self, FailedTask},
     },
     output,
+    plan::{ConsentFlags, YesFlag},
     remote::{RemoteFlags, escaped, on},
     rest::{self, Rest},
+    table::printable,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 
 use self::{
-    changes::{Change, ChangeFlags},
+    changes::ChangeFlags,
+    removal::RemoveArgs,
     replies::{AppState, Info, Versions},
 };
+use crate::intent::Intent;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum AppCommand {
@@ -36,6 +40,8 @@ pub(crate) enum AppCommand {
     Deploy {
         #[command(flatten)]
         file: DefinitionArgs,
+        #[command(flatten)]
+        consent: ConsentFlags,
         #[command(flatten)]
         change: ChangeFlags,
         #[command(flatten)]
@@ -59,7 +65,7 @@ pub(crate) enum AppCommand {
     },
     /// Replace all instances, following the upgrade strategy.
     Restart(ChangeArgs),
-    /// Revert the running deployment, or else go back one version. It skips versions that were rolled back.
+    /// Go back to the previous configuration, and keep the number of instances. It skips versions that were rolled back.
     Rollback {
         #[command(flatten)]
         target: ChangeArgs,
@@ -67,8 +73,8 @@ pub(crate) enum AppCommand {
         #[arg(long, value_name = "VERSION")]
         to: Option<String>,
     },
-    /// Kill an app's instances, and delete it with its persistent volumes.
-    Remove(removal::RemoveArgs),
+    /// Kill an app's instances, and delete it. Its persistent volumes stay, unless you add --destroy-data.
+    Remove(RemoveArgs),
     /// List the instances' persistent volumes, and adopt or destroy those that Marathon does not know.
     Volumes(VolumesArgs),
     /// Print the output of an app's newest task, or of its last failed task if none runs.
@@ -135,30 +141,40 @@ pub(crate) struct ChangeArgs {
     #[command(flatten)]
     app: AppArgs,
     #[command(flatten)]
+    consent: YesFlag,
+    #[command(flatten)]
     change: ChangeFlags,
 }
 
 pub(super) fn run(command: AppCommand, as_json: bool) -> Result<(), Failure> {
-    let apply = |ChangeArgs { app, change: flags }, change| {
-        app.marathon.with(async |rest| changes::apply(rest, &app.id, change, &flags, as_json).await)
+    let apply = |marathon: &MarathonFlags, intent, consent, flags| {
+        marathon.with(async |rest| changes::run(rest, intent, consent, flags, as_json).await).map(drop)
     };
     match command {
-        AppCommand::Deploy { file, change, marathon } => {
-            let mut definition = file.read(Kind::App, crate::unknown_members)?;
+        AppCommand::Deploy { file, consent, change, marathon } => {
+            let definition = file.read(Kind::App, crate::unknown_members)?;
+            mesos_discovery::lb::check_definition(&definition)
+                .map_err(|error| Failure::new(printable(&error.to_string())))?;
+            let intent = Intent::Deploy(definition);
             if file.dry_run {
-                return dry_run(&marathon, definition, as_json);
+                return dry_run(&marathon, &intent, &change, as_json);
             }
-            marathon.with(async |rest| {
-                changes::keep_scale(rest, &mut definition).await?;
-                changes::deploy(rest, definition, &change, as_json).await
-            })
+            apply(&marathon, intent, consent, change)
         }
         AppCommand::List { filter, marathon } => marathon.with(async |rest| views::list_all(rest, &filter, as_json).await),
         AppCommand::Show(app) => app.marathon.with(async |rest| views::show_one(rest, &app.id, as_json).await),
-        AppCommand::Scale { target, instances } => apply(target, Change::Scale(instances)),
-        AppCommand::Restart(target) => apply(target, Change::Restart),
-        AppCommand::Rollback { target, to } => apply(target, Change::Rollback(to)),
-        AppCommand::Remove(args) => removal::run(&args, as_json),
+        AppCommand::Scale { target: ChangeArgs { app, consent, change }, instances } => {
+            apply(&app.marathon, Intent::Scale { id: app.id, instances }, consent.into(), change)
+        }
+        AppCommand::Restart(ChangeArgs { app, consent, change }) => {
+            apply(&app.marathon, Intent::Restart { id: app.id }, consent.into(), change)
+        }
+        AppCommand::Rollback { target: ChangeArgs { app, consent, change }, to } => {
+            apply(&app.marathon, Intent::Rollback { id: app.id, to }, consent.into(), change)
+        }
+        AppCommand::Remove(RemoveArgs { app, change, consent, .. }) => {
+            apply(&app.marathon, Intent::Remove { id: app.id, destroy_data: consent.destroy_data }, consent, change)
+        }
         AppCommand::Volumes(VolumesArgs { action, marathon }) => {
             marathon.with(async |rest| volumes::run(rest, action.unwrap_or_default(), as_json).await)
         }
@@ -167,11 +183,9 @@ pub(super) fn run(command: AppCommand, as_json: bool) -> Result<(), Failure> {
     }
 }
 
-fn dry_run(marathon: &MarathonFlags, mut definition: Value, as_json: bool) -> Result<(), Failure> {
-    let (planned, remote) = marathon.with(async |rest| {
-        changes::keep_scale(rest, &mut definition).await?;
-        Ok((preview::request(rest, "/v2/plan", &definition).await?, marathon.cluster(rest).await?))
-    })?;
+fn dry_run(marathon: &MarathonFlags, intent: &Intent, flags: &ChangeFlags, as_json: bool) -> Result<(), Failure> {
+    let (planned, remote) =
+        marathon.with(async |rest| Ok((changes::preview(rest, intent, flags).await?, marathon.cluster(rest).await?)))?;
     on(&remote, async |cluster| preview::print(cluster, &planned, as_json).await)
 }
 

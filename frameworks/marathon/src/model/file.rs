@@ -83,6 +83,7 @@ fn allow(members: &Members<'_>, kind: FileKind, definition: &Value) {
         }
         FileKind::Pod => {
             members.read::<Pod>(definition);
+            members.allow(&definition["scaling"], &["maxInstances"]);
             members.read::<UnreachableTimeouts>(&definition["scheduling"]["unreachableStrategy"]);
         }
         FileKind::Group => {

@@ -11,9 +11,9 @@ use super::{Registry, Snapshot, deployment_name};
 use crate::{
     access::Rights,
     catalog::{Catalog, Edit, Edits, plan},
-    deployment::{Plan, Progress, Record, State},
+    deployment::{Plan, Progress, ROLLED_BACK, Record, State},
     error::{Error, Result},
-    model::{Definition, Time, app::DEPLOYMENT_TIMEOUT, uuid},
+    model::{Action, Definition, Time, app::DEPLOYMENT_TIMEOUT, uuid, validation},
     storage::{self, AppState},
 };
 
@@ -24,17 +24,30 @@ const MAX_ENDED: usize = 256;
 const GROUP_SHARE_DIVISOR: usize = 4;
 
 type Editor = Box<dyn FnOnce(&Catalog, &Rights) -> Result<Edits> + Send>;
+type Check = Box<dyn FnOnce(&Snapshot, &Catalog, &Plan) -> Result<()> + Send>;
 
 /// A request to change definitions.
 pub(crate) struct Change {
     /// Runs on the caller's view of the current catalog, so that concurrent changes cannot overwrite each other.
     pub(crate) edit: Editor,
+    /// May refuse the change. It gets the caller's view of the state before it, and the catalog after it.
+    pub(crate) check: Option<Check>,
     pub(crate) rights: Rights,
     /// Ends conflicting deployments.
     pub(crate) force: bool,
     pub(crate) dry_run: bool,
     /// Overrides the labels and the flag. 0 means no timeout.
     pub(crate) timeout_seconds: Option<u32>,
+    /// Without a timeout, an update is rolled back after this many task failures, if that is safe.
+    pub(crate) max_failures: Option<u32>,
+}
+
+/// Why a deployment is undone.
+#[derive(Clone, Copy)]
+pub(super) enum Revert {
+    Requested,
+    /// Marathon gives it up. The text says why.
+    Failed(&'static str),
 }
 
 impl fmt::Debug for Change {
@@ -52,14 +65,18 @@ struct Prepared {
 
 impl Registry {
     pub(super) async fn change(&mut self, change: Change, ctx: &mut Context<Self>) -> Result<Result<Arc<Plan>>, Exit> {
-        let Change { edit, rights, force, dry_run, timeout_seconds } = change;
+        let Change { edit, check, rights, force, dry_run, timeout_seconds, max_failures } = change;
         let view = rights.view(&self.state.catalog);
         let prepared = edit(&view, &rights).and_then(|mut edits| {
             view.resolve_dependencies(&mut edits);
             for edit in edits.values_mut() {
                 edit.author.clone_from(&rights.user);
             }
-            self.prepare(edits, &rights, force || dry_run, timeout_seconds)
+            let prepared = self.prepare(edits, &rights, force, timeout_seconds, max_failures)?;
+            if let Some(check) = check {
+                check(&self.state.clone().seen_by(&rights), &prepared.catalog, &prepared.plan)?;
+            }
+            Ok(prepared)
         });
         match prepared {
             Ok(prepared) if !dry_run => self.commit(prepared, &rights, "a forced change replaced it", ctx).await,
@@ -87,7 +104,7 @@ impl Registry {
         &mut self,
         version: Time,
         rights: &Rights,
-        reason: &str,
+        why: Revert,
         ctx: &mut Context<Self>,
     ) -> Result<Result<Arc<Plan>>, Exit> {
         let Some((plan, _)) = self.state.running.get(&version) else {
@@ -97,16 +114,29 @@ impl Registry {
             return Ok(Err(refusal));
         }
         let catalog = &self.state.catalog;
-        let undo = |made: &Definition| match catalog.previous(&made.id) {
+        let earlier = |made: &Definition| match why {
+            Revert::Requested => catalog.previous(&made.id),
+            Revert::Failed(_) => catalog.fallback(made).or(catalog.previous(&made.id)),
+        };
+        let undo = |made: &Definition| match earlier(made) {
             Some(old) => Edit::revert(old),
             // Removing the app would destroy its volumes. After a restore, they may hold all the data written since.
             None if made.runs() && made.spec.as_app().is_resident() => Edit::put(made.spec.with_instances(0)),
             None => Edit::remove(),
         };
         let latest = plan.changed.iter().filter(|made| catalog.latest(&made.id) == Some(made));
-        let edits = latest.map(|made| (made.id.clone(), undo(made))).collect_map();
-        match self.prepare(edits, rights, true, Some(0)) {
-            Ok(prepared) => self.commit(prepared, rights, reason, ctx).await,
+        let mut edits = Edits::new();
+        for made in latest {
+            let mut edit = undo(made);
+            edit.is_watched = made.watch.is_some();
+            edits.insert(made.id.clone(), edit);
+        }
+        let reason = match why {
+            Revert::Requested => "it was reverted".to_owned(),
+            Revert::Failed(cause) => format!("{cause} and {ROLLED_BACK}"),
+        };
+        match self.prepare(edits, rights, true, Some(0), None) {
+            Ok(prepared) => self.commit(prepared, rights, &reason, ctx).await,
             Err(error) => Ok(Err(error)),
         }
     }
@@ -121,22 +151,34 @@ impl Registry {
         match progress {
             Progress::Step(step) => *current = step,
             Progress::Succeeded => self.finish(version, None, ctx).await?,
-            Progress::TimedOut => {
-                let rights = Rights::unrestricted(self.shared.config.clone());
-                if let Err(error) = self.revert(version, &rights, "it timed out and is being rolled back", ctx).await? {
-                    self.finish(version, Some(format!("it timed out and cannot be rolled back: {error}")), ctx).await?;
-                }
-            }
+            Progress::TimedOut => self.give_up(version, "it timed out", ctx).await?,
+            Progress::TasksFailed => self.give_up(version, "it has failing tasks", ctx).await?,
         }
         Ok(())
     }
 
-    fn prepare(&self, edits: Edits, rights: &Rights, force: bool, timeout_seconds: Option<u32>) -> Result<Prepared> {
+    async fn give_up(&mut self, version: Time, cause: &'static str, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        let rights = Rights::unrestricted(self.shared.config.clone());
+        if let Err(error) = self.revert(version, &rights, Revert::Failed(cause), ctx).await? {
+            self.finish(version, Some(format!("{cause} and cannot be rolled back: {error}")), ctx).await?;
+        }
+        Ok(())
+    }
+
+    fn prepare(
+        &self,
+        edits: Edits,
+        rights: &Rights,
+        force: bool,
+        timeout_seconds: Option<u32>,
+        max_failures: Option<u32>,
+    ) -> Result<Prepared> {
         let (state, config, now) = (&self.state, &self.shared.config, self.shared.now());
         rights.check_edits(&state.catalog, &edits)?;
         let (mut catalog, version) = (state.catalog.clone(), now.max(state.catalog.head.version + millis(1)));
         let changed = catalog.apply(edits, version, |id| force && state.lock(id).is_some(), |one| rights.sees(one))?;
         let steps = plan::steps(&catalog, &changed)?;
+        self.check_kept_volumes(&changed)?;
         let locks = changed.iter().filter_map(|definition| state.lock(&definition.id));
         let conflicts = locks.map(|plan| (plan.record.version, plan.record.clone())).collect_map();
         if !force && !conflicts.is_empty() {
@@ -165,15 +207,29 @@ impl Registry {
         let own_timeout =
             |one: &Arc<Definition>| one.spec.as_app().seconds(DEPLOYMENT_TIMEOUT).or(config.deployment_timeout);
         let timeout = timeout_seconds.or_else(|| changed.iter().filter(|one| one.runs()).filter_map(own_timeout).max());
+        let deadline = timeout.filter(|seconds| *seconds > 0).map(|seconds| now.plus_seconds(seconds));
         let record = Record {
             id: uuid(&self.shared.node.random()),
             version,
-            deadline: timeout.filter(|seconds| *seconds > 0).map(|seconds| now.plus_seconds(seconds)),
+            deadline,
+            max_failures: max_failures.filter(|_| deadline.is_none() && can_fall_back(&catalog, &changed)),
             state: State::Running,
             reason: None,
             successor: None,
         };
         Ok(Prepared { catalog, plan: Arc::new(Plan { record, changed, steps }), conflicts })
+    }
+
+    /// An app that is created while its removed namesake still has instances inherits them, so it needs the same volumes.
+    fn check_kept_volumes(&self, changed: &[Arc<Definition>]) -> Result<()> {
+        for new in changed.iter().filter(|new| self.state.apps.contains_key(&new.id)) {
+            let tombstone = self.state.catalog.latest(&new.id).filter(|latest| latest.keeps_volumes);
+            if tombstone.is_some_and(|old| validation::update(&old.spec.as_app(), &new.spec.as_app()).is_err()) {
+                let advice = "Wait until they have ended, or deploy it with the volumes and resources that it had.";
+                return Err(Error::Status(409, format!("The removed app {} still has tasks. {advice}", new.id)));
+            }
+        }
+        Ok(())
     }
 
     /// Keeps one role's stuck deployments from blocking those of all others.
@@ -284,4 +340,16 @@ impl Registry {
         self.state.ended.insert(record.version, record);
         Ok(table::commit(&self.shared.store, forgotten).await?)
     }
+}
+
+/// Whether a deployment updates apps, and each of them has a running version that it can safely return to.
+fn can_fall_back(catalog: &Catalog, changed: &[Arc<Definition>]) -> bool {
+    let is_safe = |new: &Definition| {
+        let Some(old) = catalog.fallback(new) else { return false };
+        // The earlier program may be unable to read what the new one has written.
+        let can_read_data = !new.spec.as_app().has_exclusive_volumes() || old.spec.has_same_program(&new.spec);
+        old.generation != new.generation && old.spec.instances() > 0 && can_read_data
+    };
+    let updates = Vec::from_iter(changed.iter().filter(|one| one.runs() && one.action == Action::Restart));
+    !updates.is_empty() && updates.into_iter().all(|new| is_safe(new))
 }

@@ -1,9 +1,10 @@
 // Changes to apps and deployments.
 
+import { confirmPlan } from "../framework/plan.js";
 import { ApiError, list, request, withQuery } from "../lib/api.js";
 import { input, openDialog, perform } from "../lib/dialog.js";
 import { h } from "../lib/dom.js";
-import { absolute, plural } from "../lib/format.js";
+import { plural } from "../lib/format.js";
 import { apiPath, editable, escapedId } from "./common.js";
 
 /** @typedef {import("../lib/api.js").Row} Row */
@@ -83,7 +84,7 @@ export const restart = (service) =>
     run: () => change("POST", apiPath(service, "restart"), undefined, () => `Restarting ${service.id}.`),
   });
 
-/** Marathon deletes an app's volumes with it, so the user must ask for that, as with `mesos remove --destroy-data`.
+/** Keeps the app's volumes unless the user asks otherwise, as `mesos remove` does.
  * @param {Row} service */
 export function remove(service) {
   const { id, definition } = service;
@@ -96,13 +97,11 @@ export function remove(service) {
     ],
     confirm: "Remove app",
     danger: true,
-    run: async (form) => {
-      if (hasData && !form.has("destroy")) throw new Error(`Nothing was changed. To keep the volumes, run “mesos remove ${id}”.`);
-      return change("DELETE", apiPath(service), undefined, () => {
+    run: (form) =>
+      change("POST", "/v2/change", { remove: { id, destroyData: form.has("destroy") } }, () => {
         location.hash = "#/services";
         return `Removed ${id}.`;
-      });
-    },
+      }),
   });
 }
 
@@ -110,28 +109,16 @@ export function remove(service) {
 export const resetDelay = (service) =>
   perform(() => request("DELETE", `/v2/queue${escapedId(service.id)}/delay`).then(() => "The next launch is not delayed."));
 
-/** @param {Row} service @param {Row} definition An earlier version. */
-export const rollBack = (service, definition) =>
-  openDialog({
+/** Goes to an earlier configuration, by default the previous one, and keeps the number of instances.
+ * @param {Row} service @param {string} [version] */
+export async function rollBack(service, version) {
+  const intent = { rollback: { id: service.id, to: version } };
+  const { data: preview } = await request("POST", "/v2/change?dryRun=true", intent);
+  confirmPlan(preview, {
     title: `Roll back ${service.id}?`,
-    content: h("p", `This deploys the version of ${absolute(definition.version)}, including its number of instances.`),
     confirm: "Roll back app",
-    run: () => {
-      const body = service.kind === "pod" ? editable(definition) : { version: definition.version };
-      const path = withQuery(apiPath(service), { restores: definition.version });
-      return change("PUT", path, body, () => `Rolling back ${service.id}.`);
-    },
+    run: () => change("POST", "/v2/change", intent, () => `Rolling back ${service.id}.`),
   });
-
-/** Reverts the running deployment, or else goes back one version.
- * @param {Row} service */
-export async function rollBackOnce(service) {
-  const { deployment, isRollback, isRepeat, rollbackVersion } = await explain(service);
-  // Reverting a rollback or a repeated deployment would deploy the broken version again.
-  if (deployment && !isRollback && !isRepeat) return endDeployment({ id: deployment }, true);
-  if (!rollbackVersion) throw new Error(`${service.id} has no earlier version to return to.`);
-  const { data } = await request("GET", `${apiPath(service, "versions")}/${encodeURIComponent(rollbackVersion)}`);
-  return rollBack(service, data);
 }
 
 /** @param {Row} service @param {Row[]} instances */

@@ -26,7 +26,7 @@ import {
   time,
 } from "../lib/widgets.js";
 import { workloadBadges } from "../navigation.js";
-import { remove, resetDelay, restart, rollBackOnce, scale, start, stop } from "./actions.js";
+import { remove, resetDelay, restart, rollBack, scale, start, stop } from "./actions.js";
 import { STATES, editable, escapedId, healthBar, healthSegments, reasonsOf, serviceHref } from "./common.js";
 import { deploymentCard } from "./deployments.js";
 import { serviceForm } from "./form.js";
@@ -102,7 +102,7 @@ const dialogs = (service) => ({
   stop: () => stop(service),
   restart: () => (service.wanted > 0 ? restart(service) : start(service)),
   scale: () => scale(service),
-  rollback: () => rollBackOnce(service),
+  rollback: () => rollBack(service),
   remove: () => remove(service),
 });
 

@@ -1,5 +1,6 @@
 // Earlier versions of an app, and what changed since.
 
+import { toast } from "../lib/dialog.js";
 import { h } from "../lib/dom.js";
 import { absolute } from "../lib/format.js";
 import { live } from "../lib/live.js";
@@ -26,10 +27,11 @@ function comparison(service, version) {
       ]),
     );
   };
+  const restore = () => rollBack(service, entry.data.version).catch((error) => toast(error.message, "bad"));
   return card(
     "Changes since then",
     loaded(entry, diff),
-    entry.data && button("Roll back to this version", () => rollBack(service, entry.data), "small"),
+    entry.data && button("Roll back to this version", restore, "small"),
   );
 }
 

@@ -80,14 +80,13 @@ impl Deployed {
         }
     }
 
-    /// Goes to the newest version that differs, and that would not stop a running app.
+    /// Goes to the newest version with another release, and keeps the scale.
     pub(super) fn roll_back_app(&mut self) {
         let Some(left) = self.history.pop() else { return };
-        let is_skipped = |version: &mut Version| {
-            let is_same = version.releases == left.releases && version.instances == left.instances;
-            is_same || (version.instances == Some(0) && left.instances != Some(0))
-        };
-        while self.history.pop_if(is_skipped).is_some() {}
+        while self.history.pop_if(|version| version.releases == left.releases).is_some() {}
+        if let Some(restored) = self.history.last().cloned() {
+            self.history.push(Version { instances: left.instances, ..restored });
+        }
     }
 }
 

@@ -228,31 +228,12 @@ impl Story {
         }
     }
 
-    /// The command reverts a running deployment, and otherwise deploys the version that Marathon names.
     async fn roll_back_app(&mut self, workload: Workload) {
-        let name = workload.name();
-        let Some(state) = self.world.get(Scheduler::Marathon, &format!("/v2/why/{name}")).await else { return };
         let before = self.model.workload(workload).history.last().cloned();
-        if let Some(deployment) = state["deployment"].as_str()
-            && state["isRollback"] != true
-            && state["isRepeat"] != true
-        {
-            if self.request(workload, "DELETE", &format!("/v2/deployments/{deployment}"), Value::Null).await.is_none() {
-                return;
-            }
-            self.model.workload(workload).history.pop();
-            self.model.allow_update(workload.services()[0]);
-        } else {
-            let Some(version) = state["rollbackVersion"].as_str() else { return };
-            let path = format!("/v2/apps/{name}/versions/{version}");
-            let Some(old) = self.world.get(Scheduler::Marathon, &path).await else { return };
-            let path = format!("/v2/apps/{name}?force=true&partialUpdate=false&restores={version}");
-            if self.request(workload, "PUT", &path, old).await.is_none() {
-                return;
-            }
+        if self.request(workload, "POST", "/v2/change", json!({ "rollback": { "id": workload.name() } })).await.is_some() {
             self.model.workload(workload).roll_back_app();
+            self.model.apply_app_version(workload.services()[0], before.as_ref());
         }
-        self.model.apply_app_version(workload.services()[0], before.as_ref());
     }
 
     pub(super) async fn stop(&mut self, workload: Workload) {

@@ -18,7 +18,7 @@ fn an_app_from_deploy_to_remove() {
 
     site.mesos(&["app", "scale", "/prod/web", "2"]);
     assert_contains(&site.mesos(&["app", "list"]), "2/2");
-    site.mesos(&["app", "rollback", "prod/web"]);
+    site.mesos(&["app", "scale", "prod/web", "1"]);
     assert_contains(&site.mesos(&["app", "list"]), "1/1");
     site.mesos(&["app", "restart", "prod/web"]);
     assert_ne!(site.get("tasks")["tasks"][0]["id"], task["id"]);
@@ -41,12 +41,12 @@ fn failed_deployments_are_explained() {
     }
     let slow = json!({ "id": "a", "cmd": "sleep 600", "healthChecks": [{ "protocol": "TCP" }] });
     assert_eq!(site.send(Request { method: "PUT".into(), ..Request::post("/v2/apps/a", &slow) }).0, 409);
-    site.mesos(&["app", "rollback", "a"]);
+    site.mesos(&["app", "remove", "a"]);
     // Its health check is within the grace period, so this deployment has not stalled.
     succeeded(site.deploy(&slow, &["--detach"]));
     site.until("why/a", |why| why["tasks"][0]["state"] == "TASK_RUNNING");
     assert_contains(&failure(json!({ "id": "a", "cmd": "x" }), &[]), "--force");
-    site.mesos(&["app", "rollback", "a"]);
+    site.mesos(&["app", "remove", "a"]);
 
     let unchecked = json!({ "id": "b", "cmd": "no-such-program", "backoffSeconds": 600 });
     site.call("POST", "apps", unchecked.clone());

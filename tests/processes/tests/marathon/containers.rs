@@ -69,11 +69,11 @@ fn agents_run_health_checks() {
 }
 
 /// Counts its starts in the volume `data`, and reports them in the file `counts`.
-fn counter(site: &Site) -> String {
+pub(super) fn counter(site: &Site) -> String {
     format!("echo x >> data/starts; wc -l < data/starts >> {}; exec sleep 600", site.path("counts"))
 }
 
-fn await_no_reservation(site: &Site) {
+pub(super) fn await_no_reservation(site: &Site) {
     let agents = || http::get(&site.masters[0], "/master/slaves", TIMEOUT).unwrap().body;
     assert!(site.testbed.eventually(TIMEOUT, || !agents().contains("marathon_task_id")), "{}", agents());
 }
@@ -106,7 +106,7 @@ fn persistent_volumes_keep_their_data() {
     site.mesos(&["app", "scale", "db", "1"]);
     assert_eq!(site.await_lines("counts", 5)[4], "2");
 
-    let removed = site.start(&["app", "remove", "db"]).wait(TIMEOUT);
+    let removed = site.start(&["app", "remove", "db", "--destroy-data"]).wait(TIMEOUT);
     assert_contains(&removed.stderr, &instance);
     assert_contains(&removed.stderr, "volumes/destroyed");
     succeeded(removed);
@@ -134,7 +134,7 @@ fn a_task_never_starts_without_its_data() {
 
     // The disk does not come back after a drain, which leaves an empty directory at its path.
     let (master, agent) = (format!("--master={}", site.masters[0]), site.get("volumes")["volumes"][0]["agentId"].take());
-    site.mesos(&["drain", "start", agent.as_str().unwrap(), "--graceful", "--wait", &master]);
+    site.mesos(&["drain", "start", agent.as_str().unwrap(), "--yes", &master]);
     assert_contains(&site.mesos(&["app", "volumes"]), "stopped");
     fs::rename(&disk, site.testbed.path("away")).unwrap();
     fs::create_dir(&disk).unwrap();
@@ -178,7 +178,7 @@ fn pod_members_share_volumes_and_fail_together() {
     site.await_lines("counts", 2);
     site.call("DELETE", "pods/pair::instances", json!([status["instances"][0]["id"]]));
     assert_eq!(site.await_lines("counts", 3), ["1", "2", "3"]);
-    site.mesos(&["app", "remove", "pair"]);
+    site.mesos(&["app", "remove", "pair", "--destroy-data"]);
     await_no_reservation(&site);
 }
 

@@ -8,23 +8,22 @@ use mesos_conformance::{
 use super::*;
 
 #[test]
-fn checks_report_and_missing_dependencies_warn() {
+fn checks_report_and_lost_dependencies_show() {
     let site = Site::new(&[]);
     let app = |id: &str, kind: &str, probe: Value| {
         json!({ "id": id, "cmd": SERVER, "cpus": 0.1, "resourceLimits": { "cpus": "unlimited", "mem": 256 },
             "check": { kind: probe, "delaySeconds": 0, "intervalSeconds": 1 } })
     };
     let mut exec = app("exec", "exec", json!({ "command": { "shell": "test -n \"$PORT0\" && exit 3" } }));
-    exec["dependencies"] = json!(["http", "typo"]);
-    let apps = [exec, app("http", "http", json!({ "path": "/absent" })), app("tcp", "tcp", json!({}))];
+    exec["dependencies"] = json!(["http", "gone"]);
+    let gone = json!({ "id": "gone", "cmd": "true", "instances": 0 });
+    let apps = [exec, gone, app("http", "http", json!({ "path": "/absent" })), app("tcp", "tcp", json!({}))];
     let pod = json!({ "id": "pod", "containers": [{ "name": "web", "exec": { "command": { "shell": SERVER.replace("PORT0", "ENDPOINT_WEB") } },
         "endpoints": [{ "name": "web", "protocol": ["http"] }], "resourceLimits": { "mem": 256 },
         "check": { "http": { "endpoint": "web" }, "delaySeconds": 0, "intervalSeconds": 1 } }] });
-    let deployed = site.deploy(&json!({ "id": "g", "enforceRole": true, "apps": apps, "pods": [pod] }), &[]);
-    let warning = "warning: /g/exec depends on /g/typo, which does not exist";
-    assert_contains(&deployed.stderr, warning);
-    succeeded(deployed);
-    assert_contains(&site.mesos(&["why", "app", "g/exec"]), warning);
+    succeeded(site.deploy(&json!({ "id": "g", "enforceRole": true, "apps": apps, "pods": [pod] }), &[]));
+    site.mesos(&["app", "remove", "g/gone"]);
+    assert_contains(&site.mesos(&["why", "app", "g/exec"]), "warning: /g/exec depends on /g/gone, which does not exist");
 
     for (id, result) in [
         ("exec", json!({ "command": { "exitCode": 3 } })),

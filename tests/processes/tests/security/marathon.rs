@@ -176,7 +176,7 @@ fn members_viewers_and_administrators() {
     assert_eq!(["admin", "eye"].map(|user| site.get(user, &url("config")).0), [200, 403]);
 
     site.ok("ann", &["app", "scale", "/eng/web", "0"]);
-    site.ok("ann", &["app", "rollback", "/eng/web"]);
+    site.ok("ann", &["app", "scale", "/eng/web", "1"]);
     site.ok("ann", &["app", "remove", "/eng/web"]);
 }
 

@@ -72,7 +72,7 @@ fn nothing_is_killed_without_the_whole_state() {
         for (prefix, damage, error) in [
             ("app/web:web", Some("{"), "cannot load the stored key app/web:web"),
             ("definition/", None, "no definition"),
-            ("head", Some(r#"{"format":2}"#), "has format 2, but this release reads 1"),
+            ("head", Some(r#"{"format":3}"#), "has format 3, but this release reads 2"),
         ] {
             stop(m).await;
             let entry = store.list(prefix).await.unwrap().remove(0);

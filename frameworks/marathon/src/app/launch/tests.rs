@@ -28,6 +28,8 @@ fn launch(body: &Value) -> Operation {
         last_config_change: now,
         restores: None,
         author: None,
+        watch: None,
+        keeps_volumes: false,
         generation: now,
         action: Action::Start,
         victims: Vec::new(),

@@ -1,7 +1,7 @@
 //! The parts of Marathon's replies that the commands read. Versions and times are ISO 8601, so they sort as text.
 
 use mesos_client::verbatim::Verbatim;
-use serde::{Deserialize, Deserializer, de::IgnoredAny};
+use serde::{Deserialize, de::IgnoredAny};
 use serde_json::Value;
 
 /// The reply to `GET /v2/why/ID`.
@@ -11,37 +11,22 @@ pub(super) struct AppState {
     pub(super) id: String,
     pub(super) kind: String,
     pub(super) wanted: u64,
-    /// The newest number of instances above 0. Marathon 0.4.0 lacks the member.
-    last_instances: Option<u32>,
+    /// The newest number of instances above 0.
+    pub(super) last_instances: Option<u32>,
     /// Of the current version.
     pub(super) ready: u64,
-    /// The ready instances of any version. Marathon 0.5.0 lacks the member.
-    pub(super) serving: Option<u64>,
+    /// The ready instances of any version.
+    pub(super) serving: u64,
     pub(super) outdated: u64,
     pub(super) failures: u64,
     pub(super) reasons: Vec<String>,
     pub(super) warnings: Vec<String>,
-    pub(super) deployment: Option<String>,
     pub(super) is_failing: bool,
-    pub(super) is_rollback: bool,
-    pub(super) is_repeat: bool,
-    /// Marathon 0.2.0 lacks the member. It is null if there is no version to return to.
-    #[serde(deserialize_with = "present")]
-    pub(super) rollback_version: Option<Option<String>>,
     pub(super) last_task_failure: Option<TaskFailure>,
     pub(super) tasks: Vec<Task>,
 }
 
-fn present<'de, D: Deserializer<'de>>(member: D) -> Result<Option<Option<String>>, D::Error> {
-    Option::deserialize(member).map(Some)
-}
-
 impl AppState {
-    /// The present number of instances, or that before a stop.
-    pub(super) fn running_count(&self) -> u32 {
-        self.last_instances.unwrap_or(self.wanted.max(1) as u32)
-    }
-
     pub(super) fn failed_task(&self) -> Option<String> {
         self.last_task_failure.as_ref().map(|failure| failure.task_id.clone())
     }
@@ -79,8 +64,8 @@ pub(super) struct Deployment {
     pub(super) state: String,
     pub(super) reason: Option<String>,
     pub(super) deadline: Option<String>,
-    affected_apps: Vec<String>,
-    affected_pods: Vec<String>,
+    pub(super) max_failures: Option<u32>,
+    pub(super) successor: Option<String>,
     current_actions: Vec<Action>,
 }
 
@@ -91,10 +76,6 @@ struct Action {
 }
 
 impl Deployment {
-    pub(super) fn affected(&self) -> impl Iterator<Item = &String> {
-        self.affected_apps.iter().chain(&self.affected_pods)
-    }
-
     /// The apps and pods of the current step.
     pub(super) fn current(&self) -> impl Iterator<Item = &String> {
         self.current_actions.iter().map(|action| &action.app)
@@ -145,20 +126,6 @@ pub(super) enum Definition {
 #[derive(Deserialize)]
 pub(super) struct Lock {
     pub(super) deployments: Option<Vec<IgnoredAny>>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Group {
-    pub(super) apps: Vec<Member>,
-    pub(super) pods: Vec<Member>,
-    pub(super) groups: Vec<Group>,
-}
-
-#[derive(Deserialize)]
-pub(super) struct Member {
-    pub(super) id: String,
-    pub(super) version: String,
 }
 
 /// The reply to `GET /v2/apps`.

@@ -23,8 +23,7 @@ const SHOWN_VERSIONS: usize = 5;
 
 /// One line of counts, and a line for each reason.
 pub(super) fn summary(state: &AppState) -> String {
-    let ready = state.serving.unwrap_or(state.ready);
-    let mut summary = format!("{}: {} of {} instances ready", state.id, ready, state.wanted);
+    let mut summary = format!("{}: {} of {} instances ready", state.id, state.serving, state.wanted);
     if state.outdated != 0 {
         summary += &format!("; {} updated, {} to replace", state.ready, state.outdated);
     }

@@ -1,0 +1,120 @@
+//! `POST /v2/change`, which the commands use.
+
+use mesos_framework::plan::{Consent, Plan};
+
+use super::{volumes::database, *};
+
+const CRASH: &str = "sleep 1; exit 1";
+
+fn deploy(id: &str, members: Value) -> Value {
+    let mut file = app(members);
+    file["id"] = id.into();
+    json!({ "deploy": file })
+}
+
+impl Marathon {
+    async fn plan(&self, intent: &Value) -> Plan {
+        let (status, mut preview) = self.call("POST", "change?dryRun=true", intent.clone()).await;
+        assert_eq!(status, 200, "{preview}");
+        serde_json::from_value(preview["effects"].take()).unwrap()
+    }
+
+    async fn command(&self, id: &str) -> String {
+        text(&self.get(&format!("apps/{id}")).await["app"]["cmd"])
+    }
+}
+
+#[test]
+fn only_the_commands_wait_for_a_successor_to_stay_up() {
+    scenario(1, "", async |m| {
+        m.change("POST", "change", deploy("web", json!({ "instances": 2 }))).await;
+        let old = m.live_tasks().await;
+        let deployment = m.begin("POST", "change?maxFailures=3", deploy("web", json!({ "cmd": CRASH }))).await;
+        m.sim.kill(&m.node);
+        m.restart().await;
+        m.settled().await;
+        assert!(text(&m.get(&deployment).await["reason"]).contains("failing tasks"));
+        assert_eq!((m.command("web").await.as_str(), m.live_tasks().await), ("sleep 99999", old.clone()));
+
+        m.change("PUT", "apps/web", json!({ "cmd": CRASH })).await;
+        assert!(m.live_tasks().await.iter().all(|task| !old.contains(task)));
+        assert_eq!(m.command("web").await, CRASH);
+    });
+}
+
+#[test]
+fn failed_fix_returns_to_the_version_that_worked() {
+    scenario(1, "", async |m| {
+        m.change("POST", "change", deploy("web", json!({}))).await;
+        let old = m.live_tasks().await;
+        m.begin("POST", "change?maxFailures=3", deploy("web", json!({ "cpus": 999 }))).await;
+        m.explains("web", "no offer fits").await;
+        m.change("POST", "change?maxFailures=3", deploy("web", json!({ "cmd": CRASH }))).await;
+        assert_eq!(m.get("apps/web").await["app"]["cpus"], 0.1);
+        assert_eq!((m.command("web").await.as_str(), m.live_tasks().await), ("sleep 99999", old));
+    });
+}
+
+#[test]
+fn app_with_volumes_falls_back_only_to_the_same_program() {
+    scenario(1, "--mesos_role=db", async |m| {
+        m.change("POST", "change", deploy("db", database(1))).await;
+        let mut broken = deploy("db", database(1));
+        broken["deploy"]["cmd"] = CRASH.into();
+        m.change("POST", "change?maxFailures=2", broken.clone()).await;
+        assert_eq!(m.command("db").await, "sleep 99999");
+
+        broken["deploy"]["uris"] = json!(["/next.tgz"]);
+        let deployment = m.begin("POST", "change?maxFailures=2", broken).await;
+        m.until("why/db", |why| why["failures"].as_u64() > Some(3)).await;
+        assert_eq!(m.get(&deployment).await["state"], "running");
+    });
+}
+
+#[test]
+fn change_is_refused_once_its_plan_is_outdated() {
+    scenario(1, "", async |m| {
+        let intent = json!({ "deploy": { "id": "shop", "apps": [app(json!({ "id": "web" }))] } });
+        let seen = m.plan(&intent).await;
+        assert!(!seen.needs(Consent::Yes));
+        m.change("PUT", "apps/shop/api", app(json!({}))).await;
+        assert_eq!(m.call("POST", &format!("change?if_plan={}", seen.digest()), intent.clone()).await.0, 412);
+        assert_eq!(column(&m.get("apps").await["apps"], "id"), ["/shop/api"]);
+
+        let current = m.plan(&intent).await;
+        assert!(current.needs(Consent::Yes));
+        m.change("POST", &format!("change?if_plan={}", current.digest()), intent).await;
+        assert_eq!(column(&m.get("apps").await["apps"], "id"), ["/shop/web"]);
+    });
+}
+
+#[test]
+fn ending_another_apps_deployment_needs_consent() {
+    scenario(1, "", async |m| {
+        let stuck = |id: &str| app(json!({ "id": id, "healthChecks": check("/bad") }));
+        m.begin("PUT", "apps", json!([stuck("a"), stuck("b")])).await;
+        m.begin("PUT", "apps/c", stuck("c")).await;
+        for (id, needs_consent) in [("a", true), ("c", false)] {
+            let plan = m.plan(&json!({ "scale": { "id": id, "instances": 0 } })).await;
+            assert_eq!(plan.needs(Consent::Yes), needs_consent, "{plan:?}");
+        }
+    });
+}
+
+#[test]
+fn removal_keeps_volumes_across_a_failover() {
+    scenario(1, "--mesos_role=db", async |m| {
+        m.change("POST", "change", deploy("db", database(2))).await;
+        let instances = column(&m.get("volumes").await["volumes"], "instanceId");
+        m.begin("POST", "change", json!({ "remove": { "id": "db" } })).await;
+        m.sim.kill(&m.node);
+        m.restart().await;
+        m.settled().await;
+        m.wait(120).await;
+        assert_eq!(m.live_tasks().await, Vec::<String>::new());
+        assert_eq!(column(&m.get("volumes").await["volumes"], "state"), ["unknown", "unknown"]);
+
+        m.change("POST", "change", deploy("db", database(2))).await;
+        assert_eq!(column(&m.get("volumes").await["volumes"], "instanceId"), instances);
+    });
+}
