@@ -146,8 +146,7 @@ def own_command():
     package("install", "hello", "--name=third", "--set=service.instances=0")
     assert json.loads(package("list", "--json"))[-1] == {"app": "/third", "package": "hello", "version": "new"}
     assert "Goodbye" in package("uninstall", "/third")
-    on_terminal = ["script", "-qec", f"{PROGRAM} package install hello --name=fourth", "/dev/null"]
-    assert "/fourth is running" in run(*on_terminal, env=cluster.env)
+    assert "/fourth is deployed" in package("install", "hello", "--name=fourth")
     package("uninstall", "/fourth")
 
 

@@ -24,7 +24,7 @@ pub(super) struct Selection {
     app_id: Option<String>,
     #[serde(default)]
     all: bool,
-    /// Refuses to uninstall an app with volumes. `dcos` warns of their loss instead.
+    /// Keeps an app's volumes. `dcos` does not send it, and warns of their loss.
     #[serde(default)]
     keep_data: bool,
 }
@@ -33,8 +33,6 @@ struct Installation {
     /// An app's id, or `/STACK`.
     id: String,
     is_stack: bool,
-    /// Uninstalling it destroys persistent volumes.
-    loses_data: bool,
     package: String,
     version: String,
     description: String,
@@ -66,9 +64,6 @@ pub(super) fn uninstall(call: &Call<'_>, selection: Selection) -> Result<Answer,
             let ids = Vec::from_iter(selected.iter().map(|one| one.id.as_str())).join(", ");
             return Err(ApiError::new(409, format!("the package is installed as {ids}; use --app-id or --all")));
         }
-        if let Some(app) = selected.iter().find(|one| keeps_data && one.loses_data) {
-            return Err(ApiError::new(409, format!("uninstalling {} destroys its volumes; add --destroy-data", app.id)));
-        }
         for stack in selected.iter().filter(|one| one.is_stack) {
             control::down(services, call, &stack.id[1..], false, step)?;
         }
@@ -77,9 +72,8 @@ pub(super) fn uninstall(call: &Call<'_>, selection: Selection) -> Result<Answer,
             let mut results = Vec::new();
             for one in selected {
                 if !one.is_stack {
-                    // Without force, an app that has never started could not be removed.
-                    let request = Request::get(&format!("/v2/apps{}?force=true", one.id));
-                    change_marathon(&node, &original, Request { method: "DELETE".to_owned(), ..request }).await?;
+                    let removal = json!({ "remove": { "id": one.id, "destroyData": !keeps_data } });
+                    change_marathon(&node, &original, Request::post("/v2/change", &removal)).await?;
                 }
                 results.push(json!({
                     "packageName": one.package, "packageVersion": one.version, "appId": one.id,
@@ -127,7 +121,6 @@ fn stacks(services: &Services, call: &Call<'_>) -> Vec<Installation> {
         installed.push(Installation {
             id: format!("/{}", stack.name()),
             is_stack: true,
-            loses_data: false,
             package: name.clone(),
             version: package.version.clone(),
             description: package.description.clone(),
@@ -152,11 +145,6 @@ async fn apps(node: Node, original: Request) -> Result<Vec<Installation>, ApiErr
         Installation {
             id: text(&app["id"]),
             is_stack: false,
-            loses_data: app["container"]["volumes"]
-                .as_array()
-                .into_iter()
-                .flatten()
-                .any(|one| one["persistent"].is_object()),
             package: text(&labels[NAME_LABEL]),
             version: text(&labels[VERSION_LABEL]),
             description: text(&metadata["description"]),

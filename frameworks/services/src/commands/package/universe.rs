@@ -1,17 +1,19 @@
 //! Packages in the Universe format, which the scheduler's DC/OS package API installs as Marathon apps.
 
 use mesos_client::{
+    changes::Report,
     deploy::preview,
     failure::Failure,
     output,
+    plan::{self, Progress, STALL_TIMEOUT, WaitFlags},
     remote::Remote,
-    rest::{Rest, Wait},
+    rest::Rest,
     table::{Table, printable},
     verbatim::Verbatim,
     workloads::Workloads,
 };
 use mesos_framework::workloads::{Problem, State};
-use serde::de::DeserializeOwned;
+use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
 use super::replies::{Installation, Installations, Installed, Rendered, Uninstalled};
@@ -25,10 +27,8 @@ fn call<T: DeserializeOwned>(change: &ChangeFlags, name: &str, body: &Value) -> 
 }
 
 pub(super) fn install(request: &UpRequest, change: &ChangeFlags, as_json: bool) -> Result<(), Failure> {
-    if request.role.is_some() || request.user.is_some() || change.waits() {
-        return Err(Failure::new(
-            "this package runs as a Marathon app, so --role, --user and --wait do not apply; omit them",
-        ));
+    if request.role.is_some() || request.user.is_some() {
+        return Err(Failure::new("this package runs as a Marathon app, so --role and --user do not apply; omit them"));
     }
     let mut options = json!({});
     for (path, value) in &request.options {
@@ -51,32 +51,37 @@ pub(super) fn install(request: &UpRequest, change: &ChangeFlags, as_json: bool) 
         });
     }
     let installed: Verbatim<Installed> = call(change, "install", &body)?;
-    if as_json {
-        return output::json(&installed.json);
+    if !as_json {
+        output::line(printable(&format!("{} is being deployed; `mesos app list` shows it", installed.app_id)))?;
+        installed.post_install_notes.as_deref().map_or(Ok(()), views::paragraph)?;
     }
-    output::line(printable(&format!("{} is being deployed; `mesos app list` shows it", installed.app_id)))?;
-    installed.post_install_notes.as_deref().map_or(Ok(()), views::paragraph)?;
-    if change.follows_rollout() {
-        Client::with(&change.scheduler, async |client| follow(client.cluster(), &installed.app_id).await)?;
+    if !change.wait.detach {
+        Client::with(&change.scheduler, async |client| await_app(client.cluster(), &installed.app_id, change.wait).await)?;
+        Report::new(as_json).line(format_args!("{} is deployed", installed.app_id))?;
     }
-    Ok(())
+    if as_json { output::json(&installed.json) } else { Ok(()) }
 }
 
-/// Shows an app's progress until it is deployed or fails.
-async fn follow(cluster: &Remote, id: &str) -> Result<(), Failure> {
+/// Waits until an app is deployed, or fails.
+async fn await_app(cluster: &Remote, id: &str, flags: WaitFlags) -> Result<(), Failure> {
     let workloads = Workloads::open(cluster, None).await?;
-    let mut wait = Wait::new(&cluster.node, None);
-    while let Some(view) = workloads.find(&format!("marathon:{id}")).await?.map(|app| app.view) {
-        let progress = printable(&[vec![format!("{id} is {}", view.condition())], view.reasons].concat().join("; "));
+    let mut last_ready = None;
+    plan::wait(&cluster.node, flags, async || {
+        let removed = || Failure::new(printable(&format!("another request has removed {id}")));
+        let view = workloads.find(&format!("marathon:{id}")).await?.ok_or_else(removed)?.view;
+        let summary = printable(&[vec![format!("{id} is {}", view.condition())], view.reasons].concat().join("; "));
         if view.problem == Some(Problem::Failing) {
-            return Err(Failure::new(format!("{progress}; see `mesos why app {id}`")));
+            return Err(Failure::new(format!("{summary}; see `mesos why app {id}`")));
         }
-        if matches!(view.state, State::Running | State::Stopped) {
-            return output::line(progress);
-        }
-        wait.report("the deployment goes on:", progress).await?;
-    }
-    Ok(())
+        let has_progressed = last_ready.replace(view.ready) != Some(view.ready);
+        Ok(match view.state {
+            State::Running => Progress::Up,
+            State::Stopped => Progress::Done,
+            _ if has_progressed => Progress::Pending(summary),
+            _ => Progress::Stalled { summary, limit: STALL_TIMEOUT },
+        })
+    })
+    .await
 }
 
 /// Prints the stacks, and then the apps.
@@ -104,14 +109,39 @@ pub(super) async fn list_with(client: &Client, stacks: &[StackView], as_json: bo
 }
 
 pub(super) fn uninstall(DownArgs { stack: id, destroy_data, change }: &DownArgs, as_json: bool) -> Result<(), Failure> {
-    if change.waits() {
-        return Err(Failure::new("--wait does not apply to a Marathon app; omit it"));
+    let installed: Installations = call(change, "list", &json!({ "appId": id }))?;
+    if installed.packages.iter().any(|one| one.is_stack) {
+        return Err(Failure::new(printable(&format!("{id} is a stack; write its name without the slash"))));
     }
     let body = json!({ "appId": id, "keepData": !destroy_data });
     let removed: Verbatim<Uninstalled> = call(change, "uninstall", &body)?;
-    if as_json {
-        return output::json(&removed.json);
+    if !as_json {
+        let volumes = if *destroy_data { "destroyed" } else { "kept" };
+        output::line(format!("{id} is stopping; its volumes, if it has any, are {volumes}"))?;
+        removed.results.first().and_then(|one| one.post_uninstall_notes.as_deref()).map_or(Ok(()), views::paragraph)?;
     }
-    output::line(format!("{id} is stopping"))?;
-    removed.results.first().and_then(|one| one.post_uninstall_notes.as_deref()).map_or(Ok(()), views::paragraph)
+    if !change.wait.detach {
+        Rest::with("marathon", None, 0, &change.scheduler.remote, async |rest| await_removal(rest, id, change.wait).await)?;
+    }
+    if as_json { output::json(&removed.json) } else { Ok(()) }
+}
+
+/// Waits until the tasks of a removed app have ended, which ends its deployment.
+async fn await_removal(marathon: &Rest, id: &str, flags: WaitFlags) -> Result<(), Failure> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Deployment {
+        affected_apps: Vec<String>,
+    }
+
+    plan::wait(&marathon.node, flags, async || {
+        let running: Vec<Deployment> = marathon.read("/v2/deployments").await?;
+        let mut affected = running.iter().flat_map(|deployment| &deployment.affected_apps);
+        if affected.any(|app| app.trim_matches('/') == id.trim_matches('/')) {
+            Ok(Progress::Stalled { summary: format!("{id}: waiting for its tasks to end"), limit: STALL_TIMEOUT })
+        } else {
+            Ok(Progress::Done)
+        }
+    })
+    .await
 }
