@@ -2,13 +2,12 @@
 
 import random
 
-from .steps import CHILD_JOB, ENDLESS_JOB, GOOD, PARENT_JOB, has_volume
+from .steps import BROKEN, CHILD_JOB, ENDLESS_JOB, GOOD, PARENT_JOB, TOO_BIG, has_volume
 
 ROLE = "team"
 SECRET = f"{ROLE}/password"
 INPUT = "first line\nsecond line\n"
 STAY = "exec sleep 86400"
-SIZE = {"cpus": 0.1, "mem": 32}
 # The user chooses the names in these members, so no name is wrong there.
 FREE_FORM = ("env", "environment", "secrets", "services")
 
@@ -33,8 +32,12 @@ def definition(file, journal):
     return content
 
 
+def size(file):
+    return {"cpus": 100 if file.code == TOO_BIG else 0.1, "mem": 32}
+
+
 def command(file, unit):
-    if file.code != GOOD:
+    if file.code in BROKEN:
         return file.code
     if has_volume(unit):
         return f'echo "{unit} v{file.version} $(cat /proc/sys/kernel/random/uuid)" >> data/records; {STAY}'
@@ -52,7 +55,7 @@ def add_marathon_secret(file, content, member):
 
 
 def app(file, unit, instances):
-    content = {"id": f"/{unit}", "cmd": command(file, unit), **SIZE, "env": variables(file, unit)}
+    content = {"id": f"/{unit}", "cmd": command(file, unit), **size(file), "env": variables(file, unit)}
     if instances is not None:
         content["instances"] = instances
     if has_volume(unit):
@@ -69,7 +72,7 @@ def pod(file, instances):
         "id": f"/{file.name}",
         "scaling": {"kind": "fixed", "instances": instances},
         "environment": variables(file, file.name),
-        "containers": [{"name": "main", "exec": {"command": {"shell": command(file, file.name)}}, "resources": dict(SIZE)}],
+        "containers": [{"name": "main", "exec": {"command": {"shell": command(file, file.name)}}, "resources": size(file)}],
     }
     add_marathon_secret(file, content, "environment")
     return content
@@ -81,7 +84,7 @@ def stack(file):
 
 
 def service(file, unit, instances):
-    content = {"command": command(file, unit), **SIZE, "env": variables(file, unit)}
+    content = {"command": command(file, unit), **size(file), "env": variables(file, unit)}
     if file.code == GOOD:
         # Broken code keeps the default, so that a slow machine notices its failure in time.
         content["update"] = {"watch": "500ms"}
@@ -97,7 +100,7 @@ def service(file, unit, instances):
 
 
 def job(file, journal):
-    content = {"name": file.name, **SIZE, "disk": 8, "retries": 0}
+    content = {"name": file.name, **size(file), "disk": 8, "retries": 0}
     if file.name == ENDLESS_JOB:
         content["command"] = STAY
         content["environmentVariables"] = [

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from . import steps
 from .files import FLAWS
-from .steps import AGENTS, BROKEN, GOOD, File
+from .steps import AGENTS, BROKEN, GOOD, TOO_BIG, File
 
 # The files that a theme may deploy, as kind and name.
 THEMES = {
@@ -135,12 +135,13 @@ class Author:
         may_break = name not in (steps.ENDLESS_JOB, steps.CHILD_JOB)
         is_broken = may_break and self.has("broken", 0.2 if is_first else 0.4)
         is_flawed = not is_first and self.has("flaws", 0.4)
+        broken = [*BROKEN, TOO_BIG] if is_first and kind != "job" else BROKEN
         return File(
             kind,
             name,
             version=len(self.files) + 1,
             units=tuple((unit, self.random.choice(counts)) for unit in units),
-            code=self.random.choice(BROKEN) if is_broken else GOOD,
+            code=self.random.choice(broken) if is_broken else GOOD,
             uses_secret=self.has("secret", 0.6),
             has_hooks="hooks" in self.habits,
             flaw=(self.random.choice(list(FLAWS)), self.random.randrange(1000)) if is_flawed else None,
@@ -150,7 +151,8 @@ class Author:
         is_new = all(file.name != earlier.name for earlier in self.files)
         self.files.append(file)
         flags = ["--yes", "--destroy-data", "--detach", "--wait", *([] if is_new else ["--dry-run"])]
-        return steps.Deploy(file, from_stdin=self.chance(0.2), **self.manner(*flags))
+        step = steps.Deploy(file, from_stdin=self.chance(0.2), **self.manner(*flags))
+        return replace(step, flags=frozenset({"--detach"})) if file.code == TOO_BIG else step
 
     def deploy(self):
         earlier = self.random.choice(self.files)

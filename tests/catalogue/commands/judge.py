@@ -70,8 +70,7 @@ def stored_differences(outcome, before, after):
         expected.add(SECRET)
     for name in sorted(after.stored.keys() - expected):
         yield f"{name} is stored"
-    # A scheduler may undo a first deployment that fails.
-    for name in sorted(expected - after.stored.keys() - broken(state)):
+    for name in sorted(expected - after.stored.keys()):
         yield f"{name} is not stored"
     for name, workload in state.workloads.items():
         if workload.kind == "job" and workload.is_stopped != (name in after.disabled_jobs):

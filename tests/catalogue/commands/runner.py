@@ -208,8 +208,6 @@ class Teller:
         self.states = []
         for state in states:
             state.passwords |= world.passwords
-            for name in judge.broken(state) - world.stored.keys():
-                del state.workloads[name]
             if state not in self.states:
                 self.states.append(state)
 

@@ -8,6 +8,8 @@ from dataclasses import dataclass
 
 AGENTS = 2
 GOOD = "good"
+# No agent has the resources for this code.
+TOO_BIG = "too big"
 BROKEN = ("exit 1", "sleep 1; exit 1")
 # This job is due every two seconds, and its runs never end. The others run on request.
 ENDLESS_JOB = "tick"

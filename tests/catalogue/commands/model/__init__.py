@@ -33,7 +33,7 @@ def detached(failure):
 
 
 def would_stall(state, step):
-    """Whether the step may start a task that lacks its secret or its agent. Such a command waits for minutes."""
+    """Whether the step may start a task that lacks its secret, agent or resources. Such a command waits for minutes."""
     match step:
         case steps.Deploy(file):
             starts = [file]
@@ -49,8 +49,20 @@ def would_stall(state, step):
     files = starts + [file for workload in state.workloads.values() for file in workload.releases]
     if state.secret is None and any(file.uses_secret for file in files):
         return True
+    if waits_for_resources(state, step, units):
+        return True
     with_volumes = {steps.workload_of(unit) for unit in state.owned + state.spare}
     return state.drained is not None and any(steps.workload_of(unit) in with_volumes for unit in units)
+
+
+def waits_for_resources(state, step, units):
+    names = {steps.workload_of(unit) for unit in units}
+    files = [workload.file for name, workload in state.workloads.items() if name in names]
+    if isinstance(step, steps.Deploy):
+        # As an update, it would lock the workload for the rest of the story.
+        return step.file.code == steps.TOO_BIG and bool(state.workloads.keys() & names)
+    is_rollback = isinstance(step, steps.Change) and step.verb == "rollback"
+    return not is_rollback and "--detach" not in step.flags and any(file.code == steps.TOO_BIG for file in files)
 
 
 def allowed_by_rules(state, step, world):

@@ -108,7 +108,8 @@ def release_broken(outcome, name, old, new):
     stays = outcome.copy()
     stays.state.workloads[name] = new
     if old is None:
-        return with_or_without_kept_volumes(stays, name)
+        # The rollback of a group may remove the apps that it has added.
+        return [*with_or_without_kept_volumes(stays, name), *([outcome] if "/" in name else [])]
     if old.is_broken or not old.wanted():
         # No working instance is at stake, so the scheduler need not go back.
         return [stays, outcome]
@@ -243,6 +244,8 @@ def destroy_data(outcome, name):
 
 
 def enable_job(outcome, workload, name, step):
+    if not workload.is_stopped:
+        return [unchanged(outcome.state, SUCCESS | REFUSAL)]
     workload.is_stopped = False
     outcome.is_eventual = True
     return [outcome]
