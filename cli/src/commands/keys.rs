@@ -4,8 +4,11 @@ mod erase;
 mod import;
 mod stream;
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
-use libprocess::wire::address::unescape;
+use libprocess::{time::secs, wire::address::unescape};
+use mesos_client::plan::{self, Progress, WaitFlags};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -20,6 +23,8 @@ use crate::{
 
 const PAGE_KEYS: usize = 1000;
 const MESSAGE_WIDTH: usize = 80;
+/// How long an inbox that is being dropped may stay as long as it is.
+const DROP_TIMEOUT: Duration = secs(30);
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum KeysCommand {
@@ -162,25 +167,46 @@ pub(super) fn run(command: KeysCommand, as_json: bool) -> Result<(), Failure> {
         KeysCommand::Retry { of, key_text: Some(key_text), .. } => {
             ("retry", KeyArgs { of, key_text }, "retrying", "has no failing or parked message, reminder or start")
         }
-        KeysCommand::Drop { key, all: true } => ("drop-all", key, "dropping the inbox of", "has an empty inbox"),
+        KeysCommand::Drop { key, all: true } => ("drop-all", key, "dropped the inbox of", "has an empty inbox"),
         KeysCommand::Drop { key, all: false } => {
             ("drop", key, "dropped the failing message or reminder of", "has no failing or parked message or reminder")
         }
     };
     let key = args.of.decode(&args.key_text)?;
     let actor = format!("{}/{}", args.of.name, shown(&key));
-    args.of.with(async |_, keyed| match keyed.change(action, &key, String::new()).await? {
-        false => Err(Failure::new(format!("{actor} {missing}; `mesos keys list {}` shows the keys", args.of.name))),
-        true if as_json => output::json(&json!({ "key": key, "action": action })),
-        true => {
-            match action {
-                "delete" => warn_of_inbox(keyed, &key).await,
-                "drop-all" => eprintln!("note: if the key's leader changes before its inbox is empty, repeat this command"),
-                _ => {}
-            }
-            output::line(format!("{done} {actor}"))
+    args.of.with(async |cluster, keyed| {
+        if !keyed.change(action, &key, String::new()).await? {
+            return Err(Failure::new(format!("{actor} {missing}; `mesos keys list {}` shows the keys", args.of.name)));
         }
+        if action == "drop-all" {
+            await_empty_inbox(cluster, keyed, &key).await?;
+        }
+        if as_json {
+            return output::json(&json!({ "key": key, "action": action }));
+        }
+        if action == "delete" {
+            warn_of_inbox(keyed, &key).await;
+        }
+        output::line(format!("{done} {actor}"))
     })
+}
+
+/// The key's leader drops the messages in the background, and a new leader does not go on with that.
+async fn await_empty_inbox(cluster: &Remote, keyed: &KeyedType<'_>, key: &str) -> Result<(), Failure> {
+    let mut fewest = None;
+    let progress = async || {
+        let count = inbox_length(&parse(&keyed.describe(key, false).await?)?);
+        let summary = format!("the inbox has {count} messages; if they stay, repeat this command");
+        if count == 0 {
+            Ok(Progress::Done)
+        } else if fewest.is_none_or(|fewest| count < fewest) {
+            fewest = Some(count);
+            Ok(Progress::Pending(summary))
+        } else {
+            Ok(Progress::Stalled { summary, limit: DROP_TIMEOUT })
+        }
+    };
+    plan::wait(&cluster.node, WaitFlags::unless_detached(false), progress).await
 }
 
 async fn retry_all(keyed: &KeyedType<'_>, of: &TypeArgs, as_json: bool) -> Result<(), Failure> {

@@ -159,9 +159,9 @@ pub(crate) async fn delete_removed_type(cluster: &Remote, name: &str) -> Result<
     Ok(())
 }
 
-/// A program of release 0.5.0 answers an action that it lacks with the help of its route.
+/// A program answers an action that it lacks with the help of its route.
 fn explain_old_program(failure: Failure) -> Failure {
-    if failure.why.contains("POST /<type>/<delete, retry, drop or drop-all>") {
+    if failure.why.contains("POST /<type>/<delete, ") {
         return Failure::new(
             "the program's libraries lack this action; run `mesos new libraries` in its crate, and deploy it",
         );

@@ -18,6 +18,7 @@ use crate::{
     browse::{Browser, MAX_PAGE_KEYS},
     config::MAX_KEY_BYTES,
     erasure,
+    owner::check_items,
     protocol::{Cleared, Control, partition_of},
     removed::{self, DeleteTypeError},
     site::Started,
@@ -28,7 +29,7 @@ use crate::{
 pub(crate) const READ_ROUTE: &str = "/inspect/keys";
 pub(crate) const READ_HELP: &str = "the keyed types; over QUIC only, /<type>?prefix=&after=&limit= lists keys, /<type>/export?prefix=&after= their data, /<type>?key=&state=&brief= shows one, /<type>/stream?key=&after=&last=&before=&limit=&wait= a page of its stream";
 pub(crate) const WRITE_ROUTE: &str = "/operate/keys";
-pub(crate) const WRITE_HELP: &str = "over QUIC only, POST /<type>/<delete, import, replace, retry, drop or drop-all>?key=: changes a key, or settles its failures; /<type>/retry-all retries all keys; /<type>/erase?key= and then /<type>/rewrite?key=&index= erase a key, each repeated until it waits for nothing; /<type>/delete-type deletes a removed type";
+pub(crate) const WRITE_HELP: &str = "over QUIC only, POST /<type>/<delete, import, replace, retry, drop or drop-all>?key=: changes a key, or settles its failures; /<type>/check-items checks a line with a stream's items before its import; /<type>/retry-all retries all keys; /<type>/erase?key= and then /<type>/rewrite?key=&index= erase a key, each repeated until it waits for nothing; /<type>/delete-type deletes a removed type";
 
 /// A relaying agent waits for 7 s.
 const TIMEOUT: Duration = secs(5);
@@ -103,6 +104,12 @@ pub(crate) async fn serve(site: Site, request: Request) -> Result<Response, Resp
         (true, "retry", Some(key)) => change(key, Control::RetryParked).await,
         (true, "retry-all", None) => {
             browser.retry_all(partitions).await.map(|keys| Response::json(&json!({ "keys": keys })))
+        }
+        (true, "check-items", None) => {
+            let line = request.body.clone();
+            let checked = site.node.offload(move || check_items(&keyed, &line).map_err(|error| error.to_string())).await;
+            let checked = checked.map_err(|_| Response::error(503, "the check was interrupted; try again"))?;
+            return checked.map(|()| Response::json(&json!({}))).map_err(|cause| Response::error(422, &cause));
         }
         (true, "import" | "replace", Some(_)) if request.body.is_empty() => {
             return Err(Response::error(400, "the request has no line; masters and agents pass it on from release 0.6.0"));

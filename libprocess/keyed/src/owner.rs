@@ -69,7 +69,12 @@ use self::{
     replies::{Answer, Caller, Unsent},
     rounds::Rounds,
 };
-pub(crate) use self::{handover::Urgency, mail::Backlog, rounds::PendingWrite, streams::Signals};
+pub(crate) use self::{
+    handover::Urgency,
+    mail::Backlog,
+    rounds::PendingWrite,
+    streams::{Signals, check_items},
+};
 use crate::{
     budget::{Limit, SMALL_BYTES},
     errors::ReadError,

@@ -1,15 +1,18 @@
-//! `mesos keys import`: stores the lines that `mesos keys export` has written, one at a time.
+//! `mesos keys import`: checks the lines that `mesos keys export` has written, and then stores them one at a time.
+
+mod streams;
 
 use std::{
     fs::File,
-    io::{self, BufRead, BufReader, Read},
-    path::PathBuf,
+    io::{self, BufRead, BufReader, Read, Seek},
+    path::{Path, PathBuf},
 };
 
 use clap::Args;
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::json;
 
+use self::streams::{StreamError, Streams};
 use super::{TypeArgs, shown};
 use crate::{failure::Failure, keyed::data::KeyedType, output, table::printable};
 
@@ -37,7 +40,24 @@ struct Line {
     #[serde(default)]
     outbox: Vec<IgnoredAny>,
     /// Only a line with a part of a stream has it.
-    items: Option<Vec<IgnoredAny>>,
+    items: Option<Vec<Item>>,
+    offset: Option<u64>,
+    events: Option<IgnoredAny>,
+    stream: Option<StreamSummary>,
+    /// Only a line of `mesos keys show` has it.
+    was_awake: Option<bool>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Item {
+    #[serde(default)]
+    number: u64,
+}
+
+#[derive(Debug, Deserialize)]
+struct StreamSummary {
+    length: u64,
+    last_number: u64,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -50,6 +70,10 @@ enum LineError {
     NotText,
     #[error("it is not a line of `mesos keys export`: {0}")]
     Syntax(#[from] serde_json::Error),
+    #[error(transparent)]
+    Stream(#[from] StreamError),
+    #[error("cannot check its items: {}", .0.why)]
+    Items(Failure),
 }
 
 /// The next line without its end. `None` after the last.
@@ -72,15 +96,50 @@ struct Counts {
     messages: usize,
 }
 
+/// The input is read twice, so that of a pipe is copied to a temporary file.
+fn open(path: &Path) -> io::Result<File> {
+    let mut source: Box<dyn Read> = if path.as_os_str() == "-" {
+        Box::new(io::stdin())
+    } else if path.is_file() {
+        return File::open(path);
+    } else {
+        Box::new(File::open(path)?)
+    };
+    let mut copy = tempfile::tempfile()?;
+    io::copy(&mut source, &mut copy)?;
+    copy.rewind()?;
+    Ok(copy)
+}
+
+/// Returns false after the last line. A key's events need no check by the program, since they are replaced in one write.
+async fn check_line(keyed: &KeyedType<'_>, input: &mut dyn BufRead, streams: &mut Streams) -> Result<bool, LineError> {
+    let Some(text) = read_line(input)? else { return Ok(false) };
+    if !text.is_empty() {
+        let line: Line = serde_json::from_str(&text)?;
+        streams.add(&line)?;
+        if line.items.is_some() {
+            keyed.post("check-items", text).await.map_err(LineError::Items)?;
+        }
+    }
+    Ok(true)
+}
+
+async fn check(keyed: &KeyedType<'_>, input: &mut dyn BufRead, path: &Path) -> Result<(), Failure> {
+    let refuse = |why: String| Failure::new(printable(&format!("nothing was imported from {}: {why}", path.display())));
+    let mut streams = Streams::default();
+    let mut number = 1_u64;
+    while check_line(keyed, input, &mut streams).await.map_err(|error| refuse(format!("line {number}: {error}")))? {
+        number += 1;
+    }
+    streams.finish().map_err(|error| refuse(error.to_string()))
+}
+
 pub(super) async fn run(keyed: &KeyedType<'_>, args: &ImportArgs, as_json: bool) -> Result<(), Failure> {
     let name = args.file.display();
-    let mut input: Box<dyn BufRead> = if args.file.as_os_str() == "-" {
-        Box::new(io::stdin().lock())
-    } else {
-        let file =
-            File::open(&args.file).map_err(|error| Failure::new(printable(&format!("cannot open {name}: {error}"))))?;
-        Box::new(BufReader::new(file))
-    };
+    let unreadable = |error| Failure::new(printable(&format!("cannot read {name}: {error}")));
+    let mut input = BufReader::new(open(&args.file).map_err(unreadable)?);
+    check(keyed, &mut input, &args.file).await?;
+    input.rewind().map_err(unreadable)?;
     let mut counts = Counts::default();
     for number in 1_u64.. {
         let stopped = |cause: String| {

@@ -15,6 +15,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::Notify;
 
 pub(super) use self::import::ItemsLine;
+pub(crate) use self::import::check_items;
 use self::projector::Lag;
 use super::{Message, Owner, PendingWrite, Tenure, control::ControlError};
 use crate::{

@@ -83,7 +83,8 @@ fn scaling_warns_of_small_instances_which_still_start() {
     cluster.expect("call bank/account/ann Deposit amount=5", 0, &["5"]);
     assert!(!cluster.expect("status", 0, &[]).contains("of memory"));
 
-    let memory_warning = "bank.node too small: at a scale of 3, each instance needs 128 MiB of memory for its replicas, and has 120";
+    let memory_warning =
+        "bank.node too small: at a scale of 3, each instance needs 128 MiB of memory for its replicas, and has 120";
     write_stack(3, 120);
     assert!(testbed.eventually(TIMEOUT, || plan().contains(memory_warning)), "{}", plan());
     write_stack(3, 128);
@@ -127,8 +128,9 @@ fn erasure_and_removal_name_a_replaced_instances_volume() {
     cluster.expect(&format!("service volumes destroy {volume}"), 0, &[]);
     cluster.expect("keys erase bank/account ann --destroy-data", 0, &["erased"]);
 
-    let volume = replace_instance();
-    cluster.expect("service down bank --destroy-data --wait", 0, &[&format!("the volume {volume} stays")]);
+    replace_instance();
+    cluster.expect("service down bank --destroy-data --wait", 0, &["bank is removed"]);
+    assert_eq!(unknown_volume(), None);
 }
 
 fn check_calls_and_data(cluster: &Cluster) {
@@ -160,6 +162,16 @@ fn check_calls_and_data(cluster: &Cluster) {
     let padded = exported.replace(r#""Credited":2"#, &format!(r#""Credited":{}7"#, " ".repeat(5 << 20)));
     fs::write(cluster.testbed.path("18.jsonl"), padded).unwrap();
     cluster.expect("keys import bank/account 18.jsonl", 1, &["line 1", "--destroy-data"]);
+    let first = r#"{"key":"18","events":[],"reminders":[]}"#;
+    for (rest, problem) in [
+        (r#"{"key":"19","events":["#, "line 2"),
+        (r#"{"key":"18","offset":0,"items":[{"item":1}]}"#, "cannot check its items"),
+        (r#"{"key":"19","events":[],"reminders":[],"stream":{"length":3,"last_number":3}}"#, "cut short"),
+    ] {
+        fs::write(cluster.testbed.path("bad.jsonl"), format!("{first}\n{rest}")).unwrap();
+        cluster.expect("keys import bank/account bad.jsonl --destroy-data", 1, &["nothing was imported", problem]);
+    }
+    assert_eq!(cluster.expect("call bank/account/18 Balance", 0, &[]), "2\n");
     cluster.expect("keys import bank/account 18.jsonl --destroy-data", 0, &["imported 1 keys"]);
     cluster.expect("keys import bank/account 18.jsonl", 0, &["1 had that data already"]);
     assert_eq!(cluster.expect("call bank/account/18 Balance", 0, &[]), "7\n");

@@ -1,6 +1,6 @@
 //! Appends the items in a line of an export. A stream takes several lines, which follow the line with its key's events.
 
-use std::sync::Arc;
+use std::{error::Error, sync::Arc};
 
 use libprocess::prelude::*;
 use serde_json::value::RawValue;
@@ -8,13 +8,14 @@ use serde_json::value::RawValue;
 use crate::{
     config::MAX_VALUE_BYTES,
     errors::StoreError,
+    keyed::KeyedType,
     owner::{Message, PendingWrite, Tenure, control::ControlError, import::ImportError},
     protocol::actor_name,
     state::{
         Change,
         batch::{Effects, Import, Operation, Overwrite, StreamEdit},
     },
-    stream::{MAX_PAGE_ITEMS, Start},
+    stream::{MAX_ITEM_BYTES, MAX_PAGE_ITEMS, Start},
 };
 
 /// JavaScript cannot tell higher numbers apart, and later items need some too.
@@ -44,6 +45,33 @@ impl ItemsLine {
         let kind: Kind = serde_json::from_str(line).map_err(ImportError::Syntax)?;
         kind.items.map(|_| serde_json::from_str(line).map_err(ImportError::Syntax)).transpose()
     }
+
+    /// The items in the program's own type and version.
+    fn encode(&self, keyed: &KeyedType) -> Result<Vec<Vec<u8>>, ImportError> {
+        let streams = keyed.streams()?;
+        if self.items.len() > MAX_PAGE_ITEMS {
+            return Err(ImportError::TooManyItems(self.items.len()));
+        }
+        let mut values = Vec::new();
+        for (position, LineItem { item, .. }) in (1..).zip(&self.items) {
+            let value = (streams.from_json)(item.get()).map_err(|cause| ImportError::Item(position, cause))?;
+            if value.len() > MAX_ITEM_BYTES {
+                return Err(StoreError::ItemTooLarge(value.len()).into());
+            }
+            values.push(value);
+        }
+        let size = values.iter().map(Vec::len).sum();
+        if size > MAX_VALUE_BYTES {
+            return Err(StoreError::WriteTooLarge(size).into());
+        }
+        Ok(values)
+    }
+}
+
+/// Checks that a line's items fit the program, so that a stream is not replaced by only its first lines. It changes nothing.
+pub(crate) fn check_items(keyed: &KeyedType, line: &[u8]) -> Result<(), impl Error + use<>> {
+    let line: ItemsLine = serde_json::from_slice(line).map_err(ImportError::Syntax)?;
+    line.encode(keyed).map(drop)
 }
 
 impl Tenure {
@@ -51,20 +79,13 @@ impl Tenure {
     pub(in crate::owner) async fn import_items(
         &self,
         key: Arc<str>,
-        ItemsLine { offset, items }: ItemsLine,
+        line: ItemsLine,
         overwrite: Overwrite,
         caller: &str,
         owner: &Pid<Message>,
     ) -> Result<bool, ControlError> {
-        let streams = self.keyed.streams()?;
-        if items.len() > MAX_PAGE_ITEMS {
-            return Err(ImportError::TooManyItems(items.len()).into());
-        }
-        let mut values = Vec::new();
-        for (position, LineItem { item, .. }) in (1..).zip(&items) {
-            values.push((streams.from_json)(item.get()).map_err(|cause| ImportError::Item(position, cause))?);
-        }
-        let mut edit = self.stream_edit(values).await?;
+        let mut edit = self.stream_edit(line.encode(&self.keyed)?).await?;
+        let ItemsLine { offset, items } = line;
         if edit.size() > MAX_VALUE_BYTES {
             return Err(StoreError::WriteTooLarge(edit.size()).into());
         }

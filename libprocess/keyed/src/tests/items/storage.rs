@@ -114,6 +114,12 @@ fn import_keeps_numbers_and_can_be_repeated() {
         assert_mentions(journals.keys.export("", None, secs(5)).await.unwrap().lines, r#"\"length\":3"#);
 
         let other = first.replace("\"b\"", "\"x\"");
+        assert!(operate(&journals.program, "check-items", &other).await.is_ok());
+        assert_mentions(
+            operate(&journals.program, "check-items", &first.replace("\"b\"", "5")).await,
+            "item 2 does not fit",
+        );
+        assert_eq!(journals.shown("ann", Position::START).await, "7:a 8:b 20:c");
         assert_mentions(import("import", &other).await, "--destroy-data");
         assert_mentions(import("replace", &first.replace("\"b\"", "5")).await, "item 2 does not fit");
         assert_eq!(import("replace", &other).await, Ok(true));
