@@ -7,6 +7,7 @@ use clap_complete::Shell;
 use mesos_daemon::{CommonFlags, LogFlags, LoopbackFlags};
 
 use crate::{
+    command_words::CommandWords,
     commands::{
         why::{self, WhyCommand},
         workload::deploy,
@@ -16,7 +17,7 @@ use crate::{
     node_flags::BindFlags,
     remote::RemoteFlags,
     run::RunArgs,
-    spelling, watch,
+    spelling, variables, watch,
 };
 
 const EXAMPLES: &str = "\
@@ -165,7 +166,7 @@ pub(crate) enum Command {
     // The derive allows external subcommands only when the command is built, which is after the loader has read it.
     #[command(subcommand, allow_external_subcommands = true, override_usage = why::USAGE, after_help = why::HELP)]
     Why(WhyCommand),
-    /// Kill a task: send SIGTERM, then SIGKILL after the grace period.
+    /// Kill a task and wait for its end: send SIGTERM, then SIGKILL after the grace period.
     #[command(after_help = "Example:\n  mesos kill web.1f2e3d4c.1")]
     Kill(KillArgs),
     /// Print the output of a workload or task.
@@ -357,6 +358,8 @@ pub(crate) struct KillArgs {
     /// The framework's id or name, needed if several frameworks have such a task.
     #[arg(long, value_name = "ID")]
     pub(crate) framework: Option<String>,
+    #[command(flatten)]
+    pub(crate) outcome: crate::commands::outcome::OutcomeFlags,
 }
 
 /// Which journal.
@@ -532,17 +535,20 @@ pub(crate) fn read(mut line: Vec<OsString>) -> Result<Cli, clap::Error> {
 
 fn parse(line: Vec<OsString>) -> Result<Cli, clap::Error> {
     let mut definition = match line.get(1).and_then(|word| word.to_str()) {
-        Some("run") => crate::late_options::for_run(spelling::as_in_mesos(RunOnly::command()), &line),
+        Some("run") => variables::restrict(spelling::as_in_mesos(RunOnly::command()), None),
         first_word => command_for(first_word),
     };
     if line.iter().any(|word| word == "-h") {
         definition = help::short(definition);
     }
     let (matches, config) = config::load(definition, line.clone())?;
-    let cli = Cli::from_arg_matches(&matches)?;
-    if let Some(warning) = crate::late_options::warning(&matches, &line) {
-        crate::output::complain(&warning, matches.get_flag("json"));
+    if let Some(words) = CommandWords::find(&matches, &line) {
+        if let Some(reordered) = words.with_options_first() {
+            return parse(reordered);
+        }
+        words.check()?;
     }
+    let cli = Cli::from_arg_matches(&matches)?;
     Ok(Cli { config, watched: Some(matches).filter(watch::is_requested), ..cli })
 }
 
@@ -555,8 +561,10 @@ pub(crate) fn command() -> clap::Command {
 fn command_for(first_word: Option<&str>) -> clap::Command {
     let root = help::common(watch::add_flag(deploy::add_flags(Cli::command())));
     match first_word {
-        Some(name) if root.get_subcommands().any(|command| command.get_name() == name) => spelling::only_for(root, name),
-        _ => spelling::as_in_mesos(root),
+        Some(name) if root.get_subcommands().any(|command| command.get_name() == name) => {
+            variables::restrict(spelling::only_for(root, name), Some(name))
+        }
+        _ => variables::restrict(spelling::as_in_mesos(root), None),
     }
 }
 

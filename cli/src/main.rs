@@ -17,6 +17,7 @@
 
 mod actor_names;
 mod args;
+mod command_words;
 mod commands;
 mod config;
 mod daemons;
@@ -25,7 +26,6 @@ mod frameworks;
 mod help;
 mod http_flags;
 mod keyed;
-mod late_options;
 mod logging;
 mod node_flags;
 mod password;
@@ -37,6 +37,7 @@ mod setup;
 mod spelling;
 mod stacks;
 mod top;
+mod variables;
 mod watch;
 
 use std::{ffi::OsString, process::ExitCode};

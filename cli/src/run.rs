@@ -46,7 +46,6 @@ use mesos_protocol::{
 };
 
 use crate::{
-    commands::complain,
     embedded::{Embedded, Plan},
     failure::Failure,
     node_flags::KeyFlags,
@@ -78,7 +77,7 @@ found, 125 if the task was lost or not started, 130 after Ctrl-C, and 141 if std
 Examples:
   mesos run 'echo hello from $(hostname)'
   mesos run --cpus 0.5 --mem 64 --instances 3 --env GREETING=hi 'echo $GREETING'
-  mesos run --no-shell -- sh -c 'echo one two'
+  mesos run -- sh -c 'echo one two'
   mesos run --upload target/release/report ./report
   mesos run --image alpine cat /etc/os-release
   mesos run --like shop.web ./manage.py createsuperuser
@@ -146,7 +145,7 @@ pub(crate) struct RunArgs {
     /// With --master, exit with 125 instead of waiting for resources.
     #[arg(long = "no-wait")]
     pub(crate) no_wait: bool,
-    /// Run COMMAND directly, passing each word as one argument.
+    /// Run even a COMMAND of one word as a program, without `sh -c`.
     #[arg(long = "no-shell")]
     pub(crate) no_shell: bool,
     /// With --master, end the tasks if their agent crashes. By default they survive an agent restart.
@@ -156,18 +155,9 @@ pub(crate) struct RunArgs {
     pub(crate) key: KeyFlags,
     #[command(flatten)]
     pub(crate) daemons: Inherited,
-    /// The command. Its words are joined with spaces and passed to `sh -c`. Put `--` before it if it has options.
-    #[arg(required_unless_present_any = ["image", "like"], value_name = "COMMAND")]
+    /// One argument is a shell command. Several are a program and its arguments; put `--` before them if it has options.
+    #[arg(required_unless_present_any = ["image", "like"], trailing_var_arg = true, value_name = "COMMAND")]
     pub(crate) command: Vec<String>,
-}
-
-/// The first of several words that the shell will split or expand once they are joined. A bare operator is taken as intended.
-fn loses_quoting(words: &[String]) -> Option<&String> {
-    let is_operator = |word: &str| word.chars().all(|c| "|&;<>12".contains(c));
-    let is_special = |c: char| c.is_whitespace() || "'\"\\$`|&;<>()*?".contains(c);
-    let changes =
-        |word: &&String| word.is_empty() || word.starts_with('#') || (word.contains(is_special) && !is_operator(word));
-    if words.len() > 1 { words.iter().find(changes) } else { None }
 }
 
 impl RunArgs {
@@ -184,8 +174,8 @@ impl RunArgs {
     /// Each instance, without what it takes of the offer.
     fn task(&self, uploads: &[LocalFile]) -> TaskDraft {
         let mut command = match self.command.split_first() {
-            Some((program, arguments)) if self.no_shell => CommandInfo::program(program, arguments),
-            Some(_) => CommandInfo::shell(self.command.join(" ")),
+            Some((script, [])) if !self.no_shell => CommandInfo::shell(script),
+            Some((program, arguments)) => CommandInfo::program(program, arguments),
             None => CommandInfo { value: None, shell: false, ..CommandInfo::shell("") },
         };
         command.uris.extend(uploads.iter().map(|file| file.upload.uri()));
@@ -235,12 +225,6 @@ struct Asked {
 pub(crate) fn run(mut args: RunArgs, as_json: bool) -> Result<(), Failure> {
     if let Some(service) = &args.like {
         return like::run(&args, service, as_json);
-    }
-    if !args.no_shell
-        && let Some(word) = loses_quoting(&args.command)
-    {
-        let advice = "use --no-shell, or quote the whole command as one argument";
-        complain(&format!("warning: the words are joined for `sh -c`, so {word:?} loses its quoting; {advice}"), as_json);
     }
     signals::hold_back()?;
     let signals = Inbox::watch()?;
@@ -366,16 +350,6 @@ fn parse_label(text: &str) -> Result<(String, String), &'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn detects_lost_quoting() {
-        let lost = |words: &[&str]| loses_quoting(&words.iter().map(ToString::to_string).collect::<Vec<_>>()).cloned();
-        for word in ["one two", "", "a;b", "it's", "$HOME", "#1"] {
-            assert_eq!(lost(&["echo", word]).as_deref(), Some(word));
-        }
-        assert_eq!(lost(&["echo 'one two' | wc"]), None);
-        assert_eq!(lost(&["ls", "-l", "/tmp", "2>&1", "|", "wc"]), None);
-    }
 
     #[test]
     fn sizes_are_megabytes_unless_they_say_otherwise() {

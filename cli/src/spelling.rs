@@ -1,4 +1,5 @@
-//! Gives the flags of every command their variable `MESOS_<NAME>`. Those of frameworks have one already.
+//! Gives the flags of every command their variable `MESOS_<NAME>`. Those of frameworks have one already, and
+//! [`variables`](crate::variables) takes some away again.
 
 use clap::Command;
 use mesos_daemon::spelling::{variable, with_variables};
@@ -76,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flag_has_a_variable_a_help_and_a_name_for_its_value() {
+    fn every_flag_has_a_prefixed_variable_a_help_and_a_name_for_its_value() {
         fn check(command: &Command) {
             for flag in
                 command.get_arguments().filter(|flag| flag.get_long().is_some_and(|name| !NO_SETTINGS.contains(&name)))
@@ -85,7 +86,7 @@ mod tests {
                 let variable = flag.get_env().and_then(|name| name.to_str()).unwrap_or_default();
                 let is_own = (crate::frameworks::named(of).is_some() || of == "sbatch")
                     && [of.to_uppercase().as_str(), "MESOSPHERE"].iter().any(|own| variable.starts_with(own));
-                assert!(is_own || variable.starts_with("MESOS_"), "--{name} of {of} has no variable");
+                assert!(is_own || variable.is_empty() || variable.starts_with("MESOS_"), "{variable} of {of} has no prefix");
                 assert!(flag.get_help().is_some_and(|help| help.to_string().len() > 10), "--{name} of {of} has no help");
                 let default = flag.get_default_values().first().and_then(|value| value.to_str()).unwrap_or_default();
                 let takes_time = ["ns", "us", "ms", "secs", "mins", "hrs"]

@@ -7,7 +7,7 @@ mod certificates;
 mod host;
 mod network;
 
-use std::{env, path::PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use libprocess::os::blocking;
@@ -90,9 +90,8 @@ impl Finding {
     }
 }
 
-pub(super) fn run(mut args: DoctorArgs, as_json: bool) -> Result<(), Failure> {
-    // The variable may be set for other commands.
-    if args.bundle.is_none() && args.node.take().is_some_and(|node| env::var("MESOS_NODE") != Ok(node)) {
+pub(super) fn run(args: DoctorArgs, as_json: bool) -> Result<(), Failure> {
+    if args.bundle.is_none() && args.node.is_some() {
         return Err(Failure::new("--node selects the nodes of a bundle; add --bundle").with_code(2));
     }
     let bundle = args.bundle.map(Bundle::create).transpose()?;

@@ -48,14 +48,11 @@ pub(crate) struct ExecArgs {
     #[arg(value_name = "NAME")]
     task: String,
     /// The program and its arguments. Put `--` before it if it has options [default: an interactive sh].
-    #[arg(value_name = "COMMAND")]
+    #[arg(trailing_var_arg = true, value_name = "COMMAND")]
     command: Vec<String>,
 }
 
 pub(super) fn run(mut args: ExecArgs) -> Result<(), Failure> {
-    if let Some(flag) = flag_inside_command(&args) {
-        eprintln!("mesos: {flag} is read as a flag of `mesos exec`; to pass it on, put `--` before the command");
-    }
     if args.command.is_empty() {
         args.command.push("sh".to_owned());
         args.interactive = true;
@@ -88,14 +85,6 @@ pub(crate) async fn run_in(
     terminal.forward(session, interactive, tty)?;
     output.copy(Stream::write).await?;
     session.exit_code().await
-}
-
-/// A flag that was probably meant for the command, as in `mesos exec web grep -i error`.
-fn flag_inside_command(args: &ExecArgs) -> Option<&'static str> {
-    let program = args.command.first()?;
-    let words = std::env::args_os().take_while(|word| word != "--").skip_while(|word| *word != *args.task).skip(1);
-    let flags = ["-i", "-t", "-it", "-ti", "--interactive", "--tty", "--user", "--json"];
-    words.skip_while(|word| *word != **program).find_map(|word| flags.into_iter().find(|flag| word == *flag))
 }
 
 /// The active task that has the name, or else an instance of the workload that has it.

@@ -1,9 +1,10 @@
 //! Which exit status follows from how a task ended.
 
-use std::{os::unix::process::ExitStatusExt, process::ExitStatus, time::Duration};
+use std::{io, os::unix::process::ExitStatusExt, process::ExitStatus, time::Duration};
 
 use libprocess::os::process::describe_status;
 use mesos_protocol::status::{TaskState, TaskStatus};
+use nix::errno::Errno;
 use serde_json::{Value, json};
 
 use super::NOT_RUN;
@@ -23,9 +24,22 @@ fn told(message: &str) -> Option<u8> {
     u8::try_from(code).ok()
 }
 
+/// What a shell would exit with for a program that the executor could not start.
+fn not_started(message: &str) -> Option<u8> {
+    let (_program, cause) = message.split_once(" was not started: ")?;
+    let is = |errno: Errno| cause == io::Error::from(errno).to_string();
+    if is(Errno::ENOENT) {
+        Some(127)
+    } else if is(Errno::EACCES) {
+        Some(126)
+    } else {
+        None
+    }
+}
+
 /// The exit status of a terminal task: its command's if there was one, else 125.
 pub(super) fn code(status: &TaskStatus) -> u8 {
-    match (status.state, status.message.as_deref().and_then(told)) {
+    match (status.state, status.message.as_deref().and_then(|message| told(message).or_else(|| not_started(message)))) {
         (TaskState::Finished, code) => code.unwrap_or(0),
         (TaskState::Failed | TaskState::Killed, Some(code)) => code,
         // The container was killed with SIGKILL.
@@ -86,6 +100,8 @@ mod tests {
             (TaskState::Failed, Some("Command terminated with signal Killed"), 137),
             (TaskState::Killed, Some("Command terminated with signal Terminated"), 143),
             (TaskState::Failed, Some("Command terminated with signal Segmentation fault (core dumped)"), 139),
+            (TaskState::Failed, Some("x was not started: No such file or directory (os error 2)"), 127),
+            (TaskState::Failed, Some("x was not started: Permission denied (os error 13)"), 126),
             (TaskState::Failed, Some("the executor ended"), 125),
             (TaskState::Lost, Some("Command exited with status 0"), 125),
             (TaskState::Dropped, None, 125),

@@ -87,7 +87,7 @@ struct PublishArgs {
     /// The topic, which is created if it is missing.
     topic: String,
     /// Events with the same key go to the same partition, and keep their order.
-    #[arg(long = "key", id = "event_key", env = "MESOS_EVENTS_KEY", value_name = "KEY", default_value = "")]
+    #[arg(long = "key", id = "event_key", value_name = "KEY", default_value = "")]
     key: String,
     #[command(flatten)]
     service: ServiceFlags,

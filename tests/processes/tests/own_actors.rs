@@ -50,10 +50,11 @@ fn generated_stack_runs_on_every_agent() {
     let ended = testbed.launch(client).wait(TIMEOUT);
     assert!(ended.status == 0 && ended.stdout.contains("has counted"), "{ended:?}");
 
-    let run = format!("run --mem=256 --role=services {}", example(testbed, "ping").display());
-    cluster.expect(&format!("{run} ping.node/counter --group=ping"), 0, &["has counted"]);
-    cluster.expect(&format!("{run} ping.node/counter --group=other"), 1, &["no actor node"]);
-    cluster.expect(&run, 1, &["this task has no identity"]);
+    let run = "run --mem=256 --role=services";
+    let ping = example(testbed, "ping").display().to_string();
+    cluster.expect(&format!("{run} --group=ping {ping} ping.node/counter"), 0, &["has counted"]);
+    cluster.expect(&format!("{run} --group=other {ping} ping.node/counter"), 1, &["no actor node"]);
+    cluster.expect(&format!("{run} {ping}"), 1, &["this task has no identity"]);
 }
 
 #[test]

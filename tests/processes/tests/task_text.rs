@@ -9,16 +9,15 @@ use crate::faults::Cluster;
 fn text_stays_intact() {
     let cluster = Cluster::small();
     non_ascii_task_can_be_paged_and_killed(&cluster);
-    joined_words_warn_and_no_shell_keeps_them(&cluster);
+    several_words_are_a_program_and_its_arguments(&cluster);
 }
 
-fn joined_words_warn_and_no_shell_keeps_them(cluster: &Cluster) {
-    let run =
-        |flag| cluster.testbed.run(&["run", "--master", &cluster.address, flag, "--", "sh", "-c", "echo one two"], TIMEOUT);
-    let joined = run("--name=joined");
-    assert!(joined.stdout == "\n" && joined.stderr.contains("--no-shell"), "{joined:?}");
-    let direct = run("--no-shell");
-    assert!(direct.stdout == "one two\n" && !direct.stderr.contains("warning"), "{direct:?}");
+fn several_words_are_a_program_and_its_arguments(cluster: &Cluster) {
+    let run = |words: &[&str]| cluster.testbed.run(&[&["run", "--master", &cluster.address], words].concat(), TIMEOUT);
+    let ended = run(&["--", "sh", "-c", "echo one two; exit 3"]);
+    assert_eq!((ended.status, ended.stdout.as_str()), (3, "one two\n"), "{ended:?}");
+    assert_eq!(run(&["no-such-program", "argument"]).status, 127);
+    assert_eq!(run(&["echo", "--name=late"]).status, 2);
     let missing = cluster.testbed.run(&["run", "--master", &cluster.address, "--no-shell", "no-such-program"], TIMEOUT);
     assert!(missing.status != 0 && missing.stderr.contains("no-such-program"), "{missing:?}");
 }

@@ -20,6 +20,7 @@ impl Loader<'_> {
         let mut rest = line.into_iter().peekable();
         let mut words = Vec::from_iter(rest.next());
         let (mut flags_at, mut asks_for_help) = (words.len(), false);
+        let mut positionals = 0;
         while let Some(word) = rest.next_if(|word| word != "--") {
             let found = long_flag(&word).and_then(|(name, value)| Some((self.scope.find(name)?, value)));
             if let Some(((target, negated), value)) = found {
@@ -43,10 +44,14 @@ impl Loader<'_> {
                 }
             } else if self.scope.enter(&text) {
                 flags_at = words.len() + 1;
-            } else if self.scope.has_trailing_words() && !text.starts_with('-') && !self.lacks_value(&words) {
-                // The remaining words are not this command's flags.
-                words.push(word);
-                break;
+                positionals = 0;
+            } else if !text.starts_with('-') && !self.lacks_value(&words) {
+                if self.scope.trailing_position() == Some(positionals) {
+                    // The remaining words are not this command's flags.
+                    words.push(word);
+                    break;
+                }
+                positionals += 1;
             }
             words.push(word);
         }

@@ -86,9 +86,12 @@ impl<'a> Scope<'a> {
         self.path.iter().copied()
     }
 
-    /// Whether the words from the first positional argument on are not this command's.
-    pub(super) fn has_trailing_words(&self) -> bool {
-        self.command.is_allow_external_subcommands_set() || self.command.get_arguments().any(Arg::is_trailing_var_arg_set)
+    /// The number of the positional argument, from 0, with which the words stop being this command's.
+    pub(super) fn trailing_position(&self) -> Option<usize> {
+        if self.command.is_allow_external_subcommands_set() {
+            return Some(0);
+        }
+        self.command.get_positionals().position(Arg::is_trailing_var_arg_set)
     }
 
     /// The flags that `daemon` recognises, but does not implement.

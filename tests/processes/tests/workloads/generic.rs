@@ -40,7 +40,7 @@ fn deploy_recognises_files_and_ambiguous_names_list_choices() {
     assert!(cluster.testbed.launch(piped).wait(TIMEOUT).stdout.contains(r#""name": "report""#));
     cluster.expect("deploy app.yaml --wait --min_uptime=0secs", 0, &["succeeded"]);
     cluster.expect("exec web echo inside", 0, &["using the instance web-", "inside"]);
-    cluster.expect("exec web echo -i inside", 0, &["put `--` before the command"]);
+    cluster.expect("exec web echo -i inside", 2, &["`--` before the command"]);
     let mut shell = on_terminal(&cluster.testbed, &["exec", "web", "--master", &cluster.master]);
     shell.press("test -t 0 && echo $((6 * 7)) apples\n");
     shell.wait_for("42 apples");
@@ -129,7 +129,7 @@ fn fix_supersedes_a_stalled_deployment_and_logs_follow_it() {
     cluster.expect("logs web", 1, &["no task has started"]);
     let mut logs = cluster.start_command("logs -f web");
     cluster.write("web.yaml", APP);
-    cluster.expect("deploy web.yaml", 0, &["replacing the earlier deployment", "succeeded"]);
+    cluster.expect("deploy web.yaml", 0, &["override the running deployment", "succeeded"]);
     logs.wait_for("out\n", TIMEOUT);
     cluster.expect("status", 0, &["Nothing needs attention"]);
 }
@@ -166,6 +166,8 @@ fn lookup_names_a_framework_that_is_down() {
     for (command, status) in [("status", 1), ("why", 1), ("logs", 1), ("exec", 125)] {
         cluster.expect(&format!("{command} web"), status, &["mesos: marathon does not answer"]);
     }
+    cluster.expect("list", 1, &["the workloads of marathon are left out", "the list is incomplete"]);
+    cluster.expect("secret remove password", 1, &["marathon does not answer", "add --yes"]);
 }
 
 #[test]
@@ -174,8 +176,13 @@ fn tasks_have_their_users_variables_unless_set() {
     let print = "echo user $USER $LOGNAME $HOME.";
     let line_of = |user: Account| format!("user {0} {0} {1}.", user.name, user.home.display());
     let own = line_of(Account::current().unwrap());
-    cluster.expect(&format!("run {print}"), 0, &[&own]);
-    cluster.expect(&format!("run --env=HOME=/h --env=USER=u --env=LOGNAME=l {print}"), 0, &["user u l /h."]);
+    let run = |line: &str| {
+        let mut command = cluster.command(line);
+        command.arg(print);
+        cluster.testbed.launch(command).wait(TIMEOUT).stdout.trim_end().to_owned()
+    };
+    assert_eq!(run("run"), own);
+    assert_eq!(run("run --env=HOME=/h --env=USER=u --env=LOGNAME=l"), "user u l /h.");
 
     let serve = format!("{print}; exec sleep 600");
     let container = format!("{{name: c, resources: {{cpus: 0.1, mem: 32}}, exec: {{command: {{shell: {serve}}}}}}}");
@@ -200,7 +207,7 @@ fn tasks_have_their_users_variables_unless_set() {
     let other = Account::named("daemon").unwrap();
     if other.may_be_used() {
         assert_eq!(cluster.expect("exec --user=daemon app printenv USER", 0, &[]), "daemon\n");
-        cluster.expect(&format!("run --user=daemon {print}"), 0, &[&line_of(other)]);
+        assert_eq!(run("run --user=daemon"), line_of(other));
     }
 }
 
@@ -246,7 +253,8 @@ fn plain_local_cluster_gives_local_advice() {
     cluster.expect("why web", 1, &["no workload of that name"]);
     assert!(!cluster.expect("local --help", 0, &["myriad", "all]"]).contains("kubernetes"));
 
-    cluster.expect("run --name=broken echo no such table >&2; exit 3", 3, &[]);
+    let broken = ["run", "--master", &cluster.master, "--name=broken", "echo no such table >&2; exit 3"];
+    assert_eq!(cluster.testbed.run(&broken, TIMEOUT).status, 3);
     cluster.expect("why broken", 0, &super::CAUSE);
     let _tasks = cluster.start_command("run --name=pair --instances=2 sleep 600");
     assert!(
