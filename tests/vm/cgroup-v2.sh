@@ -112,7 +112,7 @@ batch() { mesos batch submit --user=nobody --mem=32 "$@"; }
 eventually mesos batch list
 batch --wait --image=box 'read own </proc/self/cgroup; cd /sys/fs/cgroup${own#0::}; echo $own $(cat memory.max cpu.max)'
 expect '^0::/items/0 33554432 100000 100000$' mesos batch logs 1
-batch --array=1-4 --cpus=2 'case $MESOS_ARRAY_INDEX in
+batch --array=1-4 --cpus=2 'cd $MESOS_SANDBOX; case $MESOS_ARRAY_INDEX in
     1) until [ -e /tmp/go ]; do sleep 1; done ;;
     2) '"$hog"'; sleep 600 ;;
     3) setsid sleep 600 & echo $! >daemon; sleep 1 ;;

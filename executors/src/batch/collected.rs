@@ -5,6 +5,7 @@
 //! so one request returns the files of many items. A larger file is stored as a [`Part::File`].
 
 mod download;
+mod origin;
 mod target;
 #[cfg(test)]
 mod tests;
@@ -15,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     download::{Download, DownloadError, Source},
-    target::{Collision, Target},
+    target::{Collision, OtherFiles, Target},
 };
 
 /// Relative to the sandbox. The number is the version of the format.
@@ -32,6 +33,8 @@ pub const MAX_INLINE_BYTES: u64 = 64 << 10;
 pub const MAX_FILES: usize = 100_000;
 /// The size of one range in the index.
 pub const RANGE_BYTES: u64 = 16;
+/// The start of a warning in [`Omissions`] about a match that the item's bundle lacks.
+pub const NOT_COLLECTING: &str = "not collecting";
 
 /// A file in [`DIRECTORY`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

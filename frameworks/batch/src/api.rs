@@ -125,6 +125,9 @@ fn admit(call: &Call<'_>, step: &Step) -> Result<Definition, ApiError> {
     let caller = Caller::of(call.request);
     let submitter = caller.name().unwrap_or(&user).to_owned();
     let caller = spec.is_of_sbatch().then_some(caller);
+    // It is stored, so that the jobs of earlier releases keep their shared sandbox. The members of a gang work together, and the
+    // script of `sbatch` runs in its submitter's directory.
+    spec.task_dir |= spec.total() > 1 && spec.gang.is_none() && spec.wdir.is_none() && !spec.is_of_sbatch();
     spec.fill_name();
     spec.role = Some(role.clone());
     spec.user = if user.is_empty() { None } else { Some(user.clone()) };

@@ -180,7 +180,13 @@ impl Job {
 
     /// Whether its record may be the only way to files that its submitter has asked for.
     pub(crate) fn has_unfetched_files(&self) -> bool {
-        !self.spec().collect.is_empty() && self.state.executors > 0 && !self.state.was_fetched
+        !self.spec().collect.is_empty() && self.has_unfetched_results()
+    }
+
+    /// Whether its sandboxes may have files that the user needs. Only its record tells where they are.
+    pub(crate) fn has_unfetched_results(&self) -> bool {
+        let writes_elsewhere = self.spec().wdir.is_some() || self.spec().is_of_sbatch();
+        self.state.executors > 0 && !self.state.was_fetched && !writes_elsewhere
     }
 
     /// Stored bytes that the job is still entitled to.

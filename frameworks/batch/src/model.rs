@@ -115,7 +115,7 @@ pub struct JobSpec {
     /// The tasks' working directory, which exists on the agents.
     #[serde(skip_serializing_if = "is_default")]
     pub wdir: Option<String>,
-    /// Each task runs in a directory of its own.
+    /// Each task runs in a directory of its own. The scheduler sets it for several tasks without `gang` or `wdir`.
     #[serde(skip_serializing_if = "is_default")]
     pub task_dir: bool,
     /// Patterns of the files to keep from each task's own directory.

@@ -19,6 +19,7 @@ use mesos_executors::internal::batch::protocol::{self, ToScheduler};
 use mesos_framework::{
     Handle, Host,
     notify::MailFlags,
+    plan::Effect,
     prelude::*,
     table,
     workloads::{Change, WorkloadView},
@@ -55,7 +56,7 @@ pub struct Config {
     /// Time after which a submitter's past use counts half in the order of jobs. With 0secs, past use is forgotten.
     #[arg(long = "fair_share_half_life", value_name = "DURATION", default_value = "7days", value_parser = parse_duration)]
     fair_share_half_life: Duration,
-    /// Let sbatch select agents by their attributes partition, features and gpu_model.
+    /// Show the agents' attributes partition, features and gpu_model in sinfo, and refuse unknown partitions even if no agent has one.
     #[arg(long = "slurm_attributes")]
     slurm_attributes: bool,
     #[command(flatten)]
@@ -207,6 +208,10 @@ impl Framework for Batch {
 
     fn change_workload(&mut self, id: &str, change: Change, call: &Call<'_>, step: &mut Step) -> Result<String, ApiError> {
         api::workloads::change(self, id, change, call, step)
+    }
+
+    fn change_warnings(&self, id: &str, change: Change, _: &Call<'_>, _: &Step) -> Vec<impl Into<Effect>> {
+        api::workloads::side_effects(self, id, change)
     }
 
     fn workloads(&self, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {

@@ -109,7 +109,7 @@ fn output_is_read_from_the_log_archive() {
     let flags = "--with=batch --batch_port=0 --resources=cpus:2;mem:1024 --log_archive=archive --gc_delay=0secs";
     let (local, master) = testbed.local(1, &Vec::from_iter(flags.split(' ')));
     let cluster = Cluster(Local { program: local, master, testbed });
-    let script = "pwd -P >$DIR/sandbox; echo out $MESOS_ARRAY_INDEX; echo error $MESOS_ARRAY_INDEX >&2";
+    let script = "echo $MESOS_SANDBOX >$DIR/sandbox; echo out $MESOS_ARRAY_INDEX; echo error $MESOS_ARRAY_INDEX >&2";
     expect(&cluster.submit("--array 1-40 --cpus 1 --wait", script), 0, &["40 of 40"]);
     let sandbox = cluster.read("sandbox");
     assert!(cluster.testbed.eventually(TIMEOUT, || !fs::exists(sandbox.trim()).unwrap()), "the sandbox is still there");
@@ -221,7 +221,7 @@ fn job_outlives_its_wait_until_it_is_cancelled() {
     assert_eq!((followed.status, followed.stdout.as_str()), (0, "first\nsecond\n"), "{followed:?}");
     assert!(testbed.eventually(TIMEOUT, || processes::with(&marker).is_empty()));
 
-    expect(&cluster.run("remove 1"), 0, &["removed job 1"]);
+    expect(&cluster.run("remove 1 --destroy-data"), 0, &["job 1"]);
     expect(&cluster.run("show 1"), 1, &["there is no job 1"]);
     testbed.launch(cluster.command("submit --cpus 64 --wait true", &[])).wait_until(
         "it gives the reason",
@@ -235,14 +235,14 @@ fn slurm_script_runs_and_its_files_pass_through_a_pipeline() {
     let cluster = Cluster::start(2);
     fs::create_dir(cluster.testbed.path("data")).unwrap();
     cluster.write("data/factor", "10");
-    let script = "#!/bin/bash\n#SBATCH --array=1-6%3 --partition=short\ncd $SLURM_SUBMIT_DIR\ni=$SLURM_ARRAY_TASK_ID\n\
+    let script = "#!/bin/bash\n#SBATCH --array=1-6%3 --partition=short --qos=low\ncd $SLURM_SUBMIT_DIR\ni=$SLURM_ARRAY_TASK_ID\n\
         echo $((i * $(<data/factor))) >out/$i.csv\n[[ $i -gt 2 ]] || seq 50000 >out/big.csv\n";
     cluster.write("job.sh", script);
     let ended = cluster.submit("--upload data/ --collect out/*.csv --wait", "./job.sh");
-    expect(&ended, 0, &["do not apply: --partition", "copied 8 files", "both wrote \"out/big.csv\""]);
+    expect(&ended, 0, &["no effect: --qos", "copied 8 files", "both wrote \"out/big.csv\""]);
     assert_eq!((cluster.read("out/6.csv").as_str(), cluster.read("out/big.csv").lines().count()), ("60\n", 50_000));
     fs::remove_file(cluster.testbed.path("out/4.csv")).unwrap();
-    expect(&cluster.run("get 1 3-6"), 0, &["copied 1 file; 3 already there"]);
+    expect(&cluster.run("get 1 --tasks 3-6"), 0, &["copied 1 file; 3 already there"]);
     expect(&cluster.submit("--collect out/1.csv out/2.csv", "./job.sh"), 1, &["put the pattern in quotes"]);
     expect(&cluster.run("show 1"), 0, &["max running  3", "peak memory"]);
 
@@ -260,10 +260,89 @@ fn stdin_and_the_warning_signal_reach_a_script() {
     cluster.write("job.sh", "#!/bin/sh\ntrap 'echo \"$1\" $(wc -c) >saved; exit 0' USR1\nsleep 600 &\nwait\n");
     expect(&cluster.submit("--wdir . --stdin data --time 10:00 --signal USR1@595 --wait", "./job.sh 'a b'"), 0, &[]);
     assert_eq!(cluster.read("saved"), "a b 3\n");
+}
 
-    let mut command = cluster.command("submit", &["wc -c"]);
-    command.stdin(fs::File::open(cluster.testbed.path("data")).unwrap());
-    expect(&cluster.testbed.launch(command).wait(TIMEOUT), 0, &["add `--stdin -`"]);
+#[test]
+fn stdin_is_passed_on_refused_or_left_to_a_loop() {
+    let cluster = Cluster::start(1);
+    cluster.write("list", "a\nb\nc\n");
+    let shell = |script: &str| {
+        let script = format!("submit() {{ \"$0\" batch submit --cpus 0.1 \"$@\"; }}; {script}");
+        let mut command = cluster.testbed.command_at("bash", &["-c", &script, &cluster.testbed.mesos()]);
+        command.env("MESOS_MASTER", &cluster.master);
+        cluster.testbed.launch(command).wait(TIMEOUT)
+    };
+    expect(&shell("submit --wait 'wc -l' <list"), 0, &[]);
+    assert_eq!(cluster.stdout("logs 1"), "3\n");
+    // Bash fills the pipe before it starts the command.
+    expect(&shell(r#""$0" batch submit 'wc -l' <<<line; exit"#), 1, &["add `--stdin -`"]);
+
+    assert_eq!(shell("while read word; do submit echo $word; done <list").stdout, "2\n3\n4\n");
+    assert_eq!(shell("cat list | while read word; do submit echo $word; done").stdout, "5\n6\n7\n");
+    expect(&cluster.run("wait 5"), 0, &[]);
+    assert_eq!(cluster.stdout("logs 5"), "a\n");
+    expect(&shell("{ read header; submit --wait 'wc -l'; } <list"), 1, &["a task that reads it fails", "1 failed"]);
+}
+
+#[test]
+fn tasks_of_an_array_have_their_own_directories() {
+    let cluster = Cluster::start(1);
+    let script = "echo $MESOS_ARRAY_INDEX >scratch; touch $DIR/$MESOS_JOB_ID-$MESOS_ARRAY_INDEX
+        for index in 1 2 3 4; do until [ -e $DIR/$MESOS_JOB_ID-$index ]; do sleep 0.1; done; done; cat scratch";
+    expect(&cluster.submit("--array 1-4 --cpus 0.1 --wait", script), 0, &[]);
+    assert_eq!(cluster.stdout("logs 1"), "1\n2\n3\n4\n");
+    expect(&cluster.submit("--array 1-4 --cpus 0.1 --wait --wdir .", script), 0, &[]);
+    assert_eq!(cluster.stdout("logs 2"), cluster.read("scratch").repeat(4));
+}
+
+#[test]
+fn several_arguments_are_jobs() {
+    let cluster = Cluster::start(1);
+    for _ in 1..=2 {
+        expect(&cluster.submit("--array 1-3 --cpus 64", "true"), 0, &[]);
+    }
+    let cancelled = || [1, 2].map(|job| cluster.json(&format!("show {job}"))["counts"]["cancelled"].clone());
+    expect(&cluster.run("cancel 1 2-3"), 1, &["--tasks 2-3"]);
+    expect(&cluster.run("cancel 1 3"), 1, &["no job 3"]);
+    expect(&cluster.run("cancel 1 2 --tasks 1"), 2, &["takes one job"]);
+    expect(&cluster.run("get 1 2"), 2, &[]);
+    assert_eq!(cancelled(), [0, 0]);
+    cluster.stdout("cancel 1 2");
+    assert_eq!(cancelled(), [3, 3]);
+    cluster.stdout("retry 1 2");
+    assert_eq!(cancelled(), [0, 0]);
+}
+
+#[test]
+fn results_replace_no_local_file_and_are_not_lost() {
+    let cluster = Cluster::start(1);
+    cluster.write("results.csv", "mine");
+    let ended = cluster.submit("--collect *.csv --wait", "echo other >other.csv; cat $DIR/value >results.csv; true");
+    expect(&ended, 1, &["would replace 1 local file", "mesos batch get 1 --to . --destroy-data"]);
+    assert_eq!([cluster.read("results.csv"), cluster.read("other.csv")], ["mine", "other\n"]);
+    for remove in ["batch remove 1", "batch remove 1 --yes", "remove 1"] {
+        cluster.expect(remove, 1, &["--destroy-data"]);
+    }
+    expect(&cluster.run("get 1 --destroy-data"), 0, &["replaced 1"]);
+
+    // A retry has new results, which replace the copies of the earlier ones.
+    cluster.write("value", "second");
+    expect(&cluster.run("retry 1 --tasks 1 --wait"), 0, &[]);
+    cluster.expect("batch remove 1", 1, &["--destroy-data"]);
+    expect(&cluster.run("get 1"), 0, &[]);
+    assert_eq!(cluster.read("results.csv"), "second");
+    cluster.expect("remove 1", 0, &[]);
+
+    for (job, second_task, problem) in [(2, "exit 1", "tasks 2 have not succeeded"), (3, "exit 0", "tasks 2 wrote no file")]
+    {
+        let script = format!("[ $MESOS_ARRAY_INDEX != 2 ] || {second_task}; touch $MESOS_JOB_ID-$MESOS_ARRAY_INDEX.out");
+        expect(&cluster.submit("--array 1-3 --collect *.out", &script), 0, &[]);
+        cluster.run(&format!("wait {job}"));
+        expect(&cluster.run(&format!("get {job}")), 1, &["copied 2 files", problem]);
+        expect(&cluster.run(&format!("get {job} --tasks 1,3")), 0, &["2 already there"]);
+    }
+    expect(&cluster.submit("--cpus 64 --collect out", "true"), 0, &[]);
+    expect(&cluster.run("get 4"), 1, &["no result yet"]);
 }
 
 #[test]
@@ -300,7 +379,7 @@ fn failed_retry_keeps_the_earlier_results() {
     expect(&cluster.submit("--array 1-2 --cpus 0.1 --collect result", script), 0, &[]);
     assert_eq!(cluster.stdout("logs 1 1 --follow"), "good\n");
     expect(&cluster.run("get 1 --previous"), 1, &["omit --previous"]);
-    assert!(cluster.testbed.eventually(TIMEOUT, || cluster.run("retry 1 1").stderr.is_empty()));
+    assert!(cluster.testbed.eventually(TIMEOUT, || cluster.run("retry 1 --tasks 1").stderr.is_empty()));
     assert!(cluster.testbed.eventually(TIMEOUT, || cluster.run("logs 1 1").stdout == "bad\n"));
 
     assert_eq!(cluster.stdout("logs 1 --previous"), "good\n");
@@ -315,8 +394,9 @@ fn uploads_are_copies_and_slips_lose_nothing() {
         touch -d @1000 project/key";
     expect(&cluster.testbed.launch(cluster.testbed.command_at("sh", &["-ec", prepare])).wait(TIMEOUT), 0, &[]);
     let script = "(stat -c '%F %a %Y' project/key; stat -c %a key) >project/out/r; umask 77; echo trained >model";
-    let ended = cluster.submit("--wait --upload project --upload key --collect project/out/* --collect modle", script);
-    expect(&ended, 0, &["\"project/link\" leads out", "matches modle; `mesos batch get 1 --unmatched"]);
+    let ended = cluster
+        .submit("--wait --destroy-data --upload project --upload key --collect project/out/* --collect modle", script);
+    expect(&ended, 1, &["\"project/link\" leads out", "matches modle", "`mesos batch get 1 --unmatched"]);
     assert_eq!(cluster.read("project/out/r"), "regular empty file 600 1000\n600\n");
     expect(&cluster.run("get 1 --unmatched --to rest"), 0, &["copied 1 file\n"]);
     assert_eq!(cluster.read("rest/model"), "trained\n");
@@ -334,20 +414,20 @@ fn uploads_are_copies_and_slips_lose_nothing() {
     cluster.stdout("cancel 3");
     expect(&cluster.run("get 3 --failed --wait"), 1, &["copied 1 file"]);
 
-    let script = "[ $MESOS_ARRAY_INDEX = 3 ] || { mkdir -p out; ln -sfn . out/loop; seq 20000 >out/$MESOS_ARRAY_INDEX; }";
-    for (id, flags) in [(4, "--wait --array 1-3%1"), (5, "--wait --array 1-3 --task-dir")] {
+    let script = "[ $MESOS_ARRAY_INDEX = 3 ] || { mkdir -p out; ln -sfn . out/loop-$MESOS_ARRAY_INDEX; seq 20000 >out/$MESOS_ARRAY_INDEX; }";
+    for (id, flags) in [(4, "--wait --gang 2 --cpus 0.1"), (5, "--wait --array 0,1,3")] {
         expect(&cluster.submit(flags, script), 0, &[]);
         let advised = format!("get {id} --unmatched --to job-{id}");
         expect(&cluster.run(&format!("get {id} --unmatched")), 1, &[&advised]);
         expect(&cluster.run(&advised), 0, &["copied 2 files\n"]);
-        assert_eq!(cluster.read(&format!("job-{id}/out/2")).lines().count(), 20_000);
+        assert_eq!(cluster.read(&format!("job-{id}/out/1")).lines().count(), 20_000);
     }
 
     expect(&cluster.submit("--collect prts", "touch parts"), 0, &[]);
     let ended = cluster.submit("--wait --input-from 6 --collect linked", "mkdir real; ln -s real linked");
-    expect(&ended, 0, &["it got no file from job 6", "not collecting \"linked\""]);
+    expect(&ended, 1, &["it got no file from job 6", "not collecting \"linked\""]);
     assert_eq!(cluster.read("saved"), "half\n");
 
-    expect(&cluster.run("submit --name echo echo --env=A=secret -t 5 in"), 0, &["took --env, -t for itself"]);
+    expect(&cluster.run("submit --name echo echo --env=A=secret -t 5 in"), 2, &["\"--env\" follows the program"]);
     assert_eq!(cluster.run("submit -- echo --name x").stderr, "");
 }

@@ -1,13 +1,16 @@
 //! Names in place of ids, completion, tables on a terminal, `--watch` and `mesos status`.
 
 use mesos_conformance::{Program, TIMEOUT, Testbed, clusters::Local, ports};
+use serde_json::{Value, json};
 
 use crate::inspection::on_terminal;
 
 const RESOURCES: &str = "--resources=cpus:2;mem:1024;disk:2048";
 
 fn task(cluster: &Local, name: &str) -> Program {
-    let mut task = cluster.start_command(&format!("run --name={name} echo I am {name}; sleep 600"));
+    let mut command = cluster.command(&format!("run --name={name}"));
+    command.arg(format!("echo I am {name}; sleep 600"));
+    let mut task = cluster.testbed.launch(command);
     task.wait_for("I am", TIMEOUT);
     task
 }
@@ -73,7 +76,8 @@ fn watched_table_fits_the_terminal_and_its_ids_work() {
 fn status_groups_repeated_failures() {
     let cluster = Local::start(1, &[RESOURCES]);
     cluster.expect("status --check", 0, &["1 active", "Nothing needs attention"]);
-    cluster.expect("run --name=broken --instances=3 exit 3", 3, &[]);
+    let broken = ["run", "--master", &cluster.master, "--name=broken", "--instances=3", "exit 3"];
+    assert_eq!(cluster.testbed.run(&broken, TIMEOUT).status, 3);
     let mut status = cluster.start_command("status --watch");
     status.wait_for("3 times", TIMEOUT);
     assert!(status.stdout().contains("broken"));
@@ -100,7 +104,7 @@ fn dead_host_is_named() {
 }
 
 #[test]
-fn drain_names_the_only_instances_with_volumes() {
+fn drain_needs_consent_for_what_cannot_move() {
     let cluster = Local::start(1, &[RESOURCES, "--with=marathon,services", "--marathon_port=0", "--services_port=0"]);
     let volume = "{containerPath: data, mode: RW, persistent: {size: 10}}";
     let app =
@@ -117,15 +121,41 @@ fn drain_names_the_only_instances_with_volumes() {
     let mut terminal = on_terminal(&cluster.testbed, &["drain", "start", agent, "--graceful", "--master", &cluster.master]);
     terminal.wait_for("[y/N]");
     terminal.press("n\n");
-    terminal.wait_for("nothing has changed");
-    cluster.expect("drain", 0, &["no agent is deactivated or draining"]);
+    terminal.wait_for("nothing was changed");
 
-    let ended = cluster.start_command(&format!("drain start {agent} --graceful")).wait(TIMEOUT);
-    let warned = Vec::from_iter(ended.stderr.lines().filter_map(|line| line.strip_prefix("warning: ")?.split(' ').next()));
-    assert!(
-        ended.status == 0 && warned.len() == 2 && warned.contains(&"/eng/diary") && warned.contains(&"shop.db"),
-        "{ended:?}"
-    );
+    let effects =
+        ["stop /eng/diary until", "stop shop.db until", "mesos service move shop.db-0", "kill shop.web after 10mins"];
+    cluster.expect(&format!("drain start {agent}"), 1, &effects);
+    cluster.expect(&format!("drain start {agent} --force --mark-gone"), 1, &["give up the volume", "add --yes"]);
+    cluster.expect(&format!("drain mark-gone {agent}"), 1, &["kill the tasks of shop.web", "give up the volume"]);
+    cluster.expect("drain", 0, &["no agent is deactivated or draining"]);
+    cluster.expect("status shop --check", 0, &[]);
+
+    // The web server has nowhere to go, so it runs until the deadline.
+    cluster.expect(&format!("drain start {agent} --yes --timeout 1secs"), 1, &["waiting for shop-web-0"]);
+    let mut waiting = cluster.start_command(&format!("drain start {agent} --yes"));
+    waiting.wait_for("waiting for", TIMEOUT);
+    cluster.expect(&format!("drain reactivate {agent}"), 0, &[]);
+    let ended = waiting.wait(TIMEOUT);
+    assert!(ended.status == 1 && ended.stderr.contains("the drain was cancelled"), "{ended:?}");
+    cluster.expect(&format!("drain start {agent} --force"), 0, &["is drained"]);
+}
+
+#[test]
+fn drain_stops_an_instance_once_its_successor_is_ready() {
+    let cluster = Local::start(2, &[RESOURCES, "--with=marathon", "--marathon_port=0"]);
+    let log = cluster.testbed.path("log").display().to_string();
+    let script =
+        format!("trap 'echo stopped >>{log}; exit' TERM; sleep 2; echo ready >>{log}; touch ready; sleep 600 & wait");
+    let check =
+        json!({ "protocol": "COMMAND", "command": { "value": "test -e ready" }, "intervalSeconds": 1, "delaySeconds": 0 });
+    let app = json!({ "id": "web", "cmd": script, "cpus": 0.1, "healthChecks": [check] });
+    std::fs::write(cluster.testbed.path("app.json"), app.to_string()).unwrap();
+    cluster.expect("app deploy app.json", 0, &[]);
+
+    let tasks: Value = serde_json::from_str(&cluster.expect("tasks --json", 0, &[])).unwrap();
+    cluster.expect(&format!("drain start {}", tasks["tasks"][0]["slave_id"].as_str().unwrap()), 0, &["is drained"]);
+    assert_eq!(std::fs::read_to_string(log).unwrap(), "ready\nready\nstopped\n");
 }
 
 #[test]
@@ -145,7 +175,7 @@ fn batch_job_is_found_by_its_name() {
     cluster.expect("batch logs report", 0, &["done"]);
     cluster.expect("batch remove reprot", 1, &["no job is named reprot"]);
     cluster.expect("batch submit --name=report --wait true", 0, &[]);
-    cluster.expect("batch remove report", 0, &["removed job 2"]);
+    cluster.expect("batch remove report --destroy-data", 0, &["job 2"]);
 }
 
 #[test]

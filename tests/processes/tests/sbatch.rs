@@ -38,7 +38,7 @@ fn scripts_give_slurms_results() {
         MESOS_SOME_TOKEN=secret output=mine mesos sbatch -W "$shapes/modules.sh" --mem 'a b' -- ''"#;
     let ended = shell(&cluster, with_modules, 3);
     assert_eq!(ended.stdout, "Submitted batch job 1\n");
-    assert!(ended.stderr.contains("--partition, --mail-type"), "{ended:?}");
+    assert!(ended.stderr.contains("no effect: --mail-type"), "{ended:?}");
     assert_eq!(read(testbed, "logs/align.001.out"), "version 2, 2 threads, 200 MB, no token\n[--mem][a b][--][][mine]");
     assert_eq!(read(testbed, "logs/align.err"), "failed\n");
 
@@ -85,12 +85,14 @@ fn signals_pbs_lines_and_long_output() {
     shell(&cluster, "mesos sbatch -W --wrap 'exit 137'", 137);
     let pbs = |more| {
         format!(
-            "printf '#!/bin/sh\\n#PBS -N old -o pbs.out -r n {more}\\necho $SLURM_JOB_NAME $PBS_O_WORKDIR | cut -d/ -f1' | mesos sbatch -W"
+            "printf '#!/bin/sh\\n#PBS -N old -o pbs.out -k oe {more}\\necho $SLURM_JOB_NAME $PBS_O_WORKDIR | cut -d/ -f1' | mesos sbatch -W"
         )
     };
-    assert!(shell(&cluster, &pbs(""), 0).stderr.contains("do not apply: -r n"));
+    assert!(shell(&cluster, &pbs(""), 0).stderr.contains("no effect: -k oe"));
     assert_eq!(read(&cluster.testbed, "pbs.out"), "old \n");
-    assert!(shell(&cluster, &pbs("-l mem=900gb"), 0).stderr.contains("no #PBS line applies"));
+    assert!(shell(&cluster, &pbs("-l mem=900gb"), 1).stderr.contains("no agent is large enough"));
+    assert!(shell(&cluster, &pbs("-l nodes=2"), 1).stderr.contains("-l nodes=2: it is not supported"));
+    shell(&cluster, &format!("{} --ignore-pbs", pbs("-l nodes=2")), 0);
 
     let long = shell(
         &cluster,

@@ -15,7 +15,7 @@ use libprocess::internal::collections::LookupMap;
 use mesos_fetcher::paths;
 use nix::libc::O_NOFOLLOW;
 
-use super::Entry;
+use super::{Entry, origin};
 
 /// Two tasks have written a file of one name.
 #[derive(Debug, PartialEq, Eq)]
@@ -28,6 +28,15 @@ pub struct Collision {
     pub second: u64,
     /// The name of the other task's file.
     pub saved_as: PathBuf,
+}
+
+/// What happens to a file that is in the way, and that is no copy of the same task's file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum OtherFiles {
+    /// It stays, and the task's file is not copied.
+    Keep,
+    /// The task's file replaces it.
+    Replace,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,6 +53,11 @@ pub struct Target {
     /// Those that no file has matched yet.
     unused: Vec<Pattern>,
     writers: LookupMap<PathBuf, Writer>,
+    /// What the copies record as their job.
+    origin: Option<String>,
+    other_files: OtherFiles,
+    /// The files that were in the way and have stayed.
+    pub kept: Vec<PathBuf>,
     /// The number of files that were written.
     pub copied: u64,
     /// The number of those that have replaced another file.
@@ -57,6 +71,7 @@ pub struct Target {
 /// A file under its temporary name.
 pub(super) struct Partial {
     file: File,
+    index: u64,
     length: u64,
     temporary: PathBuf,
     path: PathBuf,
@@ -72,11 +87,32 @@ impl Target {
             patterns: Vec::new(),
             unused: Vec::new(),
             writers: LookupMap::new(),
+            origin: None,
+            other_files: OtherFiles::Replace,
+            kept: Vec::new(),
             copied: 0,
             replaced: 0,
             unchanged: 0,
             collisions: Vec::new(),
         })
+    }
+
+    /// For a directory of the user's. `job` tells the job from all others, also from those of other clusters.
+    pub fn record_origin(&mut self, job: String, other_files: OtherFiles) {
+        self.origin = Some(job);
+        self.other_files = other_files;
+    }
+
+    fn earlier_writer(&self, path: &Path) -> Option<u64> {
+        origin::task_of(path, self.origin.as_ref()?)
+    }
+
+    fn must_keep(&self, path: &Path, index: u64) -> bool {
+        self.other_files == OtherFiles::Keep && path.symlink_metadata().is_ok() && self.earlier_writer(path) != Some(index)
+    }
+
+    fn keep(&mut self, path: &Path) {
+        self.kept.push(path.strip_prefix(&self.root).unwrap_or(path).to_owned());
     }
 
     /// From now on, accepts the files that this job's patterns match.
@@ -91,6 +127,11 @@ impl Target {
         Ok(())
     }
 
+    /// The number of files that it has been given.
+    pub fn files(&self) -> u64 {
+        self.copied + self.unchanged + self.kept.len() as u64
+    }
+
     /// The job's patterns that no file has matched.
     pub fn unused_patterns(&self) -> impl Iterator<Item = &str> {
         self.unused.iter().map(Pattern::as_str)
@@ -99,8 +140,16 @@ impl Target {
     /// Stores a small file.
     pub(super) fn write(&mut self, entry: &Entry, index: u64, contents: &[u8]) -> io::Result<()> {
         let path = self.claim(entry, index)?;
-        if is_complete(&path, entry) && fs::read(&path)? == contents {
+        let must_keep = self.must_keep(&path, index);
+        let has_same_size = || path.symlink_metadata().is_ok_and(|found| found.is_file() && found.len() == entry.size);
+        // A file that stays need not have the task's time.
+        let may_be_same = if must_keep { has_same_size() } else { is_complete(&path, entry) };
+        if may_be_same && fs::read(&path)? == contents {
             self.unchanged += 1;
+            return Ok(());
+        }
+        if must_keep {
+            self.keep(&path);
             return Ok(());
         }
         let mut partial = self.open_partial(entry, index, path)?;
@@ -111,11 +160,15 @@ impl Target {
         self.finish(entry, partial)
     }
 
-    /// Returns what an earlier copy has left of a large file, or `None` if the file is complete.
+    /// Returns what an earlier copy has left of a large file, or `None` if the file is complete or another one stays.
     pub(super) fn resume(&mut self, entry: &Entry, index: u64) -> io::Result<Option<Partial>> {
         let path = self.claim(entry, index)?;
         if is_complete(&path, entry) {
             self.unchanged += 1;
+            return Ok(None);
+        }
+        if self.must_keep(&path, index) {
+            self.keep(&path);
             return Ok(None);
         }
         self.open_partial(entry, index, path).map(Some)
@@ -123,6 +176,9 @@ impl Target {
 
     pub(super) fn finish(&mut self, entry: &Entry, partial: Partial) -> io::Result<()> {
         partial.file.set_modified(modified(entry))?;
+        if let Some(job) = &self.origin {
+            origin::record(&partial.file, job, partial.index)?;
+        }
         let replaces = partial.path.symlink_metadata().is_ok();
         fs::rename(partial.temporary, partial.path)?;
         self.replaced += u64::from(replaces);
@@ -146,6 +202,11 @@ impl Target {
             self.writers.insert(renamed.clone(), writer);
             return paths::prepare(&self.root, &renamed);
         }
+        if !self.writers.contains_key(&wanted)
+            && let Some(index) = self.earlier_writer(&self.root.join(&wanted))
+        {
+            self.writers.insert(wanted.clone(), Writer { job: self.job, index });
+        }
         let mut path = wanted.clone();
         while self.writers.get(&path).is_some_and(|other| *other != writer) {
             path.as_mut_os_string().push(format!(".task-{index}"));
@@ -168,7 +229,7 @@ impl Target {
         if matches!(file.try_lock(), Err(fs::TryLockError::WouldBlock)) {
             return Err(io::Error::other("another command is copying it; wait for that one to end"));
         }
-        Ok(Partial { length: file.metadata()?.len(), file, temporary, path })
+        Ok(Partial { length: file.metadata()?.len(), file, index, temporary, path })
     }
 }
 

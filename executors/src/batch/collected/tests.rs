@@ -102,6 +102,37 @@ fn interrupted_copy_resumes() {
 }
 
 #[test]
+fn only_copies_of_the_same_task_are_replaced() {
+    let root = tempfile::tempdir().unwrap();
+    let path = root.path().join("out/a");
+    let copy = |job: &str, index, contents: &[u8], other_files| {
+        let mut target = Target::open(root.path()).unwrap();
+        target.expect(1, &["out".to_owned()]).unwrap();
+        target.record_origin(job.to_owned(), other_files);
+        blocking::wait(Download::new(&Sandbox::default().with("out/a", contents)).copy(0, index, &mut target)).unwrap();
+        (target.kept.len(), fs::read(&path).unwrap().len())
+    };
+    assert_eq!(copy("1", 1, b"1", OtherFiles::Keep), (0, 1));
+    assert_eq!(copy("1", 1, b"22", OtherFiles::Keep), (0, 2), "a later attempt");
+    assert_eq!(copy("1", 2, b"333", OtherFiles::Keep), (0, 2), "another task");
+    assert_eq!(fs::read(root.path().join("out/a.task-2")).unwrap(), b"333");
+    assert_eq!(copy("2", 1, b"22", OtherFiles::Keep), (0, 2), "another job with the same result");
+    assert_eq!(copy("2", 1, &[0; 100_000], OtherFiles::Keep), (1, 2), "another job");
+    fs::write(&path, b"edited").unwrap();
+    assert_eq!(copy("1", 1, b"22", OtherFiles::Keep), (1, 6));
+    assert_eq!(copy("1", 1, b"22", OtherFiles::Replace), (0, 2));
+}
+
+#[test]
+fn origin_of_version_1_is_read() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    file.as_file().set_modified(std::time::UNIX_EPOCH + std::time::Duration::new(5, 7)).unwrap();
+    let value = b"3 7@100 0 5.000000007";
+    rustix::fs::fsetxattr(&file, "user.mesos.origin-1", value, rustix::fs::XattrFlags::empty()).unwrap();
+    assert_eq!([origin::task_of(file.path(), "7@100"), origin::task_of(file.path(), "7@101")], [Some(3), None]);
+}
+
+#[test]
 fn files_of_one_name_are_all_kept() {
     let root = tempfile::tempdir().unwrap();
     let target = Sandbox::default().with("out/a", b"1").with("out/a", b"2").copy_to(root.path()).unwrap();

@@ -21,7 +21,8 @@ use super::{
     patterns::Patterns,
 };
 use crate::batch::collected::{
-    self, DIRECTORY, Entry, MAX_FILES, MAX_INLINE_BYTES, OMISSIONS_INDEX, Omissions, Part, RANGE_BYTES, UNMATCHED_INDEX,
+    self, DIRECTORY, Entry, MAX_FILES, MAX_INLINE_BYTES, NOT_COLLECTING, OMISSIONS_INDEX, Omissions, Part, RANGE_BYTES,
+    UNMATCHED_INDEX,
 };
 
 /// A larger bundle is written in several parts.
@@ -68,7 +69,7 @@ impl Collector {
 
     /// Appends the bundles of the files below `root`. `note` gets a line for each skipped match.
     pub(super) fn collect(&self, patterns: &Patterns, root: &Path, mut note: impl FnMut(&str)) -> Result<Bundles, Failure> {
-        let mut skip = |path: &Path, reason: &str| note(&format!("not collecting {path:?}: {reason}"));
+        let mut skip = |path: &Path, reason: &str| note(&format!("{NOT_COLLECTING} {path:?}: {reason}"));
         let mut bundle = self.bundle();
         let mut has_unmatched = false;
         let mut pending = vec![(PathBuf::new(), patterns.at_root())];

@@ -247,7 +247,8 @@ impl Worker {
 
     /// Removes the item's own directory, unless the user may still need its files.
     fn clean_up(&mut self, directory: &Path, outcome: &Outcome) {
-        if self.job.own_directories.is_none() {
+        // Most items leave nothing, and one system call then suffices.
+        if self.job.own_directories.is_none() || fs::remove_dir(directory).is_ok() {
             return;
         }
         let is_collected = self.job.collector.is_some() && outcome.exit_code == 0;

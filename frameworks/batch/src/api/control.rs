@@ -22,7 +22,9 @@ pub(super) fn retry(batch: &mut Batch, call: &Call<'_>, id: &str, step: &mut Ste
         return Ok(id);
     }
     if !job.stage().has_ended() {
-        return Err(conflict(format!("job {id} has not ended; wait for it, cancel it, or name the indexes to run again")));
+        return Err(conflict(format!(
+            "job {id} has not ended; wait for it, cancel it, or name the tasks to run again with --tasks"
+        )));
     }
     if job.has_succeeded() {
         return Err(conflict(format!("job {id} has succeeded, so there is nothing to retry")));
@@ -54,7 +56,9 @@ pub(super) fn retry_tasks(
         && let Some(position) = unfinished.next()
     {
         let index = job.spec().index_at(*position);
-        return Err(conflict(format!("task {index} has not ended; wait for it, or run `mesos batch cancel {id} {index}`")));
+        return Err(conflict(format!(
+            "task {index} has not ended; wait for it, or run `mesos batch cancel {id} --tasks {index}`"
+        )));
     }
     batch.change(id, step, |job, step| job.retry_tasks(&positions, step));
     batch.follow_dependencies(id, step);

@@ -2,6 +2,7 @@
 
 use mesos_driver::access::Approver;
 use mesos_framework::{
+    plan::{Action, Effect},
     prelude::{ApiError, Call, Step},
     workloads::{ATTENTION_PERIOD, Change, InstanceView, Problem, SecretUse, State, WorkloadView},
 };
@@ -11,7 +12,6 @@ use crate::{
     Batch,
     job::Job,
     model::{JobState, JobView},
-    progress::Status,
 };
 
 pub(crate) fn describe(batch: &Batch, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {
@@ -41,13 +41,11 @@ pub(crate) fn change(
         }
         Change::Restart if job.has_succeeded() => Err(change.refuse("it has succeeded; use `mesos batch submit` again")),
         Change::Restart | Change::Remove { .. } if !has_ended => {
-            Err(change.refuse(format!("it has not ended; run `mesos stop {id}`, and then `mesos batch wait {id}`")))
+            Err(ApiError::new(409, format!("it has not ended; cancel it first with `mesos stop {id}`")))
         }
         Change::Restart => control::retry(batch, call, id, step).map(|id| format!("run `mesos stop {id}`")),
-        Change::Remove { destroy_data: false } if may_have_results(job) => {
-            let flags = if job.spec().collect.is_empty() { " --unmatched --to DIR" } else { "" };
-            let advice = format!("copy them with `mesos batch get {id}{flags}` if you need them, and add --destroy-data");
-            Err(ApiError::new(409, format!("its tasks' files would be lost; {advice}")))
+        Change::Remove { destroy_data: false } if job.has_unfetched_results() => {
+            Err(ApiError::new(409, format!("this would {}; add --destroy-data", describe_loss(job))))
         }
         Change::Remove { .. } => remove(batch, call, id, step).map(|()| "submit it again".to_owned()),
         Change::Scale(count) => {
@@ -57,9 +55,20 @@ pub(crate) fn change(
     }
 }
 
-/// Whether its sandboxes may have files that the user needs. Only its record tells where they are.
-fn may_have_results(job: &Job) -> bool {
-    job.spec().has_task_directories() || (job.spec().wdir.is_none() && job.progress.count(Status::Succeeded) > 0)
+pub(crate) fn side_effects(batch: &Batch, id: &str, change: Change) -> Vec<Effect> {
+    let job = id.parse().ok().and_then(|id| batch.jobs.get(&id));
+    match (change, job) {
+        (Change::Remove { .. }, Some(job)) if job.stage().has_ended() && job.has_unfetched_results() => {
+            vec![Effect::implied(Action::DestroyData, id, describe_loss(job))]
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn describe_loss(job: &Job) -> String {
+    let id = job.id;
+    let flags = if job.spec().collect.is_empty() { " --unmatched --to DIR" } else { "" };
+    format!("lose the output of job {id}, and the files that `mesos batch get {id}{flags}` has not copied")
 }
 
 fn describe_job(job: &Job, summary: JobView, approver: &Approver, step: &Step) -> WorkloadView {

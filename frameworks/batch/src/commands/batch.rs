@@ -18,7 +18,15 @@ mod views;
 mod wait;
 
 use clap::{Args, Subcommand};
-use mesos_client::{changes::Report, deploy::states::StateFilter, failure::Failure, output};
+use mesos_client::{
+    changes::Report,
+    deploy::states::StateFilter,
+    failure::Failure,
+    output,
+    plan::{ConsentFlags, WaitFlags},
+    workloads::WorkloadChange,
+};
+use mesos_framework::workloads::Change;
 use serde_json::json;
 
 pub(crate) use self::logs::print_logs;
@@ -45,7 +53,7 @@ pub(crate) enum BatchCommand {
     #[command(after_help = "Examples:\n  mesos batch logs 7 > results.txt\n  mesos batch logs 7 42 --stderr --follow")]
     Logs(logs::LogsArgs),
     /// Copy the files that a job has collected to this machine. Repeat it to resume.
-    #[command(after_help = "Examples:\n  mesos batch get 7\n  mesos batch get 7 1-10 --to results --wait")]
+    #[command(after_help = "Examples:\n  mesos batch get 7\n  mesos batch get 7 --tasks 1-10 --to results --wait")]
     Get(get::GetArgs),
     /// Print `running`, `success` or `failed`, for workflow tools such as Snakemake.
     Status(JobArgs),
@@ -59,31 +67,42 @@ pub(crate) enum BatchCommand {
     },
     /// Wait for a job to end, and list its failures. The exit status is 0 only if all tasks succeeded.
     Wait(JobArgs),
-    /// Kill a job's running tasks, and drop its waiting ones.
-    #[command(visible_alias = "kill")]
+    /// Kill the running tasks of jobs, and drop their waiting ones.
+    #[command(
+        visible_alias = "kill",
+        after_help = "Examples:\n  mesos batch cancel 7 8\n  mesos batch cancel 7 --tasks 1-10,15"
+    )]
     Cancel {
         #[command(flatten)]
-        job: JobArgs,
-        /// Only these tasks, as in 3 or 1-10,15.
-        #[arg(value_parser = parse_indexes)]
-        indexes: Option<Indexes>,
+        jobs: JobsArgs,
+        /// Only these tasks of one job, as in 3 or 1-10,15.
+        #[arg(long, value_name = "INDEXES", value_parser = parse_indexes)]
+        tasks: Option<Indexes>,
+        /// Do not wait for the tasks to end.
+        #[arg(long, short)]
+        detach: bool,
     },
-    /// Run the failed and cancelled tasks of an ended job again, or chosen tasks.
+    /// Run the failed and cancelled tasks of ended jobs again, or chosen tasks.
     Retry {
         #[command(flatten)]
-        job: JobArgs,
-        /// These tasks, as in 3 or 1-10,15, whatever their result. The job need not have ended. The results of an
+        jobs: JobsArgs,
+        /// These tasks of one job, as in 3 or 1-10,15, whatever their result. The job need not have ended. The results of an
         /// earlier success stay available to `get --previous` and `logs --previous`.
-        #[arg(value_parser = parse_indexes)]
-        indexes: Option<Indexes>,
+        #[arg(long, value_name = "INDEXES", value_parser = parse_indexes)]
+        tasks: Option<Indexes>,
         #[command(flatten)]
         resize: flags::ResizeFlags,
         /// Wait for the job to end, as `mesos batch wait` does.
         #[arg(long)]
         wait: bool,
     },
-    /// Delete the record of an ended job. On a terminal, it asks first if the job has results.
-    Remove(JobArgs),
+    /// Delete the record of an ended job. That needs --destroy-data until `mesos batch get` has copied its results.
+    Remove {
+        #[command(flatten)]
+        job: JobArgs,
+        #[command(flatten)]
+        consent: ConsentFlags,
+    },
 }
 
 #[derive(Args, Debug)]
@@ -99,20 +118,59 @@ pub(crate) struct JobArgs {
 
 impl JobArgs {
     fn resolve(&mut self) -> Result<(), Failure> {
-        if let Ok(id) = self.job.parse() {
-            self.id = id;
-            return Ok(());
-        }
-        let jobs = Client::with(&self.scheduler, async |client| client.jobs().await)?;
-        let id = jobs.iter().filter(|job| job.name == self.job).map(|job| job.id).max();
-        if id.is_none()
-            && let Some((job, index)) = flags::job_and_index(&self.job)
-        {
-            return Err(Failure::new(format!("no job is named {}; for that task, write `{job} {index}`", self.job)));
-        }
-        self.id = id.ok_or_else(|| Failure::new(format!("no job is named {}; `mesos batch list` shows them", self.job)))?;
+        self.id = match self.job.parse() {
+            Ok(id) => id,
+            Err(_) => Client::with(&self.scheduler, async |client| find_named(client, &self.job).await)?,
+        };
         Ok(())
     }
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct JobsArgs {
+    /// The jobs' numbers or names, as shown by `mesos batch list`. The name of several jobs means the newest.
+    #[arg(id = "job", required = true, value_name = "JOB")]
+    jobs: Vec<String>,
+    #[command(flatten)]
+    scheduler: SchedulerFlags,
+}
+
+impl JobsArgs {
+    fn require_one(&self, flag: &str) -> Result<(), Failure> {
+        if self.jobs.len() > 1 {
+            return Err(Failure::new(format!("{flag} takes one job; repeat the command for each")).with_code(2));
+        }
+        Ok(())
+    }
+
+    /// Fails unless all exist, so that a mistyped word changes no job.
+    async fn resolve(&self, client: &Client) -> Result<Vec<JobId>, Failure> {
+        let mut ids = Vec::new();
+        for word in &self.jobs {
+            let id = match word.parse() {
+                Ok(id) => client.job(id).await?.id,
+                Err(_) => find_named(client, word).await?,
+            };
+            if !ids.contains(&id) {
+                ids.push(id);
+            }
+        }
+        Ok(ids)
+    }
+}
+
+async fn find_named(client: &Client, name: &str) -> Result<JobId, Failure> {
+    if let Some(id) = client.jobs().await?.iter().filter(|job| job.name == name).map(|job| job.id).max() {
+        return Ok(id);
+    }
+    let advice = if let Some((job, index)) = flags::job_and_index(name) {
+        format!("for that task, write `{job} {index}` after show or logs, and otherwise `{job} --tasks {index}`")
+    } else if parse_indexes(name).is_ok() {
+        format!("for tasks, write `--tasks {name}`")
+    } else {
+        "`mesos batch list` shows them".to_owned()
+    };
+    Err(Failure::new(format!("no job is named {name}; {advice}")))
 }
 
 fn parse_indexes(text: &str) -> Result<Indexes, String> {
@@ -129,16 +187,14 @@ fn parse_limit(text: &str) -> Result<Limit, &'static str> {
 
 pub(super) fn run(mut command: BatchCommand, as_json: bool) -> Result<(), Failure> {
     match &mut command {
-        BatchCommand::Submit(_) | BatchCommand::List { .. } => {}
+        BatchCommand::Submit(_) | BatchCommand::List { .. } | BatchCommand::Cancel { .. } | BatchCommand::Retry { .. } => {}
         BatchCommand::Show(views::ShowArgs { job, .. })
         | BatchCommand::Logs(logs::LogsArgs { job, .. })
-        | BatchCommand::Retry { job, .. }
         | BatchCommand::Wait(job)
         | BatchCommand::Get(get::GetArgs { job, .. })
         | BatchCommand::Status(job)
         | BatchCommand::Limit { job, .. }
-        | BatchCommand::Cancel { job, .. }
-        | BatchCommand::Remove(job) => job.resolve()?,
+        | BatchCommand::Remove { job, .. } => job.resolve()?,
     }
     let report = Report::new(as_json);
     match command {
@@ -157,36 +213,52 @@ pub(super) fn run(mut command: BatchCommand, as_json: bool) -> Result<(), Failur
             as_json,
         ),
         BatchCommand::Wait(job) => wait::run(&job.scheduler, None, as_json, async |_| Ok(job.id)),
-        BatchCommand::Cancel { job, indexes } => {
-            let cancel = async |client: &Client| control::cancel(client, job.id, indexes.as_ref(), report).await;
-            print_state(&Client::with(&job.scheduler, cancel)?, as_json)
+        BatchCommand::Cancel { jobs, tasks, detach } => {
+            if tasks.is_some() {
+                jobs.require_one("--tasks")?;
+            }
+            Client::with(&jobs.scheduler, async |client| {
+                // All jobs stop before the first is awaited.
+                let mut cancelled = Vec::new();
+                for id in jobs.resolve(client).await? {
+                    cancelled.push(control::cancel(client, id, tasks.as_ref(), report).await?);
+                }
+                for mut job in cancelled {
+                    if !detach {
+                        job = control::await_end(client, job, tasks.as_ref()).await?;
+                    }
+                    print_state(&job, as_json)?;
+                }
+                Ok(())
+            })
         }
-        BatchCommand::Retry { job, indexes, resize, wait } => {
+        BatchCommand::Retry { jobs, tasks, resize, wait } => {
+            if tasks.is_some() {
+                jobs.require_one("--tasks")?;
+            }
             let retry =
-                async |client: &Client| control::retry(client, job.id, indexes.as_ref(), resize.request(), report).await;
-            match wait {
-                true => wait::run(&job.scheduler, None, as_json, async |client| Ok(retry(client).await?.id)),
-                false => print_state(&Client::with(&job.scheduler, retry)?, as_json),
+                async |client: &Client, id| control::retry(client, id, tasks.as_ref(), resize.request(), report).await;
+            if !wait {
+                return Client::with(&jobs.scheduler, async |client| {
+                    for id in jobs.resolve(client).await? {
+                        print_state(&retry(client, id).await?, as_json)?;
+                    }
+                    Ok(())
+                });
             }
+            jobs.require_one("--wait")?;
+            wait::run(&jobs.scheduler, None, as_json, async |client| {
+                let id = jobs.resolve(client).await?[0];
+                Ok(retry(client, id).await?.id)
+            })
         }
-        BatchCommand::Remove(job) => {
-            Client::with(&job.scheduler, async |client| remove(client, job.id).await)?;
-            match as_json {
-                true => output::json(&json!({ "id": job.id, "result": "removed" })),
-                false => output::line(format!("removed job {}", job.id)),
-            }
-        }
+        BatchCommand::Remove { job, consent } => Client::with(&job.scheduler, async |client| {
+            let id = client.job(job.id).await?.id.to_string();
+            let change = Change::Remove { destroy_data: consent.destroy_data };
+            let removal = WorkloadChange::of(client.rest()?, &id, change, as_json).await?;
+            removal.run(consent, WaitFlags::unless_detached(false)).await.map(drop)
+        }),
     }
-}
-
-async fn remove(client: &Client, id: JobId) -> Result<(), Failure> {
-    let job = client.job(id).await?;
-    let has_results = job.counts.succeeded > 0 || client.has_previous_runs(id).await;
-    let question = format!("The output and the files of its tasks can no longer be read afterwards. Remove job {id}?");
-    if job.state.has_ended() && has_results && !output::confirm(&question, false) {
-        return Err(Failure::new(format!("job {id} was not removed")));
-    }
-    client.remove(id).await
 }
 
 fn print_state(job: &JobView, as_json: bool) -> Result<(), Failure> {

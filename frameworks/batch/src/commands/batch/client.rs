@@ -87,8 +87,12 @@ impl Client {
 
     /// The connection to the masters.
     pub(crate) fn cluster(&self) -> Result<&Remote, Failure> {
+        Ok(&self.rest()?.cluster)
+    }
+
+    pub(super) fn rest(&self) -> Result<&Rest, Failure> {
         match &self.link {
-            Link::Cluster(api) => Ok(&api.cluster),
+            Link::Cluster(api) => Ok(api),
             Link::InJob(_) => Err(Failure::new("a job's token reaches only the batch scheduler; run this outside the job")),
         }
     }
@@ -335,10 +339,6 @@ impl Client {
             None => format!("/{id}/retry"),
         };
         decode(&self.send_once(id, request("POST", &path)).await?)
-    }
-
-    pub(crate) async fn remove(&self, id: JobId) -> Result<(), Failure> {
-        decode(&self.send_once(id, request("DELETE", &format!("/{id}"))).await?)
     }
 
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {

@@ -1,14 +1,17 @@
 //! `mesos batch limit`, `cancel` and `retry`. Each prints what it has changed, and returns the job as it is afterwards.
 
+use std::time::Duration;
+
 use mesos_client::{
     changes::{self, Report, counted},
     failure::Failure,
+    plan::{self, Progress, STALL_TIMEOUT, WaitFlags},
 };
 use mesos_framework::preview::changed_members;
 use serde_json::json;
 
 use super::client::Client;
-use crate::model::{Indexes, JobId, JobState, JobView, Limit, Resize};
+use crate::model::{Indexes, JobId, JobState, JobView, Limit, MAX_PAGE, Resize, TaskState};
 
 pub(super) async fn limit(client: &Client, id: JobId, limit: Limit, report: Report) -> Result<JobView, Failure> {
     let shown = |limit: Option<u32>| limit.map_or_else(|| "none".to_owned(), |count| count.to_string());
@@ -48,6 +51,37 @@ pub(super) async fn cancel(
     };
     report.line(effect)?;
     Ok(job)
+}
+
+/// Waits until a cancelled job has ended, or these tasks of it. Returns the job as it is then.
+pub(super) async fn await_end(client: &Client, mut job: JobView, indexes: Option<&Indexes>) -> Result<JobView, Failure> {
+    let id = job.id;
+    let grace_period = Duration::from_secs_f64(job.spec.as_ref().and_then(|spec| spec.grace_period).unwrap_or(0.0));
+    let progress = async || {
+        job = client.job(id).await?;
+        let is_stopping = match indexes {
+            Some(indexes) => runs_any(client, id, indexes).await?,
+            None => job.state == JobState::Stopping,
+        };
+        if !is_stopping {
+            return Ok(Progress::Done);
+        }
+        Ok(Progress::Stalled { summary: format!("tasks of job {id} are stopping"), limit: grace_period + STALL_TIMEOUT })
+    };
+    plan::wait(client.node(), WaitFlags::unless_detached(false), progress).await?;
+    Ok(job)
+}
+
+async fn runs_any(client: &Client, id: JobId, indexes: &Indexes) -> Result<bool, Failure> {
+    let mut next = Some(0);
+    while let Some(from) = next {
+        let page = client.tasks(id, Some(TaskState::Running), from, MAX_PAGE).await?;
+        if page.tasks.iter().any(|task| indexes.position_of(task.index).is_some()) {
+            return Ok(true);
+        }
+        next = page.next;
+    }
+    Ok(false)
 }
 
 pub(super) async fn retry(

@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use mesos_client::values::{parse_cpus, parse_size};
 use mesos_driver::placement::Constraint;
 
-use super::{sbatch::options, slurm};
+use super::{
+    sbatch::options::{self, Support},
+    slurm,
+};
 use crate::model::JobSpec;
 
 /// A script's options, by their long names. The last of a name counts.
@@ -55,22 +58,36 @@ impl Directives {
         self.options.is_empty()
     }
 
-    /// Skips the options whose flag `is_given` on the command line. Returns warnings.
+    /// Skips the options whose flag `is_given` on the command line, and refuses those whose absence would change the result.
+    /// Returns warnings.
     pub(super) fn apply(&self, spec: &mut JobSpec, is_given: impl Fn(&str) -> bool) -> Result<Vec<String>, String> {
         let mut ignored = Vec::new();
         // In alphabetical order, `cpus-per-task` precedes `mem-per-cpu`, which needs it.
         for (name, Directive { line, value }) in &self.options {
             let dashes = if name.chars().count() == 1 { "-" } else { "--" };
-            if !overriding_flags(name).iter().any(|flag| is_given(flag))
-                && !apply_one(spec, name, value).map_err(|why| format!("line {line}: {dashes}{name}: {why}"))?
-            {
-                let advice = advice(name).map(|advice| format!(" ({advice})")).unwrap_or_default();
-                ignored.push(format!("{dashes}{name}{advice}"));
+            // The caller applies the partition, since it depends on the agents.
+            if name == "partition" || overriding_flags(name).iter().any(|flag| is_given(flag)) {
+                continue;
+            }
+            let refuse = |why: &str| format!("line {line}: {dashes}{name}: {why}");
+            if apply_one(spec, name, value).map_err(|why| refuse(&why))? {
+                continue;
+            }
+            match name.as_str() {
+                // Without a shared directory, there is no place for the file.
+                "output" | "error" if spec.wdir.is_none() => ignored.push(format!("--{name} (use `mesos batch logs`)")),
+                "comment" | "mail-type" | "mail-user" | "open-mode" | "quiet" | "ignore-pbs" => {
+                    ignored.push(format!("--{name}"))
+                }
+                _ if options::find(name).is_some_and(|known| matches!(known.support, Support::Ignored)) => {
+                    ignored.push(format!("{dashes}{name}"));
+                }
+                _ => return Err(refuse(&format!("it does not apply to `mesos batch submit`; {}", advice(name)))),
             }
         }
         let mut warnings = Vec::new();
         if !ignored.is_empty() {
-            warnings.push(format!("these #SBATCH options do not apply: {}", ignored.join(", ")));
+            warnings.push(format!("these #SBATCH options have no effect: {}", ignored.join(", ")));
         }
         warnings.extend(self.late_warning());
         Ok(warnings)
@@ -101,14 +118,17 @@ fn overriding_flags(option: &str) -> &'static [&'static str] {
     match option {
         "array" => &["array", "each_line", "gang"],
         "chdir" => &["wdir", "collect", "task_dir"],
-        "cpus-per-task" => &["cpus"],
+        "constraint" => &["constraints"],
+        "cpus-per-task" | "exclusive" => &["cpus"],
         "dependency" => &["dependency", "after", "after_any", "after_failure", "after_each"],
         "export" => &["export"],
         "gpus" | "gpus-per-task" | "gpus-per-node" | "gres" => &["gpus"],
         "hold" => &["max_running"],
+        "input" => &["stdin"],
         "job-name" => &["name"],
         "mem" | "mem-per-cpu" => &["mem"],
         "nice" => &["priority"],
+        "nodes" | "ntasks" | "ntasks-per-node" => &["cpus", "gang"],
         "signal" => &["signal"],
         "time" => &["time_limit"],
         "tmp" => &["disk"],
@@ -143,6 +163,7 @@ pub(super) fn apply_one(spec: &mut JobSpec, option: &str, value: &str) -> Result
         "nice" => spec.priority = value.parse::<i32>().map_err(|_| "expected a whole number")?.saturating_neg(),
         "nodelist" | "exclude" => return apply_hosts(spec, if option == "exclude" { "UNLIKE" } else { "LIKE" }, value),
         "nodes" | "ntasks" | "ntasks-per-node" if value == "1" => {}
+        "no-requeue" => spec.at_most_once = true,
         // Both are the default.
         "parsable" | "requeue" => {}
         "signal" if value.starts_with("B:") => spec.signal = Some(slurm::parse_signal(value)?),
@@ -179,18 +200,21 @@ pub(super) fn apply_hosts(spec: &mut JobSpec, operator: &str, hosts: &str) -> Re
     Ok(true)
 }
 
-fn advice(option: &str) -> Option<&'static str> {
-    Some(match option {
-        "output" | "error" => "use `mesos batch logs`, or `mesos sbatch`",
-        "partition" => "use --role or --constraint",
-        "nodes" | "ntasks" | "ntasks-per-node" => "use --cpus, --gang or `mesos mpi`",
+fn advice(option: &str) -> &'static str {
+    match option {
+        "constraint" => "select the agents with --constraint on the command line",
+        "exclusive" => "set --cpus on the command line",
+        "input" => "set --stdin on the command line",
+        "nodes" | "ntasks" | "ntasks-per-node" => "set --cpus or --gang on the command line, or use `mesos mpi`",
         "nodelist" | "exclude" => "list the hosts without ranges",
-        "gpus" | "gpus-per-task" | "gpus-per-node" | "gres" => "only the number of GPUs applies",
-        "signal" => "there are no job steps; write B: to signal the script",
+        "gpus" | "gpus-per-task" | "gpus-per-node" | "gres" => {
+            "set --gpus on the command line, and --constraint for a model"
+        }
+        "signal" => "there are no job steps, so write B: to signal the script",
         "mem" => "give a size above 0",
         "wait" => "put it on the command line",
-        _ => return None,
-    })
+        _ => "remove it, or use `mesos sbatch`",
+    }
 }
 
 #[cfg(test)]
@@ -203,13 +227,13 @@ mod tests {
     #[test]
     fn options_apply_or_are_named() {
         let script = "#!/bin/bash\n#SBATCH -J 'my job' --mem-per-cpu=2g -c4 # it's a comment\n\n##SBATCH --tmp=9\n\
-            #SBATCH --time 1-00:00 -a 1-20%5 --gres=gpu:a100:2 -A lab --exclusive -N 1 --nice=5\necho\n#SBATCH --tmp=8\n";
+            #SBATCH --time 1-00:00 -a 1-20%5 --gres=gpu:2 -A lab -o out -N 1 --nice=5\necho\n#SBATCH --tmp=8\n";
         let mut spec = JobSpec::default();
         let warnings = Directives::parse(script).unwrap().apply(&mut spec, |flag| flag == "priority").unwrap();
         let applied =
             json!([spec.name, spec.cpus, spec.mem, spec.disk, spec.time_limit, spec.array, spec.gpus, spec.priority]);
         assert_eq!(applied, json!(["my job", 4.0, 8192.0, 0.0, 86400.0, "1-20%5", 2, 0]));
-        assert!(warnings[0].ends_with(": --account, --exclusive, --gres (only the number of GPUs applies)"), "{warnings:?}");
+        assert!(warnings[0].ends_with(": --account, --output (use `mesos batch logs`)"), "{warnings:?}");
         assert!(warnings[1].contains("line 7 follows a command"));
     }
 

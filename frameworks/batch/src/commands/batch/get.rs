@@ -1,38 +1,28 @@
 //! `mesos batch get`, and the copying during `submit --collect --wait`.
 
+mod report;
 mod sources;
 
-use std::{
-    collections::BTreeSet,
-    io::{self, Write},
-    path::PathBuf,
-    time::Duration,
-};
+use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
 use clap::Args;
 use libprocess::{internal::collections::LookupMap, time::secs};
-use mesos_client::{
-    failure::Failure,
-    output::{self, complain},
-    remote::FAILOVER_TIMEOUT,
-    table::printable,
-};
+use mesos_client::{failure::Failure, output, remote::FAILOVER_TIMEOUT, table::printable};
 use mesos_executors::internal::batch::collected::{
-    Collision, Download, DownloadError, OMISSIONS_INDEX, Omissions, Run, Target, UNMATCHED_INDEX,
+    Collision, Download, DownloadError, NOT_COLLECTING, OMISSIONS_INDEX, Omissions, OtherFiles, Run, Target, UNMATCHED_INDEX,
 };
-use serde::Serialize;
 use serde_json::json;
 
-use self::sources::{AgentFiles, Bundles};
+pub(super) use self::report::Copied;
+use self::{
+    report::MAX_MESSAGES,
+    sources::{AgentFiles, Bundles},
+};
 use super::{JobArgs, client::Client, flags::shell_words, parse_indexes, wait};
 use crate::model::{Indexes, JobId, JobSpec, JobState, JobView, Sandbox};
 
 /// While a job runs, a sandbox that could not be read is left alone for this long.
 const UNREADABLE_PAUSE: Duration = secs(60);
-/// The number of collisions and errors that are described.
-const MAX_MESSAGES: usize = 5;
-/// The number of ranges in the advice to run tasks again.
-const MAX_ADVISED: usize = 200;
 
 #[derive(Args, Debug)]
 pub(crate) struct GetArgs {
@@ -49,7 +39,7 @@ pub(crate) struct GetArgs {
 #[derive(Args, Debug)]
 pub(super) struct Destination {
     /// Only these tasks, as in 3 or 1-10,15 [default: all].
-    #[arg(value_parser = parse_indexes)]
+    #[arg(long = "tasks", value_name = "INDEXES", value_parser = parse_indexes)]
     indexes: Option<Indexes>,
     /// Copy into this directory.
     #[arg(long, default_value = ".", value_name = "DIR")]
@@ -63,6 +53,9 @@ pub(super) struct Destination {
     /// Of the tasks that were retried after a success, copy the files of that success.
     #[arg(long, conflicts_with_all = ["failed", "wait"])]
     previous: bool,
+    /// Also replace local files that were not copied from this job, or have been changed since.
+    #[arg(long)]
+    destroy_data: bool,
 }
 
 impl Destination {
@@ -70,11 +63,12 @@ impl Destination {
         let failed = if self.failed { " --failed" } else { "" };
         let unmatched = if self.unmatched { " --unmatched" } else { "" };
         let previous = if self.previous { " --previous" } else { "" };
-        format!("--to {}{failed}{unmatched}{previous}", shell_words(&[self.to.to_string_lossy()]))
+        let tasks = self.indexes.as_ref().map(|indexes| format!(" --tasks {indexes}")).unwrap_or_default();
+        format!("--to {}{tasks}{failed}{unmatched}{previous}", shell_words(&[self.to.to_string_lossy()]))
     }
 
-    pub(super) fn here() -> Destination {
-        Destination { indexes: None, to: ".".into(), failed: false, unmatched: false, previous: false }
+    pub(super) fn here(destroy_data: bool) -> Destination {
+        Destination { indexes: None, to: ".".into(), failed: false, unmatched: false, previous: false, destroy_data }
     }
 }
 
@@ -87,8 +81,6 @@ pub(super) fn run(args: &GetArgs, as_json: bool) -> Result<(), Failure> {
         let job = client.job(*id).await?;
         if args.destination.previous {
             client.select_previous_run();
-        } else if job.state != JobState::Succeeded && client.has_previous_runs(*id).await {
-            complain("warning: some tasks had succeeded before their retry; add --previous to get those files", as_json);
         }
         let copied = Collector::new(client, &job, &args.destination)?.finish().await?;
         Ok((job, copied))
@@ -96,101 +88,7 @@ pub(super) fn run(args: &GetArgs, as_json: bool) -> Result<(), Failure> {
     if as_json {
         output::json(&json!(copied))?;
     }
-    if args.destination.previous {
-        return copied.report(&job, as_json);
-    }
-    let unfinished = job.counts.waiting + job.counts.running;
-    if unfinished > 0 && args.destination.indexes.is_none() {
-        complain(&format!("warning: {unfinished} tasks have not ended; add --wait to get their files too"), as_json);
-    }
-    if job.counts.failed > 0 && !args.destination.failed {
-        complain(&format!("warning: {} tasks failed; add --failed to get their files too", job.counts.failed), as_json);
-    }
-    if job.state == JobState::Cancelled && !args.destination.failed {
-        complain("warning: add --failed to get the files of cancelled tasks too", as_json);
-    }
     copied.report(&job, as_json)
-}
-
-/// The result of the copying.
-#[derive(Default, Serialize)]
-pub(super) struct Copied {
-    copied: u64,
-    replaced: u64,
-    unchanged: u64,
-    renamed: usize,
-    /// The indexes of the tasks whose files could not be read.
-    missing: Vec<u64>,
-    /// The indexes of the tasks whose files could not be written.
-    unwritten: Vec<u64>,
-    /// The indexes of the tasks whose unmatched files were too large to keep.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    discarded: Vec<u64>,
-    #[serde(skip)]
-    flags: String,
-    #[serde(skip)]
-    warnings: Vec<String>,
-    #[serde(skip)]
-    errors: Vec<String>,
-}
-
-impl Copied {
-    /// Prints it on stderr, and fails if files are missing.
-    pub(super) fn report(&self, job: &JobView, as_json: bool) -> Result<(), Failure> {
-        for warning in &self.warnings {
-            complain(&format!("warning: {}", printable(warning)), as_json);
-        }
-        if !as_json {
-            let mut text = format!("copied {} {}", self.copied, if self.copied == 1 { "file" } else { "files" });
-            if self.replaced > 0 {
-                text += &format!("; replaced {} of the same name", self.replaced);
-            }
-            if self.unchanged > 0 {
-                text += &format!("; {} already there", self.unchanged);
-            }
-            // The exit status tells the result even if stderr is closed.
-            let _ = writeln!(io::stderr(), "{text}");
-        }
-        if self.errors.is_empty() {
-            return Ok(());
-        }
-        let id = job.id;
-        let count = self.missing.len() + self.unwritten.len() + self.discarded.len();
-        let flags = &self.flags;
-        let causes = printable(&self.errors.join("; "));
-        let mut why = format!("the files of {count} tasks were not copied: {causes}");
-        if count > self.discarded.len() {
-            why += &format!(". To try again, run `mesos batch get {id} {flags}`");
-        }
-        if !self.unwritten.is_empty() {
-            why += " once that is fixed, or with another directory after --to";
-        }
-        if !self.missing.is_empty() {
-            let ranges = self.missing.chunk_by(|one, next| one + 1 == *next).take(MAX_ADVISED).map(|range| match range {
-                [first, .., last] => format!("{first}-{last}"),
-                _ => range[0].to_string(),
-            });
-            let indexes = Vec::from_iter(ranges).join(",");
-            why += &format!(". If they are lost, {}", rerun_advice(job, &indexes));
-        }
-        Err(Failure::new(why))
-    }
-
-    fn add_error(&mut self, why: String) {
-        if self.errors.len() < MAX_MESSAGES && !self.errors.contains(&why) {
-            self.errors.push(why);
-        }
-    }
-}
-
-fn rerun_advice(job: &JobView, indexes: &str) -> String {
-    match &job.spec {
-        Some(spec) if spec.gang.is_some() => "submit the gang again".to_owned(),
-        Some(spec) if job.state == JobState::Succeeded && spec.loses_input_on_success() => {
-            format!("submit the tasks {indexes} as a new job")
-        }
-        _ => format!("run `mesos batch retry {} {indexes}`", job.id),
-    }
 }
 
 /// Where a job's files are in its sandboxes.
@@ -232,14 +130,14 @@ pub(super) struct Collector<'a> {
     with_failed: bool,
     with_cancelled: bool,
     unmatched: bool,
-    /// It copies the collected files of all tasks, and not of an earlier run.
+    previous: bool,
+    /// It copies the results of all tasks, and not those of an earlier run.
     takes_all: bool,
     target: Target,
     /// By position.
     is_wanted: Vec<bool>,
     /// No earlier position is wanted.
     first_wanted: usize,
-    copied_tasks: usize,
     warned_tasks: usize,
     /// How long to wait for an agent.
     timeout: Duration,
@@ -264,8 +162,13 @@ impl<'a> Collector<'a> {
         }
         let failed = |error| Failure::new(format!("cannot copy into {}: {error}", destination.to.display()));
         let mut target = Target::open(&destination.to).map_err(failed)?;
+        let other_files = if destination.destroy_data { OtherFiles::Replace } else { OtherFiles::Keep };
+        // Another cluster may have a job with the same number.
+        target.record_origin(format!("{id}@{:.0}", job.submitted * 1000.0), other_files);
         let accepted = if destination.unmatched { &["*".to_owned()] } else { &spec.collect[..] };
         target.expect(id, accepted).map_err(failed)?;
+        // Without --collect, the unmatched files are the results.
+        let takes_results = destination.unmatched == spec.collect.is_empty();
         Ok(Collector {
             client,
             job: id,
@@ -274,11 +177,11 @@ impl<'a> Collector<'a> {
             with_failed: destination.failed,
             with_cancelled: false,
             unmatched: destination.unmatched,
-            takes_all: destination.indexes.is_none() && !destination.unmatched && !destination.previous,
+            previous: destination.previous,
+            takes_all: takes_results && destination.indexes.is_none() && !destination.previous,
             target,
             is_wanted,
             first_wanted: 0,
-            copied_tasks: 0,
             warned_tasks: 0,
             timeout: Duration::ZERO,
             unreadable: LookupMap::new(),
@@ -318,6 +221,7 @@ impl<'a> Collector<'a> {
                 self.result.missing.push(index);
                 continue;
             }
+            let files_before = self.target.files();
             let copied = match self.layout {
                 Layout::Collected => download.copy(position, index, &mut self.target).await,
                 Layout::TaskDirectories => files.copy_directory(Some(position), index, &mut self.target).await,
@@ -334,7 +238,10 @@ impl<'a> Collector<'a> {
             match omissions {
                 Ok(omissions) => {
                     *is_wanted = false;
-                    self.copied_tasks += 1;
+                    // With --failed, the listing does not tell which tasks have succeeded.
+                    if self.target.files() == files_before && !self.unmatched && !self.with_failed {
+                        self.result.without_files.push(index);
+                    }
                     self.note_omissions(index, omissions);
                 }
                 Err(error @ DownloadError::Target(..)) => {
@@ -356,6 +263,12 @@ impl<'a> Collector<'a> {
     fn note_omissions(&mut self, index: u64, Omissions { warnings, discarded }: Omissions) {
         if discarded > 0 && self.unmatched {
             self.result.discarded.push(index);
+        }
+        let (skipped, warnings): (Vec<_>, Vec<_>) = warnings.into_iter().partition(|line| line.starts_with(NOT_COLLECTING));
+        if !self.unmatched {
+            for line in skipped {
+                self.result.add_uncollected(format!("task {index}: {line}"));
+            }
         }
         self.warned_tasks += usize::from(!warnings.is_empty());
         if self.warned_tasks <= MAX_MESSAGES {
@@ -382,12 +295,17 @@ impl<'a> Collector<'a> {
         let job = self.client.job(self.job).await?;
         self.with_cancelled = self.with_failed && job.counts.cancelled > 0;
         self.copy_ended().await?;
-        if self.takes_all && job.state.has_ended() && self.result.errors.is_empty() {
+        self.note_missing_results(&job).await;
+        let Copied { errors, uncollected, .. } = &self.result;
+        let has_all_files = errors.is_empty() && uncollected.is_empty() && self.target.kept.is_empty();
+        if self.takes_all && job.state.has_ended() && has_all_files {
             self.client.mark_fetched(self.job).await;
         }
-        let Target { copied, replaced, unchanged, .. } = self.target;
-        let mut result = Copied { copied, replaced, unchanged, ..self.result };
-        result.missing.sort_unstable();
+        let Target { copied, replaced, unchanged, kept, .. } = self.target;
+        let mut result = Copied { copied, replaced, unchanged, kept, ..self.result };
+        result.kept.sort_unstable();
+        result.kept.dedup();
+        result.without_files.sort_unstable();
         if result.renamed > MAX_MESSAGES {
             result
                 .warnings
@@ -401,35 +319,30 @@ impl<'a> Collector<'a> {
                 "their agents had no space for all unmatched files; submit them with a --collect for those".into(),
             );
         }
-        if self.copied_tasks > 0 && !self.unmatched {
-            let failed = if self.with_failed { " --failed" } else { "" };
-            for pattern in self.target.unused_patterns().take(MAX_MESSAGES) {
-                result.warnings.push(format!(
-                    "no collected file matches {pattern}; `mesos batch get {}{failed} --unmatched --to DIR` copies their other files",
-                    self.job
-                ));
-            }
-        }
         Ok(result)
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{commands::batch::views::tests::job, model::Counts};
-
-    #[test]
-    fn retry_is_advised_only_where_it_is_accepted() {
-        let lines = json!({ "input": { "lines": 2, "line_bytes": 4 } });
-        for (state, spec, advice) in [
-            (JobState::Succeeded, json!({}), "run `mesos batch retry 7 1-2`"),
-            (JobState::Failed, lines.clone(), "run `mesos batch retry 7 1-2`"),
-            (JobState::Succeeded, lines, "submit the tasks 1-2 as a new job"),
-            (JobState::Succeeded, json!({ "gang": 3 }), "submit the gang again"),
-        ] {
-            let job = JobView { spec: serde_json::from_value(spec).unwrap(), ..job(state, Counts::default()) };
-            assert_eq!(rerun_advice(&job, "1-2"), advice);
+    /// Notes the wanted tasks that the scheduler has not listed, and the patterns that no file has matched.
+    async fn note_missing_results(&mut self, job: &JobView) {
+        let result = &mut self.result;
+        result.missing.sort_unstable();
+        result.unwritten.sort_unstable();
+        // Only retried tasks have an earlier result, and a task that was cancelled before its start has written nothing.
+        let expects_all = !(self.previous || (self.with_failed && job.state.has_ended()));
+        if expects_all && let Some(spec) = &job.spec {
+            let wanted = (0..).zip(&self.is_wanted).filter(|(_, is_wanted)| **is_wanted);
+            for index in wanted.map(|(position, _)| spec.index_at(position)) {
+                if result.missing.binary_search(&index).is_err() && result.unwritten.binary_search(&index).is_err() {
+                    result.without_result.push(index);
+                }
+            }
+            result.has_previous_runs = !result.without_result.is_empty() && self.client.has_previous_runs(job.id).await;
+        }
+        // Otherwise the pattern may be for a task whose files were not copied.
+        if self.takes_all && !self.unmatched && job.state == JobState::Succeeded && result.errors.is_empty() {
+            for pattern in self.target.unused_patterns() {
+                result.add_uncollected(format!("no collected file matches {pattern}"));
+            }
         }
     }
 }

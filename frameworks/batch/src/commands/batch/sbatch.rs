@@ -1,6 +1,6 @@
 //! `mesos sbatch`: submits an ordinary batch job whose command, `sbatch/job.sh`, gives a script what Slurm would.
 
-mod attributes;
+pub(super) mod attributes;
 mod hosts;
 mod job;
 mod mail;
@@ -91,17 +91,22 @@ pub(super) fn attached_job(mut options: Options, script: &str, scheduler: &Sched
 
 /// Applies the options that depend on the cluster, and checks the job against the agents.
 fn fit(mut job: SlurmJob, site: Site, mut hosts: Vec<Host>, is_shared: bool) -> Result<Submission, Failure> {
-    if site.uses_attributes {
-        attributes::apply(&mut job, &mut hosts).map_err(Failure::new)?;
-    }
+    attributes::apply(&mut job, &mut hosts, site).map_err(Failure::new)?;
     if site.sends_mail {
         mail::apply(&mut job);
     }
     hosts::fit(&mut job, hosts, is_shared)?;
+    for option in &job.unapplied {
+        let advice = match *option {
+            "gres" => "GPUs are the only such resource; remove the others",
+            "nodelist" | "exclude" => "list the hosts without ranges",
+            "exclusive" => "it takes no value, and needs an agent that is connected; use --cpus-per-task instead",
+            _ => continue,
+        };
+        return Err(Failure::new(format!("--{option}: {advice}")));
+    }
     if !job.unapplied.is_empty() {
-        job.submission
-            .warnings
-            .push(format!("these options do not apply, or only in part: --{}", job.unapplied.join(", --")));
+        job.submission.warnings.push(format!("these options have no effect: --{}", job.unapplied.join(", --")));
     }
     Ok(job.submission)
 }
@@ -131,32 +136,20 @@ async fn find_awaited_tasks(spec: &mut JobSpec, client: &Client) -> Result<(), F
     Ok(())
 }
 
-/// Release 0.5.0 has ignored `#PBS` lines, so they are no reason to refuse a script. `plain` is the job without them.
-async fn prepare_with_pbs(
-    args: &SbatchArgs,
-    script: &[u8],
-    mut plain: SlurmJob,
-    client: &Client,
-) -> Result<Submission, Failure> {
-    let pbs = if plain.options.has("ignore-pbs") { Pbs::default() } else { Pbs::parse(&text_of(script)) };
-    if !pbs.options.0.is_empty() {
-        let attempt = async {
-            let submission = prepare(SlurmJob::new(args, script, &pbs.options)?, client, args.shared_dir).await?;
-            client.preview(&submission).await?;
-            Ok::<_, Failure>(submission)
-        };
-        match attempt.await {
-            Ok(mut submission) => {
-                submission.warnings.extend(pbs.warning());
-                return Ok(submission);
-            }
-            Err(failure) => {
-                plain.submission.warnings.push(format!("no #PBS line applies, because of this: {}", failure.why))
-            }
-        }
+/// The job, with the options of the script's `#PBS` lines as its defaults.
+fn job_with_pbs(args: &SbatchArgs, script: &[u8]) -> Result<SlurmJob, Failure> {
+    // An `#SBATCH` line may have --ignore-pbs.
+    let plain = SlurmJob::new(args, script, &Options::default())?;
+    if plain.options.has("ignore-pbs") {
+        return Ok(plain);
     }
-    plain.submission.warnings.extend(pbs.warning());
-    prepare(plain, client, args.shared_dir).await
+    let pbs = Pbs::parse(&text_of(script));
+    if let Some(option) = pbs.unsupported.first() {
+        return Err(Failure::new(format!("#PBS {option:.40}: it is not supported; remove it, or add --ignore-pbs")));
+    }
+    let mut job = if pbs.options.0.is_empty() { plain } else { SlurmJob::new(args, script, &pbs.options)? };
+    job.submission.warnings.extend(pbs.warning());
+    Ok(job)
 }
 
 pub(crate) fn run(mut args: SbatchArgs, as_json: bool) -> Result<(), Failure> {
@@ -170,10 +163,10 @@ pub(crate) fn run(mut args: SbatchArgs, as_json: bool) -> Result<(), Failure> {
         args.script.insert(0, std::mem::take(value));
     }
     let script = args.read_script()?;
-    let job = SlurmJob::new(&args, &script, &Options::default())?;
+    let job = job_with_pbs(&args, &script)?;
     let options = job.options.clone();
     let prepare = async |client: &Client| {
-        let submission = prepare_with_pbs(&args, &script, job, client).await?;
+        let submission = prepare(job, client, args.shared_dir).await?;
         submission.print_warnings(as_json);
         Ok::<_, Failure>(submission)
     };

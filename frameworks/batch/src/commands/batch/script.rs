@@ -61,9 +61,11 @@ impl Script {
         };
         let path = PathBuf::from(word);
         if !path.is_file() {
-            let may_exist_there = spec.wdir.is_some() || !spec.input_from.is_empty() || may_be_supplied(submission);
+            let is_input = spec.input.files.iter().any(|file| word.strip_prefix("./") == Some(&file.name));
+            let may_exist_there =
+                is_input || spec.wdir.is_some() || !spec.input_from.is_empty() || may_be_supplied(submission);
             if word.starts_with("./") && !may_exist_there && upload_with(submission, &path).is_none() {
-                submission.warnings.push(format!("there is no file {word} here, and nothing brings it to the agents"));
+                return Err(format!("there is no file {word} here, and nothing brings it to the agents"));
             }
             return Ok(None);
         }
@@ -99,16 +101,18 @@ impl Script {
     pub(super) fn apply(&self, submission: &mut Submission, is_given: impl Fn(&str) -> bool) -> Result<(), String> {
         let text = self.text();
         let directives = Directives::parse(&text)?;
-        let mut warnings = directives.apply(&mut submission.spec, is_given)?;
+        let warnings = directives.apply(&mut submission.spec, is_given)?;
+        submission.partitions = directives.options.get("partition").map(|directive| directive.value.clone());
         submission.spec.slurm_variables |= !directives.is_empty() || text.contains("SLURM_ARRAY_");
         if submission.spec.slurm_variables {
             let unset = Vec::from_iter(slurm::provide_variables(&mut submission.spec, &text));
             if !unset.is_empty() {
-                warnings.push(format!("these variables are not set: {}", unset.join(", ")));
+                let names = unset.join(", ");
+                return Err(format!("the tasks would lack {names}; set each with --env, or use `mesos sbatch`"));
             }
         }
         if calls(&text, "srun") {
-            warnings.push("there is no srun; remove that word, or use `mesos sbatch` or `mesos mpi`".to_owned());
+            return Err("there is no srun; remove that word, or use `mesos sbatch` or `mesos mpi`".to_owned());
         }
         let shown = self.path.to_string_lossy();
         submission.warnings.extend(warnings.into_iter().map(|warning| format!("{shown}: {warning}")));

@@ -125,12 +125,13 @@ pub(super) fn exported(text: &str, session: Session) -> Result<BTreeMap<String, 
     select_variables(text, &own.collect_map(), session)
 }
 
-/// Sets the counts of tasks and nodes that a script uses. Returns the variables of Slurm that it uses in vain.
+/// Sets the counts of tasks and nodes that a script uses. Returns the other variables of Slurm that it needs.
 ///
 /// Other scripts do not get the counts, since libraries take them as a sign that `srun` has started them.
 pub(super) fn provide_variables(spec: &mut JobSpec, script: &str) -> BTreeSet<String> {
     let mut unset = BTreeSet::new();
-    for rest in script.split('$').skip(1) {
+    let code = script.lines().filter(|line| !line.trim_start().starts_with('#'));
+    for rest in code.flat_map(|line| line.split('$').skip(1)) {
         let mut words = rest.trim_start_matches('{').split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
         let Some(suffix) = words.next().and_then(|name| name.strip_prefix("SLURM_")) else { continue };
         let name = format!("SLURM_{suffix}");
@@ -140,10 +141,17 @@ pub(super) fn provide_variables(spec: &mut JobSpec, script: &str) -> BTreeSet<St
             "NTASKS" | "NTASKS_PER_NODE" | "NNODES" | "JOB_NUM_NODES" if spec.gang.is_none() => {
                 spec.env.insert(name, "1".to_owned());
             }
+            _ if has_fallback(rest, &name) => {}
             _ => _ = unset.insert(name),
         }
     }
     unset
+}
+
+/// Whether the text after a `$` provides for an unset variable, as in `{NAME:-1}`.
+fn has_fallback(text: &str, name: &str) -> bool {
+    let operator = text.strip_prefix('{').and_then(|rest| rest.strip_prefix(name));
+    operator.is_some_and(|rest| rest.trim_start_matches(':').starts_with(['-', '=', '+']))
 }
 
 fn select_variables(
@@ -204,7 +212,10 @@ mod tests {
     #[test]
     fn variables_of_a_script_are_set_or_named() {
         let mut spec = JobSpec::default();
-        let unset = provide_variables(&mut spec, "make -j${SLURM_NTASKS} $SLURM_JOB_ID/$SLURM_NODELIST $");
+        let unset = provide_variables(
+            &mut spec,
+            "make -j${SLURM_NTASKS} $SLURM_JOB_ID/$SLURM_NODELIST ${SLURM_PROCID:-0} $\n# $SLURM_GPUS",
+        );
         assert_eq!(serde_json::json!([spec.env, unset]).to_string(), r#"[{"SLURM_NTASKS":"1"},["SLURM_NODELIST"]]"#);
     }
 

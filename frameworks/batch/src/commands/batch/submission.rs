@@ -31,11 +31,20 @@ pub(crate) struct Submission {
     pub(super) uploads: Vec<LocalFile>,
     /// What the user should know before the job runs.
     pub(super) warnings: Vec<String>,
+    /// Those of a script's `#SBATCH --partition`. What they mean depends on the agents.
+    pub(super) partitions: Option<String>,
 }
 
 impl Submission {
     pub(crate) fn new(spec: JobSpec) -> Submission {
-        Submission { spec, lines: String::new(), files: Vec::new(), uploads: Vec::new(), warnings: Vec::new() }
+        Submission {
+            spec,
+            lines: String::new(),
+            files: Vec::new(),
+            uploads: Vec::new(),
+            warnings: Vec::new(),
+            partitions: None,
+        }
     }
 
     /// Adds a task with this line, which has no line end.

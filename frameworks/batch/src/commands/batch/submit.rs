@@ -1,8 +1,9 @@
 //! `mesos batch submit`.
 
 mod flags;
+mod stdin;
 
-use std::{os::unix::fs::FileTypeExt, path::Path};
+use std::path::Path;
 
 use mesos_client::{
     deploy::{kind::Kind, preview},
@@ -13,7 +14,8 @@ use mesos_client::{
 use serde_json::json;
 
 pub(crate) use self::flags::SubmitArgs;
-use super::{client::Client, get::Destination, wait};
+use self::stdin::Stdin;
+use super::{client::Client, get::Destination, sbatch::attributes, submission::Submission, wait};
 
 pub(super) const EXAMPLES: &str = "\
 Each task gets MESOS_JOB_ID, MESOS_ARRAY_INDEX and MESOS_TASK_ATTEMPT. Members of a gang also get RANK, WORLD_SIZE, LOCAL_RANK,
@@ -27,32 +29,35 @@ Examples:
   mesos batch submit --after 7,8 ./report.sh";
 
 pub(super) fn run(args: &SubmitArgs, as_json: bool) -> Result<(), Failure> {
-    if let Some(word) = unexpanded(&args.command) {
-        let advice = "quote the whole command as one argument";
-        complain(&format!("warning: no shell reads {word:?}, because the command has several words; {advice}"), as_json);
-    }
     if let [file] = args.command.as_slice()
         && let Some(kind) = kind_of_definition(Path::new(file))
     {
         return Err(Failure::new(format!("{file} is not a command; run `mesos {} deploy {file}`", kind.command())));
     }
-    let submission = args.submission()?;
+    let stdin = if args.names_stdin() { Stdin::Empty } else { Stdin::inspect() };
+    let mut submission = args.submission(stdin)?;
     submission.print_warnings(as_json);
-    if !args.reads_stdin() && stdin_has_data() {
-        complain("warning: the tasks do not get this command's stdin; add `--stdin -` if they should", as_json);
+    if stdin == (Stdin::Shared { has_data: true }) {
+        let note = "note: stdin is left to the calling program, so a task that reads it fails; `--stdin -` passes it on";
+        complain(note, as_json);
     }
     if args.dry_run {
         return Client::with(&args.scheduler, async |client| {
+            apply_partition(client, &mut submission).await?;
             preview::print(client.cluster()?, &client.preview(&submission).await?, as_json).await
         });
     }
+    let destination = (!submission.spec.collect.is_empty()).then(|| Destination::here(args.destroy_data));
+    let mut submit = async |client: &Client| {
+        apply_partition(client, &mut submission).await?;
+        client.submit(&submission).await
+    };
     if !args.wait {
-        let job = Client::with(&args.scheduler, async |client| client.submit(&submission).await)?;
+        let job = Client::with(&args.scheduler, submit)?;
         return if as_json { output::json(&json!(job)) } else { output::line(job.id.to_string()) };
     }
-    let destination = (!submission.spec.collect.is_empty()).then(Destination::here);
-    wait::run(&args.scheduler, destination.as_ref(), as_json, async move |client| {
-        let id = client.submit(&submission).await?.id;
+    wait::run(&args.scheduler, destination.as_ref(), as_json, async |client| {
+        let id = submit(client).await?.id;
         if !as_json {
             output::line(id.to_string())?;
         }
@@ -60,37 +65,15 @@ pub(super) fn run(args: &SubmitArgs, as_json: bool) -> Result<(), Failure> {
     })
 }
 
-/// It reads nothing, because the data may be for a loop around this command.
-fn stdin_has_data() -> bool {
-    let Ok(stdin) = Path::new("/dev/stdin").metadata() else { return false };
-    (stdin.is_file() || stdin.file_type().is_fifo())
-        && rustix::io::ioctl_fionread(std::io::stdin()).is_ok_and(|bytes| bytes > 0)
+async fn apply_partition(client: &Client, submission: &mut Submission) -> Result<(), Failure> {
+    let Some(partitions) = &submission.partitions else { return Ok(()) };
+    let constraint = attributes::partition_constraint(partitions, &client.hosts().await?).map_err(Failure::new)?;
+    submission.spec.constraints.extend(constraint);
+    Ok(())
 }
 
 fn kind_of_definition(file: &Path) -> Option<Kind> {
     file.extension().filter(|extension| ["json", "yaml", "yml"].iter().any(|known| extension == known))?;
     let text = read_text(file).ok().filter(|text| !text.starts_with("#!"))?;
     Kind::of(file, &text).ok()
-}
-
-/// The first argument that was probably meant for a shell. The script of `sh -c` or `bash -ec` does reach one.
-fn unexpanded(words: &[String]) -> Option<&str> {
-    let needs_shell = |word: &str| {
-        ["$MESOS_", "${MESOS_", "$RANK"].iter().any(|variable| word.contains(variable))
-            || ["|", ">", ">>", "&&"].contains(&word)
-    };
-    let takes_script = |word: &str| word.starts_with('-') && word.ends_with('c');
-    words.windows(2).find(|pair| needs_shell(&pair[1]) && !takes_script(&pair[0])).map(|pair| pair[1].as_str())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn warns_of_words_that_need_a_shell() {
-        let warned = |words: &[&str]| unexpanded(&Vec::from_iter(words.iter().map(ToString::to_string))).is_some();
-        assert!(warned(&["echo", "$MESOS_ARRAY_INDEX"]) && warned(&["ls", "|", "wc"]));
-        assert!(!warned(&["echo $MESOS_ARRAY_INDEX"]) && !warned(&["bash", "-ec", "echo $RANK"]));
-    }
 }

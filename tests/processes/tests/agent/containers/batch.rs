@@ -85,7 +85,7 @@ fn jobs_run_in_their_containers() {
     assert_eq!(stored.status, 0, "{}", stored.stderr);
 
     // The agent restarts while the first task runs. It then has no value for the secret, which the second task still needs.
-    let script = "touch started; until [ -e go ]; do sleep 0.1; done
+    let script = "touch started; until [ -e $MESOS_SANDBOX/go ]; do sleep 0.1; done
                   echo $MESOS_ARRAY_INDEX $(id -u) $PASSWORD $(cat fetched) $PWD; test -e /usr/bin/dpkg || echo image
                   ls /proc/$$/fd; cat /proc/$PPID/environ 2>/dev/null; env | grep -e TOKEN -e MESOS_TASK_LAUNCH; true";
     let job = scheduler.submit(json!({
@@ -106,7 +106,7 @@ fn jobs_run_in_their_containers() {
         // The shell keeps its script open as descriptor 10.
         assert_eq!(
             output.replace("\n10\n", "\n"),
-            format!("{index} 65534 hunter2 text /mnt/mesos/sandbox\nimage\n0\n1\n2\n")
+            format!("{index} 65534 hunter2 text /mnt/mesos/sandbox/.tasks/{}\nimage\n0\n1\n2\n", index - 1)
         );
     }
 
@@ -120,8 +120,10 @@ fn jobs_run_in_their_containers() {
     host.assert_clean();
 }
 
-/// Defines `hold SIZE COMMAND`, which keeps that much memory while the command runs, and `await FILE`.
-const FUNCTIONS: &str = r#"hold() { dd if=/dev/zero bs=$1 count=1 | { head -c 1 >/dev/null; eval "$2"; }; }
+/// Defines `hold SIZE COMMAND`, which keeps that much memory while the command runs, and `await FILE`. The tasks meet in the
+/// sandbox.
+const FUNCTIONS: &str = r#"cd $MESOS_SANDBOX
+                           hold() { dd if=/dev/zero bs=$1 count=1 | { head -c 1 >/dev/null; eval "$2"; }; }
                            await() { until [ -e $1 ]; do sleep 0.1; done; }"#;
 
 #[test]

@@ -66,7 +66,7 @@ fn batch_jobs_belong_to_roles() {
     expect(&site.run("bob", "stop 3"), 1, "--run-as root");
     expect(&site.run("bob", "stop 2"), 1, "no workload of that name");
     expect(&site.run("eve", "batch cancel 2"), 0, "job 2");
-    expect(&site.run("bob", "batch remove 1"), 0, "removed");
+    expect(&site.run("bob", "batch remove 1 --destroy-data"), 0, "job 1");
 }
 
 #[test]

@@ -5,21 +5,21 @@ use mesos_driver::placement::Constraint;
 use super::job::SlurmJob;
 use crate::{
     commands::batch::slurm_commands::PARTITION,
-    model::site::{FEATURES_ATTRIBUTE, GPU_MODEL_ATTRIBUTE, Host, PARTITION_ATTRIBUTE},
+    model::site::{FEATURES_ATTRIBUTE, GPU_MODEL_ATTRIBUTE, Host, PARTITION_ATTRIBUTE, Site},
 };
 
 #[derive(Debug, PartialEq, thiserror::Error)]
-pub(super) enum Error {
+pub(crate) enum Error {
     #[error("--{0}: expected names of letters, digits and -_.")]
     InvalidName(&'static str),
     #[error("--constraint: expected features joined by & or |, as in avx2&(ib|opa)")]
     InvalidExpression,
     #[error(
-        "--{option}: no agent has the attribute {attribute} with {wanted:.100}; `sinfo -o '%P %f %G'` shows what they have"
+        "--{option}: no agent has the attribute {attribute} with {wanted:.100}; `mesos agents --json` shows their attributes"
     )]
     Unknown { option: &'static str, attribute: &'static str, wanted: String },
     #[error(
-        "no agent has this partition, these features and this GPU model together; `sinfo -o '%P %f %G'` shows what they have"
+        "no agent has this partition, these features and this GPU model together; `mesos agents --json` shows their attributes"
     )]
     NoAgent,
 }
@@ -47,16 +47,36 @@ impl Requirement {
         let pattern = format!("(.*, *)?({})( *,.*)?", self.names.join("|").replace('.', r"\."));
         Constraint::new([self.attribute, "LIKE", &pattern]).map_err(|_| invalid())
     }
+
+    fn constraint_among(&self, hosts: &[Host]) -> Result<Constraint, Error> {
+        let constraint = self.constraint()?;
+        if !hosts.is_empty() && !hosts.iter().any(|host| self.allows(host)) {
+            return Err(Error::Unknown { option: self.option, attribute: self.attribute, wanted: self.names.join(" or ") });
+        }
+        Ok(constraint)
+    }
+}
+
+/// Without `--slurm_attributes`, any partition is accepted while no agent has one.
+fn partition_requirement(partitions: &str, hosts: &[Host], site: Site) -> Option<Requirement> {
+    let names = Vec::from_iter(partitions.split(',').map(str::to_owned));
+    let has_partitions = site.uses_attributes || hosts.iter().any(|host| !host.partitions.is_empty());
+    if !has_partitions || names.iter().any(|name| name == PARTITION) {
+        return None;
+    }
+    Some(Requirement { option: "partition", attribute: PARTITION_ATTRIBUTE, listed_by: |host| &host.partitions, names })
+}
+
+/// For a script of `mesos batch submit`.
+pub(crate) fn partition_constraint(partitions: &str, hosts: &[Host]) -> Result<Option<Constraint>, Error> {
+    let requirement = partition_requirement(partitions, hosts, Site::default());
+    requirement.map(|requirement| requirement.constraint_among(hosts)).transpose()
 }
 
 /// Adds the constraints, and keeps the hosts that meet them. Without any hosts, the job waits for some.
-pub(super) fn apply(job: &mut SlurmJob, hosts: &mut Vec<Host>) -> Result<(), Error> {
-    let mut requirements = Vec::new();
-    let partitions = Vec::from_iter(job.options.get("partition").unwrap_or(PARTITION).split(',').map(str::to_owned));
-    if !partitions.iter().any(|name| name == PARTITION) {
-        let listed_by: fn(&Host) -> &Vec<String> = |host| &host.partitions;
-        requirements.push(Requirement { option: "partition", attribute: PARTITION_ATTRIBUTE, listed_by, names: partitions });
-    }
+pub(super) fn apply(job: &mut SlurmJob, hosts: &mut Vec<Host>, site: Site) -> Result<(), Error> {
+    let partitions = job.options.get("partition").unwrap_or(PARTITION);
+    let mut requirements = Vec::from_iter(partition_requirement(partitions, hosts, site));
     for names in job.options.get("constraint").map(parse_features).transpose()?.unwrap_or_default() {
         requirements.push(Requirement {
             option: "constraint",
@@ -86,11 +106,7 @@ pub(super) fn apply(job: &mut SlurmJob, hosts: &mut Vec<Host>) -> Result<(), Err
     }
 
     for requirement in &requirements {
-        job.submission.spec.constraints.push(requirement.constraint()?);
-        if !hosts.is_empty() && !hosts.iter().any(|host| requirement.allows(host)) {
-            let Requirement { option, attribute, .. } = *requirement;
-            return Err(Error::Unknown { option, attribute, wanted: requirement.names.join(" or ") });
-        }
+        job.submission.spec.constraints.push(requirement.constraint_among(hosts)?);
     }
     let had_hosts = !hosts.is_empty();
     hosts.retain(|host| requirements.iter().all(|requirement| requirement.allows(host)));

@@ -55,18 +55,21 @@ const OPTIONS: &[(&str, Support)] = &[
     ("test-only", Applied("Only show the job, and whether it fits now")),
     (
         "p,partition=",
-        Applied("Run on an agent with this in its attribute partition, if the scheduler has --slurm_attributes"),
+        Applied("Run on an agent with this in its attribute partition. While no agent has one, any is accepted"),
     ),
     ("C,constraint=", Applied("The same for the attribute features, as in avx2&(ib|opa)")),
     ("exclusive", Applied("Take all CPUs of the host")),
     ("mail-type=", Applied("When to send mail: BEGIN, END, FAIL, REQUEUE, TIME_LIMIT or ALL")),
     ("mail-user=", Applied("The address for mail")),
     ("ignore-pbs", Applied("Ignore #PBS lines")),
-    ("A,account= q,qos= M,clusters= reservation= wckey= L,licenses= priority= time-min=", Ignored),
+    ("A,account= q,qos= wckey= priority= time-min=", Ignored),
     ("profile= acctg-freq= v,verbose k,no-kill kill-on-invalid-dep=", Ignored),
     ("prefer= s,oversubscribe O,overcommit contiguous switches= network= wait-all-nodes=", Ignored),
     ("hint= m,distribution= threads-per-core= cores-per-socket= sockets-per-node= B,extra-node-info= S,core-spec=", Ignored),
     ("ntasks-per-core= ntasks-per-socket= cpu-freq= mem-bind= gpu-bind= gpu-freq= gres-flags= use-min-nodes", Ignored),
+    ("M,clusters=", Refused("use --context on the command line")),
+    ("reservation=", Refused("reserve the hosts for a role, and use --role on the command line")),
+    ("L,licenses=", Refused("limit the jobs with --dependency=singleton, or an array with %N")),
     ("deadline=", Refused("use --time, or cancel the job")),
     ("container=", Refused("use `mesos batch submit --image`")),
     ("uid= gid=", Refused("use --user on the command line")),
@@ -98,7 +101,7 @@ pub(crate) fn all() -> impl Iterator<Item = Known> {
 }
 
 /// Like sbatch, it takes the start of a name if that is unambiguous.
-pub(super) fn find(name: &str) -> Option<Known> {
+pub(crate) fn find(name: &str) -> Option<Known> {
     // Scripts for old releases of Slurm have this name.
     let name = if name == "workdir" { "chdir" } else { name };
     let mut longer = all().filter(|known| known.name.starts_with(name));

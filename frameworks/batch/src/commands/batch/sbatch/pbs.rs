@@ -4,15 +4,19 @@ use std::path::Path;
 
 use super::options::Options;
 
+/// Options for checkpoints, kept output, accounting, priority and the printed ID, and the shell, which `#!` selects as in Slurm.
+const WITHOUT_EFFECT: [&str; 6] = ["-c", "-k", "-P", "-p", "-S", "-z"];
+
 #[derive(Debug, Default)]
 pub(super) struct Pbs {
     pub(super) options: Options,
-    /// What has no translation.
+    /// What has no translation, and cannot change the job's result.
     ignored: Vec<String>,
+    /// What has no translation, and may change it.
+    pub(super) unsupported: Vec<String>,
 }
 
 impl Pbs {
-    /// It refuses nothing.
     pub(super) fn parse(script: &str) -> Pbs {
         let mut pbs = Pbs::default();
         let mut is_header = true;
@@ -20,8 +24,10 @@ impl Pbs {
             is_header &= line.is_empty() || line.starts_with('#');
             let Some(rest) = line.strip_prefix("#PBS") else { continue };
             match shlex::split(rest) {
-                Some(words) if is_header => pbs.add_line(words),
-                _ => pbs.ignored.push(format!("line {number}")),
+                // As in PBS and Slurm, it is a comment.
+                _ if !is_header => pbs.ignored.push(format!("line {number}")),
+                Some(words) => pbs.add_line(words),
+                None => pbs.unsupported.push(format!("in line {number}, whose quote is not closed")),
             }
         }
         pbs
@@ -29,7 +35,7 @@ impl Pbs {
 
     pub(super) fn warning(&self) -> Option<String> {
         let listed = Vec::from_iter(self.ignored.iter().take(20).map(|text| format!("{text:.40}")));
-        (!listed.is_empty()).then(|| format!("these #PBS options do not apply: {}", listed.join(", ")))
+        (!listed.is_empty()).then(|| format!("these #PBS options have no effect: {}", listed.join(", ")))
     }
 
     fn add_line(&mut self, words: Vec<String>) {
@@ -43,7 +49,8 @@ impl Pbs {
             if flag == "-l" {
                 self.add_resources(&value);
             } else if self.add_option(flag, &value).is_none() {
-                self.ignored.push(format!("{flag} {value}").trim_end().to_owned());
+                let list = if WITHOUT_EFFECT.contains(&flag) { &mut self.ignored } else { &mut self.unsupported };
+                list.push(format!("{flag} {value}").trim_end().to_owned());
             }
         }
     }
@@ -51,8 +58,9 @@ impl Pbs {
     fn add_option(&mut self, flag: &str, value: &str) -> Option<()> {
         let names_file = !value.ends_with('/') && !Path::new(value).is_dir();
         let (name, value) = match (flag, value) {
-            // Both are the default.
-            ("-V", "") | ("-j", "oe") => return Some(()),
+            // These are the default.
+            ("-V", "") | ("-j", "oe") | ("-r", "y") => return Some(()),
+            ("-r", "n") => ("no-requeue", String::new()),
             ("-h", "") => ("hold", String::new()),
             (_, "") => return None,
             ("-A", _) => ("account", value.to_owned()),
@@ -86,7 +94,7 @@ impl Pbs {
                     ("ppn", count) => ("ntasks", count),
                     ("walltime", time) => ("time", time),
                     _ => {
-                        self.ignored.push(format!("-l {resource}"));
+                        self.unsupported.push(format!("-l {resource}"));
                         continue;
                     }
                 };
@@ -119,7 +127,8 @@ mod tests {
             let pbs = Pbs::parse(&script);
             let options = ["job-name", "ntasks", "time", "hold"].map(|option| pbs.options.get(option));
             prop_assert_eq!(options, [Some(name.as_str()), Some("2"), Some("1:00:00"), None]);
-            prop_assert!(pbs.warning().unwrap().ends_with("-l big, line 5"));
+            prop_assert_eq!(pbs.unsupported.last().unwrap(), "-l big");
+            prop_assert!(pbs.warning().unwrap().ends_with("line 5"));
         }
     }
 }

@@ -23,14 +23,16 @@ fn submission(flags: &str, script: &str, site: Site, hosts: Vec<Host>) -> Result
 }
 
 #[test]
-fn attributes_and_mail_are_a_warning_until_they_are_turned_on() {
+fn attributes_apply_and_mail_needs_a_server() {
     let list = |text: &str| text.split(',').map(str::to_owned).collect();
     let gpu = Host { partitions: list("gpu,long"), features: list("ib"), gpu_models: list("a30"), ..host("a", true) };
     let hosts = || vec![gpu.clone(), Host { features: list("avx2"), ..host("b", true) }];
     let flags = "-p long -C ib|opa --gres gpu:a30:1 --mail-type fail --mail-user ann@example.com";
     let before = submission(flags, "", Site::default(), hosts()).unwrap();
-    assert!(before.warnings[0].ends_with("--gres, --partition, --constraint, --mail-type, --mail-user"));
-    assert!(before.spec.constraints.is_empty() && before.spec.mail.is_none());
+    assert!(before.warnings[0].ends_with(": --mail-type, --mail-user"));
+    assert!(before.spec.constraints.len() == 3 && before.spec.mail.is_none());
+    assert!(spec("-p short", "", hosts()).unwrap_err().contains("partition with short"));
+    assert!(spec("-p short", "", vec![host("a", true)]).unwrap().constraints.is_empty(), "no agent has a partition");
 
     let site = Site { uses_attributes: true, sends_mail: true };
     let after = submission(flags, "", site, hosts()).unwrap();
@@ -42,7 +44,7 @@ fn attributes_and_mail_are_a_warning_until_they_are_turned_on() {
         let refusal = submission(flags, "", site, hosts()).err().unwrap();
         assert!(refusal.contains(cause), "{refusal}");
     }
-    for flags in ["--mail-type end", "--mail-type array_tasks", "--gres gpu:a30:1,scratch:5"] {
+    for flags in ["--mail-type end", "--mail-type array_tasks"] {
         assert!(!submission(flags, "", site, hosts()).unwrap().warnings.is_empty(), "{flags}");
     }
 }
@@ -62,7 +64,7 @@ fn sizes_add_up_as_in_slurm() {
         ("", "-n 3 -c2 --mem-per-cpu=100", (6.0, 600.0, 0)),
         ("--mem 1G -n2", "-n 3 --mem-per-cpu=100", (2.0, 1024.0, 0)),
         ("", "-N 1-4 --tasks-per-node 2 --gpus-per-task=1 --mem-per-gpu=1g", (2.0, 2048.0, 2)),
-        ("", "--gres=gpu:a100:2 --cpus-per-gpu=3 --mem=0 --part=gpu", (6.0, 4096.0, 2)),
+        ("", "--gres=gpu:2 --cpus-per-gpu=3 --mem=0 --part=gpu", (6.0, 4096.0, 2)),
         ("--wait job.sh -n 4 --mem 1G", "--mem=10", (1.0, 32.0, 0)),
     ] {
         let spec = spec(flags, &format!("#SBATCH {options}"), vec![host("a", true)]).unwrap();
@@ -77,6 +79,13 @@ fn what_would_change_the_result_is_refused() {
         ("#SBATCH -n 4 --ntasks-per-node=2", "runs on one host"),
         ("#SBATCH -n 9", "no agent is large enough"),
         ("#SBATCH -w b", "leaves no agent"),
+        ("#SBATCH -x a[1-2]", "without ranges"),
+        ("#SBATCH -C avx2", "features with avx2"),
+        ("#SBATCH --gres=gpu:a100:1", "gpu_model with a100"),
+        ("#SBATCH --gres=gpu:1,scratch:5", "GPUs are the only"),
+        ("#SBATCH --exclusive=user", "takes no value"),
+        ("#SBATCH --reservation=course", "not supported"),
+        ("#SBATCH -L matlab", "not supported"),
         ("#SBATCH --begin=soon", "cannot read the time"),
         ("#SBATCH -d after:7", "expected singleton, or afterok"),
         ("#SBATCH --tiem=5", "line 2: the option \"tiem\""),

@@ -14,6 +14,7 @@ use libprocess::internal::collections::Collect;
 use mesos_client::failure::Failure;
 use mesos_protocol::units::parse_duration;
 
+use super::stdin::{self, Stdin};
 use crate::{
     commands::batch::{
         flags::{JobFlags, SchedulerFlags, parse_job, shell_words},
@@ -49,16 +50,16 @@ pub(crate) struct SubmitArgs {
     /// Keep the files that match this pattern, for --wait and `mesos batch get`. Implies --task-dir. Can be repeated.
     #[arg(long, value_name = "GLOB")]
     collect: Vec<String>,
-    /// Run each task in a directory of its own.
+    /// Run each task in a directory of its own. That is the default for several tasks, except with --gang or --wdir.
     #[arg(long)]
     task_dir: bool,
-    /// Run in this directory of a shared file system [default: the sandbox].
+    /// Run in this directory of a shared file system [default: one in the sandbox].
     #[arg(short = 'D', long, alias = "chdir", value_name = "DIR")]
     wdir: Option<String>,
     /// Pass on these variables of yours, or ALL. Credentials of the cluster are never passed on.
     #[arg(long, value_name = "NAME,...")]
     export: Vec<String>,
-    /// Give each task this file as its stdin; - reads stdin.
+    /// Give each task this file as its stdin; - reads stdin [default: the file that stdin is redirected from].
     #[arg(long, value_name = "FILE")]
     stdin: Option<PathBuf>,
     /// Run at most this many tasks at a time. `mesos batch limit` changes it.
@@ -94,6 +95,9 @@ pub(crate) struct SubmitArgs {
     /// Wait for the job to end, and copy the files of --collect to the current directory.
     #[arg(long)]
     pub(super) wait: bool,
+    /// Let the collected files replace local ones.
+    #[arg(long, requires = "wait")]
+    pub(super) destroy_data: bool,
     /// The shell command, as sbatch takes it.
     #[arg(long, hide = true, conflicts_with = "command")]
     wrap: Option<String>,
@@ -108,12 +112,12 @@ pub(crate) struct SubmitArgs {
     #[command(flatten)]
     pub(super) scheduler: SchedulerFlags,
     /// One argument is a shell command. Several are a program and its arguments; put `--` before them if it has options.
-    #[arg(required = true, value_name = "COMMAND")]
+    #[arg(required = true, trailing_var_arg = true, value_name = "COMMAND")]
     pub(super) command: Vec<String>,
 }
 
 impl SubmitArgs {
-    pub(super) fn submission(&self) -> Result<Submission, Failure> {
+    pub(super) fn submission(&self, stdin: Stdin) -> Result<Submission, Failure> {
         self.check_patterns_are_quoted()?;
         let command = match &self.command[..] {
             [] => self.wrap.clone().unwrap_or_default(),
@@ -138,7 +142,7 @@ impl SubmitArgs {
         }
         // A wrong flag must not cost the user what a slow producer has written to stdin.
         submission.validate()?;
-        self.read_input(&mut submission)?;
+        self.read_input(&mut submission, stdin)?;
         submission.validate()?;
         Ok(submission)
     }
@@ -184,19 +188,32 @@ impl SubmitArgs {
         Ok(())
     }
 
-    pub(super) fn reads_stdin(&self) -> bool {
-        self.each_line.iter().chain(&self.stdin).any(|path| path == Path::new("-"))
+    /// Whether the flags say what becomes of the standard input, or what the tasks get in its place.
+    pub(super) fn names_stdin(&self) -> bool {
+        self.stdin.is_some() || self.each_line.as_ref().is_some_and(|path| path == "-" || path == stdin::PATH)
     }
 
-    fn read_input(&self, submission: &mut Submission) -> Result<(), Failure> {
-        if self.reads_stdin() && self.each_line == self.stdin {
+    fn read_input(&self, submission: &mut Submission, stdin: Stdin) -> Result<(), Failure> {
+        if self.each_line == self.stdin && self.stdin.as_ref().is_some_and(|path| path == "-") {
             return Err(Failure::new("--each-line and --stdin cannot both read stdin; give one of them a file"));
+        }
+        if stdin == Stdin::Pipe {
+            return Err(Failure::new(
+                "stdin is a pipe with data; add `--stdin -` to give it to each task, `--each-line -` to run a task for each \
+                 line, or `</dev/null`",
+            ));
         }
         if let Some(path) = &self.each_line {
             let read = open(path).and_then(|source| submission.read_lines(source));
             read.map_err(|why| Failure::new(format!("--each-line {}: {why}", path.display())))?;
         }
-        if let Some(path) = &self.stdin {
+        if matches!(stdin, Stdin::Shared { .. }) {
+            // As under nohup, reading fails.
+            submission.spec.fill_name();
+            submission.spec.command.insert_str(0, "exec 0>/dev/null; ");
+        }
+        let path = if stdin == Stdin::File { Some(Path::new(stdin::PATH)) } else { self.stdin.as_deref() };
+        if let Some(path) = path {
             let read = open(path).and_then(|source| submission.add_stream(STDIN_FILE, source));
             read.map_err(|why| Failure::new(format!("--stdin {}: {why}", path.display())))?;
             let spec = &mut submission.spec;
@@ -250,7 +267,7 @@ mod tests {
     fn submission(flags: &str) -> Result<Submission, String> {
         let words = ["mesos", "batch", "submit"].into_iter().chain(flags.split_whitespace()).map(Into::into);
         match read(words.collect()).map_err(|error| error.to_string())? {
-            Main::Batch(BatchCommand::Submit(args)) => args.submission().map_err(|failure| failure.why),
+            Main::Batch(BatchCommand::Submit(args)) => args.submission(Stdin::Empty).map_err(|failure| failure.why),
             other => panic!("{other:?}"),
         }
     }
@@ -300,6 +317,7 @@ mod tests {
             ("--array 5-1", "must ascend"),
             ("--after first", "expected a job's number"),
             ("--retrys 1", "--retries"),
+            ("./nonexistent", "there is no file ./nonexistent"),
         ] {
             let refusal = submission(&format!("{flags} true")).err().unwrap_or_default();
             assert!(refusal.contains(error), "{flags}: {refusal}");
@@ -335,6 +353,24 @@ mod tests {
         let job = submission(&format!("--cpus 1 {}", path.display())).unwrap();
         assert_eq!((job.spec.cpus, job.spec.mem, job.spec.slurm_variables), (1.0, 1024.0, true));
         assert_eq!(job.uploads[0].contents().unwrap(), b"#!/bin/sh\n#SBATCH -c 4 --mem=1G\n");
+    }
+
+    #[test]
+    fn scripts_that_need_slurm_are_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("job.sh");
+        for (text, error, flags) in [
+            ("#SBATCH -n 4", "line 2: --ntasks: it does not apply", "--gang 4"),
+            ("#SBATCH --gres gpu:a100:1", "line 2: --gres: it does not apply", "--gpus 1"),
+            ("#SBATCH -t 5\necho $SLURM_NODELIST", "SLURM_NODELIST", "--env SLURM_NODELIST=a"),
+        ] {
+            std::fs::write(&path, format!("#!/bin/sh\n{text}\n")).unwrap();
+            let refusal = submission(&path.to_string_lossy()).err().unwrap_or_default();
+            assert!(refusal.contains(error), "{text}: {refusal}");
+            assert!(submission(&format!("{flags} {}", path.display())).is_ok(), "{text}");
+        }
+        std::fs::write(&path, "#!/bin/sh\nsrun true\n").unwrap();
+        assert!(submission(&path.to_string_lossy()).err().unwrap().contains("there is no srun"));
     }
 
     #[test]
