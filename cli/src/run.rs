@@ -36,9 +36,10 @@ use libprocess::{
 use mesos_client::values::{parse_cpus, parse_size, parse_variable};
 use mesos_containerizer::internal::ContainerFlagsInternal;
 use mesos_driver::Flags;
+use mesos_framework::container::with_image;
 use mesos_protocol::{
     framework::{FrameworkCapability, FrameworkInfo},
-    internal::labels::TaskLabel,
+    internal::{images::is_tag, labels::TaskLabel},
     resources::Resources,
     roles::Role,
     task::{CommandInfo, TaskDraft},
@@ -131,7 +132,7 @@ pub(crate) struct RunArgs {
     /// Run in this Docker or OCI image. Without COMMAND, the image's own command runs. The agent needs root.
     #[arg(long, value_name = "NAME")]
     pub(crate) image: Option<String>,
-    /// Check the registry for a newer image, even if the agent has it cached.
+    /// Check the registry even if the agent has the image cached. For a name without a digest, this is the default.
     #[arg(long, requires = "image")]
     pub(crate) pull: bool,
     #[command(flatten)]
@@ -179,7 +180,7 @@ impl RunArgs {
             None => CommandInfo { value: None, shell: false, ..CommandInfo::shell("") },
         };
         command.uris.extend(uploads.iter().map(|file| file.upload.uri()));
-        let mut container = self.image.clone().map(|name| mesos_framework::container::with_image(name, self.pull, None));
+        let mut container = self.image.as_ref().map(|name| with_image(name.clone(), self.pull || is_tag(name), None));
         self.secrets.add_to(&mut command, &mut container);
         self.networks.add_to(&mut container);
         let mut task = TaskDraft::new(command).name(self.name.clone());

@@ -20,6 +20,7 @@ use mesos_framework::tasks;
 use mesos_protocol::{
     framework::FrameworkInfo,
     ids::{FrameworkId, TaskId},
+    internal::{TaskDraftInternal, images::ImageDigest},
     offer::{Filters, Offer},
     resources::{Name, Resources},
     status::{Reason, TaskState},
@@ -274,6 +275,10 @@ impl Run {
     /// A launch that was lost in a master failover is repeated, but only if the command cannot have run.
     async fn on_update(&mut self, update: Update, ctx: &mut Context<Self>) {
         let Some(instance) = self.instances.get_mut(&update.task_id) else { return };
+        // The instances that start later run the same image. Only the first digest has an effect.
+        if let Some(digest) = ImageDigest::reported_in(&update) {
+            self.order.task.pin_image(&digest);
+        }
         instance.started |= !matches!(update.state, TaskState::Staging | TaskState::Lost);
         match tasks::Outcome::of(&update, instance.started) {
             tasks::Outcome::NeverStarted => self.relaunch(&update.task_id),

@@ -131,7 +131,17 @@ fn admit(call: &Call<'_>, step: &Step) -> Result<Definition, ApiError> {
     spec.fill_name();
     spec.role = Some(role.clone());
     spec.user = if user.is_empty() { None } else { Some(user.clone()) };
-    Ok(Definition { spec, role, user, submitter, submitted: step.now(), has_details: true, limit_before_hold: None, caller })
+    Ok(Definition {
+        resolves_tag: spec.image.is_some(),
+        spec,
+        role,
+        user,
+        submitter,
+        submitted: step.now(),
+        has_details: true,
+        limit_before_hold: None,
+        caller,
+    })
 }
 
 fn check_dependencies(batch: &Batch, call: &Call<'_>, spec: &JobSpec) -> Result<(), ApiError> {

@@ -4,6 +4,7 @@ mod control;
 pub(crate) mod dependencies;
 mod gang;
 mod hosts;
+mod image;
 mod launch;
 pub(crate) mod previous;
 mod reports;
@@ -45,6 +46,9 @@ pub(crate) struct Definition {
     /// False for a job of format 1, because the description of its running executors must stay the same.
     #[serde(default)]
     pub(crate) has_details: bool,
+    /// It has an image, and [keeps to one digest](image). A job of release 0.6.0 runs what each agent has cached.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) resolves_tag: bool,
     /// The `max_running` that a release brings back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) limit_before_hold: Option<u32>,
@@ -85,6 +89,8 @@ pub(crate) struct State {
     /// A user has copied all collected files since the job ended.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) was_fetched: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    image: Option<image::Pin>,
     /// The number of executors so far.
     executors: u32,
     /// Set from the placement of a gang until its last slot has ended.

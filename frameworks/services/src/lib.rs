@@ -14,6 +14,7 @@ mod catalogue;
 mod commands;
 mod dcos;
 mod deployment;
+mod images;
 #[doc(hidden)]
 pub mod internal;
 mod model;

@@ -76,6 +76,9 @@ pub struct UpRequest {
     /// The files for the paths in `upload`. A path that is omitted keeps its current file.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub uploads: BTreeMap<String, Upload>,
+    /// What the scheduler has found out about the tags.
+    #[serde(skip)]
+    pub(crate) images: crate::images::lookup::Digests,
 }
 
 /// What a request changes.

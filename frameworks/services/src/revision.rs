@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::{
+    images::{Pin, Pins},
     program::Program,
     service::calls::Purpose,
     stack::{OptionSpec, Options, Package, Param, Security, Service, StackFile, Start, Text, Time},
@@ -66,6 +67,8 @@ pub(crate) struct Record {
     /// The services whose hooks `release` have succeeded.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) released: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "Pins::is_empty")]
+    pub(crate) images: Pins,
 }
 
 pub(crate) struct Revision {
@@ -84,6 +87,8 @@ pub(crate) struct Spec {
     pub(crate) author: Option<String>,
     pub(crate) service: Service,
     pub(crate) program: Program,
+    /// For the tag of its image.
+    pub(crate) pin: Option<Pin>,
     pub(crate) uploads: Vec<Upload>,
     pub(crate) options: Arc<Options>,
     /// The options that limit their changes.
@@ -160,6 +165,7 @@ impl Revision {
                 uses_peers: false,
                 digest: OnceLock::new(),
                 program: program.of_service(&service, &record.options, &context).map_err(at)?,
+                pin: None,
                 uploads: service.upload.iter().filter_map(|path| record.uploads.get(path)).cloned().collect(),
                 options: options.clone(),
                 rules: rules.clone(),
@@ -167,6 +173,7 @@ impl Revision {
                 package: record.package.clone(),
                 service,
             };
+            spec.pin = record.images.get(&spec.program.image).cloned();
             let scripts = Purpose::ALL.map(|purpose| purpose.script(&spec));
             let of_runs = spec.service.run_scripts().map(|(_, script)| script);
             let has_script =
@@ -221,8 +228,8 @@ fn policy(service: &Service) -> Policy {
 impl Spec {
     /// Whether both get their programs from the same places.
     pub(crate) fn has_same_program(&self, other: &Spec) -> bool {
-        let [own, other] = [self, other].map(|Spec { program, service, uploads, .. }| {
-            (&program.image, &program.sha256, &program.path, program.request(), &service.fetch, uploads)
+        let [own, other] = [self, other].map(|Spec { program, pin, service, uploads, .. }| {
+            (&program.image, pin, &program.sha256, &program.path, program.request(), &service.fetch, uploads)
         });
         own == other
     }
@@ -283,7 +290,8 @@ impl Spec {
         Demand::new(needs).constraints(self.constraints.clone()).role(self.stack.role.clone()).user(&self.stack.user)
     }
 
-    /// Everything that its tasks are made from, by member. A change needs an update.
+    /// Everything that its tasks are made from, by member, except the pin, which can be resolved while they run. A change of
+    /// either needs an update.
     pub(crate) fn task_members(&self) -> BTreeMap<String, Value> {
         let service = &self.service;
         let Service { command, image, fetch, cpus, mem, disk, env, files, secrets, secret_files, labels, .. } = service;

@@ -148,6 +148,11 @@ impl Framework for Services {
 
     fn on_task(&mut self, task: &Task, outcome: Outcome, status: &TaskStatus, step: &mut Step) {
         let group = service_of(&task.owner);
+        if let Some((stack, service)) = group.split_once('.')
+            && let Some(stack) = self.stacks.get_mut(stack)
+        {
+            stack.note_image(service, task, status, step);
+        }
         if let Some(service) = self.change(group) {
             service.on_task(task, outcome, status, step);
         }

@@ -3,6 +3,7 @@
 mod client_urls;
 mod data;
 mod every_agent;
+mod images;
 mod keyed;
 mod kill_mode;
 mod outages;

@@ -109,12 +109,13 @@ impl Job {
 
     /// Withdraws the verdict.
     pub(crate) fn reopen(&mut self) {
-        let State { waits_for, waits_until, follows, executors, .. } = std::mem::take(&mut self.state);
+        let State { waits_for, waits_until, follows, image, executors, .. } = std::mem::take(&mut self.state);
         self.active_follows = follows.clone();
         self.state = State {
             waits_for,
             waits_until,
             follows,
+            image,
             executors,
             earlier_failures: self.progress.failed(),
             ..State::default()

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mesos_driver::access::SecretName;
 use mesos_executors::internal::batch::protocol::{self, Directory, Item, Options, Setup, Warning};
-use mesos_framework::{container, prelude::*};
+use mesos_framework::prelude::*;
 use mesos_protocol::{
     executor::ExecutorInfo,
     ids::ExecutorId,
@@ -70,7 +70,8 @@ impl Job {
         command.uris.extend(spec.fetch.iter().map(fetch));
         command.uris.extend(spec.uploads.iter().map(|upload| upload.uri()));
 
-        let container = spec.image.clone().map(|name| Box::new(container::with_image(name, false, None)));
+        let number = self.executors.live.get(&id).map_or(self.state.executors, |executor| executor.number);
+        let container = self.container(number).map(Box::new);
         let mut info = ExecutorInfo { name: Some(format!("batch job {}", self.id)), container, ..ExecutorInfo::new(id) };
         if self.definition.has_details {
             info.labels = info.labels.with(protocol::DETAILS_LABEL, "1");

@@ -76,7 +76,7 @@ impl Job {
         let is_stopping = self.state.verdict.is_some();
         let must_leave = !is_gang && self.must_leave(&executor, step);
         let mut has_work = self.progress.count(Status::Waiting) > 0;
-        if !is_gang && !is_stopping && !must_leave {
+        if !is_gang && !is_stopping && !must_leave && self.has_right_image(&executor, step) {
             has_work = self.assign(&mut executor, report.wanted, step);
         }
         let queued = BTreeSet::from_iter(report.queued);

@@ -243,6 +243,7 @@ impl Job {
 
     pub(crate) fn on_slot(&mut self, slot: &Task, outcome: Outcome, status: &TaskStatus, step: &mut Step) {
         if !outcome.is_final() {
+            self.note_image(slot, outcome, status, step);
             return self.begin_gang(step);
         }
         let is_gang = self.spec().gang.is_some();

@@ -109,6 +109,9 @@ fn update(running: &Service, spec: &Spec, count: u32) -> Vec<Effect> {
     } else if !running.of_unknown_revision().is_empty() {
         add(Action::Update, format!("update the instances of {name} whose revision the restored state lacks"));
     }
+    if let Some(reason) = spec.describe_moved_tag(&running.spec) {
+        add(Action::Update, format!("update the instances of {name}, {reason}"));
+    }
     effects
 }
 

@@ -18,9 +18,10 @@ use super::{changes, checks, conflict, deployers, effects, find, preview, shares
 use crate::{
     Services,
     deployment::{Deployment, Phase},
+    images,
     model::{Plan, RollbackRequest, UpRequest},
     recovery,
-    revision::{Identity, Record, Revision},
+    revision::{Identity, Record, Revision, Spec},
     scheduler::default_role,
     stack::{Options, StackFile, check_name},
     storage, uploads,
@@ -70,7 +71,7 @@ pub(crate) fn up_observed(
         Some(current) if !is_retry => current.record.options.clone(),
         _ => Options::new(),
     };
-    let record = Record {
+    let mut record = Record {
         options: file.set_options(&before, &request.options).map_err(ApiError::bad_request)?,
         source,
         package,
@@ -80,13 +81,16 @@ pub(crate) fn up_observed(
         has_succeeded: false,
         is_rejected: false,
         released: Default::default(),
+        images: Default::default(),
         uploads: uploads::choose(&file, &request.uploads, current).map_err(ApiError::bad_request)?,
     };
+    let last = stack.revisions.keys().last().copied().unwrap_or(0);
+    let draft = Revision::new(&identity, last + 1, record.clone()).map_err(ApiError::bad_request)?;
+    record.images = images::choose(stack, &draft, last + 1, &request);
     let is_same = current.is_some_and(|Revision { record: old, .. }| {
         (&old.source, &old.options, &old.package) == (&record.source, &record.options, &record.package)
-            && old.uploads == record.uploads
+            && (&old.uploads, &old.images) == (&record.uploads, &record.images)
     });
-    let last = stack.revisions.keys().last().copied().unwrap_or(0);
     let number = if is_same { stack.state.revision } else { last + 1 };
     let mut next = Revision::new(&identity, number, record).map_err(ApiError::bad_request)?;
     assign_versions(stack, &mut next, number);
@@ -283,7 +287,8 @@ fn assign_versions(stack: &Deployment, next: &mut Revision, number: u64) {
     for (name, spec) in &next.services {
         let members = spec.task_members();
         let mut known = stack.revisions.get(&stack.state.revision).into_iter().chain(stack.revisions.values());
-        let same = known.find(|revision| revision.services.get(name).is_some_and(|other| other.task_members() == members));
+        let is_same = |other: &Arc<Spec>| other.pin == spec.pin && other.task_members() == members;
+        let same = known.find(|revision| revision.services.get(name).is_some_and(is_same));
         next.record.versions.insert(name.clone(), same.and_then(|revision| revision.version_of(name)).unwrap_or(number));
     }
 }

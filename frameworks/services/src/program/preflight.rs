@@ -19,12 +19,13 @@ use crate::{
         up::{read_request, up_observed},
     },
     deployment::Deployment,
+    images::lookup,
     model::UpRequest,
     revision::{Revision, Spec},
 };
 
 /// The agents that are asked about each service.
-const SAMPLE: usize = 16;
+pub(crate) const SAMPLE: usize = 16;
 
 struct Check {
     service: String,
@@ -38,10 +39,30 @@ struct Finding {
     is_fatal: bool,
 }
 
-/// Answers `POST /v1/stacks`. It asks the agents only with `check_programs=true`.
+/// Answers `POST /v1/stacks`. It asks the agents about programs only with `check_programs=true`.
 pub(crate) fn answer(services: &mut Services, call: &Call<'_>, step: &mut Step) -> Result<Answer<Services>, ApiError> {
     services.before_commit(step);
     let request = read_request(call)?;
+    let lookups = lookup::needed(services, call, &request, step);
+    if lookups.is_empty() {
+        return check_and_apply(services, call, request, step);
+    }
+    Ok(Answer::later(
+        move |node| async move { lookup::resolve(&node, &lookups).await },
+        move |images, services: &mut Services, call, step| {
+            services.before_commit(step);
+            let answer = images.and_then(|images| check_and_apply(services, call, UpRequest { images, ..request }, step));
+            answer.unwrap_or_else(|error| Answer::Now(error.into()))
+        },
+    ))
+}
+
+fn check_and_apply(
+    services: &mut Services,
+    call: &Call<'_>,
+    request: UpRequest,
+    step: &mut Step,
+) -> Result<Answer<Services>, ApiError> {
     let mut checks = Vec::new();
     let mut findings = Vec::new();
     if call.query("check_programs") == Some("true") {
@@ -126,21 +147,21 @@ fn query_of(spec: &Spec) -> Option<Query> {
     })
 }
 
+/// Whether a task with this demand and role could be placed on the agent.
+pub(crate) fn is_eligible(agent: &capacity::Agent, demand: &Demand, role: &Role) -> bool {
+    let location = mesos_driver::placement::Location::of_agent(&agent.hostname, &agent.attributes, agent.domain.as_ref());
+    agent.is_active && demand.allows(&location) && !agent.total.allocatable_to(role).is_empty()
+}
+
 impl Check {
     async fn run(&self, node: &Node, agents: &[capacity::Agent]) -> Option<Finding> {
-        let eligible = Vec::from_iter(agents.iter().filter(|agent| self.allows(agent)));
+        let eligible = Vec::from_iter(agents.iter().filter(|agent| is_eligible(agent, &self.demand, &self.query.role)));
         let sample = eligible.iter().step_by(eligible.len().div_ceil(SAMPLE).max(1));
         let replies = join_all(sample.map(|agent| self.ask(node, agent))).await;
         let obstacles = Vec::from_iter(replies.iter().flatten());
         let (failed, asked) = (obstacles.len(), replies.len());
         let message = format!("{} cannot run on {failed} of {asked} checked agents; {}", self.service, obstacles.first()?);
         Some(Finding { message, is_fatal: failed == asked })
-    }
-
-    fn allows(&self, agent: &capacity::Agent) -> bool {
-        let location =
-            mesos_driver::placement::Location::of_agent(&agent.hostname, &agent.attributes, agent.domain.as_ref());
-        agent.is_active && self.demand.allows(&location) && !agent.total.allocatable_to(&self.query.role).is_empty()
     }
 
     /// The agent's obstacle. One that does not reply, or is too old to know the route, may well have the program.

@@ -19,7 +19,9 @@ impl Service {
     /// The version of a task, if the stored state has it.
     pub(crate) fn version_of(&self, task: &ActiveTask) -> Option<u64> {
         let mut newest_first = self.versions.iter().rev();
-        newest_first.find(|(_, spec)| task.version() == Some(spec.digest())).map(|(version, _)| *version)
+        let found =
+            newest_first.find(|(_, spec)| task.version() == Some(spec.digest()) && !spec.has_other_image_than(&task.status));
+        found.map(|(version, _)| *version)
     }
 
     /// `surroundings` are those of the task's version, or else of the current one.

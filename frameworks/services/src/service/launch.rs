@@ -9,7 +9,6 @@ use std::{
 use mesos_driver::access::SecretName;
 use mesos_executors::internal::{kill_mode, moves::INCOMPLETE_FILE, requests};
 use mesos_framework::{
-    container::with_image,
     prelude::*,
     replicas::{Site, VOLUME_PATH},
 };
@@ -422,11 +421,10 @@ fn standard_variables(spec: &Spec, member: &Member, dependencies: &Dependencies)
 }
 
 fn container(spec: &Spec) -> Option<ContainerInfo> {
-    let name = Some(spec.program.image.clone()).filter(|name| !name.is_empty());
     let file = |(path, secret): (&String, &String)| Some(secret.parse::<SecretName>().ok()?.file(path));
     let volumes: Vec<_> = spec.service.secret_files.iter().filter_map(file).collect();
-    let container = match name {
-        Some(name) => with_image(name, false, None),
+    let container = match spec.image_container() {
+        Some(container) => container,
         None if volumes.is_empty() => return None,
         None => ContainerInfo::new(ContainerKind::Mesos),
     };

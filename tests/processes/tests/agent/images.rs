@@ -1,5 +1,7 @@
 //! Images without a Docker daemon. Each test has a network namespace of its own.
 
+mod tags;
+
 use std::collections::BTreeSet;
 
 use mesos_conformance::{
@@ -349,11 +351,12 @@ fn run_shows_progress_and_keeps_the_image() {
     let app = busybox.set("Cmd", json!(["echo", "default"]));
     site.put("v2/app/manifests/latest", app.manifest());
     app.blobs().iter().for_each(|(digest, blob)| drop(site.put(&format!("v2/app/blobs/{digest}"), blob)));
-    let run = |words: &[&str]| {
-        let mut command = site.testbed.command(&["run", "--image=app", &format!("--docker_registry=https://{address}")]);
+    let run_in = |image: &str, words: &[&str]| {
+        let mut command = site.testbed.command(&["run", "--image", image, &format!("--docker_registry=https://{address}")]);
         command.args(words).env("SSL_CERT_FILE", "cert.pem").env_remove("XDG_CACHE_HOME");
         site.testbed.launch(command).wait(TIMEOUT)
     };
+    let run = |words: &[&str]| run_in("app", words);
     let first = run(&[]);
     assert_eq!((first.status, first.stdout.as_str()), (0, "default\n"), "{}", first.stderr);
     let steps = ["pulling app:latest", "layer 1/1: 1.", "unpacking", "pulled app:latest", "TASK_RUNNING"];
@@ -365,9 +368,12 @@ fn run_shows_progress_and_keeps_the_image() {
     let explicit = untrusted(&["--image=app", &format!("--docker_registry=https://{address}"), "--docker_store_dir=store"]);
     assert!(explicit.status == 125 && explicit.stderr.contains("certificate"), "{}", explicit.stderr);
     drop(server);
-    let cached = run(&["exit 3"]);
+    let by_digest = format!("app:latest@{}", image::digest(app.manifest()));
+    assert!(first.stderr.contains(&format!("pulled {by_digest}")), "{}", first.stderr);
+    let cached = run_in(&by_digest, &["exit 3"]);
     assert!(cached.status == 3 && !cached.stderr.contains("pulling"), "{}", cached.stderr);
-    let forced = run(&["--pull"]);
-    assert!(forced.status == 125 && forced.stderr.contains("cannot reach the registry"), "{}", forced.stderr);
+    for offline in [run(&[]), run_in(&by_digest, &["--pull"])] {
+        assert!(offline.status == 125 && offline.stderr.contains("cannot reach the registry"), "{}", offline.stderr);
+    }
     assert_eq!(site.testbed.leftovers(), [""; 0]);
 }
