@@ -11,6 +11,7 @@ use crate::{
     model::{MAX_CONSTRAINTS, MAX_NODES, Node, Rule},
     scheduler::run_of,
     size::Size,
+    views::name_of,
 };
 
 pub(crate) const ROUTES: &[(&str, &str)] = &[
@@ -43,8 +44,9 @@ impl Flex {
     }
 }
 
-fn accepted(instances: usize) -> Response {
-    Response { status: 202, ..Response::json(&json!({ "instances": instances })) }
+fn accepted(indexes: Vec<u32>) -> Response {
+    let nodes = Vec::from_iter(indexes.into_iter().map(name_of));
+    Response { status: 202, ..Response::json(&json!({ "instances": nodes.len(), "nodes": nodes })) }
 }
 
 pub(crate) fn workload(step: &Step) -> Workload<'_> {
@@ -92,9 +94,10 @@ impl Myriad {
                 format!("there are {existing} NodeManagers, and the limit is {MAX_NODES}; ask for fewer, or flex down");
             return Err(ApiError::new(409, why));
         }
-        self.add_nodes(&Node { profile: flex.profile, size, constraints, ..Node::default() }, flex.instances, step);
+        let node = Node { profile: flex.profile, size, constraints, ..Node::default() };
+        let added = self.add_nodes(&node, flex.instances, step);
         self.advance(step);
-        Ok(accepted(flex.instances as usize))
+        Ok(accepted(added))
     }
 
     fn flex_down(&mut self, flex: &Flex, step: &mut Step) -> Result<Response, ApiError> {
@@ -118,7 +121,7 @@ impl Myriad {
         }
         // Scaling may replace an automatic node, so those go last.
         let mut removed = self.remove_nodes(manual, flex.instances, step);
-        removed += self.remove_nodes(automatic, flex.instances - removed as u32, step);
+        removed.extend(self.remove_nodes(automatic, flex.instances - removed.len() as u32, step));
         self.advance(step);
         Ok(accepted(removed))
     }

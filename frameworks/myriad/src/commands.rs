@@ -1,5 +1,6 @@
 //! `mesos myriad`.
 
+mod flex;
 mod myriad;
 mod replies;
 

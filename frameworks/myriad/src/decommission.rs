@@ -12,7 +12,7 @@ use crate::{Myriad, poll::FINAL_USAGE, scheduler::run_of, size::Size, yarn};
 
 impl Myriad {
     /// Removes up to `count` of the candidates, those first that the applications need least. Returns their number.
-    pub(crate) fn remove_nodes(&mut self, mut candidates: Vec<u32>, count: u32, step: &mut Step) -> usize {
+    pub(crate) fn remove_nodes(&mut self, mut candidates: Vec<u32>, count: u32, step: &mut Step) -> Vec<u32> {
         candidates.sort_by_cached_key(|index| {
             let node = &self.nodes[index];
             let usage = (node.observed.application_masters, node.used(), node.is_in_use(), node.observed.is_awaited);
@@ -27,7 +27,7 @@ impl Myriad {
                 node.save(*index, step);
             }
         }
-        candidates.len()
+        candidates
     }
 
     /// Runs after each successful poll.

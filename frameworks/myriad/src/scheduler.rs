@@ -166,14 +166,16 @@ impl Framework for Myriad {
 }
 
 impl Myriad {
-    /// Adds copies of a node, as far as [`MAX_NODES`] allows.
-    pub(crate) fn add_nodes(&mut self, node: &Node, count: u32, step: &mut Step) {
+    /// Adds copies of a node, as far as [`MAX_NODES`] allows. Returns their indexes.
+    pub(crate) fn add_nodes(&mut self, node: &Node, count: u32, step: &mut Step) -> Vec<u32> {
         let free = (0..MAX_NODES).filter(|index| !self.nodes.contains_key(index));
-        for index in Vec::from_iter(free.take(count as usize)) {
+        let added = Vec::from_iter(free.take(count as usize));
+        for &index in &added {
             tracing::info!("adding NodeManager {index} of the profile {}", node.profile);
             node.save(index, step);
             self.nodes.insert(index, node.clone());
         }
+        added
     }
 
     /// Marks the NodeManagers that were started with other flags for a restart, unless an application uses them.

@@ -99,6 +99,7 @@ impl Myriad {
                 "profile": node.profile,
                 "constraints": node.constraints,
                 "automatic": node.is_automatic,
+                "leaving": node.is_leaving,
                 "state": state_of(run).0,
                 "task": run.map(|run| &run.task),
                 "host": run.map(|run| run.site.location.hostname()),

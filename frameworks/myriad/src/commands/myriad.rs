@@ -6,14 +6,19 @@ use mesos_client::{
     failure::Failure,
     output::{self, show},
     remote::RemoteFlags,
-    rest::{Rest, advise, typed},
+    rest::{Rest, advise},
     table::Table,
     verbatim::Verbatim,
 };
 use serde_json::json;
 
-use super::replies::{Cluster, Flexed, Node, Nodes};
+use super::{
+    flex::{self, Direction, FlexArgs},
+    replies::{Cluster, Node, Nodes},
+};
 use crate::size::Size;
+
+pub(super) const ALL_NODES: &str = "/api/nodes?limit=500";
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum MyriadCommand {
@@ -40,22 +45,8 @@ pub(crate) struct MyriadFlags {
     remote: RemoteFlags,
 }
 
-#[derive(Args, Debug)]
-pub(crate) struct FlexArgs {
-    /// The NodeManagers' profile, such as zero, small, medium or large.
-    profile: String,
-    /// How many to add or remove.
-    #[arg(default_value_t = 1)]
-    instances: u32,
-    /// Only on agents that satisfy 'FIELD LIKE REGEX' or 'FIELD UNLIKE REGEX'. Repeatable.
-    #[arg(long = "constraint", value_name = "CONSTRAINT")]
-    constraints: Vec<String>,
-    #[command(flatten)]
-    flags: MyriadFlags,
-}
-
 impl MyriadFlags {
-    fn with<T>(&self, act: impl AsyncFnOnce(&Rest) -> Result<T, Failure>) -> Result<T, Failure> {
+    pub(super) fn with<T>(&self, act: impl AsyncFnOnce(&Rest) -> Result<T, Failure>) -> Result<T, Failure> {
         let name = self.name.as_deref().unwrap_or("myriad");
         let act = async move |api: &Rest| Ok(act(api).await);
         let reached = Rest::with_flag(name, "myriad", self.myriad.as_deref(), crate::PORT, &self.remote, act);
@@ -66,26 +57,15 @@ impl MyriadFlags {
 pub(super) fn run(command: MyriadCommand, as_json: bool) -> Result<(), Failure> {
     match command {
         MyriadCommand::State(flags) => state(&flags, as_json),
-        MyriadCommand::Flexup(args) => flex("flexup", "adding", &args, as_json),
-        MyriadCommand::Flexdown(args) => flex("flexdown", "removing", &args, as_json),
+        MyriadCommand::Flexup(args) => flex::run(Direction::Up, &args, as_json),
+        MyriadCommand::Flexdown(args) => flex::run(Direction::Down, &args, as_json),
         MyriadCommand::Config(flags) => output::json(&flags.with(async |api| api.get("/api/config").await)?),
-    }
-}
-
-fn flex(action: &str, verb: &str, args: &FlexArgs, as_json: bool) -> Result<(), Failure> {
-    let body = json!({ "profile": args.profile, "instances": args.instances, "constraints": args.constraints });
-    let result = args.flags.with(async |api| api.call("PUT", &format!("/api/cluster/{action}"), Some(&body)).await)?;
-    match typed::<Flexed>(&result)?.instances {
-        0 => Err(Failure::new(format!("no NodeManager of the profile {} matches; see `mesos myriad state`", args.profile))),
-        _ if as_json => output::json(&result),
-        1 => output::line(format!("{verb} 1 NodeManager")),
-        count => output::line(format!("{verb} {count} NodeManagers")),
     }
 }
 
 fn state(flags: &MyriadFlags, as_json: bool) -> Result<(), Failure> {
     let (mut cluster, nodes): (Verbatim<Cluster>, Nodes) =
-        flags.with(async |api| Ok((api.read("/api/cluster").await?, api.read("/api/nodes?limit=500").await?)))?;
+        flags.with(async |api| Ok((api.read("/api/cluster").await?, api.read(ALL_NODES).await?)))?;
     if !as_json {
         let [vcores, memory] = usage(cluster.used, cluster.allocated);
         output::line(format!("{}: {vcores} vcores and {memory} MiB in use", cluster.name))?;

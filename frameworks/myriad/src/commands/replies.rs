@@ -9,6 +9,8 @@ use crate::size::Size;
 #[derive(Deserialize)]
 pub(super) struct Flexed {
     pub(super) instances: u64,
+    /// Their names. Myriad of release 0.6.0 omits them.
+    pub(super) nodes: Option<Vec<String>>,
 }
 
 /// The reply to `GET /api/cluster`.
@@ -36,6 +38,8 @@ pub(super) struct Node {
     pub(super) name: String,
     pub(super) profile: String,
     pub(super) automatic: bool,
+    #[serde(default)]
+    pub(super) leaving: bool,
     pub(super) state: String,
     pub(super) host: Option<String>,
     pub(super) used: Size,
