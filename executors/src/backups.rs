@@ -52,7 +52,7 @@ pub enum Action {
     Save { part: u32, script: String },
     /// Completes the backup. Then it removes the service's failed ones, and its scheduled ones beyond `keep`, unless that is 0.
     Commit { manifest: Manifest, keep: u32 },
-    /// Replies with the manifest. Without a name, it takes the newest backup of this service, or of the only one like it.
+    /// Replies with the manifest. Without a name, it takes the newest backup of this service.
     Describe { service: String },
     /// Compares a part with its checksum.
     Verify { part: u32 },
@@ -183,22 +183,21 @@ async fn list(store: &Store, ending: &str) -> io::Result<Vec<String>> {
 
 fn choose<'a>(names: &'a [String], wanted: &str, service: &str) -> Result<&'a str, String> {
     let newest = names.iter().map(|name| (service_of(name), name.as_str())).collect_map();
-    let without_stack = |service: &str| service.rsplit('.').next().map(str::to_owned);
-    let similar = Vec::from_iter(newest.iter().filter(|(other, _)| without_stack(other) == without_stack(service)));
-    let found = if !wanted.is_empty() {
-        names.iter().map(String::as_str).find(|name| *name == wanted)
-    } else if newest.len() == 1 {
-        newest.values().next().copied()
-    } else if let [(_, name)] = similar[..] {
-        Some(*name)
-    } else {
+    let found = if wanted.is_empty() {
         newest.get(service).copied()
+    } else {
+        names.iter().map(String::as_str).find(|name| *name == wanted)
     };
-    let examples = Vec::from_iter(newest.into_values().take(5)).join(", ");
+    // Services with this one's name in other stacks come first.
+    let mut examples = Vec::from_iter(newest);
+    examples.sort_by_key(|(other, _)| other.rsplit('.').next() != service.rsplit('.').next());
+    let examples = Vec::from_iter(examples.into_iter().map(|(_, name)| name).take(5)).join(", ");
     match found {
         Some(name) => Ok(name),
         None if names.is_empty() => Err("there is no complete backup; name the location that `backup` was given".to_owned()),
-        None if wanted.is_empty() => Err(format!("several services have backups there; choose with --backup: {examples}")),
+        None if wanted.is_empty() => {
+            Err(format!("{service} has no backup there; to use another service's, name it with --backup: {examples}"))
+        }
         None => Err(format!("there is no backup {wanted}; the newest are: {examples}")),
     }
 }
@@ -254,8 +253,8 @@ mod tests {
     fn default_backup_is_never_a_guess_between_stacks() {
         let names = ["a.node-1", "a.node-2", "b.node-3", "c.member-1"].map(str::to_owned);
         assert_eq!(choose(&names, "", "a.node"), Ok("a.node-2"));
-        assert_eq!(choose(&names, "", "new.member"), Ok("c.member-1"));
+        assert!(choose(&names, "", "new.member").unwrap_err().ends_with("--backup: c.member-1, a.node-2, b.node-3"));
+        assert!(choose(&names[..2], "", "new.node").unwrap_err().ends_with("--backup: a.node-2"));
         assert_eq!(choose(&names, "a.node-1", "new.node"), Ok("a.node-1"));
-        assert!(choose(&names, "", "new.node").unwrap_err().contains("--backup"));
     }
 }

@@ -228,7 +228,7 @@ def cut_a_node_off():
         host.run("; ".join(f"ip route add blackhole {peer}" for peer in peers))
         wait_for("the reason", lambda: "partition" in (instances()[index]["message"] or ""), timeout=60, interval=1)
         step(f"  {instances()[index]['message']}")
-        masters[0].run(f"mesos drain start {other['agent']}")
+        masters[0].run(f"mesos drain start {other['agent']} --detach")
         time.sleep(10)
         drained = instances()[other["index"]]
         assert (drained["task"], drained["state"]) == (other["task"], "ready"), drained
@@ -323,7 +323,9 @@ def restore_into_a_new_stack(backup):
     site.mesos("service", "down", "bank", "--wait")
     site.mesos("service", "up", "bank/bank.yaml", "--name", "copy", "--wait")
     laptop.run("./client copy/account deposit erased 1")
-    site.mesos("service", "restore", "copy", "--from", backups, "--destroy-data")
+    name = next((backups / "index").glob("*.json")).stem
+    laptop.refuses(f"mesos service restore copy --from {backups} --destroy-data", f"--backup: {name}")
+    site.mesos("service", "restore", "copy", "--from", backups, "--backup", name, "--destroy-data")
     assert "erased has 0" in laptop.run("./client copy/account balance erased")
     assert "bob has 31" in laptop.run("./client copy/account transfer ann bob 1; ./client copy/account balance bob")
     assert len(balances("copy")) == ACCOUNTS

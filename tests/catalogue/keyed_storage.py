@@ -156,7 +156,8 @@ def restore(last_steps):
     step("restore the backup into a new stack")
     cluster.mesos("service", "down", "shop", "--destroy-data", "--wait")
     deploy("copy")
-    cluster.mesos("service", "restore", "copy", "--from", backups, "--destroy-data", timeout=LONG)
+    name = next((backups / "index").glob("*.json")).stem
+    cluster.mesos("service", "restore", "copy", "--from", backups, "--backup", name, "--destroy-data", timeout=LONG)
     await_replicas("copy")
     assert (total("keys", stack="copy"), total("reminders", stack="copy")) == (RECORDS + 3 * CHAINS, RECORDS // 5)
     *_, chains = client("copy", "check", sample)

@@ -218,8 +218,8 @@ def rotate(database, ledger):
     step("replace the password and the certificate authority")
     old = database.credentials
     for secret in ("password", "tls_authority"):
-        warning = site.mesos("secret", "remove", f"lab/db.{secret}")
-        assert ("stack shop" in warning) == (secret == "password"), warning
+        removed = site.mesos("secret", "remove", f"lab/db.{secret}", "--yes", "--json")
+        assert ('"shop' in removed) == (secret == "password"), removed
     # The status compares times in whole seconds.
     time.sleep(2)
     site.mesos("service", "up", "--name", "db", "--detach")
@@ -263,7 +263,8 @@ def back_up(database):
 
 def restore(database, saved):
     step(f"restore into {database.name}")
-    site.mesos("service", "restore", database.name, "--from", site.shared, "--destroy-data")
+    name = next((site.shared / "index").glob("*.json")).stem
+    site.mesos("service", "restore", database.name, "--from", site.shared, "--backup", name, "--destroy-data")
     rows = database.look_up().rows()
     assert saved <= rows, f"the restore lacks {len(saved - rows)} rows from before the backup"
     assert database.query("select line from lines where line % line") == "CREATE ROLE postgres;"

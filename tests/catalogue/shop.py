@@ -245,7 +245,8 @@ def test():
     step("restore the backup into a new stack")
     laptop.run("mesos service down shop --destroy-data --wait")
     deploy("copy", "shop-v2")
-    laptop.run(f"mesos service restore copy --from {backups} --destroy-data", timeout=LONG)
+    name = next((backups / "index").glob("*.json")).stem
+    laptop.run(f"mesos service restore copy --from {backups} --backup {name} --destroy-data", timeout=LONG)
     restored = settled_orders("copy")
     assert 4 * share <= len(restored) and restored.keys() <= orders.keys()
     step(f"  it has {len(restored)} orders")

@@ -161,7 +161,7 @@ pub struct BackupRequest {
 pub struct RestoreRequest {
     /// The default is the service's `backup.to`.
     pub from: Option<String>,
-    /// The default is the newest.
+    /// The default is the newest of this service.
     pub backup: Option<String>,
     /// Must be true.
     pub destroy_data: bool,

@@ -189,7 +189,7 @@ impl Service {
         Ok(self.start_operation(kind, location, name, worker, stages, step))
     }
 
-    /// With an empty name, it takes the newest backup.
+    /// With an empty name, it takes this service's newest backup.
     pub(crate) fn start_restore(&mut self, location: String, name: String, step: &mut Step) -> Result<BackupView, String> {
         self.check_unchanging()?;
         if let Some(kept) = self.replicas.all().range(self.index_limit()..).find_map(|(_, replica)| replica.home.as_ref()) {
@@ -325,6 +325,12 @@ impl Service {
         }
         if operation.stage == Stage::Describe {
             let Ok(manifest) = manifest else { return self.fail_backup("the agent sent an invalid manifest", step) };
+            // An executor of release 0.6.0 falls back on another service's backup.
+            let group = self.spec.group();
+            if operation.view.name.is_empty() && manifest.name.rsplit_once('-').is_none_or(|(service, _)| service != group) {
+                let advice = format!("to use another service's, name it with --backup: {:.200}", manifest.name);
+                return self.fail_backup(&format!("{group} has no backup there; {advice}"), step);
+            }
             if let Err(why) = self.check_manifest(&manifest) {
                 return self.fail_backup(&format!("{:.100} {why}", manifest.name), step);
             }

@@ -40,6 +40,10 @@ fn start(source: &str) -> Cluster {
     cluster
 }
 
+fn only_backup(cluster: &Cluster) -> String {
+    shell(&cluster.testbed, "basename backups/index/*.json .json").trim().to_owned()
+}
+
 #[test]
 fn volumes_are_copied_into_another_stack() {
     let cluster = start(STORE);
@@ -53,7 +57,16 @@ fn volumes_are_copied_into_another_stack() {
 
     cluster.expect("service up store.yaml --name new --set disk=6 --wait --min-uptime 0s", 0, &[]);
     cluster.expect("service restore new", 1, &["add --destroy-data"]);
-    cluster.expect("service restore new --destroy-data", 0, &["restored old.db-"]);
+    let tasks = cluster.column("new", "task");
+    let name = only_backup(&cluster);
+    cluster.expect(
+        "service restore new --destroy-data",
+        1,
+        &["new.db has no backup", &format!("--backup: {name}"), "unchanged"],
+    );
+    assert_eq!(cluster.column("new", "task"), tasks);
+    let restore = format!("service restore new --backup {name} --destroy-data");
+    cluster.expect(&restore, 0, &["restored old.db-"]);
     assert_eq!([cluster.read("new-0"), cluster.read("new-1")], ["old-0\nnew-0\n", "old-1\nnew-1\n"]);
     assert_eq!(cluster.read("new.id"), cluster.read("old.id"));
 
@@ -64,9 +77,9 @@ fn volumes_are_copied_into_another_stack() {
 
     let tasks = cluster.column("new", "task");
     shell(&cluster.testbed, "truncate -s -1 backups/old*/1/data.00000001");
-    cluster.expect("service restore new --destroy-data", 1, &["is damaged", "unchanged"]);
+    cluster.expect(&restore, 1, &["is damaged", "unchanged"]);
     cluster.expect("service up --name new --set version=2.0 --wait --min-uptime 0s", 0, &[]);
-    cluster.expect("service restore new --destroy-data", 1, &["--set version=1.0"]);
+    cluster.expect(&restore, 1, &["--set version=1.0"]);
     assert_eq!(cluster.column("new", "task"), tasks);
 }
 
@@ -79,11 +92,12 @@ fn hooks_back_up_and_restore() {
     cluster.expect("service show old", 0, &["the last backup failed"]);
 
     // The program does not start on half of its data, even after `down`.
-    cluster.expect("service restore old --destroy-data", 1, &["stays stopped until a restore succeeds"]);
+    let restore = "service restore old --backup app.db-20260101T000000.000Z --destroy-data";
+    cluster.expect(restore, 1, &["stays stopped until a restore succeeds"]);
     cluster.expect("service down old --wait", 0, &[]);
     cluster.expect("service up --name old --set disk=30 --wait", 1, &["run `mesos service restore` again"]);
     shell(&cluster.testbed, "rm broken");
-    cluster.expect("service restore old --destroy-data", 0, &["restored app.db-20260101T000000.000Z"]);
+    cluster.expect(restore, 0, &["restored app.db-20260101T000000.000Z"]);
     assert_eq!([cluster.read("old-0"), cluster.read("old-1")], ["one\ntwo\nold-0\n", "old-1\n"]);
     assert_eq!(cluster.read("joins"), "0\n1\n0\n1\n");
 
@@ -123,6 +137,10 @@ fn init_does_not_overwrite_restored_data() {
     cluster.expect("service backup old", 0, &["wrote old.db-"]);
     cluster.expect("service up store.yaml --name new --wait --min-uptime 0s", 0, &[]);
     assert_eq!(cluster.read("new-0"), "empty\nnew-0\n");
-    cluster.expect("service restore new --destroy-data", 0, &["restored old.db-"]);
+    cluster.expect(
+        &format!("service restore new --backup {} --destroy-data", only_backup(&cluster)),
+        0,
+        &["restored old.db-"],
+    );
     assert_eq!(cluster.read("new-0"), "empty\nold-0\nnew-0\n");
 }

@@ -47,7 +47,7 @@ pub(crate) struct RestoreArgs {
     /// The location that `backup` was given [default: the service's backup.to].
     #[arg(long, value_name = "LOCATION")]
     from: Option<String>,
-    /// The backup's name [default: the newest of this service, or else of the only one like it there].
+    /// The backup's name [default: the newest of this service].
     #[arg(long, value_name = "NAME")]
     backup: Option<String>,
     /// Confirm that the service's present data is replaced.
@@ -76,7 +76,8 @@ pub(super) fn restore(
     RestoreArgs { from, backup, destroy_data, common }: RestoreArgs,
     as_json: bool,
 ) -> Result<(), Failure> {
-    let loss = Effect::implied(Action::DestroyData, &common.service, format!("replace all present data of {}", common.service));
+    let loss =
+        Effect::implied(Action::DestroyData, &common.service, format!("replace all present data of {}", common.service));
     ConsentFlags { yes: false, destroy_data }.require(&Plan::from_iter([loss]))?;
     run(&common, "restore", &RestoreRequest { from, backup, destroy_data: true }, as_json)
 }
