@@ -11,6 +11,7 @@ mod passwords;
 mod publisher;
 pub(crate) mod secrets;
 pub(crate) mod stack_schedulers;
+pub(crate) mod stacks;
 #[cfg(test)]
 mod tests;
 mod user_api;
@@ -75,6 +76,12 @@ const ROUTES: &[(&str, Access, &str, Handler)] = &[
         Access::Write,
         "POST {\"namespace\"}: frees a removed framework's namespace",
         stack_schedulers::forget,
+    ),
+    (
+        stacks::DESTROY_ROUTE,
+        Access::Write,
+        "for the services scheduler: deletes a stack's framework state, generated secrets and call tokens",
+        stacks::destroy,
     ),
     ("/master/secrets", Access::Read, "the names of the secrets", secrets::api::list),
     ("/master/secrets/put", Access::Write, "POST {\"name\", \"value\" in base64}: stores a secret", secrets::api::put),
@@ -155,8 +162,10 @@ impl Actor for Server {
         // A stack's scheduler asks whether its framework has a leader.
         node.admit_enrolled(schedulers::ROUTE, libprocess::Role::Framework);
         node.admit_key_holders(schedulers::ROUTE, libprocess::Role::Framework);
-        node.admit_enrolled("/master/secrets/put", libprocess::Role::Framework);
-        node.admit_key_holders("/master/secrets/put", libprocess::Role::Framework);
+        for route in ["/master/secrets/put", stacks::TEARDOWN_ROUTE, stacks::DESTROY_ROUTE] {
+            node.admit_enrolled(route, libprocess::Role::Framework);
+            node.admit_key_holders(route, libprocess::Role::Framework);
+        }
         ctx.every(secs(1), "refresh", || Message::RefreshDue);
         let publisher = Publisher::new(&Security::of(&node), root_submissions);
         let vault = secrets::Vault::new(node.clone(), replica.clone());

@@ -79,7 +79,8 @@ class Stack:
 
     def restore(self, location):
         step(f"restore into {self.name}")
-        site.mesos("service", "restore", self.name, "--from", location, "--destroy-data")
+        name = next((location / "index").glob("*.json")).stem
+        site.mesos("service", "restore", self.name, "--from", location, "--backup", name, "--destroy-data")
         self.look_up()
 
     def destroy(self):
@@ -204,6 +205,8 @@ def lifecycle():
         assert [volume["size"] for volume in stack.volumes()] == [3072] * 3, stack.volumes()
         writer.check()
         stack.update(version=ledger.NEW)
+        if PACKAGE in ("kafka", "mongodb", "rabbitmq"):
+            stack.update(finalize=True)
         ledger.check_version(stack.access, ledger.NEW)
         saved = writer.check()
         location = stack.back_up()

@@ -154,7 +154,7 @@ def decommission_in_second_cluster(cluster, first, expected):
     step("flexing down spares the application master and the shuffle data")
     job = yarn.submit("wordcount", "/input", "/third")
     victim = node_with_only_maps(yarn, job)
-    yarn.myriad("flexdown", "pair")
+    yarn.myriad("flexdown", "pair", "--detach")
     assert [node["name"] for node in yarn.nodes("decommissioning")] == [victim["name"]]
     wait_during(job, "its maps to end", lambda: [node["containers"] for node in yarn.nodes("decommissioning")] == [0])
     print(yarn.myriad("state"))
@@ -165,14 +165,12 @@ def decommission_in_second_cluster(cluster, first, expected):
     assert (yarn.metrics()["shutdownNodes"], yarn.metrics()["lostNodes"]) == (1, 0)
 
 
-def uninstall(cluster, yarn):
-    step("the steps in docs/myriad.md leave no NodeManager behind")
+def uninstall(cluster):
+    step("uninstalling stops the NodeManagers of that cluster only")
     assert running(cluster, "nm.zero")
-    cluster.update("yarn", min_nodes=0, max_nodes=0)
-    yarn.myriad("flexdown", "zero", 500)
-    yarn.wait_for_nodes(0)
     cluster.mesos("package", "uninstall", "yarn", "--wait")
     assert not running(cluster, "nm.zero")
+    assert running(cluster, "nm.pair")
 
 
 with cluster_with_workers(WORKERS, WORKER_CPUS, SeparateHosts, masters=3) as cluster:
@@ -182,4 +180,4 @@ with cluster_with_workers(WORKERS, WORKER_CPUS, SeparateHosts, masters=3) as clu
     borrow_and_return(cluster, yarn, expected)
     survive_failures(cluster, yarn, expected)
     decommission_in_second_cluster(cluster, yarn, expected)
-    uninstall(cluster, yarn)
+    uninstall(cluster)

@@ -1,6 +1,6 @@
 name: kafka
 package:
-  version: "1.1.1"
+  version: "1.2.0"
   description: Apache Kafka, a replicated log of messages
   tags: [messaging, streaming, data]
   tested: Kafka 4.1.1 and 4.2.0 from Maven Central
@@ -15,13 +15,15 @@ package:
     Kafka stores min.insync.replicas at the first start. Change it later with kafka-configs.sh.
     A backup stops all brokers while it copies their volumes.
     If you bring your own Java, a restore and a move of most controllers to new addresses need a JDK, not only a JRE.
+    An upgrade keeps metadata.version. Once you trust the new version, set finalize=true, which cannot be undone.
+
 options:
   version:
     type: string
     default: "4.2.0"
     description: The version of Kafka to install
     upgrades: { "4.1": ["4.2"], "4.2": [] }
-  finalize: { type: boolean, default: true, description: "After an upgrade, raise metadata.version. That rules out a rollback." }
+  finalize: { type: boolean, default: false, finalizes: version, description: "Raise metadata.version after an upgrade. That rules out a rollback." }
   brokers: { type: integer, default: 3, minimum: 1, maximum: 100, description: Number of brokers }
   cpus: { type: number, default: 0.5, minimum: 0.1, description: CPUs of each broker }
   mem: { type: integer, default: 2048, minimum: 512, description: Memory of each broker in MiB. Half of it is the Java heap. }

@@ -1,6 +1,6 @@
 name: mongodb
 package:
-  version: "2.0.0"
+  version: "2.1.0"
   description: MongoDB, a document database, as a replica set
   tags: [database, documents, nosql]
   tested: MongoDB 8.0.23 and 8.3.7 from conda-forge
@@ -9,7 +9,7 @@ package:
     Scaling and `replace` change the members without restarts, and need a majority of them.
     Replace a lost member before you scale down: `scale --force` leaves it in the replica set.
     With auth or tls, `mesos service credentials STACK` prints what clients need. Add further users as the user admin.
-    After an upgrade the feature compatibility version is raised, unless you set finalize=false.
+    An upgrade keeps the feature compatibility version. Once you trust the new version, set finalize=true, which cannot be undone.
 
 options:
   members: { type: integer, default: 3, minimum: 1, maximum: 7, description: Number of members. A majority must be running. }
@@ -24,7 +24,7 @@ options:
     default: "8.3.7"
     description: The version to install from conda-forge
     upgrades: { "7.0": ["8.0"], "8.0": ["8.3"], "8.3": [] }
-  finalize: { type: boolean, default: true, description: Raise the feature compatibility version when all members are upgraded }
+  finalize: { type: boolean, default: false, finalizes: version, description: "Raise the feature compatibility version after an upgrade. That rules out a rollback." }
   auth: { type: boolean, default: false, change: while_down, description: Require a generated password from clients and members }
   tls: { type: boolean, default: false, change: while_down, description: Encrypt the connections of clients and members }
   backup_to: { type: string, default: "", description: "Where backups go: a directory that all agents mount, or s3://BUCKET/PREFIX" }
@@ -369,7 +369,7 @@ services:
         sub finalize {
             my %series = map { (command($_, buildInfo => integer(1))->{version} =~ /^(\d+\.\d+)/)[0] => 1 } @peers;
             my ($series, @others) = keys %series;
-            die "the members have different versions; upgrade them all, or set finalize=false\n" if @others;
+            die "the members have different versions; upgrade them all first\n" if @others;
             my @confirmation = $series >= 7 ? (confirm => boolean(1)) : ();
             command(wait_for_primary(), setFeatureCompatibilityVersion => $series, @confirmation);
         }

@@ -1,6 +1,6 @@
 name: rabbitmq
 package:
-  version: "1.2.0"
+  version: "1.3.0"
   description: RabbitMQ, a message broker, as a cluster with replicated queues
   tags: [messaging, queue, amqp]
   tested: RabbitMQ 4.1.3 and 4.2.5 on Erlang 27 from conda-forge
@@ -14,6 +14,7 @@ package:
     and anyone who can see the stack knows its Erlang cookie, with which they can run code on the nodes.
     tls does not cover the ports of further plugins.
     A backup stops all nodes while it copies their volumes. A node's name keeps the address at which the node first ran.
+    An upgrade keeps the feature flags. Once you trust the new version, set finalize=true, which cannot be undone.
 
 options:
   version:
@@ -21,7 +22,7 @@ options:
     default: "4.2.5"
     description: The version of RabbitMQ to install
     upgrades: { "4.1": ["4.2"], "4.2": [] }
-  finalize: { type: boolean, default: true, description: "After an update, enable all stable feature flags" }
+  finalize: { type: boolean, default: false, finalizes: version, description: "Enable all stable feature flags after an upgrade. That rules out a rollback." }
   nodes: { type: integer, default: 3, minimum: 1, maximum: 7, description: Number of nodes. A majority must be running. }
   cpus: { type: number, default: 0.5, minimum: 0.01, description: CPUs of each node }
   mem: { type: integer, default: 1024, minimum: 512, description: Memory of each node in MiB }

@@ -1,6 +1,6 @@
 name: yarn
 package:
-  version: "1.1.0"
+  version: "1.2.0"
   description: Hadoop YARN, whose NodeManagers borrow resources from Mesos while jobs need them
   tags: [analytics, compute, hadoop, mapreduce]
   tested: Hadoop 3.4.1 from Maven Central
@@ -14,7 +14,6 @@ package:
     A restart of the ResourceManager ends the running jobs. Changing its configuration or replacing a NameNode restarts it.
     In a cluster with users, an administrator must first create its principal, task/ROLE/STACK:
       mesos user add task/services/yarn --framework --no-password
-    Uninstalling leaves the NodeManagers running. First set min_nodes and max_nodes to 0, and flex the others down.
     This package has no options for authentication or TLS. An installed Hadoop has only the daemons, so clients need their own.
 
 options:
@@ -23,7 +22,7 @@ options:
   java_home: { type: string, default: "", description: "The directory of the Java to run, in place of the installed one or that on PATH" }
   hdfs: { type: string, default: hdfs, description: "The stack of the package hdfs. If it is empty, set fs.defaultFS in `config`." }
   master: { type: string, default: "127.0.0.1:5050", description: "Not needed, since the default stands for the task's own masters" }
-  join_token_secret: { type: string, default: "", description: "A secret with a join token, for another principal than the task's" }
+  join_token_secret: { type: string, default: "", description: "A secret with a join token, for another principal than the task's. Uninstalling cannot stop that one's NodeManagers." }
   min_nodes: { type: integer, default: 0, minimum: 0, maximum: 500, description: Least number of automatic NodeManagers }
   max_nodes: { type: integer, default: 10, minimum: 0, maximum: 500, description: Greatest number of automatic NodeManagers }
   profile: { type: string, default: zero, description: Their profile. Those of the profile zero grow and shrink in place. }
@@ -187,6 +186,7 @@ services:
     ports: [http]
     depends_on: { manager: manager, hdfs: *hdfs }
     framework: true
+    teardown: true
     secrets:
       MESOS_JOIN_TOKEN: "{{ options.join_token_secret }}"
     env:

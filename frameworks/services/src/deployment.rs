@@ -1,6 +1,7 @@
 //! One deployed stack: its revisions, its services, and the progress of its update.
 
 pub(crate) mod release;
+pub(crate) mod removal;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,7 +13,7 @@ use mesos_driver::access::Workload;
 use mesos_framework::{prelude::*, replicas::Replicas};
 use serde::{Deserialize, Serialize};
 
-use self::release::Release;
+use self::{release::Release, removal::Removal};
 use crate::{
     revision::{Identity, Record, Revision, Spec},
     service::{
@@ -33,7 +34,7 @@ pub(crate) enum Phase {
     Paused,
     Done,
     Down,
-    /// It is down, and a user has asked to destroy its volumes.
+    /// It is down, and a user has asked to destroy its data.
     Destroying,
 }
 
@@ -49,6 +50,9 @@ pub(crate) struct State {
     /// It is down, but stays even without volumes. Release 0.4.0 ignores this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_kept: bool,
+    /// It is being removed, and its framework may still have tasks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    awaits_teardown: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) release: Option<Release>,
 }
@@ -58,6 +62,7 @@ pub(crate) struct Deployment {
     pub(crate) revisions: BTreeMap<u64, Revision>,
     /// Those of the revision, and others that still have tasks or volumes.
     pub(crate) services: BTreeMap<String, Service>,
+    pub(crate) removal: Removal,
 }
 
 impl Deployment {
@@ -69,14 +74,16 @@ impl Deployment {
             fallback: None,
             failure: None,
             is_kept: false,
+            awaits_teardown: false,
             release: None,
         };
-        Deployment { state, revisions: BTreeMap::new(), services: BTreeMap::new() }
+        Deployment { state, revisions: BTreeMap::new(), services: BTreeMap::new(), removal: Removal::default() }
     }
 
     pub(crate) fn load(state: State, stored: &Snapshot, step: &mut Step) -> Result<Deployment, LoadError> {
         let name = state.identity.name.clone();
-        let mut stack = Deployment { state, revisions: BTreeMap::new(), services: BTreeMap::new() };
+        let mut stack =
+            Deployment { state, revisions: BTreeMap::new(), services: BTreeMap::new(), removal: Removal::default() };
         for (number, record) in stored.models::<Record>(&storage::revision(&name, ""))? {
             let error = |why: String| LoadError::new(storage::revision(&name, &number), why);
             let number = number.parse().map_err(|_| error("it is not a number".to_owned()))?;
@@ -118,6 +125,8 @@ impl Deployment {
     pub(crate) fn set_phase(&mut self, phase: Phase, step: &mut Step) {
         self.state.phase = phase;
         self.state.is_kept = false;
+        self.state.awaits_teardown = self.is_down() && self.own_framework().is_some();
+        self.removal = Removal::default();
         if self.is_down() {
             self.state.fallback = None;
             self.state.failure = None;
@@ -126,9 +135,13 @@ impl Deployment {
         self.save(step);
     }
 
+    /// Makes a removal a stop, which also keeps the tasks of the stack's framework.
     pub(crate) fn keep_definition(&mut self, step: &mut Step) {
-        self.state.is_kept = self.state.phase == Phase::Down;
-        self.save(step);
+        if self.state.phase == Phase::Down {
+            self.state.is_kept = true;
+            self.state.awaits_teardown = false;
+            self.save(step);
+        }
     }
 
     pub(crate) fn save(&self, step: &mut Step) {
@@ -303,11 +316,8 @@ impl Deployment {
     /// Deletes a service that has been stopped, unless it keeps volumes. Returns whether it did.
     pub(crate) fn remove_if_empty(&mut self, name: &str, step: &mut Step) -> bool {
         let destroys_data = self.state.phase == Phase::Destroying;
-        let is_empty = |service: &Service| {
-            let is_idle = !service.has_tasks() && service.state.runs.active.is_empty();
-            service.conditions.stops && is_idle && (destroys_data || service.replicas.all().is_empty())
-        };
-        if self.state.is_kept || !self.services.get(name).is_some_and(is_empty) {
+        let is_empty = |service: &Service| service.has_stopped() && (destroys_data || service.replicas.all().is_empty());
+        if self.state.is_kept || self.is_being_removed() || !self.services.get(name).is_some_and(is_empty) {
             return false;
         }
         if destroys_data && !self.services[name].release_all_lost_volumes(step) {

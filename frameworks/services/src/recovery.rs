@@ -122,7 +122,10 @@ impl Deployment {
             let replicas = Replicas::new(&service.spec.group());
             std::mem::replace(&mut service.replicas, replicas).remove(false, step);
             if service.spec.service.volume.is_some() {
-                service.change(step, |state| state.missing = (0..state.count).collect_set());
+                service.change(step, |state| {
+                    state.missing = (0..state.count).collect_set();
+                    state.replaced_volumes.clear();
+                });
             }
         }
         self.take_id_of(volume, step);
@@ -244,10 +247,13 @@ impl Service {
 
     /// Makes an unknown volume that of an instance, in place of the one that it has.
     pub(crate) fn adopt(&mut self, index: u32, volume: &Unknown, step: &mut Step) -> Result<(), String> {
+        let replaced = self.volume_of(index);
         self.replicas.adopt(index, volume, &self.spec.port_numbers(), step)?;
         tracing::info!(volume = %volume.reserved.owner, "adopted a volume");
         self.change(step, |state| {
             state.missing.remove(&index);
+            state.replaced_volumes.extend(replaced);
+            state.replaced_volumes.remove(&volume.reserved.owner);
             // A running member must not stop without leaving.
             if !volume.tasks.is_empty() {
                 state.count = state.count.max(index + 1);

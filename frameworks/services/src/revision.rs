@@ -129,7 +129,7 @@ impl Revision {
         }
         let security = security.map(Arc::new);
         let mut rules = file.options.clone();
-        rules.retain(|_, option| option.change.is_some() || !option.upgrades.is_empty());
+        rules.retain(|_, option| option.change.is_some() || option.finalizes.is_some() || !option.upgrades.is_empty());
         let rules = Arc::new(rules);
         let mut services = BTreeMap::new();
         for (name, mut service) in file.services {

@@ -1,15 +1,24 @@
 //! All stacks, and how their services depend on each other.
 
+mod masters;
 mod runs;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use libprocess::internal::collections::{Collect, LookupMap};
+use libprocess::{
+    Context, Exit,
+    internal::collections::{Collect, LookupMap},
+};
 use mesos_executors::internal::requests::Reply;
 use mesos_framework::{
+    Host,
+    fetch::Fetched,
     history::History,
     http::Answer,
-    internal::{HistoryInternal, StepInternal, inventory::ActiveTask},
+    internal::{HistoryInternal, Service as Server, StepInternal, inventory::ActiveTask},
     plan::Effect,
     prelude::*,
     replicas::{Home, Replica, index_of},
@@ -18,11 +27,12 @@ use mesos_framework::{
 use mesos_protocol::ids::ExecutorId;
 use serde_json::{Value, json};
 
+use self::masters::Masters;
 use crate::{
     api,
     catalogue::Catalogue,
     dcos,
-    deployment::{Deployment, Phase},
+    deployment::{Deployment, Phase, removal},
     model::RunKind,
     program::preflight,
     revision::Spec,
@@ -55,6 +65,8 @@ pub struct Services {
     history: History<Run>,
     /// The framework's name in Mesos.
     pub(crate) name: String,
+    /// `None` until the leader has started.
+    masters: Option<Arc<dyn Server>>,
 }
 
 pub(crate) fn default_role(step: &Step) -> Role {
@@ -80,6 +92,7 @@ impl Framework for Services {
             changed: BTreeSet::new(),
             history: History::load_models(stored, storage::RUNS, runs::RETENTION)?,
             name: step.settings().name.clone().unwrap_or_else(|| Self::DESCRIPTOR.name.to_owned()),
+            masters: None,
         };
         step.look_for_volumes(&default_role(step));
         for (name, state) in stored.models(storage::STACKS)? {
@@ -91,6 +104,11 @@ impl Framework for Services {
             services.service_mut(&group).map(Service::note_members);
         }
         Ok(services)
+    }
+
+    async fn start_actors(&mut self, ctx: &mut Context<Host<Services>>) -> Result<(), Exit> {
+        self.masters = Some(Arc::new(Masters(ctx.node())));
+        Ok(())
     }
 
     fn on_request(&mut self, call: &Call<'_>, step: &mut Step) -> Result<Response, ApiError> {
@@ -217,9 +235,20 @@ impl Framework for Services {
             self.send_calls(group, step);
         } else if let Some(stack) = key.strip_prefix(runs::RELEASE_TIMER) {
             self.advance_stack(stack, step);
+        } else if let Some(stack) = key.strip_prefix(removal::KEY) {
+            self.advance_removal(stack, step);
         } else {
             let timers = [backups::TIMER, moves::TIMER, service::runs::TIMER, service::draining::TIMER];
             self.change(service_of(timers.iter().find_map(|timer| key.strip_prefix(timer)).unwrap_or(key)));
+        }
+    }
+
+    fn on_fetched(&mut self, key: &str, result: Result<Fetched, String>, step: &mut Step) {
+        if let Some(name) = key.strip_prefix(removal::KEY)
+            && let Some(stack) = self.stacks.get_mut(name)
+            && stack.on_removal_reply(result, step)
+        {
+            self.on_stack_changed(name);
         }
     }
 
@@ -421,6 +450,7 @@ impl Services {
         self.send_calls(group, step);
         self.record_ended_runs(group, step);
         self.start_due_jobs(group, step);
+        self.advance_removal(stack_name, step);
 
         let Some(stack) = self.stacks.get_mut(stack_name) else { return };
         if stack.remove_if_empty(name, step) {
@@ -436,6 +466,21 @@ impl Services {
             self.forget_runs(stack_name, step);
         } else {
             self.advance_stack(stack_name, step);
+        }
+    }
+
+    fn advance_removal(&mut self, name: &str, step: &mut Step) {
+        let Some(stack) = self.stacks.get(name).filter(|stack| stack.is_being_removed() && stack.has_stopped()) else {
+            return;
+        };
+        let role = format!("{}/", stack.state.identity.role);
+        let of_others = self.stacks.values().filter(|other| other.name() != name).flat_map(Deployment::used_secrets);
+        let in_role = of_others.filter(|secret| secret.trim_start_matches('/').starts_with(&role));
+        let kept_secrets = Vec::from_iter(in_role.cloned().collect_set());
+        let Some(stack) = self.stacks.get_mut(name) else { return };
+        stack.advance_removal(self.masters.clone(), &kept_secrets, step);
+        if !stack.is_being_removed() {
+            self.on_stack_changed(name);
         }
     }
 

@@ -55,6 +55,9 @@ pub(crate) struct State {
     /// The instances whose volumes were not [found](crate::recovery) with those of the others.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) missing: BTreeSet<u32>,
+    /// The ids of the volumes that its instances have given up. They go with the stack's data, even if their hosts are away then.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) replaced_volumes: BTreeSet<String>,
     /// The last revision for which the hook `updated` has succeeded, unless the service has been stopped or restored since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) updated: Option<u64>,
@@ -262,6 +265,25 @@ impl Service {
     /// Those of its instances or of its runs.
     pub(crate) fn has_tasks(&self) -> bool {
         self.replicas.has_tasks() || self.state.runs.active.iter().any(|run| run.view.task.is_some())
+    }
+
+    /// Whether it is not wanted, and nothing of it runs.
+    pub(crate) fn has_stopped(&self) -> bool {
+        self.conditions.stops && !self.has_tasks() && self.state.runs.active.is_empty()
+    }
+
+    /// The id of an instance's volume.
+    pub(crate) fn volume_of(&self, index: u32) -> Option<String> {
+        let home = self.replicas.all().get(&index)?.home.as_ref()?;
+        home.volume.is_some().then(|| home.id.clone())
+    }
+
+    /// Lets a stateful instance start empty.
+    pub(crate) fn replace(&mut self, index: u32, destroys_data: bool, step: &mut Step) {
+        if !destroys_data && let Some(id) = self.volume_of(index) {
+            self.change(step, |state| _ = state.replaced_volumes.insert(id));
+        }
+        self.replicas.replace(index, destroys_data, step);
     }
 
     /// Whether a run that depends on this service would find it.

@@ -116,6 +116,9 @@ pub(crate) struct Service {
     /// Whether the program is a Mesos framework with the stack's name, and a member's rights for its role and Unix user.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) scheduler: bool,
+    /// Whether removing the stack kills the tasks of its framework, which must have the stack's name. With scheduler, it always does.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) teardown: bool,
     /// Host ports. Clients use the first.
     pub(crate) ports: Vec<Port>,
     /// Environment variables.
@@ -196,6 +199,7 @@ impl Default for Service {
             keyed: false,
             framework: false,
             scheduler: false,
+            teardown: false,
             ports: Vec::new(),
             env: BTreeMap::new(),
             files: BTreeMap::new(),

@@ -12,7 +12,7 @@ use std::time::Duration;
 use libprocess::time::millis;
 use libprocess::wire::address::escape;
 use mesos_access::internal::call_tokens::CallToken;
-use mesos_protocol::messages::state::Write;
+use mesos_protocol::{messages::state::Write, roles::Role};
 use serde::{Deserialize, Serialize};
 
 use crate::replicated::Replicated;
@@ -59,6 +59,16 @@ impl Record {
 
     fn put(&self) -> Write {
         Write::put(self.key(), serde_json::json!(self).to_string())
+    }
+
+    /// Whether its token names this stack, or one of its services or instances. A shared record names none.
+    fn names_stack(&self, role: &Role, stack: &str) -> bool {
+        let Some(name) = &self.name else { return false };
+        let (has_role, nodes) = match name.rsplit_once(':') {
+            Some((named, nodes)) => (named == role.as_str(), nodes),
+            None => (true, name.as_str()),
+        };
+        has_role && nodes.split('.').next() == Some(stack)
     }
 
     fn is_revoked(&self, state: &Replicated) -> bool {

@@ -117,31 +117,35 @@ pub(super) fn forget(services: Services, request: Request) -> Served {
         let Forget { namespace } = body(&request)?;
         let Services { node, replica, .. } = &services;
         let (approver, caller) = (Approver::of(node, &request), Caller::of(&request));
-        let owner = replica.read(|state| {
-            if !may_repair(state, &approver, &caller, &namespace) {
-                return Err(Response::error(
-                    403,
-                    &format!("the namespace {namespace:.100?} is not one of your frameworks'"),
-                ));
-            }
-            if state.store.bytes_of(&namespace).is_some() {
-                return Err(Response::error(409, &format!("{namespace:?} is in use; run `mesos framework remove` again")));
-            }
-            Ok(state.identities.owners.get(&namespace).cloned())
-        })?;
-        let Some(owner) = owner else { return Ok(Response::json(&json!({}))) };
-        audit(&request, "freeing a framework's namespace", &namespace);
-        // Each removed user leaves a revocation, so members must not use those up.
-        let removes_user = StackScheduler::of_principal(&owner).is_some()
-            && replica.read(|state| state.access.users.get(&owner).is_some() && state.identities.has_spare_revocations());
-        if removes_user {
-            user_api::edit(&services, &request, owner, Change::Remove { disable_policy: false }).await?;
+        if !replica.read(|state| may_repair(state, &approver, &caller, &namespace)) {
+            return Err(Response::error(403, &format!("the namespace {namespace:.100?} is not one of your frameworks'")));
         }
-        if replica.read(|state| state.access.member_namespaces.contains_key(&namespace)) {
-            log::commit(node, replica, Entry::Namespace { name: namespace.clone(), member: None }).await?;
-        }
-        let disown = Command::Identities(crate::identities::data::Edit::Disown { namespace });
-        replica.propose(disown).await.map_err(|error| Response::error(503, &error.to_string()))?;
+        free_namespace(&services, &request, namespace).await?;
         Ok(Response::json(&json!({})))
     })
+}
+
+/// Frees an empty namespace, and removes the user of a stack's scheduler that owns it.
+pub(super) async fn free_namespace(services: &Services, request: &Request, namespace: String) -> Result<(), Response> {
+    let Services { node, replica, .. } = services;
+    let owner = replica.read(|state| {
+        if state.store.bytes_of(&namespace).is_some() {
+            return Err(Response::error(409, &format!("{namespace:?} is in use; run `mesos framework remove` again")));
+        }
+        Ok(state.identities.owners.get(&namespace).cloned())
+    })?;
+    let Some(owner) = owner else { return Ok(()) };
+    audit(request, "freeing a framework's namespace", &namespace);
+    // Each removed user leaves a revocation, so members must not use those up.
+    let removes_user = StackScheduler::of_principal(&owner).is_some()
+        && replica.read(|state| state.access.users.get(&owner).is_some() && state.identities.has_spare_revocations());
+    if removes_user {
+        user_api::edit(services, request, owner, Change::Remove { disable_policy: false }).await?;
+    }
+    if replica.read(|state| state.access.member_namespaces.contains_key(&namespace)) {
+        log::commit(node, replica, Entry::Namespace { name: namespace.clone(), member: None }).await?;
+    }
+    let disown = Command::Identities(crate::identities::data::Edit::Disown { namespace });
+    replica.propose(disown).await.map_err(|error| Response::error(503, &error.to_string()))?;
+    Ok(())
 }

@@ -188,6 +188,10 @@ impl Store {
         self.namespaces.get(namespace)?.lease.as_ref()
     }
 
+    pub(crate) fn lease_holder(&self, namespace: &str) -> Option<&str> {
+        Some(&self.lease(namespace)?.holder)
+    }
+
     /// `None` for a namespace without keys and lease.
     pub(crate) fn bytes_of(&self, namespace: &str) -> Option<usize> {
         Some(self.namespaces.get(namespace)?.bytes)

@@ -64,6 +64,7 @@ pub(crate) fn belongs_to_masters(namespace: &str) -> bool {
     [
         crate::usage::NAMESPACE,
         crate::access::call_tokens::NAMESPACE,
+        crate::access::secrets::generated::NAMESPACE,
         crate::handover::record::NAMESPACE,
         balancers::NAMESPACE,
     ]

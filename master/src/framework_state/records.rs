@@ -24,21 +24,25 @@ impl From<WriteError> for Response {
 /// Commits to one namespace, on the leader.
 pub(crate) struct RecordWriter {
     replica: Replica,
-    namespace: &'static str,
+    namespace: String,
     session: u128,
     commits: u64,
 }
 
 impl RecordWriter {
-    pub(crate) fn new(node: &Node, replica: Replica, namespace: &'static str) -> RecordWriter {
-        RecordWriter { replica, namespace, session: u128::from_le_bytes(node.random().bytes()), commits: 0 }
+    pub(crate) fn new(node: &Node, replica: Replica, namespace: &str) -> RecordWriter {
+        RecordWriter {
+            replica,
+            namespace: namespace.to_owned(),
+            session: u128::from_le_bytes(node.random().bytes()),
+            commits: 0,
+        }
     }
 
     pub(crate) async fn commit(&mut self, writes: Vec<Write>) -> Result<(), WriteError> {
         self.commits += 1;
         let id = CommitId::new(self.session, self.commits, self.commits);
-        let operation =
-            Operation { namespace: self.namespace.to_owned(), action: Action::Commit { id, token: None, writes } };
+        let operation = Operation { namespace: self.namespace.clone(), action: Action::Commit { id, token: None, writes } };
         for outcome in self.replica.propose(Command::Store(vec![operation])).await?.store {
             outcome?;
         }

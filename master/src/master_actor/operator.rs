@@ -15,6 +15,7 @@ use mesos_v1::Encoding;
 use mesos_v1::master::{Call, call::Type};
 
 use super::{Leader, Message};
+use crate::access::stacks;
 use crate::allocator::Query;
 use crate::operator::calls::{self, Action};
 use crate::operator::endpoints::{ENDPOINTS, Endpoint};
@@ -31,6 +32,7 @@ const AGENT_TIMEOUT: Duration = secs(10);
 pub(crate) enum Event {
     Request(&'static Endpoint, Request, Reply<Response>),
     PeerFrameworks(Request, Reply<Response>),
+    StackTeardown(Request, Reply<Response>),
     Refused(Response, Reply<Response>),
     QuotasChecked(u64, Result<Edit, Refusal>),
     AgentSlow(u64),
@@ -92,6 +94,10 @@ impl Leader {
         ctx.route("/master/peer-frameworks", Access::Open, help, |request, reply| {
             Message::OperatorEvent(Event::PeerFrameworks(request, reply))
         });
+        let help = "for the services scheduler: tears down the framework of a stack that is being removed";
+        ctx.route(stacks::TEARDOWN_ROUTE, Access::Write, help, |request, reply| {
+            Message::OperatorEvent(Event::StackTeardown(request, reply))
+        });
         let (flags, master) = (&self.args.policy, &mut self.master);
         let agents = master.state.recovered.len() as f64;
         master.ignored_conditions.clone_from(&flags.ignored_agent_conditions);
@@ -108,6 +114,10 @@ impl Leader {
         match event {
             Event::Request(endpoint, request, reply) => self.on_endpoint(endpoint, request, reply, ctx),
             Event::PeerFrameworks(request, reply) => reply.send(trusted::peers(&ctx.node(), &self.master.state, &request)),
+            Event::StackTeardown(request, reply) => {
+                let result = stacks::tear_down(&ctx.node(), &self.args.replica, &mut self.master, &request);
+                reply.send(result.unwrap_or_else(|refusal| refusal));
+            }
             Event::Refused(response, reply) => reply.send(response),
             Event::QuotasChecked(ticket, Ok(edit)) => self.master.edit(edit, Some(ticket)),
             Event::QuotasChecked(ticket, Err(refusal)) => self.requests.finish(ticket, Err(refusal), ctx),

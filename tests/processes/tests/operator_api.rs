@@ -131,7 +131,16 @@ fn followers_redirect_every_route_of_the_leader() {
     let for_ui = ["/actors", "/agent", "/framework", "/task-nodes", "/terminal", "/terminal/input", "/ui", "/ui/sections"];
     let unprefixed = unprefixed.filter(|path| {
         !for_ui.contains(path)
-            && !["/peer-frameworks", "/capacity", "/reservations", "/scheduler", "/stuck-actors", "/usage"].contains(path)
+            && ![
+                "/peer-frameworks",
+                "/capacity",
+                "/reservations",
+                "/scheduler",
+                "/stacks/teardown",
+                "/stuck-actors",
+                "/usage",
+            ]
+            .contains(path)
     });
     for path in routes.iter().copied().chain(unprefixed).chain(spellings) {
         assert_eq!(get(0, path).0, format!("307 http://{}{path}", site.addresses[1]));

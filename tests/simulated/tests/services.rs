@@ -3,6 +3,7 @@
 mod data;
 mod every_agent;
 mod moves;
+mod removal;
 mod restore;
 mod runs;
 mod stateful;

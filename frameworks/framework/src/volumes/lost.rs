@@ -29,6 +29,8 @@ pub(crate) struct Lost {
     released: BTreeMap<String, Duration>,
     /// The tasks that run on a reservation and are not recorded, by the reservation's id.
     strays: BTreeMap<String, Vec<TaskId>>,
+    /// The reservations in the last read that have a request to destroy them.
+    undestroyed: Vec<Unknown>,
     /// The groups of replicas that wait for a read.
     waiting: BTreeSet<String>,
 }
@@ -65,6 +67,11 @@ impl Step {
     /// Whether an unknown reservation has a volume that no user has given up.
     pub(crate) fn is_lost(&self, unknown: &Unknown) -> bool {
         !self.claims.lost.released.contains_key(&unknown.reserved.owner) && !unknown.reserved.volume_ids().is_empty()
+    }
+
+    /// The reservations that are to be destroyed, and that the master's last list still had.
+    pub(crate) fn undestroyed_volumes(&self) -> &[Unknown] {
+        &self.claims.lost.undestroyed
     }
 
     /// Asks the master for its list of volumes.
@@ -189,6 +196,7 @@ impl Step {
             Err(error) => return tracing::warn!(%error, "cannot read the master's list of volumes; retrying"),
         };
         self.claims.lost.strays.clear();
+        self.claims.lost.undestroyed.clear();
         for reservation in listing.reservations {
             self.on_listed(reservation);
         }
@@ -204,6 +212,7 @@ impl Step {
     fn on_listed(&mut self, mut listed: Unknown) {
         let id = listed.reserved.owner.clone();
         if self.claims.is_being_destroyed(&id) {
+            self.claims.lost.undestroyed.push(listed);
             return;
         }
         listed.tasks.retain(|task| self.task(task).is_none());

@@ -10,7 +10,7 @@ use super::{conflict, deployers};
 use crate::{
     deployment::Deployment,
     revision::{Revision, Spec},
-    stack::{Change, Instances, Options, hide_passwords},
+    stack::{Change, Instances, OptionSpec, Options, hide_passwords},
 };
 
 /// The members of the stack as a whole are the same in each of its specifications.
@@ -62,8 +62,33 @@ pub(super) fn check_versions(stack: &Deployment, next: &Revision) -> Result<(), 
                 "option {option}: the last update is not complete; wait until the stack is ready"
             )));
         }
+        if let Some((flag, _)) = spec.rules.iter().find(|(_, other)| other.finalizes.as_ref() == Some(option))
+            && rule.series_of(from) != rule.series_of(to)
+            && !is_finalized(stack, option, rule, flag)
+        {
+            return Err(conflict(format!(
+                "option {option}: the upgrade to {from} is not final; first run `mesos service up --name {} --set {flag}=true`, \
+                 which cannot be undone",
+                stack.name()
+            )));
+        }
     }
     Ok(())
+}
+
+/// Whether `flag` has been set since the last change of the series in `option`, as far as the kept revisions show.
+fn is_finalized(stack: &Deployment, option: &str, rule: &OptionSpec, flag: &str) -> bool {
+    let series_in = |revision: &Revision| rule.series_of(revision.options.get(option)?.as_str()?);
+    let series = established(stack).and_then(series_in);
+    for revision in stack.revisions.values().rev().filter(|one| one.record.has_succeeded && !one.record.is_rejected) {
+        if series_in(revision) != series {
+            return false;
+        }
+        if revision.options.get(flag) == Some(&Value::Bool(true)) {
+            return true;
+        }
+    }
+    true
 }
 
 /// An instance that a rollback stops could not start again, if its program cannot read the volume.

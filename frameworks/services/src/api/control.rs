@@ -102,12 +102,7 @@ fn check_index(service: &Service, index: u32) -> Result<u32, ApiError> {
 }
 
 /// What scaling to `?instances=` would do.
-pub(super) fn plan_scale(
-    services: &Services,
-    call: &Call<'_>,
-    stack_name: &str,
-    name: &str,
-) -> Result<ScalePlan, ApiError> {
+pub(super) fn plan_scale(services: &Services, call: &Call<'_>, stack_name: &str, name: &str) -> Result<ScalePlan, ApiError> {
     let Some(service) = find(services, call, stack_name)?.services.get(name) else {
         return Err(ApiError::not_found(format!("the stack {stack_name} has no service {name:.60?}")));
     };
@@ -162,7 +157,7 @@ fn replace(service: &mut Service, call: &Call<'_>, step: &mut Step) -> Result<()
              wait until another instance is ready, or add --destroy-data to start empty"
         )));
     }
-    service.replicas.replace(index, destroy_data, step);
+    service.replace(index, destroy_data, step);
     service.release_lost_volumes(index, step);
     if service.state.missing.contains(&index) {
         service.replicas.replace_unknown(index, service.spec.port_numbers().len(), step);

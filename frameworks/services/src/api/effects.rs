@@ -61,7 +61,11 @@ pub(super) fn of_scale(services: &Services, call: &Call<'_>, service: &Service, 
 pub(crate) fn of_change(stack: &Deployment, change: Change) -> Option<Effect> {
     let name = stack.name();
     let destroys_data = change == Change::Remove { destroy_data: true };
-    destroys_data.then(|| Effect::implied(Action::DestroyData, name, format!("destroy all data of {name}")))
+    if destroys_data {
+        return Some(Effect::implied(Action::DestroyData, name, format!("destroy all data of {name}")));
+    }
+    let tears_down = change != Change::Stop && stack.own_framework().is_some();
+    tears_down.then(|| Effect::named(Action::Stop, name, format!("kill the tasks of the framework {name}")))
 }
 
 fn option_changes(before: &Options, after: &Options) -> Vec<Effect> {

@@ -27,9 +27,13 @@ pub(crate) fn create_and_apply(
     respond: impl FnOnce(&Call<'_>, Result<Plan, ApiError>) -> Answer<Services> + Send + 'static,
 ) -> Answer<Services> {
     services.before_commit(step);
+    let mut stack = String::new();
     let mut secrets = BTreeMap::new();
     let trial = UpRequest { dry_run: true, ..request.clone() };
-    let planned = up_observed(services, call, trial, step, |_, next| secrets = of(next));
+    let planned = up_observed(services, call, trial, step, |deployment, next| {
+        deployment.name().clone_into(&mut stack);
+        secrets = of(next);
+    });
     if request.dry_run || planned.is_err() {
         return respond(call, planned);
     }
@@ -37,7 +41,7 @@ pub(crate) fn create_and_apply(
         return respond(call, up(services, call, request, step));
     }
     Answer::later(
-        move |node| async move { create(&node, secrets).await },
+        move |node| async move { create(&node, &stack, secrets).await },
         move |created, services: &mut Services, call, step| {
             services.before_commit(step);
             respond(call, created.and_then(|()| up(services, call, request, step)))
@@ -63,14 +67,15 @@ fn named_authority(spec: &Spec) -> Option<&String> {
     (*secret.role() == spec.stack.role).then_some(name)
 }
 
-/// Creates those that do not exist, and refuses a password that the tasks would refuse.
-async fn create(node: &Node, secrets: BTreeMap<String, String>) -> Result<(), ApiError> {
+/// Creates those that do not exist, which then go with the stack's data. Refuses a password that the tasks would refuse.
+async fn create(node: &Node, stack: &str, secrets: BTreeMap<String, String>) -> Result<(), ApiError> {
     for (variable, name) in secrets {
         let failed = |status, why: String| ApiError::new(status, format!("cannot create the secret {name}: {why:.500}"));
         let value =
             if variable == Security::AUTHORITY { authority(&name).map_err(|error| error.to_string()) } else { password() };
         let value = BASE64_STANDARD.encode(value.map_err(|why| failed(500, why))?);
-        let request = Request::post("/master/secrets/put", &json!({ "name": name, "value": value, "if_absent": true }));
+        let mut request = Request::post("/master/secrets/put", &json!({ "name": name, "value": value, "if_absent": true }));
+        request.query.insert("stack".to_owned(), stack.to_owned());
         let response = mesos_driver::internal::call_master(node, request, secs(10)).await;
         let response = response.map_err(|error| failed(502, format!("{error}; try again")))?;
         if !response.is_success() {

@@ -87,7 +87,7 @@ fn state(stack: &Deployment, step: &Step) -> StackState {
         is_busy || service.is_settling || service.is_reloading() || !service.replicas.all().iter().all(is_in_place)
     };
     match stack.state.phase {
-        Phase::Down if !stack.services.values().any(Service::has_tasks) => StackState::Down,
+        Phase::Down if !stack.is_being_removed() && !stack.services.values().any(Service::has_tasks) => StackState::Down,
         Phase::Down | Phase::Destroying => StackState::Stopping,
         _ if stack.services.values().any(Service::needs_restore) => StackState::Degraded,
         Phase::RollingOut if stack.state.fallback.is_none() => StackState::Starting,
@@ -140,6 +140,9 @@ fn service(services: &Services, stack: &Deployment, service: &Service, max_insta
     // A service that waits for another's hook has nothing to say.
     let own_message = first_message.or(incomplete).or(awaited.map(|group| format!("waiting for {group}"))).or_else(unready);
     let own_message = if service.conditions.is_unreleased { None } else { own_message };
+    // The message is about the whole stack, so only one service shows it.
+    let is_first = stack.services.keys().next() == Some(name);
+    let own_message = own_message.or(stack.removal.message.clone().filter(|_| is_first));
     ServiceView {
         name: service.spec.name.clone(),
         stateful: service.spec.service.stateful,

@@ -158,8 +158,10 @@ pub(super) fn destroy(services: &mut Services, call: &Call<'_>, id: &str, step: 
         check_may_destroy(call, &unknown.offer.role, step)?;
         step.destroy_volume(id, &unknown.offer.role);
         // An instance may have been waiting for this decision.
-        if let Some((stack, name, _)) = parse(id) {
-            services.change(&format!("{stack}.{name}"));
+        if let Some((stack, name, _)) = parse(id)
+            && let Some(service) = services.change(&format!("{stack}.{name}"))
+        {
+            service.change(step, |state| _ = state.replaced_volumes.remove(id));
         }
         return Ok(());
     };

@@ -44,6 +44,10 @@ pub struct OptionSpec {
     // Clients of release 0.5.0 would reject it in the description of a package.
     #[serde(default, skip_serializing)]
     pub(crate) restores: BTreeMap<String, Vec<String>>,
+    /// For a boolean: the version option whose upgrade it makes final. It holds only for the revision that sets it.
+    // Clients of release 0.6.0 would reject it in the description of a package.
+    #[serde(default, skip_serializing)]
+    pub(crate) finalizes: Option<String>,
     /// For a map: patterns with * of the keys that cannot be set, each with advice.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) refused: BTreeMap<String, String>,
@@ -182,16 +186,18 @@ impl StackFile {
                 refused: BTreeMap::new(),
                 upgrades: BTreeMap::new(),
                 restores: BTreeMap::new(),
+                finalizes: None,
             });
         }
         all
     }
 
-    /// Applies `changes` to the values that were set before. Those of options that the file lacks are dropped.
+    /// Applies `changes` to the values that were set before. Those of options that the file lacks, or that
+    /// finalize an upgrade, are dropped.
     pub(crate) fn set_options(&self, before: &Options, changes: &Options) -> Result<Options, String> {
         let specs = self.all_options();
         let mut set = before.clone();
-        set.retain(|name, _| specs.contains_key(name));
+        set.retain(|name, _| specs.get(name).is_some_and(|spec| spec.finalizes.is_none()));
         for (path, value) in changes {
             let (name, key) = path.split_once('.').map_or((path.as_str(), None), |(name, key)| (name, Some(key)));
             let Some(spec) = specs.get(name) else {
@@ -230,6 +236,12 @@ impl StackFile {
             values.insert(name, value);
         }
         for (name, spec) in &self.options {
+            if let Some(version) = &spec.finalizes {
+                let has_upgrades = self.options.get(version).is_some_and(|other| !other.upgrades.is_empty());
+                if spec.kind != OptionKind::Boolean || !has_upgrades {
+                    return Err(format!("option {name}: finalizes needs the type boolean, and an option with upgrades"));
+                }
+            }
             spec.check_keys(&values[name], &values).map_err(|why| format!("option {name}: {why}"))?;
         }
         if serde_json::json!(values).to_string().len() > MAX_TOTAL_BYTES {

@@ -96,6 +96,7 @@ impl Service {
         check_interval("hooks.timeout", self.hooks.timeout)?;
         require(self.update.last.is_none() || self.role_probe.is_some(), || "update.last: needs role_probe")?;
         require(!(self.scheduler && self.framework), || "scheduler: cannot be combined with framework; keep one of them")?;
+        require(!self.teardown || self.framework, || "teardown: needs framework: true")?;
         self.validate_backup()?;
         self.validate_jobs()?;
         self.validate_ports()?;

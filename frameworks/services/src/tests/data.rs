@@ -45,11 +45,13 @@ fn passwords_in_maps_are_hidden_or_refused() {
 }
 
 #[test]
-fn shell_variable_in_env_warns() {
-    for (value, warns) in [("${DB_PASSWORD}", true), ("a:${B:-c}@d", true), ("${{ stack.name }}", false), ("pa$s", false)] {
+fn shell_variable_in_env_is_refused() {
+    for (value, is_refused) in
+        [("${DB_PASSWORD}", true), ("a:${B:-c}@d", true), ("${{ stack.name }}", false), ("pa$s", false)]
+    {
         let source = with_members(&format!("env: {{PASSWORD: '{value}'}}"));
-        let (status, plan) = Rig::new().0.call("POST", "/v1/stacks", json!({ "source": source }));
-        assert_eq!((status, plan["warnings"].to_string().contains("`secrets`")), (200, warns), "{value}");
+        let refusal = Rig::new().up(&source).err();
+        assert_eq!(refusal.map(|why| why.contains("`secrets`")), is_refused.then_some(true), "{value}");
     }
 }
 
@@ -89,4 +91,25 @@ fn record_of_backups_opens_whole() {
     let backups: Backups = serde_json::from_value(stored.clone()).unwrap();
     assert_eq!(json!(backups), stored);
     assert!(backups.needs_idle_tasks());
+}
+
+#[test]
+fn packages_finalize_only_on_request() {
+    for package in ["kafka", "mongodb", "rabbitmq"] {
+        let mut rig = Rig::new();
+        rig.send(json!({ "package": package })).unwrap();
+        let mut finalizes_after = |options: Value| {
+            rig.send(json!({ "package": package, "options": options })).unwrap();
+            rig.get(&format!("stacks/{package}"))["options"]["finalize"].clone()
+        };
+        assert_eq!(finalizes_after(json!({})), false, "{package}");
+        assert_eq!(finalizes_after(json!({ "finalize": "true" })), true, "{package}");
+        assert_eq!(finalizes_after(json!({})), false, "{package}");
+    }
+}
+
+#[test]
+fn finalizes_needs_a_version() {
+    let error = Rig::new().up(&(with_members("") + "options: {done: {type: boolean, default: false, finalizes: tag}}"));
+    assert_eq!(error.unwrap_err(), "option done: finalizes needs the type boolean, and an option with upgrades");
 }

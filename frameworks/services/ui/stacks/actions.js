@@ -68,7 +68,7 @@ export const removeStack = ({ name }) =>
     content: h(
       "p",
       "This stops all instances, dependents first. The volumes stay, and are used again when the stack starts. ",
-      "A stack without volumes is deleted.",
+      "A stack without volumes is deleted. If it has a scheduler of its own, that one's tasks are killed.",
     ),
     confirm: "Remove stack",
     danger: true,
@@ -99,7 +99,7 @@ export const destroyStack = ({ name }) =>
       notice(
         "bad",
         "This cannot be undone",
-        h("p", "It stops the stack, and deletes its revisions and its instances' volumes."),
+        h("p", "It stops the stack, and deletes its revisions, volumes, generated secrets, call tokens and framework state."),
       ),
       nameInput(name),
     ],

@@ -9,11 +9,12 @@ use mesos_access::security::{Security, audit};
 use mesos_access::{Approver, Caller};
 use mesos_protocol::internal::task_nodes::MAX_NAME_BYTES;
 use mesos_protocol::messages::state::Write;
+use mesos_protocol::roles::Role;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{PREFIX, Record, prefix_of, record, records};
-use crate::access::{Services, auth, body};
+use crate::access::{Services, auth, body, stacks::KEYS_PER_COMMIT};
 
 type Served = BoxFuture<'static, Result<Response, Response>>;
 
@@ -120,6 +121,30 @@ pub(in crate::access) fn revoke(services: Services, request: Request) -> Served 
         writer.commit(vec![Write::delete(record.key())]).await?;
         Ok(Response::json(&describe(&record)))
     })
+}
+
+/// Revokes the tokens that open a stack, so that they do not open a later one with its name.
+pub(in crate::access) async fn revoke_of_stack(
+    services: &Services,
+    request: &Request,
+    role: &Role,
+    stack: &str,
+) -> Result<(), Response> {
+    let approver = Approver::of(&services.node, request);
+    let is_for_role = |record: &Record| {
+        let user = approver.for_principal(record.user.as_deref());
+        // A name without a role may stand for another role's nodes, whose tokens a member must not end.
+        let may_be_for_others = user.serves_all_roles() && !record.name.as_ref().is_some_and(|name| name.contains(':'));
+        user.allows(Action::RegisterFrameworks, role.as_str()) && (approver.serves_all_roles() || !may_be_for_others)
+    };
+    let mut writer = services.token_writer.lock().await;
+    let named =
+        services.replica.read(|state| Vec::from_iter(records(state, PREFIX).filter(|one| one.names_stack(role, stack))));
+    let writes = Vec::from_iter(named.into_iter().filter(is_for_role).map(|record| Write::delete(record.key())));
+    for batch in writes.chunks(KEYS_PER_COMMIT) {
+        writer.commit(batch.to_vec()).await?;
+    }
+    Ok(())
 }
 
 fn id_in(node: &Node, text: &str) -> Result<String, Response> {

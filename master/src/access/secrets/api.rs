@@ -14,7 +14,7 @@ use mesos_protocol::roles::Role;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::Edit;
+use super::{Edit, generated};
 use crate::access::{Services, balancers, body};
 
 type Served = BoxFuture<'static, Result<Response, Response>>;
@@ -121,7 +121,11 @@ pub(in crate::access) fn put(services: Services, request: Request) -> Served {
         let mut reply = json!({ "name": name, "role": name.role().as_str() });
         if if_absent {
             audit(&request, "storing a secret unless it exists", &name);
-            services.vault.create(StoredName::OfRole(name.clone()), &value).await?;
+            let created = services.vault.create(StoredName::OfRole(name.clone()), &value).await?;
+            // It is in the query, which masters of release 0.6.0 ignore.
+            if let Some((stack, updated)) = request.query.get("stack").zip(created) {
+                generated::record(&services, name.clone(), stack, updated).await?;
+            }
             // This discloses nothing new, because the caller may run tasks that read the whole value.
             if let Ok(stored) = services.vault.reveal(&name) {
                 reply["is_plain"] = json!(is_plain(&stored));

@@ -90,6 +90,11 @@ impl WrappedKey {
 }
 
 impl Secrets {
+    /// When a secret got its value, in milliseconds since the Unix epoch.
+    pub(super) fn updated(&self, name: &StoredName) -> Option<u64> {
+        self.values.get(name).map(|stored| stored.updated)
+    }
+
     pub(crate) fn of_balancers(&self) -> Vec<BalancerSecret> {
         let names = self.values.keys().filter_map(|name| match name {
             StoredName::OfBalancers(name) => Some(name.clone()),

@@ -103,14 +103,24 @@ impl Vault {
         self.commit(edit).await
     }
 
-    /// Like [`put`](Self::put), but a secret that exists keeps its value.
-    pub(in crate::access) async fn create(&self, name: StoredName, value: &[u8]) -> Result<(), CommitError> {
+    /// Like [`put`](Self::put), but a secret that exists keeps its value. Returns the time of a new secret.
+    pub(in crate::access) async fn create(&self, name: StoredName, value: &[u8]) -> Result<Option<u64>, CommitError> {
         let _writing = self.writing.lock().await;
         if self.replica.read(|state| state.access.secrets.values.contains_key(&name)) {
+            return Ok(None);
+        }
+        let edit = self.encrypt(name.clone(), value).await.map_err(CommitError::Refused)?;
+        self.commit(edit).await?;
+        Ok(self.replica.read(|state| state.access.secrets.updated(&name)))
+    }
+
+    /// Removes a secret, unless it has been put since the time that [`create`](Self::create) returned.
+    pub(super) async fn remove_if_unchanged(&self, name: StoredName, updated: u64) -> Result<(), CommitError> {
+        let _writing = self.writing.lock().await;
+        if self.replica.read(|state| state.access.secrets.updated(&name)) != Some(updated) {
             return Ok(());
         }
-        let edit = self.encrypt(name, value).await.map_err(CommitError::Refused)?;
-        self.commit(edit).await
+        self.commit(Edit::Remove { name }).await
     }
 
     async fn encrypt(&self, name: StoredName, value: &[u8]) -> Result<Edit, String> {
@@ -126,7 +136,7 @@ impl Vault {
         if *self.reveal_stored(name).ok()? != *value {
             return None;
         }
-        self.replica.read(|state| state.access.secrets.values.get(name).map(|stored| stored.updated))
+        self.replica.read(|state| state.access.secrets.updated(name))
     }
 
     pub(super) async fn commit(&self, edit: Edit) -> Result<(), CommitError> {

@@ -52,6 +52,8 @@ const SELF_CHECKED: &[&str] = &[
     "/master/secrets/put",
     "/master/secrets/remove",
     "/master/slaves",
+    "/master/stacks/destroy",
+    "/master/stacks/teardown",
     "/master/state",
     "/master/state-summary",
     "/master/stuck-actors",

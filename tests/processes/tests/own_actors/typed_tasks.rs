@@ -85,8 +85,12 @@ fn generated_stack_runs_a_search_through_an_upgrade_and_is_removed() {
     assert!(trials.iter().any(|trial| trial["result"]["Ok"]["epochs"] != 20), "no trial was stopped early");
     assert!(testbed.eventually(TIMEOUT, || !executors(&cluster).contains(&old_executor)));
 
-    cluster.expect("framework remove tune", 2, &["--destroy-data"]);
-    cluster.expect("framework remove tune --destroy-data", 0, &["tune is removed"]);
+    cluster.expect("framework remove tune", 1, &["--destroy-data"]);
+    cluster.expect("remove tune", 0, &["tune is removed"]);
+    assert!(!cluster.expect("frameworks", 0, &[]).contains("tune"));
+    cluster.expect("service up tune/tune.yaml --wait", 0, &["2/2 ready"]);
+    assert!(testbed.eventually(TIMEOUT, || ended() == 250));
+    cluster.expect("remove tune --destroy-data", 0, &["tune is removed"]);
     cluster.expect("framework state list tune", 1, &["nothing is stored under tune"]);
     assert!(!cluster.expect("service list", 0, &[]).contains("tune"));
     assert!(executors(&cluster).is_empty());

@@ -64,6 +64,31 @@ fn options_change_only_as_the_data_allows() {
 }
 
 #[test]
+fn next_upgrade_waits_until_the_last_is_final() {
+    simulate(seeds(3).quick(1), async |sim| {
+        let rig = Rig::new(&sim, 3).await;
+        let options = json!({
+            "tag": {"type": "string", "default": "1.0", "upgrades": {"1": ["2"], "2": ["3"], "3": []}},
+            "finalize": {"type": "boolean", "default": false, "finalizes": "tag"},
+        });
+        let source = json!({"name": "app", "options": options, "services": database(json!({}))});
+        rig.post("stacks", json!({"source": source.to_string()})).await;
+        rig.becomes("ready").await;
+        for tag in ["2.0", "2.1"] {
+            rig.set_tag(tag).await;
+            rig.becomes("ready").await;
+            let refusal = rig.refusal("stacks", json!({"name": "app", "options": {"tag": "3.0"}})).await;
+            assert!(refusal.contains("--set finalize=true"), "{refusal}");
+        }
+        rig.post("stacks", json!({"name": "app", "options": {"finalize": true}})).await;
+        rig.becomes("ready").await;
+        assert_eq!(rig.starts("db").len(), 9);
+        rig.set_tag("3.0").await;
+        assert_eq!(rig.becomes("ready").await["options"], json!({"tag": "3.0", "finalize": false}));
+    });
+}
+
+#[test]
 fn stopped_instances_return_whatever_happens_to_the_backup() {
     simulate(seeds(10).quick(1), async |sim| {
         let mut rig = Rig::new(&sim, 3).await;

@@ -90,6 +90,9 @@ fn samples(route: &str, sandbox: &str) -> Vec<Request> {
         "/master/auth/tokens/revoke" => vec![post(json!({ "id": "unknown" }))],
         "/master/secrets/put" => vec![post(secret("other/db"))],
         "/master/secrets/remove" => vec![post(json!({ "name": "other/db" }))],
+        "/master/stacks/destroy" | "/master/stacks/teardown" => {
+            vec![post(json!({ "name": "db", "role": "other", "user": "nobody" }))]
+        }
         "/master/uploads/begin" | "/master/uploads/commit" => vec![post(json!({ "role": "other", "files": [] }))],
         "/master/uploads/append" => {
             vec![Request { method: "POST".into(), ..get(&format!("?role=other&file={}-1&offset=0", "0".repeat(64))) }]

@@ -4,6 +4,7 @@ use libprocess::http::{Credential, Request};
 use mesos_access::{messages::check_password, passwords::Refusal};
 use mesos_driver::state::{Error, Store};
 use mesos_protocol::{
+    internal::labels::FrameworkLabel,
     messages::master_scheduler::{ToMaster, ToScheduler},
     prelude::{FrameworkId, FrameworkInfo},
 };
@@ -131,4 +132,52 @@ fn members_scheduler_cannot_misuse_passwords_or_its_removal() {
     let frameworks = wait(operator.0.fetch(master, Request::get("/master/frameworks"), TIMEOUT)).unwrap();
     let frameworks: serde_json::Value = serde_json::from_slice(&frameworks.body).unwrap();
     assert_eq!(frameworks["frameworks"][0]["id"], other.as_str());
+}
+
+#[test]
+fn only_who_could_run_a_stack_removes_its_framework() {
+    const SCHEDULER: &str = "stack/eng/tune+nobody";
+    let site = Site::new(1);
+    let master = site.addresses[0];
+    let operator = site.key_holder(Role::Operator);
+    let post = |node: &Running, path: &str, body: &serde_json::Value| {
+        wait(node.0.fetch(master, Request::post(path, body), TIMEOUT)).unwrap().status
+    };
+    let member = |run_as: &str| json!({ "level": "member", "role": "eng", "run_as": [run_as] });
+    for (name, grant) in
+        [(SCHEDULER, member("nobody")), ("eve", member("daemon")), ("services", json!({ "level": "framework" }))]
+    {
+        assert_eq!(post(&operator, "/master/users/add", &json!({ "name": name, "grants": [grant] })), 200);
+    }
+    let scheduler = site.node(&site.token("framework", SCHEDULER));
+    let services = site.node(&site.token("framework", "services"));
+    let eve = site.node(&site.token("operator", "eve"));
+    let store = |node: &Running| Store::new(&node.0, &site.list, "eng:tune").unwrap().with_timeout(TIMEOUT);
+    wait(store(&scheduler).put("row", "kept")).unwrap();
+    let info = FrameworkInfo::named("tune").user("nobody").role("eng".parse().unwrap()).failover_timeout(secs(600));
+    let info = Box::new(FrameworkInfo {
+        principal: Some(SCHEDULER.into()),
+        ..info.label(FrameworkLabel::Namespace.key(), "eng:tune")
+    });
+    let reply = call(&scheduler.0, "tune", master, ToMaster::Subscribe { info, suppressed_roles: Vec::new() });
+    assert!(matches!(reply, ToScheduler::Subscribed { .. }), "{reply:?}");
+
+    let remove = |caller: &Running, user: &str| {
+        let stack = json!({ "name": "tune", "role": "eng", "user": user, "runs": "scheduler" });
+        ["/master/stacks/teardown", "/master/stacks/destroy"].map(|route| post(caller, route, &stack))
+    };
+    let has_framework = || {
+        let listing = wait(operator.0.fetch(master, Request::get("/master/frameworks"), TIMEOUT)).unwrap();
+        serde_json::from_slice::<serde_json::Value>(&listing.body).unwrap()["frameworks"] != json!([])
+    };
+    let has_state = || wait(store(&operator).get("row")).unwrap().is_some();
+    assert_eq!(remove(&eve, "nobody"), [403, 403]);
+    // A stack with this name and another Unix user has another scheduler.
+    assert_eq!(remove(&eve, "daemon"), [200, 200]);
+    assert!(has_framework() && has_state());
+
+    assert_eq!(remove(&services, "nobody"), [200, 200]);
+    site.wait("the framework is gone", || !has_framework());
+    assert!(!has_state());
+    assert_eq!(post(&operator, "/master/users/add", &json!({ "name": SCHEDULER })), 200, "its user has stayed");
 }

@@ -88,6 +88,8 @@ const RULES: &[(&str, Rule)] = &[
     ("/master/secrets", Scoped("view_roles")),
     ("/master/secrets/put", Needs("register_frameworks")),
     ("/master/secrets/remove", Needs("register_frameworks")),
+    ("/master/stacks/destroy", Needs("register_frameworks")),
+    ("/master/stacks/teardown", Needs("register_frameworks")),
     ("/master/uploads", Scoped("view_roles")),
     ("/master/uploads/begin", Needs("register_frameworks")),
     ("/master/uploads/append", Needs("register_frameworks")),
