@@ -117,7 +117,7 @@ fn members_without_an_effect_are_refused() {
         ("team", json!("blue"), "/team: unknown member"),
         ("storeUrls", json!(["/a.tgz"]), "/storeUrls: has no effect"),
         ("dependencies", json!(["typo"]), "depends on /typo, which does not exist"),
-        ("labels", json!({ "HAPROXY_GROUP": "external", "HAPROXY_0_TIMEOUT_SERVER": "soon" }), "HAPROXY_0_TIMEOUT_SERVER"),
+        ("labels", json!({ "HAPROXY_GROUP": "external", "HAPROXY_0_TIMEOUT_SERVER": "soon" }), "TIMEOUT_SERVER must"),
     ] {
         let mut file = app("web", "exec sleep 600");
         file[member] = value;
