@@ -83,13 +83,11 @@ fn check_mistakes(cluster: &Local) {
     let trusted = http::get(&cluster.master, "/master/trusted-frameworks", TIMEOUT).unwrap();
     let trusted: Value = serde_json::from_str(&trusted.body).unwrap();
     let framework = trusted["frameworks"][0]["address"].as_str().unwrap();
-    for command in ["status", "list", "tasks", "app list", "run true"] {
-        cluster.expect(
-            &format!("{command} --master {framework}"),
-            if command == "run true" { 125 } else { 1 },
-            &["is a framework, not a master"],
-        );
+    let refusal = ["is a framework, not a master"];
+    for command in ["status", "list", "tasks", "app list"] {
+        cluster.expect(&format!("{command} --master {framework}"), 1, &refusal);
     }
+    cluster.expect(&format!("run --master {framework} true"), 125, &refusal);
 }
 
 fn check_scale_is_kept(cluster: &Local) {
