@@ -124,6 +124,7 @@ pub(super) fn single_value(schema: &Value) -> Option<OptionSpec> {
         upgrades: Default::default(),
         restores: Default::default(),
         refused: Default::default(),
+        finalizes: None,
         kind: OptionKind::deserialize(&schema["type"]).ok()?,
         description: schema["description"].as_str().unwrap_or_default().to_owned(),
         default: schema.get("default").cloned(),
