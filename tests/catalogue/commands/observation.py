@@ -10,6 +10,7 @@ from pathlib import Path
 from cluster import wait_for
 
 from .files import SECRET
+from .steps import ENDLESS_JOB
 
 ENDED = ("succeeded", "failed", "cancelled")
 
@@ -181,6 +182,9 @@ def read_chronos(site, world):
         world.stored[job["name"]] = job["command"], job["environmentVariables"]
         if job["disabled"]:
             world.disabled_jobs.add(job["name"])
+    for job in site.ask("chronos", "/v1/scheduler/jobs/summary")["jobs"]:
+        if job["state"] != "idle" and job["name"] != ENDLESS_JOB:
+            world.busy.add(job["name"])
 
 
 def read_batch(site, world):

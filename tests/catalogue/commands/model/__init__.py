@@ -57,12 +57,13 @@ def would_stall(state, step):
 
 def waits_for_resources(state, step, units):
     names = {steps.workload_of(unit) for unit in units}
-    files = [workload.file for name, workload in state.workloads.items() if name in names]
+    existing = [workload for name, workload in state.workloads.items() if name in names]
     if isinstance(step, steps.Deploy):
         # As an update, it would lock the workload for the rest of the story.
-        return step.file.code == steps.TOO_BIG and bool(state.workloads.keys() & names)
-    is_rollback = isinstance(step, steps.Change) and step.verb == "rollback"
-    return not is_rollback and "--detach" not in step.flags and any(file.code == steps.TOO_BIG for file in files)
+        return step.file.code == steps.TOO_BIG and bool(existing)
+    if isinstance(step, steps.Change) and step.verb == "rollback":
+        return any(file.code == steps.TOO_BIG for app in existing if app.kind != "stack" for file in app.failures)
+    return "--detach" not in step.flags and any(workload.file.code == steps.TOO_BIG for workload in existing)
 
 
 def allowed_by_rules(state, step, world):

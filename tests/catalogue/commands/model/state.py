@@ -19,6 +19,8 @@ class Workload:
     releases: list[File]
     # The instances of each unit. A stop keeps them, for the next start.
     scale: dict[str, int]
+    # Earlier files that stayed for a while although they did not work.
+    failures: list[File] = field(default_factory=list)
     is_stopped: bool = False
     is_removed: bool = False
     has_parent: bool = False

@@ -93,6 +93,7 @@ def release(outcome, name, file):
         # Broken code is nothing to go back to.
         earlier = [each for each in old.releases if each.code == GOOD]
         new.releases = earlier if earlier and earlier[-1] == file else [*earlier, file]
+        new.failures = old.failures + ([old.file] if old.is_broken else [])
         new.is_stopped = old.is_stopped and file.kind != "stack" and file.units[0][1] is None
 
     if new.is_broken and new.wanted():
@@ -181,13 +182,20 @@ def scale(outcome, workload, name, step):
 def rollback(outcome, workload, name, step):
     """Goes back to the code before, and keeps the present scale."""
     refusal = unchanged(outcome.state)
+    attempts = []
+    if workload.failures and workload.kind != "stack":
+        # An app goes back one version, also to one that never worked. That fails as its deploy did.
+        attempt = outcome.copy().failing()
+        if has_volume(name):
+            attempt.touched.add(name)
+        attempts.append(attempt)
     if len(workload.releases) == 1:
-        return [refusal]
+        return [refusal, *attempts]
     present_scale = workload.scale
     workload.releases.pop()
     workload.scale = {unit: present_scale.get(unit, instances or 1) for unit, instances in workload.file.units}
     outcome.renewed |= set(workload.scale)
-    outcomes = [outcome]
+    outcomes = [outcome, *attempts]
     if workload.kind == "stack" and workload.is_stopped:
         started = outcome.copy()
         started.state.workloads[name].is_stopped = False
