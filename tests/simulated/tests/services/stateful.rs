@@ -57,7 +57,7 @@ fn instances_keep_their_place_through_updates_scaling_and_down() {
 
         rig.down(true).await;
         rig.until_reserved(0.0, 0.0).await;
-        assert_eq!(rig.get("stacks").await["stacks"], json!([]));
+        rig.until("stacks", |stacks| stacks["stacks"] == json!([])).await;
     });
 }
 
