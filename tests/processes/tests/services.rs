@@ -2,10 +2,15 @@
 
 mod consent;
 mod data;
+mod removal;
 mod runs;
 mod stopping;
 
-use std::{collections::BTreeSet, fs, net::TcpStream};
+use std::{
+    collections::BTreeSet,
+    fs,
+    net::{TcpListener, TcpStream},
+};
 
 use mesos_conformance::{TIMEOUT, clusters::Local, docker, image::digest, ports, skip};
 use serde_json::Value;
@@ -240,7 +245,7 @@ fn load_balancer_and_dns_serve_a_service() {
     let [port, dns_port, stats, by_id] = [(); 4].map(|()| ports::free());
     let source = format!(
         "name: shop\noptions: {{text: {{type: string, default: one}}}}\nservices:\n  web:\n    instances: 2\n    \
-         ports: [{{name: http, service_port: {port}}}]\n    labels: {{HAPROXY_GROUP: external, HAPROXY_0_MODE: http}}\n    \
+         ports: [{{name: http, service_port: {port}}}]\n    labels: {{HAPROXY_GROUP: external, HAPROXY_0_MODE: http, HAPROXY_0_TIMEOUT_SERVER: 120s}}\n    \
          files: {{index.html: '{{{{ options.text }}}}'}}\n    ready: {{http: /, interval: 200ms}}\n    \
          update: {{batch: 2, watch: 1s}}\n    command: exec python3 -m http.server $PORT\n"
     );
@@ -249,6 +254,8 @@ fn load_balancer_and_dns_serve_a_service() {
     let announced = cluster.program.stdout();
     let scheduler = announced.lines().find_map(|line| line.strip_prefix("services at ")).unwrap();
     let flags = format!("--bind-addr 127.0.0.1 --dont-bind-http-https --stats-port {stats} --app-id-port {by_id}");
+    // The load balancer cannot have the port at first.
+    let rival = TcpListener::bind(("127.0.0.1", port)).unwrap();
     let mut lb =
         cluster.start_command(&format!("lb --services {scheduler} --group external --haproxy-config haproxy.cfg {flags}"));
     let _dns = cluster.start_command(&format!("dns --port {} --http_port {dns_port}", ports::free()));
@@ -256,7 +263,17 @@ fn load_balancer_and_dns_serve_a_service() {
         let url = format!("http://127.0.0.1:{port}{path}");
         cluster.testbed.launch(cluster.testbed.command_at("curl", &["-s", "--noproxy", "*", &url])).wait(TIMEOUT).stdout
     };
-    assert!(cluster.testbed.eventually(TIMEOUT, || get(port, "/") == "one"), "{}", lb.stderr());
+    let is_reported = || cluster.expect("status", 0, &[]).contains("web: port 0 is not exposed");
+    assert!(cluster.testbed.eventually(TIMEOUT, is_reported), "{}", lb.stderr());
+    for line in ["status shop", "why shop", "why service shop.web"] {
+        cluster.expect(line, 0, &["load balancer 127.0.0.1: web: port 0 is not exposed", "cannot bind"]);
+    }
+    drop(rival);
+    // A changed snapshot makes the load balancer try again at once.
+    cluster.expect("service restart shop --wait", 0, &[]);
+    assert!(cluster.testbed.eventually(TIMEOUT, || get(port, "/") == "one" && !is_reported()), "{}", lb.stderr());
+    cluster.write("invalid.yaml", &source.replace("TIMEOUT_SERVER", "BACKEND_NETWORK_ALLOWED_ACL"));
+    cluster.expect("service up invalid.yaml", 1, &["services.web.labels", "must list IP addresses"]);
     let lists_both = || get(dns_port, "/v1/services/_http._web-shop._tcp.services.mesos").matches("\"port\"").count() == 2;
     assert!(cluster.testbed.eventually(TIMEOUT, lists_both));
 
