@@ -26,10 +26,12 @@ impl<'a> CommandWords<'a> {
             ("run", run) if run.contains_id("like") => return None,
             ("run", run) => (run, !run.get_flag("no_shell")),
             ("exec", exec) => (exec, false),
-            ("batch", batch) => (batch.subcommand_matches("submit")?, true),
-            _ => return None,
+            (_, framework) => match framework.subcommand()? {
+                ("submit", submit) => (submit, true),
+                _ => return None,
+            },
         };
-        Some(CommandWords { line, words: selected.get_raw("command")?.collect(), has_shell })
+        Some(CommandWords { line, words: selected.try_get_raw("command").ok()??.collect(), has_shell })
     }
 
     /// The words of `line` before the program.

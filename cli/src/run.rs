@@ -33,7 +33,10 @@ use libprocess::{
     os::blocking,
     time::{millis, secs},
 };
-use mesos_client::values::{parse_cpus, parse_size, parse_variable};
+use mesos_client::{
+    stdin::Stdin,
+    values::{parse_cpus, parse_size, parse_variable},
+};
 use mesos_containerizer::internal::ContainerFlagsInternal;
 use mesos_driver::Flags;
 use mesos_framework::container::with_image;
@@ -226,6 +229,11 @@ struct Asked {
 pub(crate) fn run(mut args: RunArgs, as_json: bool) -> Result<(), Failure> {
     if let Some(service) = &args.like {
         return like::run(&args, service, as_json);
+    }
+    if Stdin::is_redirected() {
+        let why = "the task would not get this standard input; upload the file and redirect it inside the command, as in \
+                   `mesos run --upload data 'wc -l <data'`, or use `mesos batch submit`";
+        return Err(Failure::new(why).with_code(NOT_RUN));
     }
     signals::hold_back()?;
     let signals = Inbox::watch()?;

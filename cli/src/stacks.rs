@@ -11,8 +11,6 @@ use crate::{
     workloads::{PAGE_SIZE, Workloads},
 };
 
-const KIND: &str = "services";
-
 #[derive(Deserialize)]
 struct Volumes {
     volumes: Vec<Volume>,
@@ -24,12 +22,16 @@ struct Volume {
     state: String,
 }
 
+fn has_stacks(kind: &str) -> bool {
+    crate::frameworks::named(kind).is_some_and(|built_in| built_in.commands.has_stacks)
+}
+
 /// The schedulers that have a stack with this name. It fails if a scheduler of stacks does not answer.
 pub(crate) async fn schedulers_of(cluster: &Remote, stack: &str) -> Result<Vec<Framework>, Failure> {
     let mut workloads = Workloads::open(cluster, None).await?;
-    workloads.trusted.frameworks.retain(|framework| framework.kind.as_deref() == Some(KIND));
+    workloads.trusted.frameworks.retain(|framework| framework.kind.as_deref().is_some_and(has_stacks));
     let listed = workloads.list(&format!("name={}", escaped(stack)), PAGE_SIZE).await;
-    let disconnected = workloads.trusted.disconnected.iter().filter(|name| *name == KIND);
+    let disconnected = workloads.trusted.disconnected.iter().filter(|name| has_stacks(name));
     if let Some(name) = listed.failures.iter().map(|(name, _)| name).chain(disconnected).next() {
         return Err(Failure::new(printable(&format!(
             "{name} does not answer, and may have the stack {stack}; try again later"

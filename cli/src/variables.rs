@@ -19,7 +19,7 @@ const NEVER: [&str; 5] = ["like", "yes", "destroy-data", "force", "new-cluster"]
 /// The flags that have a variable in any other command.
 const SETTINGS: [&str; 5] = [
     // Where the cluster and its schedulers are
-    "master context config-root work-dir batch chronos events marathon myriad services",
+    "master context config-root work-dir batch chronos events marathon myriad services stack",
     // How to log in
     "cluster-key insecure join-token credential fingerprint password-file current-password-file",
     // What new tasks and tokens get
@@ -62,10 +62,6 @@ fn has_variable(path: &str, flag: &Arg) -> bool {
     }
     if name == "role" && ROLE_SELECTORS.iter().any(is_below) {
         return false;
-    }
-    // It says where the event service is.
-    if name == "stack" && is_below(&"events") {
-        return true;
     }
     SETTINGS.iter().flat_map(|names| names.split(' ')).any(|setting| setting == name)
 }

@@ -228,7 +228,7 @@ def cut_a_node_off():
         host.run("; ".join(f"ip route add blackhole {peer}" for peer in peers))
         wait_for("the reason", lambda: "partition" in (instances()[index]["message"] or ""), timeout=60, interval=1)
         step(f"  {instances()[index]['message']}")
-        masters[0].run(f"mesos drain start {other['agent']} --detach")
+        masters[0].run(f"mesos drain start {other['agent']} --yes --detach")
         time.sleep(10)
         drained = instances()[other["index"]]
         assert (drained["task"], drained["state"]) == (other["task"], "ready"), drained
@@ -250,7 +250,7 @@ def kill_the_leading_master():
 def drain_an_agent():
     with phase("drain an agent"):
         index, before = busiest(), instances()
-        masters[0].run(f"mesos drain start {before[index]['agent']} --wait")
+        masters[0].run(f"mesos drain start {before[index]['agent']} --yes")
         time.sleep(3)
         masters[0].run(f"mesos drain reactivate {before[index]['agent']}")
         await_new_task(index, before)

@@ -115,6 +115,8 @@ pub struct Commands {
     pub list_for: fn(&[&str], &str) -> Option<&'static str>,
     /// For `mesos status`: the route that lists the volumes which the framework does not know.
     pub lost_volumes: Option<&'static str>,
+    /// Its workloads are stacks, which may hold another framework's schedulers or a keyed service.
+    pub has_stacks: bool,
     /// The words after `mesos` that run it, if `mesos start` does not.
     pub start: Option<&'static str>,
 }
@@ -128,6 +130,7 @@ impl Commands {
         run_like: None,
         list_for: |_, _| None,
         lost_volumes: None,
+        has_stacks: false,
         start: None,
     };
 }

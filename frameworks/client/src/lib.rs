@@ -20,6 +20,7 @@ pub mod rest;
 pub mod session;
 pub mod signals;
 pub mod status_line;
+pub mod stdin;
 pub mod table;
 pub mod tail;
 pub mod upload;

@@ -2,6 +2,7 @@
 //! plan still holds, and wait for the outcome. A command exits with 0 only if all of them succeed.
 
 mod consent;
+pub mod volumes;
 
 use std::time::Duration;
 

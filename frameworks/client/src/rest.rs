@@ -50,6 +50,8 @@ pub struct Rest {
     /// The instance that answered last.
     current: Cell<Option<SocketAddr>>,
     key: KeyFlags,
+    /// A flag, a variable or a login has named the masters.
+    pub has_selected_cluster: bool,
 }
 
 impl Rest {
@@ -100,7 +102,14 @@ impl Rest {
         };
         let node = selected.key.operator(peer).await?;
         let cluster = Remote::new(node.clone(), masters, selected.key.clone())?;
-        Ok(Rest { node, cluster, name: name.to_owned(), flag, instances, key: selected.key, current: Cell::new(None) })
+        let has_selected_cluster = selected.masters.is_some();
+        let name = name.to_owned();
+        Ok(Rest { node, cluster, name, flag, instances, key: selected.key, current: Cell::new(None), has_selected_cluster })
+    }
+
+    /// Other masters than the selected ones, over the same node.
+    pub fn cluster_at(&self, masters: &str) -> Result<Remote, Failure> {
+        Remote::new(self.node.clone(), masters, self.key.clone())
     }
 
     /// Connects, runs `work`, and disconnects.

@@ -12,11 +12,11 @@ use mesos_protocol::{
 use serde_json::Value;
 
 use crate::{
-    plan::Effect,
     Descriptor, Host, Step,
     fetch::Fetched,
     http::{Answer, ApiError, Call},
     offers::{Placement, TaskGroup},
+    plan::Effect,
     replicas::Home,
     table::{LoadError, Snapshot},
     tasks::{Outcome, Task},

@@ -13,6 +13,7 @@ pub use self::service::client::{Client, SchedulerFlags};
 pub const COMMANDS: Commands = Commands {
     main: Some(Subcommands::of::<Main>()),
     why: Some(Subcommands::of::<Why>()),
+    has_stacks: true,
     change: Some(service::verbs::apply),
     run_like: Some(service::like::run),
     list_for: |path, argument| match (path, argument) {

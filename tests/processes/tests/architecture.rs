@@ -119,6 +119,7 @@ const EDGES: &[(&str, &[&str])] = &[
         "frameworks/services",
         &[
             "frameworks/client",
+            "frameworks/discovery",
             "frameworks/framework",
             "frameworks/driver",
             "executors",

@@ -228,6 +228,18 @@ fn reader_that_leaves_after_the_end_changes_nothing() {
 }
 
 #[test]
+fn redirected_input_is_refused_but_a_loop_keeps_its_own() {
+    let testbed = Testbed::default();
+    let script =
+        r#"cd "$1"; seq 2 >lines; "$0" run cat <lines; echo $?; while read n; do "$0" run "echo line $n"; done <lines"#;
+    let directory = testbed.path("");
+    let command = testbed.command_at("/bin/bash", &["-c", script, &testbed.mesos(), directory.to_str().unwrap()]);
+    let ended = testbed.launch(command).wait(TIMEOUT);
+    assert_eq!(ended.stdout, "125\nline 1\nline 2\n", "{}", ended.stderr);
+    assert!(ended.stderr.contains("the task would not get this standard input"), "{}", ended.stderr);
+}
+
+#[test]
 fn after_sigkill_nothing_but_the_folder_is_left_within_2_s() {
     let testbed = Testbed::default();
     let mut run = testbed.start(&["run", "setsid sleep 1000 & (setsid sh -c 'sleep 1001 &' &); echo ready; sleep 1002"]);

@@ -1,11 +1,9 @@
 //! What the workloads lose when an agent is drained, shut down or removed.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use mesos_client::{
+    changes::counted,
     identity::decode,
     plan::{Action, Effect},
     remote::replies::Agent,
@@ -85,56 +83,44 @@ impl Occupants {
         effects.collect()
     }
 
-    /// The workloads that a graceful drain leaves without a running task.
-    pub(super) async fn unable_to_move(
-        &self,
-        operator: &Operator,
-        agents: &Value,
-        deadline: Duration,
-    ) -> Result<Vec<Effect>, Failure> {
-        if self.active.is_empty() {
-            return Ok(Vec::new());
-        }
-        let frameworks = operator.get("frameworks").await?;
-        let all = list(&frameworks, "frameworks").flat_map(|framework| list(framework, "tasks"));
+    /// The effects of a graceful drain on the tasks that no other agent can take.
+    pub(super) fn unable_to_move(&self, agents: &Value, deadline: Duration) -> Result<Vec<Effect>, Failure> {
         let mut free = Vec::new();
         for agent in list(agents, "slaves") {
             if agent["id"] != self.id && agent["active"] == true && agent["deactivated"] != true {
                 free.push(decode::<Agent>(agent.clone())?.free());
             }
         }
-        Ok(self.outages(all, free, deadline))
+        Ok(self.outages(free, deadline))
     }
 
-    /// `free` has the unused resources of each other agent.
-    fn outages<'a>(
-        &self,
-        all: impl Iterator<Item = &'a Value>,
-        mut free: Vec<Resources>,
-        deadline: Duration,
-    ) -> Vec<Effect> {
-        let elsewhere = all.filter(|task| task["slave_id"] != self.id && task["state"] == "TASK_RUNNING");
-        let served = BTreeSet::from_iter(elsewhere.map(workload_of));
-        let (agent, mut effects) = (&self.name, Vec::new());
-        for (workload, tasks) in by_workload(&self.active) {
-            // Successors take resources also if their workload runs elsewhere.
-            let mut has_successor = false;
-            for task in tasks.iter().filter(|task| !has_volume(task)) {
-                has_successor |= take_resources(&mut free, task);
+    /// `free` has the unused resources of each other agent. Instances elsewhere make no difference, since those here may be
+    /// shards, or the majority of a quorum.
+    fn outages(&self, mut free: Vec<Resources>, deadline: Duration) -> Vec<Effect> {
+        let agent = &self.name;
+        let mut effects = Vec::new();
+        for ((_, name), tasks) in by_workload(&self.active) {
+            let (bound, others): (Vec<&Value>, Vec<&Value>) = tasks.into_iter().partition(|task| has_volume(task));
+            if !bound.is_empty() {
+                let moves = Vec::from_iter(bound.iter().filter_map(|task| move_command(task))).join(" and ");
+                let advice = if moves.is_empty() { moves } else { format!("; to avoid that, first run {moves}") };
+                let count = counted(bound.len() as u64, "task");
+                let description = format!("stop {name} until {agent} is back: {count} with a volume there{advice}");
+                effects.push(Effect::implied(Action::Stop, &name, description));
             }
-            if has_successor || served.contains(&workload) {
-                continue;
+            let mut unplaced = 0u64;
+            for task in others {
+                if !take_resources(&mut free, task) {
+                    unplaced += 1;
+                }
             }
-            let (_, name) = workload;
-            let description = if tasks.iter().any(|task| has_volume(task)) {
-                let moves = Vec::from_iter(tasks.iter().filter_map(|task| move_command(task))).join(" and ");
-                let advice = if moves.is_empty() { moves } else { format!("; to keep it up, first run {moves}") };
-                format!("stop {name} until {agent} is back, because it runs only there and its volume is there{advice}")
-            } else {
+            if unplaced > 0 {
                 let deadline = display_duration(deadline);
-                format!("kill {name} after {deadline}, because it runs only on {agent} and fits on no other agent")
-            };
-            effects.push(Effect::implied(Action::Stop, name, description));
+                let count = counted(unplaced, "task");
+                let description =
+                    format!("kill {name} after {deadline}: what runs on {agent} fits on no other agent ({count})");
+                effects.push(Effect::implied(Action::Stop, name, description));
+            }
         }
         effects
     }
@@ -190,36 +176,40 @@ mod tests {
 
     use super::*;
 
-    fn task(framework: &str, workload: &str, agent: &str, state: &str) -> Value {
+    fn task(workload: &str) -> Value {
         let labels = json!([{ "key": TaskLabel::Workload.key(), "value": workload }]);
-        json!({ "framework_id": framework, "labels": labels, "slave_id": agent, "state": state, "resources": { "cpus": 1 } })
+        json!({ "framework_id": "f", "labels": labels, "resources": { "cpus": 1 } })
     }
 
-    /// The workloads that go down in a drain of the agent `a`.
-    fn stopped(all: &[Value], free: &[&str]) -> Vec<String> {
-        let active = all.iter().filter(|task| task["slave_id"] == "a").cloned().collect();
-        let (id, name) = ("a".to_owned(), "host".to_owned());
-        let occupants = Occupants { id, name, active, unreachable: Vec::new(), volumes: Resources::none(), gap: None };
+    /// The workloads that lose tasks in a drain of the agent that has these.
+    fn stopped(active: &[Value], free: &[&str]) -> Vec<String> {
+        let occupants = Occupants {
+            id: "a".to_owned(),
+            name: "host".to_owned(),
+            active: active.to_vec(),
+            unreachable: Vec::new(),
+            volumes: Resources::none(),
+            gap: None,
+        };
         let free = free.iter().map(|text| text.parse().unwrap()).collect();
-        occupants.outages(all.iter(), free, Duration::ZERO).into_iter().map(|effect| effect.subject).collect()
+        occupants.outages(free, Duration::ZERO).into_iter().map(|effect| effect.subject).collect()
     }
 
     #[test]
-    fn volume_needs_a_running_instance_on_another_agent() {
-        let names = ["alone", "alone", "namesake", "replicated", "staging"];
-        let mut all = Vec::from(names.map(|name| task("f", name, "a", "TASK_RUNNING")));
-        for task in &mut all {
-            task["has_volume"] = true.into();
-        }
-        all.push(task("other", "namesake", "b", "TASK_RUNNING"));
-        all.push(task("f", "replicated", "b", "TASK_RUNNING"));
-        all.push(task("f", "staging", "b", "TASK_STAGING"));
-        assert_eq!(stopped(&all, &["cpus:100"]), ["alone", "namesake", "staging"]);
+    fn task_with_a_volume_cannot_move() {
+        let mut database = task("db");
+        database["has_volume"] = true.into();
+        assert_eq!(stopped(&[database, task("web")], &["cpus:100"]), ["db"]);
+    }
+
+    #[test]
+    fn every_task_needs_a_successor() {
+        assert_eq!(stopped(&[task("web"), task("web")], &["cpus:1"]), ["web"]);
     }
 
     #[test]
     fn other_work_needs_free_resources_of_its_role() {
-        let all = ["one", "two"].map(|name| task("f", name, "a", "TASK_RUNNING"));
+        let all = ["one", "two"].map(task);
         assert_eq!(stopped(&all, &[]), ["one", "two"]);
         assert_eq!(stopped(&all, &["cpus:0.5", "cpus:0.5", "cpus(eng):8"]), ["one", "two"]);
         assert_eq!(stopped(&all, &["cpus:1.5"]), ["two"]);

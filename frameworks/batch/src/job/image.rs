@@ -51,7 +51,10 @@ impl Job {
 
     /// Records the first digest that is reported, and ends an executor that has got another image meanwhile.
     pub(super) fn note_image(&mut self, slot: &Task, outcome: Outcome, status: &TaskStatus, step: &mut Step) {
-        let Some(id) = executor_of(&slot.id).filter(|_| outcome == Outcome::Running) else { return };
+        if outcome != Outcome::Running {
+            return;
+        }
+        let Some(id) = executor_of(&slot.id) else { return };
         if !self.executors.live.get(&id).is_some_and(|executor| self.is_resolving_tag(executor)) {
             return;
         }

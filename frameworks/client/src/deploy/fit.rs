@@ -105,7 +105,8 @@ pub(super) fn estimate(listed: &replies::Agents, images: &BTreeMap<String, Image
         .collect();
     let mut fits = Vec::new();
     for rollout in rollouts {
-        let starts_first = rollout.surges && rollout.instances.iter().any(|instance| instance.effect == InstanceEffect::Restart);
+        let starts_first =
+            rollout.surges && rollout.instances.iter().any(|instance| instance.effect == InstanceEffect::Restart);
         let beside_old = if starts_first { Some(place(&mut agents.clone(), rollout, 1)) } else { None };
         for instance in &rollout.instances {
             if let (Some(agent), Some(size)) = (agents.get_mut(instance.agent.as_str()), &instance.frees) {

@@ -42,7 +42,7 @@ pub(super) fn find(kind: Kind, definition: &Value, path: &str) -> Vec<String> {
         }
     }
     // Marathon prints this member, but does nothing with it.
-    if definition["storeUrls"].as_array().is_some_and(|urls| !urls.is_empty()) {
+    if definition.get("storeUrls").and_then(Value::as_array).is_some_and(|urls| !urls.is_empty()) {
         found.push(format!("{path}/storeUrls: has no effect; write \"fetch\""));
     }
     for name in ["mem", "disk"] {

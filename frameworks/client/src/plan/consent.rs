@@ -117,7 +117,10 @@ mod tests {
         let expected = |list: &str, flags: &str| {
             Some(format!("nothing was changed, because this would also:\n{list}\nTo agree, add {flags}."))
         };
-        assert_eq!(refusal(false, false), expected("  destroy the volumes of db\n  remove cache", "--yes and --destroy-data"));
+        assert_eq!(
+            refusal(false, false),
+            expected("  destroy the volumes of db\n  remove cache", "--yes and --destroy-data")
+        );
         assert_eq!(refusal(true, false), expected("  destroy the volumes of db", "--destroy-data"));
         assert_eq!(refusal(false, true), expected("  remove cache", "--yes"));
         assert_eq!(refusal(true, true), None);

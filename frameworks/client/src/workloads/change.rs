@@ -84,7 +84,8 @@ impl<'a> WorkloadChange<'a> {
 
     /// For the workload with this id.
     pub async fn of(rest: &'a Rest, id: &str, change: Change, as_json: bool) -> Result<WorkloadChange<'a>, Failure> {
-        let unknown = || Failure::new(printable(&format!("the workload {id} was not found; `mesos list` lists the workloads")));
+        let unknown =
+            || Failure::new(printable(&format!("the workload {id} was not found; `mesos list` lists the workloads")));
         Ok(WorkloadChange::new(rest, find(rest, id).await?.ok_or_else(unknown)?, change, as_json))
     }
 

@@ -58,7 +58,8 @@ impl Call {
         }
         let kept = named.iter().filter(|(_, edit)| edit.spec.as_ref().is_some_and(|spec| !spec.is_group()));
         let ids = Vec::from_iter(kept.map(|(id, _)| id));
-        let earlier = ids.iter().filter(|_| !force).filter_map(|id| self.state.lock(id));
+        let awaited = if force { &[][..] } else { &ids };
+        let earlier = awaited.iter().filter_map(|id| self.state.lock(id));
         Ok(Response::json(&Applied {
             deployment_id: plan.record.id.clone(),
             earlier_deployments: Vec::from_iter(earlier.map(|running| running.record.id.clone()).collect_set()),

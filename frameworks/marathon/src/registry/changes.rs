@@ -212,7 +212,7 @@ impl Registry {
             id: uuid(&self.shared.node.random()),
             version,
             deadline,
-            max_failures: max_failures.filter(|_| deadline.is_none() && can_fall_back(&catalog, &changed)),
+            max_failures: if deadline.is_none() && can_fall_back(&catalog, &changed) { max_failures } else { None },
             state: State::Running,
             reason: None,
             successor: None,

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use mesos_framework::{
-    internal::{DemandInternal, InstanceEffect, Instance, ReplicaInternal, Size},
+    internal::{DemandInternal, Instance, InstanceEffect, ReplicaInternal, Size},
     plan::Plan,
     preview::{Preview, Rollout},
 };

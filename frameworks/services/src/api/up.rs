@@ -106,7 +106,8 @@ pub(crate) fn up_observed(
     let instance_bytes = added_instances(stack, &next, &request.options) * shares::INSTANCE_BYTES;
     shares::check_bytes(services, call, &identity.role, revision_bytes + instance_bytes, step)?;
     let unreleased = stack.revisions.get(&number).unwrap_or(&next).unreleased();
-    let hooks = unreleased.map(|spec| Effect::named(Action::Start, spec.group(), format!("run the hook release of {}", spec.name)));
+    let hooks =
+        unreleased.map(|spec| Effect::named(Action::Start, spec.group(), format!("run the hook release of {}", spec.name)));
     let mut effects = plan::Plan::from_iter(hooks);
     effects.extend(effects::of_revision(services, call, stack, &next, number, &request.options, step));
     effects.check(call.request)?;

@@ -142,7 +142,7 @@ fn service(services: &Services, stack: &Deployment, service: &Service, max_insta
     let own_message = if service.conditions.is_unreleased { None } else { own_message };
     // The message is about the whole stack, so only one service shows it.
     let is_first = stack.services.keys().next() == Some(name);
-    let own_message = own_message.or(stack.removal.message.clone().filter(|_| is_first));
+    let own_message = if is_first { own_message.or(stack.removal.message.clone()) } else { own_message };
     ServiceView {
         name: service.spec.name.clone(),
         stateful: service.spec.service.stateful,

@@ -18,7 +18,7 @@ pub(super) mod views;
 mod wait;
 pub(super) mod why;
 
-use std::path::PathBuf;
+use std::{path::PathBuf, slice};
 
 use clap::{Args, Subcommand};
 use mesos_client::{
@@ -41,9 +41,7 @@ use crate::model::{self, ScaleRequest, StackView, UpRequest};
 #[derive(Subcommand, Debug)]
 pub(crate) enum ServiceCommand {
     /// Create or update a stack.
-    #[command(
-        after_help = "Examples:\n  mesos service up shop.yaml\n  mesos service up --name shop --set replicas=5"
-    )]
+    #[command(after_help = "Examples:\n  mesos service up shop.yaml\n  mesos service up --name shop --set replicas=5")]
     #[command(visible_alias = "deploy")]
     Up {
         #[command(flatten)]
@@ -161,7 +159,12 @@ pub(crate) enum VolumeCommand {
     /// Give an unknown volume to the instance that its ID names. That instance's own volume becomes unknown.
     Adopt(VolumeArgs),
     /// Destroy a kept or unknown volume, with its data.
-    Destroy(VolumeArgs),
+    Destroy {
+        #[command(flatten)]
+        volume: VolumeArgs,
+        #[command(flatten)]
+        wait: WaitFlags,
+    },
 }
 
 #[derive(Args, Debug)]
@@ -293,12 +296,21 @@ impl StackArgs {
 }
 
 fn change_volume(action: &VolumeCommand, as_json: bool) -> Result<(), Failure> {
-    let (VolumeArgs { id, scheduler }, method, suffix, result) = match action {
-        VolumeCommand::Adopt(args) => (args, "POST", "/adopt", "adopted"),
-        VolumeCommand::Destroy(args) => (args, "DELETE", "", "destroyed when its agent next offers it"),
-    };
-    let () = Client::with(scheduler, async |client| {
-        client.send_once(method, &format!("volumes/{}{suffix}", escaped(id)), &()).await
+    let (VolumeCommand::Adopt(volume) | VolumeCommand::Destroy { volume, .. }) = action;
+    let VolumeArgs { id, scheduler } = volume;
+    let path = format!("volumes/{}", escaped(id));
+    let result = Client::with(scheduler, async |client| {
+        let VolumeCommand::Destroy { wait, .. } = action else {
+            let () = client.send_once("POST", &format!("{path}/adopt"), &()).await?;
+            return Ok("adopted");
+        };
+        let () = client.send_once("DELETE", &path, &()).await?;
+        if wait.detach {
+            return Ok("destroyed when its agent next offers it");
+        }
+        let cluster = client.cluster();
+        plan::wait(&cluster.node, *wait, async || plan::volumes::destruction(cluster, slice::from_ref(id)).await).await?;
+        Ok("destroyed")
     })?;
     if as_json {
         output::json(&json!({ "volume": id, "result": result }))

@@ -1,7 +1,6 @@
 //! `mesos batch submit`.
 
 mod flags;
-mod stdin;
 
 use std::path::Path;
 
@@ -10,11 +9,11 @@ use mesos_client::{
     failure::Failure,
     output::{self, complain},
     rest::read_text,
+    stdin::Stdin,
 };
 use serde_json::json;
 
 pub(crate) use self::flags::SubmitArgs;
-use self::stdin::Stdin;
 use super::{client::Client, get::Destination, sbatch::attributes, submission::Submission, wait};
 
 pub(super) const EXAMPLES: &str = "\

@@ -6,7 +6,7 @@ use mesos_client::{
     changes::{self, Report},
     failure::Failure,
     output,
-    plan::{self, ApplyError, ConsentFlags, Operation, Outcome, Plan, Progress, WaitFlags},
+    plan::{self, Action, ApplyError, ConsentFlags, Operation, Outcome, Plan, Progress, WaitFlags},
     rest::{Rest, TIMEOUT, decode},
 };
 use mesos_framework::preview::Preview;
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::{
     explain,
     outcome::Watch,
-    removal::Volumes,
+    removal::{self, Volumes},
     replies::{AppState, Lock},
 };
 use crate::{
@@ -88,6 +88,7 @@ pub(super) async fn run(
         before: AppState::default(),
         version: None,
         deployment: String::new(),
+        destroyed_volumes: Vec::new(),
         watch: Watch::new(flags),
     };
     // The command outlasts the timeout, to see the rollback end.
@@ -114,17 +115,25 @@ struct AppChange<'a> {
     /// Its version at that time.
     version: Option<String>,
     deployment: String,
+    /// The persistence ids of the volumes that the change destroys.
+    destroyed_volumes: Vec<String>,
     watch: Watch,
 }
 
 impl Operation for AppChange<'_> {
     async fn plan(&mut self) -> Result<Plan, Failure> {
-        let preview = preview(self.rest, &self.intent, &self.flags).await?;
         if let Intent::Scale { id, .. } | Intent::Restart { id } | Intent::Rollback { id, .. } | Intent::Remove { id, .. } =
             &self.intent
         {
             self.before = explain(self.rest, id).await?;
         }
+        // A restart of a stopped app starts it.
+        if let Intent::Restart { id } = &self.intent
+            && self.before.wanted == 0
+        {
+            self.intent = Intent::Scale { id: id.clone(), instances: self.before.last_instances.unwrap_or(1) };
+        }
+        let preview = preview(self.rest, &self.intent, &self.flags).await?;
         self.version = preview.version;
         Ok(preview.effects)
     }
@@ -134,6 +143,10 @@ impl Operation for AppChange<'_> {
             Intent::Remove { .. } => Volumes::of(self.rest, &self.before.id).await?,
             _ => Volumes::default(),
         };
+        self.destroyed_volumes.clear();
+        for effect in plan.effects().iter().filter(|effect| effect.action == Action::DestroyData) {
+            self.destroyed_volumes.extend(Volumes::of(self.rest, &effect.subject).await?.persistence_ids());
+        }
         let request = Request::post(&format!("{}&{}", self.flags.path(), plan::if_plan(plan)), &self.intent);
         let response = plan::accepted(self.rest.send(request).await?)?;
         // Marathon also uses 409 for an id that is taken. Only a lock lists deployments.
@@ -151,7 +164,14 @@ impl Operation for AppChange<'_> {
     }
 
     async fn progress(&mut self) -> Result<Progress, Failure> {
-        self.watch.poll(self.rest).await
+        let progress = self.watch.poll(self.rest).await?;
+        if !matches!(progress, Progress::Up | Progress::Done) {
+            return Ok(progress);
+        }
+        match removal::destruction(self.rest, &self.destroyed_volumes).await? {
+            Progress::Done => Ok(progress),
+            unfinished => Ok(unfinished),
+        }
     }
 }
 
@@ -190,6 +210,6 @@ impl AppChange<'_> {
 fn name_of(file: &Value) -> &str {
     match FileKind::of(file) {
         (FileKind::Apps, _) => "the list of apps",
-        (_, definition) => definition["id"].as_str().unwrap_or("the definition"),
+        (_, definition) => definition.get("id").and_then(Value::as_str).unwrap_or("the definition"),
     }
 }

@@ -106,8 +106,9 @@ impl Watch {
         }
         let reason = deployment.reason.as_deref().unwrap_or_default();
         let failure = Failure::new(format!("deployment {} failed: {reason}{}", deployment.id, self.cause));
-        let Some(rollback) = deployment.successor.clone().filter(|_| reason.ends_with(ROLLED_BACK)) else {
-            return Err(failure);
+        let rollback = match &deployment.successor {
+            Some(successor) if reason.ends_with(ROLLED_BACK) => successor.clone(),
+            _ => return Err(failure),
         };
         self.deployments = VecDeque::from([rollback]);
         self.failed_tasks.clear();

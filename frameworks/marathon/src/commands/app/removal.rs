@@ -1,12 +1,18 @@
 //! `mesos app remove`, and what it says about the app's volumes.
 
 use clap::Args;
-use mesos_client::{failure::Failure, plan::ConsentFlags, remote::escaped, rest::Rest, table::printable};
+use mesos_client::{
+    failure::Failure,
+    plan::{self, ConsentFlags, Progress},
+    remote::escaped,
+    rest::Rest,
+    table::printable,
+};
 
 use super::{
     AppArgs,
     changes::ChangeFlags,
-    replies::{self, InstanceVolumes},
+    replies::{self, Info, InstanceVolumes},
 };
 
 #[derive(Args, Debug)]
@@ -35,6 +41,10 @@ impl Volumes {
         Ok(Volumes(volumes))
     }
 
+    pub(super) fn persistence_ids(self) -> impl Iterator<Item = String> {
+        self.0.into_iter().flat_map(|instance| instance.persistence_ids)
+    }
+
     pub(super) fn print_fate(&self, app: &str, are_destroyed: bool) {
         if self.0.is_empty() {
             return;
@@ -53,4 +63,16 @@ impl Volumes {
             eprintln!("to use them again, deploy {app} with the same volumes and resources");
         }
     }
+}
+
+/// How far the destruction of these volumes has come. Marathon does not list those of removed instances.
+pub(super) async fn destruction(rest: &Rest, ids: &[String]) -> Result<Progress, Failure> {
+    if ids.is_empty() {
+        return Ok(Progress::Done);
+    }
+    if rest.has_selected_cluster {
+        return plan::volumes::destruction(&rest.cluster, ids).await;
+    }
+    let info: Info = rest.read("/v2/info").await?;
+    plan::volumes::destruction(&rest.cluster_at(&info.marathon_config.master)?, ids).await
 }

@@ -3,7 +3,7 @@
 use mesos_client::{failure::Failure, workloads::ChangeRequest};
 use mesos_framework::workloads::Change;
 
-use super::{ChangeFlags, MarathonFlags, changes, explain};
+use super::{ChangeFlags, MarathonFlags, changes};
 use crate::intent::Intent;
 
 pub(crate) fn apply(request: &ChangeRequest<'_>) -> Result<String, Failure> {
@@ -14,10 +14,6 @@ pub(crate) fn apply(request: &ChangeRequest<'_>) -> Result<String, Failure> {
         let intent = match request.change {
             Change::Stop => Intent::Scale { id, instances: 0 },
             Change::Scale(instances) => Intent::Scale { id, instances },
-            Change::Restart if request.workload.wanted == 0 => {
-                let instances = explain(rest, &id).await?.last_instances.unwrap_or(1);
-                Intent::Scale { id, instances }
-            }
             Change::Restart => Intent::Restart { id },
             Change::Rollback => Intent::Rollback { id, to: request.to.map(str::to_owned) },
             Change::Remove { destroy_data } => Intent::Remove { id, destroy_data },

@@ -4,12 +4,16 @@ use clap::{Args, Subcommand};
 use mesos_client::{
     failure::Failure,
     output::{self, show},
+    plan::{self, WaitFlags},
     remote::escaped,
     rest::{Rest, typed},
     table::Table,
 };
 
-use super::replies::{InstanceVolumes, Volumes};
+use super::{
+    removal,
+    replies::{InstanceVolumes, Volumes},
+};
 
 #[derive(Subcommand, Debug, Default)]
 pub(crate) enum Action {
@@ -19,7 +23,12 @@ pub(crate) enum Action {
     /// Give the volumes of an unknown instance back to its app.
     Adopt(Target),
     /// Destroy the volumes of an instance. An app that needs the instance gets a new one, with empty volumes.
-    Destroy(Target),
+    Destroy {
+        #[command(flatten)]
+        target: Target,
+        #[command(flatten)]
+        wait: WaitFlags,
+    },
 }
 
 #[derive(Args, Debug)]
@@ -32,22 +41,40 @@ pub(crate) struct Target {
 }
 
 pub(super) async fn run(rest: &Rest, action: Action, as_json: bool) -> Result<(), Failure> {
-    let (method, suffix, Target { instance, force }) = match action {
-        Action::List => return list_all(rest, as_json).await,
-        Action::Adopt(target) => ("POST", "/adopt", target),
-        Action::Destroy(target) => ("DELETE", "", target),
-    };
-    let result = rest.call(method, &format!("/v2/volumes/{}{suffix}?force={force}", escaped(&instance)), None).await?;
+    match action {
+        Action::List => list_all(rest, as_json).await,
+        Action::Adopt(target) => adopt(rest, target, as_json).await,
+        Action::Destroy { target, wait } => destroy(rest, target, wait, as_json).await,
+    }
+}
+
+async fn adopt(rest: &Rest, Target { instance, force }: Target, as_json: bool) -> Result<(), Failure> {
+    let result = rest.call("POST", &format!("/v2/volumes/{}/adopt?force={force}", escaped(&instance)), None).await?;
     if as_json {
         return output::json(&result);
     }
     let InstanceVolumes { app_id, state, .. } = typed(&result)?;
     let app = app_id.unwrap_or_default();
     output::line(match state.as_str() {
-        "destroying" => format!("the volumes of {instance} are destroyed as soon as their agent offers them"),
         "retired" => format!("{app} has adopted {instance}, which starts when you scale the app up"),
         _ => format!("{app} has adopted {instance}"),
     })
+}
+
+async fn destroy(rest: &Rest, Target { instance, force }: Target, wait: WaitFlags, as_json: bool) -> Result<(), Failure> {
+    let Volumes { volumes } = rest.read("/v2/volumes").await?;
+    let own = volumes.into_iter().filter(|volumes| volumes.instance_id == instance);
+    let ids: Vec<String> = own.flat_map(|volumes| volumes.persistence_ids).collect();
+    let mut result = rest.call("DELETE", &format!("/v2/volumes/{}?force={force}", escaped(&instance)), None).await?;
+    if !wait.detach {
+        plan::wait(&rest.node, wait, async || removal::destruction(rest, &ids).await).await?;
+        result["state"] = "destroyed".into();
+    }
+    if as_json {
+        return output::json(&result);
+    }
+    let when = if wait.detach { " as soon as their agent offers them" } else { "" };
+    output::line(format!("the volumes of {instance} are destroyed{when}"))
 }
 
 async fn list_all(rest: &Rest, as_json: bool) -> Result<(), Failure> {

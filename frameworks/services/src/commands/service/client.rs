@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use clap::Args;
-use libprocess::{http::{Request, Response}, os::blocking};
+use libprocess::{
+    http::{Request, Response},
+    os::blocking,
+};
 use mesos_client::{
     deploy::states::StateFilter,
     failure::Failure,

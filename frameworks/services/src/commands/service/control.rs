@@ -85,7 +85,13 @@ impl Control<'_> {
         self.run(&stack, &service, Request::Replace(ReplaceRequest { index, destroy_data, force }), description).await
     }
 
-    async fn run(&self, stack: &str, service: &ServiceView, request: Request, description: String) -> Result<StackView, Failure> {
+    async fn run(
+        &self,
+        stack: &str,
+        service: &ServiceView,
+        request: Request,
+        description: String,
+    ) -> Result<StackView, Failure> {
         let name = &service.name;
         // The dependents of a replaced instance have to learn its new address.
         let rollout = match request {

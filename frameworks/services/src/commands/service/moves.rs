@@ -1,7 +1,12 @@
 //! `mesos service move`.
 
 use clap::Args;
-use mesos_client::{failure::Failure, output, plan::{self, Progress, WaitFlags}, table::printable};
+use mesos_client::{
+    failure::Failure,
+    output,
+    plan::{self, Progress, WaitFlags},
+    table::printable,
+};
 use serde_json::json;
 
 use super::{

@@ -15,12 +15,7 @@ use mesos_client::{
 use mesos_protocol::roles::Role;
 use serde_json::{Value, json};
 
-use super::{
-    ChangeFlags,
-    client::Client,
-    views,
-    wait::Rollout,
-};
+use super::{ChangeFlags, client::Client, views, wait::Rollout};
 use crate::model::{Options, Plan, RollbackRequest, UpRequest};
 
 #[derive(Args, Debug)]
@@ -91,7 +86,13 @@ impl ChangeFlags {
         preview::print(client.cluster(), &plan.preview.unwrap_or_default(), as_json).await
     }
 
-    pub(super) async fn roll_back(&self, client: &Client, stack: &str, to: Option<u64>, as_json: bool) -> Result<(), Failure> {
+    pub(super) async fn roll_back(
+        &self,
+        client: &Client,
+        stack: &str,
+        to: Option<u64>,
+        as_json: bool,
+    ) -> Result<(), Failure> {
         let from = client.stack(stack).await?.revision;
         self.switch(client, Target::Earlier { stack, from, to }, as_json).await
     }
@@ -125,8 +126,16 @@ const CHECKED_ROUTE: &str = "/v1/stacks?check_programs=true";
 
 enum Target<'a> {
     /// The scheduler chooses the role of the uploads.
-    Request { request: &'a UpRequest, uploads: &'a [LocalFile], upload_role: Option<Role> },
-    Earlier { stack: &'a str, from: u64, to: Option<u64> },
+    Request {
+        request: &'a UpRequest,
+        uploads: &'a [LocalFile],
+        upload_role: Option<Role>,
+    },
+    Earlier {
+        stack: &'a str,
+        from: u64,
+        to: Option<u64>,
+    },
 }
 
 struct Switch<'a> {
@@ -141,7 +150,8 @@ impl Operation for Switch<'_> {
     async fn plan(&mut self) -> Result<plan::Plan, Failure> {
         let planned: Plan = match &mut self.target {
             Target::Request { request, upload_role, .. } => {
-                let planned: Plan = self.client.plan("/v1/stacks", &UpRequest { dry_run: true, ..(*request).clone() }).await?;
+                let planned: Plan =
+                    self.client.plan("/v1/stacks", &UpRequest { dry_run: true, ..(*request).clone() }).await?;
                 upload_role.clone_from(&planned.upload_role);
                 planned
             }
@@ -155,7 +165,9 @@ impl Operation for Switch<'_> {
     async fn apply(&mut self, effects: &plan::Plan) -> Result<(), ApplyError> {
         let plan: Plan = match &self.target {
             Target::Request { request, uploads, upload_role } => {
-                if let Some(role) = upload_role.as_ref().filter(|_| !uploads.is_empty()) {
+                if let Some(role) = upload_role
+                    && !uploads.is_empty()
+                {
                     upload::send(self.client.cluster(), role, uploads).await?;
                 }
                 self.client.apply(CHECKED_ROUTE, request, effects).await?

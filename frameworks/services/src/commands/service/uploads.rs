@@ -3,7 +3,10 @@
 use std::path::Path;
 
 use libprocess::internal::collections::Collect;
-use mesos_client::{failure::Failure, upload::{self, LocalFile}};
+use mesos_client::{
+    failure::Failure,
+    upload::{self, LocalFile},
+};
 
 use super::{build, client::Client, platform};
 use crate::model::{StackFile, UpRequest};

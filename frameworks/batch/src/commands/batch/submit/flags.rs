@@ -12,9 +12,9 @@ use std::{
 use clap::{ArgMatches, Args, Command, FromArgMatches, parser::ValueSource};
 use libprocess::internal::collections::Collect;
 use mesos_client::failure::Failure;
+use mesos_client::stdin::{self, Stdin};
 use mesos_protocol::units::parse_duration;
 
-use super::stdin::{self, Stdin};
 use crate::{
     commands::batch::{
         flags::{JobFlags, SchedulerFlags, parse_job, shell_words},

@@ -1,4 +1,4 @@
-//! What a job gets of the standard input of `mesos batch submit` without `--stdin`.
+//! Tells whether the user has given a command a standard input, which must then reach its tasks or be refused.
 //!
 //! That input may belong to a loop around the command, as in `while read`, so nothing here consumes it.
 
@@ -17,10 +17,10 @@ use rustix::{
 };
 
 /// Opening it gives a file a new offset, which leaves that of the caller alone.
-pub(super) const PATH: &str = "/dev/stdin";
+pub const PATH: &str = "/dev/stdin";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stdin {
+pub enum Stdin {
     /// A terminal, a device, or an input that has ended.
     Empty,
     /// A file of which nothing has been read. The tasks get it.
@@ -32,9 +32,18 @@ pub(super) enum Stdin {
 }
 
 impl Stdin {
-    pub(super) fn inspect() -> Stdin {
+    pub fn inspect() -> Stdin {
         // A closed input has nothing to pass on.
         Stdin::try_inspect().unwrap_or(Stdin::Empty)
+    }
+
+    /// Whether it has data that was redirected to this very command, and not inherited from a script.
+    pub fn is_redirected() -> bool {
+        match Stdin::inspect() {
+            Stdin::Pipe => true,
+            Stdin::File => fs::metadata(PATH).is_ok_and(|file| !may_be_parents(&file)),
+            Stdin::Empty | Stdin::Shared { .. } => false,
+        }
     }
 
     fn try_inspect() -> io::Result<Stdin> {
@@ -61,10 +70,10 @@ impl Stdin {
     }
 }
 
-/// The shell that runs a loop has the loop's pipe as its own input.
-fn may_be_parents(pipe: &Metadata) -> bool {
+/// The shell that runs a loop has the loop's input as its own.
+fn may_be_parents(input: &Metadata) -> bool {
     match fs::metadata(format!("/proc/{}/fd/0", std::os::unix::process::parent_id())) {
-        Ok(parents) => (parents.dev(), parents.ino()) == (pipe.dev(), pipe.ino()),
+        Ok(parents) => (parents.dev(), parents.ino()) == (input.dev(), input.ino()),
         Err(_) => true,
     }
 }
