@@ -17,7 +17,7 @@ use crate::{
     identity::{Account, Identity, decode},
     output,
     remote::{ANSWER_MAX, Remote},
-    rest::json_of,
+    rest::{Trusted, json_of},
 };
 
 #[derive(Subcommand, Debug)]
@@ -136,6 +136,17 @@ async fn require_other_administrator(
         return Ok(());
     }
     ConsentFlags::from(consent).require(&Plan::from_iter([lockout()]))
+}
+
+/// Needs consent if a scheduler runs as this user, because it exits when the masters refuse it.
+async fn require_no_scheduler(cluster: &Remote, name: &str, consent: YesFlag) -> Result<(), Failure> {
+    let mut plan = Plan::default();
+    for framework in Trusted::read(cluster).await?.frameworks {
+        if framework.kind.is_some() && framework.principal.as_deref() == Some(name) {
+            plan.push(format!("end the scheduler {}, which runs as {name}", framework.name).into());
+        }
+    }
+    ConsentFlags::from(consent).require(&plan)
 }
 
 fn warn_of_no_administrator(as_json: bool) {

@@ -50,8 +50,8 @@ pub struct Rest {
     /// The instance that answered last.
     current: Cell<Option<SocketAddr>>,
     key: KeyFlags,
-    /// A flag, a variable or a login has named the masters.
-    pub has_selected_cluster: bool,
+    /// Whether `cluster` is the framework's. Otherwise only the framework's address was given.
+    pub knows_masters: bool,
 }
 
 impl Rest {
@@ -102,9 +102,9 @@ impl Rest {
         };
         let node = selected.key.operator(peer).await?;
         let cluster = Remote::new(node.clone(), masters, selected.key.clone())?;
-        let has_selected_cluster = selected.masters.is_some();
+        let knows_masters = selected.masters.is_some() || instances.is_empty();
         let name = name.to_owned();
-        Ok(Rest { node, cluster, name, flag, instances, key: selected.key, current: Cell::new(None), has_selected_cluster })
+        Ok(Rest { node, cluster, name, flag, instances, key: selected.key, current: Cell::new(None), knows_masters })
     }
 
     /// Other masters than the selected ones, over the same node.

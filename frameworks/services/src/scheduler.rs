@@ -307,6 +307,7 @@ impl Framework for Services {
     fn stop_workload(&mut self, name: &str, step: &mut Step) {
         if let Some(stack) = self.stacks.get_mut(name) {
             stack.set_phase(Phase::Down, step);
+            stack.keep_definition(step);
             self.on_stack_changed(name);
         }
     }

@@ -112,6 +112,9 @@ pub(super) fn revoke(args: &GrantArgs, consent: YesFlag, as_json: bool) -> Resul
         if grant == Grant::Administrator {
             require_other_administrator(cluster, &identity, &args.name, consent).await?;
         }
+        if grant == Grant::Framework {
+            super::require_no_scheduler(cluster, &args.name, consent).await?;
+        }
         send(cluster, "/master/users/revoke", &args.name, &grant, as_json).await?;
         if grant == Grant::Administrator {
             check_administrators(cluster, as_json).await;

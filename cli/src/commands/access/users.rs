@@ -221,6 +221,7 @@ async fn remove(cluster: &Remote, args: &RemoveArgs, as_json: bool) -> Result<()
     // Without a policy, the caller keeps its access.
     if !args.disable_policy || Listing::read(cluster).await?.users.len() > 1 {
         require_other_administrator(cluster, &identity, name, args.consent).await?;
+        super::require_no_scheduler(cluster, name, args.consent).await?;
     }
     let body = json!({ "name": name, "disable_policy": args.disable_policy });
     if cluster.node.principal().as_ref() == Some(name) {

@@ -134,7 +134,7 @@ async fn find(cluster: &Remote, name: &str, change: Change) -> Result<Workload, 
     {
         return Ok(task);
     }
-    // The suggestion could not have the number that `scale` needs.
-    let command = if matches!(change, Change::Scale(_)) { "status" } else { change.verb() };
+    // The suggestion could not have the number that `scale` needs, and must not be to remove another workload.
+    let command = if matches!(change, Change::Scale(_) | Change::Remove { .. }) { "status" } else { change.verb() };
     Err(workloads.unknown(command, name, &[]).await)
 }

@@ -30,6 +30,7 @@ pub struct Framework {
     pub name: String,
     /// Which program it is.
     pub kind: Option<String>,
+    pub principal: Option<String>,
     pub address: SocketAddr,
     /// Where the leader serves it.
     path: Option<String>,
@@ -46,7 +47,7 @@ impl Framework {
     /// A framework that a user has named, and that need not be trusted.
     pub(crate) fn at(leader: Location, name: &str) -> Framework {
         let Location { id, address, actor, .. } = leader;
-        Framework { id: id.to_string(), name: name.to_owned(), kind: Some(actor), address, path: None }
+        Framework { id: id.to_string(), name: name.to_owned(), kind: Some(actor), principal: None, address, path: None }
     }
 
     /// Whether `word` is its id, its name or its kind.

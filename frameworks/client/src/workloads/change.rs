@@ -59,7 +59,9 @@ impl ChangeRequest<'_> {
         }
         let address = self.scheduler.address.to_string();
         Rest::with_flag(&self.scheduler.name, "master", Some(&address), 0, self.remote, async |rest| {
-            let request = WorkloadChange::new(rest, self.workload.clone(), self.change, self.as_json);
+            let mut request = WorkloadChange::new(rest, self.workload.clone(), self.change, self.as_json);
+            // They have named the scheduler.
+            request.knows_masters = true;
             request.run(self.consent, self.wait).await
         })
     }
@@ -74,12 +76,14 @@ pub struct WorkloadChange<'a> {
     as_json: bool,
     watch: Watch,
     undo: String,
+    /// Otherwise only the scheduler's address was given.
+    knows_masters: bool,
 }
 
 impl<'a> WorkloadChange<'a> {
     pub fn new(rest: &'a Rest, workload: WorkloadView, change: Change, as_json: bool) -> WorkloadChange<'a> {
         let watch = Watch::new(&workload, change);
-        WorkloadChange { rest, workload, change, as_json, watch, undo: String::new() }
+        WorkloadChange { rest, workload, change, as_json, watch, undo: String::new(), knows_masters: rest.knows_masters }
     }
 
     /// For the workload with this id.
@@ -99,6 +103,21 @@ impl<'a> WorkloadChange<'a> {
             output::json(&json!({ "id": id, "name": name, "result": result }))?;
         }
         Ok(if self.has_no_effect() { String::new() } else { self.undo })
+    }
+
+    /// A scheduler may forget a workload before its tasks have ended, so this asks the master.
+    async fn remaining_task(&mut self) -> Result<Progress, Failure> {
+        while let Some(instance) = self.workload.instances.last() {
+            if let Some(id) = &instance.task {
+                let tasks = self.rest.cluster.tasks(&[("task_id", id.as_str())]).await?;
+                if tasks.iter().any(|task| !task.is_over()) {
+                    let summary = printable(&format!("waiting for the task {id} to end"));
+                    return Ok(Progress::Stalled { summary, limit: plan::STALL_TIMEOUT });
+                }
+            }
+            self.workload.instances.pop();
+        }
+        Ok(Progress::Done)
     }
 
     fn error(&self, failure: &Failure) -> Failure {
@@ -133,7 +152,15 @@ impl Operation for WorkloadChange<'_> {
         let response = self.rest.send_within(&request, TIMEOUT).await?;
         // A scheduler of the last release has no plans. If the workload is gone instead, the change says so.
         if response.status == 404 {
-            return Ok(Plan::from_iter([self.change.effect(&self.workload.id)]));
+            let mut plan = Plan::from_iter([self.change.effect(&self.workload.id)]);
+            if matches!(self.change, Change::Remove { .. }) {
+                plan.push(
+                    "do whatever else a removal does, which its scheduler of an earlier release cannot tell"
+                        .to_owned()
+                        .into(),
+                );
+            }
+            return Ok(plan);
         }
         decode(&response).map_err(|failure| self.error(&failure))
     }
@@ -155,7 +182,8 @@ impl Operation for WorkloadChange<'_> {
 
     async fn progress(&mut self) -> Result<Progress, Failure> {
         let workload = find(self.rest, &self.workload.id).await?;
-        self.watch.judge(workload.as_ref()).map_err(|failure| self.error(&failure))
+        let progress = self.watch.judge(workload.as_ref()).map_err(|failure| self.error(&failure))?;
+        if workload.is_none() && self.knows_masters { self.remaining_task().await } else { Ok(progress) }
     }
 }
 

@@ -58,7 +58,7 @@ fn loss_of_data(stack: &Deployment, service: &Service, next: &Revision, set: &Op
     (kept_backups(spec) < kept_backups(&service.spec)).then_some("the revision keeps fewer backups")
 }
 
-fn kept_backups(spec: &Spec) -> u32 {
+pub(super) fn kept_backups(spec: &Spec) -> u32 {
     match spec.service.backup.as_ref().map(|backup| backup.keep.get()) {
         None | Some(0) => u32::MAX,
         Some(count) => count,

@@ -7,6 +7,7 @@ use mesos_framework::{
     workloads::Change,
 };
 
+use super::deployers;
 use crate::{
     Services,
     deployment::Deployment,
@@ -34,7 +35,10 @@ pub(super) fn of_revision(
         let count = stack.count_after(name, next, set);
         let existing = stack.services.get(name);
         match existing.filter(|service| !service.conditions.stops) {
-            Some(running) => plan.extend(update(running, spec, count)),
+            Some(running) => {
+                plan.extend(update(running, spec, count));
+                plan.extend(losses(&running.spec, spec));
+            }
             None => plan.extend(start(existing, spec, count, step)),
         }
         if let Some(service) = existing {
@@ -117,6 +121,21 @@ fn update(running: &Service, spec: &Spec, count: u32) -> Vec<Effect> {
         add(Action::Update, format!("update the instances of {name}, {reason}"));
     }
     effects
+}
+
+/// What a service gives up although it runs on.
+fn losses(before: &Spec, after: &Spec) -> Vec<Effect> {
+    let name = &after.name;
+    let mut descriptions = Vec::new();
+    for job in before.service.jobs.keys().filter(|job| !after.service.jobs.contains_key(*job)) {
+        descriptions.push(format!("remove the job {job} of {name}"));
+    }
+    let kept = deployers::kept_backups(after);
+    let has_scheduled_backups = before.service.backup.as_ref().is_some_and(|backup| !backup.schedule.is_empty());
+    if has_scheduled_backups && kept < deployers::kept_backups(before) {
+        descriptions.push(format!("delete the scheduled backups of {name} beyond the newest {kept}"));
+    }
+    descriptions.into_iter().map(|description| Effect::implied(Action::Remove, after.group(), description)).collect()
 }
 
 /// For a service that the next revision lacks. Under a new name, it would start without its data.

@@ -126,14 +126,19 @@ pub(crate) fn up_observed(
         }
     }
     let stack = services.stacks.entry(name.clone()).or_insert(new);
+    let was_down = stack.is_down();
     stack.reject_later_revisions(step);
     stack.revisions.entry(number).or_insert(next);
     stack.state.failure = None;
     stack.switch_to(number, Phase::RollingOut, &request.options, step);
-    if is_retry {
+    if is_retry || was_down {
         // The cause may have been outside the stack, so its instances do not wait for their back-off.
         for service in stack.services.values_mut() {
-            let waiting = service.replicas.all().iter().filter(|(_, replica)| replica.run.is_none());
+            let waiting = service
+                .replicas
+                .all()
+                .iter()
+                .filter(|(_, replica)| replica.run.is_none() && (is_retry || replica.failures > 0));
             for index in Vec::from_iter(waiting.map(|(index, _)| *index)) {
                 service.replicas.restart(index, step);
             }

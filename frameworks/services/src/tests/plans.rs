@@ -45,3 +45,16 @@ fn dry_run_of_a_rollback_changes_nothing() {
     assert_eq!(plan["changes"], json!(["go from revision 2 to revision 1", "stop worker"]));
     assert_eq!(rig.get("stacks/shop")["revision"], 2);
 }
+
+#[test]
+fn omitted_job_and_fewer_backups_need_consent() {
+    let stack =
+        |members: &str| format!("name: shop\nservices: {{db: {{command: serve, stateful: true, volume: 1, {members}}}}}");
+    let job = "jobs: {report: {command: date, schedule: '@daily'}}";
+    let backup = |keep: u32| format!("backup: {{to: /backups, schedule: '@daily', keep: {keep}}}");
+    let mut rig = Rig::new();
+    rig.up(&stack(&format!("{job}, {}", backup(7)))).unwrap();
+    assert!(!rig.plan_of(&stack(&format!("{job}, {}", backup(8)))).needs(Consent::Yes));
+    assert!(rig.plan_of(&stack(&format!("{job}, {}", backup(1)))).needs(Consent::Yes));
+    assert!(rig.plan_of(&stack(&backup(7))).needs(Consent::Yes));
+}

@@ -43,6 +43,31 @@ fn app_commands_print_their_effect() {
 }
 
 #[test]
+fn timeout_does_not_undo_a_removal() {
+    let cluster = Cluster::with("marathon", 1);
+    let script = "trap '' TERM; echo started >>$DIR/starts; until [ -e $DIR/end ]; do sleep 0.1; done";
+    cluster.write("app.yaml", &format!("id: web\ncpus: 0.1\ntaskKillGracePeriodSeconds: 600\ncmd: {script}"));
+    cluster.expect("deploy app.yaml --min-uptime 0secs", 0, &[]);
+    let starts = || std::fs::read_to_string(cluster.testbed.path("starts")).unwrap_or_default();
+    assert!(cluster.testbed.eventually(TIMEOUT, || !starts().is_empty()));
+    cluster.expect("remove web --timeout 2secs", 1, &["the change goes on"]);
+    cluster.expect("app show web", 1, &["does not exist"]);
+    cluster.write("end", "");
+    assert_eq!(starts(), "started\n");
+}
+
+#[test]
+fn removing_a_job_waits_for_its_run() {
+    let cluster = Cluster::with("chronos", 1);
+    let script = "trap 'sleep 1; touch $DIR/ended; exit' TERM; touch $DIR/started; while true; do sleep 0.1; done";
+    cluster.write("job.yaml", &format!("name: report\ncommand: {script}"));
+    cluster.expect("deploy job.yaml", 0, &[]);
+    assert!(cluster.testbed.eventually(TIMEOUT, || cluster.testbed.path("started").exists()));
+    cluster.expect("job remove report", 0, &[]);
+    assert!(cluster.testbed.path("ended").exists());
+}
+
+#[test]
 fn stack_commands_print_their_effect() {
     let cluster = Cluster::with("services", 1);
     let service = "{command: exec sleep 600, update: {watch: 1ms}}";

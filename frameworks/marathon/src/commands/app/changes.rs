@@ -1,5 +1,7 @@
 //! The `mesos app` commands that change something. Each is one request to `POST /v2/change`.
 
+use std::time::Duration;
+
 use clap::{Arg, Args, builder::Resettable};
 use libprocess::http::Request;
 use mesos_client::{
@@ -36,12 +38,15 @@ pub(crate) struct ChangeFlags {
     pub(super) max_failures: usize,
     #[command(flatten)]
     pub(super) wait: WaitFlags,
+    /// A rollback would start again what the change has stopped, and on empty volumes if it has destroyed them.
+    #[arg(skip)]
+    only_stops: bool,
 }
 
 /// Marathon applies the timeout itself, so it also works with `--detach`.
 fn adapt_to_apps(flag: Arg) -> Arg {
     match flag.get_id().as_str() {
-        "timeout" => flag.help("Have Marathon roll the deployment back if it has not finished after this time"),
+        "timeout" => flag.help("Have Marathon roll the deployment back if it has not finished after this time. A removal or a lower scale goes on"),
         "detach" => flag
             .conflicts_with(Resettable::<clap::Id>::Reset)
             .conflicts_with_all(["wait", "min_uptime"])
@@ -52,11 +57,13 @@ fn adapt_to_apps(flag: Arg) -> Arg {
 
 impl ChangeFlags {
     pub(super) fn new(force: bool, wait: WaitFlags) -> ChangeFlags {
-        ChangeFlags { force, max_failures: MAX_FAILURES, wait }
+        ChangeFlags { force, max_failures: MAX_FAILURES, wait, only_stops: false }
     }
 
     fn path(&self) -> String {
-        let timeout = self.wait.timeout.map(|timeout| format!("&timeout={}", timeout.as_secs_f64().ceil()));
+        // Zero also overrides the app's and Marathon's default.
+        let timeout = if self.only_stops { Some(Duration::ZERO) } else { self.wait.timeout };
+        let timeout = timeout.map(|timeout| format!("&timeout={}", timeout.as_secs_f64().ceil()));
         format!("/v2/change?force={}&maxFailures={}{}", self.force, self.max_failures, timeout.unwrap_or_default())
     }
 }
@@ -75,9 +82,14 @@ pub(super) async fn run(
     rest: &Rest,
     intent: Intent,
     consent: ConsentFlags,
-    flags: ChangeFlags,
+    mut flags: ChangeFlags,
     as_json: bool,
 ) -> Result<Option<String>, Failure> {
+    flags.only_stops = match &intent {
+        Intent::Remove { .. } => true,
+        Intent::Scale { id, instances } => u64::from(*instances) < explain(rest, id).await?.wanted,
+        _ => false,
+    };
     // With `--detach`, the standard output has only the deployment's id.
     let report = if flags.wait.detach { Report::Stderr } else { Report::new(as_json) };
     let mut change = AppChange {
@@ -93,7 +105,9 @@ pub(super) async fn run(
     };
     // The command outlasts the timeout, to see the rollback end.
     let mut wait = flags.wait;
-    wait.timeout = None;
+    if !flags.only_stops {
+        wait.timeout = None;
+    }
     let outcome = plan::run(&rest.node, &mut change, consent, wait).await?;
     let AppChange { deployment, watch, version, .. } = change;
     match outcome {

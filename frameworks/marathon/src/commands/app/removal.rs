@@ -70,7 +70,7 @@ pub(super) async fn destruction(rest: &Rest, ids: &[String]) -> Result<Progress,
     if ids.is_empty() {
         return Ok(Progress::Done);
     }
-    if rest.has_selected_cluster {
+    if rest.knows_masters {
         return plan::volumes::destruction(&rest.cluster, ids).await;
     }
     let info: Info = rest.read("/v2/info").await?;

@@ -131,7 +131,8 @@ impl Rollout {
         let failures = services.iter().map(|service| service.failures).max().unwrap_or(0);
         let baseline = failures.min(self.earlier_failures.unwrap_or(failures));
         self.earlier_failures = Some(baseline);
-        let is_crashing = failures >= baseline + MAX_FAILURES || self.most_restarts(services) >= MAX_FAILURES;
+        // The delay between restarts doubles, so one more failure has to suffice after earlier ones.
+        let is_crashing = (failures > baseline && failures >= MAX_FAILURES) || self.most_restarts(services) >= MAX_FAILURES;
 
         let name = &self.stack;
         let is_replaced = self.is_replaced(stack);

@@ -45,5 +45,6 @@ fn workloads_of_a_removed_user_are_listed_and_stopped() {
     expect(&removed, 0, "/eng/bob");
     assert_eq!(listed("bob --stop"), ["batch 1", "chronos bob", "marathon /eng/bob", "services bob"]);
     assert_eq!(listed("bob"), [""; 0]);
+    expect(&site.run(KEY, "service show bob"), 0, "stopped");
     assert_eq!(listed("eve"), ["batch 2", "chronos eve", "marathon /eng/eve", "services eve"]);
 }
