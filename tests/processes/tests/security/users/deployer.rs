@@ -137,7 +137,7 @@ fn check_commands(team: &Team) {
         "run --role eng --user nobody true",
         "run --like shop.web true",
         "secret put eng/own --file password",
-        "secret remove eng/shop.password",
+        "secret remove eng/shop.password --yes",
         "stop shop",
         "restart shop",
         "remove shop --destroy-data",
