@@ -74,7 +74,7 @@ def parse_steps(changelog: str) -> list[UpgradeStep]:
     if not heading:
         sys.exit(f"CHANGELOG.md has no heading '## {VERSION}', although tests/last-release names that release")
     steps = []
-    for section in re.findall(r"^### Upgrade steps\n(.*?)(?=^##+ |\Z)", unreleased, re.MULTILINE | re.DOTALL):
+    for section in re.findall(r"^### Upgrade steps\n(.*?)(?=^###? |\Z)", unreleased, re.MULTILINE | re.DOTALL):
         for start in re.findall(r"^- \*\*((?:`[^`]*`|[^`])*?)\*\*", section, re.MULTILINE):
             step = UpgradeStep([], [])
             for span in code_spans(start):

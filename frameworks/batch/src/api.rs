@@ -11,6 +11,7 @@ use mesos_driver::{
     internal::Members,
 };
 use mesos_framework::{
+    plan::{self, Effect},
     prelude::*,
     preview::{Preview, Rollout},
 };
@@ -198,7 +199,7 @@ fn preview(batch: &Batch, call: &Call<'_>, step: &Step) -> Result<Response, ApiE
     };
     let at_once = spec.total().min(spec.max_running.unwrap_or(u32::MAX));
     let mut preview = Preview::new(None);
-    preview.steps.push(format!("run {tasks}"));
+    preview.add(Effect::named(plan::Action::Start, &spec.name, format!("run {tasks}")));
     let mut rollout = Rollout::new(&spec.name, definition.demand(at_once));
     rollout.image_containerizer = spec.image.is_some().then_some(ContainerKind::Mesos);
     preview.rollouts.push(rollout);

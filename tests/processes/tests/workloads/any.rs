@@ -101,7 +101,7 @@ fn chronos() {
 fn services() {
     check_files(
         "services",
-        "deploy file",
+        "deploy file --detach",
         |name, command, cpus| json!({ "name": name, "services": { "main": { "command": command, "cpus": cpus } } }),
     );
 }

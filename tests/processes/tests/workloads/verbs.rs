@@ -46,7 +46,14 @@ pub(super) fn check(cluster: &Local, framework: &str, name: &str) {
             ("restart", Refused("job run")),
             ("rm", Gone),
         ],
-        "batch" => &[("rm", Refused("mesos stop 1")), ("stop", Runs(0)), (UNDO, Runs(1)), (UNDO, Runs(0)), ("rm", Gone)],
+        "batch" => &[
+            ("rm", Refused("mesos stop 1")),
+            ("stop", Runs(0)),
+            (UNDO, Runs(1)),
+            (UNDO, Runs(0)),
+            ("rm", Refused("--destroy-data")),
+            ("rm --destroy-data", Gone),
+        ],
         "singularity" => &[("restart", Replaced), ("scale 2", Runs(2)), ("stop", Runs(0)), (UNDO, Runs(2)), ("rm", Gone)],
         "aurora" => &[
             ("stop", Refused("mesos remove")),
