@@ -43,7 +43,10 @@ test("list all kinds of workloads, and change them with the commands' verbs", as
   // The rows below move up when the job has gone.
   await expect(rows(page)).toHaveCount(3);
   await change("1 (render)", "Stop", "Stop batch job");
-  await change("1 (render)", "Remove", "Remove batch job");
+  await click(row("1 (render)"), "Remove");
+  await dialog.getByLabel(/destroy its data/).check();
+  await click(dialog, "Remove batch job");
+  await expect(dialog).toBeHidden();
   await expect(rows(page)).toHaveCount(2);
 
   await change("shop", "Scale", "Scale service", "2");

@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     fn progress_of(direction: Direction, state: &str, is_leaving: bool) -> Option<Progress> {
-        let size = json!({ "vcores": 0, "memory": 0 });
+        let size = json!(crate::size::Size::default());
         let node = json!({
             "name": "nm-0", "profile": "small", "automatic": false, "leaving": is_leaving, "state": state,
             "used": size, "allocated": size, "containers": 0,
