@@ -117,7 +117,7 @@ impl Default for Settings {
             delegate: None,
             snapshots,
             log_level: tracing::Level::INFO,
-            local_users: None,
+            local_users: Some(LocalUsers::default()),
             https: None,
             credential: None,
             is_silent: false,

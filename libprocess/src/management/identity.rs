@@ -29,6 +29,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 
 pub use self::{
+    admission::{LOGOUT_RETENTION, is_outdated_logout, login_name, revoked_principal},
     login::{ClusterAuthority, LOGIN_LIFETIME, LoginError},
     token::{JoinToken, check_principal},
 };
@@ -47,7 +48,7 @@ use crate::{
 };
 
 /// By principal, the time of its revocation in milliseconds since the Unix epoch. It covers the principal's earlier tokens,
-/// and all certificates that descend from them.
+/// and all certificates that descend from them. An entry with a [`login_name`] covers only that login.
 pub type Revocations = BTreeMap<String, u64>;
 
 /// Returns the addresses of the masters. It may block.

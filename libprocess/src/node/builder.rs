@@ -258,9 +258,10 @@ impl Builder {
         self
     }
 
-    /// Limits what other users of this host may do over HTTP on loopback. By default they have full access.
-    pub fn local_users(mut self, policy: http::LocalUsers) -> Self {
-        self.http.local_users = Some(policy);
+    /// Sets what other users of this host may do over HTTP on loopback, in place of [`http::LocalUsers::default`]. With `None`,
+    /// they have full access.
+    pub fn local_users(mut self, policy: impl Into<Option<http::LocalUsers>>) -> Self {
+        self.http.local_users = policy.into();
         self
     }
 

@@ -23,6 +23,8 @@ pub enum Tool<'a> {
     Issuers,
     /// The settings that give a node its identity, as a clause.
     Identities,
+    /// How a node gets a journal, as a clause.
+    Journal,
 }
 
 static NAMES: OnceLock<fn(Tool<'_>) -> String> = OnceLock::new();
@@ -58,5 +60,6 @@ fn default_name(tool: Tool<'_>) -> String {
         Tool::NewToken(_) => "JoinToken::issue".to_owned(),
         Tool::Issuers => "Builder::enrol_at".to_owned(),
         Tool::Identities => "pass it to Builder::key, or use Builder::join_token or Builder::insecure".to_owned(),
+        Tool::Journal => "open one with Node::open_journal".to_owned(),
     }
 }

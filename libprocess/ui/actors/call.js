@@ -11,16 +11,42 @@ import { addressOf, relayPath } from "./common.js";
 /** @typedef {import("../lib/api.js").Row} Row */
 /** @typedef {import("../lib/fields.js").Field & { kind: string, isOptional: boolean }} Input */
 /** @typedef {{ message: string, url: string, isKeyed: boolean, schema?: Row }} Operation */
-/** @typedef {{ body?: string, idempotencyKey: string, mayBeHandled?: boolean }} Attempt */
+/** @typedef {{ url: string, body?: string, idempotencyKey: string }} Attempt */
 
 /**
  * @typedef {object} Draft The form of one message.
  * @property {Row} values As typed, so that no number is rounded.
  * @property {Map<string, string>} errors
- * @property {Attempt} [attempt] The last call, until it succeeds.
  * @property {import("../lib/dom.js").Child} [outcome]
  * @property {boolean} [isBusy]
+ * @property {boolean} [isLeft] The user has left the form, and so will not see the outcome.
  */
+
+const STORAGE_KEY = "unresolved-calls";
+const MAX_UNRESOLVED = 100;
+const TAKES_EFFECT_ONCE = "If you send it again unchanged, it takes effect once.";
+
+/** The calls to keyed actors whose outcome the user has not seen. They outlast their form, and a reload of the page. */
+let unresolved = storedAttempts();
+
+/** @returns {Attempt[]} */
+function storedAttempts() {
+  try {
+    return parseJson(sessionStorage.getItem(STORAGE_KEY) ?? "") ?? [];
+  } catch {
+    return [];
+  }
+}
+
+/** @param {Attempt[]} attempts */
+function setUnresolved(attempts) {
+  unresolved = attempts.slice(-MAX_UNRESOLVED);
+  try {
+    sessionStorage.setItem(STORAGE_KEY, JSON.stringify(unresolved));
+  } catch {
+    // Without storage, they last until a reload.
+  }
+}
 
 /** @param {Row} api @param {Row} schema @returns {Row} */
 const resolve = (api, schema) => api.components?.schemas?.[schema.$ref?.split("/").at(-1)] ?? schema;
@@ -90,34 +116,45 @@ function mayHaveBeenHandled(error) {
   return error.body.may_have_been_handled ?? !isRefusal;
 }
 
-/** @param {unknown} error @param {boolean} isKeyed @param {Attempt} attempt */
-function failure(error, isKeyed, { mayBeHandled }) {
+/** @param {unknown} error */
+const wasApplied = (error) => error instanceof ApiError && error.status === 409;
+
+/** @param {unknown} error @param {boolean} isKeyed @param {boolean} mayBeHandled */
+function failure(error, isKeyed, mayBeHandled) {
   const cause = h("p", messageOf(error));
-  if (error instanceof ApiError && error.status === 409) return notice("warn", "The call was applied", cause);
+  if (wasApplied(error)) return notice("warn", "The call was applied", cause);
   if (!mayBeHandled) return notice("bad", "The call was not handled", cause);
-  const advice = isKeyed ? "If you send it again unchanged, it takes effect once." : "Sending it again may repeat its effect.";
+  const advice = isKeyed ? TAKES_EFFECT_ONCE : "Sending it again may repeat its effect.";
   return notice("warn", "The call may have been handled", [cause, h("p", advice)]);
+}
+
+/** @param {Operation} operation */
+function unresolvedNotice({ url }) {
+  const attempts = unresolved.filter((attempt) => attempt.url === url);
+  const bodies = attempts.map(({ body }) => body && h("pre.code", { tabindex: 0 }, body));
+  return attempts.length > 0 && notice("warn", "An earlier call may have been handled", [bodies, h("p", TAKES_EFFECT_ONCE)]);
 }
 
 /** @param {Operation} operation @param {string | undefined} body @param {Draft} draft */
 async function call({ url, isKeyed }, body, draft) {
-  if (!draft.attempt || draft.attempt.body !== body) {
-    // `randomUUID` exists only with HTTPS or on localhost.
-    draft.attempt = { body, idempotencyKey: crypto.getRandomValues(new Uint32Array(4)).join("-") };
-  }
-  const { attempt } = draft;
+  const earlier = unresolved.find((attempt) => attempt.url === url && attempt.body === body);
+  // `randomUUID` exists only with HTTPS or on localhost.
+  const attempt = earlier ?? { url, body, idempotencyKey: crypto.getRandomValues(new Uint32Array(4)).join("-") };
+  if (isKeyed && !earlier) setUnresolved([...unresolved, attempt]);
   const headers = new Headers({ "Content-Type": "application/json" });
   if (isKeyed) headers.set("Idempotency-Key", attempt.idempotencyKey);
   draft.isBusy = true;
+  let isResolved = true;
   try {
     const reply = await (await send(url, { method: "POST", headers, body })).text();
     draft.outcome = notice("good", "Reply", h("pre.code", { tabindex: 0 }, reply));
-    draft.attempt = undefined;
   } catch (error) {
     // With the same idempotency key it is the same call, which an earlier attempt may have applied.
-    attempt.mayBeHandled = mayHaveBeenHandled(error) || (isKeyed && attempt.mayBeHandled);
-    draft.outcome = failure(error, isKeyed, attempt);
+    const mayBeHandled = mayHaveBeenHandled(error) || Boolean(earlier);
+    draft.outcome = failure(error, isKeyed, mayBeHandled);
+    isResolved = wasApplied(error) || !mayBeHandled;
   }
+  if (isResolved && !draft.isLeft) setUnresolved(unresolved.filter((other) => other !== attempt));
   draft.isBusy = false;
   redraw();
 }
@@ -125,7 +162,10 @@ async function call({ url, isKeyed }, body, draft) {
 /** @param {Row} api @param {Operation[]} operations @param {() => void} [onCalled] */
 function form(api, operations, onCalled) {
   /** @type {{ message?: string, drafts: Map<string, Draft> }} */
-  const state = local(`call ${operations[0].url}`, () => ({ drafts: new Map() }));
+  const state = local(`call ${operations[0].url}`, () => {
+    const drafts = new Map();
+    return { drafts, dispose: () => drafts.forEach((draft) => (draft.isLeft = true)) };
+  });
   const operation = operations.find(({ message }) => message === state.message) ?? operations[0];
   /** @type {Draft} */
   const draft = state.drafts.get(operation.message) ?? { values: {}, errors: new Map() };
@@ -146,7 +186,7 @@ function form(api, operations, onCalled) {
     fields([{ path: "message", label: "Message", options: operations.map(({ message }) => message) }], state, new Map()),
     inputs.length > 0 && h("div", { key: draft }, fields(inputs, draft.values, draft.errors)),
     h("div", h("button.button.primary", { disabled: draft.isBusy }, "Send")),
-    h("div.stack", { role: "status" }, draft.outcome),
+    h("div.stack", { role: "status" }, draft.outcome ?? (!draft.isBusy && unresolvedNotice(operation))),
   );
 }
 

@@ -87,11 +87,21 @@ function single(field, owner, error) {
     "aria-label": field.label,
     "aria-invalid": error && "true",
   };
+  // An input would turn line breaks into spaces, so text with several lines gets a text area.
+  const hasLines = field.type === "lines" || (typeof value === "string" && value.includes("\n"));
+  const onpaste = (/** @type {ClipboardEvent} */ event) => {
+    const pasted = event.clipboardData?.getData("text") ?? "";
+    if ((field.type ?? "text") !== "text" || field.readonly || !pasted.trim().includes("\n")) return;
+    event.preventDefault();
+    const { value: text, selectionStart, selectionEnd } = /** @type {HTMLInputElement} */ (event.target);
+    write(owner, field.path, text.slice(0, selectionStart ?? 0) + pasted + text.slice(selectionEnd ?? 0));
+  };
   const options = field.options && [...new Set([...field.options, props.value])].map((option) => h("option", option));
-  const control = options ? h("select", props, options) : h(field.type === "lines" ? "textarea.mono" : "input", props);
+  const textControl = hasLines ? h("textarea.mono", props) : h("input", { ...props, onpaste });
+  const control = options ? h("select", props, options) : textControl;
   return h(
     "label.field",
-    { class: (field.full || field.type === "lines") && "full" },
+    { class: (field.full || hasLines) && "full" },
     h("span", field.label),
     control,
     error ? h("small.error", error) : field.hint && h("small", field.hint),

@@ -11,6 +11,7 @@ use crate::{
 };
 pub use crate::{
     conversions::{Down, Unconverted},
+    nulls::Nulls,
     reply::{
         json::{JsonReply, with_json_reply},
         observe_replies,

@@ -24,6 +24,8 @@ mod layout;
 pub mod lock;
 #[cfg(test)]
 mod mutations;
+#[allow(missing_docs, reason = "internal")]
+mod nulls;
 mod oneshot;
 mod pid;
 pub mod primitives;

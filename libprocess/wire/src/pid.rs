@@ -209,7 +209,8 @@ impl<M: 'static> Pid<M> {
             Err(cause) => (self.route.clone(), Some(cause)),
         };
         if failed.is_some() {
-            dropping_because(Dropped::TakenBack, || drop(message));
+            // This request's caller gets `failed`. Any other reply in the message belongs to a request that has been handled.
+            dropping_because(Dropped::HandlerFailed, || drop(message));
         }
         Ask { answer, failed, ends: term.ends, timer: None, route, wait: None }
     }

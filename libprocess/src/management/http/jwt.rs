@@ -14,12 +14,13 @@ const SECRET_MIN: usize = 32;
 /// Maximum token length.
 const TOKEN_MAX: usize = 16 << 10;
 
-/// Authenticates `HS256` bearer tokens, and checks `exp` and `nbf`. `sub` becomes the principal's name. All claims are
-/// passed on, with non-string values as JSON.
+/// Authenticates `HS256` bearer tokens, and checks `exp`, `nbf` and `aud`. `sub` becomes the principal's name. All claims
+/// are passed on, with non-string values as JSON.
 pub struct Jwt {
     realm: String,
     signer: Hmac<Sha256>,
     clock: Clock,
+    audience: Option<String>,
 }
 
 impl Jwt {
@@ -30,7 +31,25 @@ impl Jwt {
     pub fn new(realm: &str, secret: &[u8], clock: Clock) -> Result<Jwt, String> {
         let short = format!("the JWT secret has {} bytes, but needs at least {SECRET_MIN}", secret.len());
         let signer = Hmac::new_from_slice(secret).ok().filter(|_| secret.len() >= SECRET_MIN).ok_or(short)?;
-        Ok(Jwt { realm: realm.replace('"', "'"), signer, clock })
+        Ok(Jwt { realm: realm.replace('"', "'"), signer, clock, audience: None })
+    }
+
+    /// Accepts only tokens whose `aud` has this name. Without an audience, a token that has `aud` is meant for another service,
+    /// and is refused.
+    #[must_use]
+    pub fn audience(mut self, name: impl Into<String>) -> Jwt {
+        self.audience = Some(name.into());
+        self
+    }
+
+    fn check_audience(&self, claim: Option<&Value>) -> Result<(), &'static str> {
+        match (self.audience.as_deref(), claim) {
+            (None, None) => Ok(()),
+            (None, Some(_)) => Err("the token has an audience, and this service is configured with none"),
+            (Some(own), Some(Value::String(name))) if name == own => Ok(()),
+            (Some(own), Some(Value::Array(names))) if names.iter().any(|name| name.as_str() == Some(own)) => Ok(()),
+            (Some(_), _) => Err("the token's audience is not this service"),
+        }
     }
 
     /// Signs a token with these claims.
@@ -72,6 +91,7 @@ impl Jwt {
         if time("nbf")?.is_some_and(|begin| begin > now) {
             return Err("the token is not valid yet");
         }
+        self.check_audience(claims.get("aud"))?;
         let text = |value: Value| match value {
             Value::String(text) => text,
             other => other.to_string(),
@@ -196,6 +216,22 @@ mod tests {
             assert!(Jwt::new("x", &SECRET[..31], node.clock()).is_err_and(|why| why.contains("31 bytes")));
             assert_eq!(jwt.verify(&token).unwrap().value.as_deref(), Some("ada"));
         });
+    }
+
+    #[test]
+    fn token_for_another_audience_is_refused() {
+        let new = || Jwt::new("looks", SECRET, Clock::new(Arc::new(ClockSource::simulated()))).unwrap();
+        let (unnamed, named) = (new(), new().audience("mesos"));
+        for (content, accepted) in [
+            (json!({ "sub": "ada" }), [true, false]),
+            (json!({ "sub": "ada", "aud": "mesos" }), [false, true]),
+            (json!({ "sub": "ada", "aud": ["shop", "mesos"] }), [false, true]),
+            (json!({ "sub": "ada", "aud": "shop" }), [false, false]),
+            (json!({ "sub": "ada", "aud": [] }), [false, false]),
+        ] {
+            let token = named.sign(&claims(content.clone()));
+            assert_eq!([&unnamed, &named].map(|jwt| jwt.verify(&token).is_ok()), accepted, "{content}");
+        }
     }
 
     #[test]

@@ -22,6 +22,14 @@ pub struct LocalUsers {
     allowed: BTreeSet<String>,
 }
 
+impl Default for LocalUsers {
+    /// The group is `mesos`. Other users may read `/help` and the metrics.
+    fn default() -> LocalUsers {
+        let advice = "for full access, join the group mesos, or have the program call Builder::local_users";
+        LocalUsers::new("mesos", advice).allow(["/help", "/metrics", "/metrics/snapshot", "/system/stats.json"])
+    }
+}
+
 impl LocalUsers {
     /// Gives full access to `group`, which need not exist. `advice` ends each refusal and says how to get access.
     pub fn new(group: impl Into<String>, advice: impl Into<String>) -> LocalUsers {
@@ -108,5 +116,22 @@ impl Request {
     /// The caller, if [`LocalUsers`] restricts it. `None` means that the caller has full access to the route.
     pub fn restricted_user(&self) -> Option<LocalUser> {
         self.headers.get(HEADER).map(|user| serde_json::from_str(user).unwrap_or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Node;
+
+    #[tokio::test]
+    async fn plain_node_shows_other_users_only_help_and_metrics() {
+        let node = Node::builder().threads(1).start().await.unwrap();
+        for (path, status) in [("/health", 200), ("/help", 200), ("/metrics", 200), ("/inspect/tree", 403), ("/flags", 403)]
+        {
+            let mut request = Request::get(path);
+            LocalUser::default().attach(&mut request);
+            assert_eq!(node.handle_request(request).await.status, status, "{path}");
+        }
     }
 }

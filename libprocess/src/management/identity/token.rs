@@ -105,6 +105,11 @@ impl JoinToken {
         &self.claims.principal
     }
 
+    /// When it was created, in milliseconds since the Unix epoch.
+    pub fn issued(&self) -> u64 {
+        self.claims.token_issued
+    }
+
     /// When it expires, since the Unix epoch.
     pub fn expires(&self) -> Duration {
         self.expires

@@ -64,6 +64,8 @@ pub enum Progress {
     Returned(Detour),
     /// The actor has cancelled a named pipe, in a handler that has succeeded.
     Cancelled,
+    /// The pipe that has just left is a stream, which may never end.
+    Streaming,
     /// A handler has got an item of a stream. The stream's detour goes on until its end. This is also reported without a tag.
     Item,
     /// That handler has succeeded.

@@ -15,7 +15,10 @@ use super::{
     format::{self, Kind, NotASegment, Record, Rest},
     watermark::{self, Position},
 };
-use crate::{Node, runtime::os::files::Disk};
+use crate::{
+    Node,
+    runtime::{advice::Tool, os::files::Disk},
+};
 
 /// Memory limit for events held for recovery. It applies separately to the startup cache and to each reread.
 pub(super) const HELD_MAX: u64 = 64 << 20;
@@ -47,7 +50,7 @@ pub enum JournalError {
     #[error("cannot encode or decode an event of {0}: {1}")]
     Event(Name, String),
     /// The node has no journal.
-    #[error("this node has no journal: open one with Node::open_journal")]
+    #[error("this node has no journal: {}", Tool::Journal)]
     None,
     /// The journal has stopped.
     #[error("the journal of this node has ended")]

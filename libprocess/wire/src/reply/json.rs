@@ -2,10 +2,10 @@
 
 use std::cell::RefCell;
 
-use serde::Serialize;
+use serde::{Serialize, ser::Error as _};
 
 use super::Reply;
-use crate::Subject;
+use crate::{Subject, nulls::Nulls};
 
 /// Gets the text of the value, or why JSON cannot express it.
 pub type JsonReply = Reply<serde_json::Result<Vec<u8>>>;
@@ -46,5 +46,13 @@ pub(crate) fn subject() -> Option<Subject> {
 pub(super) fn take<T: Serialize + Send>() -> Result<Reply<T>, &'static str> {
     let reply = CALL.with_borrow_mut(|call| call.as_mut()?.reply.take());
     let reply = reply.ok_or("a message from JSON may hold only one Reply")?;
-    Ok(reply.adapt(|value: T| serde_json::to_vec(&value)))
+    Ok(reply.adapt(|value: T| encode(&value)))
+}
+
+/// serde_json would write a number that is not finite as `null`.
+fn encode(value: &impl Serialize) -> serde_json::Result<Vec<u8>> {
+    match Nulls::of(value).first_number {
+        Some(number) => Err(serde_json::Error::custom(format!("{number}; reply with `None` or a text in its place"))),
+        None => serde_json::to_vec(value),
+    }
 }

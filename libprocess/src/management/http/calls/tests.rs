@@ -18,6 +18,7 @@ enum Message {
     Echo(Tree, Reply<Tree>),
     Pair(u8, Reply<(u8, bool)>, bool),
     Pairs(Reply<BTreeMap<(u8, u8), u8>>),
+    Losses(Reply<Vec<Option<f32>>>),
     Sleep(Reply<()>),
     Fail(Reply<()>),
     Refuse(bool, Reply<()>),
@@ -60,6 +61,7 @@ impl Actor for Counter {
             Message::Echo(tree, reply) => reply.send(tree),
             Message::Pair(number, reply, flag) => reply.send((number, flag)),
             Message::Pairs(reply) => reply.send([((1, 2), 3)].into()),
+            Message::Losses(reply) => reply.send(vec![None, Some(0.5), Some(f32::NAN)]),
             Message::Sleep(_reply) => ctx.node().sleep(secs(60)).await,
             Message::Fail(_reply) => return Err(Exit::failed("on purpose")),
             Message::Refuse(is_full, reply) => reply.refuse(if is_full { AskError::Full } else { AskError::NoSuchActor }),
@@ -153,6 +155,7 @@ fn failures_say_whether_the_call_may_have_been_handled() {
             (status, failure["may_have_been_handled"].as_bool().unwrap())
         };
         assert_eq!(outcome("Pairs").await, (500, true));
+        assert_eq!(outcome("Losses").await, (500, true));
         assert_eq!(outcome("Sleep?timeout=1").await, (504, true));
         let mut busy = (504, true);
         for _ in 0..3 {
@@ -193,7 +196,7 @@ fn document_describes_the_json() {
         let document: Value =
             serde_json::from_slice(&node.handle_request(Request::get("/call/openapi.json")).await.body).unwrap();
         let paths = document["paths"].as_object().unwrap();
-        assert_eq!(paths.len(), 9, "{paths:?}");
+        assert_eq!(paths.len(), 10, "{paths:?}");
         assert!(paths["/a/counter/Total"]["post"]["requestBody"].is_null());
         let add = &paths["/a/counter/Add"]["post"]["requestBody"]["content"]["application/json"]["schema"];
         assert_eq!(add["required"], json!(["amount"]));

@@ -187,9 +187,6 @@ impl Claims {
     }
 
     fn covers(&self, actor: &str, key: &str) -> bool {
-        if self.keys.is_none() && self.prefixes.is_none() {
-            return true;
-        }
         let keys = self.keys.as_ref().and_then(|keys| keys.get(actor));
         let prefixes = self.prefixes.as_ref().and_then(|prefixes| prefixes.get(actor));
         keys.is_some_and(|keys| keys.contains(key)) || prefixes.into_iter().flatten().any(|prefix| key.starts_with(prefix))

@@ -120,6 +120,9 @@ impl<A: Actor> Context<A> {
 impl AnyContext<'_> {
     fn start_pipe(&mut self, name: TimerName, id: u64, taken: Option<Arc<Notify>>, work: BoxFuture<'static, ()>) {
         let job = self.pipe(work);
+        if taken.is_some() {
+            history::report(self.slot.head(), history::current_tag(), Progress::Streaming);
+        }
         let pipes = self.rare().pipes.get_or_insert_default();
         pipes.ids.insert(name.clone(), id);
         pipes.by_id.insert(id, Pipe { name, job, tag: history::current_tag(), taken });

@@ -79,8 +79,15 @@ async fn serve_chat(node: &Node) -> Arc<Mutex<Vec<String>>> {
     idempotency_keys
 }
 
-/// A token for ann that lasts a minute, with these claims added or replaced.
+/// A token for ann that lasts a minute and opens every key, with these claims added or replaced.
 fn token(now: Duration, changes: Value) -> String {
+    let mut claims = json!({ "prefixes": { "chat": [""], "document": [""], "lobby": [""] } });
+    claims.as_object_mut().unwrap().extend(changes.as_object().cloned().unwrap());
+    bare_token(now, claims)
+}
+
+/// Like [`token`], but it opens only the keys in `changes`.
+fn bare_token(now: Duration, changes: Value) -> String {
     let parent = fixture().0;
     let mut claims = json!({ "parent": parent.rsplit_once('.').unwrap().0, "sub": "ann", "exp": now.as_secs() + 60 });
     let claims = claims.as_object_mut().unwrap();
@@ -194,9 +201,13 @@ fn token_is_limited_to_its_keys_and_messages() {
         let node = sim.node("10.0.0.1:5050").start().await;
         serve_chat(&node).await;
         let own = json!({ "keys": { "chat": ["ann"] }, "prefixes": { "document": ["ann/"] } });
+        let sending = |messages: Value| json!({ "keys": { "chat": ["ann"] }, "messages": messages });
         for (limits, line, status) in [
-            (&json!({}), "POST lobby/Who", 200),
-            (&json!({}), "POST chat/bob/stream", 200),
+            (&json!({}), "POST lobby/Who", 403),
+            (&json!({}), "POST chat/ann/Who", 403),
+            (&json!({}), "GET chat/ann/stream?limit=1", 403),
+            (&json!({ "messages": ["Who"] }), "POST chat/ann/Who", 403),
+            (&json!({ "prefixes": { "chat": [""] } }), "POST chat/bob/stream", 200),
             (&own, "POST chat/ann/Who", 200),
             (&own, "POST chat/Who?key=ann", 200),
             (&own, "POST document/ann/notes/Who", 200),
@@ -211,15 +222,15 @@ fn token_is_limited_to_its_keys_and_messages() {
             (&own, "GET chat/ann/stream?key=bob&limit=1", 400),
             (&json!({ "keys": { "lobby": [""] } }), "POST lobby/Who", 200),
             (&json!({ "keys": {} }), "POST chat/ann/Who", 403),
-            (&json!({ "messages": [] }), "POST chat/ann/Who", 403),
-            (&json!({ "messages": ["Who"] }), "POST chat/ann/Who", 200),
-            (&json!({ "messages": ["Who"] }), "GET chat/ann/stream?limit=1", 403),
-            (&json!({ "messages": ["stream"] }), "GET chat/ann/stream?limit=1", 200),
-            (&json!({ "messages": ["stream"] }), "POST chat/ann/stream", 403),
+            (&sending(json!([])), "POST chat/ann/Who", 403),
+            (&sending(json!(["Who"])), "POST chat/ann/Who", 200),
+            (&sending(json!(["Who"])), "GET chat/ann/stream?limit=1", 403),
+            (&sending(json!(["stream"])), "GET chat/ann/stream?limit=1", 200),
+            (&sending(json!(["stream"])), "POST chat/ann/stream", 403),
             (&json!({ "nbf": 9e9 }), "POST chat/ann/Who", 401),
             (&json!({ "exp": 1 }), "GET chat/ann/stream?limit=1", 401),
         ] {
-            let (actual, body) = send(&node, &token(node.clock().since_epoch(), limits.clone()), line, "").await;
+            let (actual, body) = send(&node, &bare_token(node.clock().since_epoch(), limits.clone()), line, "").await;
             assert_eq!(actual, status, "{line} with {limits}: {body}");
         }
     });
@@ -279,7 +290,7 @@ fn only_a_user_token_may_be_in_a_url_and_nothing_shows_it() {
     simulate(seeds(1), async |sim| {
         let node = sim.node("10.0.0.1:5050").start().await;
         serve_chat(&node).await;
-        let ann = token(node.clock().since_epoch(), json!({ "keys": { "chat": ["ann"] } }));
+        let ann = bare_token(node.clock().since_epoch(), json!({ "keys": { "chat": ["ann"] } }));
         let line = format!("GET chat/stream?key=ann&token={ann}&limit=1");
         assert_eq!(send(&node, "", &line, "").await, (200, json!({ "key": "ann", "query": { "limit": "1" } })));
         assert!(!format!("{:?}", request_with("", &line, "")).contains("eyJ"));
