@@ -58,7 +58,8 @@ async fn with_tokio(start: impl AsyncFnOnce() -> Result<(), Exit>) -> Result<(),
 /// Starts the program's node, with a log on stderr and a journal. Start the actors, and then call [`serve`].
 ///
 /// In a task, the node has joined the task's group. Elsewhere it is alone on loopback. The journal is the directory `journal` in
-/// the service's volume, or else in the sandbox, or else in the working directory. A node with a `MESOS_NODE_NAME`,
+/// the service's volume. An instance of a service without a volume has none, because each deploy would empty it. Any other task
+/// has it in its sandbox, and a program outside a task in the working directory. A node with a `MESOS_NODE_NAME`,
 /// such as a member of a gang, has `journal-NAME` instead. `MESOS_LOG_LEVEL` sets the log's filter.
 ///
 /// # Errors
@@ -93,13 +94,24 @@ pub async fn node() -> Result<Node, Exit> {
             node
         }
     };
-    let directory = env::var_os("SERVICE_DATA").map_or_else(sandbox, PathBuf::from);
-    let journal = match link::own_name()? {
-        Some(name) => format!("journal-{name}"),
-        None => "journal".to_owned(),
-    };
-    node.open_journal(directory.join(journal)).await?;
+    if let Some(directory) = journal_parent(|name| env::var_os(name).map(PathBuf::from)) {
+        let journal = match link::own_name()? {
+            Some(name) => format!("journal-{name}"),
+            None => "journal".to_owned(),
+        };
+        node.open_journal(directory.join(journal)).await?;
+    }
     Ok(node)
+}
+
+/// The directory that lasts as long as the program's work, if there is one.
+fn journal_parent(variable: impl Fn(&str) -> Option<PathBuf>) -> Option<PathBuf> {
+    match variable("SERVICE_DATA") {
+        Some(volume) => Some(volume),
+        // A stack's job has no index, and ends with its sandbox.
+        None if variable("SERVICE_INDEX").is_some() => None,
+        None => Some(sandbox()),
+    }
 }
 
 /// Marks the node as ready, and serves until it shuts down or the process gets SIGTERM, SIGINT or SIGHUP.
@@ -174,7 +186,19 @@ mod tests {
 
     use tokio::{io::AsyncWriteExt, net::TcpListener};
 
+    use libprocess::journal::JournalError;
+
     use super::*;
+
+    #[test]
+    fn instance_without_a_volume_has_no_journal_and_is_told_to_add_one() {
+        let parent = |names: &[&str]| journal_parent(|name| names.contains(&name).then(|| PathBuf::from(name)));
+        assert_eq!(parent(&["SERVICE_INDEX", "SERVICE_DATA"]), Some(PathBuf::from("SERVICE_DATA")));
+        assert_eq!(parent(&["SERVICE_INDEX"]), None);
+        assert_eq!(parent(&[]), Some(sandbox()));
+        mesos_node::advice::install();
+        assert!(JournalError::None.to_string().contains("add a `volume`"));
+    }
 
     #[test]
     #[expect(clippy::disallowed_methods, reason = "users call it, and it must work")]

@@ -33,13 +33,15 @@ fn add(sets: &mut Option<ByType>, type_name: &str, texts: impl IntoIterator<Item
 }
 
 impl UserToken {
-    /// Handlers get `subject` as the message's [`Subject`](libprocess::Subject). The token may make any call until it is limited.
+    /// Handlers get `subject` as the message's [`Subject`](libprocess::Subject). The token opens only what
+    /// [`keys`](Self::keys) and [`prefixes`](Self::prefixes) name.
     pub fn new(subject: impl Into<String>) -> UserToken {
-        UserToken { claims: Claims { subject: subject.into(), ..Claims::default() }, issued: None }
+        // A service of release 0.6.0 opens every key to a token without this claim.
+        let keys = Some(ByType::new());
+        UserToken { claims: Claims { subject: subject.into(), keys, ..Claims::default() }, issued: None }
     }
 
-    /// Allows these keys of a keyed type. After this or [`prefixes`](Self::prefixes), even with an empty list, all keys and
-    /// actors that were not allowed are refused. A named actor has the key `""`.
+    /// Allows these keys of a keyed type. A named actor has the key `""`.
     pub fn keys(mut self, type_name: &str, keys: impl IntoIterator<Item = impl Into<String>>) -> UserToken {
         add(&mut self.claims.keys, type_name, keys);
         self

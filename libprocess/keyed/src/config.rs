@@ -106,6 +106,7 @@ pub struct Config {
     pub(crate) handover_timeout: Duration,
     pub(crate) keep_idempotency_keys: Duration,
     pub(crate) stored_as: Option<String>,
+    pub(crate) unrelated: Vec<String>,
     pub(crate) streams: Option<Streams>,
     pub(crate) limits: Limits,
 }
@@ -117,7 +118,8 @@ pub(crate) struct Limits {
     pub(crate) outbox: Count,
     /// Without the backlogs of keys whose handlers fail or are slow.
     pub(crate) inbox: Count,
-    /// Piped futures keep an actor awake for at most this long after its last call, because some never end.
+    /// Piped futures keep an actor awake for at most this long after its last call, because some never end. Those of a
+    /// held message have no limit.
     pub(crate) job_time: Duration,
     /// A key that blocks its thread for this long is parked.
     pub(crate) block_time: Duration,
@@ -143,6 +145,7 @@ impl Default for Config {
             handover_timeout: secs(3),
             keep_idempotency_keys: hours(24),
             stored_as: None,
+            unrelated: Vec::new(),
             streams: None,
             limits: Limits::DEFAULT,
         }
@@ -201,6 +204,13 @@ impl Config {
     /// default. To rename a type, give its first name here, and keep this line from then on. Clients may use either name.
     pub fn stored_as(mut self, name: impl Into<String>) -> Self {
         self.stored_as = Some(name.into());
+        self
+    }
+
+    /// Declares that this type is new, and is not the removed type with this stored name under another name. While the volume
+    /// has the data of a removed type, a new type starts only with this. Call it once for each such type.
+    pub fn unrelated_to(mut self, name: impl Into<String>) -> Self {
+        self.unrelated.push(name.into());
         self
     }
 

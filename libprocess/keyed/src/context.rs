@@ -351,12 +351,11 @@ impl History for Storage {
     }
 
     fn on_progress(&self, tag: u32, progress: Progress) {
-        let now = self.tenure.node.clock().now();
         if progress == Progress::Item {
-            *self.awake.last_item.lock() = now;
+            *self.awake.last_item.lock() = self.tenure.node.clock().now();
         }
         if let Some(delivery) = self.tenure.tags.get(tag) {
-            delivery.on_progress(progress, now);
+            delivery.on_progress(progress);
         }
     }
 

@@ -10,7 +10,11 @@ mod placement;
 mod replicas;
 mod storage;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use libprocess::wire::internal::WireTypeInternal;
 use libprocess::{
@@ -170,6 +174,10 @@ impl Actor for Host {
 
     async fn handle(&mut self, message: Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match message {
+            // The other instances form no partition until this one answers.
+            Message::Request(ToHost::Report(reply)) if self.keyed.check_is_no_rename().is_err() => {
+                reply.refuse(AskError::NoSuchActor);
+            }
             Message::Request(ToHost::Report(reply)) => {
                 let mut report = self.peers.own().clone();
                 // No leader picks a successor that cannot read the partition.
@@ -249,6 +257,7 @@ impl Host {
         let lacks_leader = overview.lacks_leader() && !self.manifest.formed.is_empty();
         self.time_without_leader = if lacks_leader { self.time_without_leader + POLL_INTERVAL } else { Duration::ZERO };
         self.update_manifest(&overview, ctx).await?;
+        self.keyed.is_new.fetch_and(self.manifest.formed.is_empty(), Relaxed);
         *self.keyed.overview.lock() = overview;
         for partition in 0..self.keyed.config.partitions {
             self.maintain_replica(partition, ctx).await?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use libprocess::wire::expose_methods;
+use libprocess::{Exit, wire::expose_methods};
 
 pub use crate::needs::Needs;
 use crate::{Site, SiteConfig};
@@ -28,6 +28,7 @@ expose_methods! {
     pub trait SiteInternal for Site {
         fn readable_versions(&self) -> DataVersions;
         fn stored_versions(&self) -> DataVersions;
+        fn check_new_types(&self) -> Result<(), Exit>;
         fn needs(&self, instances: u32) -> Needs;
     }
 }

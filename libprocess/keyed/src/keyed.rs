@@ -6,7 +6,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
     path::PathBuf,
-    sync::{Arc, Weak},
+    sync::{Arc, Weak, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -121,6 +121,7 @@ fn start<'a>(
         check_name(&name)?;
         config.validate()?;
         let site = Site::of(node).await?;
+        let has_data = site.unstarted_types.lock().remove(&*name);
         let keyed = Arc::new(KeyedType {
             name: name.clone(),
             public_name: public_name.into(),
@@ -132,6 +133,8 @@ fn start<'a>(
             factory,
             overview: Mutex::new(Overview::starting()),
             parked: Mutex::default(),
+            is_new: AtomicBool::new(!has_data),
+            unstarted_types: site.unstarted_types.clone(),
             siblings: Arc::downgrade(&site.started),
         });
         check_names_are_free(&site, &keyed)?;
@@ -211,6 +214,10 @@ pub(crate) struct KeyedType {
     pub(crate) overview: Mutex<Overview>,
     /// The keys that have blocked a thread or crashed the process. They do not run until an operator has acted.
     pub(crate) parked: Mutex<BTreeSet<Arc<str>>>,
+    /// No partition has formed anywhere, as far as this node knows, and no backup is being restored.
+    pub(crate) is_new: AtomicBool,
+    /// See [`Site::unstarted_types`].
+    pub(crate) unstarted_types: Arc<Mutex<BTreeSet<String>>>,
     siblings: Weak<Mutex<BTreeMap<String, Started>>>,
 }
 
@@ -229,9 +236,11 @@ impl KeyedType {
         Some(self.siblings.upgrade()?.lock().values().find(|started| *started.keyed.name == *name)?.keyed.clone())
     }
 
-    /// Like [`KeyedType::sibling`], by the name that the program uses.
+    /// Like [`KeyedType::sibling`], by the name that the program uses. A type that seems to be renamed does not count, since the
+    /// stored messages to it would never arrive once it has its `stored_as`.
     pub(crate) fn sibling_called(&self, public_name: &str) -> Option<Arc<KeyedType>> {
-        Some(self.siblings.upgrade()?.lock().get(public_name)?.keyed.clone())
+        let sibling = self.siblings.upgrade()?.lock().get(public_name)?.keyed.clone();
+        sibling.check_is_no_rename().is_ok().then_some(sibling)
     }
 
     /// Of all types that this node has started. `None` once the node has shut down.

@@ -3,6 +3,7 @@
 //! Their replicas do not run. On each node, the *keeper* warns of them, reads them for backups, and deletes them on request.
 
 mod protocol;
+mod renames;
 mod source;
 mod survey;
 
@@ -19,7 +20,7 @@ use libprocess::{
         NodeInternal,
         conditions::{Condition, Kind},
     },
-    os::files::Entry,
+    os::files::{Disk, Entry},
     prelude::*,
 };
 
@@ -27,6 +28,7 @@ use self::source::Source;
 pub use self::survey::DeleteTypeError;
 pub(crate) use self::{
     protocol::{Kept, Listing, Opened, ToKeeper},
+    renames::{LikelyRename, types_with_data},
     survey::{Survey, delete},
 };
 use crate::{Site, backup, backup::Record, config::check_name, host::Manifest, protocol::POLL_INTERVAL};
@@ -46,6 +48,16 @@ const NOTE_EXTENSION: &str = "elsewhere";
 /// The file that marks a directory as deleted. Deleting the directory itself is not atomic.
 pub(crate) fn tombstone(directory: &Path) -> PathBuf {
     directory.with_extension(TOMBSTONE_EXTENSION)
+}
+
+/// The data in a type's directory, if it has any.
+async fn kept_in(disk: &dyn Disk, directory: &Path) -> io::Result<Option<Kept>> {
+    Ok(match Manifest::read(disk, directory).await {
+        Err(error) => Some(Kept::Unreadable(error.to_string())),
+        Ok(Some(Manifest { partitions, formed, .. })) if !formed.is_empty() => Some(Kept::Replicas { partitions, formed }),
+        Ok(_) if disk.exists(&directory.join(backup::DIRECTORY)).await? => Some(Kept::Backup),
+        Ok(_) => None,
+    })
 }
 
 #[derive(Debug)]
@@ -166,13 +178,9 @@ impl Keeper {
             if self.is_being_deleted(&name).await? {
                 continue;
             }
-            let kept = match Manifest::read(&*disk, &directory).await {
-                Err(error) => Kept::Unreadable(error.to_string()),
-                Ok(Some(Manifest { partitions, formed, .. })) if !formed.is_empty() => Kept::Replicas { partitions, formed },
-                Ok(_) if disk.exists(&directory.join(backup::DIRECTORY)).await? => Kept::Backup,
-                Ok(_) => continue,
-            };
-            removed.insert(name, kept);
+            if let Some(kept) = kept_in(&*disk, &directory).await? {
+                removed.insert(name, kept);
+            }
         }
         for name in self.notes().await?.into_iter().filter(|name| !self.is_settled(name)) {
             removed.entry(name).or_insert(Kept::Elsewhere);
@@ -274,6 +282,7 @@ impl Keeper {
         disk.create_dir_all(&self.directory).await?;
         disk.write_atomic(&tombstone(&self.directory.join(name)), Vec::new()).await?;
         self.site.deleted_types.lock().insert(name.to_owned());
+        self.site.unstarted_types.lock().remove(name);
         Ok(())
     }
 

@@ -50,6 +50,8 @@ pub struct Site {
     pub(crate) backups: Arc<depot::Sessions>,
     /// The stored names of the types whose data was deleted.
     pub(crate) deleted_types: Arc<Mutex<BTreeSet<String>>>,
+    /// The stored names of the types that have data here, and that the program has not started so far.
+    pub(crate) unstarted_types: Arc<Mutex<BTreeSet<String>>>,
 }
 
 #[derive(Clone)]
@@ -65,6 +67,7 @@ impl Site {
         config.validate()?;
         let instances = config.instances;
         let budget = Arc::new(Budget::new(node, &config));
+        let unstarted_types = removed::types_with_data(&*node.disk(), &config.directory).await;
         let site = Site {
             node: node.clone(),
             config: Arc::new(config.into()),
@@ -73,6 +76,7 @@ impl Site {
             started: Arc::default(),
             backups: Arc::default(),
             deleted_types: Arc::default(),
+            unstarted_types: Arc::new(unstarted_types.into()),
         };
         site.resize(instances)?;
         let supervisor = node.supervisor("keyed.supervisor").start().await?;
@@ -112,6 +116,9 @@ impl Site {
     /// that holds on all others.
     pub fn waiting_for(&self) -> Option<String> {
         let types = self.types();
+        if let Some(rename) = types.iter().find_map(|keyed| keyed.check_is_no_rename().err()) {
+            return Some(rename.to_string());
+        }
         let most_live = types.iter().map(|keyed| keyed.overview.lock().live).max()?;
         types.iter().find_map(|keyed| {
             let overview = keyed.overview.lock();
@@ -145,8 +152,8 @@ impl Site {
         Ok(backup::write(self, &part, directory).await?)
     }
 
-    /// Fails if this program could not restore the backup in `directory`, because that is damaged, or has events or messages
-    /// that the program cannot read. It also takes one part. Call it before you empty the instances' directories.
+    /// Fails if this program could not restore the backup in `directory`, because that is damaged, has events or messages
+    /// that the program cannot read, or has a type that seems to be renamed. It also takes one part. Call it before you empty the instances' directories.
     pub async fn check_backup(&self, directory: &Path) -> Result<(), Exit> {
         Ok(backup::check(self, directory).await?)
     }
@@ -157,6 +164,14 @@ impl Site {
     /// A later type needs another [stored name](crate::Config::stored_as).
     pub async fn delete_type(&self, name: &str) -> Result<(), DeleteTypeError> {
         removed::delete(self, name, "the program").await
+    }
+
+    /// Call it once the program has started all its types. Fails if one seems to be renamed without `stored_as`.
+    pub(crate) fn check_new_types(&self) -> Result<(), Exit> {
+        for keyed in self.types() {
+            keyed.check_is_no_rename().map_err(Exit::failed)?;
+        }
+        Ok(())
     }
 
     /// What each instance should have if there were this many.

@@ -1,11 +1,8 @@
 //! Tells a write which message its handler has. The owner tags the messages that must take effect only once.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-    time::Duration,
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 use libprocess::internal::{
@@ -50,8 +47,7 @@ pub(crate) struct Work {
     stashed: u32,
     /// A handler has taken a part of it, and has not succeeded yet.
     pub(crate) is_running: bool,
-    /// When one of its streams last had an item.
-    last_item: Duration,
+    has_stream: bool,
 }
 
 impl Work {
@@ -76,15 +72,13 @@ impl Delivery {
         *self.work.lock()
     }
 
-    pub(crate) fn on_progress(&self, progress: Progress, now: Duration) {
+    pub(crate) fn on_progress(&self, progress: Progress) {
         let mut work = self.work.lock();
         match progress {
             Progress::Left(detour) => *work.count(detour) += 1,
             Progress::Cancelled => work.piped -= 1,
-            Progress::Item => {
-                work.is_running = true;
-                work.last_item = now;
-            }
+            Progress::Streaming => work.has_stream = true,
+            Progress::Item => work.is_running = true,
             Progress::ItemHandled => work.is_running = false,
             Progress::Resumed => work.is_running = true,
             Progress::Returned(detour) => {
@@ -100,22 +94,12 @@ impl Delivery {
         work.piped + work.stashed > 0 && !self.is_recorded()
     }
 
-    /// Whether a message that was delivered at `since` is unfinished. Piped work counts for at most `job_time` after that, or after
-    /// its last item, since some never ends. Then this warns, and the caller must remove the message.
-    pub(crate) fn must_be_kept(&self, key: &str, since: Duration, now: Duration, job_time: Duration) -> bool {
-        if !self.is_unfinished() {
-            return false;
-        }
+    /// Whether the message has piped work that sleep would cancel, so that it would start again and might never finish. A stream
+    /// may be endless, so it must not keep other keys from waking.
+    pub(crate) fn keeps_awake(&self, is_crowded: bool) -> bool {
         let work = self.work();
-        if now < since.max(work.last_item) + job_time || work.stashed > 0 {
-            return true;
-        }
-        tracing::warn!(
-            ?key,
-            "a stored message or reminder counts as handled, though the work that it has piped goes on after {job_time:?}; \
-             write an event before such work, or split it into steps with reminders"
-        );
-        false
+        let gives_way = is_crowded && work.has_stream;
+        work.piped > 0 && !self.is_recorded() && !gives_way
     }
 }
 

@@ -3,7 +3,10 @@
 use std::{env, path::PathBuf, process::ExitCode};
 
 use libprocess::prelude::*;
-use libprocess_keyed::{Site, SiteConfig, internal::SiteConfigInternal};
+use libprocess_keyed::{
+    Site, SiteConfig,
+    internal::{SiteConfigInternal, SiteInternal},
+};
 use mesos_protocol::internal::task_nodes::keyed::{DIRECTORY, SETTINGS_FILE};
 
 use crate::{
@@ -24,8 +27,9 @@ pub fn main(start: impl AsyncFnOnce(&Node) -> Result<(), Exit>) -> ExitCode {
     return_large_blocks();
     let Some(sandbox) = env::var_os("MESOS_SANDBOX").map(PathBuf::from) else {
         return mesos_task::main(async |node| {
-            Site::open(node, SiteConfig::new(0, 1, DIRECTORY)).await?;
-            start(node).await
+            let site = Site::open(node, SiteConfig::new(0, 1, DIRECTORY)).await?;
+            start(node).await?;
+            site.check_new_types()
         });
     };
     // This comes first, because `mesos_task` would advise `actors: true`, which is not enough.
@@ -85,6 +89,7 @@ pub(crate) async fn start_instance(
     }
     let site = Site::open(node, config).await?;
     start(node).await?;
+    site.check_new_types()?;
     // Before its types have started, a site would look ready and empty.
     for request in [backups::Request::Backup, backups::Request::Check] {
         node.spawn_future(backups::serve(request, node.clone(), site.clone(), sandbox.clone()));

@@ -9,7 +9,7 @@ use std::{
 };
 
 use libprocess::{prelude::*, testing::Sim};
-use libprocess_keyed::{KeyedName, Keys, Site, SiteConfig};
+use libprocess_keyed::{KeyedName, Keys, Site, SiteConfig, internal::SiteInternal};
 pub use mesos_task::testing::stop;
 
 const DIRECTORY: &str = "/keyed";
@@ -31,8 +31,9 @@ pub async fn group(sim: &Sim, count: u8, start: impl AsyncFn(&Node) -> Result<()
 }
 
 async fn open(node: &Node, instance: u32, count: u8, start: impl AsyncFn(&Node) -> Result<(), Exit>) {
-    Site::open(node, SiteConfig::new(instance, count.into(), DIRECTORY)).await.expect("cannot open the site");
+    let site = Site::open(node, SiteConfig::new(instance, count.into(), DIRECTORY)).await.expect("cannot open the site");
     start(node).await.expect("the program failed to start");
+    site.check_new_types().expect("the program failed to start");
 }
 
 async fn await_readiness(sim: &Sim, nodes: &[Node]) {

@@ -241,6 +241,9 @@ fn builder_makes_the_claims_of_the_fixture() {
     let token = builder.clone().issued_at(now).sign(&format!("{parent}\n"), mins(15)).unwrap();
     assert_eq!(user_tokens::Claims::read(&token, now).unwrap(), user_tokens::Claims::read(fixture, now).unwrap());
 
+    let bare = UserToken::new("ann").issued_at(now).sign(parent, mins(15)).unwrap();
+    assert_eq!(user_tokens::Claims::read(&bare, now).unwrap().keys, Some(user_tokens::ByType::new()));
+
     for (signed, cause) in [
         (builder.sign(parent, mins(60) + secs(1)), "more than an hour"),
         (builder.sign(fixture, mins(1)), "not a call token"),

@@ -108,11 +108,19 @@ impl<M: Wire + Debug> Named<M> {
         let deadline = self.client.now().saturating_add(timeout);
         let time_left = || deadline.saturating_sub(self.client.now());
         loop {
-            let pid = self.pid(time_left()).await?;
-            let cause = match pid.ask(&mut request, time_left()).await {
+            let pid = self.pid(time_left()).await?.pin();
+            let mut cause = match pid.ask(&mut request, time_left()).await {
                 Ok(reply) => return Ok(reply),
                 Err(cause) => cause,
             };
+            if cause == AskError::NoSuchActor && self.probe(&pid.unpin(), CONNECT_TIMEOUT.min(time_left())).await.is_ok() {
+                let has_restarted = pid.incarnation().is_some() && pid.unpin().pin().incarnation() != pid.incarnation();
+                if has_restarted {
+                    continue;
+                }
+                // The actor exists, so the error is about another one, to which its handler has passed the reply.
+                cause = AskError::HandlerFailed;
+            }
             if matches!(cause, AskError::NoSuchActor | AskError::ConnectionLost | AskError::TimedOut | AskError::Full) {
                 self.avoid(pid.address().node);
             }
@@ -171,16 +179,28 @@ impl<M: Wire + Debug> Named<M> {
     /// Connects before anything is sent, because only then does a failure prove that nothing was delivered.
     async fn connect(&self, to: SocketAddr, timeout: Duration) -> Result<Pid<M>, AskError> {
         let node = &self.client.node;
-        let address = Address::new(self.actor.clone(), to);
-        if !node.is_connected(to) {
-            match until(node.sleep(timeout), node.connect::<M>(address.to_string())).await {
-                Some(Ok(_)) => {}
-                Some(Err(ConnectError::Failed { cause, .. })) => return Err(cause),
-                Some(Err(ConnectError::Address(_))) => return Err(AskError::NoSuchActor),
-                None => return Err(AskError::TimedOut),
-            }
+        let pid = node.pid::<M>(&Address::new(self.actor.clone(), to));
+        let is_connected = node.is_connected(to);
+        if is_connected && pid.pin().incarnation().is_some() {
+            return Ok(pid);
         }
-        Ok(node.pid(&address))
+        match self.probe(&pid, timeout).await {
+            Ok(()) => Ok(pid),
+            // The request fails with these at once, where another attempt would only wait for its timeout.
+            Err(AskError::Refused | AskError::NotUnderstood) if is_connected => Ok(pid),
+            Err(cause) => Err(cause),
+        }
+    }
+
+    /// Checks that the actor runs. This node then knows its incarnation, which [`Pid::pin`] uses.
+    async fn probe(&self, pid: &Pid<M>, timeout: Duration) -> Result<(), AskError> {
+        let node = &self.client.node;
+        match until(node.sleep(timeout), node.connect::<M>(pid.address().to_string())).await {
+            Some(Ok(_)) => Ok(()),
+            Some(Err(ConnectError::Failed { cause, .. })) => Err(cause),
+            Some(Err(ConnectError::Address(_))) => Err(AskError::NoSuchActor),
+            None => Err(AskError::TimedOut),
+        }
     }
 
     async fn refresh(&self, timeout: Duration) {

@@ -27,6 +27,7 @@ use crate::{
     host::nearest_instance,
     keyed::KeyedType,
     protocol::partition_of,
+    removed::LikelyRename,
     state::{
         Summary, rows,
         stream::{self, Catalog},
@@ -50,6 +51,8 @@ pub(crate) enum RestoreError {
         volume >> 20
     )]
     SmallVolume { needed: u64, volume: u64 },
+    #[error("cannot restore the backup: {0}")]
+    Rename(#[from] LikelyRename),
     #[error("cannot restore the backup: {0}")]
     Disk(#[from] io::Error),
 }
@@ -241,8 +244,12 @@ fn share_keys((first, first_count): (u32, u32), (second, second_count): (u32, u3
 /// Reads a backup, or one part of it, as a restore would, and writes nothing.
 pub(crate) async fn check(site: &Site, backup: &Path) -> Result<(), RestoreError> {
     let entries = site.node.disk().list(backup).await?;
-    for keyed in site.types() {
+    let types = site.types();
+    let mut removed = BTreeSet::from_iter(entries.iter().filter(|entry| entry.is_dir).map(|entry| entry.name.clone()));
+    removed.retain(|name| types.iter().all(|keyed| *name != *keyed.name));
+    for keyed in types {
         if entries.iter().all(|entry| entry.name != *keyed.name) {
+            keyed.check_is_unrelated_to(&removed)?;
             continue;
         }
         let files = Files::open(site, &keyed.name, &backup.join(&*keyed.name)).await?;

@@ -191,7 +191,7 @@ impl Host {
         let instances = self.peers.own().instances;
         let agrees = |instance| self.peers.get(instance).is_some_and(|peer| peer.report.instances == instances);
         let exists = self.peers.live().any(|peer| peer.report.formed.contains(&partition));
-        if exists || !(0..instances).all(agrees) {
+        if exists || !(0..instances).all(agrees) || self.keyed.check_is_no_rename().is_err() {
             return Vec::new();
         }
         let founders = match self.seeds.instances {

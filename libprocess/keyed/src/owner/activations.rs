@@ -257,6 +257,7 @@ impl Owner {
         {
             let key = key.clone();
             let is_crowded = self.actors.len() - self.stopping > self.max_active() || self.is_over_budget();
+            let holds_work = self.inbox.keeps_awake(&key, is_crowded) || self.reminder_keeps_awake(&key, is_crowded);
             let activation = self.actors.to_back(&key).expect("the key is active");
             activation.last_used = now;
             // A stream may never end, so it must not keep other keys from waking.
@@ -264,7 +265,7 @@ impl Owner {
                 activation.last_message = activation.last_message.max(*activation.awake.last_item.lock());
             }
             let has_jobs = activation.awake.has_jobs();
-            let awaits_jobs = has_jobs && now < activation.last_message + job_time;
+            let awaits_jobs = has_jobs && (holds_work || now < activation.last_message + job_time);
             if activation.may_stop() && activation.actor.is_idle() && !awaits_jobs {
                 if has_jobs {
                     tracing::warn!(?key, "an actor goes to sleep after {job_time:?}, which cancels its piped futures");

@@ -178,7 +178,6 @@ pub(super) struct Firing {
     serial: u64,
     /// For one that was set in a commit.
     tag: Option<Tag>,
-    began: Duration,
     /// The actor has failed since, perhaps on an earlier message.
     pub(super) has_failed: bool,
 }
@@ -274,8 +273,7 @@ impl Owner {
     fn fire(&mut self, Reminder { key, name, serial, message, stamp, .. }: Reminder, ctx: &mut Context<Self>) {
         let keyed = self.tenure.keyed.clone();
         let tag = stamp.map(|stamp| self.tenure.tags.add(Cause::Reminder { name: name.clone(), serial }, stamp.id));
-        let began = ctx.clock().now();
-        let firing = Firing { key: key.clone(), name, serial, tag, began, has_failed: false };
+        let firing = Firing { key: key.clone(), name, serial, tag, has_failed: false };
         let delivered = self.activate(&key, ctx).and_then(|activation| {
             let deliver =
                 || keyed.factory.deliver(&activation.actor, &message, None, None, firing.tag.as_ref().map(Tag::number));

@@ -141,9 +141,22 @@ impl Head {
         }
     }
 
-    /// The numbers that the stream may have had between a backup and its restore. `None` if it has begun after that.
-    pub(crate) fn lost_before(&self, min_number: u64) -> Option<Range<u64>> {
-        Some(self.runs.iter().rfind(|run| run.end < min_number)?.end..min_number)
+    /// The numbers that restores may have taken back, up to the last one. Empty if the stream has begun after that.
+    ///
+    /// These are all that the stream has skipped, since the backup may be from before a projection learnt of an earlier restore.
+    pub(crate) fn lost_before(&self, min_number: u64) -> Vec<Range<u64>> {
+        let mut lost = Vec::new();
+        let mut end = None;
+        for run in self.runs.iter().take_while(|run| run.end < min_number) {
+            // No item has the number 0.
+            let skipped = end.unwrap_or(1)..run.start;
+            if !skipped.is_empty() {
+                lost.push(skipped);
+            }
+            end = Some(run.end);
+        }
+        lost.extend(end.map(|end| end..min_number));
+        lost
     }
 
     fn held_runs(&self) -> impl Iterator<Item = Range<u64>> {
@@ -242,6 +255,21 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn restore_also_takes_back_what_earlier_ones_have() {
+        let lost = |numbers: &[u64]| {
+            let mut head = Head::default();
+            for number in numbers {
+                head.push(*number);
+            }
+            Vec::from_iter(head.lost_before(900).into_iter().map(|range| (range.start, range.end)))
+        };
+        assert_eq!(lost(&[1, 2, 900]), [(3, 900)]);
+        assert_eq!(lost(&[1, 500]), [(2, 500), (501, 900)]);
+        assert_eq!(lost(&[500]), [(1, 500), (501, 900)]);
+        assert!(lost(&[900]).is_empty());
+    }
 
     proptest! {
         #[test]

@@ -38,6 +38,7 @@ const RENAMED_TYPES: [&str; 2] = ["account", "credit"];
 /// Of a mailbox, and so of a stash.
 const MIN_CAPACITY: usize = 16;
 const CHECK_INTERVAL: Duration = millis(250);
+const JOB_TIME: Duration = secs(60);
 const MAX_SIMULATION_STEPS: u64 = 200_000_000;
 
 thread_local! {
@@ -46,17 +47,24 @@ thread_local! {
 
 pub(super) async fn start_types(node: &Node, config: &Config) -> Result<(), Exit> {
     let outside = OUTSIDE.with_borrow(Arc::clone);
-    let type_names = if outside.lock().is_renamed { RENAMED_TYPES } else { TYPES };
+    let lacks_stored_as = outside.lock().lacks_stored_as;
+    let type_names = if lacks_stored_as || outside.lock().is_renamed { RENAMED_TYPES } else { TYPES };
     let has_streams = outside.lock().streaming != Streaming::Never;
     let config_of =
         |name: &str| if has_streams { config.clone().stream(stream_config(&outside, node, name)) } else { config.clone() };
     for (name, stored_name) in type_names.into_iter().zip(TYPES) {
-        let config = if name == stored_name { config_of(name) } else { config_of(stored_name).stored_as(stored_name) };
+        let mut config = config_of(stored_name);
+        if name != stored_name && !lacks_stored_as {
+            config = config.stored_as(stored_name);
+        }
         Keyed::<Interpreter>::start_with(node, name, Environment { outside: outside.clone(), type_names }, config).await?;
     }
     let third_type = outside.lock().third_type.clone();
     if let Some(name) = third_type {
-        let config = config_of(&name);
+        let mut config = config_of(&name);
+        for earlier in &outside.lock().earlier_third_types {
+            config = config.unrelated_to(earlier);
+        }
         Keyed::<Interpreter>::start_with(node, &name, Environment { outside, type_names }, config).await?;
     }
     Ok(())
@@ -82,7 +90,7 @@ impl Story {
         let limits = Limits {
             outbox: Count { rows: shape.outbox, ..Limits::DEFAULT.outbox },
             inbox: Count { rows: 2 * shape.outbox, ..Limits::DEFAULT.inbox },
-            job_time: secs(60),
+            job_time: JOB_TIME,
             ..Limits::DEFAULT
         };
         let config = Config { limits, ..Config::new() }

@@ -90,7 +90,7 @@ impl Program {
         let config = SiteConfig::new(instance, self.count.get(), "/data").max_state_bytes(self.max_state_bytes);
         let config = SiteConfig { memory_bytes: self.memory_bytes, disk_bytes: self.disk_bytes.get(), ..config };
         let site = Site::open(&node, config.after_crash_in(self.crashed_actor.take())).await?;
-        self.sites.borrow_mut().insert(instance, site);
+        self.sites.borrow_mut().insert(instance, site.clone());
         let started = match self.release.get() {
             Release::First => self.start_type::<Added>(&node).await,
             Release::Unconverted => self.start_type::<Noted<UNCONVERTED>>(&node).await,
@@ -99,6 +99,7 @@ impl Program {
             Release::Scripted => super::generated::start_types(&node, &self.config).await,
             Release::Other(start) => start(node.clone(), self.config.clone()).await,
         };
+        let started = started.and_then(|()| site.check_new_types());
         if started.is_err() {
             self.stop(instance).await;
         }

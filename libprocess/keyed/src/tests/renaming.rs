@@ -1,5 +1,7 @@
 //! Types that get another name.
 
+use std::path::Path;
+
 use futures_util::future::join;
 use libprocess::internal::NodeInternal;
 
@@ -63,6 +65,43 @@ fn type_is_renamed_in_a_rolling_update() {
         assert!((0..3).any(|instance| program.node(instance).find::<Request>("credit/ann").is_some()));
         program.wait(mins(1)).await;
         assert!(program.node(0).conditions().list().is_empty());
+    });
+}
+
+#[test]
+fn new_type_beside_a_removed_one_stays_empty_until_it_is_declared() {
+    simulate(few_seeds(), async |sim| {
+        let mut program = Program::new(&sim, 1, two_partitions());
+        program.types = &["account", "loan"];
+        program.start_all().await;
+        program.until_on_disk().await;
+        assert_eq!(call(&program.connect("loan").await, "ann", Action::Add(5)).await, Ok(5));
+        program.site(0).back_up(Path::new("/backup")).await.unwrap();
+
+        // The order in which a program starts its types says nothing.
+        program.types = &["card", "account", "loan"];
+        program.restart(0).await;
+        program.types = &["account", "card", "credit"];
+        program.stop(0).await;
+        assert_mentions(program.start(0).await, "credit would start empty");
+
+        // A program that opens its site itself goes on without that type.
+        program.types = &["account", "card"];
+        program.start_all().await;
+        Keyed::<Account<Added>>::start_with(&program.node(0), "credit", (), two_partitions()).await.unwrap();
+        program.wait(secs(10)).await;
+        assert_mentions(program.site(0).waiting_for(), "unrelated_to");
+        assert!(!program.node(0).disk().exists(Path::new("/data/credit/0")).await.unwrap());
+        assert_mentions(program.site(0).check_backup(Path::new("/backup")).await, "does not start loan");
+
+        upgrade(&program, 0).await;
+        assert_eq!(call(&program.connect("credit").await, "ann", Action::Read).await, Ok(5));
+
+        program.restart(0).await;
+        let config = two_partitions().unrelated_to("loan");
+        Keyed::<Account<Added>>::start_with(&program.node(0), "credit", (), config).await.unwrap();
+        program.until_on_disk().await;
+        assert_eq!(call(&program.connect("credit").await, "ann", Action::Read).await, Ok(0));
     });
 }
 

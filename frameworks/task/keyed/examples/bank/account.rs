@@ -1,14 +1,13 @@
 //! A bank account. There is one actor for each account's name.
 
 use libprocess::{Durable, prelude::*};
-use mesos_keyed::{Commit, CommitContext, Config, KeyedName};
+use mesos_keyed::{Commit, CommitContext, KeyedName};
 
 pub(crate) const ACCOUNTS: KeyedName<Message> = KeyedName::new("account");
 
 pub(crate) async fn start(node: &Node) -> Result<(), Exit> {
-    // Each idempotency key takes about 300 bytes for this long. So the volume holds those of 100 calls a second.
-    let config = Config::new().keep_idempotency_keys(mins(60));
-    ACCOUNTS.start_with::<Account>(node, (), config).await?.accept_json()
+    // Each idempotency key takes about 300 bytes for 24 hours. So a volume of 1,024 MiB holds those of 10 calls a second.
+    ACCOUNTS.start::<Account>(node).await?.accept_json()
 }
 
 #[derive(Debug, Serialize, Deserialize, Wire)]

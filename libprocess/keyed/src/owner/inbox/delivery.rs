@@ -37,7 +37,6 @@ const BUSY_DELAY: Duration = millis(1);
 /// A message in the actor's mailbox or handler.
 pub(super) struct Attempt {
     pub(super) tag: Tag,
-    pub(super) began: Duration,
     /// The actor has failed since, perhaps on an earlier message.
     pub(super) failure: Option<Ending>,
 }
@@ -200,7 +199,6 @@ impl Owner {
         if self.handover.is_some() || self.reminders.is_paused(key) {
             return Err(AskError::NoSuchActor);
         }
-        let began = ctx.clock().now();
         let keyed = self.tenure.keyed.clone();
         let tag = self.tenure.tags.add(Cause::Stored { row: mail::inbox_row(key, serial) }, incoming.stamp.id);
         let activation = self.activate(key, ctx)?;
@@ -211,7 +209,7 @@ impl Owner {
         with_span(incoming.stamp.span, deliver)?;
         watch(key, &tag, &activation.actor, ctx);
         if let Some(recipient) = self.inbox.recipients.get_mut(key) {
-            recipient.attempt = Some(Attempt { tag, began, failure: None });
+            recipient.attempt = Some(Attempt { tag, failure: None });
         }
         Ok(())
     }

@@ -23,10 +23,15 @@ const MAX_REST: Duration = mins(10);
 pub(super) struct Held {
     pub(super) entry: Entry,
     tag: Tag,
-    since: Duration,
 }
 
 impl Inbox {
+    /// See [`Delivery::keeps_awake`](crate::tags::Delivery::keeps_awake).
+    pub(in crate::owner) fn keeps_awake(&self, key: &str, is_crowded: bool) -> bool {
+        let Some(recipient) = self.recipients.get(key) else { return false };
+        recipient.held.iter().any(|held| held.tag.delivery.keeps_awake(is_crowded))
+    }
+
     /// Call it when the key's actor starts, so that it gets the messages which an earlier one has held.
     pub(in crate::owner) fn end_rest(&mut self, key: &Arc<str>, now: Duration) {
         if let Some(recipient) = self.recipients.get_mut(key) {
@@ -43,29 +48,28 @@ impl Owner {
         if recipient.to_drop > 0 {
             return self.settle_first(key, None, ctx);
         }
-        if let (Some(Attempt { tag, began, .. }), Some(mut entry)) = (recipient.attempt.take(), recipient.queue.pop()) {
+        if let (Some(Attempt { tag, .. }), Some(mut entry)) = (recipient.attempt.take(), recipient.queue.pop()) {
             if !entry.was_held {
                 entry.was_held = true;
                 self.inbox.exempt.held += entry.count();
             }
-            recipient.held.push(Held { entry, tag, since: began });
+            recipient.held.push(Held { entry, tag });
         }
         self.inbox.land(key, ctx.clock().now());
     }
 
-    /// Removes the held messages whose work has ended, or seems to be endless.
+    /// Removes the held messages whose work has ended.
     pub(super) fn release_held(&mut self, key: &Arc<str>, ctx: &mut Context<Self>) {
         let now = ctx.clock().now();
-        let job_time = self.tenure.keyed.config.limits.job_time;
         let Some(recipient) = self.inbox.recipients.get_mut(key) else { return };
-        let is_over = |held: &mut Held| !held.tag.delivery.must_be_kept(key, held.since, now, job_time);
+        let is_over = |held: &mut Held| !held.tag.delivery.is_unfinished();
         let released = Vec::from_iter(recipient.held.extract_if(.., is_over));
         if released.is_empty() {
             return;
         }
         recipient.interrupted_since = None;
         let mut rows = Vec::new();
-        for Held { entry, tag, .. } in released {
+        for Held { entry, tag } in released {
             let row = self.inbox.forget(key, entry);
             if !tag.delivery.is_recorded() {
                 rows.push(row);
@@ -112,7 +116,7 @@ impl Owner {
 
     fn put_back_held(&mut self, key: &Arc<str>, ending: Ending, now: Duration) {
         let Some(recipient) = self.inbox.recipients.get_mut(key) else { return };
-        for Held { mut entry, tag, .. } in recipient.held.drain(..) {
+        for Held { mut entry, tag } in recipient.held.drain(..) {
             let work = tag.delivery.work();
             if ending.has_failed && work.is_running {
                 entry.fail(key, ending.is_pushed_back, now);

@@ -20,6 +20,12 @@ impl Firing {
 }
 
 impl Owner {
+    /// See [`Delivery::keeps_awake`](crate::tags::Delivery::keeps_awake).
+    pub(in crate::owner) fn reminder_keeps_awake(&self, key: &str, is_crowded: bool) -> bool {
+        let mut tags = self.reminders.held.get(key).into_iter().flatten().filter_map(|firing| firing.tag.as_ref());
+        tags.any(|tag| tag.delivery.keeps_awake(is_crowded))
+    }
+
     pub(in crate::owner) fn release_all_reminders(&mut self, ctx: &mut Context<Self>) {
         for key in Vec::from_iter(self.reminders.held.keys().cloned()) {
             let kept = self.release_reminders(&key, ctx);
@@ -29,13 +35,11 @@ impl Owner {
         }
     }
 
-    /// Deletes the key's held reminders whose work has ended, or seems to be endless. Takes the others out, and returns them.
+    /// Deletes the key's held reminders whose work has ended. Takes the others out, and returns them.
     fn release_reminders(&mut self, key: &Arc<str>, ctx: &mut Context<Self>) -> Vec<Firing> {
-        let now = ctx.clock().now();
-        let job_time = self.tenure.keyed.config.limits.job_time;
         let mut kept = Vec::new();
         for firing in self.reminders.held.remove(key).unwrap_or_default() {
-            if firing.tag.as_ref().is_some_and(|tag| tag.delivery.must_be_kept(key, firing.began, now, job_time)) {
+            if firing.is_unfinished() {
                 kept.push(firing);
             } else {
                 self.complete_reminder(firing, ctx);

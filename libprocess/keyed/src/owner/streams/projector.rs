@@ -265,7 +265,7 @@ impl Worker {
             for (row, value) in &heads {
                 let key = stream::actor_key(row)?;
                 keys.push(key.into());
-                if let Some(lost) = stream::decode::<Head>(value)?.lost_before(catalog.min_number) {
+                for lost in stream::decode::<Head>(value)?.lost_before(catalog.min_number) {
                     restored.push(RawChange::Restored { key: key.to_owned(), lost });
                 }
             }
@@ -296,7 +296,7 @@ impl Worker {
                 let mut restored = Vec::new();
                 for (key, head) in keys.iter().zip(heads) {
                     let head = head.as_deref().map(stream::decode::<Head>).transpose()?.unwrap_or_default();
-                    if head.lost_before(min_number).is_none() {
+                    if head.lost_before(min_number).is_empty() {
                         restored.push(RawChange::Restored { key: key.clone(), lost: 0..min_number });
                     }
                 }
@@ -306,8 +306,8 @@ impl Worker {
     }
 
     async fn announce_restore(&self, projection: &NamedProjection, changes: Vec<RawChange>) {
-        if !changes.is_empty() {
-            self.repeat(projection, || projection.apply(changes.clone())).await;
+        for batch in changes.chunks(BATCH.rows) {
+            self.repeat(projection, || projection.apply(batch.to_vec())).await;
         }
     }
 

@@ -50,6 +50,9 @@ pub(super) struct Outside {
     pub(super) is_renamed: bool,
     /// The name of a third type, for the instances that start from now on.
     pub(super) third_type: Option<String>,
+    pub(super) earlier_third_types: Vec<String>,
+    /// The instances that start from now on have the second type's other name, and forget its first.
+    pub(super) lacks_stored_as: bool,
     /// How often a handler has got a job.
     pub(super) runs: u64,
     /// How often a script has failed on purpose, in a way that ends by itself.

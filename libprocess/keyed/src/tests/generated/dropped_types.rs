@@ -40,6 +40,19 @@ impl Story {
         }
     }
 
+    /// The update stops at the first instance, which is rolled back.
+    pub(super) async fn rename_without_stored_as(&self) {
+        self.program.stop(0).await;
+        self.client.outside.lock().lacks_stored_as = true;
+        let started = self.program.start(0).await;
+        self.client.outside.lock().lacks_stored_as = false;
+        if started.is_ok() {
+            self.fail("a renamed type starts empty; it lacks stored_as");
+        }
+        self.program.start(0).await.unwrap();
+        self.program.ready().await;
+    }
+
     pub(super) async fn drop_type(&mut self) {
         let name = format!("draft-{}", self.log.len());
         self.client.outside.lock().third_type = Some(name.clone());
@@ -53,6 +66,7 @@ impl Story {
             self.fail(&format!("a new type does not answer; {cause}"));
         }
         self.client.outside.lock().third_type = None;
+        self.client.outside.lock().earlier_third_types.push(name.clone());
         self.update().await;
         self.dropped_types.push(DroppedType { name, may_be_lost: false });
     }

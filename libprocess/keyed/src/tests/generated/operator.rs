@@ -16,8 +16,9 @@ use crate::tests::{
     storage::put,
 };
 
-/// If no handler finishes for this long, a problem must be reported. It covers the first three attempts of a reminder.
-const MAX_SILENCE: Duration = secs(100);
+/// If no handler finishes for this long, a problem must be reported. It covers the first three attempts of a reminder, and
+/// long piped work that starts again after a rest.
+const MAX_SILENCE: Duration = secs(200);
 /// Longer than any detour, since a call's work may outlast its caller. The figures are samples too.
 const DRAINED_FOR: Duration = secs(6);
 /// Each failure restarts all piped work of its key. If hundreds of its messages had to fail in turn, that would take hours.
@@ -95,6 +96,7 @@ impl Story {
             }
             Step::RefuseItems(target) => self.client.outside.lock().observed.refused_key = Some(target),
             Step::Rename => {
+                self.rename_without_stored_as().await;
                 self.client.outside.lock().is_renamed ^= true;
                 self.update().await;
             }

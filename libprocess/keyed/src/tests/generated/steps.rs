@@ -55,7 +55,7 @@ pub(super) enum Step {
     StallDisk(u32, Duration),
     PowerCut,
     Update,
-    /// An update that gives the second type its other name.
+    /// An update that gives the second type its other name. Its first attempt lacks `stored_as`.
     Rename,
     /// An update that adds or removes a second projection.
     ToggleProjection,
@@ -299,6 +299,10 @@ impl Generator<'_> {
             Write::Persist
         };
         let mut script = Script { detours: self.detours(), write, ending: Ending::Stay };
+        // Only a stored message or a reminder keeps such work going.
+        if depth == 1 && self.uses(Feature::Pipes, 20) {
+            script.detours.push(Detour::Pipe(super::JOB_TIME + secs(5)));
+        }
         if self.uses(Feature::Exits, 6) {
             script.ending = Ending::Exit;
         } else if self.uses(Feature::Failures, 10) && script.stores_its_id() {

@@ -130,16 +130,20 @@ fn busy_large_keys_are_named_and_hold_no_small_one_up() {
     });
 }
 
+/// The work outlasts the `job_time` of a story, and has more keys than may be awake.
 #[test]
-fn endless_work_releases_its_message() {
-    simulate(few_seeds(), async |sim| {
-        let mut story = Story::begin(&sim, SHAPE).await;
-        story.apply(&call(sending(key(1), 1, Spread::OneKey, after(Detour::Pipe(mins(60)))))).await;
-        story.apply(&Step::Wait(secs(55))).await;
-        assert_mentions(story.client.types[0].describe("1", secs(5)).await, r#"\"is_held\":true"#);
-        story.apply(&Step::Wait(secs(10))).await;
-        assert_eq!(metric(&story, "keyed/inbox_messages"), 0);
-        assert_eq!(story.client.outside.lock().runs, 2);
+fn long_work_keeps_its_message_and_is_not_interrupted() {
+    simulate(few_seeds().max_steps(MAX_SIMULATION_STEPS), async |sim| {
+        let mut story = Story::begin(&sim, Shape { idle_after: secs(3), max_active: 1, ..SHAPE }).await;
+        let work = after(Detour::Pipe(secs(80)));
+        let reminder = Reminder { delay: Duration::ZERO, script: work.clone().into(), is_cancelled: false };
+        let sends = vec![Send { to: key(1), count: 2, spread: Spread::ManyKeys, script: work }];
+        story.apply(&call(doing(Write::Commit { sends, reminder: Some(reminder), reply: 0 }))).await;
+        story.apply(&Step::Wait(secs(70))).await;
+        assert_eq!((metric(&story, "keyed/inbox_messages"), metric(&story, "keyed/reminders")), (2, 1));
+        assert_eq!(story.client.outside.lock().runs, 4);
+        story.apply(&Step::PowerCut).await;
+        story.finish().await;
     });
 }
 
