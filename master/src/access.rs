@@ -7,6 +7,7 @@ pub(crate) mod balancers;
 pub(crate) mod call_tokens;
 pub(crate) mod framework_ids;
 pub(crate) mod log;
+pub(crate) mod logouts;
 mod passwords;
 mod publisher;
 pub(crate) mod secrets;
@@ -16,7 +17,9 @@ pub(crate) mod stacks;
 mod tests;
 mod user_api;
 pub(crate) mod users;
+pub(crate) mod withdrawals;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -39,6 +42,7 @@ use agents::EnforcingAgents;
 use balancers::reports::Reports;
 use passwords::Passwords;
 use publisher::Publisher;
+use withdrawals::copies::{self, Copies};
 
 /// Requests in progress.
 const MAX_RUNNING: usize = 64;
@@ -53,6 +57,7 @@ const ROUTES: &[(&str, Access, &str, Handler)] = &[
         "/whoami: the caller's grants; /can-i?action=&object=&role=&user=: a decision",
         auth::serve,
     ),
+    ("/master/auth/logout", Access::Write, "for `mesos logout`: ends the caller's login", logouts::end),
     (
         "/master/auth/password",
         Access::Write,
@@ -97,6 +102,8 @@ const ROUTES: &[(&str, Access, &str, Handler)] = &[
 pub(crate) struct Args {
     pub(crate) replica: Replica,
     pub(crate) root_submissions: bool,
+    /// `None` without a work directory.
+    pub(crate) withdrawals_file: Option<PathBuf>,
     pub(crate) enforcing_agents: EnforcingAgents,
 }
 
@@ -109,6 +116,10 @@ pub(crate) struct Services {
     vault: secrets::Vault,
     /// Hold the lock from reading the records of call tokens until their commit has ended.
     token_writer: Arc<Mutex<RecordWriter>>,
+    /// The same for the records of logouts.
+    logout_writer: Arc<Mutex<RecordWriter>>,
+    /// The same for withdrawals. Take it last.
+    withdrawal_writer: Arc<Mutex<RecordWriter>>,
     balancer_reports: Arc<parking_lot::Mutex<Reports>>,
 }
 
@@ -118,11 +129,13 @@ pub(crate) enum Message {
     Http(Handler, Request, Reply<Response>),
     Finished(Slot),
     RefreshDue,
+    Withdrawals(copies::Event),
 }
 
 pub(crate) struct Server {
     services: Services,
     publisher: Publisher,
+    copies: Copies,
     enforcing_agents: EnforcingAgents,
     /// The number of edits in the policy that the gate has.
     enforced: u64,
@@ -148,7 +161,7 @@ impl Actor for Server {
     type Message = Message;
 
     async fn start(
-        Args { replica, root_submissions, enforcing_agents }: Args,
+        Args { replica, root_submissions, withdrawals_file, enforcing_agents }: Args,
         ctx: &mut Context<Self>,
     ) -> Result<Self, Exit> {
         let node = ctx.node();
@@ -156,6 +169,9 @@ impl Actor for Server {
         let passwords = Passwords::new(replica.clone());
         passwords.accept_logins(&node);
         ctx.port(Message::Node);
+        ctx.port_for(&[Role::Master, Role::Agent], |sender, request| {
+            Message::Withdrawals(copies::Event::Agent(sender, request))
+        });
         for &(path, access, help, handler) in ROUTES {
             ctx.route(path, access, help, move |request, reply| Message::Http(handler, request, reply));
         }
@@ -170,10 +186,22 @@ impl Actor for Server {
         let publisher = Publisher::new(&Security::of(&node), root_submissions);
         let vault = secrets::Vault::new(node.clone(), replica.clone());
         let token_writer = Arc::new(Mutex::new(RecordWriter::new(&node, replica.clone(), call_tokens::NAMESPACE)));
-        let services = Services { node, replica, passwords, vault, token_writer, balancer_reports: Arc::default() };
+        let logout_writer = Arc::new(Mutex::new(RecordWriter::new(&node, replica.clone(), logouts::NAMESPACE)));
+        let withdrawal_writer = Arc::new(Mutex::new(RecordWriter::new(&node, replica.clone(), withdrawals::NAMESPACE)));
+        let services = Services {
+            node,
+            replica,
+            passwords,
+            vault,
+            token_writer,
+            logout_writer,
+            withdrawal_writer,
+            balancer_reports: Arc::default(),
+        };
         Ok(Server {
             services,
             publisher,
+            copies: Copies::new(withdrawals_file),
             enforcing_agents,
             enforced,
             running: Slots::new("requests in progress", MAX_RUNNING),
@@ -202,8 +230,10 @@ impl Actor for Server {
             }
             Message::RefreshDue => {
                 self.services.balancer_reports.lock().publish(node);
+                self.copies.refresh(&self.services);
                 self.refresh(ctx);
             }
+            Message::Withdrawals(event) => self.copies.handle(event, &self.services, ctx),
         }
         Ok(())
     }

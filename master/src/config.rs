@@ -98,8 +98,8 @@ impl Config {
         Config { masters: Some(list.into()), ..self }
     }
 
-    /// Declares that `mesos cluster init` has created the cluster. The master then never starts an empty one, enforces the
-    /// access policy even if it finds no users, and leaves the tasks of another cluster's agents running.
+    /// Declares that `mesos cluster init` has created the cluster. The master then never starts an empty one, and
+    /// enforces the access policy even if it finds no users.
     #[must_use]
     pub(crate) fn initialised(mut self, is_initialised: bool) -> Config {
         self.policy.is_initialised = is_initialised;

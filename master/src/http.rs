@@ -10,6 +10,7 @@ mod api;
 mod body;
 pub(crate) mod events;
 pub(crate) mod files;
+pub(crate) mod foreign_agents;
 pub(crate) mod framework_proxy;
 mod json;
 pub(crate) mod kill;

@@ -40,6 +40,8 @@
 //! | When is an agent unreachable? | `master/pings.rs`, `master/removals.rs` |
 //! | When is an agent excluded from offers? | `master/health.rs` |
 //! | What happens to the tasks of an agent that returns? | `master/returns.rs` |
+//! | What happens to an agent of another cluster? | `master/foreign.rs` |
+//! | How do removals of users outlast a restore? | `access/withdrawals.rs` |
 //! | How is the allocator kept up to date? | `allocator/facts.rs`, `master/recover.rs` |
 //!
 //! Invariants:
@@ -130,7 +132,8 @@ async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Re
     let mut recovered_cluster = None;
     if let Some(work_dir) = &work_dir {
         raft = raft.directory(work_dir.raft());
-        if let Some(seed) = work_dir.seed(config.has_peers()).await? {
+        if let Some(mut seed) = work_dir.seed(config.has_peers()).await? {
+            access::withdrawals::merge::into_seed(node, work_dir, &mut seed).await;
             raft = raft.seed(seed.snapshot().map_err(Exit::failed)?);
             recovered_cluster = seed.recovery.and(seed.registry).map(|registry| registry.cluster_id);
         }
@@ -159,6 +162,7 @@ async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Re
     let args = access::Args {
         replica: replica.clone(),
         root_submissions: flags.root_submissions,
+        withdrawals_file: work_dir.as_ref().map(WorkDir::withdrawals),
         enforcing_agents: enforcing_agents.clone(),
     };
     control.child::<access::Server>(mesos_access::messages::ACTOR, args).start().await.map_err(start_failure)?;

@@ -14,6 +14,7 @@ mod authorization;
 mod calls;
 mod drain;
 mod executors;
+mod foreign;
 mod frameworks;
 mod health;
 mod hooks;
@@ -76,8 +77,6 @@ pub(crate) struct Settings {
     pub(crate) root_submissions: bool,
     pub(crate) domain: Option<mesos_protocol::agent::Domain>,
     pub(crate) require_agent_domain: bool,
-    /// Whether an agent of another cluster is told to kill its tasks and register as a new one.
-    pub(crate) resets_foreign_agents: bool,
     pub(crate) completed_frameworks_max: usize,
     pub(crate) completed_tasks_max: usize,
     pub(crate) unreachable_tasks_max: usize,
@@ -168,6 +167,8 @@ pub(crate) enum Timer {
     Drain(AgentId),
     /// An agent has not repeated the report of its conditions.
     Conditions(AgentId),
+    /// An agent of another cluster has stopped asking to reregister.
+    Foreign(AgentId),
     /// `--agent_removal_rate_limit` allows the next removal.
     RemovalPermit,
     /// Some agents are due for a ping.
@@ -187,6 +188,7 @@ impl fmt::Display for Timer {
             Timer::Eviction((framework, task)) => write!(f, "eviction of {framework}/{task}"),
             Timer::Drain(id) => write!(f, "drain of {id}"),
             Timer::Conditions(id) => write!(f, "conditions of {id}"),
+            Timer::Foreign(id) => write!(f, "foreign agent {id}"),
             Timer::RemovalPermit => f.write_str("removal permit"),
             Timer::Pings => f.write_str("pings"),
             Timer::Allocation => f.write_str("allocation"),
@@ -284,6 +286,7 @@ impl Master {
             Timer::Eviction(task) => self.on_eviction_due(task),
             Timer::Drain(id) => self.apply_activation(&id),
             Timer::Conditions(id) => self.set_health(&id, Health::default()),
+            Timer::Foreign(id) => drop(self.state.foreign.remove(&id)),
             Timer::RemovalPermit => self.on_removal_permit(),
             Timer::Pings => self.on_pings_due(),
             Timer::Allocation => self.offer_some(),

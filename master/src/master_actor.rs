@@ -107,6 +107,8 @@ pub(crate) enum Message {
     Reviewed(AgentId, u64, Verdict),
     /// An agent's health.
     Conditions(Sender, conditions::Report),
+    /// An agent enforces no memory limits.
+    Unlimited(Sender, conditions::Unlimited),
     /// An agent's resources and operations.
     Report(Sender, operations::Report),
     /// A call of the operator API that writes, or that reads roles, quota, weights, operations or maintenance.
@@ -172,6 +174,8 @@ pub(crate) enum Message {
         /// Receives the outcome.
         reply: Reply<Response>,
     },
+    /// A request about the agents of other clusters, with its handler.
+    ForeignAgents(fn(&mut Master, &Request) -> Result<Response, Response>, Request, Reply<Response>),
 }
 
 impl Message {
@@ -237,6 +241,7 @@ impl Actor for Leader {
         ctx.port_for(&[Role::Master, Role::Agent], |sender, message| Message::Agent { sender, message });
         ctx.port_for(&[Role::Master, Role::Agent], Message::Report);
         ctx.port_for(&[Role::Master, Role::Agent], Message::Conditions);
+        ctx.port_for(&[Role::Master, Role::Agent], Message::Unlimited);
         ctx.port_for(&[Role::Master, Role::Agent], Message::Executors);
         ctx.port_for(&[Role::Master, Role::Framework, Role::Operator], |sender, message| Message::Scheduler {
             sender,
@@ -249,6 +254,13 @@ impl Actor for Leader {
             "POST {\"task_id\", \"framework_id\"?}: kills a task",
             |request, reply| Message::Http { request, reply },
         );
+        ctx.route(http::paths::FOREIGN_AGENTS, Access::Read, "the waiting agents of other clusters", |request, reply| {
+            Message::ForeignAgents(http::foreign_agents::list, request, reply)
+        });
+        let help = "POST {\"agents\"}: lets these agents of other clusters join, which kills their tasks";
+        ctx.route(http::paths::ADMIT, Access::Write, help, |request, reply| {
+            Message::ForeignAgents(http::foreign_agents::admit, request, reply)
+        });
         ctx.join_shutdown(Phase::StopAccepting, |done| Message::StopAccepting { done });
         ctx.join_shutdown(Phase::Drain, |done| Message::Drain { done });
         ctx.every(HEARTBEAT, "heartbeat", || Message::HeartbeatDue);
@@ -301,6 +313,9 @@ impl Actor for Leader {
             Message::Conditions(sender, conditions::Report { agent_id, conditions, reply }) => {
                 reply.send(self.master.on_conditions(sender.address, &agent_id, conditions));
             }
+            Message::Unlimited(sender, conditions::Unlimited { agent_id, why }) => {
+                self.master.on_unlimited(sender.address, &agent_id, &why);
+            }
             Message::Report(sender, report) => {
                 if let Some(from) = sender.pid {
                     self.master.on_report(&from.address(), report);
@@ -339,6 +354,9 @@ impl Actor for Leader {
             Message::StopAccepting { done } => self.on_stop_accepting(done),
             Message::Drain { done } => self.drained = Some(done),
             Message::Http { request, reply } => reply.send(http::kill::answer(&mut self.master, &request)),
+            Message::ForeignAgents(handler, request, reply) => {
+                reply.send(handler(&mut self.master, &request).unwrap_or_else(|refusal| refusal));
+            }
         }
         self.apply_effects(ctx);
         self.check()
@@ -387,7 +405,6 @@ fn settings(args: &Args, registry: &registrar::registry::Registry, random: &libp
         root_submissions: flags.root_submissions,
         domain: policy.domain.clone(),
         require_agent_domain: policy.require_agent_domain,
-        resets_foreign_agents: !policy.is_initialised,
         completed_frameworks_max: flags.max_completed_frameworks,
         completed_tasks_max: flags.max_completed_tasks_per_framework,
         unreachable_tasks_max: flags.max_unreachable_tasks_per_framework,

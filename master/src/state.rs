@@ -4,6 +4,7 @@
 
 mod agent;
 mod check;
+mod foreign;
 mod framework;
 mod operations;
 mod tracked;
@@ -24,6 +25,7 @@ use mesos_protocol::task::Task;
 use crate::registrar::policy::{Machine, Policy};
 
 pub(crate) use agent::{Agent, Exclusion, Executor, Ghost, Health, PingSlot, TaskKey};
+pub(crate) use foreign::ForeignAgent;
 pub(crate) use framework::{Active, Framework, Wants};
 pub(crate) use operations::{Stage, TrackedOperation, supports_operations};
 pub(crate) use tracked::{History, IdMap, TrackedMap, keep};
@@ -42,6 +44,8 @@ pub(crate) struct State {
     pub(crate) unreachable: TrackedMap<AgentId, Unreachable>,
     /// Agents that the registry lists as gone, with the time of marking since the Unix epoch.
     pub(crate) gone: TrackedMap<AgentId, Duration>,
+    /// Agents of other clusters that have asked to reregister lately.
+    pub(crate) foreign: TrackedMap<AgentId, Arc<ForeignAgent>>,
     /// The registry's committed policy.
     pub(crate) policy: Policy,
     /// The policy's maintenance schedule, by machine.

@@ -221,7 +221,7 @@ impl Shared {
         let principals = rights::principals(node, identity);
         let mut revoked = self.revoked.clone();
         if let Some(principals) = &principals {
-            revoked.retain(|name, _| principals.contains(name));
+            revoked.retain(|name, _| principals.contains(libprocess::identity::revoked_principal(name)));
         }
         let group = identity.claims.group.clone();
         Settings { group, principals, revoked, key_ids: self.key_ids.clone(), is_complete: self.is_complete }
@@ -399,7 +399,7 @@ impl Server {
     fn update_settings(&mut self, now: Duration) {
         let policy = Security::of(&self.node).policy();
         let shared = Shared {
-            revoked: self.args.replica.read(|state| state.identities.revoked.clone()),
+            revoked: self.args.replica.read(crate::identities::revocations),
             key_ids: self.node.cluster_key_ids(),
             is_complete: now >= self.complete_from,
         };

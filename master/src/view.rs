@@ -36,7 +36,7 @@ pub(crate) use totals::{SCALARS, TaskCounts, Totals};
 
 use crate::registrar::policy::Drain;
 use crate::registrar::registry::Absent;
-use crate::state::{Health, Offer};
+use crate::state::{ForeignAgent, Health, Offer};
 
 #[derive(Clone, Default)]
 pub(crate) struct View {
@@ -45,6 +45,7 @@ pub(crate) struct View {
     pub(crate) unreachable: OrdMap<AgentId, Absent>,
     /// With the time of marking since the Unix epoch.
     pub(crate) gone: OrdMap<AgentId, Duration>,
+    pub(crate) foreign: OrdMap<AgentId, Arc<ForeignAgent>>,
     /// Includes completed frameworks.
     pub(crate) frameworks: OrdMap<FrameworkId, Arc<FrameworkView>>,
     /// Oldest first.
@@ -76,6 +77,7 @@ pub(crate) struct AgentView {
     pub(crate) reregistered_at: Option<Duration>,
     pub(crate) deactivated: bool,
     pub(crate) health: Health,
+    pub(crate) why_unlimited: Option<Arc<str>>,
     pub(crate) drain: Option<Drain>,
     pub(crate) unavailability: Option<Unavailability>,
     pub(crate) inverse_offers: Vec<InverseOffer>,

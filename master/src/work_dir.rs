@@ -11,6 +11,7 @@ use std::{fs, io};
 use libprocess::os::files::Disk;
 use libprocess::prelude::*;
 use libprocess_raft::StateMachine;
+use mesos_access::internal::withdrawals;
 use mesos_protocol::ids::{ClusterId, Term};
 
 use crate::framework_state::owners::belongs_to_masters;
@@ -32,6 +33,26 @@ impl WorkDir {
 
     pub(crate) fn raft(&self) -> PathBuf {
         self.path.join("raft")
+    }
+
+    /// This master's copy of the record of [withdrawals](crate::access::withdrawals).
+    pub(crate) fn withdrawals(&self) -> PathBuf {
+        self.path.join(withdrawals::FILE)
+    }
+
+    /// Where such copies may be after a restore: here, and in the directories that were moved aside, such as `NAME.old`.
+    pub(crate) async fn earlier_withdrawals(&self) -> Vec<PathBuf> {
+        let mut files = vec![self.withdrawals()];
+        let Some((parent, name)) = self.path.parent().zip(self.path.file_name()) else { return files };
+        let parent = if parent.as_os_str().is_empty() { Path::new(".") } else { parent };
+        let name = name.to_string_lossy();
+        // The master's user may not be allowed to list the parent.
+        for entry in self.disk.list(parent).await.unwrap_or_default() {
+            if entry.is_dir && entry.name != *name && entry.name.starts_with(&*name) {
+                files.push(parent.join(entry.name).join(withdrawals::FILE));
+            }
+        }
+        files
     }
 
     fn registry(&self) -> PathBuf {
@@ -85,14 +106,14 @@ impl WorkDir {
             }
             return Err(Exit::failed(format!(
                 "the Raft log {raft} is missing; set --masters to rejoin the group, run `mesos registry restore`, or remove \
-                 {registry} to begin a new cluster, which ends all tasks"
+                 {registry} to begin a new cluster, without users or workloads"
             )));
         }
         let state = Replicated::from_file(&bytes).map_err(|why| {
             let remedy = match why {
                 Damaged::Format(_) => "upgrade this master",
                 _ if has_peers => "put back a copy, or move it away if the other masters hold the cluster's state",
-                _ => "put back a copy, or move it away to begin a new cluster, which ends all tasks",
+                _ => "put back a copy, or move it away to begin a new cluster, without users or workloads",
             };
             Exit::failed(format!("cannot read the registry {registry}: {why}; {remedy}"))
         })?;

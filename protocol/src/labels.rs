@@ -33,6 +33,11 @@ pub enum FrameworkLabel {
     ///
     /// Set by the master.
     RestrictedUser,
+    /// The framework gives its tasks [`TaskLabel::DefaultMem`] where that applies. One that has a [kind](Self::Kind) and
+    /// lacks this label is of release 0.6.0.
+    ///
+    /// Set by the framework library.
+    MarksDefaultMem,
 }
 
 impl FrameworkLabel {
@@ -43,6 +48,7 @@ impl FrameworkLabel {
             FrameworkLabel::Title => "mesos.ui.title",
             FrameworkLabel::Namespace => "mesos.namespace",
             FrameworkLabel::RestrictedUser => "mesos.restricted_user",
+            FrameworkLabel::MarksDefaultMem => "mesos.marks_default_mem",
         }
     }
 }
@@ -84,6 +90,10 @@ pub enum TaskLabel {
     ///
     /// Set by any framework. The master ignores it if the framework belongs to a member.
     Author,
+    /// With the value `true`, no user has chosen the task's `mem`. An agent without `--isolation` lets it use free memory.
+    ///
+    /// Set by any framework.
+    DefaultMem,
 }
 
 impl TaskLabel {
@@ -98,6 +108,7 @@ impl TaskLabel {
             TaskLabel::RunsFramework => "mesos.group.framework",
             TaskLabel::Workload => "mesos.workload",
             TaskLabel::Author => "mesos.author",
+            TaskLabel::DefaultMem => "mesos.default_mem",
         }
     }
 }

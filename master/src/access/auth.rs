@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::users::Change;
-use super::{Services, body, user_api};
+use super::{Services, body, logouts, user_api};
 use crate::replicated::Replicated;
 
 /// Refuses a request whose password or certificate has been revoked since the gate admitted it. A handler that hands out access
@@ -25,6 +25,9 @@ pub(super) fn check_not_revoked(state: &Replicated, request: &Request) -> Result
     let Some(name) = caller.name() else { return Ok(()) };
     let users = &state.access.users;
     check_password_is_current(request, users.get(name))?;
+    if request.is_from_login() && request.peer_token_issued().is_some_and(|issued| logouts::has_ended(state, name, issued)) {
+        return Err(Response::error(401, &format!("this login of {name} has ended; log in again")));
+    }
     let Some(revoked) = state.identities.revoked.get(name) else { return Ok(()) };
     let has_old_certificate = request.peer_token_issued().is_some_and(|issued| issued <= *revoked);
     let is_removed = users.get(name).is_none() && !users.is_empty() && !caller.holds_key();

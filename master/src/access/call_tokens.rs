@@ -15,6 +15,7 @@ use mesos_access::internal::call_tokens::CallToken;
 use mesos_protocol::{messages::state::Write, roles::Role};
 use serde::{Deserialize, Serialize};
 
+use super::withdrawals::{Withdrawal, Withdrawn};
 use crate::replicated::Replicated;
 
 pub(crate) const NAMESPACE: &str = "mesos.call-tokens";
@@ -44,6 +45,11 @@ fn prefix_of(user: Option<&str>) -> String {
     format!("{PREFIX}{}/", escape(user.unwrap_or_default()))
 }
 
+/// `user` is empty in a cluster without users.
+pub(super) fn key_of(user: &str, id: &str) -> String {
+    prefix_of(Some(user)) + id
+}
+
 fn latest_revocation(state: &Replicated, user: Option<&str>) -> Option<u64> {
     state.identities.revoked.get(user?).copied()
 }
@@ -59,6 +65,11 @@ impl Record {
 
     fn put(&self) -> Write {
         Write::put(self.key(), serde_json::json!(self).to_string())
+    }
+
+    fn withdrawal(&self, now: Duration) -> Withdrawal {
+        let user = self.user.clone().unwrap_or_default();
+        Withdrawal { user, what: Withdrawn::CallToken(self.id.clone()), time: now.as_millis() as u64 }
     }
 
     /// Whether its token names this stack, or one of its services or instances. A shared record names none.

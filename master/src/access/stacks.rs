@@ -71,16 +71,24 @@ impl Stack {
         Ok(stack)
     }
 
-    fn framework(&self, node: &Node) -> Option<OwnFramework> {
-        let (principal, namespace) = match self.runs? {
-            Runs::Scheduler => {
+    /// One for each namespace that its framework may have.
+    fn frameworks(&self, node: &Node) -> Vec<OwnFramework> {
+        let name = &self.name;
+        let (principal, namespaces) = match self.runs {
+            None => return Vec::new(),
+            Some(Runs::Scheduler) => {
                 let scheduler =
                     StackScheduler { role: self.role.clone(), stack: self.name.clone(), user: self.user.clone() };
-                (scheduler.to_string(), scheduler.namespace())
+                (scheduler.to_string(), vec![scheduler.namespace()])
             }
-            Runs::Framework => (format!("task/{}/{}", self.role, self.name), self.name.clone()),
+            // The namespaces of Marathon and Chronos have the form of their paths in ZooKeeper.
+            Some(Runs::Framework) => {
+                (format!("task/{}/{name}", self.role), vec![name.clone(), format!("/{name}"), format!("{name}/state")])
+            }
         };
-        Some(OwnFramework { principal, namespace, may_be_anonymous: !Approver::on(node).is_enforcing() })
+        let may_be_anonymous = !Approver::on(node).is_enforcing();
+        let own = |namespace| OwnFramework { principal: principal.clone(), namespace, may_be_anonymous };
+        namespaces.into_iter().map(own).collect()
     }
 }
 
@@ -121,16 +129,22 @@ pub(crate) fn tear_down(
     master: &mut Master,
     request: &Request,
 ) -> Result<Response, Response> {
-    let Some(own) = Stack::authorized(node, request)?.framework(node) else { return Ok(Response::json(&json!({}))) };
-    replica.read(|state| own.check_stopped(state))?;
-    let found = master.state.frameworks.iter().filter(|(_, framework)| own.is(&framework.info));
+    let candidates = Stack::authorized(node, request)?.frameworks(node);
+    if candidates.is_empty() {
+        return Ok(Response::json(&json!({})));
+    }
+    for own in &candidates {
+        replica.read(|state| own.check_stopped(state))?;
+    }
+    let is_own = |info: &FrameworkInfo| candidates.iter().any(|own| own.is(info));
+    let found = master.state.frameworks.iter().filter(|(_, framework)| is_own(&framework.info));
     for (id, principal) in Vec::from_iter(found.map(|(id, framework)| (id.clone(), framework.info.principal.clone()))) {
         Approver::of(node, request).acls_only().check_owner(Action::TeardownFrameworks, principal.as_deref())?;
         audit(request, "tearing down a stack's framework", &id);
         master.tear_down(&id)?;
     }
     let state = &master.state;
-    if state.completed.iter().any(|framework| own.is(&framework.info) && state.leaving.contains_key(&framework.id)) {
+    if state.completed.iter().any(|framework| is_own(&framework.info) && state.leaving.contains_key(&framework.id)) {
         return Err(waiting("its tasks are being killed"));
     }
     // A new leader learns of a framework without a scheduler only from the agents that run its tasks.
@@ -146,7 +160,7 @@ pub(super) fn destroy(services: Services, request: Request) -> Served {
     Box::pin(async move {
         let stack = Stack::authorized(&services.node, &request)?;
         audit(&request, "destroying a stack's records", format_args!("{}:{}", stack.role, stack.name));
-        if let Some(own) = stack.framework(&services.node) {
+        for own in stack.frameworks(&services.node) {
             delete_state(&services, &request, own).await?;
         }
         call_tokens::api::revoke_of_stack(&services, &request, &stack.role, &stack.name).await?;

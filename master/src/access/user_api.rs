@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::log::{self, Entry};
 use super::users::{Change, Edit};
+use super::withdrawals::{self, Withdrawal};
 use super::{Services, auth, body};
 
 type Served = BoxFuture<'static, Result<Response, Response>>;
@@ -50,8 +51,14 @@ pub(super) fn list(services: Services, request: Request) -> Served {
             return Err(crate::http::redirect::unserved(&request));
         }
         mesos_http::require_method(&request, &["GET"])?;
-        let users = services.replica.read(|state| state.access.users.changed_since(0));
-        let users: Vec<Value> = users.iter().map(|(name, user)| describe(name, user)).collect();
+        let mut users = Vec::new();
+        for (name, user) in services.replica.read(|state| state.access.users.changed_since(0)) {
+            let mut described = describe(&name, &user);
+            if services.replica.read(|state| state.access.users.is_locked(&name)) {
+                described["locked"] = true.into();
+            }
+            users.push(described);
+        }
         Ok(Response::json(&json!({ "users": users, "without_user": principals_without_user(&services) })))
     })
 }
@@ -105,7 +112,9 @@ pub(super) async fn edit(
     // Also checked when it is applied. This keeps a refused edit out of the log, where older masters could not read it.
     replica.read(|state| state.access.users.check(&edit, &state.identities)).map_err(|why| Response::error(409, &why))?;
     audit(request, "editing a user", format_args!("{name}: {:?}", edit.change));
+    let withdrawn = Withdrawal::of_edit(&edit);
     log::commit(node, replica, Entry::Users(edit)).await?;
+    withdrawals::remember(services, withdrawn).await;
     let (user, enforced) = replica.read(|state| {
         let users = &state.access.users;
         (users.get(&name).map(|user| describe(&name, user)), !users.is_empty())

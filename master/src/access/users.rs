@@ -37,6 +37,13 @@ struct Record {
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct PasswordHash(pub(super) String);
 
+impl PasswordHash {
+    /// Matches no password. It replaces one that a restore has brought back.
+    pub(super) fn locked() -> PasswordHash {
+        PasswordHash("locked".to_owned())
+    }
+}
+
 impl fmt::Debug for PasswordHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("(hidden)")
@@ -105,7 +112,11 @@ impl Users {
     /// The hash of a user's password, and the time at which it was set.
     pub(super) fn password(&self, name: &str) -> Option<(PasswordHash, u64)> {
         let record = self.records.get(name)?;
-        record.hash.clone().zip(record.user.password_set)
+        record.hash.clone().filter(|hash| *hash != PasswordHash::locked()).zip(record.user.password_set)
+    }
+
+    pub(super) fn is_locked(&self, name: &str) -> bool {
+        self.records.get(name).is_some_and(|record| record.hash == Some(PasswordHash::locked()))
     }
 
     /// With 0, all users.

@@ -1,8 +1,11 @@
 //! Keeps principals to their own namespaces, and other frameworks out of what a member has written.
 
 use mesos_access::internal::{balancers, shares::Capacity};
+use mesos_protocol::ids::FrameworkId;
+use mesos_protocol::internal::schedulers::StackScheduler;
 use mesos_protocol::messages::state::{MAX_NAMESPACES, MAX_TOTAL_BYTES, Request, StateError};
 
+use crate::access::framework_ids::Stamp;
 use crate::access::log::Entry;
 use crate::identities::data::Edit;
 use crate::replicated::Replicated;
@@ -10,6 +13,9 @@ use crate::replicated::Replicated;
 /// Members together get half of the store, so that they cannot starve shared frameworks.
 const MAX_MEMBER_NAMESPACES: usize = MAX_NAMESPACES / 2;
 const MAX_MEMBER_BYTES: usize = MAX_TOTAL_BYTES / 2;
+
+/// Where the driver's election stores the id of its framework.
+const FRAMEWORK_ID_KEY: &str = "framework_id";
 
 #[derive(Debug)]
 pub(super) enum Client {
@@ -51,7 +57,7 @@ pub(super) fn decide(
         (Client::Teammate(_), _) => Err(format!("only its stack's scheduler may write to the namespace {namespace:?}")),
         (Client::Member(name) | Client::Owner(name), Some(owner)) if name != owner => Err(format!(
             "the namespace {namespace:?} belongs to another principal than {name}; use another namespace or its owner's \
-             token, or run `mesos cluster disown`"
+             token, or run `mesos cluster disown {namespace} --to {name}`"
         )),
         (Client::Member(name), _) => for_member(state, name, namespace, request, is_empty),
         _ => for_others(state, client, namespace, request, is_empty),
@@ -64,6 +70,8 @@ pub(crate) fn belongs_to_masters(namespace: &str) -> bool {
     [
         crate::usage::NAMESPACE,
         crate::access::call_tokens::NAMESPACE,
+        crate::access::logouts::NAMESPACE,
+        crate::access::withdrawals::NAMESPACE,
         crate::access::secrets::generated::NAMESPACE,
         crate::handover::record::NAMESPACE,
         balancers::NAMESPACE,
@@ -90,7 +98,7 @@ fn for_member(state: &Replicated, name: &str, namespace: &str, request: &Request
         if !has_written && !is_empty() {
             return Err(format!(
                 "the namespace {namespace:?} is in use, and a member such as {name} can claim only an empty one; use another \
-                 namespace, or have an administrator run `mesos grant {name} framework`"
+                 namespace, or have an administrator run `mesos cluster disown {namespace} --to {name}`"
             ));
         }
         let exists = |other: &&String| state.identities.owners.contains_key(*other) || state.store.bytes_of(other).is_some();
@@ -142,8 +150,35 @@ fn for_others(
         ));
     }
     match client {
-        Client::Owner(name) if owner.is_none() => claim(state, name, namespace).map(|edit| Some(Prerequisite::Claim(edit))),
+        Client::Owner(name) if owner.is_none() => {
+            if !is_empty() && !is_meant_for(state, namespace, name) {
+                return Err(format!(
+                    "the namespace {namespace:?} holds state that {name} has not written; use another namespace, or have an \
+                     administrator run `mesos cluster disown {namespace} --to {name}`"
+                ));
+            }
+            claim(state, name, namespace).map(|edit| Some(Prerequisite::Claim(edit)))
+        }
         _ => Ok(None),
+    }
+}
+
+/// Whether a principal may take over what a holder of the cluster key has written: it is named after the namespace, or
+/// the stored framework has subscribed with it.
+fn is_meant_for(state: &Replicated, namespace: &str, principal: &str) -> bool {
+    let is_namesake = match StackScheduler::of_principal(principal) {
+        Some(scheduler) => scheduler.namespace() == namespace,
+        // A framework in a task has the principal `task/ROLE/STACK`.
+        None => principal.rsplit('/').next() == Some(namespace),
+    };
+    if is_namesake || state.access.member_namespaces.get(namespace).is_some_and(|member| member == principal) {
+        return true;
+    }
+    let Some(entry) = state.store.get(namespace, FRAMEWORK_ID_KEY) else { return false };
+    let Some(id) = str::from_utf8(&entry.value).ok().and_then(|id| FrameworkId::new(id).ok()) else { return false };
+    match Stamp::of(&id) {
+        Some(stamp) => stamp.has_principal(Some(principal)),
+        None => state.access.framework_ids.0.get(&id).is_some_and(|owner| owner.principal.as_deref() == Some(principal)),
     }
 }
 
@@ -157,5 +192,26 @@ pub(super) fn only_reads_or_deletes(request: &Request) -> bool {
         Request::Commit { writes, .. } => writes.iter().all(|write| write.value.is_none()),
         Request::Acquire { .. } => false,
         _ => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mesos_protocol::messages::state::{CommitId, Write};
+
+    use super::*;
+    use crate::access::framework_ids::Authentication;
+    use crate::framework_state::data::{Action, Operation};
+
+    #[test]
+    fn key_holders_state_is_meant_for_its_namesake_and_its_frameworks_principal() {
+        let id = Stamp::new("shop", Some("ops"), Authentication { holds_key: true, verified: false }).id(0);
+        let action =
+            Action::Commit { id: CommitId::new(1, 1, 1), token: None, writes: vec![Write::put(FRAMEWORK_ID_KEY, id)] };
+        let mut state = Replicated::default();
+        state.store.apply(Operation { namespace: "shop".to_owned(), action }).unwrap();
+        for (principal, is_meant) in [("shop", true), ("task/eng/shop", true), ("ops", true), ("other", false)] {
+            assert_eq!(is_meant_for(&state, "shop", principal), is_meant, "{principal}");
+        }
     }
 }

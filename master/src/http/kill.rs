@@ -52,7 +52,7 @@ fn user_of<'a>(master: &'a Master, framework: &FrameworkId, task: &TaskId) -> Op
 
 fn authorize(master: &Master, framework: &FrameworkId, task: &TaskId, approver: &Approver) -> Result<(), Denied> {
     match master.state.frameworks.get(framework).zip(master.state.task(framework, task)) {
-        Some((framework, active)) => Master::authorize_kill(approver, &active.task, &framework.info),
+        Some((framework, active)) => master.authorize_kill(approver, &active.task, &framework.info),
         None => Ok(()),
     }
 }

@@ -8,6 +8,8 @@ use mesos_protocol::internal::task_nodes::MASTER_CALL_ROUTE;
 
 pub(crate) const API: &str = "/master/api/v1";
 pub(crate) const KILL: &str = "/master/kill";
+pub(crate) const FOREIGN_AGENTS: &str = "/master/foreign-agents";
+pub(crate) const ADMIT: &str = "/master/foreign-agents/admit";
 
 /// A legacy read endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +42,8 @@ const OTHERS: &[&str] = &[
     "/create-volumes",
     "/destroy-volumes",
     "/drain",
+    "/foreign-agents",
+    "/foreign-agents/admit",
     "/kill",
     "/machine/down",
     "/machine/up",

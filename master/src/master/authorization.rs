@@ -170,12 +170,20 @@ impl Master {
         Ok(())
     }
 
-    /// The policy decides by the task's role, and the ACLs by its framework's principal.
-    pub(crate) fn authorize_kill(approver: &Approver, task: &Task, framework: &FrameworkInfo) -> Result<(), Denied> {
-        match role_of(&task.resources, framework) {
+    /// The policy decides by the task's role and a batch job's Unix user, and the ACLs by its framework's principal.
+    pub(crate) fn authorize_kill(&self, approver: &Approver, task: &Task, framework: &FrameworkInfo) -> Result<(), Denied> {
+        let role = role_of(&task.resources, framework);
+        match role {
             Some(role) => require_membership(approver, role, "killing a task")?,
             None if approver.serves_all_roles() => {}
             None => return Err(approver.missing_grant("killing a task without a role", &Grant::Administrator)),
+        }
+        if let Some(executor_id) = &task.executor_id
+            && let Some(agent) = self.state.agents.get(&task.agent_id)
+            && let Some(executor) = agent.executors.get(&(task.framework_id.clone(), executor_id.clone()))
+            && acl::is_batch_executor(&executor.info)
+        {
+            approver.check_batch_user(role, acl::executor_user(&executor.info, framework))?;
         }
         approver.acls_only().check_owner(Action::TeardownFrameworks, framework.principal.as_deref())
     }

@@ -32,6 +32,14 @@ impl Master {
         is_excluded
     }
 
+    pub(crate) fn on_unlimited(&mut self, from: Option<SocketAddr>, id: &AgentId, why: &str) {
+        if self.state.connected_agent(id).is_none_or(|agent| Some(agent.address.node) != from) {
+            self.drop_message("unlimited", id);
+        } else if let Some(agent) = self.state.agents.get_mut(id) {
+            agent.why_unlimited = Some(format!("{why:.MAX_MESSAGE_CHARS$}").into());
+        }
+    }
+
     fn judge(&self, id: &AgentId, conditions: &[Condition]) -> Exclusion {
         let kinds = conditions.iter().map(|condition| condition.kind);
         let kinds = Vec::from_iter(kinds.filter(|kind| !kind.is_warning() && !self.ignored_conditions.contains(kind)));

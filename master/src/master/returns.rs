@@ -122,17 +122,11 @@ impl Master {
         if self.waiting.contains_key(&id) {
             return;
         }
-        if *cluster_id != self.settings.cluster_id {
-            let own = &self.settings.cluster_id;
-            let mut reason = format!("this is cluster {own}, and agent {id} belongs to cluster {cluster_id}");
-            if !self.settings.resets_foreign_agents {
-                reason += "; restore a backup of that cluster, or stop the agent and run `mesos agent --recover=cleanup`, which \
-                           kills its tasks";
-            }
-            return self.turn_away(agent.from, reason, self.settings.resets_foreign_agents);
-        }
         if let Err(reason) = validation::returning(&agent).and_then(|()| self.require_domain(&agent.info)) {
             return self.turn_away(agent.from, reason, false);
+        }
+        if *cluster_id != self.settings.cluster_id {
+            return self.on_foreign_agent(agent, cluster_id);
         }
         if self.state.gone.contains_key(&id) {
             return self.terminate_agent(agent.from, &agent.version);
@@ -257,6 +251,9 @@ impl Master {
         if let Some(known) = self.state.agents.get_mut(id) {
             if changed {
                 (known.operations.changed_at, known.operations.corrected) = (self.facts + 1, true);
+            }
+            if moved {
+                known.why_unlimited = None;
             }
             (known.info, known.version, known.address) = (info, version, from.clone());
             (known.reregistered_at, known.heard_at) = (Some(epoch), now);

@@ -111,7 +111,6 @@ impl World {
             root_submissions: true,
             domain: None,
             require_agent_domain: false,
-            resets_foreign_agents: true,
             completed_frameworks_max: 2,
             completed_tasks_max: 1000,
             unreachable_tasks_max: 1000,

@@ -68,6 +68,8 @@ pub(crate) struct Agent {
     /// Tasks that the master is killing, and why.
     pub(crate) evictions: BTreeMap<TaskKey, Reason>,
     pub(crate) health: Health,
+    /// Why its current incarnation enforces no memory limits.
+    pub(crate) why_unlimited: Option<Arc<str>>,
 }
 
 /// The conditions that an agent has reported, and their effect on its offers.
@@ -144,6 +146,7 @@ impl Agent {
             inverse_answers: BTreeMap::new(),
             evictions: BTreeMap::new(),
             health: Health::default(),
+            why_unlimited: None,
         }
     }
 

@@ -12,8 +12,10 @@ fn types_have_a_layout() {
     assert_traced(WireType::of::<crate::replicated::Command>());
     assert_traced(WireType::of::<crate::conditions::Request>());
     assert_traced(WireType::of::<mesos_protocol::internal::conditions::Report>());
+    assert_traced(WireType::of::<mesos_protocol::internal::conditions::Unlimited>());
     assert_traced(WireType::of::<crate::fencing::Request>());
     assert_traced(WireType::of::<crate::handover::Probe>());
     assert_traced(WireType::of::<mesos_access::messages::Request>());
+    assert_traced(WireType::of::<mesos_access::internal::withdrawals::Request>());
     assert_traced(WireType::of::<mesos_access::internal::messages::ToAgent>());
 }

@@ -17,6 +17,7 @@ impl View {
         assert!(self.recovered.keys().eq(state.recovered.keys().collect_set()), "the view has other recovered agents");
         assert!(self.unreachable.keys().eq(state.unreachable.keys().collect_set()), "the view has other unreachable agents");
         assert!(self.gone.keys().eq(state.gone.keys().collect_set()), "the view has other gone agents");
+        assert!(self.foreign.keys().eq(state.foreign.keys().collect_set()), "the view has other foreign agents");
         assert!(self.offers.keys().eq(state.offers.keys().collect_set()), "the view has other offers");
         assert_eq!(self.frameworks.len(), state.frameworks.len() + state.completed.len());
         let mut totals = Totals { unreachable_agents: state.unreachable.len(), ..Totals::default() };

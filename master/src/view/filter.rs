@@ -35,6 +35,7 @@ impl View {
         // No endpoint shows the resources of these agents.
         view.unreachable = self.unreachable.clone();
         view.gone = self.gone.clone();
+        view.foreign = self.foreign.clone();
         let mut visible = View::default();
         for framework in self.frameworks.values().filter(|framework| approver.sees_framework(&framework.info)) {
             visible.frameworks.insert(framework.id.clone(), framework.clone());

@@ -65,6 +65,10 @@ impl View {
             Some(since) => drop(self.gone.insert(id, *since)),
             None => drop(self.gone.remove(&id)),
         });
+        state.foreign.drain_changes(|id, agent| match agent {
+            Some(agent) => drop(self.foreign.insert(id, agent.clone())),
+            None => drop(self.foreign.remove(&id)),
+        });
         while self.completed.len() > state.completed.len()
             && let Some(id) = self.completed.pop_front()
         {
@@ -273,6 +277,7 @@ impl AgentView {
             reregistered_at: agent.reregistered_at,
             deactivated: agent.deactivated,
             health: agent.health.clone(),
+            why_unlimited: agent.why_unlimited.clone(),
             drain: agent.drain,
             unavailability: agent.unavailability,
             inverse_offers: agent.inverse_offers.values().cloned().collect(),

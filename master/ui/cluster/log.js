@@ -81,7 +81,7 @@ class FileWindow {
     const offset = continues ? this.end : Math.max(this.first, size - CHUNK_BYTES);
     void this.read(offset, size - offset, (chunk) => {
       if (chunk.end <= offset) this.stalledAt = size;
-      this.chunks = continues ? [...this.chunks, chunk] : [chunk];
+      this.chunks = continues && chunk.start <= offset ? [...this.chunks, chunk] : [chunk];
       while (this.end - this.start > WINDOW_BYTES) this.chunks.shift();
     });
   }
@@ -90,7 +90,9 @@ class FileWindow {
     const offset = Math.max(this.first, this.start - CHUNK_BYTES);
     this.following = false;
     void this.read(offset, this.start - offset, (chunk) => {
-      this.chunks.unshift(chunk);
+      // A rotation has dropped the older output, so this chunk is not the one asked for.
+      if (chunk.start > offset) this.first = Math.min(chunk.start, this.start);
+      else this.chunks.unshift(chunk);
       while (this.end - this.start > WINDOW_BYTES) this.chunks.pop();
     });
   }
@@ -166,7 +168,7 @@ export function logViewer(server, path, tools, span) {
         h(
           "div.tools",
           muted(bytes(last - first)),
-          file.start > first && button("Load older", () => file.readOlder(), "small"),
+          file.start > file.first && button("Load older", () => file.readOlder(), "small"),
           button(file.following ? "Pause" : "Follow", () => follow(!file.following), "small"),
           !span &&
             h(

@@ -9,11 +9,18 @@ import { createButton } from "./common.js";
 
 const VALUE_MAX = 64 * 1024;
 
+/** A text area has LF for every line break, so a pasted text replaces its copy. A single line has no line break.
+ * @param {string} typed @param {string} pasted */
+function exactText(typed, pasted) {
+  if (/^.*\n?$/.test(typed)) return typed.replace("\n", "");
+  return pasted.replace(/\r\n?/g, "\n") === typed ? pasted : typed;
+}
+
 /** The value in base64.
- * @param {FormData} form */
-async function valueOf(form) {
+ * @param {FormData} form @param {string} pasted */
+async function valueOf(form, pasted) {
   const file = /** @type {File} */ (form.get("file"));
-  const text = String(form.get("value"));
+  const text = exactText(String(form.get("value")), pasted);
   if (Boolean(file.name) === Boolean(text)) throw new Error("Either type a value or choose a file.");
   const value = text ? new Blob([text]) : file;
   if (value.size > VALUE_MAX) throw new Error("The value exceeds 64 KiB. Split it into several secrets.");
@@ -21,24 +28,36 @@ async function valueOf(form) {
 }
 
 /** @param {string} [name] The secret to replace. */
-const put = (name) =>
+function put(name) {
+  let pasted = "";
+  const value = h("textarea.mono", {
+    name: "value",
+    style: { "-webkit-text-security": "disc" },
+    autocomplete: "off",
+    autocapitalize: "off",
+    spellcheck: "false",
+    onpaste: (/** @type {ClipboardEvent} */ event) => {
+      pasted = event.clipboardData?.getData("text") ?? "";
+    },
+  });
   openDialog({
     title: name ? `Replace ${name}` : "New secret",
     content: [
       !name && input("Name", { name: "name", required: true, placeholder: "ROLE/NAME", autocapitalize: "off" }),
-      input("Value", { name: "value", type: "password", autocomplete: "new-password" }),
-      input("Or a file, for several lines", { name: "file", type: "file" }),
+      h("label.field", h("span", "Value"), value),
+      input("Or a file", { name: "file", type: "file" }),
       h("p.muted", "This replaces any value with the same name. Running tasks keep theirs until they restart."),
     ],
     confirm: "Store secret",
     run: async (form) => {
       const { data } = await request("POST", "/master/secrets/put", {
         name: name ?? form.get("name"),
-        value: await valueOf(form),
+        value: await valueOf(form, pasted),
       });
       return `Stored ${data.name}.`;
     },
   });
+}
 
 /** @param {string} name */
 const remove = (name) =>

@@ -160,7 +160,7 @@ const userTable = () =>
     sort: "name",
     empty: noUsers(),
     columns: [
-      { title: "User", sort: "name", cell: (user) => stacked(user.name, !user.has_password && "no password") },
+      { title: "User", sort: "name", cell: (user) => stacked(user.name, user.locked ? "locked until its password is set" : !user.has_password && "no password") },
       { title: "Grants", class: "text", cell: grantTags },
       { title: "", class: "number", cell: actions },
     ],

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mesos_protocol::executor::ExecutorInfo;
 use mesos_protocol::framework::FrameworkInfo;
+use mesos_protocol::internal::labels::{BATCH_EXECUTOR, ExecutorLabel};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use crate::approver::{Approver, Denied};
@@ -100,6 +101,11 @@ impl<'de> Deserialize<'de> for Acls {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Acls, D::Error> {
         String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
     }
+}
+
+/// Whether an executor runs a batch job. Such a job belongs to its Unix user, and not to all members of its role.
+pub fn is_batch_executor(executor: &ExecutorInfo) -> bool {
+    executor.labels.get(ExecutorLabel::BuiltIn.key()) == Some(BATCH_EXECUTOR)
 }
 
 /// The user that an executor runs as.

@@ -202,10 +202,10 @@ impl Approver {
         (!self.serves_all_roles()).then(|| self.principal.as_deref().unwrap_or("an anonymous caller"))
     }
 
-    /// An agent has its own ACLs for its containers and files. The masters' still decide who may be root there.
+    /// An agent's own ACLs replace the masters', which still decide who may be root there.
     fn master_acls_for(&self, action: Action) -> Option<&Acls> {
         let applies = match self.security.as_ref()?.daemon {
-            Daemon::MasterOrAgent => action == Action::RunTasks || action == Action::Administer && self.own_acls().is_none(),
+            Daemon::MasterOrAgent => action == Action::RunTasks || self.own_acls().is_none(),
             Daemon::Other => true,
         };
         self.master_acls.as_deref().filter(|_| applies)

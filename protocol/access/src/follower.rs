@@ -14,7 +14,6 @@ use std::{
 };
 
 use libprocess::{
-    ConnectError,
     http::Credential,
     internal::{backoff, checked_json},
     prelude::*,
@@ -37,7 +36,7 @@ const RETRY: &str = "retry";
 const RETRY_DELAY: Duration = millis(1000);
 /// A node without a policy refuses some callers, so it starts with this delay and doubles it.
 const FIRST_RETRY_DELAY: Duration = millis(50);
-/// The delay before asking a master of an older release again.
+/// The delay before asking again after a policy that this release cannot read.
 const UPGRADE_DELAY: Duration = secs(5);
 
 #[derive(Serialize, Deserialize)]
@@ -98,20 +97,14 @@ struct Args {
 #[derive(Debug)]
 enum Message {
     SearchDue,
-    Found(Search),
+    /// The leader's actor, if the search has reached it.
+    Found(Option<Pid<Request>>),
     LeaderChanged(SocketAddr),
     /// The reply to the request with this number.
     Watched(u64, Result<Watched, AskError>),
     /// From this node's gate.
     Local(Request),
     Stored(io::Result<()>),
-}
-
-#[derive(Debug)]
-enum Search {
-    Leader(Pid<Request>),
-    OlderRelease,
-    Failed,
 }
 
 struct Follower {
@@ -149,16 +142,9 @@ impl Actor for Follower {
             Message::SearchDue => ctx.pipe(search(ctx.node(), self.args.detector.clone()), Message::Found),
             // The agent has reported a leader during the search.
             Message::Found(_) if self.leader.is_some() => {}
-            Message::Found(Search::Leader(leader)) => {
+            Message::Found(Some(leader)) => {
                 self.leader = Some(leader);
                 self.watch(ctx);
-            }
-            Message::Found(Search::OlderRelease) => {
-                // A known policy stays: the masters may be in the middle of an upgrade.
-                if !self.args.security.has_policy() {
-                    self.args.security.set_policy(Policy::default());
-                }
-                ctx.after(UPGRADE_DELAY, RETRY, Message::SearchDue);
             }
             Message::LeaderChanged(leader) if self.leader.as_ref().is_some_and(|known| known.address().node == leader) => {}
             Message::LeaderChanged(leader) => {
@@ -183,7 +169,7 @@ impl Actor for Follower {
                 self.store(ctx);
                 self.watch(ctx);
             }
-            Message::Watched(_, Ok(Watched::NotLeader) | Err(_)) | Message::Found(Search::Failed) => self.retry(ctx),
+            Message::Watched(_, Ok(Watched::NotLeader) | Err(_)) | Message::Found(None) => self.retry(ctx),
             Message::Local(request) => self.relay(request, &ctx.node()),
             Message::Stored(outcome) => self.on_stored(outcome, ctx),
         }
@@ -202,28 +188,9 @@ impl Actor for Follower {
     }
 }
 
-async fn search(node: Node, detector: Detector) -> Search {
-    let Ok(leader) = detector.find_polling(&node, RETRY_DELAY).await else { return Search::Failed };
-    match connect(&node, ACTOR, leader).await {
-        Ok(actor) => Search::Leader(actor),
-        Err(AskError::NoSuchActor) if runs_older_release(&node, leader).await => Search::OlderRelease,
-        Err(_) => Search::Failed,
-    }
-}
-
-/// A current master also lacks the actor `access` while it starts, but it starts that actor before `master`. If it were taken
-/// for an older release, this node would serve callers without a policy.
-async fn runs_older_release(node: &Node, leader: SocketAddr) -> bool {
-    // `master` speaks another protocol.
-    let has_started = matches!(connect(node, "master", leader).await, Err(AskError::NotUnderstood));
-    has_started && matches!(connect(node, ACTOR, leader).await, Err(AskError::NoSuchActor))
-}
-
-async fn connect(node: &Node, actor: &'static str, master: SocketAddr) -> Result<Pid<Request>, AskError> {
-    node.connect(Address::new(actor, master).to_string()).await.map_err(|error| match error {
-        ConnectError::Failed { cause, .. } => cause,
-        _ => AskError::ConnectionLost,
-    })
+async fn search(node: Node, detector: Detector) -> Option<Pid<Request>> {
+    let leader = detector.find_polling(&node, RETRY_DELAY).await.ok()?;
+    node.connect(Address::new(ACTOR, leader).to_string()).await.ok()
 }
 
 impl Follower {

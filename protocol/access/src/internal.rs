@@ -33,6 +33,10 @@ pub mod shares {
     pub use crate::shares::*;
 }
 
+pub mod withdrawals {
+    pub use crate::withdrawals::*;
+}
+
 pub mod messages {
     pub use crate::secrets::messages::*;
 }

@@ -26,6 +26,8 @@ pub mod policy;
 pub mod secrets;
 pub mod security;
 mod shares;
+#[allow(missing_docs, reason = "internal")]
+mod withdrawals;
 mod workload;
 
 pub use approver::{Approver, Denied};

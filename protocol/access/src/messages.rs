@@ -17,8 +17,7 @@ use crate::{
     policy::Policy,
 };
 
-/// On other nodes, the [follower](crate::follower) has this name, and passes local password checks on to a master. Masters of
-/// release 0.2.0 and older have no such actor, and no policy.
+/// On other nodes, the [follower](crate::follower) has this name, and passes local password checks on to a master.
 pub const ACTOR: &str = "access";
 
 /// The leader answers a [`Request::Watch`] after this time even if nothing has changed. It grows with the watching nodes, so

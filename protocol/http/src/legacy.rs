@@ -160,6 +160,7 @@ pub fn command(command: &CommandInfo, detail: Detail) -> Value {
 
 /// An executor's description.
 pub fn executor(info: &ExecutorInfo, detail: Detail) -> Value {
+    let detail = detail.for_command_of(info);
     let always = json!({
         "executor_id": info.executor_id,
         "name": info.name.as_deref().unwrap_or(""),

@@ -1,6 +1,7 @@
 //! Tasks, executors, agents and resources as the operator APIs show them. The values of secrets are always omitted.
 
 use libprocess::http::Request;
+use mesos_access::acl::is_batch_executor;
 use mesos_protocol::agent::AgentInfo;
 use mesos_protocol::checks::HealthCheck;
 use mesos_protocol::container::ContainerInfo;
@@ -24,6 +25,12 @@ impl Detail {
     /// The level of a request's caller.
     pub fn of(request: &Request) -> Detail {
         if request.restricted_user().is_some() { Detail::Restricted } else { Detail::Full }
+    }
+
+    /// The level for an executor's command. That of a batch job has its submitter's variables, and the checksums with which
+    /// another member could fetch its uploads. The batch scheduler shows these to those who may see them.
+    pub(crate) fn for_command_of(self, executor: &ExecutorInfo) -> Detail {
+        if is_batch_executor(executor) { Detail::Restricted } else { self }
     }
 }
 
@@ -81,7 +88,7 @@ pub fn task(task: &Task, detail: Detail) -> v1::Task {
 pub fn executor(info: &ExecutorInfo, detail: Detail) -> v1::ExecutorInfo {
     let mut executor = v1::ExecutorInfo::from(info);
     executor.resources = resources(&info.resources);
-    executor.command.iter_mut().for_each(|command| redact_command(command, detail));
+    executor.command.iter_mut().for_each(|command| redact_command(command, detail.for_command_of(info)));
     executor.container = info.container.as_deref().map(|info| Box::new(container(info, detail)));
     executor.data.take_if(|_| detail == Detail::Restricted);
     executor

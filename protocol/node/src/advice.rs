@@ -26,6 +26,11 @@ fn name(tool: Tool<'_>) -> String {
         Tool::Identities => {
             return "set --cluster-key FILE, enrol with --join_token, or disable authentication with --insecure".to_owned();
         }
+        Tool::Journal => {
+            return "in a stack, add a `volume` to the service, with `stateful: true` and a number of `instances`; elsewhere, \
+                    call Node::open_journal"
+                .to_owned();
+        }
     };
     format!("`mesos {}`", arguments.trim_end())
 }

@@ -15,6 +15,7 @@ use libprocess::{
     identity::{ClusterAuthority, JoinToken},
     internal::EnrolmentError,
     keys::ClusterKey,
+    time::secs,
 };
 use mesos_detector::Detector;
 
@@ -230,6 +231,28 @@ impl Login {
                 Err(error) => Err(error.to_string()),
             },
         }
+    }
+}
+
+impl Context {
+    /// Whether its cluster refuses the login. `builder` is that of an operator's node.
+    ///
+    /// # Errors
+    /// The login has expired, or no master of that cluster answers.
+    pub async fn is_refused(&self, builder: Builder, masters: &str) -> Result<bool, String> {
+        let error = match enrol(builder, masters, self.token(Role::Operator)?).await {
+            Ok(node) => {
+                node.shut_down(secs(1)).await;
+                return Ok(false);
+            }
+            Err(error) => error,
+        };
+        let cause = error.get_ref().and_then(|inner| inner.downcast_ref::<EnrolmentError>());
+        // The masters of another cluster refuse it too.
+        if cause.is_some_and(|cause| cause.is_refusal) && first_master(masters).await?.authority == self.authority {
+            return Ok(true);
+        }
+        Err(explain(self, masters, &error).await)
     }
 }
 

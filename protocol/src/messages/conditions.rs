@@ -27,6 +27,20 @@ impl Wire for Report {
     const VERSION: u16 = 1;
 }
 
+/// For the actor `master`, after each registration of an agent that enforces no memory limits. Nobody sends it again, since
+/// only `mesos status` depends on it. Releases before 0.7.0 lack this protocol.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Unlimited {
+    pub agent_id: AgentId,
+    /// A clause about the agent, such as "it does not run as root".
+    pub why: String,
+}
+
+impl Wire for Unlimited {
+    const NAME: &'static str = "mesos.conditions.unlimited";
+    const VERSION: u16 = 1;
+}
+
 /// Asks for the time since the Unix epoch. The reply is `None` unless most masters agree on it. The agent retries.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct GetTime(pub Reply<Option<Duration>>);

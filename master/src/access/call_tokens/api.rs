@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{PREFIX, Record, prefix_of, record, records};
-use crate::access::{Services, auth, body, stacks::KEYS_PER_COMMIT};
+use crate::access::{Services, auth, body, stacks::KEYS_PER_COMMIT, withdrawals};
 
 type Served = BoxFuture<'static, Result<Response, Response>>;
 
@@ -119,6 +119,7 @@ pub(in crate::access) fn revoke(services: Services, request: Request) -> Served 
         };
         audit(&request, "revoking a call token", &record.id);
         writer.commit(vec![Write::delete(record.key())]).await?;
+        withdrawals::remember(&services, vec![record.withdrawal(services.node.clock().since_epoch())]).await;
         Ok(Response::json(&describe(&record)))
     })
 }
@@ -140,9 +141,13 @@ pub(in crate::access) async fn revoke_of_stack(
     let mut writer = services.token_writer.lock().await;
     let named =
         services.replica.read(|state| Vec::from_iter(records(state, PREFIX).filter(|one| one.names_stack(role, stack))));
-    let writes = Vec::from_iter(named.into_iter().filter(is_for_role).map(|record| Write::delete(record.key())));
-    for batch in writes.chunks(KEYS_PER_COMMIT) {
-        writer.commit(batch.to_vec()).await?;
+    let revoked = Vec::from_iter(named.into_iter().filter(is_for_role));
+    let now = services.node.clock().since_epoch();
+    for batch in revoked.chunks(KEYS_PER_COMMIT) {
+        let writes = Vec::from_iter(batch.iter().map(|record| Write::delete(record.key())));
+        let withdrawn = Vec::from_iter(batch.iter().map(|record| record.withdrawal(now)));
+        writer.commit(writes).await?;
+        withdrawals::remember(services, withdrawn).await;
     }
     Ok(())
 }

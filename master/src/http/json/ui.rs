@@ -93,8 +93,17 @@ impl<'a> Renderer<'a> {
             "frameworks": totals.frameworks,
             "connected_frameworks": totals.connected_frameworks,
             "links": links.take(LINKS_MAX).collect::<Value>(),
+            "unlimited_agents": self.unlimited_agents(),
         });
         merge(self.master(process, snapshot), members)
+    }
+
+    /// The number of agents that enforce no memory limits, and one of them with its cause.
+    fn unlimited_agents(self) -> Option<Value> {
+        let mut agents = self.view.agents.values().filter(|agent| agent.why_unlimited.is_some());
+        let first = agents.next()?;
+        let why = first.why_unlimited.as_deref();
+        Some(json!({ "count": 1 + agents.count(), "hostname": first.info.hostname, "why": why }))
     }
 
     fn agent_row(self, agent: &AgentView) -> Value {
@@ -200,11 +209,13 @@ impl<'a> Renderer<'a> {
     fn task_page(self, listing: &Listing) -> Result<Value, Response> {
         let row = |task: &Task| {
             let agent = self.view.agents.get(&task.agent_id);
+            let volumes = task.resources.iter().filter_map(|resource| resource.disk()?.persistence.as_ref());
             let names = json!({
                 "hostname": self.hostname(task),
                 "agent_name": agent.and_then(|agent| agent.info.attributes.get("name")?.text()),
                 "framework_name": self.framework_name(task),
                 "has_volume": self.has_volume(task),
+                "volume_ids": Vec::from_iter(volumes.map(|volume| &volume.id)),
             });
             merge(json!(self.task(task)), names)
         };

@@ -30,6 +30,17 @@ fn with_grants(security: Security, grants: &[Grant]) -> Approver {
 }
 
 #[test]
+fn agent_without_acls_applies_those_of_the_masters() {
+    let denied = r#"{"access_sandboxes": [{"principals": {"values": ["eve"]}, "users": {"type": "NONE"}}]}"#;
+    let reads = |own: Option<&str>, name| {
+        let security = Security { acls: own.map(|acls| Arc::new(acls.parse().unwrap())), ..Security::default() };
+        security.set_policy(Policy { master_acls: Some(Arc::new(denied.parse().unwrap())), ..Policy::default() });
+        Approver::new(Some(Arc::new(security)), &Caller::new(Some(name), false)).allows(Action::AccessSandboxes, "web")
+    };
+    assert_eq!([reads(None, "eve"), reads(None, "ops"), reads(Some(r#"{"permissive": true}"#), "eve")], [false, true, true]);
+}
+
+#[test]
 fn first_matching_rule_decides() {
     let acls = r#"{"view_roles": [
             {"principals": {"values": ["ops"]}, "roles": {"type": "ANY"}},

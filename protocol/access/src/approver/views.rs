@@ -9,9 +9,9 @@ use mesos_protocol::{
     task::Task,
 };
 
-use super::Approver;
+use super::{Approver, Denied, Query};
 use crate::{
-    acl::{Action, executor_user},
+    acl::{Action, Object, executor_user},
     role_of,
 };
 
@@ -38,6 +38,16 @@ impl Approver {
     pub fn sees_executor(&self, executor: &ExecutorInfo, framework: &FrameworkInfo) -> bool {
         let (role, user) = (role_of(&executor.resources, framework), executor_user(executor, framework));
         self.allows_in(Action::ViewExecutors, role, user) && self.sees_framework(framework)
+    }
+
+    /// Checks that the caller may run as a batch job's Unix user. The policy asks that of a member who reads the job's output or
+    /// variables, or kills its tasks. ACLs have their own rules for these.
+    pub fn check_batch_user(&self, role: Option<&Role>, user: &str) -> Result<(), Denied> {
+        let query = Query::new(Action::RunTasks, role, Object::One(user));
+        if self.policy_allows(query) {
+            return Ok(());
+        }
+        self.decide(query).map_err(|denied| Denied(format!("a batch job belongs to its Unix user, and {denied}")))
     }
 
     /// Whether listings show this role.

@@ -39,12 +39,11 @@ fn starting_master_gives_no_policy() {
 }
 
 #[test]
-fn master_of_an_older_release_gives_an_empty_policy() {
+fn leader_without_the_actor_gives_no_policy() {
     simulate(seeds(5), async |sim| {
         let (master, security) = follow_empty_master(&sim).await;
         master.spawn::<Idle>("master", ()).await.unwrap();
-        sim.clock().advance(secs(5)).await;
-        assert!(security.has_policy());
-        assert!(security.policy().is_empty());
+        sim.clock().advance(secs(30)).await;
+        assert!(!security.has_policy());
     });
 }

@@ -12,7 +12,7 @@ const PUBLIC: &[&str] = &["/help", "/inspect/watch", "/system/stats.json", "/ui"
 
 /// The same on masters. A user without grants needs them to find the leader, and to learn what it may do.
 const PUBLIC_ON_MASTERS: &[&str] =
-    &["/master", "/master/auth", "/master/auth/password", "/master/https-ca", "/master/masters"];
+    &["/master", "/master/auth", "/master/auth/logout", "/master/auth/password", "/master/https-ca", "/master/masters"];
 
 /// On masters and agents, their handlers consult an [`Approver`], and filter or refuse.
 const SELF_CHECKED: &[&str] = &[

@@ -1,4 +1,4 @@
-//! What an operator should look at: lost or unhealthy agents, lost frameworks, unfinished drains, and failing tasks.
+//! What an operator should look at: lost, foreign or unhealthy agents, lost frameworks, unfinished drains, and failing tasks.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -31,6 +31,12 @@ pub(super) fn rows(renderer: Renderer<'_>, now: Duration) -> Vec<Value> {
         rows.push(lost("agent", id.as_str(), &info.hostname));
     }
     rows.extend(unreachable_agents(view));
+    // These rows have no id, since the agents have no page.
+    for agent in view.foreign.values().filter(|agent| !agent.is_admitted) {
+        rows.push(
+            json!({ "kind": "agent", "name": agent.hostname, "state": "in another cluster", "message": agent.advice() }),
+        );
+    }
     for framework in view.live_frameworks().filter(|framework| !framework.connected) {
         rows.push(lost("framework", framework.id.as_str(), &framework.info.name));
     }
