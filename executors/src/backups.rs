@@ -26,6 +26,8 @@ use crate::{runner::TaskCommand, session::variable};
 /// The task's variable with the endpoint and the keys for S3.
 pub const SECRET_VARIABLE: &str = "SERVICE_BACKUP_SECRET";
 pub const FORMAT: u32 = 1;
+/// A restore loads the new data into this directory of the volume, and only then replaces the old data with it.
+pub const STAGING_DIRECTORY: &str = ".mesos-restore";
 
 const INDEX: &str = "index";
 const MAX_INDEX_ENTRIES: usize = 100_000;

@@ -6,9 +6,8 @@ use mesos_protocol::task::TaskInfo;
 pub const LABEL: &str = "mesos.kill_mode";
 /// The only value that has an effect.
 pub const MAIN: &str = "main";
-/// An executor that applies the label sets this variable of the task to [`MAIN`]. Those of release 0.5.0 ignore the label,
-/// so a task that depends on it must check the variable.
-pub const VARIABLE: &str = "MESOS_KILL_MODE";
+/// The script of a stack's scheduler of release 0.6.0 fails unless this variable is [`MAIN`].
+pub(crate) const VARIABLE: &str = "MESOS_KILL_MODE";
 
 pub(crate) fn is_main(task: &TaskInfo) -> bool {
     task.labels.get(LABEL) == Some(MAIN)

@@ -67,7 +67,7 @@ fn request_socket(line: &str) -> io::Result<OwnedFd> {
 }
 
 /// Replaces the cgroup of a batch executor's runner, and returns its control files by name, if there are any. Blocks.
-pub(crate) fn renew_cgroup(runner: u16, cpus: Scalar, memory: u64) -> io::Result<BTreeMap<String, File>> {
+pub(crate) fn renew_cgroup(runner: u16, cpus: Scalar, memory: Option<u64>) -> io::Result<BTreeMap<String, File>> {
     let mut files = BTreeMap::new();
     let Some(mut socket) = SOCKET.get().map(Mutex::lock) else { return Ok(files) };
     // Reading ahead would discard the descriptors.

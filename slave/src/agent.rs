@@ -17,12 +17,13 @@ mod accounts;
 mod commit;
 mod containers;
 mod delivery;
+mod downloads;
 mod ending;
 mod executor_api;
 mod executor_runs;
 mod executors;
+mod free_memory;
 mod hooks;
-mod installations;
 mod kill;
 mod launch_queue;
 mod lending;
@@ -172,8 +173,8 @@ pub(crate) enum Message {
     Launched(ContainerId, Result<Result<Launched, LaunchError>, AskError>, containers::Over),
     /// A container ended.
     Ended(ContainerId, Result<Ended, AskError>),
-    /// An executor's program may still be being installed.
-    Installing(ContainerId),
+    /// An executor's container may still wait for files, an image or a program.
+    Downloading(ContainerId),
     /// An executor took too long to register.
     NotRegistered(ContainerId),
     /// An executor has this much time left to register again.
@@ -353,7 +354,7 @@ impl Actor for Agent {
             Message::Resend => self.on_resend(ctx),
             Message::Launched(container_id, outcome, over) => self.on_launched(&container_id, outcome, over, ctx),
             Message::Ended(container_id, outcome) => self.on_ended(&container_id, outcome, ctx),
-            Message::Installing(container_id) => self.on_installing(&container_id, ctx),
+            Message::Downloading(container_id) => self.on_downloading(&container_id, ctx),
             Message::NotRegistered(container_id) => self.on_not_registered(&container_id, ctx),
             Message::Reconnecting(container_id, remaining) => self.count_down_reconnection(container_id, remaining, ctx),
             Message::NotEnded(container_id) => self.destroy(&container_id, ctx),

@@ -81,7 +81,7 @@ pub(crate) struct RecoveryFlags {
     runtime_dir: Option<PathBuf>,
 
     /// Leave tasks of checkpointing frameworks running on SIGTERM, SIGINT and SIGHUP. SIGUSR1 always ends them.
-    #[arg(long = "keep_tasks", env = "MESOS_KEEP_TASKS", value_name = "BOOL", default_value_t = false,
+    #[arg(long = "keep_tasks", env = "MESOS_KEEP_TASKS", value_name = "BOOL", default_value_t = true,
           num_args = 0..=1, default_missing_value = "true", action = ArgAction::Set)]
     pub(crate) keep_tasks: bool,
 }

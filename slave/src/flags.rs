@@ -51,7 +51,7 @@ pub struct Flags {
           default_value = "1secs", value_parser = parse_duration)]
     pub registration_backoff_factor: Duration,
 
-    /// Time for an executor to register before its container is destroyed.
+    /// Time for an executor to register before its container is destroyed. Downloads and image pulls do not count.
     #[arg(long = "executor_registration_timeout", env = "MESOS_EXECUTOR_REGISTRATION_TIMEOUT", value_name = "DURATION",
           default_value = "1mins", value_parser = parse_duration)]
     pub executor_registration_timeout: Duration,

@@ -4,7 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use libprocess::internal::NodeInternal;
 use libprocess::prelude::*;
-use mesos_containerizer::{Collected, internal::host::Sandboxes};
+use mesos_containerizer::{
+    Collected,
+    internal::host::{ResultRetention, Sandboxes},
+};
 
 use crate::config::GcFlags;
 
@@ -37,17 +40,20 @@ impl Actor for GarbageCollector {
             Message::Collect => {
                 let flags = self.flags;
                 let gauge = ctx.node().metrics().gauge(MAX_AGE_METRIC);
-                let node = ctx.node();
+                // A wrong clock can make every sandbox look old. Lack of space is a reason on any clock.
+                let trusts_clock = ctx.node().conditions().confirmed_time().is_some();
+                let max_usage = 1.0 - flags.gc_disk_headroom;
+                let results =
+                    ResultRetention { max_age: if trusts_clock { flags.gc_delay } else { Duration::MAX }, max_usage };
                 let max_age = Box::new(move |usage| {
-                    // A wrong clock can make every sandbox look old. Lack of space is a reason on any clock.
-                    if node.conditions().confirmed_time().is_none() && usage < 1.0 - flags.gc_disk_headroom {
+                    if !trusts_clock && usage < max_usage {
                         return Duration::MAX;
                     }
                     let age = max_age(flags, usage);
                     gauge.set(age.as_secs_f64());
                     age
                 });
-                ctx.pipe(self.sandboxes.clone().collect_garbage(max_age), Message::Collected);
+                ctx.pipe(self.sandboxes.clone().collect_garbage(max_age, results), Message::Collected);
             }
             Message::Collected(collected) => self.on_collected(collected, ctx),
         }

@@ -60,11 +60,9 @@ pub(crate) async fn start(
         return Ok(());
     }
     // The backoff keeps the restart rate below the intensity.
-    let mut supervisor = parent.supervisor("lending").intensity(100, mins(1)).backoff(secs(1)..=secs(10));
+    let supervisor = parent.supervisor("lending").intensity(100, mins(1)).backoff(secs(1)..=secs(10));
     // Only static children come back when the supervisor restarts with the agent.
-    if flags.evicts() {
-        supervisor = supervisor.with::<Controller>(CONTROLLER, agent.clone(), |child| child);
-    }
+    let supervisor = supervisor.with::<Controller>(CONTROLLER, agent.clone(), |child| child);
     supervisor.with::<Estimator>("resource_estimator", estimator::Args { agent, sampler }, |child| child).start().await?;
     Ok(())
 }

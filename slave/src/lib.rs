@@ -18,6 +18,7 @@
 //! | What is checked before a task starts? | `agent/run_task.rs` |
 //! | When does an executor get its tasks? | `agent/delivery.rs` |
 //! | Who may call the executor API? | `agent/executor_api.rs` |
+//! | Which tasks may use free memory? | `agent/free_memory.rs` |
 //! | What are tasks told whose executor ends? | `agent/containers.rs` |
 //! | How are status updates retried? | `status_updates/streams.rs` |
 //! | What is stored, and when? | `checkpoint.rs`, `agent/commit.rs` |
@@ -26,6 +27,7 @@
 //! | How does a task's actor node reach the master? | `task_nodes.rs` |
 //! | How is usage measured and reported? | `usage.rs`, `agent/accounts.rs` |
 //! | How does the master learn of a bad disk or clock? | `conditions.rs` |
+//! | How do removals of users outlast a restore of the masters? | `withdrawals.rs` |
 //! | How are logs archived? | `archive.rs` |
 //! | How does a launch wait for hooks? | `agent/hooks.rs` |
 //! | What does the agent offer? | `resources.rs` |
@@ -61,6 +63,7 @@ mod state;
 mod status_updates;
 mod task_nodes;
 mod usage;
+mod withdrawals;
 
 use std::{sync::Arc, time::Duration};
 
@@ -117,6 +120,14 @@ async fn start_actors(node: &Node, config: Config, launcher: Arc<dyn Launcher>) 
     config.check_lending().map_err(Exit::failed)?;
     let detector = Detector::new(&master).map_err(Exit::failed)?;
     let host = Host::open(launcher, &work_dir).await?;
+    if let Some(why) = host.system.why_unlimited() {
+        if config.lending.estimates() {
+            let cause =
+                format!("--resource_estimator=usage needs cgroups to protect regular tasks, but the agent has none: {why}");
+            return Err(Exit::failed(cause));
+        }
+        tracing::info!("this agent's memory limits are not enforced: {why}");
+    }
     let archive = archive::Archive::open(node, &config, &host, &work_dir).await?;
     let machine = host.system.machine().await?;
     let name = match flags.hostname_lookup {
@@ -158,6 +169,10 @@ async fn start_actors(node: &Node, config: Config, launcher: Arc<dyn Launcher>) 
         let file = durable.then(|| work_dir.join(usage::FILE));
         let args = usage::Args { sampler: sampler.clone(), file, report_interval: config.usage.usage_report_interval };
         let usage = usage::start(&supervisor, args).await?;
+        if durable && node.gate::<mesos_access::security::Security>().is_some() {
+            let file = work_dir.join(mesos_access::internal::withdrawals::FILE);
+            supervisor.child::<withdrawals::Keeper>(withdrawals::ACTOR, file).start().await?;
+        }
         let (config, boot_id) = (config.clone(), host.system.boot_id());
         let lending = config.lending.clone();
         let args = agent::Args {

@@ -1,6 +1,9 @@
 //! What decides who may use an executor's sandbox and containers.
 
-use mesos_access::{acl::executor_user, privilege, role_of};
+use mesos_access::{
+    acl::{executor_user, is_batch_executor},
+    privilege, role_of,
+};
 use mesos_protocol::{executor::ExecutorInfo, framework::FrameworkInfo, roles::Role, task::TaskInfo};
 
 /// Collected from an executor and from every task that it was given.
@@ -10,6 +13,8 @@ pub(crate) struct Ownership {
     pub(crate) user: String,
     /// The first container option that needs root.
     pub(crate) privilege: Option<&'static str>,
+    /// The sandbox is only for the members who may run as `user`.
+    pub(crate) is_batch: bool,
     roles: Vec<Role>,
 }
 
@@ -18,6 +23,7 @@ impl Ownership {
         Ownership {
             user: executor_user(executor, framework).to_owned(),
             privilege: executor.container.as_deref().and_then(privilege),
+            is_batch: is_batch_executor(executor),
             roles: Vec::from_iter(executor.resources.iter().find_map(|resource| resource.allocated_to()).cloned()),
         }
     }

@@ -70,6 +70,7 @@ struct Job {
 #[derive(Clone, Copy, Default)]
 struct Request {
     cpus: Option<Scalar>,
+    /// `None` if the item may use free memory.
     memory: Option<u64>,
     disk: Option<u64>,
 }
@@ -146,8 +147,8 @@ impl Commands for Processes {
         self.options = options.clone();
         let bytes =
             |name: &Name| slot.resources.scalar(name).map(|megabytes| (megabytes.as_f64() * f64::from(1 << 20)) as u64);
-        self.request =
-            Request { cpus: slot.resources.scalar(&Name::CPUS), memory: bytes(&Name::MEM), disk: bytes(&Name::DISK) };
+        let memory = if slot.limits.get(&Name::MEM) == Some(Scalar::MAX) { None } else { bytes(&Name::MEM) };
+        self.request = Request { cpus: slot.resources.scalar(&Name::CPUS), memory, disk: bytes(&Name::DISK) };
     }
 
     fn share_program(&mut self) -> io::Result<Option<i32>> {

@@ -78,7 +78,8 @@ impl Executor {
             return Err(Exit::failed(format!("the task {task_id} has no command to run")));
         };
         let mut environment = task_environment(&self.environment, &command, &info);
-        if kill_mode::is_main(&info) && self.runner.can_terminate_main() {
+        let checks_kill_mode = command.value.as_ref().is_some_and(|script| script.contains(kill_mode::VARIABLE));
+        if checks_kill_mode && kill_mode::is_main(&info) && self.runner.can_terminate_main() {
             environment.push((kill_mode::VARIABLE.to_owned(), kill_mode::MAIN.to_owned()));
         }
         self.runner.prepare(&info);

@@ -3,6 +3,7 @@
 //! This executor runs as the agent's user, so nothing from the task may run here or reach the client's environment.
 
 mod memory;
+mod missed;
 mod pipes;
 mod watch;
 
@@ -78,6 +79,8 @@ struct State {
     /// The executor has sent SIGKILL, or has tried to.
     is_killed: bool,
     is_engine_down: bool,
+    /// The engine has been down since the output was last compared with its log.
+    has_lost_engine: bool,
     /// The file that counts out-of-memory kills, until the first of them has been reported.
     oom_counter: Option<PathBuf>,
     out_of_memory: bool,
@@ -137,7 +140,7 @@ impl DockerRunner {
         blocking::run(move || launch.spawn()).await
     }
 
-    async fn run(self) -> io::Result<Started> {
+    async fn run(self, sandbox: PathBuf) -> io::Result<Started> {
         let (client, mut pause) = (self.attach(&["start", "--attach"]).await?, START_POLL.0);
         let container = loop {
             self.node.sleep(pause).await;
@@ -155,7 +158,7 @@ impl DockerRunner {
         self.remember(container);
         let pid = self.process().map(|process| process.pid);
         let ended = async move {
-            let ended = self.wait(client).await;
+            let ended = self.wait(client, &sandbox).await;
             let pipes = std::mem::take(&mut self.state.lock().pipes);
             if let Err(error) = blocking::run(move || pipes.drain()).await {
                 tracing::warn!(%error, "cannot save the container's last output");
@@ -224,9 +227,9 @@ impl Runner for DockerRunner {
         }
     }
 
-    fn start(&self, _: TaskCommand) -> Boxed<Result<Started, String>> {
+    fn start(&self, task: TaskCommand) -> Boxed<Result<Started, String>> {
         let runner = self.clone();
-        Box::pin(async move { runner.run().await.map_err(|error| error.to_string()) })
+        Box::pin(async move { runner.run(task.sandbox).await.map_err(|error| error.to_string()) })
     }
 
     fn kill_policy(&self) -> Option<KillPolicy> {

@@ -28,6 +28,7 @@ const MAIN: &str = "main";
 /// Attempts to remove a busy cgroup, and the milliseconds between them.
 const DESTROY_ROUNDS: (usize, u16) = (2000, 5);
 const PROTECTION_ROUNDS: usize = 4;
+const CREATE_ROUNDS: usize = 4;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Cgroup {
@@ -44,7 +45,7 @@ pub(crate) struct Cgroup {
 }
 
 impl Cgroup {
-    /// Creates the parent of all containers' cgroups. `controllers` are v1 names.
+    /// The parent of all containers' cgroups, which may not exist yet. `controllers` are v1 names.
     pub(crate) fn root(hierarchy: &Path, path: &Path, controllers: &[&str]) -> io::Result<Cgroup> {
         let available = fs::read_to_string(hierarchy.join("cgroup.controllers")).ok();
         let unified = available.is_some();
@@ -61,9 +62,7 @@ impl Cgroup {
             )));
         }
         let hierarchy = std::path::absolute(hierarchy)?;
-        let root = Cgroup { unified, hierarchy, controllers, path: path.to_owned(), limits_leaf: unified };
-        root.create_directories()?;
-        Ok(root)
+        Ok(Cgroup { unified, hierarchy, controllers, path: path.to_owned(), limits_leaf: unified })
     }
 
     /// The CPU and memory cgroup that somebody else has made at `path`.
@@ -182,15 +181,18 @@ impl Cgroup {
 
     pub(crate) fn create_directories(&self) -> io::Result<()> {
         for (_, directory) in self.directories() {
-            fs::create_dir_all(&directory).map_err(cannot("create the cgroup", &directory))?;
+            create_with_ancestors(&directory).map_err(cannot("create the cgroup", &directory))?;
         }
         let mut ancestor = self.hierarchy.clone();
         for name in self.path.iter().filter(|_| self.unified) {
             let file = ancestor.join("cgroup.subtree_control");
             // Reading avoids the kernel's global cgroup lock.
             let enabled = fs::read_to_string(&file).map_err(cannot("read", &file))?;
-            for controller in self.controllers.iter().filter(|name| !enabled.split_whitespace().any(|on| on == *name)) {
-                write(&file, &format!("+{controller}")).map_err(|error| {
+            let missing = self.controllers.iter().filter(|name| !enabled.split_whitespace().any(|on| on == *name));
+            let missing = Vec::from_iter(missing.map(|name| format!("+{name}")));
+            // In one write, because `+cpu` alone succeeds in a cgroup with processes, and makes its children unusable.
+            if !missing.is_empty() {
+                write(&file, &missing.join(" ")).map_err(|error| {
                     io::Error::other(format!("{error}; --cgroups_root and the cgroups above it must have no processes"))
                 })?;
             }
@@ -211,6 +213,17 @@ impl Cgroup {
         self.directories().iter().try_for_each(|(_, directory)| write(&directory.join("tasks"), "0"))
     }
 
+    pub(crate) fn exists(&self) -> bool {
+        self.directories().iter().any(|(_, directory)| directory.exists())
+    }
+
+    /// The kernel refuses this while the cgroup has processes or children.
+    pub(crate) fn remove_if_unused(&self) {
+        for (_, directory) in self.directories() {
+            let _ = fs::remove_dir(directory);
+        }
+    }
+
     /// Kills all members, and removes the cgroup with its descendants if it exists. Blocks.
     pub(crate) fn destroy(&self) -> io::Result<()> {
         let attempt = || self.directories().iter().map(|(_, directory)| remove(directory)).fold(Ok(()), Result::and);
@@ -222,6 +235,17 @@ impl Cgroup {
         }
         attempt()
     }
+}
+
+/// Another agent of this host may [remove](Cgroup::remove_if_unused) the root between two steps.
+fn create_with_ancestors(directory: &Path) -> io::Result<()> {
+    for _ in 1..CREATE_ROUNDS {
+        match fs::create_dir_all(directory) {
+            Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ENODEV)) => {}
+            created => return created,
+        }
+    }
+    fs::create_dir_all(directory)
 }
 
 /// Removes a cgroup tree. If it has processes, they are killed and the call must be repeated.

@@ -18,10 +18,7 @@ use std::{
     fs::{self, File},
     io::{self, Read},
     path::{Path, PathBuf},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::Arc,
     time::Duration,
 };
 
@@ -60,7 +57,8 @@ use options::Options;
 
 const PREFIX: &str = "mesos-";
 
-/// Tells the containers of agents that share an engine apart.
+/// Tells the containers of agents that share an engine apart. Its value is the work directory as the engine sees it, since
+/// agents in containers may all have the same path.
 const LABEL: &str = DockerLabel::WorkDir.key();
 
 /// Concurrent pulls, and concurrent creations.
@@ -96,7 +94,6 @@ pub(crate) struct Docker {
     pulls: Arc<Pulls>,
     pulling: Arc<Semaphore>,
     creating: Semaphore,
-    has_swept: AtomicBool,
     host_paths: OnceCell<HostPaths>,
 }
 
@@ -114,7 +111,6 @@ impl Docker {
             pulls: Arc::default(),
             pulling: Arc::new(Semaphore::new(CALLS_MAX)),
             creating: Semaphore::new(CALLS_MAX),
-            has_swept: AtomicBool::new(false),
             host_paths: OnceCell::new(),
         }))
     }
@@ -160,9 +156,9 @@ impl Docker {
         let sources = volumes.clone();
         let mut mounts = blocking::run(move || private_dir(&sources.directory).and_then(|_| sources.prepare())).await?;
         mounts.extend(volumes.for_devices(request.devices)?);
+        let label = format!("--label={LABEL}={}", host_paths.translate(&self.work_dir)?.display());
         let create = || async {
             let _permit = self.creating.acquire().await;
-            let label = format!("--label={LABEL}={}", self.work_dir.display());
             let create = self.client.command(["create", "--pull=never", "--env-file=/dev/stdin", label.as_str()]);
             let create = create.args(&mounts).args(&arguments).dir(&request.layout.sandbox);
             self.client.run(create, env_file.clone().into(), CREATE_TIMEOUT).await
@@ -221,8 +217,18 @@ impl Docker {
         request.transfers.run(Subject::Image, image, pull).await
     }
 
-    /// Removes this agent's containers that `is_known` rejects. The first call also removes those that an agent of
-    /// Apache Mesos has left. Blocks.
+    /// The value of this agent's [`LABEL`]. Blocks.
+    fn own_label(&self) -> io::Result<PathBuf> {
+        if let Some(host_paths) = self.host_paths.get() {
+            return host_paths.translate(&self.work_dir);
+        }
+        let host_paths = HostPaths::detect(&self.client)?;
+        // This fails only if a launch detects the same at this time.
+        let _ = self.host_paths.set(host_paths.clone());
+        host_paths.translate(&self.work_dir)
+    }
+
+    /// Removes this agent's containers that `is_known` rejects. Blocks.
     pub(crate) fn remove_orphans(&self, is_known: impl Fn(&str) -> bool) -> io::Result<()> {
         let mut ids = std::collections::BTreeSet::new();
         for entry in fs::read_dir(&self.directory)? {
@@ -231,13 +237,10 @@ impl Docker {
         if self.flags.docker_kill_orphans {
             let format = format!(r#"--format={{{{.Names}}}} {{{{.Label "{LABEL}"}}}}"#);
             let listing = self.client.call_blocking(&["ps", "--all", &format], Duration::ZERO)?;
-            let is_first = !self.has_swept.swap(true, Ordering::Relaxed);
+            let own_label = self.own_label()?;
             for line in listing.lines() {
                 let Some((id, owner)) = line.strip_prefix(PREFIX).and_then(|rest| rest.split_once(' ')) else { continue };
-                let is_uuid = id.split('-').map(str::len).eq([8, 4, 4, 4, 12]);
-                if ContainerId::new(id).is_ok()
-                    && (Path::new(owner) == self.work_dir || (is_first && owner.is_empty() && is_uuid))
-                {
+                if ContainerId::new(id).is_ok() && Path::new(owner) == own_label {
                     ids.insert(id.to_owned());
                 }
             }

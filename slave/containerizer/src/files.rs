@@ -19,7 +19,8 @@ pub const READ_MAX: usize = 64 << 10;
 pub struct Chunk {
     /// The bytes; fewer than asked for at the file's end.
     pub data: Vec<u8>,
-    /// Where they begin; the file's size if the offset was absent or past the end.
+    /// Where they begin. That is the file's size if the offset was absent or past the end, and the first offset that is left if
+    /// a rotation has dropped the one asked for.
     pub offset: u64,
 }
 

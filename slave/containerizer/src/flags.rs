@@ -13,11 +13,10 @@ use crate::isolator::{self, capabilities::CapabilitySet, cgroups_devices::Allowe
 /// Configuration of a [`ProcessLauncher`](crate::ProcessLauncher). Parse it with clap.
 #[derive(Args, Clone, Debug)]
 pub struct ContainerFlags {
-    /// Isolators and isolator modules, separated by commas. The default enforces no limits; cgroups/cpu,cgroups/mem does,
-    /// and needs root.
-    #[arg(long = "isolation", env = "MESOS_ISOLATION",
-          value_name = "LIST", default_value = "posix/cpu,posix/mem", value_parser = parse_isolation)]
-    pub(crate) isolation: String,
+    /// Isolators and isolator modules, separated by commas [default: cgroups/cpu,cgroups/mem where the agent can use them, and a
+    /// task that names no mem may use free memory].
+    #[arg(long = "isolation", env = "MESOS_ISOLATION", value_name = "LIST", value_parser = parse_isolation)]
+    pub(crate) isolation: Option<String>,
 
     /// How containers are started [default: whatever --isolation needs].
     #[arg(long = "launcher", env = "MESOS_LAUNCHER", value_name = "NAME")]
@@ -123,7 +122,7 @@ pub struct ContainerFlags {
           value_name = "DURATION", default_value = "15secs", value_parser = parse_interval)]
     pub(crate) container_disk_watch_interval: Duration,
 
-    /// Rotate a container's stdout and stderr at this size [default: never].
+    /// Rotate a container's stdout and stderr at this size [default: 50MB for services, and never for other tasks].
     #[arg(long = "container_log_max_size", env = "MESOS_CONTAINER_LOG_MAX_SIZE",
           value_name = "SIZE", value_parser = parse_size)]
     pub(crate) container_log_max_size: Option<u64>,
@@ -186,7 +185,7 @@ impl ContainerFlags {
 
     /// The names in `--isolation` that must be modules.
     pub(crate) fn isolator_modules(&self) -> Vec<String> {
-        isolator::modules(&self.isolation)
+        isolator::modules(self.isolation.as_deref().unwrap_or_default())
     }
 
     /// Refuses a container that needs an isolator which is not selected.
@@ -194,14 +193,9 @@ impl ContainerFlags {
         isolator::admit(self, info)
     }
 
-    /// Whether both `cgroups/cpu` and `cgroups/mem` are on.
+    /// Whether both `cgroups/cpu` and `cgroups/mem` are on, provided that the host allows the default.
     pub(crate) fn isolates_cpu_and_memory(&self) -> bool {
-        isolator::parse(&self.isolation).is_ok_and(|names| names.contains("cgroups/cpu") && names.contains("cgroups/mem"))
-    }
-
-    /// Whether CPU or memory limits are enforced.
-    pub fn enforces_limits(&self) -> bool {
-        isolator::select(self).is_ok_and(|names| names.contains("cgroups/cpu") || names.contains("cgroups/mem"))
+        isolator::select(self).is_ok_and(|names| names.contains("cgroups/cpu") && names.contains("cgroups/mem"))
     }
 }
 

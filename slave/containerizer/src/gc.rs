@@ -1,6 +1,8 @@
 //! Sandbox garbage collection. A finished sandbox ages from its modification time, which survives restarts.
 #![allow(clippy::disallowed_methods, reason = "file times are wall-clock times")]
 
+mod results;
+
 use std::{
     collections::BTreeSet,
     fs::{self, File},
@@ -13,6 +15,8 @@ use std::{
 use mesos_fetcher::paths;
 use parking_lot::{Mutex, MutexGuard};
 
+pub use self::results::ResultRetention;
+use self::results::{Sizes, has_results};
 use crate::{
     launcher::Collected,
     sandbox::{LATEST, forget_owner},
@@ -54,11 +58,18 @@ pub(crate) struct Collector {
     scanned: Mutex<bool>,
     garbage: Mutex<Garbage>,
     parents: Mutex<()>,
+    result_sizes: Mutex<Sizes>,
 }
 
 impl Collector {
     pub(crate) fn new(root: PathBuf) -> Collector {
-        Collector { root, scanned: Mutex::default(), garbage: Mutex::default(), parents: Mutex::default() }
+        Collector {
+            root,
+            scanned: Mutex::default(),
+            garbage: Mutex::default(),
+            parents: Mutex::default(),
+            result_sizes: Mutex::default(),
+        }
     }
 
     /// Keeps empty parent directories from being removed while a sandbox is created in them.
@@ -88,30 +99,25 @@ impl Collector {
     pub(crate) fn collect(
         &self,
         max_age: impl FnOnce(f64) -> Duration,
+        retention: ResultRetention,
         in_use: &dyn Fn(&Path) -> bool,
         is_held: &dyn Fn(&Path) -> bool,
     ) -> io::Result<Collected> {
         let mut scanned = self.scanned.lock();
         let usage = paths::disk_usage(&self.root)?;
-        let cutoff = SystemTime::now().checked_sub(max_age(usage)).unwrap_or(SystemTime::UNIX_EPOCH);
+        let time_before = |age: Duration| SystemTime::now().checked_sub(age).unwrap_or(SystemTime::UNIX_EPOCH);
+        let cutoff = time_before(max_age(usage));
+        let cutoff_of_results = time_before(retention.max_age);
         let mut collected = Collected::default();
+        let mut results = Vec::new();
         let mut visit = |entry: Entry| {
-            if entry.0 <= cutoff && !in_use(&entry.1) && !is_held(&entry.1) {
-                // First, so that a crash leaves no link without a sandbox.
-                forget_owner(&entry.1);
-                match paths::remove(&entry.1) {
-                    Ok(()) => {
-                        self.remove_empty_parents(entry.1.parent().unwrap_or(&self.root));
-                        collected.removed += 1;
-                        return;
-                    }
-                    Err(error) => {
-                        collected.failed += 1;
-                        tracing::warn!(%error, "cannot remove a sandbox; will retry");
-                    }
-                }
+            if entry.0 > cutoff || in_use(&entry.1) || is_held(&entry.1) {
+                self.garbage.lock().add(entry);
+            } else if entry.0 > cutoff_of_results && has_results(&entry.1) {
+                results.push(entry);
+            } else {
+                self.remove(entry, &mut collected);
             }
-            self.garbage.lock().add(entry);
         };
         let mut garbage = self.garbage.lock();
         if !*scanned || garbage.unlisted_since.is_some_and(|since| since <= cutoff) {
@@ -125,8 +131,40 @@ impl Collector {
             drop(garbage);
             due.into_iter().for_each(visit);
         }
+        self.thin_out(results, retention.max_usage, &mut collected);
         let garbage = self.garbage.lock();
         Ok(Collected { pending: garbage.listed.len() as u64 + garbage.unlisted, ..collected })
+    }
+
+    /// Removes the oldest results if the disk is still full without the other sandboxes, and keeps the rest pending.
+    fn thin_out(&self, mut results: Vec<Entry>, max_usage: f64, collected: &mut Collected) {
+        results.sort();
+        let sandboxes = Vec::from_iter(results.iter().map(|(_, path)| path.as_path()));
+        let counted = self.result_sizes.lock().count_to_remove(&self.root, &sandboxes, max_usage);
+        let count = counted.inspect_err(|error| tracing::warn!(%error, "cannot measure the disk")).unwrap_or(0);
+        for entry in results.drain(..count) {
+            tracing::warn!(sandbox = %entry.1.display(), "removing the results of a batch job early, since the disk is full");
+            self.remove(entry, collected);
+        }
+        for entry in results {
+            self.garbage.lock().add(entry);
+        }
+    }
+
+    fn remove(&self, entry: Entry, collected: &mut Collected) {
+        // First, so that a crash leaves no link without a sandbox.
+        forget_owner(&entry.1);
+        match paths::remove(&entry.1) {
+            Ok(()) => {
+                self.remove_empty_parents(entry.1.parent().unwrap_or(&self.root));
+                collected.removed += 1;
+            }
+            Err(error) => {
+                collected.failed += 1;
+                tracing::warn!(%error, "cannot remove a sandbox; will retry");
+                self.garbage.lock().add(entry);
+            }
+        }
     }
 
     fn remove_empty_parents(&self, innermost: &Path) {
@@ -173,23 +211,44 @@ mod tests {
 
     const HOUR: Duration = Duration::from_secs(3600);
 
+    fn collect(collector: &Collector, max_age: Duration) -> Collected {
+        collector.collect(|_| max_age, ResultRetention::default(), &|_| false, &|_| false).unwrap()
+    }
+
+    #[test]
+    fn small_results_outlast_a_full_disk() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().canonicalize().unwrap();
+        let [logs, results, expired] =
+            ["logs", "results", "expired"].map(|name| root.join(name).join("frameworks/f/executors/e/runs/c"));
+        for path in [logs.clone(), results.join(".batch/collected-1"), expired.join(".batch")] {
+            fs::create_dir_all(path).unwrap();
+        }
+        File::open(&expired).unwrap().set_modified(SystemTime::now() - 2 * HOUR).unwrap();
+        let collector = Collector::new(root);
+        // With this limit, any disk is too full.
+        let retention = ResultRetention { max_age: HOUR, max_usage: -1.0 };
+        for removed in [2, 0] {
+            let collected = collector.collect(|_| Duration::ZERO, retention, &|_| false, &|_| false).unwrap();
+            assert_eq!(collected, Collected { removed, failed: 0, pending: 1 });
+        }
+        assert_eq!([logs, results, expired].map(|path| path.exists()), [false, true, false]);
+    }
+
     #[test]
     fn removes_sandboxes_that_it_no_longer_lists() {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path().canonicalize().unwrap();
         let collector = Collector::new(root.clone());
-        collector.collect(|_| HOUR, &|_| false, &|_| false).unwrap();
+        collect(&collector, HOUR);
         for n in 0..10 {
             let path = root.join(format!("a/frameworks/f/executors/{n}/runs/c"));
             fs::create_dir_all(&path).unwrap();
             collector.schedule(&path);
         }
         assert_eq!(collector.garbage.lock().listed.len(), LISTED_MAX);
-        assert_eq!(
-            collector.collect(|_| HOUR, &|_| false, &|_| false).unwrap(),
-            Collected { removed: 0, failed: 0, pending: 10 }
-        );
-        let collected = collector.collect(|_| Duration::ZERO, &|_| false, &|_| false).unwrap();
+        assert_eq!(collect(&collector, HOUR), Collected { removed: 0, failed: 0, pending: 10 });
+        let collected = collect(&collector, Duration::ZERO);
         assert_eq!(collected, Collected { removed: 10, failed: 0, pending: 0 });
         assert!(!root.join("a").exists());
     }
@@ -205,7 +264,7 @@ mod tests {
         File::open(&postdated).unwrap().set_modified(SystemTime::now() + HOUR).unwrap();
         let collector = Collector::new(root.clone());
         collector.schedule(&unfinished.join("runs/c"));
-        assert_eq!(collector.collect(|_| Duration::ZERO, &|_| false, &|_| false).unwrap().removed, 1);
+        assert_eq!(collect(&collector, Duration::ZERO).removed, 1);
         assert_eq!(fs::read_dir(&root).unwrap().count(), 0);
     }
 
@@ -225,10 +284,10 @@ mod tests {
         let collector = Collector::new(root.clone());
         collector.schedule(&released);
         collector.schedule(&root.join("live"));
-        let collected = collector.collect(|_| HOUR, &|path| path == live, &|_| false).unwrap();
+        let collected = collector.collect(|_| HOUR, ResultRetention::default(), &|path| path == live, &|_| false).unwrap();
         assert_eq!(collected, Collected { removed: 1, failed: 0, pending: 1 });
         assert!(!root.join("old").exists() && live.exists() && released.exists());
-        assert_eq!(collector.collect(|_| Duration::ZERO, &|_| false, &|_| false).unwrap().removed, 1);
+        assert_eq!(collect(&collector, Duration::ZERO).removed, 1);
         assert!(live.exists() && !released.exists());
     }
 }

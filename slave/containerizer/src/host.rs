@@ -12,6 +12,7 @@ use std::{
 use mesos_protocol::{container::Image, ids::ContainerId, roles::Role};
 
 pub(crate) use self::released::Released;
+pub use crate::gc::ResultRetention;
 use crate::{
     actors::Client,
     control::{ContainerError, ContainerIo, ContainerLaunch, ContainerSummary, Privileges, Termination, Usage},
@@ -70,6 +71,14 @@ pub trait System: Send + Sync {
     fn boot_id(&self) -> Option<String>;
     fn user(&self) -> Option<String>;
     fn can_switch_user(&self) -> bool;
+    /// Whether a task whose `mem` is only a default may use free memory.
+    fn shares_free_memory(&self) -> bool {
+        false
+    }
+    /// Why the memory of containers is not limited, as a clause about the agent.
+    fn why_unlimited(&self) -> Option<String> {
+        None
+    }
     fn user_privileges(&self, name: Option<String>) -> Boxed<Result<Privileges, ContainerError>>;
     fn owner_names(&self, uid: u32, gid: u32) -> Boxed<(Option<String>, Option<String>)>;
 }
@@ -88,7 +97,15 @@ pub trait Sandboxes: Send + Sync {
     fn principal(&self, _path: SandboxPath) -> Boxed<Option<String>> {
         Box::pin(async { None })
     }
-    fn collect_garbage(self: Arc<Self>, max_age: Box<dyn FnOnce(f64) -> Duration + Send>) -> Boxed<Collected>;
+    /// The Unix user of a batch job's sandbox, and `None` for other sandboxes. The record lasts as long as the sandbox.
+    fn batch_user(&self, _path: SandboxPath) -> Boxed<Result<Option<String>, FileError>> {
+        Box::pin(async { Ok(None) })
+    }
+    fn collect_garbage(
+        self: Arc<Self>,
+        max_age: Box<dyn FnOnce(f64) -> Duration + Send>,
+        results: ResultRetention,
+    ) -> Boxed<Collected>;
     /// Makes new containers keep their logs in `directory` until they are archived: up to `backlog` bytes per stream.
     fn spool_logs(&self, _directory: PathBuf, _backlog: u64) -> Boxed<Result<LogSpool, LaunchError>> {
         Box::pin(async { Err(LaunchError("this launcher cannot archive logs; remove --log_archive".into())) })

@@ -8,6 +8,7 @@ pub(crate) mod cgroups_cpu;
 pub(crate) mod cgroups_devices;
 pub(crate) mod cgroups_mem;
 mod cgroups_pids;
+mod default_cgroups;
 mod disk_du;
 mod filesystem_linux;
 mod gpu_nvidia;
@@ -174,9 +175,16 @@ pub(crate) fn parse(list: &str) -> Result<BTreeSet<&'static str>, String> {
     Ok(names)
 }
 
-/// The isolators that the flags ask for, with those that they depend on.
+/// The isolators that the flags ask for, with those that they depend on. Assumes that the host allows the default.
 pub(crate) fn select(flags: &ContainerFlags) -> Result<BTreeSet<&'static str>, String> {
-    let mut names = parse(&flags.isolation)?;
+    select_with(flags, default_cgroups::are_wanted(flags))
+}
+
+fn select_with(flags: &ContainerFlags, has_default_cgroups: bool) -> Result<BTreeSet<&'static str>, String> {
+    let mut names = parse(flags.isolation.as_deref().unwrap_or_default())?;
+    if has_default_cgroups {
+        names.extend(default_cgroups::NAMES);
+    }
     if flags.images.is_enabled() || names.iter().any(|name| name.starts_with("namespaces/")) {
         names.insert("filesystem/linux");
     }
@@ -210,18 +218,40 @@ pub(crate) fn select(flags: &ContainerFlags) -> Result<BTreeSet<&'static str>, S
 
 /// Refuses a container that the isolators of these flags would refuse.
 pub(crate) fn admit(flags: &ContainerFlags, info: &ContainerInfo) -> Result<(), String> {
-    Isolation { names: select(flags)?, cgroups: None }.admit(info).map_err(|error| error.to_string())
+    Isolation { names: select(flags)?, ..Isolation::default() }.admit(info).map_err(|error| error.to_string())
 }
 
 /// The isolators of one launcher.
+#[derive(Default)]
 pub(crate) struct Isolation {
     names: BTreeSet<&'static str>,
     cgroups: Option<Cgroup>,
+    /// Nobody has asked for the root of the cgroups, and it did not exist at the start.
+    owns_cgroups_root: bool,
+    /// Why the memory of containers is not limited, as a clause about the agent.
+    pub(crate) why_unlimited: Option<String>,
 }
 
 impl Isolation {
     pub(crate) fn new(flags: &ContainerFlags) -> io::Result<Isolation> {
-        let mut isolation = Isolation { names: select(flags).map_err(io::Error::other)?, cgroups: None };
+        let mut isolation = Isolation::default();
+        let mut has_default_cgroups = false;
+        if default_cgroups::are_wanted(flags) {
+            match default_cgroups::probe(flags) {
+                Ok(is_new) => {
+                    has_default_cgroups = true;
+                    isolation.owns_cgroups_root = is_new;
+                }
+                Err(error) => isolation.why_unlimited = Some(error.to_string()),
+            }
+        }
+        isolation.names = select_with(flags, has_default_cgroups).map_err(io::Error::other)?;
+        // Docker limits its containers itself.
+        if !isolation.has("cgroups/mem") && flags.docker.containerizers.mesos {
+            let why =
+                if flags.isolation.is_some() { "its --isolation lacks cgroups/mem" } else { "it has --launcher=posix" };
+            isolation.why_unlimited.get_or_insert_with(|| why.to_owned());
+        }
         let linux = flags.launcher == Some(LauncherKind::Linux);
         let unprivileged = ["disk/du", "posix/rlimits", "linux/seccomp", "linux/nnp"];
         let isolator = isolation.names.iter().find(|name| !unprivileged.contains(name));
@@ -237,9 +267,23 @@ impl Isolation {
         let mut controllers: Vec<_> = isolation.all().flat_map(|isolator| isolator.controllers()).copied().collect();
         controllers.extend(linux.then_some("freezer"));
         if !controllers.is_empty() {
-            isolation.cgroups = Some(Cgroup::root(&flags.cgroups_hierarchy, flags.cgroups_root.as_ref(), &controllers)?);
+            let root = Cgroup::root(&flags.cgroups_hierarchy, flags.cgroups_root.as_ref(), &controllers)?;
+            // This shows at the start whether cgroups can be created, which the probe of the default has done already.
+            if !has_default_cgroups {
+                root.create_directories()?;
+            }
+            isolation.cgroups = Some(root);
         }
         Ok(isolation)
+    }
+
+    /// Leaves the host as it was found, unless containers of any agent remain. A later launch creates the root again.
+    pub(crate) fn remove_cgroups_root(&self) {
+        if self.owns_cgroups_root
+            && let Some(root) = &self.cgroups
+        {
+            root.remove_if_unused();
+        }
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {
@@ -283,6 +327,10 @@ impl Isolation {
 
     pub(crate) fn prepare(&self, new: &NewContainer, plan: &mut Plan) -> io::Result<()> {
         self.choose_cgroup(new, &mut plan.layout)?;
+        if !self.has("filesystem/linux") && plan.layout.kind != Kind::Session && needs_mounts(new, &plan.layout) {
+            filesystem_linux::require_mounts(new.flags)?;
+            plan.layout.namespaces.mount = Namespace::Own;
+        }
         let is_pod = plan.layout.pod.is_some();
         let wants_ipc = is_pod || new.linux().is_some_and(has_private_ipc);
         for (name, isolator) in &ISOLATORS {
@@ -316,6 +364,11 @@ impl Isolation {
 
     fn choose_cgroup(&self, new: &NewContainer, layout: &mut Layout) -> io::Result<()> {
         layout.cgroup = match new.parent {
+            // A caller chooses this id, and may use it on another agent of this host too.
+            None if layout.kind == Kind::Standalone => {
+                let agent = crc32fast::hash(new.work_dir.as_os_str().as_encoded_bytes());
+                self.cgroups.as_ref().map(|root| root.child(&format!("{}-{agent:08x}", new.id.name())))
+            }
             None => self.cgroups.as_ref().map(|root| root.child(new.id.name())),
             Some(parent) if layout.kind == Kind::Session || new.linux().is_none_or(|linux| linux.share_cgroups) => {
                 layout.shares_cgroup = true;
@@ -328,6 +381,15 @@ impl Isolation {
             None => Ok(()),
         }
     }
+}
+
+/// Whether links cannot stand for a container's volumes: a link is never read-only, and does not show a parent's mounts.
+fn needs_mounts(new: &NewContainer, layout: &Layout) -> bool {
+    let is_read_only = |volume: &Volume| volume.mode == VolumeMode::ReadOnly;
+    let mut persistent = layout.allocation.resources.iter().filter_map(|resource| resource.disk()?.volume.as_deref());
+    new.info.volumes.iter().any(is_read_only)
+        || persistent.any(is_read_only)
+        || new.parent.is_some_and(|parent| parent.namespaces.mount == Namespace::Own)
 }
 
 fn has_private_ipc(linux: &LinuxInfo) -> bool {
@@ -361,9 +423,24 @@ mod tests {
 
     #[test]
     fn resolves_aliases_and_dependencies() {
-        assert!(selected(&[]).unwrap().is_empty());
+        assert_eq!(selected(&[]).unwrap(), ["cgroups/cpu", "cgroups/mem"]);
+        for without_cgroups in ["--isolation=posix/cpu,posix/mem", "--launcher=posix", "--containerizers=docker"] {
+            assert!(selected(&[without_cgroups]).unwrap().is_empty(), "{without_cgroups}");
+        }
         assert_eq!(selected(&["--isolation=cgroups, posix/disk"]).unwrap(), ["cgroups/cpu", "cgroups/mem", "disk/du"]);
         assert_eq!(selected(&["--isolation=namespaces/pid"]).unwrap(), ["filesystem/linux", "namespaces/pid"]);
+    }
+
+    #[test]
+    fn only_the_default_does_without_cgroups() {
+        let empty = tempfile::tempdir().unwrap();
+        let hierarchy = format!("--cgroups_hierarchy={}", empty.path().display());
+        let open = |flag: &str| Isolation::new(&ContainerFlags::from_arguments(&[hierarchy.as_str(), flag]).unwrap());
+        let default = open("--cgroups_root=mesos").unwrap();
+        assert!(default.names.is_empty() && default.why_unlimited.is_some());
+        assert_eq!(open("--isolation=disk/du").unwrap().why_unlimited.unwrap(), "its --isolation lacks cgroups/mem");
+        assert!(open("--isolation=cgroups/mem").is_err() && open("--cgroups_enable_cfs").is_err());
+        assert_eq!(std::fs::read_dir(empty.path()).unwrap().count(), 0);
     }
 
     #[test]
@@ -373,7 +450,7 @@ mod tests {
             (&["--nvidia_gpu_devices=0"], "without gpu/nvidia"),
             (&["--isolation=filesystem/posix,namespaces/ipc"], "remove filesystem/posix"),
             (&["--isolation=filesystem/linux", "--launcher=posix"], "--launcher=linux"),
-            (&["--cgroups_enable_cfs"], "without cgroups/cpu"),
+            (&["--isolation=cgroups/mem", "--cgroups_enable_cfs"], "without cgroups/cpu"),
             (&["--cgroups_root=../x"], "name of a cgroup"),
             (&[r#"--effective_capabilities={"capabilities":["FLY"]}"#], "unknown capability"),
         ] {

@@ -54,8 +54,8 @@ impl ItemLimits {
 struct Request {
     runner: u16,
     cpus: Scalar,
-    /// In bytes.
-    memory: u64,
+    /// In bytes. Without it, the item may use free memory.
+    memory: Option<u64>,
 }
 
 /// Open control files by their names.
@@ -95,7 +95,9 @@ impl ItemCgroups {
             if let Some(total) = cgroups_mem::hard_limit(&self.container) {
                 self.limit_memory(&self.items, total.saturating_sub(EXECUTOR_BYTES))?;
             }
-            self.limit_memory(&cgroup, request.memory)?;
+            if let Some(bytes) = request.memory {
+                self.limit_memory(&cgroup, bytes)?;
+            }
             if cgroup.unified {
                 cgroup.set("memory.oom.group", 1)?;
             }

@@ -66,6 +66,7 @@ pub mod process;
 mod programs;
 mod record;
 mod recovery;
+mod rotated;
 mod runtime;
 mod sandbox;
 mod secret_variables;

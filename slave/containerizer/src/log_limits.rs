@@ -10,6 +10,9 @@ use crate::{
     isolator::refuse,
 };
 
+/// For a service, if neither its command nor the agent has a size.
+const SERVICE_SIZE: u64 = 50 << 20;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Rotation {
     /// In bytes.
@@ -27,10 +30,11 @@ pub(crate) struct LogLimits {
 
 impl LogLimits {
     /// A command may lower the agent's limit, with the variables of the logrotate module of Mesos.
-    pub(crate) fn new(flags: &ContainerFlags, command: Option<&CommandInfo>) -> io::Result<LogLimits> {
+    pub(crate) fn new(flags: &ContainerFlags, command: Option<&CommandInfo>, is_service: bool) -> io::Result<LogLimits> {
         let rotation = |name: &str| -> io::Result<Option<Rotation>> {
             let sizes = [own_size(command, name)?, flags.container_log_max_size];
-            Ok(sizes.into_iter().flatten().min().map(|size| Rotation { size, kept: flags.container_log_max_files }))
+            let size = sizes.into_iter().flatten().min().or(is_service.then_some(SERVICE_SIZE));
+            Ok(size.map(|size| Rotation { size, kept: flags.container_log_max_files }))
         };
         Ok(LogLimits {
             stdout: rotation("CONTAINER_LOGGER_MAX_STDOUT_SIZE")?,
@@ -60,10 +64,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_services_rotate_by_default() {
+        let size = |arguments: &[&str], is_service| {
+            LogLimits::new(&ContainerFlags::from_arguments(arguments).unwrap(), None, is_service).unwrap().largest()
+        };
+        assert_eq!([size(&[], true), size(&[], false)], [Some(SERVICE_SIZE), None]);
+        assert_eq!(size(&["--container_log_max_size=1GB"], true), Some(1 << 30));
+    }
+
+    #[test]
     fn a_command_only_lowers_the_limit() {
         let sizes = |arguments: &[&str], stdout: &str| {
             let command = CommandInfo::shell("").env("CONTAINER_LOGGER_MAX_STDOUT_SIZE", stdout);
-            let limits = LogLimits::new(&ContainerFlags::from_arguments(arguments).unwrap(), Some(&command));
+            let limits = LogLimits::new(&ContainerFlags::from_arguments(arguments).unwrap(), Some(&command), false);
             limits.map(|limits| [limits.stdout, limits.stderr].map(|rotation| rotation.map(|rotation| rotation.size >> 10)))
         };
         assert_eq!(sizes(&[], "8KB").unwrap(), [Some(8), None]);

@@ -171,6 +171,11 @@ impl Networks {
         if attachments.iter().any(bridge::is_built_in) {
             self.bridge_rules.get_or_try_init(|| bridge::allow_traffic(self.flags.network_cni_timeout)).await?;
         }
+        for attachment in &attachments {
+            if let Some(device) = bridge::with_mapped_ports(attachment) {
+                bridge::protect_loopback(device, self.flags.network_cni_timeout).await?;
+            }
+        }
         let stored = Stored { version: VERSION, plugin_path: self.flags.network_cni_plugins_dir.clone(), attachments };
         let directory = directory(&self.work_dir, id);
         let (path, json) = (directory.clone(), serde_json::to_vec(&stored)?);

@@ -23,6 +23,9 @@ use crate::{
     record::cannot,
 };
 
+/// v1 shows the absence of a limit as a number just below 2^63.
+const UNLIMITED: u64 = 1 << 62;
+
 pub(crate) struct OomWatch {
     cgroup: Cgroup,
     /// In v2, the event is counted where the limit was hit, which can be the cgroup or its leaf.
@@ -92,19 +95,30 @@ impl OomWatch {
                 let failed = |file| cgroup.number(file) > Some(0);
                 event.take_own() && (failed("memory.failcnt") || failed("memory.memsw.failcnt") || peak() >= limit())
             }
-            None => self.files.iter().any(|file| oom_events(file) > Some(0)),
+            None => self.has_counted("oom"),
         };
         if !exceeded {
-            return None;
+            // A container without a limit is among the first that the kernel kills when the host's memory runs out.
+            if !self.has_counted("oom_kill") || limit().is_some_and(|limit| limit < UNLIMITED) {
+                return None;
+            }
+            let peak = peak().unwrap_or(0).div_ceil(1 << 20);
+            let message =
+                format!("The host ran out of memory, and this task had no limit; raise its mem. Maximum Used: {peak}MB");
+            return Some(Limitation::new(Reason::ContainerLimitationMemory, message, Resources::none().mem(MiB(peak))));
         }
         let (limit, peak) = (limit()? >> 20, peak()?.div_ceil(1 << 20));
         let message = format!("Memory limit exceeded: Requested: {limit}MB Maximum Used: {peak}MB");
         Some(Limitation::new(Reason::ContainerLimitationMemory, message, Resources::none().mem(MiB(peak))))
     }
+
+    fn has_counted(&self, event: &str) -> bool {
+        self.files.iter().any(|file| count(file, event) > Some(0))
+    }
 }
 
-fn oom_events(file: &File) -> Option<u64> {
+fn count(file: &File, event: &str) -> Option<u64> {
     let mut text = [0; 512];
     let length = file.read_at(&mut text, 0).ok()?;
-    Table(String::from_utf8_lossy(&text[..length]).into_owned()).get("oom")
+    Table(String::from_utf8_lossy(&text[..length]).into_owned()).get(event)
 }

@@ -42,8 +42,6 @@ pub struct Order {
 pub struct Restrictions {
     /// Its user must not have uid 0.
     pub forbids_root: bool,
-    /// It must not be able to read the persistent volumes of other roles.
-    pub separates_roles: bool,
 }
 
 impl Order {

@@ -17,7 +17,8 @@ use mesos_protocol::container::TtyInfo;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 
 use crate::{
-    dir::Dir, isolator::refuse, log_limits::Rotation, log_spool, plan::Plan, pod::log::TimedLog, record::cannot, sys,
+    dir::Dir, isolator::refuse, log_limits::Rotation, log_spool, plan::Plan, pod::log::TimedLog, record::cannot, rotated,
+    sys,
 };
 
 /// How long each round of a flush waits for a pipe that a process keeps locked.
@@ -43,7 +44,7 @@ impl Pipe {
         let layout = &plan.layout;
         let spool = plan.log_spool.clone().map(|location| log_spool::Writer::new(location, name));
         let owner = layout.user.as_ref().map(|user| (user.uid, user.gid)).unzip();
-        let mut log = Log { sandbox: layout.sandbox.clone(), name, owner, rotation, spool, file: None };
+        let mut log = Log { sandbox: layout.sandbox.clone(), name, owner, rotation, spool, file: None, offset: 0 };
         log.file().map_err(cannot("create", &layout.sandbox.join(name)))?;
         let (reader, writer) = match tty {
             Some(tty) => open_terminal(tty)?,
@@ -112,6 +113,8 @@ struct Log {
     rotation: Option<Rotation>,
     spool: Option<log_spool::Writer>,
     file: Option<File>,
+    /// The bytes of the stream before the current file.
+    offset: u64,
 }
 
 impl Log {
@@ -120,6 +123,11 @@ impl Log {
             Some(file) => file,
             None => {
                 let file = open_regular(&Dir::open(&self.sandbox)?, self.name, File::options().append(true).create(true))?;
+                if self.rotation.is_some() {
+                    // A container that gets an earlier one's sandbox continues its files.
+                    self.offset = rotated::start_of(&file).unwrap_or(self.offset);
+                    rotated::mark(&file, self.offset);
+                }
                 fchown(&file, self.owner.0, self.owner.1).map(|()| file)?
             }
         };
@@ -140,7 +148,8 @@ impl Log {
             spool.keep(file, size);
         }
         let sandbox = Dir::open(&self.sandbox)?;
-        let path = |age: u8| sandbox.entry(if age == 0 { self.name.to_owned() } else { format!("{}.{age}", self.name) });
+        let length = self.file()?.metadata()?.len();
+        let path = |age: u8| sandbox.entry(rotated::name(self.name, age));
         for age in (0..=kept).rev() {
             match if age == kept { fs::remove_file(path(age)) } else { fs::rename(path(age), path(age + 1)) } {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -148,6 +157,7 @@ impl Log {
             }
         }
         self.file = None;
+        self.offset = self.offset.saturating_add(length);
         if let Some(spool) = &mut self.spool {
             spool.advance();
         }
@@ -169,4 +179,44 @@ pub(crate) fn open_terminal(tty: TtyInfo) -> io::Result<(OwnedFd, OwnedFd)> {
     tty.window.map_or(Ok(()), |(rows, columns)| sys::resize_terminal(&pty.master, rows, columns))?;
     // The copies are close-on-exec.
     Ok((pty.master.try_clone()?, pty.slave.try_clone()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use mesos_protocol::ids::{AgentId, ContainerId, ExecutorId, FrameworkId};
+
+    use super::*;
+    use crate::{launcher::SandboxPath, sandbox};
+
+    #[test]
+    fn offsets_keep_growing_across_rotations() {
+        let work_dir = tempfile::tempdir().unwrap();
+        let path = SandboxPath {
+            work_dir: work_dir.path().canonicalize().unwrap(),
+            agent_id: AgentId::new("a").unwrap(),
+            framework_id: FrameworkId::new("f").unwrap(),
+            executor_id: ExecutorId::new("e").unwrap(),
+            container_id: ContainerId::new("c").ok(),
+            rest: "stdout".to_owned(),
+        };
+        let directory = path.runs().join("c");
+        fs::create_dir_all(&directory).unwrap();
+        let read = |offset, length| {
+            let chunk = sandbox::read(None, &path, offset, length).unwrap();
+            (chunk.offset, String::from_utf8(chunk.data).unwrap())
+        };
+        let rotation = Some(Rotation { size: 4, kept: 2 });
+        let mut log =
+            Log { sandbox: directory, name: "stdout", owner: (None, None), rotation, spool: None, file: None, offset: 0 };
+        for (offset, byte) in (0..).zip(b"abcdefghijklmnopqr") {
+            while log.write(&[*byte]).unwrap() == 0 {
+                // The old file is renamed, and the new one does not exist yet.
+                assert_eq!(read(None, 0).0, offset);
+            }
+            assert_eq!(read(Some(offset), 9), (offset, char::from(*byte).to_string()));
+        }
+        assert_eq!(read(Some(10), 7), (10, "klmnopq".to_owned()));
+        assert_eq!(read(Some(0), 99), (8, "ijklmnopqr".to_owned()));
+        assert_eq!([read(None, 9), read(Some(99), 9)], [(18, String::new()), (18, String::new())]);
+    }
 }

@@ -157,6 +157,9 @@ pub(crate) struct Layout {
     /// See [`Privileges::beyond_user`](crate::Privileges::beyond_user).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) privileged: bool,
+    /// Its output is rotated by default, and so is that of the tasks of its group.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_service: bool,
     /// The networks of its top-level container, with the addresses in them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) networks: Vec<NetworkInfo>,

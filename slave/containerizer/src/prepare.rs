@@ -44,8 +44,8 @@ use crate::{
     process::CONTAINER_ID,
     programs,
     record::{self, Line},
+    sandbox::record_batch_user,
     spec::ExecutorProgram,
-    volumes,
 };
 
 pub(crate) const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -61,6 +61,9 @@ const TASK_DISK_WATCH: &str = "MESOS_TASK_DISK_WATCH";
 
 /// Tells a built-in executor to get the socket for its agent from its supervisor, which is in the host's network.
 const HOST_SOCKET: &str = "MESOS_HOST_SOCKET";
+
+/// `hadoop` runs outside the container, and other variables of AWS can make it run a program.
+const TASK_AWS_VARIABLES: [&str; 4] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_REGION"];
 
 /// A command's variable that replaces the image's `WORKDIR`.
 const IMAGE_WORKDIR: &str = "MESOS_IMAGE_WORKDIR";
@@ -167,11 +170,10 @@ impl Preparation {
                 "user {name} has uid 0, and the masters run with --no-root_submissions; name another user"
             ));
         }
-        if order.restrictions.separates_roles {
-            volumes::access::restrict_all(&work_dir.path)?;
-        }
         let mut layout = Layout { kind: monitor.kind, user, tty: info.tty, allocation, ..Layout::default() };
-        let logs = LogLimits::new(&shared.flags, order.command_info())?;
+        let is_task_of_service = order.graceful && parent.is_some_and(|parent| parent.is_service);
+        layout.is_service = order.spec.is_service || is_task_of_service || order.pod.is_some();
+        let logs = LogLimits::new(&shared.flags, order.command_info(), layout.is_service)?;
         if monitor.parent.is_some() && parent.is_none() {
             return refuse("the parent container was launched by an older agent; restart its task");
         }
@@ -188,6 +190,12 @@ impl Preparation {
                 Some(config) => work_dir.create_sandbox(&config.sandbox, &layout, order.spec.principal.as_deref())?,
                 None => work_dir.create_other_sandbox(&monitor.id, parent, layout.user.as_ref())?,
             };
+            if let Some(config) = &order.executor
+                && let Some(user) = config.user.as_deref().filter(|user| !user.is_empty())
+                && order.spec.executor == ExecutorProgram::Batch
+            {
+                record_batch_user(&config.sandbox.path(), user)?;
+            }
             // In an image, the sandbox is mounted, so only the fetcher uses the host's path.
             let uses_host_path = info.image.is_none() || !order.spec.uris.is_empty();
             if uses_host_path
@@ -258,17 +266,33 @@ impl Preparation {
 
     async fn fetch(&self, monitor: &Monitor, transfers: &Transfers) -> io::Result<()> {
         let Layout { sandbox, user, .. } = &self.plan.layout;
+        let keys = self.aws_keys()?;
         for uri in &self.order.spec.uris {
             let download = |progress| {
                 let (work_dir, uri, sandbox, user) = (monitor.work_dir.clone(), uri.clone(), sandbox.clone(), user.clone());
                 let role = monitor.executor_role(&self.plan.layout);
                 let uploads = role.map(|role| mesos_fetcher::internal::UploadAccess { node: transfers.node.clone(), role });
-                async move { work_dir.fetcher.download(&uri, &sandbox, user.as_ref(), uploads.as_ref(), &progress).await }
+                let keys = keys.clone();
+                async move { work_dir.fetcher.download(&uri, &sandbox, user.as_ref(), uploads.as_ref(), keys, &progress).await }
             };
             transfers.run(Subject::File, &mesos_fetcher::internal::display_uri(uri), download).await?;
         }
         monitor.work_dir.fetcher.count_success(&self.order.spec.uris);
         Ok(())
+    }
+
+    /// The variables of the container's command with which `hadoop` logs in to S3.
+    fn aws_keys(&self) -> io::Result<BTreeMap<String, String>> {
+        let variables = self.order.command_info().into_iter().flat_map(|command| &command.environment);
+        let mut keys = BTreeMap::new();
+        for variable in variables.filter(|variable| TASK_AWS_VARIABLES.contains(&variable.name.as_str())) {
+            let value = match &variable.value {
+                VariableValue::Plain(value) => value.clone(),
+                VariableValue::Secret(secret) => String::from_utf8_lossy(reveal(secret)?).into_owned(),
+            };
+            keys.insert(variable.name.clone(), value);
+        }
+        Ok(keys)
     }
 
     async fn provision(&mut self, monitor: &Arc<Monitor>, transfers: &Transfers) -> io::Result<()> {

@@ -169,7 +169,12 @@ impl ProcessLauncher {
             done.send(kept.contains(&true))
         });
         let keeps_any = finished.recv_timeout(END_TIMEOUT).unwrap_or(self.shared.keeps_containers.load(Ordering::Relaxed));
-        if keeps_any { self.shared.starter.detach() } else { self.shared.starter.end() }
+        if keeps_any {
+            self.shared.starter.detach();
+        } else {
+            self.shared.starter.end();
+        }
+        self.shared.isolation.remove_cgroups_root();
     }
 }
 

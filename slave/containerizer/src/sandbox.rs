@@ -24,7 +24,9 @@ use crate::{
     files::{Chunk, Entry, FileError, READ_MAX},
     isolator::volume_persistent,
     launcher::{Sandbox, SandboxPath},
+    log_spool::STREAMS,
     record::cannot,
+    rotated,
     work_dir::WorkDir,
 };
 
@@ -37,6 +39,7 @@ pub(crate) const LATEST: &str = "latest";
 // The kinds of links that record a sandbox's owner.
 const ROLE: &str = "role";
 const PRINCIPAL: &str = "principal";
+const BATCH_USER: &str = "batch-user";
 
 /// Creates the missing directories of a path with mode 0755, whatever the umask: tasks of other users must traverse them.
 pub(crate) fn create_dirs(path: &Path) -> io::Result<()> {
@@ -72,7 +75,7 @@ pub(crate) fn make(sandbox: &Sandbox, owner: Option<&Account>) -> io::Result<()>
     point(&runs, sandbox.container_id.as_str())
 }
 
-/// The link whose target is a sandbox's role or principal. It is beside the sandbox, where a task cannot change it.
+/// The link whose target names a sandbox's owner. It is beside the sandbox, where a task cannot change it.
 fn owner_link(sandbox: &Path, kind: &str) -> PathBuf {
     sandbox.with_file_name(format!(".{kind}.{}", sandbox.file_name().unwrap_or_default().display()))
 }
@@ -80,6 +83,11 @@ fn owner_link(sandbox: &Path, kind: &str) -> PathBuf {
 pub(crate) fn record_role(sandbox: &Path, role: &Role) -> io::Result<()> {
     let link = owner_link(sandbox, ROLE);
     symlink(role.as_str(), &link).map_err(cannot("create", &link))
+}
+
+pub(crate) fn record_batch_user(sandbox: &Path, user: &str) -> io::Result<()> {
+    let link = owner_link(sandbox, BATCH_USER);
+    symlink(user, &link).map_err(cannot("create", &link))
 }
 
 /// A failure does not fail the launch, because not every principal is a valid target of a link.
@@ -91,7 +99,7 @@ pub(crate) fn record_principal(sandbox: &Path, principal: &str) {
 }
 
 pub(crate) fn forget_owner(sandbox: &Path) {
-    for kind in [ROLE, PRINCIPAL] {
+    for kind in [ROLE, PRINCIPAL, BATCH_USER] {
         // Not every sandbox has these links.
         let _ = fs::remove_file(owner_link(sandbox, kind));
     }
@@ -102,6 +110,16 @@ pub(crate) fn principal(path: &SandboxPath) -> Option<String> {
     let sandbox = path.runs().join(run_of(path).ok()?.as_str());
     let target = fs::read_link(owner_link(&sandbox, PRINCIPAL)).ok()?;
     target.into_os_string().into_string().ok()
+}
+
+/// See [`crate::host::Sandboxes::batch_user`].
+pub(crate) fn batch_user(path: &SandboxPath) -> Result<Option<String>, FileError> {
+    let sandbox = path.runs().join(run_of(path)?.as_str());
+    match fs::read_link(owner_link(&sandbox, BATCH_USER)) {
+        Ok(user) => Ok(Some(user.to_string_lossy().into_owned())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(FileError::of(path, &error)),
+    }
 }
 
 /// Of several earlier ids, the one with the newest run counts.
@@ -177,7 +195,33 @@ pub(crate) fn read(
     offset: Option<u64>,
     length: usize,
 ) -> Result<Chunk, FileError> {
-    let file = open(work_dir, path, OFlag::empty())?;
+    let length = length.min(READ_MAX);
+    let is_stream = STREAMS.contains(&path.rest.rsplit('/').next().unwrap_or_default());
+    let open_by_age = |age| {
+        let path = SandboxPath { rest: rotated::name(&path.rest, age), ..path.clone() };
+        open(work_dir, &path, OFlag::empty()).ok()
+    };
+    let find = |offset| if is_stream { rotated::find(open_by_age, offset) } else { None };
+    let (file, start) = match find(offset) {
+        Some(found) => found,
+        None => (open(work_dir, path, OFlag::empty())?, 0),
+    };
+    let mut chunk = read_file(path, &file, offset.map(|offset| offset.saturating_sub(start)), length)?;
+    chunk.offset = chunk.offset.saturating_add(start);
+    // The chunk continues in the newer files.
+    while offset.is_some() && chunk.data.len() < length {
+        let end = chunk.offset.saturating_add(chunk.data.len() as u64);
+        let Some((newer, _)) = find(Some(end)).filter(|(_, start)| *start == end) else { break };
+        let more = read_file(path, &newer, Some(0), length - chunk.data.len())?.data;
+        if more.is_empty() {
+            break;
+        }
+        chunk.data.extend(more);
+    }
+    Ok(chunk)
+}
+
+fn read_file(path: &SandboxPath, file: &File, offset: Option<u64>, length: usize) -> Result<Chunk, FileError> {
     let metadata = file.metadata().map_err(|error| FileError::of(path, &error))?;
     if !metadata.is_file() {
         return Err(FileError::NotAFile(path.to_string()));
@@ -185,7 +229,7 @@ pub(crate) fn read(
     let Some(offset) = offset.filter(|offset| *offset < metadata.len()) else {
         return Ok(Chunk { data: Vec::new(), offset: metadata.len() });
     };
-    let mut data = vec![0; length.min(READ_MAX)];
+    let mut data = vec![0; length];
     let mut filled = 0;
     while filled < data.len() {
         match file.read_at(&mut data[filled..], offset.saturating_add(filled as u64)) {
@@ -277,6 +321,18 @@ mod tests {
         assert_eq!(principal(&path(&first, None, "stdout")), None);
         forget_owner(&first.path());
         assert_eq!(principal(&stdout), None);
+    }
+
+    #[test]
+    fn batch_user_is_recorded_until_the_sandbox_goes() {
+        let dir = tempfile::tempdir().unwrap();
+        let sandbox = sandbox(dir.path(), "run-1");
+        make(&sandbox, None).unwrap();
+        let stdout = path(&sandbox, None, "stdout");
+        record_batch_user(&sandbox.path(), "ann").unwrap();
+        assert_eq!(batch_user(&stdout).unwrap().as_deref(), Some("ann"));
+        forget_owner(&sandbox.path());
+        assert_eq!(batch_user(&stdout).unwrap(), None);
     }
 
     #[test]

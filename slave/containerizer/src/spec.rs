@@ -22,6 +22,8 @@ pub struct ContainerSpec {
     pub limits: ResourceLimits,
     /// The principal of the executor's framework, which is recorded with the sandbox.
     pub principal: Option<String>,
+    /// It runs until it is stopped, so its output is a log and no result.
+    pub is_service: bool,
 }
 
 impl ContainerSpec {

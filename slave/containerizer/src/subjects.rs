@@ -9,6 +9,7 @@ use nix::unistd::geteuid;
 use crate::{
     control::{ContainerError, Privileges},
     files::{self, Chunk, Entry, FileError},
+    gc::ResultRetention,
     gpu::Gpus,
     host::{Host, Sandboxes, System, Volumes},
     launcher::{Boxed, Collected, LaunchError, Machine, SandboxPath},
@@ -84,6 +85,14 @@ impl System for WorkDir {
         geteuid().is_root()
     }
 
+    fn shares_free_memory(&self) -> bool {
+        self.shared.flags.isolation.is_none()
+    }
+
+    fn why_unlimited(&self) -> Option<String> {
+        self.shared.isolation.why_unlimited.clone()
+    }
+
     fn user_privileges(&self, name: Option<String>) -> Boxed<Result<Privileges, ContainerError>> {
         self.shared.user_privileges(name)
     }
@@ -125,19 +134,27 @@ impl Sandboxes for Files {
         Box::pin(async move { access(move || Ok(sandbox::principal(&path))).await.ok().flatten() })
     }
 
+    fn batch_user(&self, path: SandboxPath) -> Boxed<Result<Option<String>, FileError>> {
+        access(move || sandbox::batch_user(&path))
+    }
+
     fn spool_logs(&self, directory: PathBuf, backlog: u64) -> Boxed<Result<LogSpool, LaunchError>> {
         let work_dir = self.0.clone().ok_or_else(|| io::Error::other("the work directory is unusable"));
         on_pool(move || LogSpool::open(work_dir?, &directory, backlog))
     }
 
-    fn collect_garbage(self: Arc<Self>, max_age: Box<dyn FnOnce(f64) -> Duration + Send>) -> Boxed<Collected> {
+    fn collect_garbage(
+        self: Arc<Self>,
+        max_age: Box<dyn FnOnce(f64) -> Duration + Send>,
+        results: ResultRetention,
+    ) -> Boxed<Collected> {
         let collect = move || {
             let work_dir = self.0.as_ref().ok_or_else(|| io::Error::other("the work directory is unusable"))?;
             // A destroyed volume's data goes first, because sandboxes are kept for less time on a full disk.
             if let Err(error) = trash::expire(&work_dir.path, work_dir.shared.flags.volume_retention, trash::MAX_USAGE) {
                 tracing::warn!(%error, "cannot delete the data of destroyed volumes");
             }
-            work_dir.collect_garbage(max_age)
+            work_dir.collect_garbage(max_age, results)
         };
         Box::pin(async move {
             let collected = blocking::run(collect).await;

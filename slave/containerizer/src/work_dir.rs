@@ -25,7 +25,7 @@ use crate::{
     control::ContainerError,
     dir::{Dir, Node},
     docker::Docker,
-    gc::Collector,
+    gc::{Collector, ResultRetention},
     group_service,
     launcher::{AGENTS, Boxed, Collected, LaunchError, Recovered, Sandbox},
     log_spool,
@@ -38,6 +38,7 @@ use crate::{
     runtime::{Adopted, Instance, Runtime},
     sandbox,
     spec::ExecutorProgram,
+    volumes::access,
 };
 
 /// Concurrent cleanups. More would fill the blocking pool, which the journal needs too.
@@ -93,6 +94,9 @@ impl WorkDir {
             User::from_uid(uid).ok().flatten().map_or_else(|| uid.to_string(), |user| user.name)
         });
         let path = path.canonicalize()?;
+        if let Err(error) = access::restrict_all(&path) {
+            tracing::warn!(%error, "other users may be able to read the persistent volumes");
+        }
         let fetcher = Fetcher::open(&shared.program, &shared.flags.fetcher, &path)?;
         Ok(WorkDir {
             provisioner: Provisioner::open(&shared.flags.images, &fetcher, &path)?,
@@ -218,7 +222,11 @@ impl WorkDir {
         }
     }
 
-    pub(crate) fn collect_garbage(self: &Arc<Self>, max_age: impl FnOnce(f64) -> Duration) -> io::Result<Collected> {
+    pub(crate) fn collect_garbage(
+        self: &Arc<Self>,
+        max_age: impl FnOnce(f64) -> Duration,
+        results: ResultRetention,
+    ) -> io::Result<Collected> {
         let retired = self.retire_exited();
         let is_live = |id: &str| !retired.contains(id) && self.records.join(id).symlink_metadata().is_ok();
         let in_use = |path: &Path| path.file_name().and_then(|id| id.to_str()).is_some_and(is_live);
@@ -238,7 +246,7 @@ impl WorkDir {
         let waiting = spool.map(|spool| spool.waiting_roots()).transpose()?.unwrap_or_default();
         let has_waiting_logs =
             |path: &Path| path.file_name().and_then(|id| id.to_str()).is_some_and(|id| waiting.contains(id));
-        self.gc.collect(max_age, &in_use, &has_waiting_logs)
+        self.gc.collect(max_age, results, &in_use, &has_waiting_logs)
     }
 
     /// Detaches the exited and unknown containers from their networks. Must run on the reactor.
@@ -372,9 +380,9 @@ pub(crate) mod tests {
         let monitor = monitor(&work_dir, Path::new(""));
         monitor.layout.get_or_init(|| Layout { cgroup: Some(cgroup.clone()), ..Layout::default() });
         blocking::wait(monitor.clean_up());
-        work_dir.collect_garbage(|_| Duration::ZERO).unwrap();
+        work_dir.collect_garbage(|_| Duration::ZERO, ResultRetention::default()).unwrap();
         fs::remove_file(obstacle).unwrap();
-        work_dir.collect_garbage(|_| Duration::ZERO).unwrap();
+        work_dir.collect_garbage(|_| Duration::ZERO, ResultRetention::default()).unwrap();
         assert!(!cgroup.directory("memory").exists() && work_dir.leftovers.lock().is_empty());
     }
 
@@ -385,7 +393,7 @@ pub(crate) mod tests {
         let sandbox = directory.path().join(AGENTS).join("a/frameworks/f/executors/e/runs/c");
         work_dir.create_record(&id, &sandbox).unwrap();
         fs::create_dir_all(&sandbox).unwrap();
-        let collect = |max_age: Duration| work_dir.collect_garbage(|_| max_age).unwrap();
+        let collect = |max_age: Duration| work_dir.collect_garbage(|_| max_age, ResultRetention::default()).unwrap();
         assert_eq!(collect(Duration::ZERO), Collected::default());
         let state = State { phase: Phase::Exited, ..State::default() };
         work_dir.table.adopt(Adopted {
@@ -407,7 +415,7 @@ pub(crate) mod tests {
         let sandbox = directory.path().join(AGENTS).join("a/frameworks/f/executors/e/runs/c");
         work_dir.create_record(&id, &sandbox).unwrap();
         fs::create_dir_all(&sandbox).unwrap();
-        let pending = || work_dir.collect_garbage(|_| Duration::MAX).unwrap().pending;
+        let pending = || work_dir.collect_garbage(|_| Duration::MAX, ResultRetention::default()).unwrap().pending;
         assert_eq!(pending(), 0);
 
         // The container stays in the table for a moment after its release.

@@ -1,6 +1,6 @@
 //! What only the other crates of this workspace may use. It can change in any release.
 
-use std::{fs::File, io, path::Path};
+use std::{collections::BTreeMap, fs::File, io, path::Path};
 
 use libprocess::{
     os::process::{Account, Launch},
@@ -56,7 +56,7 @@ pub fn tail(file: &File, limit: u64) -> io::Result<Vec<u8>> {
 
 expose_methods! {
     pub trait FetcherInternal for Fetcher {
-        fn download(&self, uri: &Uri, sandbox: &Path, user: Option<&Account>, uploads: Option<&UploadAccess>, progress: &Progress) -> impl Future<Output = io::Result<()>> + Send;
+        fn download(&self, uri: &Uri, sandbox: &Path, user: Option<&Account>, uploads: Option<&UploadAccess>, aws_keys: BTreeMap<String, String>, progress: &Progress) -> impl Future<Output = io::Result<()>> + Send;
         fn count_success(&self, uris: &[Uri]);
     }
 }

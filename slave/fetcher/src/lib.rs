@@ -25,12 +25,14 @@ mod progress;
 mod remove;
 mod single_flight;
 mod source;
+mod stall;
 pub mod subprocess;
 pub mod untar;
 mod uploads;
 mod worker;
 
 use std::{
+    collections::BTreeMap,
     fs::File,
     io,
     path::{Path, PathBuf},
@@ -61,8 +63,21 @@ use worker::{CacheFile, Request};
 /// Concurrent worker processes.
 const WORKERS_MAX: usize = 64;
 
-/// Prefixes of the agent's environment variables that workers inherit, besides the proxy settings.
-const INHERITED: [&str; 8] = ["PATH", "LANG", "TZ", "SSL_CERT_", "JAVA_HOME", "HADOOP_", "KRB5", "AWS_"];
+/// Prefixes of the agent's environment variables that workers inherit, besides the proxy settings. Any task can read
+/// and use them through `hadoop`, so those of AWS only say where the service is.
+const INHERITED: [&str; 11] = [
+    "PATH",
+    "LANG",
+    "TZ",
+    "SSL_CERT_",
+    "JAVA_HOME",
+    "HADOOP_",
+    "KRB5",
+    "AWS_REGION",
+    "AWS_DEFAULT_REGION",
+    "AWS_ENDPOINT_URL",
+    "AWS_CA_BUNDLE",
+];
 
 /// Fetches URIs for the containers of one agent.
 pub struct Fetcher {
@@ -98,22 +113,24 @@ impl Fetcher {
     /// Names the first URI that failed, without its password or query.
     pub async fn fetch(&self, uris: &[Uri], sandbox: &Path, user: Option<&Account>) -> io::Result<()> {
         for uri in uris {
-            self.download(uri, sandbox, user, None, &Progress::default()).await?;
+            self.download(uri, sandbox, user, None, BTreeMap::new(), &Progress::default()).await?;
         }
         self.count_success(uris);
         Ok(())
     }
 
-    /// One step of [`fetch`](Self::fetch).
+    /// One step of [`fetch`](Self::fetch). `aws_keys` are variables of the task for `hadoop`.
     pub(crate) async fn download(
         &self,
         uri: &Uri,
         sandbox: &Path,
         user: Option<&Account>,
         uploads: Option<&UploadAccess>,
+        aws_keys: BTreeMap<String, String>,
         progress: &Progress,
     ) -> io::Result<()> {
-        let (sandbox, sources) = (std::path::absolute(sandbox)?, self.sources.clone());
+        let sandbox = std::path::absolute(sandbox)?;
+        let sources = self.sources.with_aws_keys(&uri.value, aws_keys);
         let request = Request { uri: uri.clone(), sandbox, user: user.cloned(), sources, cache: None };
         self.fetch_one(&request, uploads, progress).await.map_err(|error| {
             self.failed.fetch_add(1, Relaxed);
@@ -155,7 +172,7 @@ impl Fetcher {
         }
         let key = match stored {
             Some(stored) => stored.cache_key(),
-            None => (request.user.as_ref().map(|user| user.uid), request.uri.value.clone()),
+            None => (request.user.as_ref().map(|user| user.uid), request.sources.cache_name(&request.uri.value)),
         };
         let mut own_result = None;
         let fill = async {
@@ -233,7 +250,7 @@ pub(crate) fn display_uri(uri: &Uri) -> String {
     source::redact(&uri.value, &uri.value)
 }
 
-/// Prepares `program command` as a worker that inherits the agent's proxy, TLS, Hadoop and AWS settings.
+/// Prepares `program command` as a worker that inherits the agent's proxy, TLS and Hadoop settings.
 pub fn worker(program: &Path, command: &str) -> Launch {
     let is_inherited =
         |name: &str| name.to_lowercase().ends_with("_proxy") || INHERITED.iter().any(|prefix| name.starts_with(prefix));

@@ -38,6 +38,11 @@ impl Progress {
         *self.0.lock() = Source::Output(output);
     }
 
+    /// False while the transfer waits for a worker, or for another container's download.
+    pub fn has_begun(&self) -> bool {
+        !matches!(*self.0.lock(), Source::None)
+    }
+
     /// The latest line.
     pub fn describe(&self) -> String {
         match &*self.0.lock() {

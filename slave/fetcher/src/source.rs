@@ -1,7 +1,8 @@
 //! Reads a URI: a local file, HTTP(S), or anything that the `hadoop` client knows.
 
 use std::{
-    fs::File,
+    collections::BTreeMap,
+    fs::{self, File},
     io::{self, Seek},
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
@@ -16,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     FetcherFlags, context,
     http::{self, Failure},
-    progress, subprocess,
+    progress, stall, subprocess,
 };
 
 const NAME_MAX: usize = 255;
@@ -26,6 +27,8 @@ pub(crate) struct Sources {
     frameworks_home: Option<PathBuf>,
     hadoop: PathBuf,
     pub(crate) stall_timeout: Option<Duration>,
+    /// The task's own variables for `hadoop`.
+    aws_keys: BTreeMap<String, String>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -59,7 +62,21 @@ impl Sources {
             frameworks_home: directory(flags.frameworks_home.clone())?,
             hadoop: hadoop_home.map_or("hadoop".into(), |home| home.join("bin/hadoop")),
             stall_timeout: Some(flags.fetcher_stall_timeout).filter(|timeout| !timeout.is_zero()),
+            aws_keys: BTreeMap::new(),
         })
+    }
+
+    /// The sources for one URI. Only `hadoop` gets the keys.
+    pub(crate) fn with_aws_keys(&self, uri: &str, aws_keys: BTreeMap<String, String>) -> Sources {
+        match self.parse(uri.trim_start()) {
+            Ok(Source::Hadoop(_)) => Sources { aws_keys, ..self.clone() },
+            _ => self.clone(),
+        }
+    }
+
+    /// A task gets a cached file only with the keys that have fetched it.
+    pub(crate) fn cache_name(&self, uri: &str) -> String {
+        format!("{:?} {uri}", self.aws_keys)
     }
 
     pub(crate) fn parse<'a>(&self, uri: &'a str) -> io::Result<Source<'a>> {
@@ -83,7 +100,7 @@ impl Sources {
         match source {
             Source::Local(path) => {
                 progress::report("copying");
-                copy(path, target)
+                self.copy(path, target)
             }
             Source::Http(url) => self.http(url, target),
             Source::Hadoop(uri) => {
@@ -91,12 +108,22 @@ impl Sources {
                 let directory = tempfile::tempdir_in(sandbox)?;
                 let path = directory.path().join("download");
                 let hadoop = Launch::new(&self.hadoop).args(["fs", "-copyToLocal", *uri]).arg(&path).dir(sandbox);
-                let hadoop = hadoop.envs(std::env::vars_os()).same_session();
-                blocking::wait(subprocess::run(hadoop, Vec::new()))
+                let hadoop = hadoop.envs(std::env::vars_os()).envs(&self.aws_keys).same_session();
+                // The client writes to a temporary name first.
+                let written = || {
+                    let files = fs::read_dir(directory.path()).into_iter().flatten().flatten();
+                    files.flat_map(|file| file.metadata()).map(|metadata| metadata.len()).sum::<u64>()
+                };
+                stall::watch(self.stall_timeout, written, || blocking::wait(subprocess::run(hadoop, Vec::new())))
                     .map_err(context("the Hadoop client (see --hadoop_home) failed"))?;
-                copy(&path, target)
+                self.copy(&path, target)
             }
         }
+    }
+
+    fn copy(&self, path: &Path, target: &File) -> io::Result<()> {
+        let written = || target.metadata().map_or(0, |metadata| metadata.len());
+        stall::watch(self.stall_timeout, written, || copy(path, target))
     }
 
     fn http(&self, url: &str, target: &mut File) -> io::Result<()> {
@@ -121,13 +148,13 @@ fn is_scheme(text: &str) -> bool {
         && text.chars().all(|c| c.is_ascii_alphanumeric() || "+-._".contains(c))
 }
 
-fn copy(path: &Path, target: &mut File) -> io::Result<()> {
+fn copy(path: &Path, mut target: &File) -> io::Result<()> {
     // Opening a FIFO would block.
     let mut file = File::options().read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(path)?;
     if !file.metadata()?.is_file() {
         return Err(io::Error::other("not a regular file; pack a directory into an archive"));
     }
-    io::copy(&mut file, target).map(drop)
+    io::copy(&mut file, &mut target).map(drop)
 }
 
 /// Removes the user info and the query of `uri` from `message`. They can hold a password or a signature.
@@ -145,7 +172,12 @@ mod tests {
     use super::*;
 
     fn sources() -> Sources {
-        Sources { frameworks_home: Some("/opt".into()), hadoop: "hadoop".into(), stall_timeout: None }
+        Sources {
+            frameworks_home: Some("/opt".into()),
+            hadoop: "hadoop".into(),
+            stall_timeout: None,
+            aws_keys: BTreeMap::new(),
+        }
     }
 
     proptest! {
@@ -196,8 +228,17 @@ mod tests {
     }
 
     #[test]
+    fn keys_separate_only_what_hadoop_has_fetched() {
+        let name = |uri, key: &str| {
+            sources().with_aws_keys(uri, [("AWS_SECRET_ACCESS_KEY".to_owned(), key.to_owned())].into()).cache_name(uri)
+        };
+        assert_ne!(name("s3a://bucket/a", "one"), name("s3a://bucket/a", "two"));
+        assert_eq!(name("https://host/a", "one"), name("https://host/a", "two"));
+    }
+
+    #[test]
     fn parses_uris() {
-        let mut sources = Sources { frameworks_home: None, hadoop: "hadoop".into(), stall_timeout: None };
+        let mut sources = Sources { frameworks_home: None, ..sources() };
         assert!(sources.parse("a").unwrap_err().to_string().contains("--frameworks_home"));
         assert!(sources.parse("file://opt/a").unwrap_err().to_string().contains("absolute"));
         sources.frameworks_home = Some("/opt".into());

@@ -17,7 +17,7 @@ use crate::{
     checksum, context,
     extract::{self, Format},
     source::{Source, Sources},
-    subprocess, uploads,
+    stall, subprocess, uploads,
 };
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -56,7 +56,8 @@ fn fetch(Request { uri, sandbox, user, sources, cache }: Request) -> io::Result<
         let file = extract::create(&sandbox, Path::new(name))?;
         let mode = match &source {
             _ if uri.executable => 0o755,
-            Source::Local(path) => path.metadata().map_or(0o644, |found| found.permissions().mode() & 0o755),
+            Source::Local(path) => stall::watch(sources.stall_timeout, || 0, || path.metadata())
+                .map_or(0o644, |found| found.permissions().mode() & 0o755),
             _ => 0o644,
         };
         file.set_permissions(Permissions::from_mode(mode)).map(|()| file)

@@ -160,7 +160,7 @@ impl Agent {
         let (launched, runs) = Reply::pair();
         let (ended, over) = Reply::pair();
         let policy = mesos_access::security::Security::of(&ctx.node()).policy();
-        let restrictions = Restrictions { forbids_root: policy.forbids_root, separates_roles: policy.enforced };
+        let restrictions = Restrictions { forbids_root: policy.forbids_root };
         self.containerizer
             .post(Command::launch(Order::executor(config, spec).restricted(restrictions), launched, ended), ctx);
         if executor.destroying {
@@ -297,11 +297,7 @@ impl Agent {
             ),
             _ => return,
         };
-        let mut message = format!("Executor did not {verb} within {}", display_duration(timeout));
-        let downloads = executor.info.container.is_some() || executor.info.command.iter().any(|own| !own.uris.is_empty());
-        if downloads && executor.process.is_none() {
-            message += ": its files or image were still being downloaded; raise the agent's --executor_registration_timeout";
-        }
+        let message = format!("Executor did not {verb} within {}", display_duration(timeout));
         executor.verdict.get_or_insert(Verdict { state, reason, message });
         self.destroy(container_id, ctx);
     }

@@ -93,6 +93,7 @@ impl Agent {
         }
         self.launches.starting.remove(&container_id);
         ctx.cancel(("registration", &container_id));
+        ctx.cancel(("downloads", &container_id));
         let grace = executor.info.shutdown_grace_period.unwrap_or(self.args.config.flags.executor_shutdown_grace_period);
         let registered = ToExecutor::Registered {
             framework: Box::new(framework.as_ref().clone()),

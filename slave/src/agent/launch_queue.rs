@@ -38,7 +38,7 @@ impl Agent {
             {
                 ctx.after(SLOW_LAUNCH, ("slow launch", &container_id), Message::SlowLaunch(container_id.clone()));
             }
-            self.watch_installation(&container_id, ctx);
+            self.watch_downloads(&container_id, ctx);
             self.launch_container(&container_id, ctx);
             self.launches.starting.insert(container_id);
         }

@@ -43,6 +43,7 @@ impl Agent {
             role: executor.ownership.role().cloned(),
             user: executor.ownership.user.clone(),
             owner: executor.config.user.clone().filter(|_| system.can_switch_user()).or_else(|| system.user()),
+            is_batch: executor.ownership.is_batch,
         };
         entry.manifest = Some(Box::new(manifest.clone()));
         archive.add(manifest);

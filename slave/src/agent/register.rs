@@ -11,7 +11,7 @@ use mesos_module::internal::Launch;
 use mesos_protocol::{
     agent::AgentInfo,
     ids::{AgentId, ClusterId, Term},
-    internal::Invitation,
+    internal::{Invitation, conditions::Unlimited},
     messages::master_agent::{ToAgent, ToMaster},
     status::Reason,
 };
@@ -322,6 +322,12 @@ impl Agent {
         if let Some(leader) = self.leader {
             *self.args.registration.lock() = Some((agent_id.clone(), leader));
             self.account(crate::usage::Event::Registered(agent_id.clone(), leader), ctx);
+            crate::withdrawals::on_registered(&ctx.node(), cluster_id.clone(), leader);
+            if let Some(why) = self.args.host.system.why_unlimited() {
+                let master: Pid<Unlimited> = ctx.node().pid(&Address::new("master", leader));
+                // If this is lost, `mesos status` omits the agent until its next registration.
+                let _ = master.tell(Unlimited { agent_id: agent_id.clone(), why });
+            }
         }
         self.membership = Membership { term, cluster_id: Some(cluster_id), agent_id: Some(agent_id) };
         self.enter(Phase::Running);

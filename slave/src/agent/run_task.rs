@@ -13,7 +13,7 @@ use mesos_protocol::{
     task::TaskInfo,
 };
 
-use super::{Agent, spec};
+use super::{Agent, free_memory, spec};
 use crate::{
     checkpoint::{Event, StoredExecutor, StoredTask},
     state::{Framework, Phase},
@@ -175,6 +175,12 @@ impl Agent {
             self.state.task(&key).is_none() && !self.over.contains_key(&key)
         });
         tasks.first()?;
+        // The checkpoint has the changed limit, so a task keeps it when the agent restarts with other flags.
+        if self.args.host.system.shares_free_memory() {
+            for task in &mut tasks {
+                free_memory::lift_default_limit(task, &framework);
+            }
+        }
         let known = self.state.framework(&framework_id, framework);
         let add = |mut task: TaskInfo| {
             let resolved = task.split_off_values(values).map(Box::new);

@@ -91,6 +91,9 @@ pub(super) fn of_container(state: &State, container_id: &ContainerId) -> Option<
     spec.uris = executor.info.command.as_ref().map(|command| command.uris.clone()).unwrap_or_default();
     spec.container = info.container.as_deref().cloned();
     spec.principal.clone_from(&framework.info.principal);
+    // Aurora gives discovery information to all its tasks, also to those of cron jobs.
+    spec.is_service = spec.executor != ExecutorProgram::Thermos
+        && framework.tasks_in(executor_id).any(|entry| entry.info.discovery.is_some());
     (spec.resources, spec.limits) = totals(&executor.info, framework.tasks_in(executor_id).map(|entry| &*entry.info));
     Some(spec)
 }

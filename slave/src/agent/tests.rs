@@ -113,31 +113,6 @@ fn an_executor_that_ends_after_the_final_update_adds_nothing() {
 }
 
 #[test]
-fn advancing_download_postpones_the_registration_timeout() {
-    use mesos_protocol::{
-        internal::uploads::{Content, Download, FileId, Kind, Upload},
-        task::{CommandInfo, TaskDraft},
-    };
-
-    simulate(seeds(3), async |sim| {
-        let mut bench = Bench::registered(&sim, 100).await;
-        let upload = Upload { name: "data".to_owned(), kind: Kind::File, content: Content::new([0; 32], 9) };
-        let command = CommandInfo { uris: vec![upload.uri()], ..CommandInfo::shell("true") };
-        let task = Box::new(TaskDraft::new(command).cpus(0.5).on(agent_id(1), task_id("a")));
-        bench.master.say(FromMaster::RunTask { term: Term(1), after_ping: 0, framework: Box::new(framework()), task }).await;
-        sim.clock().advance(secs(50)).await;
-        let container = bench.container();
-        let agent: Pid<Download> = bench.node.pid(&Address::new("agent", bench.node.address()));
-        let file = FileId { role: "*".parse().unwrap(), content: upload.content };
-        agent.ask(|reply| Download { file, offset: 1, reply }, secs(20)).await.unwrap().unwrap_err();
-        bench.ping(1, true).await;
-        sim.clock().advance(secs(40)).await;
-        assert!(!container.has_ended());
-        assert_eq!(bench.update(secs(30)).await.reason, Some(Reason::ExecutorRegistrationTimeout));
-    });
-}
-
-#[test]
 fn an_executor_that_does_not_register_in_time_fails_its_task() {
     simulate(seeds(10), async |sim| {
         let mut bench = Bench::registered(&sim, 100).await;

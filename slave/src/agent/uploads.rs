@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use libprocess::prelude::*;
-use mesos_protocol::internal::uploads::{ACTOR, Content, Download, DownloadError, URI_PREFIX};
+use mesos_protocol::internal::uploads::{ACTOR, Download, DownloadError};
 
 use super::Agent;
-use crate::state::Phase;
 
 /// Shorter than the fetcher's timeout, so that the fetcher learns the cause.
 const TIMEOUT: Duration = secs(10);
@@ -14,9 +13,6 @@ const TIMEOUT: Duration = secs(10);
 impl Agent {
     /// The fetcher limits the number of requests in progress.
     pub(super) fn relay_download(&self, Download { file, offset, reply }: Download, ctx: &mut Context<Self>) {
-        if offset > 0 {
-            self.on_download_progress(&file.content, ctx);
-        }
         let node = ctx.node();
         let Some(leader) = self.leader else {
             return reply.send(Err(DownloadError::Unavailable("the agent knows no leading master".to_owned())));
@@ -28,19 +24,5 @@ impl Agent {
                 Err(error) => Err(DownloadError::Unavailable(format!("the master {leader} did not send it: {error}"))),
             });
         });
-    }
-
-    /// A large file can take longer than the registration timeout, and each new attempt would start from its beginning.
-    fn on_download_progress(&self, content: &Content, ctx: &mut Context<Self>) {
-        let uri = format!("{URI_PREFIX}{content}");
-        for executor in self.state.frameworks.values().flat_map(|framework| framework.executors.values()) {
-            let mut uris = executor.info.command.iter().flat_map(|command| &command.uris);
-            if executor.phase() == Phase::Registering
-                && uris.any(|own| own.value == uri)
-                && !self.launches.waiting.contains(&executor.container_id)
-            {
-                self.postpone_registration(&executor.container_id, ctx);
-            }
-        }
     }
 }

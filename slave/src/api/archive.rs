@@ -174,7 +174,11 @@ impl Api {
                 &format!("the task does not belong to a framework of the principal {principal}"),
             ));
         }
-        self.approver(request).check_in(Action::AccessSandboxes, manifest.role.as_ref(), &manifest.user)?;
+        let approver = self.approver(request);
+        approver.check_in(Action::AccessSandboxes, manifest.role.as_ref(), &manifest.user)?;
+        if manifest.is_batch {
+            approver.check_batch_user(manifest.role.as_ref(), &manifest.user)?;
+        }
         match request.restricted_user() {
             Some(user) if user.name().is_none() || user.name() != manifest.owner.as_deref() => {
                 Err(user.refuse("read another user's logs"))

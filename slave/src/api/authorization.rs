@@ -120,16 +120,23 @@ impl Api {
         let Err(denied) = approver.check_all(Action::AccessSandboxes) else { return Ok(path) };
         if let Some((run, ownership)) = self.query(|reply| Query::Run(path.clone(), reply)).await? {
             approver.check_in(Action::AccessSandboxes, ownership.role(), &ownership.user)?;
+            if ownership.is_batch {
+                approver.check_batch_user(ownership.role(), &ownership.user)?;
+            }
             return Ok(SandboxPath { container_id: Some(run), ..path });
         }
         if !approver.is_under_policy() {
             return Err(denied.into());
         }
-        // The agent has forgotten the run and its user. The role is on disk.
+        // The agent has forgotten the run. Its role is on disk, and so is a batch job's user.
         let found = self.host.sandboxes.role(path.clone()).await;
         let (run, role) = found.map_err(files::refusal)?;
         approver.check_all_in(Action::AccessSandboxes, role.as_ref())?;
-        Ok(SandboxPath { container_id: Some(run), ..path })
+        let path = SandboxPath { container_id: Some(run), ..path };
+        if let Some(user) = self.host.sandboxes.batch_user(path.clone()).await.map_err(files::refusal)? {
+            approver.check_batch_user(role.as_ref(), &user)?;
+        }
+        Ok(path)
     }
 
     /// Refuses an executor's token for calls that name no container.

@@ -156,7 +156,11 @@ impl Api {
 
     pub(super) async fn read_file(&self, call: call::ReadFile, request: &Request) -> Result<response::ReadFile, Response> {
         let source = self.resolve(call.path.as_ref(), request).await?;
-        let data = self.chunk(&source, call.offset, capped(call.length)).await.map_err(refusal)?.data;
+        let Chunk { data, offset } = self.chunk(&source, call.offset, capped(call.length)).await.map_err(refusal)?;
+        // The response has no offset, so the caller would take later bytes for those that it asked for.
+        if call.offset.is_some_and(|wanted| wanted < offset) {
+            return Err(Response::error(400, &format!("a rotation has dropped these bytes; read from the offset {offset}")));
+        }
         Ok(response::ReadFile { size: Some(self.size(&source).await?), data: Some(data) })
     }
 
@@ -164,18 +168,20 @@ impl Api {
     pub(super) async fn download(self: &Arc<Self>, request: &Request) -> Result<Served, Response> {
         let path = request.query.get("path");
         let source = self.resolve(path, request).await?;
+        let start = self.chunk(&source, Some(0), 0).await.map_err(refusal)?.offset;
         let size = self.size(&source).await?;
         let name = path.and_then(|path| path.trim_end_matches('/').rsplit('/').next()).unwrap_or_default();
         let name = name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-.+".contains(c), "_");
         let (writer, reader) = pipe();
-        let response = attachment(&name, size, reader);
+        let response = attachment(&name, size.saturating_sub(start), reader);
         let api = self.clone();
         let body = async move {
-            let mut offset = 0;
+            let mut offset = start;
             while offset < size {
-                let data = api.chunk(&source, Some(offset), capped(Some(size - offset))).await.unwrap_or_default().data;
-                offset += data.len() as u64;
-                if data.is_empty() || writer.write(data).await.is_err() {
+                let chunk = api.chunk(&source, Some(offset), capped(Some(size - offset))).await.unwrap_or_default();
+                let is_gone = chunk.data.is_empty() || chunk.offset != offset;
+                offset += chunk.data.len() as u64;
+                if is_gone || writer.write(chunk.data).await.is_err() {
                     return writer.fail("the file was truncated or removed during the download");
                 }
             }

@@ -40,6 +40,9 @@ pub(crate) struct Manifest {
     pub(crate) user: String,
     /// The user that the executor ran as.
     pub(crate) owner: Option<String>,
+    /// The logs are only for the members who may run as `user`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_batch: bool,
 }
 
 impl Manifest {

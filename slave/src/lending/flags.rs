@@ -8,11 +8,12 @@ const BUILT_IN: &str = "usage";
 
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct LendingFlags {
-    /// With "usage", offer idle CPU and memory as revocable resources. Other values have no effect.
+    /// With "usage", offer idle CPU and memory as revocable resources, and take them back when regular tasks need them.
+    /// Other values have no effect.
     #[arg(long = "resource_estimator", env = "MESOS_RESOURCE_ESTIMATOR", value_name = "NAME")]
     resource_estimator: Option<String>,
 
-    /// With "usage", evict revocable tasks when regular tasks need their resources. Other values have no effect.
+    /// Evicts revocable tasks. Only "usage" exists, which --resource_estimator=usage turns on.
     #[arg(long = "qos_controller", env = "MESOS_QOS_CONTROLLER", value_name = "NAME")]
     qos_controller: Option<String>,
 }
@@ -20,10 +21,6 @@ pub(crate) struct LendingFlags {
 impl LendingFlags {
     pub(crate) fn estimates(&self) -> bool {
         self.resource_estimator.as_deref() == Some(BUILT_IN)
-    }
-
-    pub(super) fn evicts(&self) -> bool {
-        self.qos_controller.as_deref() == Some(BUILT_IN)
     }
 
     pub(super) fn warn_of_modules(&self) {
@@ -39,7 +36,7 @@ impl Config {
     /// Checks that `--resource_estimator` and `--qos_controller` fit the other flags.
     pub(crate) fn check_lending(&self) -> Result<(), &'static str> {
         let estimates = self.lending.estimates();
-        if self.lending.evicts() && !estimates {
+        if self.lending.qos_controller.as_deref() == Some(BUILT_IN) && !estimates {
             Err("--qos_controller=usage needs the estimator's measurements; add --resource_estimator=usage")
         } else if estimates && self.oversubscribed_resources.is_some() {
             Err("--resource_estimator=usage and --oversubscribed_resources both set the revocable resources; remove one")

@@ -29,7 +29,7 @@ const LIMIT_TOLERANCE: u64 = 2 << 20;
 
 pub(super) struct Cgroup {
     files: BTreeMap<String, File>,
-    memory_limit: u64,
+    memory_limit: Option<u64>,
     /// What earlier items have used.
     earlier_cpu: Duration,
 }
@@ -37,7 +37,8 @@ pub(super) struct Cgroup {
 impl Cgroup {
     /// Replaces the runner's cgroup, and kills the processes of the old one. `None` means that the agent has no such isolator.
     pub(super) fn renew(runner: u16, request: &Request) -> io::Result<Option<Cgroup>> {
-        let Some((cpus, memory)) = request.cpus.zip(request.memory) else { return Ok(None) };
+        let Some(cpus) = request.cpus else { return Ok(None) };
+        let memory = request.memory;
         let files = supervisor::renew_cgroup(runner, cpus, memory).map_err(context("cannot create the task's cgroup"))?;
         Ok((!files.is_empty()).then_some(Cgroup { files, memory_limit: memory, earlier_cpu: Duration::ZERO }))
     }
@@ -78,11 +79,15 @@ impl Cgroup {
         if kills.unwrap_or(0) == 0 {
             return Ok(());
         }
+        let Some(memory_limit) = self.memory_limit else {
+            let message = "the agent ran out of memory, and the task had no limit; raise --mem".to_owned();
+            return Err(Failure { cause: Some(Cause::Memory), message });
+        };
         let is_own_limit = match self.number("memory.events", "oom ") {
             Some(events) => events > 0,
-            None => self.peak().is_some_and(|peak| peak + LIMIT_TOLERANCE >= self.memory_limit),
+            None => self.peak().is_some_and(|peak| peak + LIMIT_TOLERANCE >= memory_limit),
         };
-        let limit = display_bytes(self.memory_limit);
+        let limit = display_bytes(memory_limit);
         if is_own_limit {
             let message = format!("the task exceeded its memory limit of {limit}; raise --mem");
             return Err(Failure { cause: Some(Cause::Memory), message });

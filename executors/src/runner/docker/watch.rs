@@ -1,18 +1,25 @@
 //! Follows a running container until it exits, also across a restart of the engine or the loss of the attached client.
 
-use std::{io, os::unix::process::ExitStatusExt, process::ExitStatus, time::Duration};
+use std::{io, os::unix::process::ExitStatusExt, path::Path, process::ExitStatus, time::Duration};
 
 use libprocess::{
-    os::process::{Child, Signal},
+    os::{
+        blocking,
+        process::{Child, Output, Signal},
+    },
     time::{mins, secs},
 };
 use mesos_fetcher::internal::docker::Missing;
 use serde_json::Value;
 
-use super::{DockerRunner, ENGINE_TIMEOUT, before, is_alive};
+use super::{DockerRunner, ENGINE_TIMEOUT, before, is_alive, missed};
+use crate::supervisor;
 
 /// How long an engine with live restore may stay away after the container has exited, or while its process is invisible.
 const RESTART_TIMEOUT: Duration = mins(10);
+
+/// How long before the exit of a client the engine may have logged a line that the client has missed.
+const CLIENT_DELAY: Duration = mins(1);
 
 const RETRY_INTERVAL: Duration = secs(1);
 
@@ -21,14 +28,25 @@ const CLIENT_FAILURES: [i32; 2] = [1, 125];
 
 impl DockerRunner {
     /// `client` is the `docker start --attach` that has started the container.
-    pub(super) async fn wait(&self, client: Child) -> io::Result<ExitStatus> {
+    pub(super) async fn wait(&self, client: Child, sandbox: &Path) -> io::Result<ExitStatus> {
         let mut attached_until_exit = self.client_exit(client).await?.code().filter(|code| !CLIENT_FAILURES.contains(code));
-        let mut since = self.since_now();
+        // The engine stamps a line when it reads it, so the lines that wait in the container's pipes while the engine is down
+        // count as later than this.
+        let mut detached_at = self.node.clock().since_epoch();
         loop {
             let Some(container) = self.inspect_when_reachable().await? else {
                 return Ok(ExitStatus::from_raw(Signal::SIGKILL as i32));
             };
-            if container["State"]["Running"] == false {
+            let has_exited = container["State"]["Running"] == false;
+            let has_lost_engine = std::mem::take(&mut self.state.lock().has_lost_engine);
+            if has_log(&container)
+                && (has_lost_engine || !has_exited)
+                && let Err(error) = self.copy_missed_lines(detached_at, sandbox).await
+            {
+                tracing::warn!(%error, "cannot compare the container's output with the engine's log");
+            }
+            let since = time_option("since", detached_at);
+            if has_exited {
                 let code = i32::from(container["State"]["ExitCode"].as_i64().unwrap_or(-1) as u8);
                 if attached_until_exit != Some(code) && has_log(&container) {
                     self.client_exit(self.attach(&["logs", &since]).await?).await?;
@@ -42,17 +60,34 @@ impl DockerRunner {
                 false => self.attach(&["attach", "--no-stdin"]).await?,
             };
             self.client_exit(client).await?;
-            since = self.since_now();
+            detached_at = self.node.clock().since_epoch();
             attached_until_exit = None;
             self.node.sleep(RETRY_INTERVAL).await;
         }
     }
 
-    /// The option of `docker logs` for all later output. The engine stamps a line when it reads it, so this includes the
-    /// lines that wait in the container's pipes while the engine is down.
-    fn since_now(&self) -> String {
-        let now = self.node.clock().since_epoch();
-        format!("--since={}.{:09}", now.as_secs(), now.subsec_nanos())
+    /// An engine that stops can log a line, and exit before it has sent that to its clients.
+    async fn copy_missed_lines(&self, detached_at: Duration, sandbox: &Path) -> io::Result<()> {
+        let since = time_option("since", detached_at.saturating_sub(CLIENT_DELAY));
+        let client = self.client(&["logs", &since, &time_option("until", detached_at)]).dies_with_parent(Signal::SIGKILL);
+        let directory = sandbox.to_owned();
+        let started = blocking::run(move || {
+            let (stdout, stderr) = (tempfile::tempfile_in(&directory)?, tempfile::tempfile_in(&directory)?);
+            let client = client.stdout(Output::Descriptor(stdout.try_clone()?.into()));
+            let client = client.stderr(Output::Descriptor(stderr.try_clone()?.into())).spawn()?;
+            Ok((client, stdout, stderr))
+        });
+        let (client, stdout, stderr) = started.await?;
+        if !self.client_exit(client).await?.success() {
+            return Err(io::Error::other("`docker logs` has failed"));
+        }
+        let sandbox = sandbox.to_owned();
+        let copied = blocking::run(move || {
+            supervisor::flush_output()?;
+            missed::copy(stdout, &sandbox.join("stdout"), io::stdout())?;
+            missed::copy(stderr, &sandbox.join("stderr"), io::stderr())
+        });
+        copied.await
     }
 
     async fn client_exit(&self, client: Child) -> io::Result<ExitStatus> {
@@ -72,6 +107,7 @@ impl DockerRunner {
         loop {
             let inspected = self.inspect().await;
             self.state.lock().is_engine_down = inspected.is_err();
+            self.state.lock().has_lost_engine |= inspected.is_err();
             let error = match inspected {
                 Ok(container) => return Ok(Some(container)),
                 Err(error) if Missing::of(&error) == Some(Missing::Container) => return Err(error),
@@ -90,6 +126,11 @@ impl DockerRunner {
             self.node.sleep(RETRY_INTERVAL).await;
         }
     }
+}
+
+/// An option of `docker logs`. `time` is since the Unix epoch.
+fn time_option(name: &str, time: Duration) -> String {
+    format!("--{name}={}.{:09}", time.as_secs(), time.subsec_nanos())
 }
 
 /// Whether `docker logs` can read the container's output.

@@ -76,6 +76,11 @@ impl Client {
         self.runtime.clone().resolve_image(name)
     }
 
+    /// Whether a container waits for a file, an image or a program. Each of those fails by itself if it stalls.
+    pub fn is_downloading(&self, id: &ContainerId) -> bool {
+        self.table.get(id).is_ok_and(|entry| entry.is_downloading())
+    }
+
     /// The progress, while a container's program is being installed.
     pub fn installation(&self, id: &ContainerId) -> Option<String> {
         self.table.get(id).ok()?.instance.installation()

@@ -198,7 +198,13 @@ impl Containerizer {
             return Some(actor);
         }
         let (fetcher, provisioner) = (self.fetcher.clone(), self.provisioner.clone());
-        let transfers = Transfers { node: ctx.node(), container: entry.id.clone(), fetcher, provisioner };
+        let transfers = Transfers {
+            node: ctx.node(),
+            container: entry.id.clone(),
+            active: entry.transfers.clone(),
+            fetcher,
+            provisioner,
+        };
         match ctx.spawn::<Container>(name.clone(), container::Args { client: self.client.clone(), transfers }).await {
             Ok(actor) => {
                 self.actors.insert(name, entry.serial);

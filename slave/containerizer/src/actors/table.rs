@@ -5,7 +5,7 @@ use std::{
     ops::Bound::Excluded,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicU64, AtomicUsize, Ordering},
     },
 };
 
@@ -74,11 +74,17 @@ pub(crate) struct Entry {
     pub(crate) detached: bool,
     pub(crate) instance: Arc<dyn Instance>,
     pub(crate) state: Arc<State>,
+    /// The number of its downloads and pulls in progress.
+    pub(super) transfers: Arc<AtomicUsize>,
 }
 
 impl Entry {
     pub(crate) fn is_running(&self) -> bool {
         self.state.phase == Phase::Running
+    }
+
+    pub(super) fn is_downloading(&self) -> bool {
+        self.transfers.load(Ordering::Relaxed) > 0
     }
 
     pub(crate) fn has_exited(&self) -> bool {
@@ -189,13 +195,23 @@ impl Table {
         let release_at_exit = order.release_at_exit;
         let state = State { applied: allocation.clone(), allocation, release_at_exit, is_isolated, ..State::default() };
         let serial = self.serials.fetch_add(1, Ordering::Relaxed);
-        entries.insert(id.clone(), (Entry { id, serial, kind, detached, instance, state: Arc::new(state) }, Some(order)));
+        let entry =
+            Entry { id: id.clone(), serial, kind, detached, instance, state: Arc::new(state), transfers: Arc::default() };
+        entries.insert(id, (entry, Some(order)));
         Ok(())
     }
 
     pub(crate) fn adopt(&self, Adopted { id, kind, instance, state }: Adopted) {
         let serial = self.serials.fetch_add(1, Ordering::Relaxed);
-        let entry = Entry { id: id.clone(), serial, kind, detached: true, instance, state: Arc::new(state) };
+        let entry = Entry {
+            id: id.clone(),
+            serial,
+            kind,
+            detached: true,
+            instance,
+            state: Arc::new(state),
+            transfers: Arc::default(),
+        };
         self.entries.lock().entry(id).or_insert((entry, None));
     }
 

@@ -1,10 +1,19 @@
 //! The fetcher and the provisioner. Each has a child for every download or pull in progress.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    io,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
+use futures_util::future::{Either, select};
 use libprocess::prelude::*;
 pub use mesos_fetcher::internal::Progress;
-use mesos_protocol::ids::ContainerId;
+use mesos_protocol::{ids::ContainerId, units::display_duration};
 use serde_json::json;
 
 use crate::launcher::Boxed;
@@ -12,6 +21,10 @@ use crate::launcher::Boxed;
 /// A transfer starts again if its actor fails.
 const ATTEMPTS: u32 = 4;
 const RETRY_DELAY: Duration = millis(250);
+
+/// For the steps whose bytes cannot be counted, such as a layer that a Docker engine pulls. The others fail much sooner.
+const MAX_SILENCE: Duration = secs(3600);
+const SILENCE_INTERVAL: Duration = secs(60);
 
 /// What is transferred, and so by which actor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +50,8 @@ pub struct Transfer {
 pub struct Transfers {
     pub(crate) node: Node,
     pub(super) container: ContainerId,
+    /// The number of its transfers in progress.
+    pub(super) active: Arc<AtomicUsize>,
     pub(super) fetcher: Pid<Begin>,
     pub(super) provisioner: Pid<Begin>,
 }
@@ -50,13 +65,14 @@ impl Transfers {
         work: impl Fn(Progress) -> F,
     ) -> io::Result<T> {
         let downloader = if subject == Subject::File { &self.fetcher } else { &self.provisioner };
+        let _active = Active::enter(&self.active);
         for attempt in 0..ATTEMPTS {
             if attempt > 0 {
                 self.node.sleep(RETRY_DELAY * attempt).await;
             }
             let (reply, answer) = Reply::pair();
             let progress = Progress::default();
-            let wanted = reply.while_wanted(work(progress.clone()));
+            let wanted = reply.while_wanted(unless_silent(work(progress.clone()), progress.clone(), self.node.clone()));
             let work = Work(Box::pin(async move {
                 if let Some(result) = wanted.await {
                     reply.send(result);
@@ -70,6 +86,41 @@ impl Transfers {
             }
         }
         Err(io::Error::other(format!("cannot download {source}: its actor failed {ATTEMPTS} times; see the agent's log")))
+    }
+}
+
+/// Counts a transfer until it ends or is cancelled.
+struct Active<'a>(&'a AtomicUsize);
+
+impl<'a> Active<'a> {
+    fn enter(count: &'a AtomicUsize) -> Active<'a> {
+        count.fetch_add(1, Ordering::Relaxed);
+        Active(count)
+    }
+}
+
+impl Drop for Active<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// Fails when the progress stays the same for [`MAX_SILENCE`]. Waiting for another transfer does not count.
+async fn unless_silent<T>(work: impl Future<Output = io::Result<T>>, progress: Progress, node: Node) -> io::Result<T> {
+    let silence = async {
+        let mut last = progress.describe();
+        let mut silent_for = Duration::ZERO;
+        while silent_for < MAX_SILENCE {
+            node.sleep(SILENCE_INTERVAL).await;
+            let now = progress.describe();
+            silent_for = if now == last && progress.has_begun() { silent_for + SILENCE_INTERVAL } else { Duration::ZERO };
+            last = now;
+        }
+        format!("no progress for {} after {last:?}; check its source and the agent's disk", display_duration(MAX_SILENCE))
+    };
+    match select(pin!(work), pin!(silence)).await {
+        Either::Left((result, _)) => result,
+        Either::Right((why, _)) => Err(io::Error::other(why)),
     }
 }
 

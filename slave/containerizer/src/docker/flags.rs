@@ -25,7 +25,7 @@ pub(crate) struct DockerFlags {
           value_parser = parse_duration)]
     pub(super) docker_stop_timeout: Duration,
 
-    /// Remove Docker containers named mesos-ID of which the agent has no record.
+    /// Remove the Docker containers that have this agent's label, but of which it has no record.
     #[arg(long = "docker_kill_orphans", env = "MESOS_DOCKER_KILL_ORPHANS", value_name = "BOOL", default_value_t = true,
           num_args = 0..=1, default_missing_value = "true", action = ArgAction::Set)]
     pub(super) docker_kill_orphans: bool,

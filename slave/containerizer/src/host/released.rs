@@ -79,7 +79,11 @@ impl Sandboxes for Released {
         self.launcher.sandbox_role(path)
     }
 
-    fn collect_garbage(self: Arc<Self>, max_age: Box<dyn FnOnce(f64) -> Duration + Send>) -> Boxed<Collected> {
+    fn collect_garbage(
+        self: Arc<Self>,
+        max_age: Box<dyn FnOnce(f64) -> Duration + Send>,
+        _results: super::ResultRetention,
+    ) -> Boxed<Collected> {
         self.launcher.collect_garbage(self.work_dir.clone(), max_age)
     }
 }

@@ -78,7 +78,7 @@ pub(crate) fn weight(flags: &ContainerFlags, allocation: &Allocation) -> f64 {
     }
 }
 
-fn set_weight(cgroup: &Cgroup, cpus: f64) -> io::Result<()> {
+pub(super) fn set_weight(cgroup: &Cgroup, cpus: f64) -> io::Result<()> {
     match cgroup.unified {
         true => cgroup.set("cpu.weight", ((cpus * 100.0).round() as u64).clamp(1, 10_000)),
         false => cgroup.set("cpu.shares", ((cpus * 1024.0) as u64).max(2)),

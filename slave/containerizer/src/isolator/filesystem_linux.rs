@@ -2,14 +2,25 @@
 
 use std::{io, path::Path};
 
-use super::{Isolator, NewContainer};
+use super::{Isolator, NewContainer, refuse};
 use crate::{
     cgroup::Cgroup,
     dir::locate,
-    flags::ContainerFlags,
+    flags::{ContainerFlags, LauncherKind},
     plan::{Namespace, Plan},
     sys,
 };
+
+/// For a container that needs a mount namespace on an agent without this isolator.
+pub(super) fn require_mounts(flags: &ContainerFlags) -> io::Result<()> {
+    if flags.launcher == Some(LauncherKind::Posix) || Filesystem.check(flags).is_err() {
+        return refuse(
+            "this agent cannot make a volume read-only; run it as root on Linux 5.12 or later and without --launcher=posix, \
+             or make the volume writable",
+        );
+    }
+    Ok(())
+}
 
 pub(super) struct Filesystem;
 

@@ -15,7 +15,7 @@ use mesos_protocol::{
 };
 use nix::mount::{MntFlags, umount2};
 
-use super::{Container, Isolator, NewContainer};
+use super::{Container, Isolator, NewContainer, refuse};
 use crate::{
     dir::{Dir, Node, locate},
     mounts::{self, Mount, Source},
@@ -96,6 +96,13 @@ impl Isolator for PersistentVolumes {
         }
         wanted.iter().try_for_each(|volume| volume.assign(layout))?;
         if layout.namespaces.mount == Namespace::Host {
+            let had = previous.map(|previous| volumes(container.work_dir, &previous.resources)).unwrap_or_default();
+            if wanted.iter().any(|new| new.read_only && had.iter().all(|old| old.source != new.source)) {
+                return refuse(
+                    "cannot add a read-only volume to a container without a mount namespace; give the volume to the executor, or \
+                     add filesystem/linux to the agent's --isolation",
+                );
+            }
             let sandbox = Dir::open(&layout.sandbox)?;
             removed.iter().try_for_each(|volume| sandbox.unlink(&volume.target, user))?;
             return wanted.iter().try_for_each(|volume| sandbox.link(&volume.target, &volume.source, user));

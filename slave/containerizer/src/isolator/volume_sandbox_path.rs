@@ -5,11 +5,11 @@ use std::{io, path::Path};
 
 use mesos_protocol::container::{SandboxOwner, Volume, VolumeSource};
 
-use super::{Isolator, NewContainer, mount_of, refuse};
+use super::{Isolator, NewContainer, mount_of, refuse, volume_persistent};
 use crate::{
     dir::{Dir, Node},
     mounts::Source,
-    plan::{Namespace, Plan},
+    plan::{Kind, Layout, Namespace, Plan},
     record::cannot,
 };
 
@@ -26,6 +26,18 @@ pub(super) fn can_link(volume: &Volume) -> bool {
     source(volume).is_some() && !volume.container_path.starts_with('/')
 }
 
+/// A parent without a mount namespace has its persistent volumes as links, and a mount follows no link in a sandbox.
+fn in_parent(work_dir: &Path, parent: &Layout, path: &Path) -> Source {
+    if parent.kind == Kind::Executor && parent.namespaces.mount == Namespace::Host {
+        for volume in volume_persistent::volumes(work_dir, &parent.allocation.resources) {
+            if let Ok(below) = path.strip_prefix(&volume.target) {
+                return Source::Parent(volume.source, below.into());
+            }
+        }
+    }
+    Source::Parent(parent.inner_sandbox.clone(), path.into())
+}
+
 pub(super) struct SandboxVolumes;
 
 impl Isolator for SandboxVolumes {
@@ -35,7 +47,7 @@ impl Isolator for SandboxVolumes {
             let Some((whose, path)) = source(volume) else { continue };
             let (owner, source) = match (whose, new.parent) {
                 (SandboxOwner::This, _) => (layout, Source::Sandbox(path.into())),
-                (SandboxOwner::Parent, Some(parent)) => (parent, Source::Parent(parent.inner_sandbox.clone(), path.into())),
+                (SandboxOwner::Parent, Some(parent)) => (parent, in_parent(new.work_dir, parent, path)),
                 (SandboxOwner::Parent, None) => return refuse("only a nested container can use a PARENT sandbox volume"),
             };
             if layout.namespaces.mount == Namespace::Own {

@@ -24,6 +24,7 @@ use crate::{
     actors::{self, Client, Command},
     control::{ContainerError, ContainerIo, ContainerLaunch, ContainerSummary, Limitation, Privileges, Termination, Usage},
     files::{self, Chunk, Entry, FileError},
+    gc::ResultRetention,
     host::{Containers, Host, Sandboxes, Volumes},
     launcher::{
         Boxed, Collected, ContainerConfig, Ended, LaunchError, Launcher, Machine, Recovered, Run, Sandbox, SandboxPath,
@@ -195,7 +196,7 @@ impl Launcher for ProcessLauncher {
     }
 
     fn collect_garbage(&self, work_dir: PathBuf, max_age: Box<dyn FnOnce(f64) -> Duration + Send>) -> Boxed<Collected> {
-        Arc::new(Files(self.shared.open(&self.opened, &work_dir).ok())).collect_garbage(max_age)
+        Arc::new(Files(self.shared.open(&self.opened, &work_dir).ok())).collect_garbage(max_age, ResultRetention::default())
     }
 
     fn create_volume(&self, work_dir: PathBuf, directory: PathBuf) -> Boxed<Result<(), LaunchError>> {

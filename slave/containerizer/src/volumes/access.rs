@@ -1,4 +1,4 @@
-//! Keeps the tasks of one role out of the volumes of another, once the cluster has users.
+//! Keeps local users, and the tasks of other roles, out of the volumes of a role.
 //!
 //! A role's directory admits only the Unix users whose tasks have had one of its volumes, through a POSIX ACL. The volumes
 //! themselves keep their modes, so a container that mounts one can use it with several users.
@@ -22,17 +22,20 @@ fn is_restricted(work_dir: &Path) -> bool {
     fs::metadata(work_dir.join(ROLES)).is_ok_and(|roles| roles.mode() & 0o777 == RESTRICTED)
 }
 
-/// Restricts the existing volumes, unless that has been done. From then on, [`restrict`] has an effect.
+/// Restricts the volumes that an earlier release has left open, unless that has been done.
 pub(crate) fn restrict_all(work_dir: &Path) -> io::Result<()> {
     if is_restricted(work_dir) {
         return Ok(());
     }
     let roles = work_dir.join(ROLES);
-    crate::sandbox::create_dirs(&roles).map_err(cannot("create", &roles))?;
     let mut volumes = BTreeSet::from_iter(identity::directories(work_dir)?);
     volumes.extend(children(&roles).flat_map(|role| children(&role)));
-    let outcomes = volumes.iter().map(|volume| close(volume, None));
     let destroyed = trash::directories(work_dir)?;
+    if volumes.is_empty() && destroyed.is_empty() {
+        return Ok(());
+    }
+    crate::sandbox::create_dirs(&roles).map_err(cannot("create", &roles))?;
+    let outcomes = volumes.iter().map(|volume| close(volume, None));
     for outcome in outcomes.chain(destroyed.iter().map(|data| remove_permissions(data, 0o077))) {
         // One failed disk must not stop all tasks. A task that uses the volume gets the error.
         if let Some(error) = outcome.err().filter(|error| error.kind() != io::ErrorKind::NotFound) {
@@ -42,9 +45,11 @@ pub(crate) fn restrict_all(work_dir: &Path) -> io::Result<()> {
     fs::set_permissions(&roles, Permissions::from_mode(RESTRICTED)).map_err(cannot("change the mode of", &roles))
 }
 
-/// Restricts one volume if the others are, and admits `user` to it.
+/// Restricts one volume, and admits `user` to it.
 pub(crate) fn restrict(work_dir: &Path, volume: &Path, user: Option<u32>) -> io::Result<()> {
-    if is_restricted(work_dir) { close(volume, user) } else { Ok(()) }
+    // Left to the agent's next start, this would shut out the second user of a shared volume.
+    restrict_all(work_dir)?;
+    close(volume, user)
 }
 
 fn children(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {

@@ -16,8 +16,7 @@ const ATTEMPTS_MAX: u32 = 4;
 /// Doubles with each attempt.
 const FIRST_DELAY: Duration = Duration::from_millis(500);
 
-/// The limit on all delays of one request. It is below the default `--executor_registration_timeout`, so that the task
-/// fails with the server's reply rather than with that timeout.
+/// The limit on all delays of one request.
 const WAIT_MAX: Duration = Duration::from_secs(45);
 
 /// Why an attempt failed. One that is converted from an I/O error is permanent.
