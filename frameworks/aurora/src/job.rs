@@ -21,6 +21,7 @@ use mesos_framework::{
     internal::ReplicasInternal,
     prelude::*,
     replicas::{Order, Policy, Replicas, Target},
+    table::Budget,
 };
 use serde::{Deserialize, Serialize};
 
@@ -130,7 +131,7 @@ impl Job {
     }
 
     pub(crate) fn save(&self, step: &mut Step) {
-        step.put(self.key(storage::JOBS), &self.state);
+        storage::put(step, self.key(storage::JOBS), &self.state);
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -168,7 +169,7 @@ impl Job {
         }
         let version = Version::new(config.clone(), &self.state.role).map_err(ApiError::bad_request)?;
         let number = self.next_number();
-        step.try_put(format!("{}/{number}", self.key(storage::CONFIGS)), config)?;
+        step.put(format!("{}/{number}", self.key(storage::CONFIGS)), config, Budget::NewWork)?;
         self.versions.insert(number, version);
         Ok(number)
     }

@@ -70,6 +70,7 @@ impl Framework for Aurora {
         Descriptor::new("aurora", "Run Aurora's services, ad-hoc jobs and cron jobs", crate::PORT)
             .routes(ROUTES)
             .authorises_requests()
+            .orders_writes()
             .uses_gpus()
             .runs_replicas()
             .ui("Aurora", ui::MAIN, ui::ASSETS)

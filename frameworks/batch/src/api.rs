@@ -72,9 +72,16 @@ pub(crate) fn workload(job: &Job) -> Workload<'_> {
     Workload::new(&job.definition.role, &job.definition.user)
 }
 
-/// The last lines of a task's output are part of its sandbox, which a viewer may not read.
+/// Applies the rules of the job's sandboxes, which a viewer or a member with other Unix users may not read.
+fn check_reader(approver: &Approver, job: &Job) -> Result<(), ApiError> {
+    let Definition { role, user, .. } = &job.definition;
+    approver.check_in(Action::AccessSandboxes, Some(role), user)?;
+    Ok(approver.check_batch_user(Some(role), user)?)
+}
+
+/// The last lines of a task's output are part of its sandbox, and so are the job's variables and uploads.
 fn may_read_output(approver: &Approver, job: &Job) -> bool {
-    approver.allows_in(Action::AccessSandboxes, Some(&job.definition.role), &job.definition.user)
+    check_reader(approver, job).is_ok()
 }
 
 fn unknown_job(id: &str) -> ApiError {
@@ -151,7 +158,7 @@ fn check_dependencies(batch: &Batch, call: &Call<'_>, spec: &JobSpec) -> Result<
         let other =
             find(batch, call, &id.to_string()).map_err(|error| ApiError::bad_request(format!("{member}: {error}")))?;
         if spec.input_from.contains(&id) {
-            call.approver.check_in(Action::AccessSandboxes, Some(&other.definition.role), &other.definition.user)?;
+            check_reader(call.approver, other)?;
             if other.spec().collect.is_empty() {
                 return Err(ApiError::bad_request(format!(
                     "/input_from: job {id} collects no files; submit it with --collect"

@@ -12,7 +12,10 @@ use std::{
 use mesos_framework::prelude::*;
 use serde::{Deserialize, Serialize};
 
-use crate::{job::Job, storage::SHARE_PREFIX};
+use crate::{
+    job::Job,
+    storage::{self, SHARE_PREFIX},
+};
 
 /// In the order of the queue, a slot counts like this much past use, or like one half-life if that is shorter.
 const HORIZON: Duration = mins(60);
@@ -105,7 +108,7 @@ impl FairShare {
 
     pub(crate) fn before_commit(&mut self, step: &mut Step) {
         for submitter in std::mem::take(&mut self.changed) {
-            step.put(format!("{SHARE_PREFIX}{submitter}"), &self.accounts[&submitter]);
+            storage::put(step, format!("{SHARE_PREFIX}{submitter}"), &self.accounts[&submitter]);
         }
         if step.now().abs_diff(self.refreshed_at) >= REFRESH_INTERVAL {
             self.refresh(step);

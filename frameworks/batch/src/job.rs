@@ -202,7 +202,7 @@ impl Job {
 
     /// Stores the next part of the input.
     pub(crate) fn add_input(&mut self, bytes: &[u8], step: &mut Step) {
-        step.put_bytes(item_key(storage::INPUT, self.id, self.input.parts.len() as u32), bytes);
+        storage::put_bytes(step, item_key(storage::INPUT, self.id, self.input.parts.len() as u32), bytes);
         self.input.parts.push(bytes.into());
         if self.input.missing(&self.spec().input) == 0 {
             self.accept_input(step);
@@ -266,7 +266,7 @@ impl Job {
         if self.state != self.stored_state {
             // The state goes last, since it may say that all results are in.
             self.flush(step);
-            step.put(key(storage::STATE, self.id), &self.state);
+            storage::put(step, key(storage::STATE, self.id), &self.state);
             self.stored_state = self.state.clone();
             if self.has_succeeded() {
                 self.drop_input(step);
@@ -326,10 +326,10 @@ impl Job {
     /// Writes the task states that have changed.
     pub(crate) fn flush(&mut self, step: &mut Step) {
         for (page, bytes) in self.previous.progress.flush() {
-            step.put_bytes(item_key(storage::PREVIOUS, self.id, page), &bytes);
+            storage::put_bytes(step, item_key(storage::PREVIOUS, self.id, page), &bytes);
         }
         for (page, bytes) in self.progress.flush() {
-            step.put_bytes(item_key(storage::TASKS, self.id, page), &bytes);
+            storage::put_bytes(step, item_key(storage::TASKS, self.id, page), &bytes);
         }
         self.usages.flush(self.id, step);
     }

@@ -40,6 +40,8 @@ pub use self::{indexes::Indexes, views::*};
 pub const MAX_TASKS: u32 = 1_000_000;
 /// MiB of memory for one task.
 pub(crate) const MIN_MEM: f64 = 32.0;
+/// MiB of memory that are reserved for a task of a job that names none.
+const DEFAULT_MEM: f64 = 128.0;
 /// Members of one gang.
 pub const MAX_GANG: u32 = 1024;
 /// Bytes of one line of input.
@@ -50,6 +52,8 @@ pub const MAX_INPUT_BYTES: u64 = 48 << 20;
 pub const INPUT_PART_BYTES: usize = 512 << 10;
 /// A job that has succeeded keeps uploads of up to this size, so that tasks of a script can be run again.
 const MAX_KEPT_UPLOAD_BYTES: u64 = 1 << 20;
+/// In an array of `sbatch`, `$SLURM_JOB_ID` is the job's number times this, plus the index.
+pub(crate) const INDEX_RANGE: u64 = 10_000_000;
 /// Tasks in one page.
 pub const MAX_PAGE: usize = 1000;
 
@@ -81,8 +85,11 @@ pub struct JobSpec {
     pub after: Vec<JobId>,
     /// For each task.
     pub cpus: f64,
-    /// For each task, in MiB.
+    /// For each task, in MiB. With the default of 128, a task may use free memory.
     pub mem: f64,
+    /// Makes `mem` a limit although it equals the default.
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_own_mem: bool,
     /// For each task, in MiB.
     pub disk: f64,
     /// For each task.
@@ -91,7 +98,7 @@ pub struct JobSpec {
     pub image: Option<String>,
     /// URIs to fetch into the sandbox. Archives are extracted.
     pub fetch: Vec<String>,
-    /// Environment variables.
+    /// Environment variables. Only those who may read the job's output see them.
     pub env: BTreeMap<String, String>,
     /// Environment variables, each with the name of the secret that is its value.
     pub secrets: BTreeMap<String, String>,
@@ -204,6 +211,11 @@ pub enum MailEvent {
     Requeue,
 }
 
+/// Whether a variable holds an option of `sbatch`. The commands of Slurm show these to all who see the job.
+pub(crate) fn is_slurm_setting(name: &str) -> bool {
+    name.starts_with("SLURM_") || name.starts_with("MESOS_SBATCH_")
+}
+
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
@@ -257,7 +269,8 @@ impl Default for JobSpec {
             input: Input::default(),
             after: Vec::new(),
             cpus: 1.0,
-            mem: 128.0,
+            mem: DEFAULT_MEM,
+            has_own_mem: false,
             disk: 0.0,
             gpus: 0,
             image: None,
@@ -295,6 +308,26 @@ impl Default for JobSpec {
 }
 
 impl JobSpec {
+    /// Applies the amount that a user has chosen.
+    pub(crate) fn set_mem(&mut self, mem: f64) {
+        self.mem = mem;
+        // Release 0.6.0 refuses the member, so only the jobs that need it have it.
+        self.has_own_mem = self.looks_like_default_mem();
+    }
+
+    /// Whether no user has chosen `mem`.
+    pub(crate) fn has_default_mem(&self) -> bool {
+        self.looks_like_default_mem() && !self.has_own_mem
+    }
+
+    fn looks_like_default_mem(&self) -> bool {
+        // `sbatch` derives its default from the agents, and sets these variables as Slurm does.
+        if self.slurm_variables && self.env.contains_key("SLURM_TASKS_PER_NODE") {
+            return !self.env.keys().any(|name| name.starts_with("SLURM_MEM_PER_"));
+        }
+        self.mem == DEFAULT_MEM
+    }
+
     /// The number of tasks.
     pub fn total(&self) -> u32 {
         self.gang.or(self.array.as_ref().map(Indexes::len)).unwrap_or(self.input.lines.max(1))

@@ -33,7 +33,7 @@ use crate::{
     fair_share::FairShare,
     job::{Definition, Job, State},
     mail::Outbox,
-    model::{JobId, site::Site},
+    model::{INDEX_RANGE, JobId, site::Site},
     outputs,
     prospects::CachedForecast,
     storage::{self, key},
@@ -99,6 +99,7 @@ impl Framework for Batch {
         .format(3)
         .routes(&[("/v1/jobs", "Submits, lists and controls batch jobs.")])
         .authorises_requests()
+        .orders_writes()
         .uses_gpus()
         .uses_revocable()
         .ui("Batch", crate::ui::MAIN, crate::ui::ASSETS);
@@ -306,20 +307,32 @@ impl Batch {
         step: &mut Step,
     ) -> Result<JobId, ApiError> {
         let state = State::new(&definition.spec);
-        let mut job = Job::new(self.last_id + 1, definition, state);
+        let mut job = Job::new(self.next_id(), definition, state);
         self.check_dependencies(&job)?;
         self.check_capacity(&job.definition.role, job.reserved_bytes() + table::size(&job.definition), approver, step)?;
-        step.try_put(key(storage::DEFINITION, job.id), &job.definition)?;
-        step.put(key(storage::STATE, job.id), &job.state);
+        step.put(key(storage::DEFINITION, job.id), &job.definition, table::Budget::NewWork)?;
+        storage::put(step, key(storage::STATE, job.id), &job.state);
         if !job.spec().uploads.is_empty() {
             let files = job.spec().uploads.iter().map(|upload| upload.content.clone()).collect_set();
-            step.put(storage::references_key(job.id), &Files { role: job.definition.role.clone(), files });
+            storage::put(step, storage::references_key(job.id), &Files { role: job.definition.role.clone(), files });
         }
         job.block_tasks(step);
         self.last_id = job.id;
-        step.put(storage::LAST_JOB, &self.last_id);
+        storage::put(step, storage::LAST_JOB, &self.last_id);
         self.insert(job, step);
         Ok(self.last_id)
+    }
+
+    /// Skips the numbers that the commands of Slurm would also take for a task of a kept job.
+    fn next_id(&self) -> JobId {
+        let names_task = |id: JobId| {
+            self.jobs.get(&(id / INDEX_RANGE)).is_some_and(|job| job.spec().position_of(id % INDEX_RANGE).is_some())
+        };
+        let mut id = self.last_id + 1;
+        while names_task(id) {
+            id += 1;
+        }
+        id
     }
 
     fn insert(&mut self, job: Job, step: &mut Step) {

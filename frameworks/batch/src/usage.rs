@@ -72,10 +72,10 @@ impl Usages {
         if let Some(max) = &self.max
             && !self.changed.is_empty()
         {
-            step.put(key(storage::MAX_USAGE, job), max);
+            storage::put(step, key(storage::MAX_USAGE, job), max);
         }
         for number in take(&mut self.changed) {
-            step.put_bytes(item_key(storage::USAGE, job, number), &self.pages[&number]);
+            storage::put_bytes(step, item_key(storage::USAGE, job, number), &self.pages[&number]);
         }
     }
 

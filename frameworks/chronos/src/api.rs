@@ -12,7 +12,11 @@ use mesos_driver::{
     access::{Caller, Denied},
     json,
 };
-use mesos_framework::{Step, http::Call};
+use mesos_framework::{
+    Step,
+    http::Call,
+    plan::{IF_PLAN, OUTDATED_STATUS},
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -46,6 +50,8 @@ enum Error {
     Forbidden(String),
     #[error("Job '{0}' was changed meanwhile; review it, and save again")]
     Changed(String),
+    #[error("the change now has other effects than its plan; get the plan again")]
+    Outdated,
 }
 
 impl From<Denied> for Error {
@@ -68,6 +74,7 @@ pub(crate) fn respond(jobs: &mut Jobs, call: &Call<'_>, step: &mut Step) -> Resp
             Error::NoRoute(_) => (404, "Not Found"),
             Error::Forbidden(_) => (403, "Forbidden"),
             Error::Changed(_) => (409, "Conflict"),
+            Error::Outdated => (OUTDATED_STATUS, "Precondition Failed"),
             // Clients expect 400 for an unknown job.
             _ => (400, "Bad Request"),
         };
@@ -152,6 +159,9 @@ fn put(jobs: &mut Jobs, call: &Call<'_>, step: &mut Step, document: &Value) -> R
         && jobs.get(&definition.name).is_none_or(|job| preview::version(job) != expected)
     {
         return Err(Error::Changed(definition.name));
+    }
+    if call.query(IF_PLAN).is_some() && preview::of(jobs, call, step)?.effects.check(call.request).is_err() {
+        return Err(Error::Outdated);
     }
     jobs.check_share(&definition, call.approver)?;
     let name = definition.name.clone();

@@ -42,6 +42,9 @@ pub(crate) struct Definition {
     pub(crate) is_async: bool,
     cpus: f64,
     mem: f64,
+    /// A user has written the `mem` that `--mesos_task_mem` gives too. It is stored, but is no part of Chronos' API.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    has_own_mem: bool,
     disk: f64,
     #[serde(default = "default_retries")]
     pub(crate) retries: u32,
@@ -158,6 +161,7 @@ impl Definition {
         } else if job.schedule.is_empty() {
             job.schedule = "R1//PT24H".into();
         }
+        let names_mem = job.mem != 0.0;
         let amounts = [
             ("/cpus", &mut job.cpus, config.task_cpus),
             ("/mem", &mut job.mem, config.task_mem),
@@ -167,9 +171,24 @@ impl Definition {
             *amount = if *amount == 0.0 { default } else { *amount };
             require((0.0..=MAX_AMOUNT).contains(amount), path, "expected a number from 0 to 1e12")?;
         }
+        // Clients send back what they have read, which includes the default.
+        job.has_own_mem = match previous {
+            Some(previous) if previous.mem == job.mem => previous.has_own_mem,
+            _ => names_mem && job.mem == config.task_mem,
+        };
         job.merge_uris(previous)?;
         job.validate()?;
         Ok(job)
+    }
+
+    /// Whether no user has chosen its `mem`.
+    pub(crate) fn has_default_mem(&self, config: &Config) -> bool {
+        self.mem == config.task_mem && !self.has_own_mem
+    }
+
+    /// The members that clients see.
+    pub(crate) fn members(&self) -> Value {
+        json!(Definition { has_own_mem: false, ..self.clone() })
     }
 
     /// Makes `uris` and `fetch` agree. A client that edits what it read has changed only one of them.

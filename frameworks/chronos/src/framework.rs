@@ -3,10 +3,12 @@
 use mesos_driver::prelude::{Context, Exit};
 use mesos_framework::{
     Host,
+    http::redact_response,
     plan::Effect,
     prelude::*,
     workloads::{Change, WorkloadView},
 };
+use mesos_protocol::internal::labels::TaskLabel;
 use serde_json::{Value, json};
 
 use crate::{Config, PORT, api, job::Job, jobs::Jobs, notify};
@@ -24,6 +26,7 @@ impl Framework for Jobs {
     const DESCRIPTOR: Descriptor = Descriptor::new("chronos", "Runs jobs on a schedule, or after other jobs.", PORT)
         .routes(ROUTES)
         .authorises_requests()
+        .orders_writes()
         .ui("Jobs", "jobs/main.js", api::ui::ASSETS);
 
     fn load(config: &Config, stored: &Snapshot, step: &mut Step) -> Result<Jobs, LoadError> {
@@ -41,11 +44,14 @@ impl Framework for Jobs {
 
     /// Errors have the original's format, so they are responses too.
     fn on_request(&mut self, call: &Call<'_>, step: &mut Step) -> Result<Response, ApiError> {
-        Ok(api::respond(self, call, step))
+        let response = api::respond(self, call, step);
+        Ok(if call.request.restricted_user().is_some() { redact_response(response) } else { response })
     }
 
     fn on_placed(&mut self, placement: &Placement, step: &mut Step) -> Option<TaskDraft> {
-        self.change(&placement.owner, step, |job, change| job.launch(placement.member(), change.now)).flatten()
+        let has_default_mem = self.get(&placement.owner)?.definition.has_default_mem(&self.config);
+        let draft = self.change(&placement.owner, step, |job, change| job.launch(placement.member(), change.now))??;
+        Some(if has_default_mem { draft.label(TaskLabel::DefaultMem.key(), "true") } else { draft })
     }
 
     fn on_task(&mut self, task: &Task, outcome: Outcome, status: &TaskStatus, step: &mut Step) {

@@ -65,7 +65,7 @@ impl History {
         let sequence = self.order.last_key_value().map_or(0, |(last, _)| last + 1);
         let key = storage::history_key(sequence, job);
         let bytes = key.len() + table::size(&entry);
-        step.put(key, &entry);
+        storage::put(step, key, &entry);
         self.restore(sequence, job, entry, bytes);
         if self.entries[job].len() > MAX_PER_JOB {
             self.pop(job, step);

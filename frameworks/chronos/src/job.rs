@@ -389,7 +389,7 @@ impl Job {
 
     /// The job as the API returns it.
     pub(crate) fn to_json(&self) -> Value {
-        let mut job = json!(self.definition);
+        let mut job = self.definition.members();
         job["schedule"] = self.shown_schedule().into();
         if let (Value::Object(fields), Value::Object(counters)) = (&mut job, json!(self.state.counters)) {
             let unused = if self.schedule.is_some() { "parents" } else { "schedule" };

@@ -86,10 +86,10 @@ impl Jobs {
         if is_redefined {
             self.definition_bytes += table::size(&job.definition);
             self.definition_bytes -= table::size(&before.definition);
-            step.put(storage::job_key(name), &job.definition);
+            storage::put(step, storage::job_key(name), &job.definition);
         }
         if is_redefined || job.state != before.state {
-            step.put(storage::state_key(name), &job.state);
+            storage::put(step, storage::state_key(name), &job.state);
         }
         step.end_transaction();
         let has_completed = job.state.completions > before.state.completions;

@@ -211,7 +211,14 @@ impl Loader<'_> {
         if self.scope.daemon.is_none() || (is_shared && self.scope.is_used_elsewhere(name)) {
             return Ok(());
         }
-        if ["authenticat", "authoriz", "isolat"].iter().any(|prefix| name.starts_with(prefix)) {
+        // Only this daemon reads its directory, so the file is a mistyped setting, and may be one that restricts access.
+        if matches!(source, Source::File(_)) {
+            return Err(format!("{source} is no setting, because there is no flag --{name}; rename or remove it"));
+        }
+        if ["acl", "authenticat", "authoriz", "credential", "firewall", "isolat", "ssl"]
+            .iter()
+            .any(|prefix| name.starts_with(prefix))
+        {
             return Err(format!(
                 "{source} looks like a security setting, but there is no flag --{name}; correct or remove it"
             ));

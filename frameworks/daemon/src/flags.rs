@@ -92,10 +92,10 @@ impl DaemonFlags {
         Ok(Some(enrolment))
     }
 
-    /// Holds the signals back, and starts the node of a framework that serves `routes`. `shown` is for `/flags`.
+    /// Holds the signals back, and starts the node of a framework. All local users may read `views`. `shown` is for `/flags`.
     pub fn start_node(
         &self,
-        routes: &[&str],
+        views: &[&str],
         shown: BTreeMap<String, String>,
         apply_tls: impl FnOnce(&TlsFlags, Builder) -> Result<Builder, String>,
     ) -> Result<Node, String> {
@@ -105,7 +105,7 @@ impl DaemonFlags {
         let address = self.address()?;
         let key = key.with_login(login.map_err(|error| error.to_string())?);
         let builder = apply_tls(&self.tls, key.builder(address, Role::Framework)?)?;
-        let builder = self.loopback.apply_to_framework(builder, routes).daemon().flags(shown);
+        let builder = self.loopback.apply_to_framework(builder, views).daemon().flags(shown);
         let node = blocking::wait(key.start(self.require_credentials(builder)?, Role::Framework))?;
         blocking::wait(self.upkeep.start(&node, self.tls.cluster_certificate()))?;
         Ok(node)

@@ -186,6 +186,11 @@ impl KeyFlags {
 
     /// Starts an operator node that can reach `there`.
     pub async fn operator(&self, there: SocketAddr) -> Result<Node, String> {
+        self.start(self.operator_builder(there)?, Role::Operator).await
+    }
+
+    /// An operator node that can reach `there`, about to start.
+    pub fn operator_builder(&self, there: SocketAddr) -> Result<Builder, String> {
         let bind = SocketAddr::new(local_ip_towards(there), 0);
         let detector = self.masters.as_deref().and_then(|masters| Detector::new(masters).ok());
         let path = match detector {
@@ -193,10 +198,6 @@ impl KeyFlags {
             Some(detector) if !there.ip().is_loopback() || self.login.is_some() => detector.client_path(),
             _ => ClientPath::Direct(Vec::new()),
         };
-        self.start(
-            LoopbackFlags::default().apply(self.builder(bind, Role::Operator)?.client(path)).threads(1),
-            Role::Operator,
-        )
-        .await
+        Ok(LoopbackFlags::default().apply(self.builder(bind, Role::Operator)?.client(path)).threads(1))
     }
 }

@@ -59,19 +59,19 @@ pub struct LoopbackFlags {
 }
 
 impl LoopbackFlags {
-    /// Also opens the framework's `routes`. The election refuses these users' writes to them.
-    pub fn apply_to_framework(self, builder: Builder, routes: &[&str]) -> Builder {
+    /// Also opens the framework's `views`. The election refuses these users' writes to them.
+    pub fn apply_to_framework(self, builder: Builder, views: &[&str]) -> Builder {
         if self.trust_loopback {
-            return builder;
+            return builder.local_users(None);
         }
         let advice = ADVICE.replace("--authenticate_http_readwrite", "--http_credentials");
         let users = LocalUsers::new("mesos", advice).allow(VIEWS.iter().copied()).allow([STATUS_ROUTE]);
-        builder.local_users(users.allow(routes.iter().copied()))
+        builder.local_users(users.allow(views.iter().copied()))
     }
 
     pub fn apply(self, builder: Builder) -> Builder {
         if self.trust_loopback {
-            return builder;
+            return builder.local_users(None);
         }
         builder.local_users(
             LocalUsers::new("mesos", ADVICE).allow(VIEWS.iter().chain(OWN_TASKS).chain(OWN_FRAMEWORKS).copied()),

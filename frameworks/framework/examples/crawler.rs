@@ -129,8 +129,10 @@ impl Crawler {
             step.end_transaction();
         }
         let result = result.map_err(|error| error.to_string());
-        if let Err(error) = self.pages.try_update(url, step, |page| *page = Some(result)) {
-            self.pages.update(url, step, |page| *page = Some(Err(error.to_string())));
+        if let Err(refusal) = self.pages.update(step, url, |page| *page = Some(result))
+            && let Err(error) = self.pages.update(step, url, |page| *page = Some(Err(refusal.to_string())))
+        {
+            tracing::error!(url, %error, "cannot store the end of a page's task");
         }
     }
 

@@ -50,10 +50,11 @@ impl Framework for Queue {
     }
 
     fn on_placed(&mut self, placement: &Placement, step: &mut Step) -> Option<TaskDraft> {
-        self.jobs.update(&placement.owner, step, |job| {
+        let draft = self.jobs.update(step, &placement.owner, |job| {
             job.state = Some(TaskState::Staging);
             TaskDraft::new(CommandInfo::shell(&job.command))
-        })
+        });
+        draft.inspect_err(|error| tracing::error!(%error, "cannot launch a job")).ok()
     }
 
     fn on_task(&mut self, task: &Task, outcome: Outcome, status: &TaskStatus, step: &mut Step) {
@@ -65,7 +66,9 @@ impl Framework for Queue {
             }
             _ => Some(status.state),
         };
-        self.jobs.update(&task.owner, step, |job| job.state = state);
+        if let Err(error) = self.jobs.update(step, &task.owner, |job| job.state = state) {
+            tracing::error!(%error, "cannot store a job's state");
+        }
     }
 }
 

@@ -88,7 +88,7 @@ fn run<F: Framework>(
     let own_name = format!("{}:{}", framework.settings.role, framework.settings.name(&F::DESCRIPTOR));
     let mut daemon = daemon.clone();
     daemon.enrol_task()?;
-    let node = daemon.start_node(&routes(&F::DESCRIPTOR), loaded.values(), TlsFlags::apply)?;
+    let node = daemon.start_node(&local_views(&F::DESCRIPTOR), loaded.values(), TlsFlags::apply)?;
     let top = blocking::wait(framework.start(&node, &daemon.master)).map_err(describe)?;
     if stack_scheduler.is_some() {
         node.spawn_future(stack::report_ready(node.clone(), own_name));
@@ -97,9 +97,9 @@ fn run<F: Framework>(
     run_until_stopped(name, &node, &top)
 }
 
-/// The paths that a framework serves, starting with the one that the library adds.
-pub fn routes(descriptor: &Descriptor) -> Vec<&'static str> {
-    [STATUS_ROUTE].into_iter().chain(descriptor.routes.iter().map(|(path, _)| *path)).collect()
+/// The paths that all local users may read, starting with the one that the library adds.
+pub fn local_views(descriptor: &Descriptor) -> Vec<&'static str> {
+    [STATUS_ROUTE].into_iter().chain(descriptor.local_views.iter().copied()).collect()
 }
 
 /// The [`Settings`] of a framework, and its own flags.

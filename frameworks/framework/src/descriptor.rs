@@ -16,7 +16,9 @@ pub struct Descriptor {
     pub port: u16,
     pub(crate) format: u32,
     pub(crate) routes: &'static [(&'static str, &'static str)],
+    pub(crate) local_views: &'static [&'static str],
     pub(crate) authorises_requests: bool,
+    pub(crate) orders_writes: bool,
     pub(crate) uses_gpus: bool,
     pub(crate) uses_revocable: bool,
     pub(crate) runs_replicas: bool,
@@ -58,7 +60,9 @@ impl Descriptor {
             port,
             format: 1,
             routes: &[],
+            local_views: &[],
             authorises_requests: false,
+            orders_writes: false,
             uses_gpus: false,
             uses_revocable: false,
             runs_replicas: false,
@@ -80,10 +84,23 @@ impl Descriptor {
         Descriptor { routes, ..self }
     }
 
+    /// Lets every user of the scheduler's host read these [routes](Self::routes) on loopback, in a cluster without users. That
+    /// includes every task there, so the responses must hold no variables, output or other private data.
+    pub const fn local_views(self, local_views: &'static [&'static str]) -> Descriptor {
+        Descriptor { local_views, ..self }
+    }
+
     /// Opens the routes to every user that has a grant. The framework must then check each request with
     /// [`Call::approver`](crate::http::Call::approver).
     pub const fn authorises_requests(self) -> Descriptor {
         Descriptor { authorises_requests: true, ..self }
+    }
+
+    /// Declares that the framework can load any first part of a callback's writes, for example because it writes last the key
+    /// that makes the others valid. A transaction that exceeds one commit is then committed in parts, and does not fail the
+    /// [step](crate::Step).
+    pub const fn orders_writes(self) -> Descriptor {
+        Descriptor { orders_writes: true, ..self }
     }
 
     /// Also gets offers from agents with GPUs, which the master withholds from other frameworks.
@@ -127,6 +144,7 @@ impl Descriptor {
     /// offers from other regions, so the framework can take those.
     pub(crate) fn announce(&self, info: FrameworkInfo) -> FrameworkInfo {
         let info = info.capability(mesos_protocol::framework::FrameworkCapability::RegionAware);
+        let info = info.label(FrameworkLabel::MarksDefaultMem.key(), "true");
         info.label(FrameworkLabel::Kind.key(), self.name).label(FrameworkLabel::Title.key(), crate::ui::title(self))
     }
 }

@@ -27,7 +27,7 @@
 //!
 //! let mut harness = Harness::<Jobs>::new(());
 //! for (run, code) in [("run-1", 7), ("run-2", 1), ("run-3", 0)] {
-//!     harness.apply(|jobs, step| jobs.exit_codes.add("backup", run, code, step));
+//!     harness.apply(|jobs, step| jobs.exit_codes.add(step, "backup", run, code)).unwrap();
 //! }
 //! harness.fail_over();
 //! let kept: Vec<i32> = harness.framework().exit_codes.of("backup").copied().collect();
@@ -44,7 +44,8 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     Step,
-    table::{self, LoadError, Snapshot},
+    http::ApiError,
+    table::{self, Budget, LoadError, Snapshot},
     tasks::shrink,
 };
 
@@ -185,22 +186,28 @@ impl<T: Serialize + DeserializeOwned> History<T> {
     }
 
     /// Adds a record, in place of the one with this id, and drops those beyond the retention.
-    pub fn add(&mut self, owner: &str, id: &str, value: T, step: &mut Step) {
-        self.insert(None, owner, id, value, step);
+    ///
+    /// # Errors
+    /// JSON cannot keep the value, as with NaN or `Some(None)` (400), or the record has more than 1,020 KiB (413). Nothing changes
+    /// then.
+    pub fn add(&mut self, step: &mut Step, owner: &str, id: &str, value: T) -> Result<(), ApiError> {
+        self.insert(None, owner, id, value, step)
     }
 
     /// Like [`add`](Self::add), for a record of a role's team. At a limit, the team that holds the most loses its oldest record.
-    pub fn add_for(&mut self, role: &Role, owner: &str, id: &str, value: T, step: &mut Step) {
-        self.insert(Some(role.top_level().to_string()), owner, id, value, step);
+    pub fn add_for(&mut self, step: &mut Step, role: &Role, owner: &str, id: &str, value: T) -> Result<(), ApiError> {
+        self.insert(Some(role.top_level().to_string()), owner, id, value, step)
     }
 
-    fn insert(&mut self, team: Option<String>, owner: &str, id: &str, value: T, step: &mut Step) {
+    fn insert(&mut self, team: Option<String>, owner: &str, id: &str, value: T, step: &mut Step) -> Result<(), ApiError> {
         let number = self.records.last_key_value().map_or(0, |(last, _)| last + 1);
-        self.remove(id, step);
         let added_millis = step.now.as_millis() as u64;
         let mut record = Record { owner: owner.to_owned(), id: id.to_owned(), team, added_millis, value, bytes: 0 };
-        let write = table::put(self.key(number), &record);
-        record.bytes = write.value.as_ref().map_or(0, |value| value.len());
+        let write = table::encode(self.key(number), &record)?;
+        let encoded = write.value.as_deref().unwrap_or_default();
+        Budget::AcceptedWork.check_size(&write.key, encoded)?;
+        record.bytes = encoded.len();
+        self.remove(id, step);
         step.write(write);
         self.index(number, record);
 
@@ -222,6 +229,7 @@ impl<T: Serialize + DeserializeOwned> History<T> {
         {
             self.drop_record(next, step);
         }
+        Ok(())
     }
 
     /// Removes a record, if it exists.
@@ -258,7 +266,7 @@ impl<T: Serialize + DeserializeOwned> History<T> {
         shrink(&mut self.team_counts, &record.owner, |counts| counts.remove(&record.team, number, 1));
         self.by_id.remove(&record.id);
         shrink(&mut self.by_owner, &record.owner, |numbers| _ = numbers.remove(&number));
-        step.delete(self.key(number));
+        step.remove_record(self.key(number));
     }
 }
 
@@ -276,21 +284,33 @@ mod tests {
         let retention = Retention { per_owner: 2, bytes: 1000, age: secs(60) };
         let mut history = History::<String>::load(&stored, "history/", retention).unwrap();
         for (owner, id) in [("a", "1"), ("b", "2"), ("a", "3"), ("a", "4"), ("b", "2")] {
-            history.add(owner, id, id.to_owned(), &mut step);
+            history.add(&mut step, owner, id, id.to_owned()).unwrap();
         }
         assert_eq!(Vec::from_iter(history.all()), ["2", "4", "3"]);
         assert_eq!(Vec::from_iter(history.of("a")), ["4", "3"]);
 
-        history.add("c", "large", "x".repeat(860), &mut step);
+        history.add(&mut step, "c", "large", "x".repeat(860)).unwrap();
         assert_eq!(history.all().count(), 2);
         step.now = secs(61);
-        history.add("c", "5", "5".to_owned(), &mut step);
+        history.add(&mut step, "c", "5", "5".to_owned()).unwrap();
         assert_eq!(Vec::from_iter(history.all()), ["5"]);
         assert_eq!(Vec::from_iter(history.owners()), ["c"]);
 
         step.stored_bytes += 56 << 20;
-        history.add("c", "6", "6".to_owned(), &mut step);
+        history.add(&mut step, "c", "6", "6".to_owned()).unwrap();
         assert_eq!(history.all().count(), 0);
+    }
+
+    #[test]
+    fn refused_record_keeps_the_one_with_its_id() {
+        let stored = Snapshot::default();
+        let mut step = Step::new(&Descriptor::new("test", "", 1), Settings::default(), &stored, secs(0), 0);
+        let mut history = History::<Vec<f64>>::load(&stored, "history/", Retention::new(2, 8 << 20, secs(60))).unwrap();
+        history.add(&mut step, "a", "1", vec![0.5]).unwrap();
+        for (losses, status) in [(vec![f64::NAN], 400), (vec![0.5; 1 << 18], 413)] {
+            assert_eq!(history.add(&mut step, "a", "1", losses).unwrap_err().status(), status);
+            assert_eq!(history.get("1"), Some(&vec![0.5]));
+        }
     }
 
     #[test]
@@ -301,11 +321,11 @@ mod tests {
             let stored = Snapshot::default();
             let mut step = Step::new(&Descriptor::new("test", "", 1), Settings::default(), &stored, secs(0), 0);
             let mut history = History::<u32>::load(&stored, "history/", retention).unwrap();
-            history.add("hook", "without-team", 0, &mut step);
-            history.add_for(&"ops".parse().unwrap(), "hook", "quiet", 1, &mut step);
+            history.add(&mut step, "hook", "without-team", 0).unwrap();
+            history.add_for(&mut step, &"ops".parse().unwrap(), "hook", "quiet", 1).unwrap();
             for number in 2..100 {
                 let role = format!("eng/job{number}").parse().unwrap();
-                history.add_for(&role, "hook", &number.to_string(), number, &mut step);
+                history.add_for(&mut step, &role, "hook", &number.to_string(), number).unwrap();
             }
             let kept = ["without-team", "quiet", "2", "99"].map(|id| history.get(id).is_some());
             assert_eq!(kept, [false, true, false, true]);

@@ -387,7 +387,17 @@ impl<F: Framework> Host<F> {
 
     async fn commit(&mut self) -> Result<(), Exit> {
         let replies = self.instance.prepare_commit(self.node.random().bits());
-        for batch in self.instance.step.writes.take() {
+        let batches = match self.instance.step.writes.take() {
+            Ok(batches) => batches,
+            Err(cause) => {
+                for (reply, _) in self.responses.drain(..) {
+                    reply.send(ApiError::new(500, cause.to_string()).into());
+                }
+                // The framework's memory has changes that are not stored, so the next leader must load it again.
+                return Err(Exit::failed(cause));
+            }
+        };
+        for batch in batches {
             self.leadership.store().commit(batch).await?;
             self.count("commits", 1);
         }

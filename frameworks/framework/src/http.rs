@@ -33,6 +33,7 @@
 //! ```
 
 pub(crate) mod overview;
+pub(crate) mod redaction;
 
 use std::pin::Pin;
 
@@ -49,6 +50,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 pub(crate) use self::overview::Overview;
+pub use self::redaction::redact_response;
 use crate::{Descriptor, Step, tasks::Task};
 
 pub(crate) const STATUS_ROUTE: &str = mesos_daemon::STATUS_ROUTE;

@@ -20,7 +20,7 @@ use crate::{
     fetch::Fetched,
     http::{self, Answer, Call, Callback},
     offers::{self, Pool, Reply},
-    table::{self, LoadError, Snapshot},
+    table::{self, LoadError, Snapshot, batches},
     tasks::{self, Outcome, Task},
     typed::TaskTypes,
     volumes::inventory::Listing,
@@ -56,6 +56,8 @@ impl<F: Framework> Instance<F> {
         stored.check_format(table::FORMAT_KEY, F::DESCRIPTOR.format)?;
         stored.check_format(tasks::FORMAT_KEY, tasks::FORMAT)?;
         let mut step = Step::new(&F::DESCRIPTOR, settings, stored, now, random);
+        // A migration may rewrite all rows.
+        step.writes.is_ordered = true;
         if F::DESCRIPTOR.uses_volumes {
             step.claims.load(stored)?;
         }
@@ -72,11 +74,12 @@ impl<F: Framework> Instance<F> {
             }
         } else {
             let format = if task_types.is_empty() { tasks::FORMAT_WITHOUT_TYPED_TASKS } else { tasks::FORMAT };
-            step.put(tasks::FORMAT_KEY, &format);
+            step.write(batches::put(tasks::FORMAT_KEY, &format));
         }
         // Last, so that a migration which needs several batches is repeated if it is interrupted.
-        step.put(table::FORMAT_KEY, &F::DESCRIPTOR.format);
+        step.write(batches::put(table::FORMAT_KEY, &F::DESCRIPTOR.format));
         step.end_transaction();
+        step.writes.is_ordered = F::DESCRIPTOR.orders_writes;
         Ok(Instance {
             framework,
             step,
@@ -204,7 +207,7 @@ impl<F: Framework> Instance<F> {
             self.framework.on_task(&task, outcome, status, &mut self.step);
         }
         if outcome.is_final() {
-            // Last, so that the update is delivered again if only a part of the callback's writes is committed.
+            // Last, so that the update is delivered again if only a part of ordered writes is committed.
             self.step.delete_record(&task.id);
             self.step.ended.add(task, outcome, status, self.step.now);
         }

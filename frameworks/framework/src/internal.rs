@@ -45,7 +45,7 @@ pub use crate::{
         opened::Opened,
         service::{MutualTls, Service},
     },
-    http::overview::Overview,
+    http::{overview::Overview, redaction::redact_json},
     offers::{
         avoided::Avoid,
         recent::RecentOffers,
@@ -64,6 +64,10 @@ pub use crate::{
         routes::{ROUTE_REASON, RouteReports},
     },
 };
+
+pub mod batches {
+    pub use crate::table::batches::{commit, put};
+}
 
 pub mod capacity {
     pub use crate::capacity::*;
@@ -182,6 +186,7 @@ expose_methods! {
 
     pub trait HarnessInternal for Harness<F> where [F: Framework] {
         fn post_until_refused(&mut self, member: &str, request: impl FnMut(usize) -> Request) -> (usize, String);
+        fn fill(&mut self, bytes: usize);
     }
 
     pub trait ReservedInternal for Reserved {

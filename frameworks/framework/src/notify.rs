@@ -40,6 +40,7 @@ use mesos_driver::{
     prelude::*,
 };
 
+use self::mail::Encryption;
 pub use self::mail::{Mailer, recipients};
 use crate::fair_queue::FairQueue;
 
@@ -54,21 +55,24 @@ pub type Failure = Box<dyn Error + Send + Sync>;
 /// The flags of the SMTP server.
 #[derive(Args, Clone, Debug)]
 pub struct MailFlags {
-    /// SMTP server for mail to owners [default port: 25, or 465 with --mail_ssl].
+    /// SMTP server for mail to owners. Off loopback it must offer TLS with a trusted certificate [default port: 25, or 465 with --mail_ssl].
     #[arg(long = "mail_server", value_name = "HOST:PORT", requires = "mail_from", value_parser = checked_server)]
     mail_server: Option<String>,
     /// Sender address of the mail.
     #[arg(long = "mail_from", value_name = "ADDRESS")]
     mail_from: Option<Mailbox>,
-    /// SMTP user. Off loopback the server must then offer STARTTLS, unless --mail_ssl is set.
+    /// User name at the SMTP server.
     #[arg(long = "mail_user", value_name = "NAME", requires = "mail_password")]
     mail_user: Option<String>,
     /// Password of the SMTP user.
     #[arg(long = "mail_password", value_name = "PASSWORD")]
     mail_password: Option<String>,
-    /// Connect to the SMTP server with TLS.
+    /// Use TLS from the first byte, in place of STARTTLS.
     #[arg(long = "mail_ssl")]
     mail_ssl: bool,
+    /// Accept any certificate of the SMTP server, and send plain text if it has no TLS.
+    #[arg(long = "mail_insecure", conflicts_with_all = ["mail_user", "mail_ssl"])]
+    mail_insecure: bool,
 }
 
 /// Refuses a bad address at the start, because a standby makes its mailer only when it becomes the leader.
@@ -83,7 +87,14 @@ impl MailFlags {
         mesos_http_client::install_tls_provider();
         let (Some(server), Some(from)) = (&self.mail_server, self.mail_from.clone()) else { return Ok(None) };
         let login = self.mail_user.clone().zip(self.mail_password.clone());
-        let mailer = Mailer::new(server, from, login.map(Into::into), self.mail_ssl, hostname);
+        let encryption = if self.mail_ssl {
+            Encryption::Implicit
+        } else if self.mail_insecure {
+            Encryption::Opportunistic
+        } else {
+            Encryption::Required
+        };
+        let mailer = Mailer::new(server, from, login.map(Into::into), encryption, hostname);
         mailer.map(Some).map_err(|why| format!("--mail_server {server:?}: {why}"))
     }
 }

@@ -131,6 +131,8 @@ pub struct Demand {
     replica: Option<Kind>,
     /// The ids of volumes that the launch takes too.
     volumes: BTreeSet<String>,
+    /// It is that of a typed task whose type names none.
+    pub(crate) has_default_mem: bool,
 }
 
 /// What a replica waits for.
@@ -186,6 +188,7 @@ impl Demand {
             per_offer: None,
             replica: None,
             volumes: BTreeSet::new(),
+            has_default_mem: false,
         }
     }
 

@@ -474,7 +474,7 @@ impl Replicas {
             self.delete(index, step);
         }
         self.save(step);
-        step.delete(format!("{ROLLOUT_PREFIX}{}", self.group));
+        step.remove_record(format!("{ROLLOUT_PREFIX}{}", self.group));
         step.cancel_timer(&self.group);
         step.spreads.remove(&self.group);
         step.keeping_groups.remove(&self.group);
@@ -496,8 +496,8 @@ impl Replicas {
         for index in take(&mut self.edited) {
             let key = format!("{PREFIX}{}", self.owner(index));
             match self.replicas.get(&index) {
-                Some(replica) => step.put(key, replica),
-                None => step.delete(key),
+                Some(replica) => step.put_record(key, replica),
+                None => step.remove_record(key),
             }
         }
     }

@@ -21,11 +21,16 @@ pub async fn size(node: &Node, agent: SocketAddr, path: &str) -> Result<u64, Api
     Ok(json(node.clone(), agent, request).await?["offset"].as_u64().unwrap_or(0))
 }
 
-/// Reads up to `length` bytes of a file. The agent may return fewer.
+/// Reads up to `length` bytes of a file. The agent may return fewer. If a rotation has dropped the output at `offset`, these are
+/// the oldest bytes that are left.
 pub async fn read(node: &Node, agent: SocketAddr, path: &str, offset: u64, length: u64) -> Result<Vec<u8>, ApiError> {
+    Ok(read_raw(node, agent, path, offset, length).await?.body)
+}
+
+async fn read_raw(node: &Node, agent: SocketAddr, path: &str, offset: u64, length: u64) -> Result<Response, ApiError> {
     let mut request = Request::get(&format!("/files/read?format=raw&offset={offset}&length={length}"));
     request.query.insert("path".into(), path.into());
-    Ok(check(agent, node.fetch(agent, request, secs(10)).await)?.body)
+    check(agent, node.fetch(agent, request, secs(10)).await)
 }
 
 /// Sends a request whose response is JSON.

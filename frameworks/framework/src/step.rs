@@ -13,7 +13,7 @@ use libprocess::{
 use mesos_driver::{access::Approver, internal::Capacity, state::Write};
 use mesos_protocol::{
     ids::{AgentId, ExecutorId, FrameworkId, TaskId},
-    messages::state::{MAX_BATCH_BYTES, MAX_NAME_BYTES, MAX_NAMESPACE_BYTES},
+    messages::state::MAX_NAMESPACE_BYTES,
     roles::Role,
     values::Blob,
 };
@@ -26,7 +26,7 @@ use crate::{
     http::ApiError,
     maintenance::Maintenance,
     offers::{Demand, Queue, Spread, recent::RecentOffers},
-    table::{self, Batches, Snapshot},
+    table::{self, Batches, Budget, Snapshot, batches},
     tasks::{self, Task, Tasks},
     timers::Timers,
     typed::Requests,
@@ -38,7 +38,6 @@ use crate::{
 const KEY_OVERHEAD: usize = 64;
 /// Users' data may fill the namespace up to here. The rest is for tasks and results.
 const MAX_ADMITTED_BYTES: usize = MAX_NAMESPACE_BYTES - (8 << 20);
-const MAX_ADMITTED_VALUE_BYTES: usize = 256 << 10;
 /// The end of the namespace, which is left for the library's own records.
 const RESERVED_BYTES: usize = 1 << 20;
 /// An estimate, with what a framework stores about a task.
@@ -55,9 +54,10 @@ const MAINTENANCE_LEAD: Duration = mins(5);
 ///
 /// # Guarantees
 /// - No effect runs before the writes of its callback, and of all earlier ones, are committed.
-/// - A callback's writes are committed all or none, if they fit one batch of 1,024 keys and 1 MiB. More writes are committed
-///   in order, so write last the key that makes the others valid.
-/// - If a commit fails, the leader exits without running the effects, and the next one loads what was committed.
+/// - A callback's writes are one transaction, which is committed whole or not at all. The step fails if a transaction has more
+///   than 1,024 keys or 1 MiB, so call [`end_transaction`](Step::end_transaction) between independent changes. The library's
+///   records of tasks, replicas and volumes do not count.
+/// - If a step or a commit fails, the leader exits without running the effects, and the next one loads what was committed.
 ///
 /// # Assumptions
 /// A leader can die between steps 2 and 3. The library then repeats kills, and reports the launches as
@@ -151,50 +151,33 @@ impl Step {
         format!("{:012x}-{}", self.id_prefix, self.ids)
     }
 
-    /// Stores a value as JSON. With its key, it must be smaller than 1 MiB.
-    pub fn put(&mut self, key: impl Into<String>, value: &impl Serialize) {
-        self.write(table::put(key, value));
-    }
-
-    /// Like [`put`](Self::put), for bytes.
-    pub fn put_bytes(&mut self, key: impl Into<String>, value: &[u8]) {
-        self.write(Write::put(key, value));
-    }
-
-    /// Like [`put`](Self::put), for a value that a user supplied.
+    /// Stores a value as JSON.
     ///
     /// # Errors
-    /// The key is longer than 1,024 bytes, the value is larger than 256 KiB, or the namespace lacks the
-    /// [capacity](Self::check_capacity).
-    pub fn try_put(&mut self, key: impl Into<String>, value: &impl Serialize) -> Result<(), ApiError> {
-        self.admit(table::put(key, value))
+    /// JSON cannot keep the value, as with NaN or `Some(None)` (400), or [`put_bytes`](Self::put_bytes) refuses it. Nothing changes
+    /// then.
+    pub fn put(&mut self, key: impl Into<String>, value: &impl Serialize, budget: Budget) -> Result<(), ApiError> {
+        self.admit(table::encode(key.into(), value)?, budget)
     }
 
-    /// Makes a write for a user, within the limits of [`try_put`](Self::try_put).
-    pub(crate) fn admit(&mut self, write: Write) -> Result<(), ApiError> {
+    /// Stores bytes.
+    ///
+    /// # Errors
+    /// The key is longer than 1,024 bytes (400), or the value (413) or the stored state (507) would exceed the budget. Nothing
+    /// changes then.
+    pub fn put_bytes(&mut self, key: impl Into<String>, value: &[u8], budget: Budget) -> Result<(), ApiError> {
+        self.admit(Write::put(key, value), budget)
+    }
+
+    /// Makes a write, if it is within the budget.
+    pub(crate) fn admit(&mut self, write: Write, budget: Budget) -> Result<(), ApiError> {
+        let key = &write.key;
         let value = write.value.as_deref().unwrap_or_default();
-        if write.key.len() > MAX_NAME_BYTES {
-            return Err(ApiError::bad_request("the name is too long; a stored key has at most 1,024 bytes"));
-        }
-        if value.len() > MAX_ADMITTED_VALUE_BYTES {
-            return Err(ApiError::new(413, "the definition is larger than 256 KiB; move its data into a file to fetch"));
-        }
-        let replaced = self.sizes.get(&write.key).copied().unwrap_or(0);
-        self.check_capacity(stored_size(&write.key, value).saturating_sub(replaced))?;
-        self.write(write);
-        Ok(())
-    }
-
-    /// Makes a write for work that was admitted earlier, if the masters would accept it.
-    pub(crate) fn try_write(&mut self, write: Write) -> Result<(), ApiError> {
-        let Write { key, value, .. } = &write;
-        let value = value.as_deref().unwrap_or_default();
-        if key.len() + value.len() > MAX_BATCH_BYTES {
-            let why = format!("{key} would have {} bytes as JSON, and the limit is 1 MiB; store less of it", value.len());
-            return Err(ApiError::new(413, why));
-        }
+        budget.check_size(key, value)?;
         let growth = stored_size(key, value).saturating_sub(self.sizes.get(key).copied().unwrap_or(0));
-        if growth > 0 && self.stored_bytes + growth > MAX_NAMESPACE_BYTES - RESERVED_BYTES {
+        if budget == Budget::NewWork {
+            self.check_capacity(growth)?;
+        } else if growth > 0 && self.stored_bytes + growth > MAX_NAMESPACE_BYTES - RESERVED_BYTES {
             return Err(ApiError::new(507, format!("{key} cannot grow, because the stored state is full; remove old work")));
         }
         self.write(write);
@@ -258,10 +241,31 @@ impl Step {
 
     /// Lets the writes so far be committed without the callback's later ones. Call it between independent changes.
     pub fn end_transaction(&mut self) {
-        self.writes.end_group();
+        self.writes.end_transaction();
     }
 
+    /// Adds a write to the transaction, without any check.
     pub(crate) fn write(&mut self, write: Write) {
+        self.count_size(&write);
+        self.writes.push(write);
+    }
+
+    /// Writes one of the library's records, of which one call may change thousands. So that this cannot fail the step, they
+    /// get commits of their own if the transaction has no capacity for them.
+    pub(crate) fn write_record(&mut self, write: Write) {
+        self.count_size(&write);
+        self.writes.push_record(write);
+    }
+
+    pub(crate) fn put_record(&mut self, key: String, value: &impl Serialize) {
+        self.write_record(batches::put(key, value));
+    }
+
+    pub(crate) fn remove_record(&mut self, key: String) {
+        self.write_record(Write::delete(key));
+    }
+
+    fn count_size(&mut self, write: &Write) {
         let replaced = match &write.value {
             Some(value) => {
                 let size = stored_size(&write.key, value);
@@ -271,7 +275,6 @@ impl Step {
             None => self.sizes.remove(&write.key),
         };
         self.stored_bytes -= replaced.unwrap_or(0);
-        self.writes.push(write);
     }
 
     /// Queues launches for an owner, in place of those that it has queued. Each match calls
@@ -412,7 +415,7 @@ impl Step {
 
     pub(crate) fn record(&mut self, task: Task) {
         if self.stores_tasks {
-            self.put(format!("{}{}", tasks::KEY_PREFIX, task.id), &task);
+            self.put_record(format!("{}{}", tasks::KEY_PREFIX, task.id), &task);
         }
         self.tasks.insert(task);
     }

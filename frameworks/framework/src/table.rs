@@ -41,8 +41,9 @@
 //! assert_eq!(harness.framework().commands.rows()["hello"], "echo hello");
 //! ```
 
-mod batches;
-mod nulls;
+pub(crate) mod batches;
+mod budget;
+mod encoding;
 #[cfg(test)]
 mod tests;
 
@@ -53,9 +54,9 @@ use mesos_driver::state::{Entry, Write};
 use mesos_protocol::values::Blob;
 use serde::{Serialize, de::DeserializeOwned};
 
-pub(crate) use self::batches::Batches;
-pub use self::batches::{commit, put, size};
-use self::nulls::Nulls;
+use self::encoding::{Reader, encode_for_reader};
+pub(crate) use self::{batches::Batches, encoding::encode};
+pub use self::{batches::size, budget::Budget};
 use crate::{Step, http::ApiError};
 
 pub(crate) const FORMAT_KEY: &str = "format";
@@ -161,9 +162,6 @@ pub struct Table<T> {
     read: Reader<T>,
 }
 
-/// Decodes a row as the next leader will.
-type Reader<T> = fn(&[u8]) -> Result<T, Box<dyn std::error::Error>>;
-
 impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Reads the keys that start with `prefix`, such as `job/`.
     pub fn load(stored: &Snapshot, prefix: &'static str) -> Result<Table<T>, LoadError> {
@@ -200,32 +198,22 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Adds or replaces a row that a user supplied.
     ///
     /// # Errors
-    /// The row would not load again (400), or [`Step::try_put`] refuses it. Nothing changes then.
+    /// The row would not load again (400), or exceeds [`Budget::NewWork`] (413, 507). Nothing changes then.
     pub fn insert(&mut self, name: &str, row: T, step: &mut Step) -> Result<(), ApiError> {
-        step.admit(self.write_of(name, &row)?)?;
+        step.admit(self.write_of(name, &row)?, Budget::NewWork)?;
         self.rows.insert(name.to_owned(), row);
         Ok(())
-    }
-
-    /// Changes a row, if it exists.
-    ///
-    /// If the changed row cannot be stored, this logs an error, keeps the earlier row and returns `None`. So use
-    /// [`try_update`](Self::try_update) for data from tasks or users.
-    pub fn update<R>(&mut self, name: &str, step: &mut Step, change: impl FnOnce(&mut T) -> R) -> Option<R> {
-        self.get(name)?;
-        let result = self.try_update(name, step, change);
-        result.inspect_err(|cause| tracing::error!("discarding a change of a row: {cause}")).ok()
     }
 
     /// Changes a row.
     ///
     /// # Errors
-    /// There is no such row (404), the changed row would not load again (400) or has more than 1 MiB as JSON (413), or the
-    /// stored state is full (507). The row is then as the next leader would load it.
-    pub fn try_update<R>(&mut self, name: &str, step: &mut Step, change: impl FnOnce(&mut T) -> R) -> Result<R, ApiError> {
+    /// There is no such row (404), the changed row would not load again (400), or it exceeds [`Budget::AcceptedWork`]
+    /// (413, 507). The row is then as the next leader would load it.
+    pub fn update<R>(&mut self, step: &mut Step, name: &str, change: impl FnOnce(&mut T) -> R) -> Result<R, ApiError> {
         let earlier = serde_json::to_vec(self.find(name)?).unwrap_or_default();
         let result = change(self.rows.get_mut(name).expect("the row was found"));
-        let written = self.write_of(name, &self.rows[name]).and_then(|write| step.try_write(write));
+        let written = self.write_of(name, &self.rows[name]).and_then(|write| step.admit(write, Budget::AcceptedWork));
         if written.is_err()
             && let Ok(row) = (self.read)(&earlier)
         {
@@ -235,19 +223,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     }
 
     fn write_of(&self, name: &str, row: &T) -> Result<Write, ApiError> {
-        let key = format!("{}{name}", self.prefix);
-        let refuse = |why: String| ApiError::bad_request(format!("cannot store {key:.200}: {why}"));
-        let bytes =
-            serde_json::to_vec(row).map_err(|cause| refuse(format!("it has no JSON form ({cause}); change its type")))?;
-        let loaded = (self.read)(&bytes);
-        let nulls = Nulls::of(row);
-        if let Some(first) = nulls.first
-            && !loaded.as_ref().is_ok_and(|loaded| Nulls::of(loaded).count == nulls.count)
-        {
-            return Err(refuse(format!("{first}, which JSON cannot keep; store `None` or a text in its place")));
-        }
-        loaded.map_err(|cause| refuse(format!("it would not load again ({cause}); check its type's serde attributes")))?;
-        Ok(Write::put(key, bytes))
+        encode_for_reader(format!("{}{name}", self.prefix), row, self.read)
     }
 
     /// Removes a row, if it exists.

@@ -34,7 +34,7 @@ use libprocess::{
     time::secs,
 };
 use mesos_access::internal::ApproverInternal;
-use mesos_driver::access::Approver;
+use mesos_driver::{access::Approver, state::Write};
 use mesos_node::{results, values::Encoded};
 use mesos_protocol::{
     ids::{AgentId, ExecutorId, FrameworkId, OfferId, TaskId},
@@ -75,7 +75,7 @@ fn simulated<F: Framework>(settings: Settings) -> Settings {
 
 /// A leader with a store in memory. Each method commits, and collects the effects in the public fields.
 ///
-/// Its methods panic on invalid arguments.
+/// Its methods panic on invalid arguments, and if a [step](Step) fails.
 pub struct Harness<F: Framework> {
     /// The tasks that were launched.
     pub launched: Vec<TaskInfo>,
@@ -199,6 +199,11 @@ impl<F: Framework> Harness<F> {
         let responses = (0..).map(|number| (number, self.request(&request(number), &approver)));
         let (number, refusal) = { responses }.find(|(_, response)| !response.is_success()).expect("the numbers never end");
         (number, String::from_utf8_lossy(&refusal.body).into_owned())
+    }
+
+    /// Uses up so many bytes of the stored state, to test a limit.
+    pub(crate) fn fill(&mut self, bytes: usize) {
+        self.apply(|_, step| step.write_record(Write::put("filler", vec![0; bytes])));
     }
 
     /// Sends any request as any caller.
@@ -341,7 +346,8 @@ impl<F: Framework> Harness<F> {
                 }
             }
         }
-        for write in self.instance.step.writes.take().concat() {
+        let batches = self.instance.step.writes.take().unwrap_or_else(|cause| panic!("the step has failed: {cause}"));
+        for write in batches.concat() {
             match write.value {
                 Some(value) => self.stored.0.insert(write.key, value),
                 None => self.stored.0.remove(&write.key),

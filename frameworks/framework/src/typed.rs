@@ -113,11 +113,14 @@ pub trait TypedTask: Actor<Args = Assignment<Self>, Message: Wire> {
     /// What the task [reports](Assignment::report) while it runs, or [`Never`].
     type Progress: Wire + Debug;
 
-    /// The resources, constraints and priority of a task. The default is one CPU and 128 MiB.
+    /// The resources, constraints and priority of a task. The default reserves one CPU and 128 MiB, and lets the task use
+    /// free memory.
     ///
     /// It must be for one task, and name no role, user or executor.
     fn demand(_input: &Self::Input) -> Demand {
-        Demand::new(Needs::new(1.0, 128.0, 0.0))
+        let mut demand = Demand::new(Needs::new(1.0, 128.0, 0.0));
+        demand.has_default_mem = true;
+        demand
     }
 
     /// Whether a task shares its process with no other, for example because it uses a library with global state.

@@ -25,7 +25,7 @@ use mesos_protocol::ids::{AgentId, TaskId};
 use serde::{Deserialize, Serialize};
 
 pub use self::change::Change;
-use crate::tasks::Task;
+use crate::{preview::Rollout, tasks::Task};
 
 /// For how long work that has failed, and will not run again, needs attention.
 pub const ATTENTION_PERIOD: Duration = Duration::from_secs(3600);
@@ -70,6 +70,8 @@ impl fmt::Display for State {
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Problem {
+    /// It works, but admits anybody who reaches it. Its owner may want that, so `mesos status --check` passes.
+    Open,
     /// Its tasks get no resources.
     Waiting,
     /// Its tasks fail, or are unhealthy.
@@ -113,6 +115,10 @@ pub struct WorkloadView {
     /// ones.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<SecretUse>,
+    /// For a request with `agent`: what its instances need, and where they are. A drain's plan places their successors.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub rollouts: Vec<Rollout>,
     /// The task that ended last. `mesos logs` reads it while no task runs.
     pub last_task: Option<TaskId>,
     /// The task whose output explains a failure.

@@ -59,6 +59,7 @@ impl Framework for Kubernetes {
             .format(2)
             .uses_volumes()
             .authorises_requests()
+            .orders_writes()
             .needs_locally(mesos_framework::internal::LocalNeeds::OtherSystem)
             .without_authors();
 
@@ -146,6 +147,10 @@ impl Framework for Kubernetes {
     /// A key has the kind of the request and its subject, separated by spaces.
     fn on_fetched(&mut self, key: &str, result: Result<Fetched, String>, step: &mut Step) {
         let result = client::object(result);
+        // A refused eviction is normal, and is repeated often.
+        if let Some(pod) = key.strip_prefix("evict ") {
+            return self.on_eviction(pod, result, step);
+        }
         if let Err(cause) = &result {
             tracing::warn!("the request `{key}` has failed: {cause}");
         }

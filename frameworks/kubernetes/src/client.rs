@@ -63,6 +63,18 @@ impl Client {
         self.request("DELETE", &beside(pod, "pods", &pod.metadata.name), Some(options))
     }
 
+    /// Deletes the pod, unless a disruption budget forbids that.
+    pub(crate) fn evict(&self, pod: &Pod) -> Fetch {
+        let metadata = &pod.metadata;
+        let eviction = json!({
+            "apiVersion": "policy/v1",
+            "kind": "Eviction",
+            "metadata": { "namespace": metadata.namespace, "name": metadata.name },
+            "deleteOptions": { "preconditions": { "uid": metadata.uid } },
+        });
+        self.request("POST", &format!("{}/eviction", beside(pod, "pods", &metadata.name)), Some(eviction))
+    }
+
     pub(crate) fn read(&self, pod: &Pod, reference: &Reference) -> Fetch {
         match reference {
             Reference::ConfigMap(name) => self.request("GET", &beside(pod, "configmaps", name), None),

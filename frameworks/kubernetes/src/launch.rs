@@ -16,7 +16,7 @@ use mesos_protocol::{
     container::{ContainerInfo, ContainerKind, IpcMode, LinuxInfo, NetworkInfo, PortMapping, TtyInfo, Volume},
     executor::ExecutorInfo,
     ids::ExecutorId,
-    internal::labels::{TaskLabel, group},
+    internal::labels::{COOPERATIVE, TaskLabel, group},
     resources::{Name, ResourceLimits},
     values::{Labels, Scalar},
 };
@@ -258,6 +258,8 @@ impl Launch<'_> {
             .container(self.container(container, mounts.volumes, budget)?)
             .limits(limits(container))
             .kill_grace(secs(spec.termination_grace_period_seconds).min(MAX_GRACE))
+            // In a drain, the bridge evicts the pod once its disruption budget allows.
+            .label(TaskLabel::Drain.key(), COOPERATIVE)
             .label(lifecycle::LABEL, json!(lifecycle).to_string()))
     }
 

@@ -7,7 +7,11 @@ use std::{
 };
 
 use libprocess::internal::collections::Collect;
-use mesos_framework::{internal::capacity::Agent, prelude::*};
+use mesos_framework::{
+    internal::{capacity::Agent, maintenance::Phase},
+    prelude::*,
+    table::Budget,
+};
 use mesos_protocol::resources::Name;
 use serde_json::{Value, json};
 
@@ -50,6 +54,8 @@ pub(crate) struct Node {
     /// `None` if the master does not list it.
     pub(crate) agent: Option<Agent>,
     pub(crate) is_ready: bool,
+    /// Its pods have to leave.
+    pub(crate) is_draining: bool,
     readiness_changed_at: Duration,
     connected_at: Duration,
     allocatable: Size,
@@ -136,7 +142,7 @@ impl Nodes {
         self.by_name.len()
     }
 
-    /// Takes the master's list. Returns the Nodes whose agent or readiness has changed.
+    /// Takes the master's list. Returns the Nodes whose agent, readiness or drain has changed.
     pub(crate) fn update(&mut self, mut agents: Vec<Agent>, records: &Table<Record>, step: &mut Step) -> BTreeSet<String> {
         // The master offers agents with GPUs only to frameworks that use them.
         agents.retain(|agent| agent.total.scalar(&Name::GPUS).is_none());
@@ -146,7 +152,10 @@ impl Nodes {
         self.names = agents.iter().map(|(name, agent)| (agent.id.clone(), name.clone())).collect_map();
         for (name, agent) in &agents {
             if agent.is_connected && !self.by_name.contains_key(name) && self.by_name.len() < MAX_NODES {
-                step.put(format!("{KEY_PREFIX}{name}"), &());
+                if let Err(cause) = step.put(format!("{KEY_PREFIX}{name}"), &(), Budget::AcceptedWork) {
+                    tracing::warn!(node = %name, %cause, "cannot present an agent as a Node");
+                    continue;
+                }
                 self.by_name.insert(name.clone(), Node::new(step.now()));
                 if self.by_name.len() == MAX_NODES {
                     tracing::warn!("the bridge has its limit of {MAX_NODES} Nodes, and leaves further agents out");
@@ -166,6 +175,10 @@ impl Nodes {
             if node.is_ready != (step.now() < node.connected_at + NOT_READY_AFTER) {
                 node.is_ready = !node.is_ready;
                 node.readiness_changed_at = step.now();
+                changed.insert(name.clone());
+            }
+            if node.is_draining != agent.as_ref().is_some_and(|agent| is_draining(agent, step.now())) {
+                node.is_draining = !node.is_draining;
                 changed.insert(name.clone());
             }
             node.agent = agent;
@@ -243,6 +256,12 @@ impl Nodes {
             step.fetch(key, self.client.set_node_status(name, status));
         }
     }
+}
+
+/// The master lists a drain as a deactivation with a maintenance window that has begun.
+fn is_draining(agent: &Agent, now: Duration) -> bool {
+    let phase = agent.unavailability.and_then(|window| Phase::of(window, now, Duration::ZERO));
+    agent.is_connected && !agent.is_active && phase == Some(Phase::Begun)
 }
 
 /// The host name, or the IP address if Kubernetes would refuse that. It outlasts a change of the agent's id.

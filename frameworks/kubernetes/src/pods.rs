@@ -46,6 +46,7 @@ struct Progress {
     backoff: Option<Backoff>,
     retry_launch_at: Duration,
     retry_write_at: Duration,
+    retry_eviction_at: Duration,
     /// The last request's body, and the version of the pod that it was made for.
     written: Option<(Option<Value>, String)>,
     /// That of the last kill. A second deletion can shorten it.
@@ -112,6 +113,13 @@ impl Kubernetes {
         self.sync(key, step);
     }
 
+    /// After a success, the watch shows the pod's deletion.
+    pub(crate) fn on_eviction(&mut self, key: &str, result: Result<Option<Value>, String>, step: &mut Step) {
+        if let Err(cause) = result {
+            self.report(key, Problem::new("FailedEviction", format!("the drain of its agent waits, because {cause}")), step);
+        }
+    }
+
     pub(crate) fn on_container(&mut self, task: &Task, outcome: Outcome, status: &TaskStatus, step: &mut Step) {
         let key = &task.owner;
         if let Some(old) = self.records.get(key) {
@@ -136,8 +144,10 @@ impl Kubernetes {
                 if let Some(problem) = new.update(task, outcome, status, step.now()) {
                     self.warn(key, &problem, step);
                 }
-                if new != *old {
-                    self.records.update(key, step, |record| *record = new);
+                if new != *old
+                    && let Err(cause) = self.records.update(step, key, |record| *record = new)
+                {
+                    tracing::error!(pod = %key, %cause, "cannot store the state of a pod");
                 }
             }
         }
@@ -170,7 +180,8 @@ impl Kubernetes {
             progress.is_rejected = true;
             progress.problem.get_or_insert_with(|| Problem::new("Deleted", "it was deleted before its launch"));
         } else if record.is_some() {
-            due = self.supervise(key, step);
+            let deadline = self.supervise(key, step);
+            due = self.evict_if_draining(key, step).into_iter().chain(deadline).min();
         } else if step.now() < progress.retry_launch_at {
             due = Some(progress.retry_launch_at);
         } else if !has_tasks {
@@ -260,12 +271,30 @@ impl Kubernetes {
         if deadline.is_some_and(|deadline| deadline <= step.now()) {
             let problem = Problem::new("DeadlineExceeded", "it has run for longer than its activeDeadlineSeconds");
             self.warn(key, &problem, step);
-            self.records.update(key, step, |record| record.failure = Some(problem));
+            if let Err(cause) = self.records.update(step, key, |record| record.failure = Some(problem)) {
+                tracing::error!(pod = %key, %cause, "cannot store the failure of a pod");
+            }
         } else if let Some(change) = unsupported_change(pod, record) {
             let message = format!("Mesos cannot change {change} of a running pod; create the pod again");
             self.report(key, Problem::new("Unsupported", message), step);
         }
         deadline
+    }
+
+    /// Asks Kubernetes to evict a launched pod from a draining agent. Returns when to ask again.
+    fn evict_if_draining(&mut self, key: &str, step: &mut Step) -> Option<Duration> {
+        let Entry { pod, progress } = self.pods.get_mut(key)?;
+        if !self.nodes.get(&pod.spec.node_name)?.is_draining {
+            return None;
+        }
+        if step.now() >= progress.retry_eviction_at {
+            progress.retry_eviction_at = step.now() + RETRY_INTERVAL;
+            let request_key = format!("evict {key}");
+            if !step.is_fetching(&request_key) {
+                step.fetch(request_key, self.client.evict(pod));
+            }
+        }
+        Some(progress.retry_eviction_at)
     }
 
     /// Brings the API server up to date, with one request at a time. Returns when to retry.

@@ -5,6 +5,7 @@ mod parsers;
 use mesos_driver::state::Entry;
 use mesos_framework::{Settings, fetch::Fetched, prelude::*, testing::Harness};
 use mesos_protocol::{
+    agent::Unavailability,
     container::{ImageSource, Secret, VolumeSource},
     resources::Resources,
     task::{TaskInfo, VariableValue},
@@ -33,10 +34,14 @@ impl Rig {
     }
 
     fn list_agent(&mut self, unused: &str) {
+        self.list_agent_as(unused, true, None);
+    }
+
+    fn list_agent_as(&mut self, unused: &str, is_active: bool, unavailability: Option<Unavailability>) {
         let [total, unused] = [RESOURCES, unused].map(|text| text.parse::<Resources>().unwrap());
         let agent = json!({
             "id": "host", "hostname": "Host", "address": "10.0.0.1:5051", "attributes": [], "is_connected": true,
-            "is_active": true, "total": total, "unused": unused,
+            "is_active": is_active, "unavailability": unavailability, "total": total, "unused": unused,
         });
         self.0.apply(|bridge, step| bridge.on_agents(vec![serde_json::from_value(agent).unwrap()], step));
     }
@@ -177,6 +182,35 @@ fn refused_launch_is_retried_later() {
 }
 
 #[test]
+fn drain_evicts_a_pod_when_its_budget_allows() {
+    const KEY: &str = "evict shop/web/u1";
+    let mut rig = Rig::new();
+    rig.bind(json!({}), json!({}));
+    let task = rig.offer().remove(0);
+    assert_eq!(task.labels.get("mesos.drain"), Some("cooperative"));
+    let window = Some(Unavailability { start: secs(0), duration: None });
+    let mut asks_as = |is_active: bool, window: Option<Unavailability>| {
+        rig.list_agent_as(RESOURCES, is_active, window);
+        rig.0.advance(secs(5));
+        rig.0.fetches.contains_key(KEY)
+    };
+    assert!(!asks_as(false, None), "the agent is only deactivated");
+    assert!(!asks_as(true, window), "its successor could be bound to the same Node");
+    assert!(asks_as(false, window));
+
+    assert_eq!(rig.0.fetches[KEY].url, "/api/v1/namespaces/shop/pods/web/eviction");
+    rig.0.fetched(KEY, Ok(Fetched::new(429, r#"{"message": "it would violate the disruption budget"}"#)));
+    assert!(rig.last("event")["message"].as_str().unwrap().ends_with("it would violate the disruption budget"));
+    rig.0.advance(secs(5));
+    assert_eq!(rig.last("evict")["deleteOptions"]["preconditions"]["uid"], "u1");
+    assert!(rig.0.killed.is_empty());
+
+    rig.list_agent(RESOURCES);
+    rig.0.advance(secs(10));
+    assert!(!rig.0.fetches.contains_key(KEY), "the drain was cancelled");
+}
+
+#[test]
 fn node_has_only_what_the_mapped_roles_can_get() {
     let mut rig = Rig::new();
     rig.list_agent("cpus:0.5;cpus(eng):1;cpus(other):2;mem:1024");
@@ -218,7 +252,7 @@ fn pod_is_listed_while_it_waits_runs_and_fails() {
     let task = rig.offer().remove(0).task_id;
     let run = Run { started_at: Some(secs(1)), ..Run::default() };
     rig.0.apply(|bridge, step| {
-        bridge.records.update("shop/web/u1", step, |record| record.containers[0].report.current = Some(run))
+        bridge.records.update(step, "shop/web/u1", |record| record.containers[0].report.current = Some(run)).unwrap();
     });
     let running = shown(&mut rig);
     assert_eq!([&running["state"], &running["instances"][0]["name"]], ["running", "shop/web/main"]);

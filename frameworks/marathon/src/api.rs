@@ -33,7 +33,7 @@ use mesos_driver::{
     internal::{Slot, Slots},
 };
 use mesos_driver::{access::Caller, leader::HttpCall};
-use mesos_framework::internal::Overview;
+use mesos_framework::{http::redact_response, internal::Overview};
 use serde_json::{Value, json};
 
 use crate::{
@@ -96,6 +96,7 @@ impl Actor for Api {
 
 async fn respond(shared: Arc<Shared>, registry: Pid<registry::Message>, request: Request) -> Response {
     let leader = shared.config.url(&shared.node);
+    let is_restricted = request.restricted_user().is_some();
     let result = match ask(&registry, registry::Message::Snapshot).await {
         Ok(state) => {
             let rights = Rights::of(&shared.node, &Caller::of(&request), shared.config.clone());
@@ -104,6 +105,9 @@ async fn respond(shared: Arc<Shared>, registry: Pid<registry::Message>, request:
         Err(error) => Err(error),
     };
     let mut response = result.unwrap_or_else(Response::from);
+    if is_restricted {
+        response = redact_response(response);
+    }
     response.headers.insert("cache-control".into(), "no-cache, no-store, must-revalidate".into());
     response.headers.insert("x-marathon-leader".into(), leader);
     response

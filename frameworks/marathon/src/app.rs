@@ -22,8 +22,10 @@ use mesos_driver::{
     state::{self, StateError, Write},
 };
 use mesos_framework::{
-    internal::inventory::{ActiveTask, Ticket},
-    table,
+    internal::{
+        batches,
+        inventory::{ActiveTask, Ticket},
+    },
     volumes::{Unknown, requests},
 };
 use mesos_protocol::ids::TaskId;
@@ -434,7 +436,7 @@ impl AppActor {
 /// Commits, and waits for space if the store is full.
 async fn commit(shared: Arc<Shared>, writes: Vec<Write>) -> Result<(), state::Error> {
     loop {
-        match table::commit(&shared.store, writes.clone()).await {
+        match batches::commit(&shared.store, writes.clone()).await {
             Err(state::Error::Rejected(StateError::Invalid(cause))) => {
                 tracing::error!(%cause, "cannot store instances; remove apps")
             }

@@ -23,6 +23,7 @@ use mesos_driver::{
     access::{Approver, Caller},
     internal::{Slot, Slots},
 };
+use mesos_framework::internal::redact_json;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -85,6 +86,8 @@ struct Subscriber {
     caller: Caller,
     /// `None` if the caller sees everything.
     rights: Option<Rights>,
+    /// Whether the caller is a local user without full access.
+    is_restricted: bool,
     balances_all: bool,
     /// Empty for all.
     kinds: Vec<String>,
@@ -185,9 +188,11 @@ impl Events {
         let rights = limiting_rights(node, &caller, &self.config);
         // A member must not slow down the deployments of other roles.
         let balances_all = rights.is_none() && request.headers.contains_key("x-marathon-balances-all");
+        let is_restricted = request.restricted_user().is_some();
+        let writer = Some(writer);
         self.subscribers.insert(
             end,
-            Subscriber { address, caller, rights, balances_all, kinds, next, prefix, writer: Some(writer), _slot: slot },
+            Subscriber { address, caller, rights, is_restricted, balances_all, kinds, next, prefix, writer, _slot: slot },
         );
         Response::stream("text/event-stream", reader)
     }
@@ -214,6 +219,10 @@ impl Events {
                     _ if !is_wanted => None,
                     None => Some(Cow::Borrowed(&*event.data)),
                     Some(view) => view.as_ref().and_then(|view| filter::visible_data(event, view)),
+                };
+                let data = match data {
+                    Some(data) if subscriber.is_restricted => redact_json(data.as_bytes()).map(Cow::Owned),
+                    data => data,
                 };
                 if let Some(data) = data {
                     let _ = write!(chunk, "event: {kind}\r\ndata: {data}\r\nid: {}{}\r\n\r\n", self.epoch, subscriber.next);

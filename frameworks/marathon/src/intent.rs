@@ -21,6 +21,7 @@ pub(crate) enum Intent {
         id: String,
         to: Option<String>,
     },
+    /// Of an app, a pod, or a group with its members.
     Remove {
         id: String,
         #[serde(default)]

@@ -3,6 +3,7 @@
 pub(crate) mod app;
 pub(crate) mod checks;
 pub(crate) mod container;
+pub(crate) mod default_mem;
 pub(crate) mod file;
 mod id;
 pub(crate) mod input;

@@ -17,7 +17,10 @@ use std::{
 
 use libprocess::{Exit, internal::collections::Collect};
 use mesos_driver::state::{Store, Write};
-use mesos_framework::table::{self, LoadError, Snapshot};
+use mesos_framework::{
+    internal::batches,
+    table::{self, LoadError, Snapshot},
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -95,7 +98,7 @@ pub(crate) fn app_key(id: &Id, item: &str) -> String {
 
 pub(crate) fn put_or_delete(key: String, value: Option<&impl Serialize>) -> Write {
     match value {
-        Some(value) => table::put(key, value),
+        Some(value) => batches::put(key, value),
         None => Write::delete(key),
     }
 }
@@ -118,7 +121,7 @@ pub(crate) async fn load(store: &Store) -> Result<State, Exit> {
         .partition(|definition| definition.version <= head.version);
     let deployments = stored.models("deployment/")?.into_values().collect();
     let apps = read_apps(&stored, &definitions)?;
-    table::commit(store, uncommitted.iter().map(|definition| Write::delete(definition_key(definition))).collect()).await?;
+    batches::commit(store, uncommitted.iter().map(|definition| Write::delete(definition_key(definition))).collect()).await?;
     Ok(State { head, definitions, deployments, apps })
 }
 

@@ -5,7 +5,7 @@
 
 use std::{str::FromStr, time::Duration};
 
-use mesos_framework::prelude::*;
+use mesos_framework::{prelude::*, table::Budget};
 use mesos_protocol::resources::Resources;
 use serde::{Deserialize, Serialize};
 
@@ -73,7 +73,7 @@ impl Node {
     }
 
     pub(crate) fn save(&self, index: u32, step: &mut Step) {
-        step.put(format!("{NODE_PREFIX}{index}"), self);
+        step.put(format!("{NODE_PREFIX}{index}"), self, Budget::AcceptedWork).expect("nodes are few and small");
     }
 }
 

@@ -47,6 +47,7 @@ impl Framework for Myriad {
     const DESCRIPTOR: Descriptor = Descriptor::new("myriad", "Run Myriad, which lends resources to Hadoop YARN", PORT)
         .routes(api::ROUTES)
         .authorises_requests()
+        .orders_writes()
         .runs_replicas()
         .ui("YARN", views::MAIN, views::ASSETS)
         .needs_locally(mesos_framework::internal::LocalNeeds::Ports)

@@ -14,7 +14,7 @@ mod tasks;
 use std::collections::BTreeMap;
 
 use mesos_driver::access::{Approver, Denied, Workload};
-use mesos_framework::{prelude::*, replicas::Replicas};
+use mesos_framework::{prelude::*, replicas::Replicas, table::Budget};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -118,7 +118,7 @@ impl Entry {
             launches_after: 0,
             balancer: balancer::Balancer::default(),
         };
-        step.try_put(storage::request(&record.definition.id), &record)?;
+        step.put(storage::request(&record.definition.id), &record, Budget::NewWork)?;
         Ok(Entry::new(record))
     }
 
@@ -230,7 +230,7 @@ impl Entry {
         }
         let record = json!(self.record);
         if record != self.saved {
-            step.put(storage::request(self.id()), &record);
+            storage::put(step, storage::request(self.id()), &record);
             self.saved = record;
         }
         match self.wake_at {

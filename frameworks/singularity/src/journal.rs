@@ -91,7 +91,11 @@ impl Journal {
             json!({ "createdAt": now(step), "user": user, "eventType": event, "request": request, "message": message });
         let role = &entry.record.scope.role;
         self.webhooks.publish(WebhookType::Request, role, [entry.id(), "", ""], || body.clone(), step);
-        self.requests.add_for(role, entry.id(), &step.new_id(), Event { scope: entry.scope(), body }, step);
+        let id = step.new_id();
+        let added = self.requests.add_for(step, role, entry.id(), &id, Event { scope: entry.scope(), body });
+        if let Err(cause) = added {
+            tracing::warn!(%cause, "cannot add a request's event to the history");
+        }
     }
 
     pub(crate) fn deploy_started(&mut self, role: &Role, marker: &Marker, deploy: &Deploy, step: &mut Step) {
@@ -105,7 +109,10 @@ impl Journal {
         let event = || views::with(body.clone(), json!({ "eventType": "FINISHED" }));
         let role = scope.role.clone();
         self.webhooks.publish(WebhookType::Deploy, &role, [request, &deploy.id, ""], event, step);
-        self.deploys.add_for(&role, request, &format!("{request}/{}", deploy.id), Event { scope, body }, step);
+        let added = self.deploys.add_for(step, &role, request, &format!("{request}/{}", deploy.id), Event { scope, body });
+        if let Err(cause) = added {
+            tracing::warn!(%cause, "cannot add a deploy to the history");
+        }
     }
 
     /// Publishes a task's last update.
@@ -120,7 +127,10 @@ impl Journal {
 
     pub(crate) fn task_ended(&mut self, task: TaskRecord, step: &mut Step) {
         let (role, request, id) = (task.scope.role.clone(), task.request_id.clone(), task.id.clone());
-        self.tasks.add_for(&role, &request, id.as_str(), task, step);
+        let added = self.tasks.add_for(step, &role, &request, id.as_str(), task);
+        if let Err(cause) = added {
+            tracing::warn!(%cause, "cannot add a task to the history");
+        }
     }
 
     pub(crate) fn mail(&self, entry: &Entry, subject: String, text: String, step: &mut Step) {

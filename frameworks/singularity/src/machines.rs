@@ -231,7 +231,7 @@ impl Machines {
 
     fn save(&mut self, kind: Kind, id: &str, step: &mut Step) {
         if let Some(machine) = self.of(kind).get(id) {
-            step.put(format!("{}{id}", kind.prefix()), machine);
+            storage::put(step, format!("{}{id}", kind.prefix()), machine);
             self.index(kind, id, step);
         }
     }

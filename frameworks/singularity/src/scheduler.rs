@@ -49,7 +49,9 @@ impl Framework for Singularity {
         Descriptor::new("singularity", "Run services and jobs through Singularity's API", crate::PORT)
             .format(storage::FORMAT)
             .routes(api::ROUTES)
+            .local_views(&["/singularity/balancer"])
             .authorises_requests()
+            .orders_writes()
             .runs_replicas()
             .ui("Singularity", ui::MAIN, ui::ASSETS)
             .needs_locally(mesos_framework::internal::LocalNeeds::Ports);

@@ -175,7 +175,7 @@ fn format_1_opens_whole() {
 #[test]
 fn one_team_leaves_state_for_the_others() {
     let mut rig = Rig::new("");
-    rig.0.apply(|_, step| step.put_bytes("filler", &vec![0; 55 << 20]));
+    rig.0.fill(55 << 20);
     let mut fill = |team: &str| {
         let body =
             |number| json!({ "id": format!("{team}{number}"), "requestType": "SERVICE", "owners": ["x".repeat(2000)] });

@@ -93,7 +93,10 @@ impl Webhooks {
         for webhook in Vec::from_iter(self.table.rows().values().filter(|webhook| webhook.r#type == Some(kind)).cloned()) {
             let url = webhook.uri.replace("$REQUEST_ID", ids[0]).replace("$DEPLOY_ID", ids[1]).replace("$TASK_ID", ids[2]);
             let id = step.new_id();
-            self.outbox.add_for(role, &webhook.id, &id, Queued { id: id.clone(), url, body: body() }, step);
+            let added = self.outbox.add_for(step, role, &webhook.id, &id, Queued { id: id.clone(), url, body: body() });
+            if let Err(cause) = added {
+                tracing::warn!(%cause, "cannot queue a webhook's request");
+            }
             if !self.sending.contains_key(&webhook.id) {
                 self.send_next(&webhook.id, step);
             }

@@ -165,7 +165,10 @@ impl Job {
         let mut record = self.scheduled_task(instance, &task);
         record.assigned_task.task = Arc::new(config.abridged());
         let role = &self.state.role;
-        archive.tasks.add_for(role, &self.group, &task.id, Ended { role: role.clone(), record }, step);
+        let added = archive.tasks.add_for(step, role, &self.group, &task.id, Ended { role: role.clone(), record });
+        if let Err(cause) = added {
+            tracing::warn!(%cause, "cannot add a task to the history");
+        }
 
         // The next `sync_tasks` gives the successor its status, or drops it.
         let successor = TaskRecord {
@@ -175,7 +178,7 @@ impl Job {
             ancestor: Some(task.id),
             ..TaskRecord::default()
         };
-        step.put(self.task_key(instance), &successor);
+        storage::put(step, self.task_key(instance), &successor);
         self.tasks.insert(instance, successor);
     }
 
@@ -228,7 +231,7 @@ impl Job {
             task.events.remove(MAX_EVENTS / 2);
         }
         task.events.push(TaskEvent { timestamp: now_millis(step), status, message });
-        step.put(key, task);
+        storage::put(step, key, task);
     }
 
     fn new_task_id(&self, instance: u32, step: &mut Step) -> String {

@@ -2,6 +2,7 @@
 
 use super::*;
 use mesos_driver::internal::ApproverInternal;
+use mesos_framework::internal::HarnessInternal;
 
 #[test]
 fn task_keeps_its_id_from_pending_to_running() {
@@ -177,7 +178,7 @@ impl Rig {
 #[test]
 fn one_team_leaves_state_for_the_others() {
     let mut rig = Rig::new();
-    rig.harness.apply(|_, step| step.put_bytes("filler", &vec![0; 52 << 20]));
+    rig.harness.fill(52 << 20);
     let mut fill = |team: &str| {
         let create = |number| {
             let config = TaskConfig { executor_config: thermos(&"x".repeat(50_000)), ..service(&format!("{team}{number}")) };

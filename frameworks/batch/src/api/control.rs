@@ -153,7 +153,9 @@ pub(super) fn resize(batch: &mut Batch, call: &Call<'_>, id: &str, step: &mut St
     let resize: Resize = call.json()?;
     let mut spec = job.spec().clone();
     spec.cpus = resize.cpus.unwrap_or(spec.cpus);
-    spec.mem = resize.mem.unwrap_or(spec.mem);
+    if let Some(mem) = resize.mem {
+        spec.set_mem(mem);
+    }
     spec.disk = resize.disk.unwrap_or(spec.disk);
     spec.time_limit = resize.time_limit.or(spec.time_limit);
     spec.validate()?;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use libprocess::internal::collections::Collect;
 use mesos_driver::access::Caller;
 use mesos_framework::prelude::*;
 
@@ -11,7 +10,7 @@ use crate::{
     Batch,
     job::Job,
     model::{
-        JobSpec, JobState, TaskState, TaskView,
+        JobSpec, JobState, TaskState, TaskView, is_slurm_setting,
         search::{Cursor, FoundJob, FoundTasks, Obstacle, Search, SearchPage},
     },
 };
@@ -91,9 +90,7 @@ fn tasks_of(job: &Job, from: u32, includes_ended: bool, room: usize) -> (Vec<Fou
 
 fn describe(job: &Job, tasks: Vec<FoundTasks>) -> FoundJob {
     let mut spec = JobSpec { command: String::new(), uploads: Vec::new(), fetch: Vec::new(), ..job.spec().clone() };
-    let is_of_sbatch = |name: &str| name.starts_with("SLURM_") || name.starts_with("MESOS_SBATCH_");
-    spec.env =
-        spec.env.into_iter().filter(|(name, value)| is_of_sbatch(name) && value.len() <= MAX_VARIABLE_BYTES).collect_map();
+    spec.env.retain(|name, value| is_slurm_setting(name) && value.len() <= MAX_VARIABLE_BYTES);
     FoundJob {
         id: job.id,
         state: job.stage(),

@@ -13,7 +13,9 @@ use super::may_read_output;
 use crate::{
     Batch,
     job::{Job, dependencies},
-    model::{AvoidedAgent, Counts, JobState, JobView, MAX_PAGE, OutputPage, TaskPage, TaskState, TaskView},
+    model::{
+        AvoidedAgent, Counts, JobState, JobView, MAX_PAGE, OutputPage, TaskPage, TaskState, TaskView, is_slurm_setting,
+    },
     outputs,
     progress::{Cell, Progress, Status},
 };
@@ -21,11 +23,13 @@ use crate::{
 const DEFAULT_PAGE: usize = 100;
 
 pub(super) fn job(batch: &Batch, approver: &Approver, job: &Job, step: &Step) -> JobView {
-    JobView {
-        spec: Some(job.spec().clone()),
-        avoided: avoided(approver, job).collect(),
-        ..summary(batch, approver, job, step)
+    let mut spec = job.spec().clone();
+    if !may_read_output(approver, job) {
+        spec.env.retain(|name, _| is_slurm_setting(name));
+        // With an upload's checksum, a member of the role could fetch it into a job of their own.
+        spec.uploads.clear();
     }
+    JobView { spec: Some(spec), avoided: avoided(approver, job).collect(), ..summary(batch, approver, job, step) }
 }
 
 /// A reason may quote a task's output.

@@ -45,7 +45,7 @@ impl Job {
 
     pub(crate) fn set_spec(&mut self, spec: JobSpec, step: &mut Step) {
         self.definition.spec = spec;
-        step.put(key(storage::DEFINITION, self.id), &self.definition);
+        storage::put(step, key(storage::DEFINITION, self.id), &self.definition);
         self.executors.poll(step);
     }
 

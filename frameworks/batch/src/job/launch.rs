@@ -42,6 +42,9 @@ impl Job {
     pub(super) fn slot(&self, executor: ExecutorId) -> TaskDraft {
         let mut draft = TaskDraft::by(self.executor_info(executor)).name(format!("{} (job {})", self.spec().name, self.id));
         draft = draft.charged_to(&self.spec().name, Some(&self.definition.submitter));
+        if self.spec().has_default_mem() {
+            draft = draft.label(TaskLabel::DefaultMem.key(), "true");
+        }
         if let Some(seconds) = self.spec().grace_period {
             draft = draft.kill_grace(Duration::from_secs_f64(seconds));
         }

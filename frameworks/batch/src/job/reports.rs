@@ -6,7 +6,7 @@ use libprocess::internal::collections::Collect;
 use mesos_executors::internal::batch::protocol::{
     self, Cause, Details, ItemResult, MAX_QUEUED, MAX_TAIL_BYTES, Reply, Report, ToExecutor, ToScheduler,
 };
-use mesos_framework::prelude::*;
+use mesos_framework::{prelude::*, table::Budget};
 use mesos_protocol::ids::ExecutorId;
 
 use super::{Job, slots::Executor};
@@ -261,7 +261,7 @@ impl Job {
         // Output is also in the sandbox, so it is the first thing to give up when the store fills.
         let has_capacity =
             self.tails.len() < MAX_TAILS && !tail.is_empty() && storage::capacity(tail.len(), step).is_plentiful();
-        if has_capacity && step.try_put(item_key(storage::TAIL, self.id, position), &tail).is_ok() {
+        if has_capacity && step.put(item_key(storage::TAIL, self.id, position), &tail, Budget::NewWork).is_ok() {
             self.tails.insert(position, tail);
         }
     }

@@ -205,10 +205,10 @@ impl Job {
         };
         let number = executor.number;
         self.state.executors = number;
-        step.put(item_key(storage::SANDBOX, self.id, number), &sandbox);
+        storage::put(step, item_key(storage::SANDBOX, self.id, number), &sandbox);
         self.sandboxes.insert(number, sandbox);
         if executor.timing.last_start.is_some() {
-            step.put(item_key(storage::TIMING, self.id, number), &executor.timing);
+            storage::put(step, item_key(storage::TIMING, self.id, number), &executor.timing);
         }
         self.executors.open.insert(executor.kind(), id.clone());
         self.executors.live.insert(id.clone(), executor);

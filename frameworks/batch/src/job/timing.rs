@@ -62,7 +62,7 @@ impl Job {
             timing.last_start = timing.last_start.map(|last_start| last_start.min(now + BACKFILL_PERIOD));
         }
         if is_stored && timing != executor.timing {
-            step.put(item_key(storage::TIMING, self.id, executor.number), &timing);
+            storage::put(step, item_key(storage::TIMING, self.id, executor.number), &timing);
         }
         executor.timing = timing;
     }

@@ -6,7 +6,7 @@ use mesos_driver::{access::SecretName, json::Error};
 use mesos_framework::notify;
 use mesos_protocol::internal::{labels::group, task_nodes::NAME_VARIABLE, uploads};
 
-use super::{JobSpec, MAX_GANG, MAX_INPUT_BYTES, MAX_TASKS, MIN_MEM, TasksOfJob};
+use super::{INDEX_RANGE, JobSpec, MAX_GANG, MAX_INPUT_BYTES, MAX_TASKS, MIN_MEM, TasksOfJob};
 
 const MAX_COMMAND_BYTES: usize = 64 << 10;
 const MAX_FILES: usize = 100;
@@ -133,6 +133,10 @@ impl JobSpec {
         let lines = self.input.lines;
         require(lines <= MAX_TASKS, "/input/lines", "a job has at most 1,000,000 tasks; split it into several jobs")?;
         require(self.array.is_none() || (lines == 0 && self.gang.is_none()), "/array", "an array has no lines and no gang")?;
+        if self.is_of_sbatch() && self.array.is_some() {
+            let advice = "an index is part of $SLURM_JOB_ID, so it must be below 10,000,000; add an offset in the script";
+            require(self.index_at(self.total() - 1) < INDEX_RANGE, "/array", advice)?;
+        }
         if let Some(size) = self.gang {
             require((1..=MAX_GANG).contains(&size), "/gang", "expected 1 to 1,024 members")?;
             let conflict = "members with GPUs share one container on each agent, so they cannot borrow; remove revocable";

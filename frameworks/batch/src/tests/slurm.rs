@@ -1,6 +1,7 @@
 //! What the commands of Slurm need: searches, start times, singletons, holds and requeues.
 
 use super::*;
+use crate::storage;
 
 impl Rig {
     /// Each entry as `JOB_INDEX+COUNT STATE`.
@@ -172,4 +173,13 @@ fn stored_job_with_all_of_these_opens() {
     assert_eq!(rig.call("POST", "1/release", Value::Null).1["spec"]["max_running"], 2);
     assert_eq!(rig.get("2")["spec"]["after_tasks"], json!([{ "job": 1, "indexes": "2" }]));
     assert_eq!(rig.get("2")["spec"]["mail"]["on"], json!(["end", "time_limit"]));
+}
+
+#[test]
+fn job_never_gets_the_id_of_a_task() {
+    let mut rig = Rig::new();
+    rig.submit(json!({ "array": "0-2" }));
+    rig.0.apply(|_, step| storage::put(step, storage::LAST_JOB, &9_999_999));
+    rig.0.fail_over();
+    assert_eq!(rig.call("POST", "", json!({ "command": "true" })).1["id"], 10_000_003);
 }

@@ -47,7 +47,7 @@ pub(super) fn of(jobs: &Jobs, call: &Call<'_>, step: &Step) -> Result<Preview, E
     let mut rollout = Rollout::new(&name, new.definition.demand(&jobs.config));
     rollout.image_containerizer = new.definition.image_containerizer();
     preview.rollouts.push(rollout);
-    preview.compare(&name, json!(old.map(|old| &old.definition)), json!(new.definition));
+    preview.compare(&name, json!(old.map(|old| old.definition.members())), new.definition.members());
     let (action, steps) = match old {
         Some(old) => (Action::Update, replacement_steps(old, &new, &counters, now)),
         None => (Action::Start, vec![format!("add {name}, which {}", next_run(&new, now))]),
@@ -60,7 +60,7 @@ pub(super) fn of(jobs: &Jobs, call: &Call<'_>, step: &Step) -> Result<Preview, E
 
 /// Even the same definition can have an effect: it starts a schedule that has ended anew, and sets the counters.
 fn replacement_steps(old: &Job, new: &Job, counters: &Counters, now: Millis) -> Vec<String> {
-    let changed = changed_members(&json!(old.definition), &json!(new.definition));
+    let changed = changed_members(&old.definition.members(), &new.definition.members());
     let sets_counters = json!(old.state.counters) != json!(counters);
     if changed.is_empty() && !sets_counters && old.state.cursor.due() == new.state.cursor.due() {
         return Vec::new();

@@ -1,5 +1,6 @@
 //! `mesos job`: manages the jobs of Chronos.
 
+mod add;
 pub(super) mod details;
 mod replies;
 mod wait;
@@ -12,14 +13,12 @@ use mesos_client::{
     changes::{self, Report},
     deploy::{
         definition::DefinitionArgs,
-        kind::Kind,
-        preview,
         states::{StateFilter, for_reader},
     },
     failure::Failure,
     logs::{self, LogsArgs, OutputFlags},
     output::{self, show},
-    plan::{self, ConsentFlags, Progress, STALL_TIMEOUT, WaitFlags, YesFlag},
+    plan::{self, Progress, STALL_TIMEOUT, WaitFlags, YesFlag, unreachable},
     remote::{RemoteFlags, escaped, on},
     rest::{self, Rest, typed},
     table::Table,
@@ -29,7 +28,7 @@ use mesos_framework::workloads::{Change, State, WorkloadView};
 use mesos_protocol::units::parse_duration;
 use serde_json::{Value, json};
 
-use self::replies::{Added, History, JobRow, Overview, Run};
+use self::replies::{History, JobRow, Overview, Run};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum JobCommand {
@@ -157,6 +156,7 @@ impl JobArgs {
         };
         if !flags.detach {
             plan::wait(&api.node, flags, progress).await?;
+            unreachable::require_no_tasks(api, &[], |task| task.workload() == self.name).await?;
         }
         Ok(!was_idle)
     }
@@ -168,7 +168,7 @@ pub(super) fn run(command: JobCommand, as_json: bool) -> Result<(), Failure> {
         false => output::line(format!("{result} {}", job.name)),
     };
     match command {
-        JobCommand::Add { file, consent, chronos } => add(&file, consent, &chronos, as_json),
+        JobCommand::Add { file, consent, chronos } => add::run(&file, consent, &chronos, as_json),
         JobCommand::List { filter, chronos } => list_jobs(&chronos, &filter, as_json),
         JobCommand::Show(job) => details::show(&job, as_json),
         JobCommand::Run { job, arguments, wait, timeout } => {
@@ -204,30 +204,6 @@ pub(super) fn run(command: JobCommand, as_json: bool) -> Result<(), Failure> {
             on(&args.remote, async |cluster| logs::print(cluster, &args, as_json).await)
         }
     }
-}
-
-fn add(file: &DefinitionArgs, consent: YesFlag, chronos: &ChronosFlags, as_json: bool) -> Result<(), Failure> {
-    let definition = file.read(Kind::Job, crate::unknown_members)?;
-    if file.dry_run {
-        let planned = chronos.with(async |api| preview::request(api, "/v1/scheduler/plan", &definition).await)?;
-        return on(&chronos.remote, async |cluster| preview::print(cluster, &planned, as_json).await);
-    }
-    chronos.with(async |api| {
-        let plan = preview::request(api, "/v1/scheduler/plan", &definition).await?;
-        ConsentFlags::from(consent).require(&plan.effects)?;
-        api.call("POST", "/v1/scheduler/iso8601", Some(&definition)).await?;
-        let added: Added = typed(&definition)?;
-        let name = added.name();
-        let report = Report::new(as_json);
-        match plan.version {
-            Some(_) => report.steps(&name, &plan.steps)?,
-            None => report.line(format_args!("added {name}: {}", added.trigger()))?,
-        }
-        if as_json {
-            output::json(&api.get(&format!("/v1/scheduler/job/{}", escaped(&name))).await?)?;
-        }
-        Ok(())
-    })
 }
 
 /// Returns the run's due time.

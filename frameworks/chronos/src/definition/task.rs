@@ -108,6 +108,16 @@ mod tests {
     }
 
     #[test]
+    fn only_a_written_mem_is_a_limit() {
+        let config = Config::default();
+        let default = Definition::read(&json!({"name": "a", "command": "ls"}), None, &config).unwrap();
+        let own = Definition::read(&json!({"name": "a", "command": "ls", "mem": 128}), None, &config).unwrap();
+        assert!(default.has_default_mem(&config) && !own.has_default_mem(&config));
+        assert_eq!(default.members(), own.members());
+        assert!(Definition::read(&default.members(), Some(&default), &config).unwrap().has_default_mem(&config));
+    }
+
+    #[test]
     fn commands_and_arguments() {
         let info = |job, extra| mesos_driver::json::from_value::<Definition>(&job).unwrap().command_info(extra);
         let job = json!({"command": "httpd", "arguments": ["-v"]});

@@ -102,6 +102,24 @@ impl Rig {
 }
 
 #[test]
+fn job_is_stored_only_while_its_plan_holds() {
+    let mut rig = Rig::new("");
+    let job = json!({ "name": "report", "command": "date", "schedule": "R0//P1D" });
+    let digest = |rig: &mut Rig| {
+        let effects = rig.call("POST", "plan", job.clone()).1["effects"].take();
+        serde_json::from_value::<mesos_framework::plan::Plan>(effects).unwrap().digest()
+    };
+    let seen = digest(&mut rig);
+    rig.add("report", json!({ "schedule": "R0//P1D" }));
+    assert_eq!(rig.call("POST", &format!("iso8601?if_plan={seen}"), job.clone()).0, 412);
+    assert_eq!(rig.get("job/report")["command"], "true");
+
+    let current = digest(&mut rig);
+    assert_eq!(rig.call("POST", &format!("iso8601?if_plan={current}"), job.clone()).0, 204);
+    assert_eq!(rig.get("job/report")["command"], "date");
+}
+
+#[test]
 fn accepts_real_world_jobs_and_its_own_output() {
     let mut rig = Rig::new("");
     let job = json!({"schedule": "R/2014-03-08T20:00:00.000Z/PT2H", "cpus": "0.5", "mem": "512", "scheduleTimeZone": "", "owner": "",

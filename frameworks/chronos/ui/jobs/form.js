@@ -109,12 +109,14 @@ export function jobForm(job, version) {
     };
     confirmPlan(preview, { title: `Save ${name}?`, confirm: "Save", opened: isSameJob ? opened.version : undefined, run });
   };
+  // Clearing the image removes the container, unless that has another purpose.
+  const keepsContainer = (/** @type {Row} */ model) =>
+    hasImage(model) || list(model.container?.volumes).length > 0 || (job?.container && !hasImage(job));
   return editor({
     initial: job ? pick(job, false) : NEW_JOB,
     sections: sections(Boolean(job)),
     toForm: (definition) => definition,
-    fromForm: (model) =>
-      hasImage(model) || list(model.container?.volumes).length > 0 ? model : { ...model, container: undefined },
+    fromForm: (model) => (keepsContainer(model) ? model : { ...model, container: undefined }),
     save,
     confirm: job ? "Save job" : "Add job",
     cancel: href(job ? ["jobs", job.name] : ["jobs"]),

@@ -62,12 +62,14 @@ pub(super) fn layers(root: &Path, scope: &Scope<'_>) -> Result<Vec<Vec<Entry>>, 
     Ok(layers)
 }
 
-/// The files of a directory, without hidden files and the backups of editors and package managers.
+/// The files of a directory, without hidden and temporary files, and the backups of editors and package managers.
 fn list(directory: &Path) -> Result<BTreeMap<String, PathBuf>, String> {
     let is_backup = |name: &str| {
         name.starts_with(['.', '#'])
-            || name.contains(".dpkg-")
-            || ["~", ".bak", ".orig", ".rpmnew", ".rpmsave"].iter().any(|suffix| name.ends_with(suffix))
+            || [".dpkg-", ".ucf-"].iter().any(|part| name.contains(part))
+            || ["~", ".bak", ".orig", ".rpmnew", ".rpmorig", ".rpmsave", ".save", ".swp", ".tmp"]
+                .iter()
+                .any(|suffix| name.ends_with(suffix))
     };
     let entries: Vec<_> = match fs::read_dir(directory).and_then(Iterator::collect) {
         Ok(entries) => entries,

@@ -115,7 +115,7 @@ pub(super) fn redact(name: &str, value: String) -> String {
     let is_secret = match name {
         "docker_config" | "executor_environment_variables" | "join_token" | "mesos_authentication_secret" => true,
         "http_notification_credentials" | "http_notification_url" | "mail_password" | "mattermost_url" | "slack_url" => true,
-        "payload_key" | "other_payload_keys" => true,
+        "kafka_password" | "payload_key" | "other_payload_keys" => true,
         "credential" | "http_credentials" => value.starts_with('{') || value.contains(':'),
         _ => value.contains("://") && value.contains('@'),
     };

@@ -192,8 +192,10 @@ impl Search {
     fn on_result(&mut self, name: &str, result: Result<Score, TaskError>, step: &mut Step) {
         let result = result.map_err(|error| error.to_string());
         // A table refuses a loss that is NaN.
-        if let Err(error) = self.trials.try_update(name, step, |row| row.result = Some(result)) {
-            self.trials.update(name, step, |row| row.result = Some(Err(error.to_string())));
+        if let Err(refusal) = self.trials.update(step, name, |row| row.result = Some(result))
+            && let Err(error) = self.trials.update(step, name, |row| row.result = Some(Err(refusal.to_string())))
+        {
+            tracing::error!(name, %error, "cannot store the end of a trial");
         }
     }
 }

@@ -9,7 +9,6 @@ use lettre::{
     Address, Message,
     message::{Mailbox, header::ContentType},
     transport::smtp::{
-        self,
         authentication::{Credentials, DEFAULT_MECHANISMS},
         client::{SmtpConnection, TlsParameters},
         extension::ClientId,
@@ -32,13 +31,12 @@ pub struct Mailer {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Encryption {
+pub(super) enum Encryption {
     /// TLS from the first byte.
     Implicit,
-    /// STARTTLS, because a password crosses the network.
+    /// STARTTLS, with a trusted certificate.
     Required,
-    /// STARTTLS if it works, with any certificate (RFC 7435). Relays often have a self-signed one, and the alternative is
-    /// plain text.
+    /// STARTTLS if it works, with any certificate (RFC 7435).
     Opportunistic,
 }
 
@@ -48,16 +46,14 @@ impl Mailer {
         server: &str,
         from: Mailbox,
         login: Option<Credentials>,
-        implicit_tls: bool,
+        wanted: Encryption,
         hostname: Option<&str>,
     ) -> Result<Mailer, Failure> {
         let (host, port) = host_and_port(server)?;
         let is_local = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
-        let (encryption, default_port) = match login {
-            _ if implicit_tls => (Encryption::Implicit, 465),
-            Some(_) if !is_local => (Encryption::Required, 25),
-            _ => (Encryption::Opportunistic, 25),
-        };
+        // Nothing crosses the network to a local relay, and its certificate is never one for loopback.
+        let encryption = if is_local && wanted == Encryption::Required { Encryption::Opportunistic } else { wanted };
+        let default_port = if encryption == Encryption::Implicit { 465 } else { 25 };
         let accepts_any = encryption == Encryption::Opportunistic;
         let tls = TlsParameters::builder(host.clone())
             .dangerous_accept_invalid_certs(accepts_any)
@@ -81,16 +77,22 @@ impl Mailer {
         Ok(())
     }
 
-    fn connect(&self) -> Result<SmtpConnection, smtp::Error> {
+    fn connect(&self) -> Result<SmtpConnection, Failure> {
         let open = |tls| SmtpConnection::connect((self.host.as_str(), self.port), Some(TIMEOUT), &self.greeting, tls, None);
         let mut connection = open((self.encryption == Encryption::Implicit).then_some(&self.tls))?;
         match self.encryption {
-            Encryption::Required => connection.starttls(&self.tls, &self.greeting)?,
+            Encryption::Required => connection.starttls(&self.tls, &self.greeting).map_err(|error| {
+                format!(
+                    "{} has no STARTTLS with a trusted certificate ({error}); add its authority to this host's, or set \
+                     --mail_insecure for a relay without a password",
+                    self.host
+                )
+            })?,
             Encryption::Opportunistic if connection.can_starttls() => {
                 if let Err(error) = connection.starttls(&self.tls, &self.greeting) {
                     tracing::warn!(%error, server = self.host, "STARTTLS failed; sending the mail without encryption");
                     drop(connection);
-                    return open(None);
+                    return Ok(open(None)?);
                 }
             }
             _ => {}

@@ -173,7 +173,7 @@ impl Replicas {
             failure: self.failure().map(str::to_owned),
             failed: self.rollout.failed.clone(),
         };
-        step.put(format!("{ROLLOUT_PREFIX}{}", self.group), &record);
+        step.put_record(format!("{ROLLOUT_PREFIX}{}", self.group), &record);
     }
 
     /// Starts a rollout if the target has a new version.

@@ -2,7 +2,7 @@
 
 use std::{fmt::Display, net::SocketAddr, ops::Range};
 
-use libprocess::Node;
+use libprocess::{Node, http::Response};
 use serde::{Deserialize, Serialize};
 
 use crate::http::ApiError;
@@ -31,7 +31,7 @@ impl Excerpt {
         for stream in ["stderr", "stdout"] {
             let file = File { node, agent, path: &format!("{}/{stream}", directory.trim_end_matches('/')) };
             let start = file.size().await.ok()?.saturating_sub(EXCERPT_BYTES);
-            let bytes = file.read(start, EXCERPT_BYTES).await.ok()?;
+            let (_, bytes) = file.read(start, EXCERPT_BYTES).await.ok()?;
             let text = String::from_utf8_lossy(&bytes);
             let mut lines: Vec<String> = text.trim_end().lines().rev().take(EXCERPT_LINES).map(str::to_owned).collect();
             lines.reverse();
@@ -57,17 +57,37 @@ impl File<'_> {
     pub async fn start_of_last_lines(&self, count: u64) -> Result<u64, ApiError> {
         let mut search = LastLines::new(0..self.size().await?, count);
         while let Some((offset, length)) = search.next_read() {
-            search.scan(offset, &self.read(offset, length).await?);
+            let (start, piece) = self.read(offset, length).await?;
+            if start > offset {
+                // Nothing older is left.
+                search.unread.start = start.min(search.unread.end);
+                continue;
+            }
+            search.scan(offset, &piece);
         }
         Ok(search.start())
     }
 
     pub async fn size(&self) -> Result<u64, ApiError> {
-        empty_if_missing(super::size(self.node, self.agent, self.path).await)
+        match super::size(self.node, self.agent, self.path).await {
+            Err(error) if error.status == 404 => Ok(0),
+            other => other,
+        }
     }
 
-    async fn read(&self, offset: u64, length: u64) -> Result<Vec<u8>, ApiError> {
-        empty_if_missing(super::read(self.node, self.agent, self.path, offset, length).await)
+    /// Returns the bytes with their offset.
+    pub async fn read(&self, offset: u64, length: u64) -> Result<(u64, Vec<u8>), ApiError> {
+        match super::read_raw(self.node, self.agent, self.path, offset, length).await {
+            Ok(response) => Ok((File::start_of(&response, offset), response.body)),
+            Err(error) if error.status == 404 => Ok((offset, Vec::new())),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Where the bytes of a raw read start. That is after the `requested` offset if a rotation has dropped the output there.
+    pub fn start_of(response: &Response, requested: u64) -> u64 {
+        let start: Option<u64> = response.headers.get("x-offset").and_then(|text| text.parse().ok());
+        start.map_or(requested, |start| start.max(requested))
     }
 }
 
@@ -109,12 +129,5 @@ impl LastLines {
     /// The result, once nothing is left to read.
     pub fn start(&self) -> u64 {
         self.unread.start
-    }
-}
-
-fn empty_if_missing<T: Default>(result: Result<T, ApiError>) -> Result<T, ApiError> {
-    match result {
-        Err(error) if error.status == 404 => Ok(T::default()),
-        other => other,
     }
 }

@@ -10,6 +10,7 @@ use std::{
 use mesos_node::values::{Encoded, ValueError};
 use mesos_protocol::{
     ids::{AgentId, ExecutorId},
+    internal::labels::TaskLabel,
     resources::Name,
     task::TaskDraft,
 };
@@ -25,7 +26,7 @@ use crate::{
     Step,
     http::ApiError,
     offers::Placement,
-    table::{LoadError, Snapshot},
+    table::{Budget, LoadError, Snapshot, batches},
     timers::Timers,
 };
 
@@ -191,7 +192,7 @@ impl Step {
             is_isolated: false,
             is_cancelled: false,
         };
-        self.try_put(format!("{REQUEST_PREFIX}{name}"), &record)?;
+        self.put(format!("{REQUEST_PREFIX}{name}"), &record, Budget::NewWork)?;
         self.requests.last_requested_micros = requested_micros;
         self.requests.by_name.insert(name.to_owned(), Request { record, checkpoint: None, plan });
         self.resume_request(name);
@@ -229,7 +230,10 @@ impl Step {
         let Record { task_type, input, .. } = &request.record;
         let launch =
             Launch { task_type: task_type.clone(), input: input.clone(), checkpoint: request.checkpoint.clone(), is_alone };
-        let draft = TaskDraft::by(executor).name(&placement.owner).data(launch.to_data());
+        let mut draft = TaskDraft::by(executor).name(&placement.owner).data(launch.to_data());
+        if request.plan.demand.has_default_mem {
+            draft = draft.label(TaskLabel::DefaultMem.key(), "true");
+        }
         Some((draft.kill_grace(request.plan.kill_grace), attempt))
     }
 
@@ -242,12 +246,12 @@ impl Step {
     pub(super) fn change_request(&mut self, name: &str, change: impl FnOnce(&mut Record)) {
         let Some(request) = self.requests.by_name.get_mut(name) else { return };
         change(&mut request.record);
-        let write = crate::table::put(format!("{REQUEST_PREFIX}{name}"), &request.record);
+        let write = batches::put(format!("{REQUEST_PREFIX}{name}"), &request.record);
         self.write(write);
     }
 
     pub(super) fn save_checkpoint(&mut self, name: &str, checkpoint: Encoded) {
-        if let Err(cause) = self.try_put(format!("{CHECKPOINT_PREFIX}{name}"), &checkpoint) {
+        if let Err(cause) = self.put(format!("{CHECKPOINT_PREFIX}{name}"), &checkpoint, Budget::NewWork) {
             return tracing::warn!(task = name, "keeping the task's earlier checkpoint: {cause}");
         }
         let Some(request) = self.requests.by_name.get_mut(name) else { return };
@@ -272,7 +276,7 @@ impl Step {
 
     /// The agents can fetch the program now, so the waiting requests need offers.
     pub(crate) fn on_program_uploaded(&mut self, reference: &impl Serialize) {
-        self.put(REFERENCE_KEY, reference);
+        self.put_record(REFERENCE_KEY.to_owned(), reference);
         if self.requests.obstacle.take().is_some() {
             self.queue.revive(&self.settings.role);
         }

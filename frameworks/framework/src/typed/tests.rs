@@ -5,7 +5,7 @@ use mesos_protocol::{
 };
 
 use super::formats::Note;
-use crate::{Settings, instance::Instance, prelude::*, testing::Harness};
+use crate::{Settings, instance::Instance, prelude::*, table::Budget, testing::Harness};
 
 #[derive(Debug, PartialEq, Serialize, Deserialize, Wire)]
 #[wire(name = "test.count", version = 1)]
@@ -67,7 +67,7 @@ impl<V: Value, I: Value> Actor for Suite<V, I> {
 struct Build<V = Tally, I = Count> {
     results: Vec<(String, Result<V, TaskError>)>,
     progress: Vec<Count>,
-    /// So many rows of 600 KB are stored with each result.
+    /// So many rows of nearly the largest size are stored with each result.
     padding: usize,
     input: std::marker::PhantomData<I>,
 }
@@ -84,7 +84,7 @@ impl<V: Value, I: Value> Framework for Build<V, I> {
         let on_result = |build: &mut Self, name: &str, result, step: &mut Step| {
             build.results.push((name.to_owned(), result));
             for row in 0..build.padding {
-                step.put_bytes(format!("padding/{row}"), &vec![0; 600_000]);
+                step.put_bytes(format!("padding/{row}"), &vec![0; (1020 << 10) - 10], Budget::AcceptedWork).unwrap();
             }
         };
         TaskTypes::new()
@@ -287,18 +287,22 @@ fn changed_input_stops_the_upgrade() {
 }
 
 #[test]
-fn task_is_forgotten_with_the_last_write() {
+fn task_is_forgotten_in_the_commit_of_its_result() {
     let mut harness = with_requests(&["a"]);
     let task = launch(&mut harness).task_id;
-    let settings = harness.step().settings().clone();
-    let mut instance = Instance::<Build>::load(settings, &(), harness.stored(), harness.step().now(), 0).unwrap();
-    instance.step.writes.take();
-    instance.framework.padding = 2;
-    let finished = TaskStatus::new(task.clone(), TaskState::Finished, Source::Executor);
-    instance.on_update(&mesos_node::results::attach(finished, &TALLY).unwrap());
-    let batches = instance.step.writes.take();
+    let finish = |padding| {
+        let settings = harness.step().settings().clone();
+        let mut instance = Instance::<Build>::load(settings, &(), harness.stored(), harness.step().now(), 0).unwrap();
+        instance.step.writes.take().unwrap();
+        instance.framework.padding = padding;
+        let finished = TaskStatus::new(task.clone(), TaskState::Finished, Source::Executor);
+        instance.on_update(&mesos_node::results::attach(finished, &TALLY).unwrap());
+        instance.step.writes.take()
+    };
+    let batches = finish(1).unwrap();
     let keys = Vec::from_iter(batches.iter().map(|batch| Vec::from_iter(batch.iter().map(|write| write.key.as_str()))));
-    assert_eq!(keys, [vec!["padding/0"], vec!["mesos/request/a", &format!("mesos/task/{task}"), "padding/1"]]);
+    assert_eq!(keys, [vec!["mesos/request/a", &format!("mesos/task/{task}"), "padding/0"]]);
+    assert!(finish(2).is_err());
 }
 
 #[test]

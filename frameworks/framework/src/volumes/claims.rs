@@ -83,7 +83,7 @@ impl Step {
     /// Also looks for unknown volumes in this role, from now on.
     pub fn look_for_volumes(&mut self, role: &Role) {
         if self.claims.roles.insert(role.clone()) {
-            self.put(format!("{ROLE_PREFIX}{role}"), role);
+            self.put_record(format!("{ROLE_PREFIX}{role}"), role);
             self.watch(role);
         }
     }
@@ -163,7 +163,7 @@ impl Step {
             }
             self.expire_releases();
             for (id, _) in Vec::from_iter(self.claims.requests.extract_if(.., |_, expires| *expires <= now)) {
-                self.delete(format!("{}{id}", requests::PREFIX));
+                self.remove_record(format!("{}{id}", requests::PREFIX));
                 self.end_transaction();
             }
         }
@@ -182,6 +182,6 @@ impl Step {
 
     fn set_request(&mut self, id: &str, expires: Duration) {
         self.claims.requests.insert(id.to_owned(), expires);
-        self.write(requests::put(id, expires));
+        self.write_record(requests::put(id, expires));
     }
 }

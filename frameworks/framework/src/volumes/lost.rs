@@ -123,13 +123,13 @@ impl Step {
 
     pub(crate) fn release_until(&mut self, id: &str, expires: Duration) {
         self.claims.lost.released.insert(id.to_owned(), expires);
-        self.write(requests::expiring(format!("{RELEASED_PREFIX}{id}"), expires));
+        self.write_record(requests::expiring(format!("{RELEASED_PREFIX}{id}"), expires));
         self.kill_strays(id);
     }
 
     pub(super) fn forget_release(&mut self, id: &str) {
         if self.claims.lost.released.remove(id).is_some() {
-            self.delete(format!("{RELEASED_PREFIX}{id}"));
+            self.remove_record(format!("{RELEASED_PREFIX}{id}"));
         }
     }
 

@@ -23,7 +23,11 @@ pub fn list_workloads(mut workloads: Vec<WorkloadView>, request: &Request) -> Re
         Err(refusal) => return refusal,
     };
     match request.query.get("attention").map(String::as_str) {
-        Some("true") => workloads.retain(|workload| workload.problem.is_some()),
+        Some("true") => {
+            workloads.retain(|workload| workload.problem.is_some());
+            // A page must not lack a failing workload because of those that are only open.
+            workloads.sort_by_key(|workload| workload.problem == Some(Problem::Open));
+        }
         None | Some("false") => {}
         Some(_) => return ApiError::bad_request("attention: expected true or false").into(),
     }
@@ -31,6 +35,12 @@ pub fn list_workloads(mut workloads: Vec<WorkloadView>, request: &Request) -> Re
         Some("*") => workloads.retain(|workload| !workload.secrets.is_empty()),
         Some(name) => workloads.retain(|workload| workload.secrets.iter().any(|used| used.name.to_string() == name)),
         None => {}
+    }
+    if let Some(agent) = request.query.get("agent") {
+        for workload in &mut workloads {
+            workload.rollouts.retain(|rollout| rollout.instances.iter().any(|one| one.agent.as_str() == agent));
+        }
+        workloads.retain(|workload| !workload.rollouts.is_empty());
     }
     // Lists show this problem beside the state.
     if listing.state.as_deref() == Some("failing") {

@@ -158,9 +158,10 @@ impl<'a> Log<'a> {
                 if length == 0 {
                     continue;
                 }
-                let piece = sandbox::read(self.node, self.source.agent, &file.path, file.offset, length).await?;
+                let remote = mesos_framework::internal::File { node: self.node, agent: self.source.agent, path: &file.path };
+                let (start, piece) = remote.read(file.offset, length).await?;
                 if !piece.is_empty() {
-                    file.offset += piece.len() as u64;
+                    file.offset = start + piece.len() as u64;
                     return Ok(Some(piece));
                 }
             }
@@ -173,7 +174,7 @@ impl<'a> Log<'a> {
             for file in &mut self.files {
                 file.size = sandbox::size(self.node, self.source.agent, &file.path).await?;
                 if file.size < file.offset {
-                    // The file has been rotated.
+                    // The file has started over, as `timed-log` does at its size limit.
                     file.offset = 0;
                     if let Some(filter) = &mut self.filter {
                         filter.start_line();

@@ -128,8 +128,7 @@ fn edits(intent: &Intent, catalog: &Catalog, rights: &Rights) -> Result<Edits> {
         Intent::Scale { id, instances } => edit_one(id, &|current| Ok(Edit::put(current.spec.with_instances(*instances))))?,
         Intent::Restart { id } => edit_one(id, &|current| Ok(Edit::restart(current)))?,
         Intent::Rollback { id, to } => edit_one(id, &|current| roll_back(catalog, current, to.as_deref()))?,
-        Intent::Remove { id, destroy_data: true } => edit_one(id, &|_| Ok(Edit::remove()))?,
-        Intent::Remove { id, destroy_data: false } => edit_one(id, &|_| Ok(Edit::remove_keeping_volumes()))?,
+        Intent::Remove { id, destroy_data } => remove(catalog, id, *destroy_data)?,
     };
     for edit in edits.values_mut() {
         edit.is_watched = true;
@@ -149,6 +148,16 @@ fn deploy(catalog: &Catalog, rights: &Rights, mut file: Value) -> Result<Edits> 
         }
     }
     edits_of_file(catalog, rights, &file)
+}
+
+/// A group goes with all its members.
+fn remove(catalog: &Catalog, id: &str, destroy_data: bool) -> Result<Edits> {
+    let id = Id::root().resolve(id).map_err(|why| Error::invalid("/id", why))?;
+    if id.is_root() || catalog.get(&id).is_none() {
+        return Err(Error::not_found("app", &id));
+    }
+    let edit = if destroy_data { Edit::remove } else { Edit::remove_keeping_volumes };
+    Ok(catalog.subtree(&id).map(|member| (member.id.clone(), edit())).collect_map())
 }
 
 fn roll_back(catalog: &Catalog, current: &Definition, to: Option<&str>) -> Result<Edit> {

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::{
     deployment::Plan,
-    model::{Definition, app::EVERY_AGENT},
+    model::{Definition, app::EVERY_AGENT, default_mem::without_marks},
     registry::Snapshot,
 };
 
@@ -50,6 +50,11 @@ pub(super) fn effects(before: &Snapshot, plan: &Plan, asked: Asked) -> plan::Pla
             effect.is_named = asked.is_forced;
             effects.push(effect);
         }
+    }
+    for (dependent, dependency) in before.catalog.broken_dependents(&plan.changed) {
+        let name = if before.catalog.hides(dependent) { "an app that you may not see" } else { dependent.as_str() };
+        let description = format!("leave {name} without its dependency {dependency}");
+        effects.push(Effect::implied(Action::Break, dependency.as_str(), description));
     }
     effects
 }
@@ -97,7 +102,7 @@ fn update(old: &Definition, new: &Definition) -> Effect {
 
 /// The canonical form, which has each setting once.
 pub(super) fn members(definition: &Definition) -> Value {
-    json!(definition.spec)[definition.spec.kind()].take()
+    without_marks(json!(definition.spec)[definition.spec.kind()].take())
 }
 
 /// The end of a description that names the changed members, apart from the number of instances.

@@ -22,7 +22,7 @@ impl Call {
 
     async fn output(&self, failure: &Failure) -> Option<Excerpt> {
         let spec = &self.state.catalog.versions(&failure.app_id).find(|one| one.version == failure.version)?.spec;
-        if !self.rights.reads_sandboxes(spec) {
+        if !self.rights.reads_sandboxes(spec) || self.request.restricted_user().is_some() {
             return None;
         }
         let framework = ask(&self.shared.scheduler, scheduler::Message::FrameworkId).await.ok()??;

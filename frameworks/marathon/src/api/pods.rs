@@ -119,7 +119,11 @@ impl Call {
 
 pub(super) fn edit_pod(catalog: &Catalog, rights: &Rights, id: &Id, body: &Value, enforces_role: bool) -> Result<Edit> {
     let body = rights.complete(id, body, catalog.get(id).map(|current| &current.spec), false, enforces_role)?;
-    Ok(Edit::put(Spec::Pod(input::read_pod(id, &body, &rights.config)?)))
+    let mut pod = input::read_pod(id, &body, &rights.config)?;
+    if let Some(Spec::Pod(current)) = catalog.get(id).map(|current| &current.spec) {
+        pod.keep_mem_marks(current);
+    }
+    Ok(Edit::put(Spec::Pod(pod)))
 }
 
 fn instance_status(pod: &Definition, instance: &Instance) -> Value {

@@ -64,7 +64,7 @@ impl Call {
         Ok(preview)
     }
 
-    async fn rollout(&self, new: &Definition) -> Result<Rollout> {
+    pub(super) async fn rollout(&self, new: &Definition) -> Result<Rollout> {
         let app = new.spec.as_app();
         let config = &self.shared.config;
         let wanted = if new.is_removed() { 0 } else { new.spec.instances() };

@@ -105,7 +105,7 @@ impl Call {
                 json!({
                     "id": task.id, "state": one.state_of(task).name(), "healthy": one.is_healthy(), "host": one.host(),
                     "ports": task.host_ports(), "version": one.version, "startedAt": task.started_at,
-                    "checkResult": task.check_result,
+                    "checkResult": task.check_result, "agentId": one.agent_id,
                 })
             })
         });

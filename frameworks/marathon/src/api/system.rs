@@ -68,7 +68,7 @@ impl Call {
             "zk_session_timeout": config.zk_session_timeout,
             "zk_max_versions": config.zk_max_versions,
         });
-        if !self.rights.sees_flags() {
+        if !self.rights.sees_flags() || self.request.restricted_user().is_some() {
             flags = PUBLIC_FLAGS.into_iter().map(|name| (name, flags[name].take())).collect();
             zookeeper = json!({});
         }

@@ -42,7 +42,7 @@ impl Call {
                     json!({ "lastScalingAt": definition.version, "lastConfigChangeAt": definition.last_config_change });
                 value
             }
-            Spec::Pod(pod) => json!(pod),
+            Spec::Pod(pod) => crate::model::default_mem::without_marks(json!(pod)),
             Spec::Group(group) => json!(group),
         };
         value["id"] = json!(definition.id);

@@ -9,7 +9,7 @@ use super::{Call, queue::Explanation, views};
 use crate::{
     app::{Status, instance::Instance},
     error::Result,
-    model::{Definition, Id, Spec, Time},
+    model::{Definition, Id, Spec, Time, app::EVERY_AGENT},
 };
 
 /// An instance's name has this many of the last digits of its id.
@@ -55,7 +55,16 @@ impl Call {
     pub(super) async fn list_workloads(&self) -> Result<Response> {
         let mut workloads = Vec::new();
         for definition in self.members(&Id::root()) {
-            workloads.push(self.describe(&definition, &self.status(&definition.id).await?));
+            let status = self.status(&definition.id).await?;
+            let mut view = self.describe(&definition, &status);
+            if let Some(agent) = self.request.query.get("agent")
+                && status.instances.iter().any(|instance| instance.agent_id.as_str() == agent)
+            {
+                let mut rollout = self.rollout(&definition).await?;
+                rollout.is_on_every_agent = definition.spec.as_app().has_flag(EVERY_AGENT);
+                view.rollouts.push(rollout);
+            }
+            workloads.push(view);
         }
         self.shared.routes.lock().add_to(&mut workloads, self.shared.node.clock().now());
         Ok(mesos_framework::internal::list_workloads(workloads, &self.request))

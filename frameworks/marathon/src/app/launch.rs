@@ -12,7 +12,10 @@ use mesos_framework::offers::AgentOffers;
 use mesos_protocol::{
     container::{DiscoveryInfo, DiscoveryPort, Secret, Visibility},
     executor::{ExecutorInfo, ExecutorKind},
-    internal::{labels::group, usage::charged_to},
+    internal::{
+        labels::{TaskLabel, group},
+        usage::charged_to,
+    },
     prelude::*,
     resources::{Name, ResourceLimits},
     task::{KillPolicy, TaskDraft, Uri},
@@ -82,6 +85,9 @@ impl Launch<'_> {
         let task = self.task(app, claim, APP_CONTAINER, ports)?;
         let mut info = self.task_info(app, &task, environment::of_app(self, app, &task));
         info.resources = claim.resources.clone();
+        if app.has_default_mem() {
+            info.labels = info.labels.with(TaskLabel::DefaultMem.key(), "true");
+        }
         info.container = container::of_app(app, &task.ports, self.config);
         if let Some(docker) = info.container.as_mut().and_then(|container| container.docker.as_mut()) {
             docker.parameters.push(("label".to_owned(), format!("MESOS_TASK_ID={}", task.id)));
@@ -114,6 +120,9 @@ impl Launch<'_> {
             let task = self.task(&app, claim, &member.name, own)?;
             let mut info = self.task_info(&app, &task, environment::of_pod_member(self, &app, &task, &member.name, ports));
             info.resources = share(&mut available, needs(&app, &[]), claim)?;
+            if member.has_default_mem() {
+                info.labels = info.labels.with(TaskLabel::DefaultMem.key(), "true");
+            }
             info.name.clone_from(&member.name);
             info.container = container::of_pod_member(pod, member, &app);
             if let (Some(command), Some(true)) =

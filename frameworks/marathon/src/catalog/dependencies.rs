@@ -1,6 +1,9 @@
 //! What the paths in `dependencies` refer to.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use super::{Catalog, Edits};
 use crate::{
@@ -63,6 +66,36 @@ impl Catalog {
             }
         }
         Ok(())
+    }
+
+    /// The apps and pods that `changed` leaves running while it ends all instances of a dependency, each with that dependency.
+    /// Hidden ones count too.
+    pub(crate) fn broken_dependents<'a>(&'a self, changed: &'a [Arc<Definition>]) -> BTreeSet<(&'a Id, &'a Id)> {
+        let has_instances = |one: &Definition| one.runs() && one.spec.instances() > 0;
+        // A dependency on a group is one on each of its members.
+        let mut stopped = BTreeMap::<Id, Vec<&Id>>::new();
+        for new in changed {
+            if !has_instances(new) && self.get(&new.id).is_some_and(|old| has_instances(old)) {
+                for target in new.id.ancestors().chain([new.id.clone()]) {
+                    stopped.entry(target).or_default().push(&new.id);
+                }
+            }
+        }
+        let mut broken = BTreeSet::new();
+        if stopped.is_empty() {
+            return broken;
+        }
+        let mut after = BTreeMap::<&Id, &Definition>::new();
+        for newest in self.history.values().filter_map(|versions| versions.last()).chain(changed) {
+            after.insert(&newest.id, newest);
+        }
+        for dependent in after.values().copied().filter(|one| has_instances(one)) {
+            let owners = dependent.id.ancestors().filter_map(|group| after.get(&group).copied()).chain([dependent]);
+            for target in owners.flat_map(|owner| owner.spec.dependencies()).filter_map(|path| Id::parse(path).ok()) {
+                broken.extend(stopped.get(&target).into_iter().flatten().map(|dependency| (&dependent.id, *dependency)));
+            }
+        }
+        broken
     }
 
     fn missing_of<'a>(&'a self, owner: &'a Definition) -> impl Iterator<Item = &'a String> {

@@ -36,6 +36,9 @@ pub(crate) struct App {
     pub(crate) instances: u32,
     pub(crate) cpus: f64,
     pub(crate) mem: f64,
+    /// See [`super::default_mem`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_own_mem: bool,
     pub(crate) disk: f64,
     pub(crate) gpus: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -85,7 +88,8 @@ impl Default for App {
             env: BTreeMap::new(),
             instances: 1,
             cpus: 1.0,
-            mem: 128.0,
+            mem: super::default_mem::OF_APP,
+            has_own_mem: false,
             disk: 0.0,
             gpus: 0,
             resource_limits: None,

@@ -9,7 +9,7 @@ use super::{
     app::{Artifact, PortDefinition, UnreachableStrategy, UpgradeStrategy},
     checks::Protocol,
     container::{Container, DockerNetwork, Engine, Network, NetworkMode, PortMapping},
-    role, validation,
+    default_mem, role, validation,
 };
 use crate::{
     Config,
@@ -59,7 +59,7 @@ struct DiscoveryPort {
 
 /// An app in both spellings.
 pub(crate) fn write_app(app: &App) -> Value {
-    let mut value = json!(app);
+    let mut value = default_mem::without_marks(json!(app));
     for member in ["cmd", "args", "user", "container", "ipAddress", "residency", "taskKillGracePeriodSeconds"] {
         value[member] = value[member].take();
     }
@@ -111,6 +111,7 @@ pub(crate) fn read_app(id: &Id, body: &Value, current: Option<&App>, partial: bo
     require_object(body)?;
     // Port definitions that an update only inherits do not count as declared ports.
     let declared_ports = body["portDefinitions"].as_array().map_or(0, Vec::len);
+    let names_mem = !body["mem"].is_null();
     let body = current.map_or_else(|| body.clone(), |current| merge(body.clone(), current, partial));
     refuse_csi_volumes(&body)?;
     let (mut app, legacy): (App, Legacy) = (from_value(&body)?, from_value(&body)?);
@@ -121,6 +122,7 @@ pub(crate) fn read_app(id: &Id, body: &Value, current: Option<&App>, partial: bo
             app.fetch.push(Artifact { uri: uri.clone(), extract, ..Artifact::default() });
         }
     }
+    app.mark_mem(names_mem, current);
     app.args.take_if(|args| args.is_empty());
     app.user.take_if(|user| user.is_empty());
     if let Some(container @ Container { docker: None, .. }) = &mut app.container
@@ -176,6 +178,7 @@ pub(crate) fn read_pod(id: &Id, body: &Value, config: &Config) -> Result<Pod> {
         if given.is_object() && given["mem"].is_null() {
             container.resources.mem = defaults.mem;
         }
+        container.mark_mem(!given["mem"].is_null());
     }
     for endpoint in pod.containers.iter_mut().flat_map(|container| &mut container.endpoints) {
         endpoint.protocol = canonical_protocol(&endpoint.protocol.join(",")).split(',').map(String::from).collect();

@@ -128,7 +128,7 @@ pub(crate) struct PodResources {
 
 impl Default for PodResources {
     fn default() -> PodResources {
-        PodResources { cpus: 0.1, mem: 32.0, disk: 0.0, gpus: 0 }
+        PodResources { cpus: 0.1, mem: super::default_mem::OF_CONTAINER, disk: 0.0, gpus: 0 }
     }
 }
 
@@ -152,6 +152,9 @@ pub(crate) struct PodContainer {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) exec: Option<Exec>,
     pub(crate) resources: PodResources,
+    /// See [`super::default_mem`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_own_mem: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) resource_limits: Option<ResourceLimits>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -80,7 +80,9 @@ fn output_is_valid_input() {
         for (update, current) in
             [(write_app(&app), None), (write_app(&app), Some(&app)), (body, Some(&app)), (json!({}), Some(&app))]
         {
-            assert_eq!(read(&update, current).unwrap(), app, "{update}");
+            // Without the current app, nothing tells that the `mem` in the output was only the default.
+            let expected = App { has_own_mem: current.is_none(), ..app.clone() };
+            assert_eq!(read(&update, current).unwrap(), expected, "{update}");
         }
     }
 }

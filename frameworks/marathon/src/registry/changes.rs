@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use libprocess::{Context, Exit, internal::collections::Collect, time::millis};
 use mesos_driver::state::{self, StateError, Write};
-use mesos_framework::table;
+use mesos_framework::internal::batches;
 use serde_json::json;
 
 use super::{Registry, Snapshot, deployment_name};
@@ -268,12 +268,13 @@ impl Registry {
             record.reason = Some(reason.into());
             record.successor = Some(plan.record.id.clone());
         }
-        let mut writes: Vec<Write> = plan.changed.iter().map(|one| table::put(storage::definition_key(one), one)).collect();
+        let mut writes: Vec<Write> =
+            plan.changed.iter().map(|one| batches::put(storage::definition_key(one), one)).collect();
         writes.extend(
-            conflicts.values().chain([&plan.record]).map(|record| table::put(storage::deployment_key(record), record)),
+            conflicts.values().chain([&plan.record]).map(|record| batches::put(storage::deployment_key(record), record)),
         );
-        writes.push(table::put(storage::HEAD, &catalog.head));
-        match table::commit(&self.shared.store, writes).await {
+        writes.push(batches::put(storage::HEAD, &catalog.head));
+        match batches::commit(&self.shared.store, writes).await {
             Err(state::Error::Rejected(StateError::Invalid(cause))) => {
                 self.delete(&plan.changed).await?;
                 return Ok(Err(Error::Status(507, format!("The change cannot be stored: {cause}"))));
@@ -300,7 +301,7 @@ impl Registry {
 
     async fn delete(&mut self, definitions: &[Arc<Definition>]) -> Result<(), Exit> {
         let writes = definitions.iter().map(|definition| Write::delete(storage::definition_key(definition))).collect();
-        Ok(table::commit(&self.shared.store, writes).await?)
+        Ok(batches::commit(&self.shared.store, writes).await?)
     }
 
     /// Ends a deployment. With a reason, it has failed.
@@ -313,7 +314,7 @@ impl Registry {
         let Some((plan, _)) = self.state.running.get(&version) else { return Ok(()) };
         let state = if reason.is_some() { State::Failed } else { State::Succeeded };
         let record = Record { state, reason, ..plan.record.clone() };
-        table::commit(&self.shared.store, vec![table::put(storage::deployment_key(&record), &record)]).await?;
+        batches::commit(&self.shared.store, vec![batches::put(storage::deployment_key(&record), &record)]).await?;
         self.on_ended(record, ctx).await
     }
 
@@ -338,7 +339,7 @@ impl Registry {
             }
         }
         self.state.ended.insert(record.version, record);
-        Ok(table::commit(&self.shared.store, forgotten).await?)
+        Ok(batches::commit(&self.shared.store, forgotten).await?)
     }
 }
 

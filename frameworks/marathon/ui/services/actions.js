@@ -160,17 +160,21 @@ export const scaleGroup = (group) =>
       change("PUT", `/v2/groups${escapedId(group)}`, { scaleBy: Number(form.get("factor")) }, () => `Scaling ${group}.`),
   });
 
-/** @param {string} group */
-export const destroyGroup = (group) =>
+/** Keeps the volumes of the group's apps unless the user asks otherwise.
+ * @param {string} group */
+export const removeGroup = (group) =>
   openDialog({
-    title: `Destroy everything in ${group}?`,
-    content: h("p", "This destroys all apps in the group and its subgroups, with their volumes. It cannot be undone."),
-    confirm: "Destroy group",
+    title: `Remove everything in ${group}?`,
+    content: [
+      h("p", "This stops and deletes all apps in the group and its subgroups. It cannot be undone."),
+      input("Also destroy their persistent volumes", { name: "destroy", type: "checkbox" }, "yes"),
+    ],
+    confirm: "Remove group",
     danger: true,
-    run: () =>
-      change("DELETE", `/v2/groups${escapedId(group)}`, undefined, () => {
+    run: (form) =>
+      change("POST", "/v2/change", { remove: { id: group, destroyData: form.has("destroy") } }, () => {
         location.hash = "#/services";
-        return `Destroyed ${group}.`;
+        return `Removed ${group}.`;
       }),
   });
 

@@ -47,9 +47,10 @@ export const reasonsOf = (service) => list(service.reasons).map(String);
  * @param {Row} definition */
 export function editable(definition) {
   const copy = structuredClone(definition);
-  for (const name of ["version", "versionInfo", "role", "uris", "ports", "residency", "ipAddress"]) delete copy[name];
+  for (const name of ["version", "versionInfo", "uris", "ports", "residency", "ipAddress"]) delete copy[name];
   if (copy.container?.docker) {
-    delete copy.container.docker.network;
+    // `NONE` has no newer spelling.
+    if (copy.container.docker.network !== "NONE") delete copy.container.docker.network;
     delete copy.container.docker.portMappings;
   }
   const first = Object.fromEntries(["id", "cmd", "instances", "cpus", "mem", "disk"].map((name) => [name, null]));

@@ -157,8 +157,9 @@ const sections = (exists) => [
   },
   {
     title: "Optional settings",
-    hint: "Placement, files for the sandbox, and the Unix user.",
+    hint: "Placement, files for the sandbox, the role and the Unix user.",
     fields: [
+      { path: "role", label: "Role", placeholder: "Default" },
       { path: "user", label: "User" },
       { path: "executor", label: "Executor" },
       { path: "acceptedResourceRoles", label: "Accepted roles", type: "list", placeholder: "*" },
@@ -209,6 +210,7 @@ function fromForm({ secretEnv, ...app }) {
     Object.fromEntries(pairs.filter((pair) => pair.key).map(({ key, value }) => [key, value ?? ""]));
   if (mapsPorts(app)) delete app.portDefinitions;
   else delete app.container?.portMappings;
+  if (mapsPorts(app)) delete app.container?.docker?.network;
   if (app.networks?.[0]?.mode !== "container") delete app.networks?.[0]?.name;
   if (app.container && !hasImage(app)) app.container = { ...app.container, type: "MESOS", docker: undefined };
   for (const check of list(app.healthChecks)) {

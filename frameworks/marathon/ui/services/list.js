@@ -7,7 +7,7 @@ import { href, route } from "../lib/router.js";
 import { pagedTable } from "../lib/table.js";
 import { button, empty, link, loaded, stacked, tabs, tags, time } from "../lib/widgets.js";
 import { workloadBadges } from "../navigation.js";
-import { destroyGroup, scale, scaleGroup } from "./actions.js";
+import { removeGroup, scale, scaleGroup } from "./actions.js";
 import { STATES, instanceMeter, reasonsOf, serviceHref } from "./common.js";
 import { deploymentCard } from "./deployments.js";
 
@@ -70,7 +70,7 @@ export function serviceList() {
     actions: [
       group && [
         button("Scale group", () => scaleGroup(group)),
-        button("Destroy group", () => destroyGroup(group), "danger"),
+        button("Remove group", () => removeGroup(group), "danger"),
       ],
       h("a.button.primary", { href: href(["new"]), "data-create": true }, icon("plus"), "Create app"),
     ],

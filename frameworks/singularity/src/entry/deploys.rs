@@ -1,6 +1,6 @@
 //! A deploy's way from pending to active, or back. Its steps only say how many instances have the new version.
 
-use mesos_framework::prelude::*;
+use mesos_framework::{prelude::*, table::Budget};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -88,7 +88,11 @@ impl Entry {
         let is_used = self.deploys.values().any(|other| other.id == deploy.id)
             || shared.journal.deploy(self.id(), &deploy.id).is_some();
         ensure(!is_used, format!("the deploy id {} has been used; choose another", deploy.id))?;
-        step.try_put(storage::deploy(self.id(), self.record.sequence + 1), &storage::StoredDeploy::new(deploy.clone()))?;
+        step.put(
+            storage::deploy(self.id(), self.record.sequence + 1),
+            &storage::StoredDeploy::new(deploy.clone()),
+            Budget::NewWork,
+        )?;
 
         let marker = Marker { version: self.next_number(), deploy_id: deploy.id.clone(), timestamp: now(step), by };
         shared.journal.deploy_started(&self.record.scope.role, &marker, &deploy, step);

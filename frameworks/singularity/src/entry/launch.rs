@@ -7,6 +7,7 @@ use mesos_framework::{
     prelude::*,
     replicas::{Replicas, Site, index_of},
 };
+use mesos_protocol::internal::labels::TaskLabel;
 
 use super::{
     Entry, PendingRun, Shared, TaskRecord,
@@ -181,6 +182,9 @@ fn draft(task: &TaskRecord, request: &Request, deploy: &Deploy) -> TaskDraft {
     }
     if let Some(check) = deploy.healthcheck.as_ref().and_then(super::health::file_check) {
         draft = draft.check(check);
+    }
+    if run.resources.is_none() && deploy.resources.is_none() {
+        draft = draft.label(TaskLabel::DefaultMem.key(), "true");
     }
     let labels = deploy.labels_of(&task.instance.to_string());
     labels.iter().fold(draft, |draft, (key, value)| draft.label(key, value))

@@ -76,7 +76,7 @@ impl Entry {
     }
 
     fn store_run(&mut self, run: PendingRun, step: &mut Step) {
-        step.put(storage::run(self.id(), run.number), &run);
+        storage::put(step, storage::run(self.id(), run.number), &run);
         self.runs.insert(run.number, run);
     }
 

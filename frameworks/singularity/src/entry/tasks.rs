@@ -127,7 +127,7 @@ impl TaskRecord {
 impl Entry {
     pub(super) fn save_task(&self, id: &TaskId, step: &mut Step) {
         if let Some(task) = self.tasks.get(id) {
-            step.put(storage::task(self.id(), id), task);
+            storage::put(step, storage::task(self.id(), id), task);
         }
     }
 

@@ -91,7 +91,7 @@ const requestEditor = (existing) =>
     sections: requestSections(Boolean(existing)),
     // The server derives the Quartz form, and an old one would contradict an edited schedule.
     toForm: (request) => (request.schedule ? { ...request, quartzSchedule: undefined } : request),
-    fromForm: withoutHidden,
+    fromForm: existing ? unchanged : withoutHidden,
     save: async (request) => {
       if (request.id && request.id !== existing?.id) await checkUnused(request.id);
       await send("POST", api("requests"), request);

@@ -156,7 +156,16 @@ impl Job {
             update.set_status(next, user, message, step);
             let record = self.update_details(&update, |config| Arc::new(config.abridged()));
             let role = &self.state.role;
-            archive.updates.add_for(role, &self.group, &update.summary.key.id, Ended { role: role.clone(), record }, step);
+            let added = archive.updates.add_for(
+                step,
+                role,
+                &self.group,
+                &update.summary.key.id,
+                Ended { role: role.clone(), record },
+            );
+            if let Err(cause) = added {
+                tracing::warn!(%cause, "cannot add an update to the history");
+            }
             step.delete(self.key(storage::UPDATES));
             return step.cancel_timer(&self.timer(PULSE_TIMER));
         }
@@ -191,7 +200,7 @@ impl Job {
     }
 
     fn keep_update(&mut self, update: Update, step: &mut Step) {
-        step.put(self.key(storage::UPDATES), &update);
+        storage::put(step, self.key(storage::UPDATES), &update);
         self.update = Some(update);
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mesos_client::{
     changes::{self, Report, counted},
     failure::Failure,
-    plan::{self, Progress, STALL_TIMEOUT, WaitFlags},
+    plan::{self, Progress, STALL_TIMEOUT, WaitFlags, unreachable},
 };
 use mesos_framework::preview::changed_members;
 use serde_json::json;
@@ -69,6 +69,10 @@ pub(super) async fn await_end(client: &Client, mut job: JobView, indexes: Option
         Ok(Progress::Stalled { summary: format!("tasks of job {id} are stopping"), limit: grace_period + STALL_TIMEOUT })
     };
     plan::wait(client.node(), WaitFlags::unless_detached(false), progress).await?;
+    // A command inside a job cannot ask the masters.
+    if let Ok(scheduler) = client.rest() {
+        unreachable::require_no_tasks(scheduler, &[], |task| task.has_owner(&id.to_string())).await?;
+    }
     Ok(job)
 }
 

@@ -157,8 +157,8 @@ pub(super) fn apply_one(spec: &mut JobSpec, option: &str, value: &str) -> Result
         }
         "hold" => spec.max_running = Some(0),
         "job-name" => spec.name = value.to_owned(),
-        "mem" if value != "0" => spec.mem = megabytes(value)?,
-        "mem-per-cpu" => spec.mem = megabytes(value)? * spec.cpus.ceil(),
+        "mem" if value != "0" => spec.set_mem(megabytes(value)?),
+        "mem-per-cpu" => spec.set_mem(megabytes(value)? * spec.cpus.ceil()),
         "nice" if value.is_empty() => spec.priority = -100,
         "nice" => spec.priority = value.parse::<i32>().map_err(|_| "expected a whole number")?.saturating_neg(),
         "nodelist" | "exclude" => return apply_hosts(spec, if option == "exclude" { "UNLIKE" } else { "LIKE" }, value),

@@ -47,9 +47,9 @@ pub(crate) struct JobFlags {
     /// CPUs per task.
     #[arg(long, default_value = "1", value_parser = parse_cpus)]
     pub(crate) cpus: Scalar,
-    /// Memory of each task, in MB or with a unit: 32, 512MB, 2GB.
-    #[arg(long, default_value = "128", value_name = "SIZE", value_parser = parse_size)]
-    pub(crate) mem: MiB,
+    /// Memory limit of each task, in MB or with a unit: 32, 512MB, 2GB [default: 128 are reserved, and it may use free memory].
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    pub(crate) mem: Option<MiB>,
     /// Disk space of each task, in MB or with a unit.
     #[arg(long, default_value = "0", value_name = "SIZE", value_parser = parse_size)]
     pub(crate) disk: MiB,
@@ -102,7 +102,6 @@ impl JobFlags {
             command,
             after: self.after.clone(),
             cpus: self.cpus.as_f64(),
-            mem: self.mem.0 as f64,
             disk: self.disk.0 as f64,
             gpus: self.gpus,
             image: self.image.clone(),
@@ -117,6 +116,9 @@ impl JobFlags {
             user: self.user.clone(),
             ..JobSpec::default()
         });
+        if let Some(mem) = self.mem {
+            submission.spec.set_mem(mem.0 as f64);
+        }
         for path in &self.upload {
             submission.upload(path).map_err(|why| Failure::new(format!("--upload {}: {why}", path.display())))?;
         }

@@ -26,12 +26,11 @@ use super::{
     client::Client,
     flags::SchedulerFlags,
     script::{MAX_SCRIPT_BYTES, text_of},
-    slurm_commands::selection::INDEX_RANGE,
     submission::Submission,
     wait,
 };
 use crate::model::{
-    JobId, JobSpec, MAX_PAGE, TaskState, TaskView, TasksOfJob,
+    INDEX_RANGE, JobId, JobSpec, MAX_PAGE, TaskState, TaskView, TasksOfJob,
     search::Search,
     site::{Host, Site},
 };

@@ -6,7 +6,7 @@ mod rows;
 mod sacct;
 mod scancel;
 mod scontrol;
-pub(super) mod selection;
+mod selection;
 mod sinfo;
 mod squeue;
 mod srun;

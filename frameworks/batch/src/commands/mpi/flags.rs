@@ -116,7 +116,7 @@ pub(super) mod tests {
     fn takes_the_original_command_line() {
         let line = "-n 3 -c 2 -m512 --name ring -p /opt/bin --ifhn-master=127.0.0.2 master@m1:5050 ./ring -n 5";
         let args = parse(line.split(' ')).unwrap();
-        assert_eq!((args.ranks, args.job.cpus.as_f64(), args.job.mem.0), (3, 2.0, 512));
+        assert_eq!((args.ranks, args.job.cpus.as_f64(), args.job.mem.unwrap().0), (3, 2.0, 512));
         assert_eq!((args.path, args.client_address), (Some("/opt/bin".into()), Some([127, 0, 0, 2].into())));
         assert_eq!(args.scheduler.remote.master.as_deref(), Some("master@m1:5050"));
         assert_eq!(args.command, ["./ring", "-n", "5"]);

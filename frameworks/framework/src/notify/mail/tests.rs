@@ -8,6 +8,7 @@ use std::{
 use rustls::{ServerConfig, ServerConnection, StreamOwned, pki_types::PrivatePkcs8KeyDer};
 
 use super::*;
+use crate::notify::MailFlags;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Relay {
@@ -44,7 +45,7 @@ fn converse(stream: &mut (impl Read + Write), offers_tls: bool, commands: &mut V
 }
 
 /// Sends one mail. Returns whether that succeeded, and the commands that the relay received.
-fn send(relay: Relay, encryption: Encryption) -> (bool, String) {
+fn send(relay: Relay, flags: &str) -> (bool, String) {
     let provider = libprocess::internal::crypto_provider();
     let _ = provider.clone().install_default();
     let signed = rcgen::generate_simple_self_signed(["other.test".to_owned()]).unwrap();
@@ -66,28 +67,30 @@ fn send(relay: Relay, encryption: Encryption) -> (bool, String) {
         commands.join(", ")
     });
 
-    // A login requires TLS only off loopback, so the mailer is made for another host and then pointed at the relay.
-    let login = (encryption == Encryption::Required).then(|| Credentials::new("user".into(), "password".into()));
-    let mailer = Mailer::new("relay.test", "chronos@example.org".parse().unwrap(), login, false, Some("me.test")).unwrap();
-    assert_eq!(mailer.encryption, encryption);
+    // TLS is required only off loopback, so the mailer is made for another host and then pointed at the relay.
+    let line = format!("--mail_server relay.test --mail_from chronos@example.org {flags}");
+    let flags: MailFlags = mesos_protocol::flags::read(line.trim_end()).unwrap();
+    let mailer = flags.mailer(Some("me.test")).unwrap().unwrap();
     let mailer = Mailer { host: "127.0.0.1".into(), port, ..mailer };
     let sent = mailer.send(r#""Doe, Jo" <jo@example.org>"#, "subject".into(), "text".into());
     (sent.is_ok(), server.join().unwrap())
 }
 
 #[test]
-fn starttls_is_used_when_it_is_offered() {
+fn insecure_mail_uses_starttls_when_it_is_offered() {
     let mail = "EHLO me.test, MAIL, RCPT, DATA, ., QUIT";
-    assert_eq!(send(Relay::Plain, Encryption::Opportunistic), (true, mail.to_owned()));
+    assert_eq!(send(Relay::Plain, "--mail_insecure"), (true, mail.to_owned()));
     for relay in [Relay::SelfSigned, Relay::BrokenTls] {
-        assert_eq!(send(relay, Encryption::Opportunistic), (true, format!("EHLO me.test, STARTTLS, {mail}")));
+        assert_eq!(send(relay, "--mail_insecure"), (true, format!("EHLO me.test, STARTTLS, {mail}")));
     }
 }
 
 #[test]
-fn a_password_needs_a_trusted_certificate() {
-    assert_eq!(send(Relay::Plain, Encryption::Required), (false, "EHLO me.test".to_owned()));
-    assert_eq!(send(Relay::SelfSigned, Encryption::Required), (false, "EHLO me.test, STARTTLS".to_owned()));
+fn mail_needs_a_trusted_certificate() {
+    for flags in ["", "--mail_user user --mail_password password"] {
+        assert_eq!(send(Relay::Plain, flags), (false, "EHLO me.test".to_owned()));
+        assert_eq!(send(Relay::SelfSigned, flags), (false, "EHLO me.test, STARTTLS".to_owned()));
+    }
 }
 
 #[test]

@@ -14,7 +14,7 @@ use mesos_protocol::{
 use serde_json::Value;
 
 use super::service::{GROUP, Options, Service, Wish};
-use crate::{Settings, prelude::*, replicas::Replica, testing::Harness};
+use crate::{Settings, prelude::*, replicas::Replica, table::Budget, testing::Harness};
 
 const AGENTS: usize = 4;
 
@@ -164,7 +164,7 @@ impl World {
     fn wish(&mut self, change: impl FnOnce(&mut Wish)) {
         self.call(|service, step| {
             change(&mut service.wish);
-            step.put("wish", &service.wish);
+            step.put("wish", &service.wish, Budget::NewWork).unwrap();
         });
     }
 

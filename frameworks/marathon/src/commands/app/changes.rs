@@ -8,7 +8,7 @@ use mesos_client::{
     changes::{self, Report},
     failure::Failure,
     output,
-    plan::{self, Action, ApplyError, ConsentFlags, Operation, Outcome, Plan, Progress, WaitFlags},
+    plan::{self, Action, ApplyError, ConsentFlags, Operation, Outcome, Plan, Progress, WaitFlags, unreachable::OnAgent},
     rest::{Rest, TIMEOUT, decode},
 };
 use mesos_framework::preview::Preview;
@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use super::{
     explain,
     outcome::Watch,
-    removal::{self, Volumes},
+    removal::{Ending, Volumes},
     replies::{AppState, Lock},
 };
 use crate::{
@@ -26,6 +26,8 @@ use crate::{
 };
 
 const MAX_FAILURES: usize = 3;
+/// How often a stop that makes no progress asks the masters for unreachable agents.
+const REACHABILITY_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Args, Clone, Copy, Debug)]
 #[command(mut_args = adapt_to_apps)]
@@ -71,10 +73,7 @@ impl ChangeFlags {
 /// What a change would do now.
 pub(super) async fn preview(rest: &Rest, intent: &Intent, flags: &ChangeFlags) -> Result<Preview, Failure> {
     let response = rest.send_within(&Request::post(&format!("{}&dryRun=true", flags.path()), intent), TIMEOUT).await?;
-    if response.status == 405 {
-        return Err(Failure::new("nothing was changed, because Marathon is older than this `mesos`; upgrade it first"));
-    }
-    decode(&response)
+    rest.planned(decode(&response)).await
 }
 
 /// Plans and applies a change, and waits for its outcome. Returns the version that it has replaced, if it is of one app.
@@ -100,7 +99,8 @@ pub(super) async fn run(
         before: AppState::default(),
         version: None,
         deployment: String::new(),
-        destroyed_volumes: Vec::new(),
+        ending: Ending::default(),
+        next_reachability_check: rest.node.clock().now() + REACHABILITY_INTERVAL,
         watch: Watch::new(flags),
     };
     // The command outlasts the timeout, to see the rollback end.
@@ -129,8 +129,8 @@ struct AppChange<'a> {
     /// Its version at that time.
     version: Option<String>,
     deployment: String,
-    /// The persistence ids of the volumes that the change destroys.
-    destroyed_volumes: Vec<String>,
+    ending: Ending,
+    next_reachability_check: Duration,
     watch: Watch,
 }
 
@@ -157,10 +157,7 @@ impl Operation for AppChange<'_> {
             Intent::Remove { .. } => Volumes::of(self.rest, &self.before.id).await?,
             _ => Volumes::default(),
         };
-        self.destroyed_volumes.clear();
-        for effect in plan.effects().iter().filter(|effect| effect.action == Action::DestroyData) {
-            self.destroyed_volumes.extend(Volumes::of(self.rest, &effect.subject).await?.persistence_ids());
-        }
+        self.ending = self.read_ending(plan).await?;
         let request = Request::post(&format!("{}&{}", self.flags.path(), plan::if_plan(plan)), &self.intent);
         let response = plan::accepted(self.rest.send(request).await?)?;
         // Marathon also uses 409 for an id that is taken. Only a lock lists deployments.
@@ -179,10 +176,16 @@ impl Operation for AppChange<'_> {
 
     async fn progress(&mut self) -> Result<Progress, Failure> {
         let progress = self.watch.poll(self.rest).await?;
+        let now = self.rest.node.clock().now();
+        // Marathon waits without a limit for an unreachable instance whose volumes it keeps.
+        if self.flags.only_stops && matches!(progress, Progress::Stalled { .. }) && now >= self.next_reachability_check {
+            self.next_reachability_check = now + REACHABILITY_INTERVAL;
+            self.ending.require_reachable(self.rest).await?;
+        }
         if !matches!(progress, Progress::Up | Progress::Done) {
             return Ok(progress);
         }
-        match removal::destruction(self.rest, &self.destroyed_volumes).await? {
+        match self.ending.progress(self.rest).await? {
             Progress::Done => Ok(progress),
             unfinished => Ok(unfinished),
         }
@@ -190,6 +193,24 @@ impl Operation for AppChange<'_> {
 }
 
 impl AppChange<'_> {
+    async fn read_ending(&self, plan: &Plan) -> Result<Ending, Failure> {
+        let mut ending = Ending::default();
+        if matches!(self.intent, Intent::Remove { .. } | Intent::Scale { instances: 0, .. }) {
+            ending.ids.push(self.before.id.clone());
+            let tasks = self.before.tasks.iter();
+            ending.tasks = tasks.map(|task| OnAgent { id: task.id.clone(), agent: task.agent_id.clone() }).collect();
+        }
+        for effect in plan.effects() {
+            if matches!(effect.action, Action::Remove | Action::DestroyData) {
+                ending.ids.push(effect.subject.clone());
+            }
+            if effect.action == Action::DestroyData {
+                ending.volumes.extend(Volumes::of(self.rest, &effect.subject).await?.each());
+            }
+        }
+        Ok(ending)
+    }
+
     fn print(&self, plan: &Plan, applied: &Applied, volumes: &Volumes) -> Result<(), Failure> {
         let AppState { id, wanted, .. } = &self.before;
         let heading = match &self.intent {

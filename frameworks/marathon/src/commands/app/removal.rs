@@ -1,10 +1,13 @@
-//! `mesos app remove`, and what it says about the app's volumes.
+//! `mesos app remove`, and the end of an app's tasks and volumes.
 
 use clap::Args;
 use mesos_client::{
     failure::Failure,
-    plan::{self, ConsentFlags, Progress},
-    remote::escaped,
+    plan::{
+        self, ConsentFlags, Progress,
+        unreachable::{OnAgent, Unreachable},
+    },
+    remote::{Remote, escaped},
     rest::Rest,
     table::printable,
 };
@@ -41,8 +44,8 @@ impl Volumes {
         Ok(Volumes(volumes))
     }
 
-    pub(super) fn persistence_ids(self) -> impl Iterator<Item = String> {
-        self.0.into_iter().flat_map(|instance| instance.persistence_ids)
+    pub(super) fn each(&self) -> impl Iterator<Item = OnAgent> {
+        self.0.iter().flat_map(InstanceVolumes::each)
     }
 
     pub(super) fn print_fate(&self, app: &str, are_destroyed: bool) {
@@ -65,14 +68,50 @@ impl Volumes {
     }
 }
 
-/// How far the destruction of these volumes has come. Marathon does not list those of removed instances.
-pub(super) async fn destruction(rest: &Rest, ids: &[String]) -> Result<Progress, Failure> {
-    if ids.is_empty() {
-        return Ok(Progress::Done);
+/// What a change ends. Marathon does not list the tasks and volumes of removed instances, so the masters are asked.
+#[derive(Default)]
+pub(super) struct Ending {
+    /// The apps and pods that are left without instances.
+    pub(super) ids: Vec<String>,
+    /// Their tasks before the change, as far as the command has read them.
+    pub(super) tasks: Vec<OnAgent>,
+    pub(super) volumes: Vec<OnAgent>,
+}
+
+impl Ending {
+    /// Call it once Marathon is done.
+    pub(super) async fn progress(&self, rest: &Rest) -> Result<Progress, Failure> {
+        if !self.volumes.is_empty() {
+            let progress = plan::volumes::destruction_within_reach(&masters(rest).await?, &self.volumes).await?;
+            if progress != Progress::Done {
+                return Ok(progress);
+            }
+        }
+        self.require_reachable(rest).await?;
+        Ok(Progress::Done)
     }
+
+    pub(super) async fn require_reachable(&self, rest: &Rest) -> Result<(), Failure> {
+        if self.ids.is_empty() && self.volumes.is_empty() {
+            return Ok(());
+        }
+        let cluster = masters(rest).await?;
+        let mut unreachable = match Unreachable::read(&cluster).await {
+            Ok(unreachable) => unreachable,
+            // Marathon's address for its masters need not work on this host.
+            Err(_) if !rest.knows_masters => return Ok(()),
+            Err(failure) => return Err(failure),
+        };
+        unreachable.add_tasks(&self.tasks);
+        unreachable.add_volumes(&self.volumes);
+        unreachable.search(Some(rest), |task| self.ids.iter().any(|id| id == task.workload())).await?;
+        unreachable.require_none()
+    }
+}
+
+async fn masters(rest: &Rest) -> Result<Remote, Failure> {
     if rest.knows_masters {
-        return plan::volumes::destruction(&rest.cluster, ids).await;
+        return Ok(rest.cluster.clone());
     }
-    let info: Info = rest.read("/v2/info").await?;
-    plan::volumes::destruction(&rest.cluster_at(&info.marathon_config.master)?, ids).await
+    rest.cluster_at(&rest.read::<Info>("/v2/info").await?.marathon_config.master)
 }

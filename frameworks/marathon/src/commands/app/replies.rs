@@ -1,6 +1,6 @@
 //! The parts of Marathon's replies that the commands read. Versions and times are ISO 8601, so they sort as text.
 
-use mesos_client::verbatim::Verbatim;
+use mesos_client::{plan::unreachable::OnAgent, verbatim::Verbatim};
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::Value;
 
@@ -54,6 +54,8 @@ pub(super) struct Task {
     pub(super) ports: Vec<u16>,
     pub(super) version: String,
     pub(super) started_at: Option<String>,
+    #[serde(default)]
+    pub(super) agent_id: String,
 }
 
 #[derive(Default, Deserialize)]
@@ -94,7 +96,14 @@ pub(super) struct InstanceVolumes {
     pub(super) app_id: Option<String>,
     pub(super) state: String,
     pub(super) host: Option<String>,
+    agent_id: String,
     pub(super) persistence_ids: Vec<String>,
+}
+
+impl InstanceVolumes {
+    pub(super) fn each(&self) -> impl Iterator<Item = OnAgent> {
+        self.persistence_ids.iter().map(|id| OnAgent { id: id.clone(), agent: self.agent_id.clone() })
+    }
 }
 
 /// The reply to `GET /v2/info`.

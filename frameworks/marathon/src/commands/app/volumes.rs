@@ -11,7 +11,7 @@ use mesos_client::{
 };
 
 use super::{
-    removal,
+    removal::Ending,
     replies::{InstanceVolumes, Volumes},
 };
 
@@ -63,11 +63,11 @@ async fn adopt(rest: &Rest, Target { instance, force }: Target, as_json: bool) -
 
 async fn destroy(rest: &Rest, Target { instance, force }: Target, wait: WaitFlags, as_json: bool) -> Result<(), Failure> {
     let Volumes { volumes } = rest.read("/v2/volumes").await?;
-    let own = volumes.into_iter().filter(|volumes| volumes.instance_id == instance);
-    let ids: Vec<String> = own.flat_map(|volumes| volumes.persistence_ids).collect();
+    let own = volumes.iter().filter(|volumes| volumes.instance_id == instance);
+    let ending = Ending { volumes: own.flat_map(InstanceVolumes::each).collect(), ..Ending::default() };
     let mut result = rest.call("DELETE", &format!("/v2/volumes/{}?force={force}", escaped(&instance)), None).await?;
     if !wait.detach {
-        plan::wait(&rest.node, wait, async || removal::destruction(rest, &ids).await).await?;
+        plan::wait(&rest.node, wait, async || ending.progress(rest).await).await?;
         result["state"] = "destroyed".into();
     }
     if as_json {

@@ -353,9 +353,6 @@ fn advice(args: &SbatchArgs, options: &Options, text: &str, directory: &Path, re
     if script::calls(text, "srun") || script::calls(text, "module") {
         note += "; first remove srun and module from the script";
     }
-    if !export.eq_ignore_ascii_case("NONE") {
-        note += "; viewers can read the variables that this exports, so pass passwords with --secret-env";
-    }
     words.push("--".to_owned());
     match (script, options.get("wrap")) {
         (Some(_), _) => words.extend(args.script.iter().cloned()),

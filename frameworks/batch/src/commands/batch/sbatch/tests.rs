@@ -77,6 +77,7 @@ fn what_would_change_the_result_is_refused() {
     for (script, cause) in [
         ("#SBATCH -N 2", "runs on one host"),
         ("#SBATCH -n 4 --ntasks-per-node=2", "runs on one host"),
+        ("#SBATCH -a 10000001,1", "--array: an index is part of $SLURM_JOB_ID"),
         ("#SBATCH -n 9", "no agent is large enough"),
         ("#SBATCH -w b", "leaves no agent"),
         ("#SBATCH -x a[1-2]", "without ranges"),

@@ -5,9 +5,9 @@ use std::{collections::BTreeMap, rc::Rc};
 use jiff::{Timestamp, tz::TimeZone};
 use mesos_client::failure::Failure;
 
-use super::{PARTITION, selection::INDEX_RANGE};
+use super::PARTITION;
 use crate::model::{
-    JobState, TaskState,
+    INDEX_RANGE, JobState, TaskState,
     search::{FoundJob, FoundTasks, Obstacle},
 };
 

@@ -13,13 +13,10 @@ use super::{
 use crate::{
     commands::batch::client::Client,
     model::{
-        Indexes, JobId,
+        INDEX_RANGE, Indexes, JobId,
         search::{FoundJob, Search},
     },
 };
-
-/// `$SLURM_JOB_ID` in an array is the job's number times this, plus the index.
-pub(crate) const INDEX_RANGE: u64 = 10_000_000;
 
 /// `JOB`, `JOB_INDEX` or `JOB_[INDEXES]`, and perhaps `.STEP`.
 #[derive(Clone, Debug, PartialEq)]

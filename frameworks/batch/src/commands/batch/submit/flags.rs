@@ -294,6 +294,13 @@ mod tests {
     }
 
     #[test]
+    fn only_a_given_mem_is_a_limit() {
+        for (flags, is_default) in [("true", true), ("--mem 128 true", false), ("--mem 256 true", false)] {
+            assert_eq!(submission(flags).unwrap().spec.has_default_mem(), is_default, "{flags}");
+        }
+    }
+
+    #[test]
     fn errors_name_the_flag() {
         let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
         for (flags, error) in [
