@@ -38,8 +38,9 @@ use crate::{
     upstream::{Instance, Kind, Upstream},
     watcher::{self, Watcher},
 };
-pub use check::{InvalidLabels, LabelProblems, check_app, check_definition};
+pub use check::{InvalidLabels, LabelProblems, check_app, check_definition, conflicts};
 pub use explain::label_problems;
+pub use services::Conflict;
 
 const REFRESH_PERIOD: Duration = secs(30);
 /// Singularity stops a task 3 s after it has left the list, so this must stay well below that.
@@ -111,9 +112,13 @@ pub struct Config {
     /// Port for /haproxy?stats and /_haproxy_health_check.
     #[arg(long, value_name = "PORT", default_value_t = 9090)]
     stats_port: u16,
-    /// Addresses or networks that may read /haproxy?stats, separated by commas [default: all, or none in a cluster with users].
+    /// Addresses or networks that may read /haproxy?stats, separated by commas [default: loopback, or none in a cluster with users].
     #[arg(long, value_name = "NETWORK", value_delimiter = ',', value_parser = parse_network)]
     stats_allow: Vec<String>,
+    /// Addresses or networks of the proxies in front of the load balancer, separated by commas. Only their headers such as
+    /// X-Forwarded-For reach the apps.
+    #[arg(long, value_name = "NETWORK", value_delimiter = ',', value_parser = parse_network)]
+    trusted_proxies: Vec<String>,
     /// Port that selects an HTTP app by the header X-Marathon-App-Id.
     #[arg(long, value_name = "PORT", default_value_t = 9091)]
     app_id_port: u16,
@@ -249,6 +254,12 @@ impl Config {
 /// Returns the HAProxy configuration for the current workloads, without applying it.
 pub async fn preview(node: &Node, config: &Config) -> Result<String, Exit> {
     preview::Previewer::default().preview(node, config).await
+}
+
+/// Makes the node's load balancer leave HAProxy running when it stops, for the next one to take over.
+pub async fn keep_haproxy(node: &Node) -> Result<(), Exit> {
+    let balancer: Pid<balancer::Message> = node.find(balancer::NAME).ok_or(Exit::NoSuchActor)?;
+    Ok(balancer.ask(balancer::Message::KeepHaproxy, mins(1)).await?)
 }
 
 /// Starts the load balancer on a node with the operator role, and returns its supervisor.

@@ -32,6 +32,8 @@ pub(super) enum Message {
     Account(Option<String>, Reply<bool>),
     /// The routes of a framework's workloads that are not served.
     Problems(Kind, Reply<Problems>),
+    /// HAProxy is to go on serving after the actor has stopped.
+    KeepHaproxy(Reply<()>),
     CheckDue,
     FrameworksLate,
 }
@@ -58,6 +60,7 @@ pub(super) struct Balancer {
     problems: BTreeMap<Option<Kind>, Problems>,
     /// When unchanged snapshots are applied again, in case a taken port has become free.
     retry_at: Duration,
+    keeps_haproxy: bool,
 }
 
 impl Actor for Balancer {
@@ -82,6 +85,7 @@ impl Actor for Balancer {
             warnings: BTreeSet::new(),
             problems: BTreeMap::new(),
             retry_at: Duration::ZERO,
+            keeps_haproxy: false,
         })
     }
 
@@ -105,6 +109,10 @@ impl Actor for Balancer {
                 reply.send(self.answers_challenges());
             }
             Message::Problems(kind, reply) => reply.send(self.problems.get(&Some(kind)).cloned().unwrap_or_default()),
+            Message::KeepHaproxy(reply) => {
+                self.keeps_haproxy = true;
+                reply.send(());
+            }
             Message::CheckDue => {
                 if self.config.finds_acme_certificates() != self.config.has_acme_certificates {
                     self.update(now);
@@ -119,6 +127,7 @@ impl Actor for Balancer {
 
     async fn stop(&mut self, why: &Exit, _ctx: &mut Context<Self>) {
         if *why == Exit::Shutdown
+            && !self.keeps_haproxy
             && self.config.command.is_none()
             && let Ok(Some(process)) = haproxy::running(&self.config)
         {

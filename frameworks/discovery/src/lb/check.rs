@@ -1,4 +1,4 @@
-//! Finds the labels that no load balancer can apply, so that a deploy can refuse them.
+//! Finds the labels that no load balancer can apply, and the claims that are taken, so that a deploy can refuse them.
 
 use serde_json::{Value, json};
 
@@ -6,10 +6,13 @@ use super::{
     Config,
     claims::Claims,
     explain::with_flags,
-    labels::{defined_port, is_labelled},
-    services::select,
+    labels::{defined_port, groups_of, is_labelled},
+    services::{Conflict, select},
 };
 use crate::{items, text};
+
+/// With these flags, a load balancer applies the most labels.
+const USUAL_FLAGS: [&str; 3] = ["--group=*", "--allow-template-overrides", "--ssl-certs=any.pem"];
 
 /// What a load balancer would ignore or refuse of one app's labels.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,10 +40,23 @@ pub fn check_app(app: &Value, has_users: bool) -> Result<(), LabelProblems> {
         let warnings = select([app], config, &Claims::default()).warnings;
         Vec::from_iter(warnings.into_iter().map(|warning| warning.message))
     };
-    let usual = Config { has_users, ..with_flags(&["--group=*", "--allow-template-overrides", "--ssl-certs=any.pem"]) };
+    let usual = Config { has_users, ..with_flags(&USUAL_FLAGS) };
     let problems = problems_with(&usual);
     let on_other_ports = Config { http_port: 0, https_port: 0, stats_port: 0, app_id_port: 0, ..usual };
     if problems.is_empty() || problems_with(&on_other_ports).is_empty() { Ok(()) } else { Err(LabelProblems { problems }) }
+}
+
+/// Lists the claims of `app` that the load balancers of its groups would leave with one of the `earlier` apps.
+pub fn conflicts(app: &Value, earlier: &[Value], has_users: bool) -> Vec<Conflict> {
+    let mut config = Config { has_users, ..with_flags(&USUAL_FLAGS) };
+    let groups = groups_of(app);
+    if !groups.is_empty() {
+        config.group = Vec::from_iter(groups);
+    }
+    let held = select(earlier, &config, &Claims::default()).claims;
+    let warnings = select(earlier.iter().chain([app]), &config, &held).warnings;
+    let own = warnings.into_iter().filter(|warning| warning.app == text(&app["id"]));
+    own.filter_map(|warning| warning.conflict).collect()
 }
 
 /// Checks each app in a definition for Marathon, as a user has written it: an app, a group or a list of apps.

@@ -3,16 +3,15 @@
 use std::collections::BTreeSet;
 
 use clap::{Args, Command, FromArgMatches};
-use libprocess::internal::collections::Collect;
 use serde_json::Value;
 
 use super::{
     Config,
     claims::Claims,
-    labels::{AppPort, definitions, is_labelled},
+    labels::{groups_of, is_labelled},
     services::select,
 };
-use crate::{items, text};
+use crate::items;
 
 /// Lists what a load balancer with default flags ignores or refuses of the app `id`. `snapshot` is Marathon's
 /// `/v2/apps?showPolicy=true`.
@@ -24,14 +23,11 @@ pub fn label_problems(snapshot: &Value, id: &str) -> Vec<String> {
     if !is_labelled(app) {
         return Vec::new();
     }
-    let mut lists = vec![text(&app["labels"]["HAPROXY_GROUP"]).to_owned()];
-    lists.extend((0..definitions(app).len()).map(|index| AppPort { app, index }.groups().to_owned()));
-    let mut groups = lists.iter().flat_map(|list| list.split(',')).map(str::trim).collect_set();
-    groups.remove("");
+    let mut groups = groups_of(app);
     let mut problems = BTreeSet::new();
     if groups.is_empty() {
         problems.insert("the app has no HAPROXY_GROUP, so only --group '*' exposes it".to_owned());
-        groups.insert("*");
+        groups.insert("*".to_owned());
     }
     for group in groups {
         let config = with_flags(&[&format!("--group={group}")]).for_snapshots([snapshot]);

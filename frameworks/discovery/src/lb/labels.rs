@@ -116,6 +116,14 @@ pub(super) fn is_in_groups(groups: &str, config: &Config) -> bool {
     config.group.iter().any(|ours| ours == "*" || groups.split(',').any(|group| group.trim() == ours))
 }
 
+/// The load balancer groups that the app or one of its ports names.
+pub(super) fn groups_of(app: &Value) -> BTreeSet<String> {
+    let mut lists = vec![text(&app["labels"]["HAPROXY_GROUP"]).to_owned()];
+    lists.extend((0..definitions(app).len()).map(|index| AppPort { app, index }.groups().to_owned()));
+    let groups = lists.iter().flat_map(|list| list.split(',')).map(str::trim);
+    groups.filter(|group| !group.is_empty()).map(str::to_owned).collect_set()
+}
+
 /// HAProxy binds ports and reads certificates as root, and a wildcard covers the hosts of other roles.
 fn check_member_limits(service: &Service) -> Result<(), String> {
     let refused = if service.access.certificate.is_some() {
@@ -222,7 +230,7 @@ impl AppPort<'_> {
     }
 
     /// The load balancer groups that the port is meant for, separated by commas.
-    pub(super) fn groups(&self) -> &str {
+    fn groups(&self) -> &str {
         self.label("GROUP").unwrap_or(text(&self.app["labels"]["HAPROXY_GROUP"]))
     }
 

@@ -62,6 +62,12 @@ const ACTORS_UNAVAILABLE: &str = "  http-error status 503 content-type text/plai
 /// The host of a request, without its port.
 const HOST: &str = "req.hdr(host),field(1,:)";
 
+/// Matches the headers in which proxies describe the client. CGI and WSGI servers read `_` in a name as `-`.
+const PROXY_HEADERS: &str = "^((x[-_](original[-_])?)?forwarded([-_].*)?|(.*[-_])?(real|client|connecting)[-_]ip\
+                             |x[-_](url[-_])?scheme|front[-_]end[-_]https)$";
+
+const LOOPBACK: [&str; 2] = ["127.0.0.0/8", "::1"];
+
 /// A GET that an exiting instance leaves unanswered goes to another one.
 const HTTP_OPTIONS: &str = "  option forwardfor
   retry-on conn-failure empty-response
@@ -95,7 +101,7 @@ pub(super) fn render(services: &[Service], claims: &Claims, config: &Config) -> 
         lines.extend(rules);
         lines.push(format!("backend {UNAVAILABLE}\n  mode http"));
     }
-    lines.extend(services.iter().flat_map(Service::lines));
+    lines.extend(services.iter().flat_map(|service| service.lines(config)));
     lines.join("\n") + "\n"
 }
 
@@ -111,14 +117,24 @@ fn challenge_rules(config: &Config) -> Vec<String> {
 
 /// The health check is answered before any rule. The statistics name the apps and instances of all roles.
 fn stats_rules(config: &Config) -> Vec<String> {
-    let mut lines = Vec::new();
-    if !config.stats_allow.is_empty() {
-        lines.extend(config.stats_allow.iter().map(|network| format!("  acl stats_allowed src {network}")));
-        lines.push("  http-request deny unless stats_allowed".into());
-    } else if config.has_users {
-        lines.push("  http-request deny".into());
+    let mut networks = Vec::from_iter(config.stats_allow.iter().map(String::as_str));
+    // In a cluster with users, loopback has the tasks of members too.
+    if networks.is_empty() && !config.has_users {
+        networks.extend(LOOPBACK);
     }
+    let mut lines = Vec::from_iter(networks.iter().map(|network| format!("  acl stats_allowed src {network}")));
+    let exception = if networks.is_empty() { "" } else { " unless stats_allowed" };
+    lines.push(format!("  http-request deny{exception}"));
     lines.push("  stats enable\n  monitor-uri /_haproxy_health_check".into());
+    lines
+}
+
+/// Keeps a client from stating its own address or protocol to an app.
+fn proxy_header_rules(config: &Config) -> Vec<String> {
+    let networks = &config.trusted_proxies;
+    let mut lines = Vec::from_iter(networks.iter().map(|network| format!("  acl trusted_proxy src {network}")));
+    let exception = if networks.is_empty() { "" } else { " unless trusted_proxy" };
+    lines.push(format!("  http-request del-header '{PROXY_HEADERS}' -m reg{exception}"));
     lines
 }
 
@@ -188,17 +204,18 @@ impl Service {
     }
 
     /// Restrictions are in the backend, where every way in leads.
-    fn lines(&self) -> Vec<String> {
+    fn lines(&self, config: &Config) -> Vec<String> {
         let name = &self.name;
         let part = |part: &str, default: &str| self.uses_template(part).then(|| self.fill(part, default));
         let mut lines = vec![format!("\n{SECTION}{name}")];
         if let Some(Auth { user, hash, .. }) = &self.access.auth {
             lines.push(format!("userlist {name}\n  user {user} password '{hash}'"));
         }
-        lines.extend(part(
-            "FRONTEND_HEAD",
-            "frontend {backend}\n  bind {bindAddr}:{servicePort}{sslCert}{bindOptions}\n  mode {mode}",
-        ));
+        let head = "frontend {backend}\n  bind {bindAddr}:{servicePort}{sslCert}{bindOptions}\n  mode {mode}";
+        // marathon-lb's template gives the frontend the backend's name, which HAProxy refuses since 3.3. The name of a backend
+        // ends in a digit.
+        let rename = |head: String| head.replace(&format!("frontend {name}"), &format!("frontend {name}_in"));
+        lines.extend(part("FRONTEND_HEAD", head).map(rename));
         lines.extend(part("FRONTEND_BACKEND_GLUE", "  use_backend {backend}"));
         lines.extend(part("BACKEND_HEAD", "backend {backend}\n  balance {balance}\n  mode {mode}"));
         lines.extend(self.timeout_lines());
@@ -207,6 +224,9 @@ impl Service {
             lines.extend(self.access.networks.iter().map(|network| format!("  acl network_allowed src {network}")));
             let action = if self.is_http { "http-request deny" } else { "tcp-request content reject" };
             lines.push(format!("  {action} unless network_allowed"));
+        }
+        if self.is_http {
+            lines.extend(proxy_header_rules(config));
         }
         lines.extend(part("BACKEND_HTTP_OPTIONS", HTTP_OPTIONS));
         // A call must end with its client. Other servers may have clients that half-close, and still await the response.

@@ -8,7 +8,10 @@ use std::{
 use libprocess::{internal::collections::Collect, prelude::*};
 use serde_json::{Value, json};
 
-use super::{balancer, services::Warning};
+use super::{
+    balancer,
+    services::{Conflict, Warning},
+};
 use crate::{
     items, text,
     upstream::{Kind, Upstream},
@@ -37,7 +40,7 @@ pub(super) fn problems_of(snapshot: &Value, warnings: &BTreeSet<Warning>, has_us
         let Some(app) = apps.get(warning.app.as_str()) else { continue };
         let mut message = warning.message.clone();
         // The readers of a workload's status may not see other roles.
-        if let Some(rival) = &warning.rival
+        if let Some(Conflict { rival, .. }) = &warning.conflict
             && has_users
             && top_group(rival) != top_group(&warning.app)
         {

@@ -98,13 +98,22 @@ pub(super) struct Server {
 pub(super) struct Warning {
     pub(super) app: String,
     pub(super) message: String,
-    /// The app that holds the claim, if the message names one.
-    pub(super) rival: Option<String>,
+    /// The cause, if it is another app's claim.
+    pub(super) conflict: Option<Conflict>,
+}
+
+/// A port or a route that an app does not get, because another app has claimed it first.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Conflict {
+    /// The id of the other app.
+    pub rival: String,
+    /// A description, such as `the virtual host shop.example.com`.
+    pub claim: String,
 }
 
 impl Warning {
     pub(super) fn new(app: &str, message: String) -> Warning {
-        Warning { app: app.to_owned(), message, rival: None }
+        Warning { app: app.to_owned(), message, conflict: None }
     }
 }
 
@@ -268,8 +277,9 @@ impl Selection {
             if let Some(rival) = rival {
                 self.services[position].give_up(&claim);
                 let message = format!("port {index} conflicts with {rival} over {claim}; the earlier claim is served");
+                let conflict = Some(Conflict { rival, claim: claim.to_string() });
                 for app in &apps {
-                    self.warnings.insert(Warning { rival: Some(rival.clone()), ..Warning::new(app, message.clone()) });
+                    self.warnings.insert(Warning { conflict: conflict.clone(), ..Warning::new(app, message.clone()) });
                 }
             } else {
                 holders.insert(claim.clone(), position);

@@ -132,6 +132,14 @@ fn operator_can_allow_overrides() {
 }
 
 #[test]
+fn frontend_of_an_override_has_its_own_name() {
+    let apps = [labelled("/a", 10, &[("FRONTEND_HEAD", "frontend {backend}\n  bind {bindAddr}:{servicePort}")])];
+    let (text, _) = rendered("--group * --allow-template-overrides", &apps);
+    assert_eq!(lines(&text, "frontend ")[1..], ["a_10_in"]);
+    assert_eq!(lines(&text, "backend "), ["a_10"]);
+}
+
+#[test]
 fn restriction_that_is_not_applied_hides_the_service() {
     for (label, value, is_exposed) in [
         ("HAPROXY_0_BACKEND_NETWORK_ALLOWED_ACL", "office.test", false),
@@ -215,7 +223,7 @@ fn stored_exclusive_claim_keeps_others_out() {
     ];
     let (text, _) = rendered_after(include_str!("../../fixtures/claims-v1.cfg"), "--group *", &apps);
     assert_eq!(routed(&text), ["shop_10", "rest_10"]);
-    assert_eq!(lines(&text, "frontend ")[2..], ["api_11", "shop_10"]);
+    assert_eq!(lines(&text, "frontend ")[2..], ["api_11_in", "shop_10_in"]);
 }
 
 #[test]

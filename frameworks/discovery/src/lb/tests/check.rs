@@ -1,7 +1,7 @@
 //! The check before a deploy, and the reports afterwards.
 
 use super::*;
-use crate::lb::{check_app, check_definition, reporter::problems_of};
+use crate::lb::{check_app, check_definition, conflicts, reporter::problems_of};
 
 #[test]
 fn refuses_what_no_balancer_applies() {
@@ -57,6 +57,19 @@ fn definitions_get_marathons_defaults() {
         let refusal = check_definition(&json!({ "id": "/", "groups": [{ "id": "shop", "apps": [app] }] })).unwrap_err();
         assert!(refusal.to_string().starts_with("the labels of web are invalid"), "{refusal}");
     }
+}
+
+#[test]
+fn claims_conflict_only_within_a_group() {
+    let site = |id: &str, port: u16, group: &str| labelled(id, port, &[("GROUP", group), ("VHOST", "shop.test")]);
+    let claims = |app: Value| {
+        let found = conflicts(&app, &[site("/shop", 10, "external")], false);
+        assert!(found.iter().all(|conflict| conflict.rival == "/shop"), "{found:?}");
+        Vec::from_iter(found.into_iter().map(|conflict| conflict.claim))
+    };
+    assert_eq!(claims(site("/a", 10, "external")), ["the service port 10", "the virtual host shop.test"]);
+    assert_eq!(claims(site("/a", 11, "internal, external")), ["the virtual host shop.test"]);
+    assert_eq!(claims(site("/a", 10, "internal")), [""; 0]);
 }
 
 #[test]

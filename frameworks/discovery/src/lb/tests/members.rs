@@ -52,7 +52,9 @@ fn members_cannot_join_an_administrators_deployment_group() {
 
 #[test]
 fn statistics_need_an_allowed_network() {
-    assert_eq!(lines(&rendered("--group *", &[]).0, "http-request deny"), [""; 0]);
+    let (text, _) = rendered("--group *", &[]);
+    assert_eq!(lines(&text, "acl stats_allowed src "), ["127.0.0.0/8", "::1"]);
+    assert_eq!(lines(&text, "http-request deny"), [" unless stats_allowed"]);
     assert_eq!(lines(&with_users(&[], "", &[]).0, "http-request deny"), [""]);
     let (text, _) = with_users(&["--stats-allow=192.0.2.0/24"], "", &[]);
     assert_eq!(lines(&text, "acl stats_allowed src "), ["192.0.2.0/24"]);

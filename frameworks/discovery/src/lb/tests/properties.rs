@@ -76,6 +76,21 @@ proptest! {
     }
 
     #[test]
+    fn proxies_have_different_names(apps in apps()) {
+        let (text, _) = rendered(FLAGS, &apps);
+        let names = ["frontend ", "backend ", "listen "].map(|keyword| lines(&text, keyword)).concat();
+        prop_assert_eq!(names.len(), std::collections::BTreeSet::from_iter(&names).len(), "{}", text);
+    }
+
+    #[test]
+    fn http_backends_drop_the_headers_of_proxies(apps in apps()) {
+        let (text, _) = rendered(FLAGS, &apps);
+        for backend in text.split("\nbackend ").skip(1).filter_map(|rest| rest.split("\n\n").next()) {
+            prop_assert_eq!(backend.contains("option forwardfor"), backend.contains("http-request del-header"), "{}", text);
+        }
+    }
+
+    #[test]
     fn check_refuses_only_what_is_reported(apps in apps()) {
         for app in &apps {
             let (_, warnings) = rendered(FLAGS, std::slice::from_ref(app));
