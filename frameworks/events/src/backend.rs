@@ -6,6 +6,7 @@ mod writer;
 
 use std::{
     collections::BTreeMap,
+    fmt,
     net::SocketAddr,
     sync::{
         Arc,
@@ -25,7 +26,7 @@ use self::{
 };
 use crate::{
     Error,
-    kafka::Kafka,
+    kafka::{Kafka, Login},
     log::Log,
     membership,
     messages::{Outcome, Partition, Session, ToBackend},
@@ -38,7 +39,7 @@ const MAX_LOOKUPS: usize = 256;
 const SESSION_CAPACITY: usize = 32;
 
 /// The flags of a back end.
-#[derive(clap::Args, Clone, Debug)]
+#[derive(clap::Args, Clone)]
 #[group(id = "events_backend")]
 pub struct Config {
     /// The name of the service, which all its nodes share.
@@ -47,6 +48,12 @@ pub struct Config {
     /// Some of Kafka's brokers, separated by commas.
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', required = true)]
     pub(crate) kafka: Vec<Seed>,
+    /// The user that --kafka_password belongs to.
+    #[arg(long = "kafka_user", value_name = "NAME", default_value = "admin")]
+    pub(crate) kafka_user: String,
+    /// Log in to Kafka with SASL/PLAIN. Use the variable or file://PATH to keep the password off the command line.
+    #[arg(long = "kafka_password", value_name = "SECRET")]
+    pub(crate) kafka_password: Option<String>,
     /// Number of partitions of a new topic.
     #[arg(long, value_name = "NUMBER", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) partitions: u32,
@@ -61,10 +68,18 @@ pub struct Config {
     pub(crate) session_timeout_secs: u32,
 }
 
+/// It hides the password.
+impl fmt::Debug for Config {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Config").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
 /// Starts a back end on a node, and returns its top actor.
 pub async fn start(node: &Node, masters: &str, config: Config) -> Result<Pid, Exit> {
     membership::join(node, masters).await?;
-    let log = Arc::new(Kafka::new(config.kafka.iter().map(ToString::to_string).collect()));
+    let login = config.kafka_password.clone().map(|password| Login { user: config.kafka_user.clone(), password });
+    let log = Arc::new(Kafka::new(config.kafka.iter().map(ToString::to_string).collect(), login));
     start_on(node, config, log).await
 }
 

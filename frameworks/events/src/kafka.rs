@@ -18,6 +18,7 @@ use mesos_protocol::values::Blob;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
+pub(crate) use self::requests::Login;
 use self::requests::{Broker, Code, Failure, MetadataResponse, Position, check, only};
 use crate::{
     Error,
@@ -46,6 +47,7 @@ type Connection = Arc<OnceCell<Arc<Broker>>>;
 
 pub(crate) struct Kafka {
     brokers: Vec<String>,
+    login: Option<Login>,
     /// The brokers of the last lookup, without those that have failed since.
     learned: Mutex<Vec<String>>,
     connections: Mutex<BTreeMap<(Partition, Purpose), Connection>>,
@@ -64,8 +66,12 @@ fn addresses(metadata: &MetadataResponse) -> BTreeMap<i32, String> {
 }
 
 impl Kafka {
-    pub(crate) fn new(brokers: Vec<String>) -> Kafka {
-        Kafka { brokers, learned: Mutex::default(), connections: Mutex::default(), topics: Mutex::default() }
+    pub(crate) fn new(brokers: Vec<String>, login: Option<Login>) -> Kafka {
+        Kafka { brokers, login, learned: Mutex::default(), connections: Mutex::default(), topics: Mutex::default() }
+    }
+
+    async fn connect(&self, address: &str) -> Result<Broker, Failure> {
+        Broker::connect(address, self.login.as_ref()).await
     }
 
     /// Asks the first broker that responds.
@@ -73,7 +79,7 @@ impl Kafka {
         let learned = self.learned.lock().clone();
         let mut failure = Failure::connection("no broker is known");
         for address in learned.iter().chain(&self.brokers) {
-            match within(LOOKUP_TIMEOUT, async { Broker::connect(address).await?.metadata(topic).await }).await {
+            match within(LOOKUP_TIMEOUT, async { self.connect(address).await?.metadata(topic).await }).await {
                 Ok(metadata) => {
                     let mut all = Vec::from_iter(addresses(&metadata).into_values());
                     all.sort_by_key(|other| other != address);
@@ -95,7 +101,7 @@ impl Kafka {
         let found = topic.partitions.iter().find(|found| found.partition_index.0 == partition.index as i32);
         let leader = found.ok_or(Failure::Refused(Code::UnknownTopicOrPartition))?.leader_id;
         let address = addresses.get(&leader.0).ok_or(Failure::Refused(Code::LeaderNotAvailable))?;
-        Broker::connect(address).await.map(Arc::new)
+        self.connect(address).await.map(Arc::new)
     }
 
     async fn count_or_create(&self, name: &str, create: Option<u32>) -> Result<u32, Failure> {
@@ -106,7 +112,7 @@ impl Kafka {
             check(topic.error)?;
             return Ok(topic.partitions.len() as u32);
         };
-        let controller = Broker::connect(&controller.ok_or(Failure::Refused(Code::NotController))?).await?;
+        let controller = self.connect(&controller.ok_or(Failure::Refused(Code::NotController))?).await?;
         // If another back end is quicker, this fails, and the client's next attempt finds the topic.
         controller.create_topic(name, count).await?;
         tracing::info!(topic = name, partitions = count, "created a topic");

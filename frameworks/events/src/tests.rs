@@ -53,6 +53,8 @@ impl Rig {
         let config = backend::Config {
             name: "events".into(),
             kafka: Vec::new(),
+            kafka_user: String::new(),
+            kafka_password: None,
             partitions: 1,
             max_sessions: 30,
             buffer_memory: 16,

@@ -1,12 +1,12 @@
 name: batch
 package:
-  version: "1.1.0"
+  version: "1.2.0"
   description: The framework for batch jobs, arrays and gangs, with standbys
   tags: [hpc, jobs, scheduler]
   tested: The `mesos` program of the same release
   notes: |
     The framework has the stack's name, and `mesos batch` finds it. The instances elect a leader, and the others forward requests to it.
-    Its state is in the masters' log, so uninstalling keeps that and leaves its tasks running. Remove its work first.
+    Uninstalling kills its tasks, and keeps its state in the masters' log unless you add --destroy-data.
     In a cluster with users, an administrator must first create its principal, task/ROLE/STACK:
       mesos user add task/services/batch --framework --no-password
 
@@ -35,6 +35,7 @@ services:
     # With one scheduler on each agent, there is no place for another.
     update: { surge: false }
     framework: true
+    teardown: true
     secrets:
       MESOS_JOIN_TOKEN: "{{ options.join_token_secret }}"
     command: |

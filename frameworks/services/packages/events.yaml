@@ -1,6 +1,6 @@
 name: events
 package:
-  version: "1.1.0"
+  version: "1.2.0"
   description: An event service on Kafka, with encryption, grants and no duplicates
   tags: [messaging, streaming]
   tested: The `mesos` program of the same release, on Kafka 4.2.0
@@ -47,6 +47,11 @@ services:
     command: |
       # On `mesos local` it uses that cluster's key, which is in the home directory.
       export HOME="${HOME:-$(getent passwd "$(id -u)" | cut -d : -f 6)}"
+      if [ -n "${KAFKA_URL:-}" ]; then
+          login=${KAFKA_URL#*://}
+          login=${login%@*}
+          export MESOS_KAFKA_USER="${login%%:*}" MESOS_KAFKA_PASSWORD="${login#*:}"
+      fi
       exec mesos events backend --master={{ options.master }} --ip="$SERVICE_HOST" --port="$PORT" --name={{ stack.name }} \
         --kafka="$KAFKA_ADDRESSES" --partitions={{ options.partitions }} --buffer_memory={{ service.mem // 4 }} \
         --max_sessions=$(({{ service.mem }} * 25))

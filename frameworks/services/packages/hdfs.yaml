@@ -1,6 +1,6 @@
 name: hdfs
 package:
-  version: "1.1.0"
+  version: "1.2.0"
   description: The Hadoop Distributed File System, with a standby NameNode and automatic failover
   tags: [storage, filesystem, hadoop]
   tested: Hadoop 3.4.1 from Maven Central
@@ -164,6 +164,14 @@ services:
         if [ -z "${JAVA_HOME:-}" ]; then
           java=$(readlink -f "$(command -v java)") || { echo "cannot find java; put it on PATH, or set the option java_home" >&2; exit 1; }
           export JAVA_HOME="${java%/bin/java}"
+        fi
+        if [ "$1" = zkfc ] && [ -n "${ZOOKEEPER_URL:-}" ]; then
+          login=${ZOOKEEPER_URL#*://}
+          login=${login%@*}
+          printf 'Client { org.apache.zookeeper.server.auth.DigestLoginModule required username="%s" password="%s"; };\n' \
+            "${login%%:*}" "${login#*:}" >private/jaas.conf
+          export HADOOP_OPTS="$HADOOP_OPTS -Djava.security.auth.login.config=private/jaas.conf -Dzookeeper.fips-mode=false"
+          HADOOP_OPTS="$HADOOP_OPTS -Dzookeeper.sasl.client.canonicalize.hostname=false"
         fi
         [ "${SERVICE_SOURCE:-}" = installed ] || exec hdfs "$@"
 

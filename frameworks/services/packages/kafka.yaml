@@ -1,12 +1,13 @@
 name: kafka
 package:
-  version: "1.2.0"
+  version: "1.3.0"
   description: Apache Kafka, a replicated log of messages
   tags: [messaging, streaming, data]
   tested: Kafka 4.1.1 and 4.2.0 from Maven Central
   notes: |
-    Clients connect to the addresses that `mesos service endpoints STACK` prints. With auth, they log in with SASL/PLAIN as
-    `mesos service credentials STACK` says. Without tls, that sends the password unencrypted.
+    Clients log in with SASL/PLAIN as admin. `mesos service credentials STACK` prints the password and the addresses.
+    Without tls, the password is sent unencrypted.
+    A service of the same role gets it with `secrets: { KAFKA_PASSWORD: ROLE/STACK.password }`.
     `mesos exec STACK.broker-0 -- sh kafka.sh tool kafka-topics.sh --list` runs one of Kafka's tools, logged in.
     The first three brokers are also the KRaft controllers. With three or more brokers, a new topic has three replicas, and a
     message sent with acks=all is on at least two.
@@ -30,7 +31,7 @@ options:
   disk: { type: integer, default: 0, minimum: 0, description: Size of each broker's volume in MiB. It can grow. 0 means 4096. }
   volume: { type: integer, default: 0, minimum: 0, description: The former name of disk. The larger of the two counts. }
   one_per_agent: { type: boolean, default: true, description: Never put two brokers on one agent }
-  auth: { type: boolean, default: false, change: while_down, description: Clients and brokers must log in }
+  auth: { type: boolean, default: true, change: while_down, description: Clients and brokers must log in }
   tls: { type: boolean, default: false, change: while_down, description: Encrypt the connections of clients and brokers }
   backup_to: { type: string, default: "", description: "Where backups go: a directory that all agents mount, or s3://BUCKET/PREFIX" }
   backup_schedule: { type: string, default: "", description: "When to stop all brokers for a backup, as a cron expression in UTC" }
@@ -42,13 +43,13 @@ options:
     default: {}
     description: Settings for server.properties, such as config.log.retention.hours=24
     refused:
-      "*sasl.jaas.config if auth": it conflicts with auth=true, so remove one of them
-      "*sasl.enabled.mechanisms if auth": it conflicts with auth=true, so remove one of them
-      "sasl.mechanism.* if auth": it conflicts with auth=true, so remove one of them
+      "*sasl.jaas.config if auth": it conflicts with auth=true, so remove it or set auth=false
+      "*sasl.enabled.mechanisms if auth": it conflicts with auth=true, so remove it or set auth=false
+      "sasl.mechanism.* if auth": it conflicts with auth=true, so remove it or set auth=false
       "*ssl.key* if tls": it conflicts with tls=true, so remove one of them
-      "listener.security.protocol.map if auth": it conflicts with auth=true, so remove one of them
+      "listener.security.protocol.map if auth": it conflicts with auth=true, so remove it or set auth=false
       "listener.security.protocol.map if tls": it conflicts with tls=true, so remove one of them
-      "security.inter.broker.protocol if auth": it conflicts with auth=true, so remove one of them
+      "security.inter.broker.protocol if auth": it conflicts with auth=true, so remove it or set auth=false
       "security.inter.broker.protocol if tls": it conflicts with tls=true, so remove one of them
       metadata.log.dir: the metadata must stay in the volume
 program:
@@ -73,6 +74,7 @@ services:
     mem: "{{ options.mem }}"
     volume: "{{ [options.disk, options.volume] | max or 4096 }}"
     ports: [client, controller]
+    client_url: "{{ 'kafka://admin:$PASSWORD@$ADDRESS' if options.auth }}"
     placement: { one_per_agent: "{{ options.one_per_agent }}" }
     kill_grace: 60s
     update: { timeout: 30mins, last: controller }

@@ -1,16 +1,16 @@
 name: kubernetes
 package:
-  version: "1.2.1"
+  version: "1.3.0"
   description: A Kubernetes control plane whose pods run as Mesos task groups
   tags: [containers, k8s, scheduler]
   tested: Kubernetes 1.34.3 and etcd 3.4.16 from conda-forge
   notes: |
     Whoever can run tasks in the stack's role can read its certificate authority, and so administer Kubernetes.
-    So can root on the hosts of the control plane. Choose those with the option control_plane_hosts.
+    So can root on the hosts in the option control_plane_hosts.
     Each API server has the administrator's configuration for kubectl in its sandbox, as admin.conf.
     Agents need root, --image_providers=docker, iptables, iproute2 and the CNI plug-ins. Services need the stack's user to be root.
     Only the namespace `default` runs pods, until you run `mesos kubernetes map NAMESPACE ROLE:USER`.
-    Uninstalling leaves pods running, so delete them first.
+    Uninstalling kills the pods.
     In a cluster with users, an administrator must first create its principal, task/ROLE/STACK:
       mesos user add task/services/kubernetes --framework --no-password
     This package has no backups, and does not check that a change of version is one that Kubernetes or etcd allows.
@@ -35,7 +35,7 @@ options:
   api_mem: { type: integer, default: 1024, minimum: 384, description: Memory of each API server in MiB }
   disk: { type: integer, default: 4096, minimum: 512, description: Size of each etcd volume in MiB }
   one_per_agent: { type: boolean, default: true, description: Never run two instances of a service on one agent }
-  control_plane_hosts: { type: string, default: ".*", description: "A regular expression for the names of the hosts that may run etcd, the control plane and the bridges. No other host gets the authority's key." }
+  control_plane_hosts: { type: string, description: "A regular expression for the names of the hosts that may run etcd, the control plane and the bridges. They get the authority's key, and no other host does." }
   api_config: { type: map, default: {}, description: "Further flags of kube-apiserver, without dashes" }
   config: { type: map, default: {}, description: "Further flags of `mesos start kubernetes`, without dashes. A switch has an empty value." }
 
@@ -411,6 +411,7 @@ services:
     placement: *placement
     depends_on: [api]
     framework: true
+    teardown: true
     secrets:
       AUTHORITY: "{{ options.ca_secret }}"
       MESOS_JOIN_TOKEN: "{{ options.join_token_secret }}"
@@ -431,7 +432,7 @@ services:
           - { apiGroups: [""], resources: [pods], verbs: [list, watch, delete] }
           - { apiGroups: [""], resources: [nodes/status, pods/status], verbs: [patch] }
           - { apiGroups: [""], resources: [configmaps, secrets], verbs: [get] }
-          - { apiGroups: [""], resources: [events, serviceaccounts/token], verbs: [create] }
+          - { apiGroups: [""], resources: [events, pods/eviction, serviceaccounts/token], verbs: [create] }
           - { apiGroups: [""], resources: [services], resourceNames: [mesos-metrics], verbs: [create, patch] }
           - apiGroups: [apiregistration.k8s.io]
             resources: [apiservices]

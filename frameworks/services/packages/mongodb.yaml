@@ -1,14 +1,15 @@
 name: mongodb
 package:
-  version: "2.1.0"
+  version: "2.2.0"
   description: MongoDB, a document database, as a replica set
   tags: [database, documents, nosql]
   tested: MongoDB 8.0.23 and 8.3.7 from conda-forge
   notes: |
-    The replica set has the stack's name: mongodb://$(mesos service endpoints mongodb)/?replicaSet=mongodb
+    Clients log in as admin, with the password that `mesos service credentials STACK` prints. That user can add further ones.
+    A service of the same role gets it with `secrets: { MONGODB_PASSWORD: ROLE/STACK.password }`.
+    The replica set has the stack's name: mongodb://admin:PASSWORD@$(mesos service endpoints STACK)/?replicaSet=STACK
     Scaling and `replace` change the members without restarts, and need a majority of them.
     Replace a lost member before you scale down: `scale --force` leaves it in the replica set.
-    With auth or tls, `mesos service credentials STACK` prints what clients need. Add further users as the user admin.
     An upgrade keeps the feature compatibility version. Once you trust the new version, set finalize=true, which cannot be undone.
 
 options:
@@ -17,7 +18,12 @@ options:
   mem: { type: integer, default: 1024, minimum: 768, description: Memory of each member in MiB. A third of it is the cache. }
   disk: { type: integer, default: 4096, minimum: 1024, description: Size of each member's volume in MiB. A tenth is the oplog. }
   one_per_agent: { type: boolean, default: true, description: Never run two members on one agent }
-  config: { type: map, default: {}, description: "Further settings for mongod.conf, such as net.maxIncomingConnections" }
+  config:
+    type: map
+    default: {}
+    description: Further settings for mongod.conf, such as net.maxIncomingConnections
+    refused:
+      "security.keyFile if auth": it conflicts with auth=true, so remove it or set auth=false
   parameters: { type: map, default: {}, description: Server parameters (setParameter) }
   version:
     type: string
@@ -25,7 +31,7 @@ options:
     description: The version to install from conda-forge
     upgrades: { "7.0": ["8.0"], "8.0": ["8.3"], "8.3": [] }
   finalize: { type: boolean, default: false, finalizes: version, description: "Raise the feature compatibility version after an upgrade. That rules out a rollback." }
-  auth: { type: boolean, default: false, change: while_down, description: Require a generated password from clients and members }
+  auth: { type: boolean, default: true, change: while_down, description: Require a generated password from clients and members }
   tls: { type: boolean, default: false, change: while_down, description: Encrypt the connections of clients and members }
   backup_to: { type: string, default: "", description: "Where backups go: a directory that all agents mount, or s3://BUCKET/PREFIX" }
   backup_schedule: { type: string, default: "", description: "When to make backups, as a cron expression in UTC" }
@@ -123,7 +129,15 @@ services:
         {% for key, value in options.config|items %}
         {{ key }}: {{ value }}
         {% endfor %}
-        setParameter: {{ options.parameters }}
+        setParameter: {
+          {% if options.auth and "enableLocalhostAuthBypass" not in options.parameters %}
+          # Until the first user exists, any process of the host could otherwise create one.
+          enableLocalhostAuthBypass: false,
+          {% endif %}
+          {% for key, value in options.parameters|items %}
+          {{ key }}: {{ value }},
+          {% endfor %}
+          }
       restore.yaml: |
         net.bindIp: private/restore.sock
         net.unixDomainSocket.enabled: false

@@ -1,6 +1,6 @@
 name: postgresql
 package:
-  version: "1.0.0"
+  version: "1.1.0"
   description: PostgreSQL, a relational database, as one instance without failover
   tags: [database, sql, postgres]
   tested: PostgreSQL 17.10 and 18.6 from conda-forge
@@ -41,7 +41,7 @@ options:
   backup_secret: { type: string, default: "", description: The secret with the endpoint and the keys for S3 }
 
 program:
-  needs: [postgres, initdb, pg_ctl, pg_dumpall, pg_isready, psql, vacuumdb, flock, gzip]
+  needs: [postgres, initdb, pg_ctl, pg_dumpall, psql, vacuumdb, flock, gzip]
   # A PostgreSQL on the host is likely to have another major version, so it is never used in place of this one.
   provides: []
   conda: ["postgresql={{ options.version }}", openssl]
@@ -83,6 +83,47 @@ services:
         local all all trust
         host all postgres all reject
         {{ "hostssl" if options.tls else "host" }} all all all scram-sha-256
+      # A dump is loaded with an empty search_path. A function that names another one without its schema then fails in a generated
+      # column, a constraint, an index or a materialized view. So each function has a path of its own while the dump loads.
+      before-load.sql: |
+        CREATE SCHEMA mesos_restore;
+        CREATE FUNCTION mesos_restore.set_path() RETURNS event_trigger LANGUAGE plpgsql SET search_path = pg_catalog AS $$
+        DECLARE
+          this pg_database;
+          created record;
+          statement text;
+        BEGIN
+          SELECT * INTO this FROM pg_database WHERE datname = current_database();
+          FOR created IN
+            SELECT object_identity, schema_name FROM pg_event_trigger_ddl_commands()
+            JOIN pg_proc ON classid = 'pg_proc'::regclass AND objid = pg_proc.oid
+            WHERE NOT EXISTS (SELECT FROM unnest(proconfig) setting WHERE starts_with(setting, 'search_path='))
+          LOOP
+            statement := format('ALTER FUNCTION %s SET search_path FROM CURRENT', created.object_identity);
+            -- The last schema marks the path as ours.
+            PERFORM set_config('search_path', concat_ws(', ',
+              quote_ident(created.schema_name),
+              (SELECT string_agg(split_part(setting, '=', 2), ', ' ORDER BY setrole = this.datdba DESC, setdatabase DESC)
+                FROM pg_db_role_setting, unnest(setconfig) setting
+                WHERE setdatabase IN (0, this.oid) AND starts_with(setting, 'search_path=')),
+              this.datdba::regrole,
+              (SELECT nullif(reset_val, '') FROM pg_settings WHERE name = 'search_path'),
+              (SELECT string_agg(DISTINCT extnamespace::regnamespace::text, ', ') FROM pg_extension),
+              'public, mesos_restore'), true);
+            EXECUTE statement;
+            SET LOCAL search_path = pg_catalog;
+          END LOOP;
+        END
+        $$;
+        CREATE EVENT TRIGGER mesos_restore ON ddl_command_end WHEN TAG IN ('CREATE FUNCTION')
+          EXECUTE FUNCTION mesos_restore.set_path();
+      after-load.sql: |
+        SET search_path = pg_catalog;
+        SELECT format('ALTER FUNCTION %s RESET search_path', oid::regprocedure) FROM pg_proc, unnest(proconfig) setting
+          WHERE setting LIKE 'search_path=%, mesos_restore' \gexec
+        DROP EVENT TRIGGER mesos_restore;
+        DROP FUNCTION mesos_restore.set_path();
+        DROP SCHEMA mesos_restore;
       postgresql.sh: |
         set -eu
         # `mesos exec` does not put the program on PATH.
@@ -98,12 +139,13 @@ services:
         }
 
         # Runs a server program with the settings. Of two values for a setting, the later one wins.
+        # Shared memory is in the directory, because logind empties /dev/shm when the user's last session ends.
         with_settings() { # directory, program and its first arguments...
           directory=$1
           shift
           exec "$@" -D "$directory" \
             -c shared_buffers={{ service.mem // 4 }}MB -c effective_cache_size={{ service.mem // 2 }}MB \
-            -c max_wal_size={{ options.disk // 4 }}MB \
+            -c max_wal_size={{ options.disk // 4 }}MB -c dynamic_shared_memory_type=mmap \
             {% for key, value in options.config|items %}
             -c {{ key ~ "=" ~ value }} \
             {% endfor %}
@@ -128,8 +170,9 @@ services:
         create_cluster() {
           rm -rf data/new
           # The built-in locale does not depend on the host's libraries, so indexes stay valid on any host.
-          initdb --username postgres --auth reject --encoding UTF8 --locale C --locale-provider builtin --builtin-locale C.UTF-8 \
-            --data-checksums --no-instructions --no-sync data/new
+          # pg_trgm and text search ask the C library what a letter is, and its locale C knows only ASCII.
+          initdb --username postgres --auth reject --encoding UTF8 --locale C.UTF-8 --locale-provider builtin \
+            --builtin-locale C.UTF-8 --data-checksums --no-instructions --no-sync data/new
         }
 
         commit_cluster() {
@@ -176,8 +219,13 @@ services:
           wait "$server"
         }
 
+        # pg_isready would also pass a server that accepts connections, but fails each of them.
         ready() {
-          pg_isready --quiet --dbname postgres
+          sql --dbname postgres --command 'SELECT 1' 2>/dev/null
+        }
+
+        sql() { # arguments of psql
+          psql --no-psqlrc --quiet --set ON_ERROR_STOP=1 "$@" >/dev/null
         }
 
         # The dump has all roles and databases. It shows each database at one instant.
@@ -185,6 +233,15 @@ services:
           rm -f private/failed
           { pg_dumpall || touch private/failed; } | gzip -1
           [ ! -e private/failed ]
+        }
+
+        # A new database is a copy of template0, so that gets the file too.
+        run_in_all_databases() { # file
+          sql --dbname postgres --command 'ALTER DATABASE template0 ALLOW_CONNECTIONS true'
+          psql --no-psqlrc --dbname postgres -At0 --command 'SELECT datname FROM pg_database' >private/databases
+          xargs -0 -I {} env PGDATABASE={} PGOPTIONS="$PGOPTIONS -c event_triggers=off" \
+            psql --no-psqlrc --quiet --set ON_ERROR_STOP=1 --file "$1" <private/databases
+          sql --dbname postgres --command 'ALTER DATABASE template0 ALLOW_CONNECTIONS false'
         }
 
         # A server without a network address loads the dump.
@@ -195,19 +252,20 @@ services:
           with_settings data/new postgres </dev/null >&2 &
           server=$!
           trap 'kill -QUIT "$server"' EXIT
+          # These settings in the configuration, or in a database, are meant for the application.
+          export PGOPTIONS="-c statement_timeout=0 -c transaction_timeout=0 -c default_transaction_read_only=off"
           until ready; do
             kill -0 "$server" 2>/dev/null || fail "the server does not start; check the option config"
             sleep 0.2
           done
-          # A timeout in the configuration is meant for the application.
-          export PGOPTIONS="-c statement_timeout=0 -c transaction_timeout=0"
+          run_in_all_databases before-load.sql
           rm -f private/failed
           # The superuser exists already. The roles come before any data, which may have the same line.
           superuser='/^CREATE ROLE postgres;$/'
-          { gzip -d || touch private/failed; } | LC_ALL=C sed "1,$superuser{${superuser}d;}" |
-            psql --no-psqlrc --quiet --set ON_ERROR_STOP=1 --dbname postgres >/dev/null
+          { gzip -d || touch private/failed; } | LC_ALL=C sed "1,$superuser{${superuser}d;}" | sql --dbname postgres
           [ ! -e private/failed ] || fail "the backup is damaged; restore another one"
           vacuumdb --all --analyze-only --quiet
+          run_in_all_databases after-load.sql
           pg_ctl stop --pgdata data/new --mode fast --timeout 3600 --silent
           trap - EXIT
           commit_cluster >&2

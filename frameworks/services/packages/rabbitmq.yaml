@@ -1,16 +1,17 @@
 name: rabbitmq
 package:
-  version: "1.3.0"
+  version: "1.4.0"
   description: RabbitMQ, a message broker, as a cluster with replicated queues
   tags: [messaging, queue, amqp]
   tested: RabbitMQ 4.1.3 and 4.2.5 on Erlang 27 from conda-forge
   notes: |
+    Clients log in as mesos-admin, with the password that `mesos service credentials STACK` prints.
+    A service of the same role gets it with `secrets: { RABBITMQ_PASSWORD: ROLE/STACK.password }`.
     Queues are quorum queues by default, with a replica on every node. Scaling and `replace` move these replicas.
     Classic queues are not replicated. A node does not leave while its classic queues hold messages, or while it has the only
     current replica of a queue or stream. A node that returns starts empty, and keeps its old files as data/node.TIME.
     Add the replicas of streams yourself: `mesos exec TASK -- sh rabbitmq.sh rabbitmq-streams add_replica …` runs the tools.
-    With auth, clients log in as `mesos service credentials STACK` says, and the user guest is deleted if its password is guest.
-    Without auth or the two secrets, anyone who reaches the nodes can log in as guest with the password guest,
+    The user guest is deleted if its password is guest. With auth=false and without the two secrets, anyone can log in as guest,
     and anyone who can see the stack knows its Erlang cookie, with which they can run code on the nodes.
     tls does not cover the ports of further plugins.
     A backup stops all nodes while it copies their volumes. A node's name keeps the address at which the node first ran.
@@ -28,7 +29,7 @@ options:
   mem: { type: integer, default: 1024, minimum: 512, description: Memory of each node in MiB }
   disk: { type: integer, default: 4096, minimum: 1024, description: Size of each node's volume in MiB. It can grow. }
   one_per_agent: { type: boolean, default: true, description: Never run two nodes on one agent }
-  auth: { type: boolean, default: false, change: while_down, description: Generate an administrator and the Erlang cookie }
+  auth: { type: boolean, default: true, change: while_down, description: Generate an administrator and the Erlang cookie }
   tls: { type: boolean, default: false, change: while_down, description: "Encrypt AMQP, management and the traffic between nodes" }
   password_secret: { type: string, default: "", description: The secret with the first password of the user guest }
   cookie_secret: { type: string, default: "", description: The secret with the Erlang cookie. Change it only while the stack is down. }

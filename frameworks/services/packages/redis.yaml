@@ -1,15 +1,16 @@
 name: redis
 package:
-  version: "2.0.0"
+  version: "2.1.0"
   description: Redis, an in-memory data store, as a primary and replicas with failover by Sentinel
   tags: [database, cache, key-value]
   tested: Redis 7.4.7 and 8.8.0 from conda-forge, and 7.0.15 from Debian 12
   notes: |
+    Clients need the password that `mesos service credentials STACK` prints, for the servers and the Sentinels alike.
+    A service of the same role gets it with `secrets: { REDIS_PASSWORD: ROLE/STACK.password }`.
     Clients ask a Sentinel for the primary, under the stack's name: `mesos service endpoints STACK --port sentinel`.
     Redis replicates asynchronously. A write that must survive the loss of the primary needs `WAIT 1 TIMEOUT` after it.
     A replica is promoted only if it has been in sync since it started. If the primary's host stays away after a power cut,
     `mesos exec STACK.node-1 sh redis.sh promote`, on any running node, promotes the replica that has the most data.
-    With auth or tls, `mesos service credentials STACK` prints what clients need, for the servers and the Sentinels alike.
 
 options:
   nodes: { type: integer, default: 3, minimum: 1, description: Number of nodes. Failover needs a majority of them. }
@@ -18,14 +19,19 @@ options:
   disk: { type: integer, default: 2048, minimum: 64, description: Size of each node's volume in MiB }
   one_per_agent: { type: boolean, default: true, description: Never run two nodes on one agent }
   down_after: { type: integer, default: 5000, minimum: 1000, description: Milliseconds of silence after which a primary is replaced }
-  config: { type: map, default: {}, description: Further settings for redis.conf }
+  config:
+    type: map
+    default: {}
+    description: Further settings for redis.conf
+    refused:
+      "requirepass if auth": it conflicts with auth=true; to choose the password, put the secret ROLE/STACK.password
   version:
     type: string
     default: "8.8.0"
     description: The version to install from conda-forge
     # An older series cannot read the files of a newer one.
     upgrades: { "7.0": ["7.2", "7.4", "8.6", "8.8"], "7.2": ["7.4", "8.6", "8.8"], "7.4": ["8.6", "8.8"], "8.6": ["8.8"], "8.8": [] }
-  auth: { type: boolean, default: false, change: while_down, description: Require a generated password from clients and members }
+  auth: { type: boolean, default: true, change: while_down, description: Require a generated password from clients and members }
   tls: { type: boolean, default: false, change: while_down, description: Encrypt the connections of clients and members }
   backup_to: { type: string, default: "", description: "Where backups go: a directory that all agents mount, or s3://BUCKET/PREFIX" }
   backup_schedule: { type: string, default: "", description: "When to make backups, as a cron expression in UTC" }
@@ -296,7 +302,6 @@ services:
         }
 
         start() {
-          [ -z "${PASSWORD:-}" ] || [ -z "$CONFIG_PASSWORD" ] || fail "auth replaces config.requirepass; --unset one of them"
           # Each round reads this file again, which may have new members.
           while :; do
             sh redis.sh run_sentinel || sleep 1

@@ -1,6 +1,6 @@
 name: spark
 package:
-  version: "1.1.0"
+  version: "1.2.0"
   description: Apache Spark's dispatcher, which runs the drivers of submitted jobs on the cluster
   tags: [analytics, compute, sql]
   tested: Spark 3.5.3, the package pyspark from conda-forge
@@ -11,7 +11,7 @@ package:
       --conf "spark.mesos.driverEnv.SERVICE_INSTALL=$(mesos exec STACK.dispatcher-0 cat install.json)"
     Every agent needs libmesos.so. Your own copy of Spark must be in the same directory on all. Spark 4 cannot run on Mesos.
     A job cannot set spark.executor.uri, spark.mesos.executor.home or an image, because of a bug in Spark (SPARK-39617).
-    The dispatcher has no authentication: anyone who reaches it can run code as the stack's user.
+    The dispatcher has no authentication: anyone who reaches it can run code as the stack's user, and so read ZooKeeper's password.
     Unless the agents have the cluster key, give each job spark.mesos.principal and spark.mesos.secret, and set
     `join_token_secret` to a secret with a join token, which is valid for 90 days by default:
       mesos cluster token --role framework --principal spark | mesos secret put services/spark-token
@@ -65,6 +65,14 @@ services:
       # Without a token or /etc/mesos/cluster-key, it uses the key of `mesos local`, which is in the home directory.
       export HOME="${HOME:-$(getent passwd "$(id -u)" | cut -d : -f 6)}"
       export SPARK_LOCAL_IP="$SERVICE_HOST"
+      if [ -n "${ZOOKEEPER_URL:-}" ]; then
+        login=${ZOOKEEPER_URL#*://}
+        login=${login%@*}
+        printf 'Client { org.apache.zookeeper.server.auth.DigestLoginModule required username="%s" password="%s"; };\n' \
+          "${login%%:*}" "${login#*:}" >private/jaas.conf
+        SPARK_DAEMON_JAVA_OPTS="$SPARK_DAEMON_JAVA_OPTS -Djava.security.auth.login.config=private/jaas.conf"
+        SPARK_DAEMON_JAVA_OPTS="$SPARK_DAEMON_JAVA_OPTS -Dzookeeper.sasl.client.canonicalize.hostname=false"
+      fi
       # spark.home begins each driver's shell command. Since Spark 3.2, spark-submit refuses the dispatcher's
       # `--driver-cores 1.0` (SPARK-39617), so this function removes the fraction.
       submit='submit() {

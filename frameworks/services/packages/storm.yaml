@@ -1,11 +1,11 @@
 name: storm
 package:
-  version: "1.1.0"
+  version: "1.2.0"
   description: Apache Storm, which processes streams, with Nimbus and supervisors
   tags: [streaming, analytics]
   tested: Storm 2.8.0 from Maven Central
   notes: |
-    Clients need no authentication, and a topology can run any code as the stack's user.
+    Clients need no authentication, and a topology can run any code as the stack's user, and so read ZooKeeper's password.
     `mesos service endpoints storm.nimbus` prints HOST:PORT. Submit a topology with:
       storm jar -c 'nimbus.seeds=["HOST"]' -c nimbus.thrift.port=PORT TOPOLOGY.jar CLASS
     Topologies keep running while Nimbus is down, but get no new workers. Its volume holds their code, so do not `replace` or scale
@@ -37,7 +37,7 @@ program:
   maven: ["org.apache.storm:storm-server:{{ options.version }}", "org.apache.storm:storm-client:{{ options.version }}"]
   version_command: cat version 2>/dev/null
 
-security: { auth: false }
+security: { auth: false, binds_all_addresses: true }
 
 services:
   nimbus:
@@ -93,6 +93,17 @@ services:
           exit 1
         fi
         basename "$home"/lib/storm-server-*.jar .jar | sed s/storm-server-// >version
+        if [ -n "${ZOOKEEPER_URL:-}" ]; then
+          login=${ZOOKEEPER_URL#*://}
+          login=${login%@*}
+          module=org.apache.storm.shade.org.apache.zookeeper.server.auth.DigestLoginModule
+          printf 'Client { %s required username="%s" password="%s"; };\n' $module "${login%%:*}" "${login#*:}" >private/jaas.conf
+          # If java.security.auth.login.config named the file, Storm would set ACLs that bind its nodes to this login.
+          echo "login.config.url.1=file:$SERVICE_PRIVATE/jaas.conf" >private/java.security
+          # The workers inherit this variable.
+          export JAVA_TOOL_OPTIONS="${JAVA_TOOL_OPTIONS:-} '-Djava.security.properties=$SERVICE_PRIVATE/java.security'"
+          JAVA_TOOL_OPTIONS="$JAVA_TOOL_OPTIONS -Dzookeeper.fips-mode=false -Dzookeeper.sasl.client.canonicalize.hostname=false"
+        fi
         export STORM_CONF_DIR="$PWD/conf"
         # Storm takes a relative path to be in its own directory.
         cat - common.yaml "$2" settings >conf/storm.yaml <<END

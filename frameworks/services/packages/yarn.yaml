@@ -56,7 +56,7 @@ program:
   version_command: |
     curl -sf --noproxy '*' "http://$SERVICE_HOST:$PORT_HTTP/ws/v1/cluster/info" | sed -n 's/.*"hadoopVersion":"\([^"]*\).*/\1/p'
 
-security: { auth: false }
+security: { auth: false, binds_all_addresses: true }
 
 services:
   manager:

@@ -1,13 +1,14 @@
 name: zookeeper
 package:
-  version: "2.0.1"
+  version: "2.1.0"
   description: Apache ZooKeeper, a replicated coordination service
   tags: [coordination, consensus, hadoop]
   tested: ZooKeeper 3.8.6 and 3.9.5 from Maven Central, and 3.8.0 from Debian 12 (libzookeeper-java)
   notes: |
-    `mesos service endpoints zookeeper` prints the connection string.
-    With auth, clients log in with SASL DIGEST-MD5, for which the Java client of 3.9 needs -Dzookeeper.fips-mode=false.
-    `mesos service credentials STACK` prints the password, and with tls the certificate to trust.
+    Clients log in with SASL DIGEST-MD5 as admin. `mesos service credentials STACK` prints the password and the addresses.
+    A service of the same role gets it with `secrets: { ZOOKEEPER_PASSWORD: ROLE/STACK.password }`.
+    The Java client of 3.9 needs -Dzookeeper.fips-mode=false. The packages hdfs, storm and spark log in by themselves.
+    Mesos cannot log in, so install a stack for --zk and zk:// addresses with --set auth=false.
     Scaling and `replace` change the ensemble without restarts, and need a majority of its servers.
     Replace a lost server before you scale down: `scale --force` leaves it in the ensemble, where it counts as failed.
 
@@ -23,14 +24,14 @@ options:
     default: {}
     description: Further settings for zoo.cfg
     refused:
-      "enforce.auth.* if auth": it conflicts with auth=true, so remove one of them
-      "sessionRequireClientSASLAuth if auth": it conflicts with auth=true, so remove one of them
+      "enforce.auth.* if auth": it conflicts with auth=true, so remove it or set auth=false
+      "sessionRequireClientSASLAuth if auth": it conflicts with auth=true, so remove it or set auth=false
   version:
     type: string
     default: "3.9.5"
     description: The version to install with Maven
     upgrades: { "3.8": ["3.9"], "3.9": [] }
-  auth: { type: boolean, default: false, change: while_down, description: Require a generated password from clients and members }
+  auth: { type: boolean, default: true, change: while_down, description: Require a generated password from clients and members }
   tls: { type: boolean, default: false, change: while_down, description: Encrypt the connections of clients and members }
   backup_to: { type: string, default: "", description: "Where backups go: a directory that all agents mount, or s3://BUCKET/PREFIX" }
   backup_schedule: { type: string, default: "", description: "When to make backups, as a cron expression in UTC" }
@@ -64,10 +65,13 @@ services:
     mem: "{{ options.mem }}"
     volume: "{{ options.disk }}"
     ports: [client, quorum, election]
+    client_url: "{{ 'zookeeper://admin:$PASSWORD@$ADDRESS' if options.auth }}"
     placement: { one_per_agent: "{{ options.one_per_agent }}" }
     env:
       JAVA_OPTIONS: "-Xmx{{ service.mem // 2 }}m -XX:+ExitOnOutOfMemoryError {{ options.java_options }}"
     command: exec bash zookeeper.sh start
+    # The script only waits for its children.
+    kill_mode: all
     ready: { command: bash zookeeper.sh role >/dev/null, interval: 1s }
     role_probe: { command: bash zookeeper.sh role, interval: 3s }
     update: { watch: 2s, last: leader }
@@ -232,8 +236,30 @@ services:
           at_present_hosts <"$file" | grep -qvxFf "$file" || return 0
           case $(role) in
           leader) reconfig cat ;;
-          "") touch restarting && kill "$(cat server.pid)" ;;
+          "") restart ;;
           esac
+        }
+
+        restart() {
+          touch restarting && kill "$(cat server.pid)"
+        }
+
+        # Of two servers, the one with the higher id connects, and a member does not log in to a server that has yet to join.
+        # So with auth, a server can join only if it has the highest id. This fails if the id need not change.
+        raise_id() { # members
+          local own highest
+          own=$(cat data/myid)
+          highest=$(sed -n 's/^server\.\([0-9]*\)=.*/\1/p' <<<"$1" | sort -n | tail -n 1)
+          [ -n "${PASSWORD:-}" ] && [ "$own" -lt "${highest:-0}" ] && ! grep -q "^server\.$own=" <<<"$1" || return 1
+          echo $((highest / 10 * 10 + 10 + digit)) >data/myid.new && sync data/myid.new && mv data/myid.new data/myid
+        }
+
+        # Another server may have joined first, or this one may have left before.
+        follow_ids() {
+          local current
+          if [ -n "${PASSWORD:-}" ] && [ -s data/myid ] && ! role >/dev/null && current=$(members) && raise_id "$current"; then
+            restart
+          fi
         }
 
         write_logins() {
@@ -268,6 +294,7 @@ services:
             previous=$(ids_of_index <<<"$current" | tail -n 1)
             echo $((previous ? (previous + 10) % 250 : digit)) >data/myid
           fi
+          raise_id "$current" || true
           with_this_server <<<"$current" | grep . >data/conf/members
         }
 
@@ -276,6 +303,7 @@ services:
           trap 'wait; exit' TERM
           while sleep 3; do
             bash zookeeper.sh follow_moves || true
+            bash zookeeper.sh follow_ids || true
           done &
           while :; do
             bash zookeeper.sh serve &

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mesos_framework::prelude::*;
+use mesos_framework::{prelude::*, table::Budget};
 
 use crate::{
     dcos::universe,
@@ -166,9 +166,9 @@ impl Catalogue {
 
         self.delete(name, step);
         for (number, entry) in entries.iter().enumerate() {
-            step.put_bytes(storage::package(name, number), entry.source.as_bytes());
+            step.put_bytes(storage::package(name, number), entry.source.as_bytes(), Budget::AcceptedWork)?;
         }
-        step.put(storage::repository(name), &origin);
+        storage::put(step, storage::repository(name), &origin);
         let view = RepositoryView { name: name.to_owned(), origin: origin.clone(), packages: entries.len() };
         self.added.insert(name.to_owned(), Repository { origin, entries });
         Ok(view)

@@ -46,6 +46,9 @@ pub(crate) struct State {
     pub(crate) revision: u64,
     /// The revision to go back to: the last that was rolled out completely, unless the stack has been down since.
     pub(crate) fallback: Option<u64>,
+    /// The scales that differed from the fallback's `instances` when an unfinished update left it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    fallback_scales: BTreeMap<String, u32>,
     pub(crate) failure: Option<String>,
     /// It is down, but stays even without volumes. Release 0.4.0 ignores this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -72,6 +75,7 @@ impl Deployment {
             phase: Phase::Down,
             revision: 0,
             fallback: None,
+            fallback_scales: BTreeMap::new(),
             failure: None,
             is_kept: false,
             awaits_teardown: false,
@@ -122,6 +126,11 @@ impl Deployment {
         matches!(self.state.phase, Phase::Down | Phase::Destroying)
     }
 
+    /// Whether it is down without having been removed.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.state.is_kept
+    }
+
     pub(crate) fn set_phase(&mut self, phase: Phase, step: &mut Step) {
         self.state.phase = phase;
         self.state.is_kept = false;
@@ -129,6 +138,7 @@ impl Deployment {
         self.removal = Removal::default();
         if self.is_down() {
             self.state.fallback = None;
+            self.state.fallback_scales.clear();
             self.state.failure = None;
             self.state.release = None;
         }
@@ -145,11 +155,12 @@ impl Deployment {
     }
 
     pub(crate) fn save(&self, step: &mut Step) {
-        step.put(storage::stack(self.name()), &self.state);
+        storage::put(step, storage::stack(self.name()), &self.state);
     }
 
     /// The number of instances that a service has after switching to `next`. Scaling lasts until `instances` changes, or its
-    /// option is among those that the request has `set`. For a service on every agent, this is the limit.
+    /// option is among those that the request has `set`. It returns when an unfinished update is rolled back. For a service
+    /// on every agent, this is the limit.
     pub(crate) fn count_after(&self, name: &str, next: &Revision, set: &Options) -> u32 {
         let service = &next.services[name].service;
         let Instances::Count(written) = service.instances.get() else { return max_instances(service) };
@@ -157,17 +168,32 @@ impl Deployment {
         let before = self.revisions.get(&applied).and_then(|revision| revision.services.get(name));
         let is_unchanged = before.is_some_and(|before| before.service.instances.get() == Instances::Count(written));
         let is_removed = self.is_down() && !self.state.is_kept;
+        let is_fallback = self.state.fallback == Some(next.services[name].revision);
         let count = match self.services.get(name) {
             // With volumes, the count belongs to the data: fewer instances would lack a part of it, or a quorum.
             Some(_) if is_removed && service.volume.is_none() => written,
             Some(running) if is_unchanged && !next.services[name].is_counted_by(set) => running.state.count,
+            _ if is_fallback && !is_unchanged => self.state.fallback_scales.get(name).copied().unwrap_or(written),
             _ => written,
         };
         service.autoscale.as_ref().map_or(count, |autoscale| count.min(autoscale.max.get()).max(autoscale.min.get()))
     }
 
+    /// The scales that differ from the current revision's `instances`.
+    fn changed_scales(&self) -> BTreeMap<String, u32> {
+        let scales = self.current().services.iter().filter_map(|(name, spec)| {
+            let count = self.services.get(name)?.state.count;
+            let is_changed = matches!(spec.service.instances.get(), Instances::Count(written) if written != count);
+            is_changed.then(|| (name.clone(), count))
+        });
+        scales.collect_map()
+    }
+
     /// Makes a stored revision the current one.
     pub(crate) fn switch_to(&mut self, number: u64, phase: Phase, set: &Options, step: &mut Step) {
+        if self.state.fallback == Some(self.state.revision) && number != self.state.revision {
+            self.state.fallback_scales = self.changed_scales();
+        }
         let next = &self.revisions[&number];
         let counts = next.services.keys().map(|name| (name.clone(), self.count_after(name, next, set))).collect_map();
         self.state.release = if phase == Phase::RollingOut { self.plan_release(number, &counts, step) } else { None };
@@ -180,7 +206,7 @@ impl Deployment {
         }
         self.state.revision = number;
         if self.revisions.values().any(|revision| !revision.record.uploads.is_empty()) {
-            step.put(storage::current_uploads(self.name()), &number);
+            storage::put(step, storage::current_uploads(self.name()), &number);
         }
         self.set_phase(phase, step);
         self.link_specs();
@@ -210,7 +236,7 @@ impl Deployment {
             let is_rejected = *number > self.state.revision;
             if revision.record.is_rejected != is_rejected {
                 revision.record.is_rejected = is_rejected;
-                step.put(storage::revision(&self.state.identity.name, number), &revision.record);
+                storage::put(step, storage::revision(&self.state.identity.name, number), &revision.record);
             }
         }
     }
@@ -286,12 +312,13 @@ impl Deployment {
         let number = self.state.revision;
         if let Some(revision) = self.revisions.get_mut(&number).filter(|revision| !revision.record.has_succeeded) {
             revision.record.has_succeeded = true;
-            step.put(storage::revision(&self.state.identity.name, number), &revision.record);
+            storage::put(step, storage::revision(&self.state.identity.name, number), &revision.record);
         }
         if self.state.phase != Phase::RollingBack {
             self.state.failure = None;
         }
         self.state.fallback = Some(number);
+        self.state.fallback_scales.clear();
         self.set_phase(Phase::Done, step);
     }
 

@@ -150,7 +150,7 @@ impl Deployment {
             }
             let mut record = revision.record.clone();
             record.images.insert(tag.to_owned(), Pin::Digest(digest.clone()));
-            step.put(storage::revision(&identity.name, number), &record);
+            storage::put(step, storage::revision(&identity.name, number), &record);
             *revision = Revision::new(identity, *number, record).expect("only a pin has changed");
         }
         self.link_specs();

@@ -145,6 +145,9 @@ pub struct ReplaceRequest {
     /// Also replaces an instance that is ready.
     #[serde(default)]
     pub force: bool,
+    /// Also replaces an instance that may have the only copy of the data, as `destroy_data` does.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub start_empty: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -154,6 +157,9 @@ pub struct BackupRequest {
     pub to: Option<String>,
     /// Allows a backup that stops the instances.
     pub stop: bool,
+    /// Allows a backup of a service that [awaits its lost data](ServiceView::awaits_lost_data).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub accept_loss: bool,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -317,7 +323,8 @@ pub struct StackView {
     /// All options, with their defaults filled in.
     pub options: Options,
     pub revisions: Vec<RevisionView>,
-    /// After this many seconds without progress, a change counts as stalled. There is no limit during a backup or a move.
+    /// After this many seconds without progress, a change counts as stalled. There is no limit during a backup, a move
+    /// or a hook `release`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stall_timeout: Option<u64>,
     pub services: Vec<ServiceView>,
@@ -348,6 +355,10 @@ pub struct ServiceView {
     pub keyed: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub scheduler: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub framework: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub teardown: bool,
     pub wanted: u32,
     pub ready: u32,
     /// The instances that have the stack's revision and the current members.
@@ -370,6 +381,9 @@ pub struct ServiceView {
     /// A restore has failed halfway, so the service does not start.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_restore: bool,
+    /// An instance has started on an empty volume, so backups wait for a restore.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_lost_data: bool,
     /// The last backups and restores, oldest first. Lists of stacks omit them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub backups: Vec<BackupView>,

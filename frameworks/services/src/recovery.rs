@@ -252,6 +252,7 @@ impl Service {
         tracing::info!(volume = %volume.reserved.owner, "adopted a volume");
         self.change(step, |state| {
             state.missing.remove(&index);
+            state.backups.lost.remove(&index);
             state.replaced_volumes.extend(replaced);
             state.replaced_volumes.remove(&volume.reserved.owner);
             // A running member must not stop without leaving.

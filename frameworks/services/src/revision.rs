@@ -18,7 +18,7 @@ use crate::{
     images::{Pin, Pins},
     program::Program,
     service::calls::Purpose,
-    stack::{OptionSpec, Options, Package, Param, Security, Service, StackFile, Start, Text, Time},
+    stack::{KillMode, OptionSpec, Options, Package, Param, Security, Service, StackFile, Start, Text, Time},
     template,
     uploads::Uploads,
 };
@@ -37,6 +37,9 @@ pub(crate) struct Identity {
     /// Its tasks with an image run as that image's `USER`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) uses_image_user: bool,
+    /// Its `kill_mode` defaults to `main`. The scripts of an older stack may count on a signal to all their processes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) stops_main_first: bool,
 }
 
 impl Identity {
@@ -100,6 +103,8 @@ pub(crate) struct Spec {
     pub(crate) constraints: Vec<Constraint>,
     /// One of its templates mentions `peers`, including those of hooks and probes.
     pub(crate) uses_peers: bool,
+    /// No user has chosen its `mem`.
+    pub(crate) has_default_mem: bool,
     /// The option that decides the size of its volumes.
     pub(crate) volume_option: Option<String>,
     /// The names that the template of `instances` mentions.
@@ -144,6 +149,7 @@ impl Revision {
                 }
                 _ => None,
             };
+            let has_default_mem = has_default_mem(&service, &record);
             service.resolve(&stack.name, &context).map_err(at)?;
             for (variable, secret) in security.iter().flat_map(|security| security.secrets(stack)) {
                 service.secrets.entry(variable).or_insert(secret);
@@ -161,6 +167,7 @@ impl Revision {
                 policy: policy(&service),
                 mentions: task_templates(&service).flat_map(|text| template::mentions(&text.0)).collect_set(),
                 count_mentions,
+                has_default_mem,
                 volume_option,
                 uses_peers: false,
                 digest: OnceLock::new(),
@@ -193,6 +200,52 @@ impl Revision {
 
     pub(crate) fn version_of(&self, service: &str) -> Option<u64> {
         self.record.versions.get(service).copied()
+    }
+
+    /// The members of the stack as a whole are the same in each of its specifications.
+    pub(crate) fn any_spec(&self) -> Option<&Spec> {
+        self.services.values().next().map(|spec| &**spec)
+    }
+
+    pub(crate) fn security(&self) -> Option<&Security> {
+        self.any_spec()?.security.as_deref()
+    }
+
+    pub(crate) fn has_auth(&self) -> bool {
+        self.security().is_some_and(|security| security.auth.get())
+    }
+
+    /// Whether its file says that clients need no login.
+    pub(crate) fn is_open(&self) -> bool {
+        self.security().is_some() && !self.has_auth()
+    }
+
+    /// An option's value. A version of a package that lacks the option `auth` still either has a password or has none.
+    pub(crate) fn value_of(&self, option: &str) -> Option<Value> {
+        match self.options.get(option) {
+            None if option == Security::AUTH_OPTION && self.record.package.is_some() => Some(self.has_auth().into()),
+            value => value.cloned(),
+        }
+    }
+
+    /// The values that an upgrade of the package keeps even if they were only defaults: those whose change is limited.
+    pub(crate) fn lasting_options(&self) -> Options {
+        let rules = self.any_spec().into_iter().flat_map(|spec| spec.rules.iter());
+        let limited = rules.filter(|(_, rule)| rule.change.is_some()).map(|(name, _)| name.as_str());
+        limited.chain([Security::AUTH_OPTION]).filter_map(|name| Some((name.to_owned(), self.value_of(name)?))).collect_map()
+    }
+}
+
+/// `service` is not resolved yet. The amounts in a package are defaults, until a user sets their options.
+fn has_default_mem(service: &Service, record: &Record) -> bool {
+    match &service.mem {
+        None => true,
+        Some(_) if record.package.is_none() => false,
+        Some(Param::Value(_)) => true,
+        Some(Param::Template(text)) => {
+            let mentions = template::mentions(text);
+            !record.options.keys().any(|name| mentions.contains(&format!("options.{name}")))
+        }
     }
 }
 
@@ -283,7 +336,7 @@ impl Spec {
 
     pub(crate) fn demand(&self) -> Demand {
         let service = &self.service;
-        self.demand_for(Needs::new(service.cpus.get(), service.mem.get(), service.disk.get()).ports(self.port_numbers()))
+        self.demand_for(Needs::new(service.cpus.get(), service.mem(), service.disk.get()).ports(self.port_numbers()))
     }
 
     pub(crate) fn demand_for(&self, needs: Needs) -> Demand {
@@ -294,15 +347,15 @@ impl Spec {
     /// either needs an update.
     pub(crate) fn task_members(&self) -> BTreeMap<String, Value> {
         let service = &self.service;
-        let Service { command, image, fetch, cpus, mem, disk, env, files, secrets, secret_files, labels, .. } = service;
+        let Service { command, image, fetch, cpus, disk, env, files, secrets, secret_files, labels, .. } = service;
         // A stateful instance stays where it is.
         let placement = if service.stateful { None } else { Some(&service.placement) };
         let mut members = json!({
-            "command": command, "image": image, "fetch": fetch, "cpus": cpus, "mem": mem, "disk": disk, "env": env,
+            "command": command, "image": image, "fetch": fetch, "cpus": cpus, "mem": service.mem(), "disk": disk, "env": env,
             "files": files, "secrets": secrets, "secret_files": secret_files, "labels": labels, "program": self.program,
             "ports": Vec::from_iter(self.port_names().zip(self.port_numbers())), "depends_on": service.depends_on,
             "health": service.health, "ready": service.ready, "kill_grace": Time(service.kill_grace()),
-            "hooks.init": service.hooks.init, "keyed": service.keyed, "kill_mode": service.kill_mode,
+            "hooks.init": service.hooks.init, "keyed": service.keyed, "kill_mode": self.kill_mode(),
             "stateful": service.stateful, "volume": service.volume, "max_unavailable": self.holds_up_drains(),
             "placement": placement, "actors": service.actors, "framework": service.framework,
         });
@@ -327,6 +380,10 @@ impl Spec {
     /// Identifies the [members](Self::task_members), also in another cluster's or a restored state.
     pub(crate) fn digest(&self) -> &str {
         self.digest.get_or_init(|| format!("{:.16}", hex::encode(Sha256::digest(json!(self.task_members()).to_string()))))
+    }
+
+    pub(crate) fn kill_mode(&self) -> KillMode {
+        self.service.kill_mode.unwrap_or(if self.stack.stops_main_first { KillMode::Main } else { KillMode::All })
     }
 
     pub(crate) fn holds_up_drains(&self) -> bool {

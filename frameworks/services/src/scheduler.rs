@@ -79,7 +79,9 @@ impl Framework for Services {
 
     const DESCRIPTOR: Descriptor = Descriptor::new("services", "Run stacks of services, and install packages", crate::PORT)
         .routes(api::ROUTES)
+        .local_views(&["/v1/balancer", "/v1/instances"])
         .authorises_requests()
+        .orders_writes()
         .runs_replicas()
         .ui("Stacks", crate::ui::MAIN, crate::ui::ASSETS)
         .needs_locally(mesos_framework::internal::LocalNeeds::PortsAndPrograms);
@@ -218,6 +220,12 @@ impl Framework for Services {
                 groups.insert(group);
             }
             step.end_transaction();
+        }
+        for service in self.stacks.values_mut().flat_map(|stack| stack.services.values_mut()) {
+            if service.note_unconfirmed(&active, step) {
+                self.changed.insert(service.spec.group());
+                step.end_transaction();
+            }
         }
         for group in groups {
             self.review(group, step);
@@ -521,12 +529,27 @@ impl Services {
         let running = service.replicas.all().values().flat_map(Replica::runs).map(|run| run.version).collect_set();
         let addresses_of = |spec: &Spec| Addresses::of(spec, &self.dependencies(spec));
         let addresses = running.into_iter().map(|version| (version, addresses_of(service.spec_of(version)))).collect_map();
+        let confirmed = self.confirmed_addresses(service, &addresses);
         let Some(service) = self.change(group) else { return };
-        service.review(&surroundings, &addresses, step);
+        service.record_addresses(&addresses, step);
+        service.review(&surroundings, &confirmed);
         service.is_settling = is_settling;
         if is_settling {
             step.wake_at(format!("{SETTLE_TIMER}{group}"), step.now() + service.spec.service.settle.0.max(secs(1)));
         }
+    }
+
+    /// Leaves the [unconfirmed](service::State::unconfirmed) instances out of the addresses of each version.
+    fn confirmed_addresses(&self, service: &Service, all: &BTreeMap<u64, Addresses>) -> BTreeMap<u64, Addresses> {
+        let mut confirmed = all.clone();
+        for (version, addresses) in &mut confirmed {
+            for (alias, group) in &service.spec_of(*version).service.depends_on.0 {
+                if let Some(dependency) = self.service(group) {
+                    addresses.remove(alias, &dependency.state.unconfirmed);
+                }
+            }
+        }
+        confirmed
     }
 
     fn send_calls(&mut self, group: &str, step: &mut Step) {

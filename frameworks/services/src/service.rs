@@ -55,6 +55,10 @@ pub(crate) struct State {
     /// The instances whose volumes were not [found](crate::recovery) with those of the others.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) missing: BTreeSet<u32>,
+    /// The stateful instances that have not been seen running since the masters were restored. They may have moved after the
+    /// backup, so no dependent is restarted for their stored addresses.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) unconfirmed: BTreeSet<u32>,
     /// The ids of the volumes that its instances have given up. They go with the stack's data, even if their hosts are away then.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) replaced_volumes: BTreeSet<String>,
@@ -224,6 +228,11 @@ impl Service {
             }
         }
         self.installations.on_status(status);
+        if outcome == Outcome::Running
+            && let Some(index) = index_of(&task.owner).filter(|index| self.state.unconfirmed.contains(index))
+        {
+            self.change(step, |state| _ = state.unconfirmed.remove(&index));
+        }
         let replica = index_of(&task.owner).and_then(|index| self.replicas.all().get(&index));
         if let Some(replica) = replica.filter(|replica| replica.last_task.as_ref() == Some(&task.id)) {
             let agent = self.agents.get(&task.owner).copied();
@@ -258,7 +267,7 @@ impl Service {
         let before = self.state.clone();
         change(&mut self.state);
         if self.state != before {
-            step.put(storage::service(&self.spec.group()), &self.state);
+            storage::put(step, storage::service(&self.spec.group()), &self.state);
         }
     }
 
@@ -283,6 +292,7 @@ impl Service {
         if !destroys_data && let Some(id) = self.volume_of(index) {
             self.change(step, |state| _ = state.replaced_volumes.insert(id));
         }
+        self.note_replacement(index, step);
         self.replicas.replace(index, destroys_data, step);
     }
 
@@ -297,7 +307,7 @@ impl Service {
         self.state.count = count;
         self.replicas.resume(step);
         self.has_converged = false;
-        step.put(storage::service(&self.spec.group()), &self.state);
+        storage::put(step, storage::service(&self.spec.group()), &self.state);
     }
 
     /// Refuses a change that would disturb a backup, a restore or a move.
@@ -443,6 +453,7 @@ impl Service {
     pub(crate) fn note_members(&mut self) -> bool {
         let mut hasher = DefaultHasher::new();
         self.members().hash(&mut hasher);
+        self.state.unconfirmed.hash(&mut hasher);
         self.spec.service.client_url_at("").hash(&mut hasher);
         if self.spec.follows_peers() {
             self.peers(&self.spec).hash(&mut hasher);
@@ -485,14 +496,8 @@ impl Service {
     }
 
     /// Finds the tasks that must be restarted or reloaded. Without an entry in `surroundings`, a version's tasks are
-    /// restarted only on request, or for an outdated address. `addresses` has the current ones for each version.
-    pub(crate) fn review(
-        &mut self,
-        surroundings: &BTreeMap<u64, Surroundings>,
-        addresses: &BTreeMap<u64, Addresses>,
-        step: &mut Step,
-    ) {
-        self.record_addresses(addresses, step);
+    /// restarted only on request, or for an outdated address. `addresses` has the confirmed ones for each version.
+    pub(crate) fn review(&mut self, surroundings: &BTreeMap<u64, Surroundings>, addresses: &BTreeMap<u64, Addresses>) {
         let restarts = self.state.restarts.to_string();
         let mut stale = Vec::new();
         self.reloads.clear();
@@ -522,8 +527,8 @@ impl Service {
         self.replicas.review(|_, run| stale.binary_search(&run.task).is_ok());
     }
 
-    /// A task of release 0.5.0, or one that was found after a restore, is taken to have the current addresses.
-    fn record_addresses(&mut self, addresses: &BTreeMap<u64, Addresses>, step: &mut Step) {
+    /// A task of release 0.5.0, or one of 0.6.0 that was found after a restore, is taken to have the current addresses.
+    pub(crate) fn record_addresses(&mut self, addresses: &BTreeMap<u64, Addresses>, step: &mut Step) {
         let mut completed = Vec::new();
         for (index, replica) in self.replicas.all() {
             let Some(run) = replica.run.as_ref().filter(|run| run.configuration != IDLE) else { continue };

@@ -103,8 +103,8 @@ pub(crate) struct Service {
     pub(crate) refuses_root: bool,
     /// CPUs of each instance.
     pub(crate) cpus: Param<f64>,
-    /// Memory of each instance, in MiB.
-    pub(crate) mem: Param<f64>,
+    /// The memory limit of each instance, in MiB. Without it, 128 are reserved, and an instance may use free memory.
+    pub(crate) mem: Option<Param<f64>>,
     /// Sandbox space of each instance, in MiB.
     pub(crate) disk: Param<f64>,
     /// Whether the program is a node of libprocess actors, which joins the group of its stack.
@@ -154,8 +154,8 @@ pub(crate) struct Service {
     pub(crate) autoscale: Option<Autoscale>,
     /// The time between SIGTERM and SIGKILL. The default is 10s, or 30s for a keyed service.
     pub(crate) kill_grace: Option<Time>,
-    /// Which processes of an instance get SIGTERM.
-    pub(crate) kill_mode: KillMode,
+    /// Which processes of an instance get SIGTERM. The default is main, or all in a stack that was created before 0.7.0.
+    pub(crate) kill_mode: Option<KillMode>,
     /// Whether each instance keeps its agent and ports.
     pub(crate) stateful: bool,
     /// The size of each instance's persistent volume, in MiB. It can grow.
@@ -172,6 +172,11 @@ pub(crate) struct Service {
 }
 
 impl Service {
+    /// What is reserved for each instance, in MiB.
+    pub(crate) fn mem(&self) -> f64 {
+        self.mem.as_ref().map_or(128.0, Param::get)
+    }
+
     pub(crate) fn kill_grace(&self) -> Duration {
         Time::or(self.kill_grace, 10)
     }
@@ -193,7 +198,7 @@ impl Default for Service {
             max_instances: None,
             refuses_root: false,
             cpus: Param::Value(0.1),
-            mem: Param::Value(128.0),
+            mem: None,
             disk: Param::Value(0.0),
             actors: false,
             keyed: false,
@@ -217,7 +222,7 @@ impl Default for Service {
             update: Update::default(),
             autoscale: None,
             kill_grace: None,
-            kill_mode: KillMode::All,
+            kill_mode: None,
             stateful: false,
             volume: None,
             backup: None,
@@ -379,6 +384,6 @@ pub(crate) struct Hooks {
     pub(crate) backup: Option<Text>,
     /// Reads that backup from stdin into the empty volume of instance 0. Without the hook backup, it adapts each restored volume.
     pub(crate) restore: Option<Text>,
-    /// How long one run of release, join, leave, reload or updated may take. The default is 10mins.
+    /// How long one run of release, join, leave, reload or updated may take. The default is 10mins, but no limit for release.
     pub(crate) timeout: Option<Time>,
 }

@@ -7,6 +7,7 @@ mod images;
 mod keyed;
 mod kill_mode;
 mod labels;
+mod open_stacks;
 mod outages;
 mod plans;
 mod programs;
@@ -264,8 +265,8 @@ fn added_repository_takes_precedence_and_has_versions() {
 fn built_in_packages_are_valid_with_their_defaults() {
     let mut rig = Rig::new();
     let names = catalogue::BUILT_IN.iter().map(|(file, _)| file.trim_end_matches(".yaml"));
-    // Others depend on these.
-    let first = ["zookeeper", "kafka"];
+    // Others depend on these. Generating secrets needs a cluster, so they run without passwords.
+    let first = ["zookeeper", "kafka", "hdfs"];
     // A default secret belongs to the default role, and this stack's role is another.
     let is_secret = |default: &Value| default.as_str().is_some_and(|name| name.starts_with("services/"));
     for name in first.into_iter().chain(names.filter(|name| !first.contains(name))) {
@@ -277,18 +278,27 @@ fn built_in_packages_are_valid_with_their_defaults() {
             .iter()
             .filter(|(_, one)| one["default"].is_null() && one["type"] != "map" || is_secret(&one["default"]));
         let options: BTreeMap<_, _> = required.map(|(name, _)| (name, "eng/x")).collect();
-        // Generating secrets needs a cluster.
-        let request = json!({ "package": name, "options": options, "dry_run": matches!(name, "kubernetes" | "postgresql") });
-        rig.send(request).unwrap_or_else(|why| panic!("{name}: {why}"));
+        rig.send(json!({ "package": name, "options": options, "dry_run": true }))
+            .unwrap_or_else(|why| panic!("{name}: {why}"));
+        if first.contains(&name) {
+            let options = if name == "hdfs" { json!({}) } else { json!({ "auth": false }) };
+            rig.send(json!({ "package": name, "options": options })).unwrap();
+        }
     }
 }
 
 #[test]
-fn events_refuses_a_kafka_with_auth() {
-    let mut rig = Rig::new();
-    rig.up("name: kafka\nsecurity: {auth: true}\nservices:\n  broker: {command: serve, ports: [client]}\n").unwrap();
-    let error = rig.send(json!({ "package": "events", "options": { "key_secret": "eng/x" } })).unwrap_err();
-    assert!(error.contains("the stack kafka has auth or tls"), "{error}");
+fn events_needs_the_password_of_its_kafka() {
+    let install = |members: &str, role: &str| {
+        let broker = format!("{{command: serve, stateful: true, ports: [client], {members}}}");
+        let mut rig = Rig::new();
+        rig.up(&format!("name: kafka\nsecurity: {{auth: true}}\nservices:\n  broker: {broker}\n")).unwrap();
+        rig.send(json!({ "package": "events", "role": role, "options": { "key_secret": format!("{role}/x") } }))
+    };
+    let url = "secrets: {PASSWORD: eng/password}, client_url: 'kafka://admin:$PASSWORD@$ADDRESS'";
+    install(url, "eng").unwrap();
+    assert!(install(url, "ops").unwrap_err().contains("put both stacks into one role"));
+    assert!(install("mem: 1", "eng").unwrap_err().contains("run `mesos package upgrade kafka`"));
 }
 
 #[test]
@@ -353,7 +363,7 @@ fn stopped_stack_opens_with_its_scale() {
     rig.up(&with_members("")).unwrap();
     rig.0.call("POST", "/v1/stacks/app/services/web/scale", json!({"instances": 3}));
     let records: BTreeMap<String, Value> = serde_json::from_str(include_str!("../fixtures/stopped-1.json")).unwrap();
-    rig.0.apply(|_, step| step.put("stack/app", &records["stack/app"]));
+    rig.0.apply(|_, step| crate::storage::put(step, "stack/app", &records["stack/app"]));
     rig.0.fail_over();
     rig.0.advance(secs(60));
     assert_eq!(rig.get("stacks/app")["state"], "down");
@@ -390,7 +400,7 @@ proptest! {
 fn one_team_leaves_stacks_and_state_for_the_others() {
     for (padding, filler, unit) in [(0, 0, "stacks"), (100_000, 50 << 20, "bytes of state")] {
         let mut rig = Rig::new();
-        rig.0.apply(|_, step| step.put_bytes("filler", &vec![0; filler]));
+        rig.0.fill(filler);
         let source = with_members(&format!("instances: 0\n# {}", "x".repeat(padding)));
         let mut fill = |team: &str| {
             let up = |number| Request::post("/v1/stacks", &json!({ "name": format!("{team}{number}"), "source": source }));

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::{
     deployment::Deployment,
     model::{PackageView, StackView, VolumeView},
-    stack::{StackFile, hide_passwords},
+    stack::{Options, StackFile, hide_passwords},
 };
 
 pub(crate) const MAIN: &str = "stacks/main.js";
@@ -87,7 +87,7 @@ pub(crate) fn volumes(mut volumes: Vec<VolumeView>, call: &Call<'_>) -> Response
     page(volumes, call)
 }
 
-/// A revision's file, the options that it declares, their values, and those of the values that were set.
+/// A revision's file, the options that it declares, their values, those that were set, and those that an upgrade keeps too.
 pub(crate) fn revision(stack: &Deployment, number: &str, call: &Call<'_>) -> Result<Value, ApiError> {
     let revision = number.parse().ok().and_then(|number| stack.revisions.get(&number));
     let revision =
@@ -95,12 +95,13 @@ pub(crate) fn revision(stack: &Deployment, number: &str, call: &Call<'_>) -> Res
     let file = StackFile::parse(&revision.record.source).map_err(|why| ApiError::new(500, why))?;
     // The form sends a map back whole, so those who may change the stack need its real entries.
     let may_change = call.approver.check_workload(&stack.workload()).is_ok();
-    let set = &revision.record.options;
+    let shown = |options: &Options| if may_change { options.clone() } else { hide_passwords(options) };
     Ok(json!({
         "source": revision.record.source,
         "options": file.all_options(),
         "values": hide_passwords(&revision.options),
-        "set": if may_change { set.clone() } else { hide_passwords(set) },
+        "set": shown(&revision.record.options),
+        "lasting": shown(&revision.lasting_options()),
         "notes": file.package.and_then(|package| package.notes),
     }))
 }

@@ -59,6 +59,12 @@ pub(super) fn only<T>(mut items: Vec<T>) -> Result<T, Failure> {
     items.pop().ok_or_else(|| Failure::connection("its response is empty"))
 }
 
+/// A user's name and password, for SASL's mechanism PLAIN.
+pub(crate) struct Login {
+    pub(crate) user: String,
+    pub(crate) password: String,
+}
+
 pub(super) struct Broker {
     messenger: Messenger<BufStream<TcpStream>>,
     /// The broker reads nothing from the connection until then.
@@ -66,12 +72,31 @@ pub(super) struct Broker {
 }
 
 impl Broker {
-    pub(super) async fn connect(address: &str) -> Result<Broker, Failure> {
+    pub(super) async fn connect(address: &str, login: Option<&Login>) -> Result<Broker, Failure> {
         let stream = TcpStream::connect(address).await.map_err(Failure::connection)?;
         stream.set_nodelay(true).map_err(Failure::connection)?;
         let mut messenger = Messenger::new(BufStream::new(stream), MAX_MESSAGE_BYTES, "mesos-events".into());
         messenger.sync_versions().await.map_err(Failure::connection)?;
-        Ok(Broker { messenger, throttled_until: Mutex::new(Instant::now()) })
+        let broker = Broker { messenger, throttled_until: Mutex::new(Instant::now()) };
+        if let Some(login) = login {
+            broker.log_in(login).await?;
+        }
+        Ok(broker)
+    }
+
+    async fn log_in(&self, Login { user, password }: &Login) -> Result<(), Failure> {
+        let refused = |code: Code| {
+            Failure::Connection(format!("it refuses the login of {user} ({code}); check --kafka_user and --kafka_password"))
+        };
+        let handshake = self.messenger.request(SaslHandshakeRequest::new("PLAIN")).await.map_err(Failure::connection)?;
+        if let Some(code) = handshake.error_code {
+            return Err(refused(code));
+        }
+        let request = SaslAuthenticateRequest::new(format!("\0{user}\0{password}").into_bytes());
+        match self.messenger.request(request).await.map_err(Failure::connection)?.error_code {
+            Some(code) => Err(refused(code)),
+            None => Ok(()),
+        }
     }
 
     pub(super) fn is_throttled(&self) -> bool {

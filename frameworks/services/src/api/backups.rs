@@ -21,6 +21,11 @@ pub(super) fn respond(
         "backup" => {
             let request: BackupRequest = call.json()?;
             let location = location(service, request.to, "--to")?;
+            if !request.accept_loss
+                && let Some(warning) = service.loss_warning()
+            {
+                return Err(conflict(warning));
+            }
             if service.spec.service.copies_volumes() && !request.stop {
                 return Err(conflict(format!(
                     "{group} has no tool for backups, so all its instances stop while their volumes are copied; add --stop \

@@ -1,7 +1,5 @@
 //! Refuses the changes that a stack's data does not allow, and warns of risky settings.
 
-use std::net::SocketAddr;
-
 use mesos_driver::access::Action;
 use mesos_framework::prelude::*;
 use serde_json::Value;
@@ -9,13 +7,28 @@ use serde_json::Value;
 use super::{conflict, deployers};
 use crate::{
     deployment::Deployment,
-    revision::{Revision, Spec},
-    stack::{Change, Instances, OptionSpec, Options, hide_passwords},
+    revision::Revision,
+    stack::{Change, Instances, OptionKind, OptionSpec, Options, Security, StackFile, hide_passwords},
 };
 
-/// The members of the stack as a whole are the same in each of its specifications.
-fn any_spec(revision: &Revision) -> Option<&Spec> {
-    revision.services.values().next().map(|spec| &**spec)
+/// The options that count as set when a stack goes to a package's `file`. A new default of `auth` would lock its clients out.
+pub(super) fn options_for_upgrade(current: &Revision, file: &StackFile) -> Options {
+    let mut set = current.record.options.clone();
+    for (name, value) in current.lasting_options() {
+        if file.options.get(&name).is_some_and(|spec| spec.change.is_some() && spec.default.as_ref() != Some(&value)) {
+            set.insert(name, value);
+        }
+    }
+    // An option that has become required keeps its former default.
+    for (name, spec) in &file.options {
+        if spec.default.is_none()
+            && spec.kind != OptionKind::Map
+            && let Some(value) = current.options.get(name)
+        {
+            set.insert(name.clone(), value.clone());
+        }
+    }
+    set
 }
 
 /// The revision that was last rolled out completely. Without one, the stack has no data worth protecting.
@@ -25,13 +38,13 @@ fn established(stack: &Deployment) -> Option<&Revision> {
 }
 
 pub(super) fn check_options(stack: &Deployment, next: &Revision) -> Result<(), ApiError> {
-    let Some((before, spec)) = established(stack).zip(any_spec(next)) else { return Ok(()) };
+    let Some((before, spec)) = established(stack).zip(next.any_spec()) else { return Ok(()) };
     let name = stack.name();
     let current = stack.current();
     // A revision may lack an option, which then has its default.
-    let rules = any_spec(current).into_iter().chain([spec]).flat_map(|spec| spec.rules.iter());
+    let rules = current.any_spec().into_iter().chain([spec]).flat_map(|spec| spec.rules.iter());
     for (option, rule) in rules {
-        let value_in = |revision: &Revision| revision.options.get(option).or(rule.default.as_ref()).cloned();
+        let value_in = |revision: &Revision| revision.value_of(option).or_else(|| rule.default.clone());
         let is_running = stack.services.values().any(|service| service.replicas.has_tasks());
         match rule.change {
             Some(Change::Never) if value_in(before) != value_in(next) => {
@@ -50,7 +63,7 @@ pub(super) fn check_options(stack: &Deployment, next: &Revision) -> Result<(), A
 }
 
 pub(super) fn check_versions(stack: &Deployment, next: &Revision) -> Result<(), ApiError> {
-    let Some((before, spec)) = established(stack).zip(any_spec(next)) else { return Ok(()) };
+    let Some((before, spec)) = established(stack).zip(next.any_spec()) else { return Ok(()) };
     for (option, rule) in spec.rules.iter() {
         let versions = [before, next].map(|revision| revision.options.get(option).and_then(Value::as_str));
         let [Some(from), Some(to)] = versions else { continue };
@@ -140,19 +153,10 @@ pub(super) fn check_variables(next: &Revision) -> Result<(), ApiError> {
 }
 
 /// What the request asks for, and its author may not have had in mind.
-pub(super) fn warnings(stack: &Deployment, next: &Revision, set: &Options, call: &Call<'_>) -> Vec<String> {
+pub(super) fn warnings(stack: &Deployment, next: &Revision, set: &Options) -> Vec<String> {
     let mut warnings = Vec::new();
-    // A scheduler on loopback cannot reach other hosts, so its cluster is on this one.
-    let is_local = call.leader.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
-    let is_open = any_spec(next).and_then(|spec| spec.security.as_ref()).is_some_and(|security| !security.auth.get());
-    let has_auth_option = next.options.contains_key("auth");
-    if is_open && !is_local && stack.state.fallback.is_none() {
-        let advice = if has_auth_option { "to require a password, add --set auth=true" } else { "use a trusted network" };
-        warnings
-            .push(format!("{} has no authentication, so anyone who reaches the agents can use it; {advice}", stack.name()));
-    }
-    if has_auth_option && hide_passwords(&next.options) != *next.options {
-        warnings.push("a password in an option is stored unencrypted; --set auth=true uses the secret store".to_owned());
+    if next.options.contains_key(Security::AUTH_OPTION) && hide_passwords(&next.options) != *next.options {
+        warnings.push("a password in an option is stored unencrypted; that of auth=true is in the secret store".to_owned());
     }
     for (name, spec) in &next.services {
         let count = stack.count_after(name, next, set);

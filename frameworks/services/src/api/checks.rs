@@ -47,6 +47,7 @@ pub(super) fn check(services: &Services, call: &Call<'_>, stack: &Deployment, ne
             .and_then(|()| checker.check_templates(spec));
         checked.map_err(|why| ApiError::bad_request(format!("services.{name}.{why}")))?;
         checker.check_labels(spec)?;
+        balancer::check_claims(services, call, stack, spec)?;
         checker.check_user(spec)?;
         checker.check_for_cycle(spec)?;
         checker.check_kafka_of_events(spec)?;
@@ -149,22 +150,27 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// The Kafka client of `events` has neither SASL nor TLS. Kafka must be down to gain them, which needs `events` down too.
+    /// The Kafka client of `events` has no TLS, and takes its password from Kafka's URL. Kafka must be down to gain `auth` or
+    /// `tls`, which needs `events` down too.
     fn check_kafka_of_events(&self, spec: &Spec) -> Result<(), ApiError> {
         if spec.package.as_deref() != Some("events") {
             return Ok(());
         }
-        if let Some((_, group)) = spec.service.depends_on.0.iter().find(|(alias, _)| alias == "kafka")
-            && let Some((kafka, _)) = self.find(group)
-            && let Some(security) = &kafka.security
-            && (security.auth.get() || security.tls.get())
-        {
-            return Err(conflict(format!(
-                "option kafka: the stack {} has auth or tls, which events does not support; name a Kafka stack without them",
-                kafka.stack.name
-            )));
-        }
-        Ok(())
+        let dependency = spec.service.depends_on.0.iter().find(|(alias, _)| alias == "kafka");
+        let Some((kafka, _)) = dependency.and_then(|(_, group)| self.find(group)) else { return Ok(()) };
+        let Some(security) = &kafka.security else { return Ok(()) };
+        let name = &kafka.stack.name;
+        let why = match kafka.service.client_url_at("") {
+            _ if security.tls.get() => "has tls, which events does not support; name a Kafka stack without it".to_owned(),
+            None if security.auth.get() => {
+                format!("does not give its password to dependents; run `mesos package upgrade {name}`")
+            }
+            Some(url) if !url.is_usable_in(&spec.stack.role) => {
+                format!("has a password that the role {} may not use; put both stacks into one role", spec.stack.role)
+            }
+            _ => return Ok(()),
+        };
+        Err(conflict(format!("option kafka: the stack {name} {why}")))
     }
 
     fn check_labels(&self, spec: &Spec) -> Result<(), ApiError> {

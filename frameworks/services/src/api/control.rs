@@ -142,7 +142,7 @@ fn scale(services: &mut Services, call: &Call<'_>, group: &str, step: &mut Step)
 }
 
 fn replace(service: &mut Service, call: &Call<'_>, step: &mut Step) -> Result<(), ApiError> {
-    let ReplaceRequest { index, destroy_data, force } = call.json()?;
+    let ReplaceRequest { index, destroy_data, force, start_empty } = call.json()?;
     if !service.spec.service.stateful {
         return Err(conflict("the instances of a stateless service are replaced by themselves; restart it instead"));
     }
@@ -151,10 +151,10 @@ fn replace(service: &mut Service, call: &Call<'_>, step: &mut Step) -> Result<()
     }
     if destroy_data {
         check_may_destroy(call, &service.spec.stack.role, step)?;
-    } else if may_have_only_copy(service, index) {
+    } else if !start_empty && may_have_only_copy(service, index) {
         return Err(conflict(format!(
             "no other instance has been ready, so instance {index} may have the only copy of the data; bring its host back, \
-             wait until another instance is ready, or add --destroy-data to start empty"
+             wait until another instance is ready, or add --yes to start empty and keep the old volume"
         )));
     }
     service.replace(index, destroy_data, step);

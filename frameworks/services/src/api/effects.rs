@@ -1,5 +1,7 @@
 //! The effects of the requests that change a stack, and which of them need consent.
 
+use std::net::SocketAddr;
+
 use libprocess::internal::collections::Collect;
 use mesos_framework::{
     plan::{Action, Effect, Plan},
@@ -14,7 +16,7 @@ use crate::{
     recovery,
     revision::{Revision, Spec},
     service::Service,
-    stack::{Options, hide_passwords},
+    stack::{Options, Security, hide_passwords},
 };
 
 /// Of making `next` the current revision, with this `number`. `set` has the options that the request sets.
@@ -46,6 +48,7 @@ pub(super) fn of_revision(
         }
         plan.extend(missing_urls(services, existing, spec));
     }
+    plan.extend(exposure(call, stack, next, set));
     let omitted = stack.services.iter().filter(|(name, _)| !next.services.contains_key(*name));
     plan.extend(omitted.filter_map(|(_, service)| omission(stack, service)));
     if plan.effects().is_empty() && number != stack.state.revision {
@@ -77,6 +80,25 @@ fn option_changes(before: &Options, after: &Options) -> Vec<Effect> {
     let [old, new] = [before, after].map(hide_passwords);
     let describe = |name: &String| format!("change the option {name} from {} to {}", old[name], new[name]);
     changed.map(|name| Effect::named(Action::Update, format!("options.{name}"), describe(name))).collect()
+}
+
+/// For a stack that begins to admit anybody on the network.
+fn exposure(call: &Call<'_>, stack: &Deployment, next: &Revision, set: &Options) -> Option<Effect> {
+    // A scheduler on loopback cannot reach other hosts, so its cluster is on this one.
+    let is_local = call.leader.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
+    let is_reachable = !is_local || next.security()?.binds_all_addresses;
+    let current = stack.revisions.get(&stack.state.revision);
+    let was_open = current.is_some_and(|current| current.record.package == next.record.package && !current.has_auth());
+    if !next.is_open() || !is_reachable || was_open {
+        return None;
+    }
+    let name = stack.name();
+    let description = format!("run {name} without authentication, so that anyone who reaches the agents can use it");
+    // The user's own file or option says so already.
+    if next.record.package.is_none() || set.get(Security::AUTH_OPTION).is_some_and(|value| !value.is_null()) {
+        return Some(Effect::named(Action::Break, name, description));
+    }
+    Some(Effect::implied(Action::Break, name, description))
 }
 
 fn instances(count: u32) -> String {

@@ -33,6 +33,12 @@ pub(super) fn of(stack: &Deployment, next: &Revision, set: &Options, effects: Pl
     preview
 }
 
+/// The services as they run now.
+pub(super) fn present_rollouts(stack: &Deployment) -> Vec<Rollout> {
+    let services = stack.services.values();
+    services.map(|service| rollout(stack, &service.spec, service.index_limit(), Some(service.version))).collect()
+}
+
 fn rollout(stack: &Deployment, spec: &Spec, count: u32, version: Option<u64>) -> Rollout {
     let mut rollout = Rollout::new(&spec.group(), spec.demand().count(count));
     rollout.size.disk += spec.policy.volume.unwrap_or(0.0);

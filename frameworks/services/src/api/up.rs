@@ -68,8 +68,10 @@ pub(crate) fn up_observed(
 
     let current = stack.revisions.get(&stack.state.revision);
     let before = match current {
-        Some(current) if !is_retry => current.record.options.clone(),
-        _ => Options::new(),
+        None => Options::new(),
+        Some(_) if is_retry => Options::new(),
+        Some(current) if request.package.is_some() => changes::options_for_upgrade(current, &file),
+        Some(current) => current.record.options.clone(),
     };
     let mut record = Record {
         options: file.set_options(&before, &request.options).map_err(ApiError::bad_request)?,
@@ -111,7 +113,7 @@ pub(crate) fn up_observed(
     let mut effects = plan::Plan::from_iter(hooks);
     effects.extend(effects::of_revision(services, call, stack, &next, number, &request.options, step));
     effects.check(call.request)?;
-    let warnings = changes::warnings(stack, &next, &request.options, call);
+    let warnings = changes::warnings(stack, &next, &request.options);
     let plan = Plan { warnings, ..describe(stack, &next, number, effects) };
     if request.dry_run {
         let preview = preview::of(stack, &next, &request.options, plan.effects.clone());
@@ -120,9 +122,13 @@ pub(crate) fn up_observed(
     }
 
     if !is_same {
-        step.try_put(storage::revision(&name, number), &next.record)?;
+        step.put(storage::revision(&name, number), &next.record, table::Budget::NewWork)?;
         if !next.record.uploads.is_empty() {
-            step.put(storage::upload_references(&name, number), &uploads::references(&identity.role, &next.record.uploads));
+            storage::put(
+                step,
+                storage::upload_references(&name, number),
+                &uploads::references(&identity.role, &next.record.uploads),
+            );
         }
     }
     let stack = services.stacks.entry(name.clone()).or_insert(new);
@@ -285,7 +291,15 @@ fn identity(
     }
     let id = format!("{:.32}", hex::encode(Sha256::digest(step.new_id())));
     let uses_image_user = leaves_user_to_image && user == "root";
-    Ok(Arc::new(Identity { name: name.to_owned(), id, role, user, has_only_labelled_volumes: true, uses_image_user }))
+    Ok(Arc::new(Identity {
+        name: name.to_owned(),
+        id,
+        role,
+        user,
+        has_only_labelled_volumes: true,
+        uses_image_user,
+        stops_main_first: true,
+    }))
 }
 
 /// A service keeps the version of a revision that describes the same tasks, so that those keep running.

@@ -13,7 +13,7 @@ use super::{secrets, visible};
 use crate::{
     Services,
     deployment::{Deployment, Phase},
-    model::{InstanceView, RevisionView, ServiceView, StackState, StackView},
+    model::{InstanceView, RevisionView, RunKind, ServiceView, StackState, StackView},
     service::{Service, members::Member},
     stack::{Time, hide_passwords},
 };
@@ -59,6 +59,10 @@ fn stall_timeout(stack: &Deployment) -> Option<Duration> {
     let mut longest = Duration::ZERO;
     for service in stack.services.values() {
         if service.check_not_busy().is_err() {
+            return None;
+        }
+        // Only the scheduler can tell how long this hook may take.
+        if service.active_runs(RunKind::Release).any(|run| run.view.started.is_some()) {
             return None;
         }
         let (policy, hooks) = (&service.spec.policy, &service.spec.service.hooks);
@@ -148,6 +152,8 @@ fn service(services: &Services, stack: &Deployment, service: &Service, max_insta
         stateful: service.spec.service.stateful,
         actors: service.spec.service.actors,
         scheduler: service.spec.service.scheduler,
+        framework: service.spec.service.framework,
+        teardown: service.spec.service.teardown,
         keyed: service.spec.service.keyed,
         every_agent: service.spec.service.is_on_every_agent(),
         wanted: service.instance_count(),
@@ -162,6 +168,7 @@ fn service(services: &Services, stack: &Deployment, service: &Service, max_insta
         dependencies: service.spec.dependencies().cloned().collect(),
         dns: service.spec.dns_name(&services.name),
         needs_restore: service.needs_restore(),
+        awaits_lost_data: service.awaits_lost_data(),
         warnings,
         last_move: service.move_view(),
         backups: if max_instances > 0 { service.state.backups.views() } else { Vec::new() },

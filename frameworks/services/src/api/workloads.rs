@@ -8,21 +8,27 @@ use mesos_framework::{
 };
 use mesos_protocol::units::display_duration;
 
-use super::{views, visible};
+use super::{preview, views, visible};
 use crate::{
     Services,
     deployment::{Deployment, Phase},
     model::{self, StackState, StackView},
     service::Service,
-    stack::ClientUrl,
+    stack::{ClientUrl, Security},
 };
 
 pub(crate) fn describe(services: &Services, call: &Call<'_>, step: &Step) -> Vec<WorkloadView> {
     // Only the response for a name has instances.
     let has_instances = call.query("name").is_some();
-    visible(services, call)
-        .map(|stack| describe_stack(services, stack, views::stack(services, stack, has_instances, step), step))
-        .collect()
+    let mut workloads = Vec::new();
+    for stack in visible(services, call) {
+        let mut view = describe_stack(services, stack, views::stack(services, stack, has_instances, step), step);
+        if call.query("agent").is_some() {
+            view.rollouts = preview::present_rollouts(stack);
+        }
+        workloads.push(view);
+    }
+    workloads
 }
 
 fn describe_stack(services: &Services, stack: &Deployment, summary: StackView, step: &Step) -> WorkloadView {
@@ -80,7 +86,28 @@ fn describe_stack(services: &Services, stack: &Deployment, summary: StackView, s
         view.groups.push(format!("{}.{}", view.id, shown.name));
         view.keywords.push(shown.name);
     }
+    if state == State::Running
+        && let Some(reason) = describe_openness(stack)
+    {
+        view.report(Problem::Open, reason);
+    }
     view
+}
+
+/// Only for a package. The program of a user's own file may have a login of its own.
+fn describe_openness(stack: &Deployment) -> Option<String> {
+    let current = stack.current();
+    if current.record.package.is_none() || !current.is_open() {
+        return None;
+    }
+    let name = stack.name();
+    if !current.options.contains_key(Security::AUTH_OPTION) {
+        return Some("it has no authentication, so anyone who reaches its ports can use it".to_owned());
+    }
+    Some(format!(
+        "auth is off, so anyone who reaches its ports may use it; to require a password, run `mesos service down {name}` and \
+         `mesos package upgrade {name} --set auth=true`"
+    ))
 }
 
 /// Whether a task has not become ready in time. A first deployment has nothing to roll back to, so it goes on waiting.

@@ -9,6 +9,7 @@ pub(super) mod down;
 pub(super) mod like;
 mod logs;
 mod moves;
+mod own_framework;
 mod platform;
 mod runs;
 pub(super) mod up;
@@ -18,7 +19,7 @@ pub(super) mod views;
 mod wait;
 pub(super) mod why;
 
-use std::{path::PathBuf, slice};
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use mesos_client::{
@@ -304,12 +305,13 @@ fn change_volume(action: &VolumeCommand, as_json: bool) -> Result<(), Failure> {
             let () = client.send_once("POST", &format!("{path}/adopt"), &()).await?;
             return Ok("adopted");
         };
+        let volumes = client.volumes(|volume| volume.id == *id).await?;
         let () = client.send_once("DELETE", &path, &()).await?;
         if wait.detach {
             return Ok("destroyed when its agent next offers it");
         }
         let cluster = client.cluster();
-        plan::wait(&cluster.node, *wait, async || plan::volumes::destruction(cluster, slice::from_ref(id)).await).await?;
+        plan::wait(&cluster.node, *wait, async || plan::volumes::destruction(cluster, &volumes).await).await?;
         Ok("destroyed")
     })?;
     if as_json {

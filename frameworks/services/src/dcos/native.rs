@@ -10,6 +10,7 @@ use crate::{
     Services,
     api::secrets,
     model::{OptionKind, OptionSpec, PackageView, Plan, UpRequest},
+    stack::{Param, StackFile},
 };
 
 /// By DC/OS' convention, its member `name` names an installation. A package's own option of this name takes precedence.
@@ -27,11 +28,22 @@ pub(super) fn definition(view: &PackageView) -> Value {
     // The client installs only a package that has a template. The stack file takes its place.
     let template = BASE64_STANDARD.encode(view.source.as_deref().unwrap_or_default());
     let package = &view.package;
-    json!({
+    let mut definition = json!({
         "packagingVersion": "4.0", "name": view.name, "version": package.version, "description": package.description,
         "tags": package.tags, "postInstallNotes": package.notes, "config": config,
         "marathon": { "v2AppMustacheTemplate": template },
-    })
+    });
+    if is_always_open(view) {
+        // The client knows no plans, but shows this before it asks whether to install.
+        definition["preInstallNotes"] =
+            "This package has no authentication: anyone who reaches the agents can use it.".into();
+    }
+    definition
+}
+
+fn is_always_open(view: &PackageView) -> bool {
+    let file = view.source.as_deref().and_then(|source| StackFile::parse(source).ok());
+    file.and_then(|file| file.security).is_some_and(|security| matches!(security.auth, Param::Value(false)))
 }
 
 fn schema(spec: &OptionSpec) -> Value {

@@ -111,7 +111,7 @@ impl Deployment {
         let Some(revision) = self.revisions.get_mut(&run.view.revision) else { return };
         if *ending == Ending::Succeeded {
             revision.record.released.insert(name.clone());
-            step.put(storage::revision(&self.state.identity.name, run.view.revision), &revision.record);
+            storage::put(step, storage::revision(&self.state.identity.name, run.view.revision), &revision.record);
         }
         let max_failures = revision.services.get(name).map_or(1, |spec| spec.service.update.failures);
         let Some(release) = &mut self.state.release else { return };

@@ -49,7 +49,10 @@ impl Services {
                 stack.on_release_ended(&run, &ending, step);
             }
             let id = run.view.id.clone();
-            self.history.add_for(&stack.state.identity.role, &run.name(stack_name), &id, run, step);
+            let added = self.history.add_for(step, &stack.state.identity.role, &run.name(stack_name), &id, run);
+            if let Err(cause) = added {
+                tracing::warn!(%cause, "cannot add a run to the history");
+            }
         }
     }
 

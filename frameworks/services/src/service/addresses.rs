@@ -1,13 +1,19 @@
 //! The addresses of stateful dependencies that a task got in its variables. It is restarted when one of them changes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use libprocess::internal::collections::Collect;
+use mesos_framework::internal::inventory::ActiveTask;
+use mesos_protocol::values::Labels;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use super::members::{Dependencies, Member};
 use crate::revision::Spec;
+
+/// The label in a task's discovery information that has its addresses. A restored state may lack the task's record.
+const LABEL: &str = "mesos.addresses";
 
 /// A digest of each instance's first address, by the dependency's alias and the instance's index. For the first instance of
 /// a dependency with a URL, it is the digest of that URL.
@@ -31,6 +37,23 @@ impl Addresses {
             addresses.insert(alias.clone(), digests);
         }
         Addresses(addresses)
+    }
+
+    /// Empty for a task of release 0.6.0, which has no label.
+    pub(crate) fn of_found_task(task: &ActiveTask) -> Addresses {
+        let label = task.discovery.as_ref().and_then(|discovery| discovery.labels.get(LABEL));
+        label.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+    }
+
+    pub(crate) fn labels(&self) -> Labels {
+        if self.is_empty() { Labels::none() } else { Labels::none().with(LABEL, json!(self).to_string()) }
+    }
+
+    /// Leaves out these instances of a dependency.
+    pub(crate) fn remove(&mut self, alias: &str, indexes: &BTreeSet<u32>) {
+        if let Some(digests) = self.0.get_mut(alias) {
+            digests.retain(|index, _| !indexes.contains(index));
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -4,15 +4,18 @@
 //! |---|---|
 //! | Backup with a hook | Begin, Find, Save, Commit |
 //! | Backup of volumes | Begin, Find, Stop, Save, Commit |
-//! | Restore | Describe, Verify, Stop, Load. Stop comes first if an instance is not ready. |
-//! | Restore of keyed actors, while their program runs on some instance | Describe, Verify, Check, Stop, Load |
+//! | Restore | Describe, Verify, Stop, Load, Switch. Stop comes first if an instance is not ready. |
+//! | Restore of keyed actors, while their program runs on some instance | Describe, Verify, Check, Stop, Load, Switch |
 //!
 //! Stop replaces each task with an *idle* one, which holds the volume but does not run the program. The other stages are
-//! [transfers](mesos_executors::internal::backups) that the instances' executors run. Only Load changes a volume.
+//! [transfers](mesos_executors::internal::backups) or scripts that the instances' executors run. Load puts the new data
+//! beside the old, so only Switch changes what the program will see.
 
+mod losses;
 mod parts;
 mod requests;
 mod schedule;
+mod scripts;
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -23,7 +26,7 @@ use mesos_framework::prelude::*;
 use serde::{Deserialize, Serialize};
 
 use self::parts::Parts;
-pub(super) use self::requests::OLD_AGENT_REFUSAL;
+pub(super) use self::{requests::OLD_AGENT_REFUSAL, scripts::discard_staged};
 use super::{Service, calls::Purpose, schedule::Next};
 use crate::model::{BackupKind, BackupView};
 
@@ -32,6 +35,8 @@ pub(crate) const TIMER: &str = "backups:";
 /// The stored configuration of an idle task.
 pub(super) const IDLE: &str = "idle";
 const KEPT_RESULTS: usize = 10;
+/// Where an agent with default flags mounts the volume in an image.
+const MOUNTED_VOLUME: &str = "/mnt/mesos/sandbox/data";
 /// How long idle tasks may take to start, after the kill grace period.
 const STOP_TIMEOUT: Duration = secs(180);
 
@@ -46,6 +51,9 @@ pub(crate) struct Backups {
     is_incomplete: bool,
     /// The id of the stack whose volumes were restored.
     pub(super) data_id: Option<String>,
+    /// The instances that have got an empty volume since the last backup or restore, and cannot get their data from another.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) lost: BTreeSet<u32>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -80,6 +88,8 @@ enum Stage {
     /// Asks the running program whether it can read the backup.
     Check,
     Load,
+    /// Replaces the old data with what was loaded. It is not in `rest`, because it follows every Load.
+    Switch,
 }
 
 impl Operation {
@@ -90,6 +100,7 @@ impl Operation {
     /// Each leader derives the same id, so it gets the reply to a request of the one before.
     fn run_id(&self) -> String {
         match self.round() {
+            _ if self.stage == Stage::Switch => format!("{}/switch", self.view.id),
             0 => format!("{}/{}", self.view.id, self.rest.len()),
             round => format!("{}/{}/{round}", self.view.id, self.rest.len()),
         }
@@ -123,7 +134,7 @@ impl Backups {
             Stage::Stop => "stopping the instances to copy their data",
             Stage::Save | Stage::Commit => "writing the backup",
             Stage::Describe | Stage::Verify | Stage::Check => "verifying the backup",
-            Stage::Load => "restoring the backup",
+            Stage::Load | Stage::Switch => "restoring the backup",
         };
         Some(text.to_owned())
     }
@@ -198,6 +209,14 @@ impl Service {
                 kept.id
             ));
         }
+        let service = &self.spec.service;
+        let mut texts = service.hooks.restore.iter().chain(service.env.values()).chain(service.files.values());
+        if service.hooks.restore.is_some() && texts.any(|text| text.0.contains(MOUNTED_VOLUME)) {
+            return Err(format!(
+                "the hook restore would write into the old data at {MOUNTED_VOLUME}; in the stack file, replace that path with \
+                 data or $SERVICE_DATA"
+            ));
+        }
         if let Some(checker) = self.backup_checker() {
             let stages = [Stage::Describe, Stage::Verify, Stage::Check, Stage::Stop, Stage::Load];
             return Ok(self.start_operation(BackupKind::Restore, location, name, checker, &stages, step));
@@ -247,8 +266,16 @@ impl Service {
     }
 
     fn enter_next_stage(&mut self, mut operation: Operation, step: &mut Step) {
+        if operation.stage == Stage::Load {
+            // Without all instances, the switch would fail halfway.
+            if let Some(index) = (0..self.index_limit()).find(|index| self.running(*index).is_none()) {
+                return self.fail_backup(&format!("the task of instance {index} has ended; try again"), step);
+            }
+            operation.rest.push(Stage::Switch);
+        }
         if operation.rest.is_empty() {
-            if operation.stage == Stage::Load {
+            self.change(step, |state| state.backups.lost.clear());
+            if operation.stage == Stage::Switch {
                 self.replicas.disband(step);
                 self.change(step, |state| {
                     state.backups.is_incomplete = false;
@@ -263,7 +290,7 @@ impl Service {
         operation.pending = match (operation.stage, &operation.parts) {
             (Stage::Stop, _) => BTreeSet::new(),
             (Stage::Find, _) => self.ready().chain([operation.worker]).collect_set(),
-            (Stage::Load, _) => all,
+            (Stage::Load | Stage::Switch, _) => all,
             (Stage::Save, Some(Parts::SavedBy(writers))) => writers.iter().copied().collect_set(),
             (Stage::Save | Stage::Verify, _) if self.spec.service.copies_volumes() => all,
             _ => BTreeSet::from([operation.worker]),
@@ -275,7 +302,7 @@ impl Service {
                 self.replicas.restart(index, step);
             }
         }
-        let overwrites = operation.stage == Stage::Load;
+        let overwrites = operation.stage == Stage::Switch;
         if overwrites {
             // New instances take a new revision without waiting for each other, which may be needed after a failure.
             self.replicas.disband(step);
@@ -353,6 +380,7 @@ impl Service {
         if self.spec.service.backup.is_none() && self.state.backups.is_unused() {
             return;
         }
+        self.note_empty_start(step);
         self.check_operation(step);
         self.follow_schedule(step);
     }

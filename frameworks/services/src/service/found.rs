@@ -1,19 +1,21 @@
 //! Keeps the tasks that were launched after the backup from which the masters were restored.
 //!
-//! A task's discovery information has a digest of what it was made from, by which its version is recognised.
+//! A task's discovery information has a digest of what it was made from, by which its version is recognised. It also has
+//! the addresses that the task got, so that the task is restarted if a dependency has moved since.
 //!
 //! | Version | Stateless task | Stateful task |
 //! |---|---|---|
 //! | In the restored state | Continues, and is updated if that is not the current version | The same |
 //! | Newer than the backup | Is replaced as in an update | Continues until the next `up`, `rollback` or `restart` |
 
+use libprocess::internal::collections::Collect;
 use mesos_framework::{
     internal::{ActiveTasks, Found, ReplicasInternal, inventory::ActiveTask},
     prelude::*,
-    replicas::Run,
+    replicas::{Replica, Run},
 };
 
-use super::{Service, backups::IDLE, launch::Configuration, members::Surroundings, render};
+use super::{Service, addresses::Addresses, backups::IDLE, launch::Configuration, members::Surroundings, render};
 
 impl Service {
     /// The version of a task, if the stored state has it.
@@ -41,7 +43,9 @@ impl Service {
         let is_wanted = task.version() != Some(IDLE)
             && spec.service.stateful == task.reservation.is_some()
             && spec.service.volume.is_some() == has_volume;
-        let configuration = Configuration::unknown(spec.service.stateful.then_some(self.state.restarts)).text();
+        let addresses = Addresses::of_found_task(task);
+        let unknown = Configuration::unknown(spec.service.stateful.then_some(self.state.restarts));
+        let configuration = Configuration { addresses: addresses.clone(), ..unknown }.text();
         if !is_wanted || !self.replicas.take_over(index, Found { task, version, configuration, ports }, active, step) {
             return;
         }
@@ -50,8 +54,19 @@ impl Service {
             && let Some(run) = &self.replicas.all()[&index].run
             && let Ok((_, rendered)) = render(&spec, surroundings, &self.replicas, index, &run.site, self.state.restarts)
         {
-            self.replicas.reconfigured(index, rendered.text(), step);
+            self.replicas.reconfigured(index, Configuration { addresses, ..rendered }.text(), step);
         }
+    }
+
+    /// Records which stateful instances have no task among `active`. Returns whether those have changed.
+    pub(crate) fn note_unconfirmed(&mut self, active: &ActiveTasks<'_>, step: &mut Step) -> bool {
+        let is_unconfirmed =
+            |replica: &Replica| replica.home.is_some() && !replica.runs().any(|run| active.contains_key(&run.task));
+        let in_service = self.replicas.all().range(..self.state.count);
+        let unconfirmed = in_service.filter(|(_, replica)| is_unconfirmed(replica)).map(|(index, _)| *index).collect_set();
+        let has_changed = unconfirmed != self.state.unconfirmed;
+        self.change(step, |state| state.unconfirmed = unconfirmed);
+        has_changed
     }
 
     /// The instances whose tasks are of a revision that the stored state lacks.

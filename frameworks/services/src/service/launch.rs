@@ -26,7 +26,7 @@ use sha2::{Digest, Sha256};
 
 use super::{
     addresses::Addresses,
-    backups::IDLE,
+    backups::{IDLE, discard_staged},
     members::{Dependencies, Member},
 };
 use crate::{
@@ -199,7 +199,11 @@ impl Rendered {
         if self.mode != Mode::Run {
             draft = draft.charged_to(&spec.group(), spec.author.as_deref()).label(requests::LABEL, "true");
         }
-        if spec.service.kill_mode == KillMode::Main {
+        // A run may have a size of its own.
+        if self.mode != Mode::Run && spec.has_default_mem {
+            draft = draft.label(TaskLabel::DefaultMem.key(), "true");
+        }
+        if spec.kill_mode() == KillMode::Main {
             draft = draft.label(kill_mode::LABEL, kill_mode::MAIN);
         }
         match container(spec) {
@@ -211,10 +215,11 @@ impl Rendered {
     pub(crate) fn task(self, spec: &Spec, member: &Member, dependencies: &Dependencies) -> TaskDraft {
         let service = &spec.service;
         let is_idle = self.mode == Mode::Idle;
+        let version = if is_idle { IDLE } else { spec.digest() };
         let mut draft = self
             .plain_task(spec, member, dependencies)
             .name(format!("{}-{}", spec.group(), member.index))
-            .discovery(discovery(spec, member, if is_idle { IDLE } else { spec.digest() }));
+            .discovery(discovery(spec, member, version, &Addresses::of(spec, dependencies)));
         if spec.holds_up_drains() {
             draft = draft.label(TaskLabel::Drain.key(), COOPERATIVE);
         }
@@ -279,13 +284,13 @@ impl Rendered {
                 let security = spec.security.as_ref().map(|security| security.script(&spec.service)).unwrap_or_default();
                 let has_volume = spec.service.volume.is_some();
                 let (start, init) = match self.mode {
-                    Mode::Instance if has_volume => (prologue(spec) + &check_volume(), run_init(spec)),
+                    Mode::Instance if has_volume => (prologue(spec) + &check_volume() + &discard_staged(), run_init(spec)),
                     Mode::Instance => (prologue(spec), run_init(spec)),
                     Mode::Idle => (prologue(spec), String::new()),
                     Mode::Run if has_volume => (prologue_without_volume(spec), String::new()),
                     Mode::Run => (prologue(spec), run_init(spec)),
                 };
-                let checks = check_kill_mode(spec) + &spec.program.checks();
+                let checks = spec.program.checks();
                 CommandInfo::shell([start, checks, write_files, security, init, own.clone()].concat())
             }
             None => CommandInfo { shell: false, value: None, ..CommandInfo::shell("") },
@@ -366,18 +371,6 @@ fn prologue_without_volume(spec: &Spec) -> String {
     script + &spec.program.prologue()
 }
 
-/// A script that ends the task on an agent that would send SIGTERM to all its processes anyway.
-fn check_kill_mode(spec: &Spec) -> String {
-    use kill_mode::{MAIN, VARIABLE};
-    const REFUSAL: &str = "this agent cannot apply kill_mode: main; upgrade the agent, or remove kill_mode";
-    match spec.service.kill_mode {
-        KillMode::All => String::new(),
-        KillMode::Main => {
-            format!("[ \"${VARIABLE}\" = {MAIN} ] || {{ echo '{REFUSAL}' >&2; exit 127; }}\nunset {VARIABLE}\n")
-        }
-    }
-}
-
 fn run_init(spec: &Spec) -> String {
     let marker = format!("{VOLUME_PATH}/{INITIALIZED_FILE}");
     match (&spec.service.hooks.init, &spec.service.volume) {
@@ -431,7 +424,7 @@ fn container(spec: &Spec) -> Option<ContainerInfo> {
     Some(ContainerInfo { volumes, ..container })
 }
 
-fn discovery(spec: &Spec, member: &Member, version: &str) -> DiscoveryInfo {
+fn discovery(spec: &Spec, member: &Member, version: &str, addresses: &Addresses) -> DiscoveryInfo {
     let port = |name: &String| DiscoveryPort {
         number: member.ports.get(name).copied().unwrap_or_default(),
         name: Some(name.clone()),
@@ -446,6 +439,6 @@ fn discovery(spec: &Spec, member: &Member, version: &str) -> DiscoveryInfo {
         location: None,
         version: Some(version.to_owned()),
         ports: spec.port_names().map(port).collect(),
-        labels: Labels::none(),
+        labels: addresses.labels(),
     }
 }

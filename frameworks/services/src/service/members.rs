@@ -148,7 +148,7 @@ impl Surroundings {
     /// `count` is the wanted number of instances. `peers` lacks those that are being placed, as after a `replace`.
     pub(crate) fn new(spec: &Spec, count: u32, peers: &[Member], dependencies: &Dependencies) -> Surroundings {
         let service =
-            json!({ "name": spec.name, "cpus": number(spec.service.cpus.get()), "mem": number(spec.service.mem.get()) });
+            json!({ "name": spec.name, "cpus": number(spec.service.cpus.get()), "mem": number(spec.service.mem()) });
         let mut values = BTreeMap::from([
             ("options", Serde(&spec.options).into()),
             ("stack", Serde(spec.stack.for_templates()).into()),

@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use mesos_driver::placement::Needs;
 use mesos_framework::{internal::StepInternal, prelude::*, replicas::Site};
-use mesos_protocol::{status::Reason, units::display_duration};
+use mesos_protocol::{internal::labels::TaskLabel, status::Reason, units::display_duration};
 use serde::{Deserialize, Serialize};
 
 use self::jobs::JobState;
@@ -24,7 +24,6 @@ use super::{
 use crate::{
     model::{RunKind, RunView, Size},
     revision::Spec,
-    stack::Time,
 };
 
 /// The start of the key of a service's timer.
@@ -33,6 +32,8 @@ pub(crate) const TIMER: &str = "runs:";
 pub(crate) const MAX_COMMANDS: usize = 16;
 /// A command's task is stopped when its client has been silent for this long.
 const LEASE: Duration = secs(120);
+/// How long a hook `release` without a timeout counts as running while its agent is unreachable.
+const UNREACHABLE_TIMEOUT: Duration = secs(600);
 
 /// The stored part.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -56,6 +57,9 @@ pub(crate) struct Run {
     size: Size,
     /// Set while its task is being stopped.
     ending: Option<Ending>,
+    /// In seconds since the Unix epoch. Only a hook `release` outlasts that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    unreachable_since: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -93,18 +97,15 @@ impl Run {
     fn demand(&self, spec: &Spec) -> Demand {
         let service = &spec.service;
         let Size { cpus, mem, disk } = self.size;
-        let needs = Needs::new(
-            cpus.unwrap_or(service.cpus.get()),
-            mem.unwrap_or(service.mem.get()),
-            disk.unwrap_or(service.disk.get()),
-        );
+        let needs =
+            Needs::new(cpus.unwrap_or(service.cpus.get()), mem.unwrap_or(service.mem()), disk.unwrap_or(service.disk.get()));
         // Templates may name the ports, and an instance may have those with a number.
         spec.demand_for(needs.ports(service.ports.iter().map(|_| 0)))
     }
 
     fn timeout(&self, spec: &Spec) -> Option<Duration> {
         match self.view.kind {
-            RunKind::Release => Some(Time::or(spec.service.hooks.timeout, 600)),
+            RunKind::Release => Some(spec.service.hooks.timeout?.0),
             RunKind::Job => Some(spec.service.jobs.get(self.view.job.as_ref()?)?.timeout?.0),
             RunKind::Command => None,
         }
@@ -143,7 +144,7 @@ impl Service {
             progress: None,
             failure: None,
         };
-        let run = Run { view: view.clone(), agent: None, size, ending: None };
+        let run = Run { view: view.clone(), agent: None, size, ending: None, unreachable_since: None };
         self.change(step, |state| state.runs.active.push(run));
         view
     }
@@ -236,7 +237,10 @@ impl Service {
             run.view.task = Some(placement.task_id.clone());
             run.agent = placement.member().address.as_deref().and_then(|address| address.parse().ok());
         });
-        let draft = rendered.plain_task(&spec, &member, dependencies).name(run.name(&spec.stack.name));
+        let mut draft = rendered.plain_task(&spec, &member, dependencies).name(run.name(&spec.stack.name));
+        if spec.has_default_mem && run.size.mem.is_none() {
+            draft = draft.label(TaskLabel::DefaultMem.key(), "true");
+        }
         Some(draft.charged_to(&spec.group(), run.view.author.as_deref().or(spec.author.as_deref())))
     }
 
@@ -248,7 +252,13 @@ impl Service {
         let why = status.message.clone().unwrap_or_else(|| status.state.to_string());
         let ending = match (outcome, run.ending) {
             (Outcome::Running, _) => {
-                return self.edit_run(&run.view.id, step, |run| _ = run.view.started.get_or_insert(now));
+                return self.edit_run(&run.view.id, step, |run| {
+                    run.view.started.get_or_insert(now);
+                    run.unreachable_since = None;
+                });
+            }
+            (Outcome::Pending, _) if status.state == TaskState::Unreachable => {
+                return self.edit_run(&run.view.id, step, |run| _ = run.unreachable_since.get_or_insert(now));
             }
             _ if !outcome.is_final() => return,
             (Outcome::Finished, _) if run.view.kind != RunKind::Command => Ending::Succeeded,
@@ -315,7 +325,10 @@ impl Service {
             let end = *self.leases.entry(run.view.id.clone()).or_insert(step.now() + LEASE);
             return Some((end, "its client has gone".to_owned()));
         }
-        let timeout = run.timeout(self.spec_of_run(run))?;
+        let Some(timeout) = run.timeout(self.spec_of_run(run)) else {
+            let why = format!("its agent has been unreachable for {}", display_duration(UNREACHABLE_TIMEOUT));
+            return Some((secs(run.unreachable_since?) + UNREACHABLE_TIMEOUT, why));
+        };
         let launched = step.task(run.view.task.as_ref()?)?.launched?;
         let member = if run.view.kind == RunKind::Release { "hooks.timeout" } else { "the job's timeout" };
         // The record has whole seconds.

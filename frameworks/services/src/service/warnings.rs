@@ -29,7 +29,9 @@ impl Service {
         Alerts {
             is_down: self.state.ready_version.is_some() && !self.can_serve_runs(),
             failed_jobs: self.job_warnings(step).len(),
-            has_failed_backup: self.state.backups.failure().is_some() || self.backup_delay(step).is_some(),
+            has_failed_backup: self.state.backups.failure().is_some()
+                || self.backup_delay(step).is_some()
+                || self.awaits_lost_data(),
         }
     }
 
@@ -42,6 +44,7 @@ impl Service {
         if self.needs_restore() {
             warnings.push("a restore has failed, so the data is incomplete; run `mesos service restore` again".to_owned());
         }
+        warnings.extend(self.loss_warning());
         warnings.extend(backups.failure().map(|why| format!("the last backup failed: {why}")));
         warnings.extend(self.backup_delay(step).map(|why| format!("a scheduled backup is overdue: {why}")));
         warnings.extend(self.job_warnings(step));
@@ -64,7 +67,7 @@ impl Service {
     pub(crate) fn keyed_shortages(&self, next: &stack::Service, instances: u32) -> Vec<String> {
         let volume_of = |service: &stack::Service| service.volume.as_ref().map_or(0.0, Param::get);
         let current = &self.spec.service;
-        let mem = self.shortage(|needs| &needs.mem, current.mem.get(), next.mem.get(), instances);
+        let mem = self.shortage(|needs| &needs.mem, current.mem(), next.mem(), instances);
         let volume = self.shortage(|needs| &needs.volume, volume_of(current), volume_of(next), instances);
 
         let subject = format!("leave {} too small: at a scale of {instances}, each instance", self.spec.group());
@@ -73,7 +76,7 @@ impl Service {
             warnings.push(format!(
                 "{subject} needs {needed} MiB of memory for its replicas, and has {}, so it may run out under load; raise `mem` \
                  in the stack file",
-                next.mem.get()
+                next.mem()
             ));
         }
         if let Some(needed) = volume {

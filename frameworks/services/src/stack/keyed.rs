@@ -30,7 +30,7 @@ impl Service {
     /// The settings of instance 0, without its domain.
     pub(crate) fn keyed_settings(&self, instances: u32, revision: u64) -> keyed::Settings {
         let bytes = |mebibytes: f64| (mebibytes * 1024.0 * 1024.0) as u64;
-        let memory_bytes = bytes(self.mem.get());
+        let memory_bytes = bytes(self.mem());
         let volume_bytes = bytes(self.volume.as_ref().map_or(0.0, Param::get));
         keyed::Settings {
             instance: 0,

@@ -71,7 +71,7 @@ impl Service {
         let resolver = Resolver(context);
         resolver.param("instances", &mut self.instances)?;
         resolver.param("cpus", &mut self.cpus)?;
-        resolver.param("mem", &mut self.mem)?;
+        resolver.optional("mem", &mut self.mem)?;
         resolver.param("disk", &mut self.disk)?;
         resolver.optional("volume", &mut self.volume)?;
         resolver.optional("max_unavailable", &mut self.max_unavailable)?;

@@ -15,8 +15,11 @@ const MAX_PASSWORDS: usize = 8;
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Security {
-    /// Whether clients must log in. If not, starting the stack beyond loopback warns.
+    /// Whether clients must log in. If not, installing the package beyond loopback needs consent.
     pub(crate) auth: Param<bool>,
+    /// Whether the program listens on all addresses of its host, and so beyond loopback even in a local cluster.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) binds_all_addresses: bool,
     /// Whether each instance gets a certificate.
     pub(crate) tls: Param<bool>,
     /// With auth, each of these variables holds a password.
@@ -33,6 +36,8 @@ impl Security {
     pub(crate) const DIRECTORY: &str = "private";
     /// The variable with the key and the certificate of the stack's certificate authority.
     pub(crate) const AUTHORITY: &str = "TLS_AUTHORITY";
+    /// The option with which a package turns `auth` on and off.
+    pub(crate) const AUTH_OPTION: &str = "auth";
 
     fn used_passwords(&self) -> &[String] {
         if self.auth.get() { &self.passwords } else { &[] }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use mesos_driver::{access::SecretName, internal::ConstraintInternal, placement::Constraint};
 use mesos_protocol::roles::Role;
 
-use super::{Autoscale, Check, Instances, KillMode, Program, Service, Time, suggestion};
+use super::{Autoscale, Check, Instances, Program, Service, Time, suggestion};
 
 const MAX_NAME_BYTES: usize = 30;
 const MAX_TYPE_BYTES: usize = 500;
@@ -64,8 +64,6 @@ impl Service {
             require(!program.image.is_empty(), || "command: a service needs a command or an image")?;
             let needs_shell = !self.files.is_empty() || self.hooks.init.is_some();
             require(!needs_shell, || "command: files and the hook init need a command")?;
-            // Only a script can notice an agent that would ignore the setting.
-            require(self.kill_mode == KillMode::All, || "kill_mode: main needs a command; add `command: exec PROGRAM`")?;
         }
         require(self.ports.iter().all(|port| !port.0.name.contains(':')), || {
             format!("ports: {}", super::compose::PORT_ADVICE)
@@ -76,7 +74,7 @@ impl Service {
             Instances::Count(count) => require(count <= max, || format!("instances: at most {max} are allowed"))?,
             Instances::EveryAgent => self.validate_every_agent(constraints)?,
         }
-        let sizes = [("cpus", Some(&self.cpus), 0.001), ("mem", Some(&self.mem), 1.0), ("disk", Some(&self.disk), 0.0)];
+        let sizes = [("cpus", Some(&self.cpus), 0.001), ("mem", self.mem.as_ref(), 1.0), ("disk", Some(&self.disk), 0.0)];
         for (member, size, least) in sizes.into_iter().chain([("volume", self.volume.as_ref(), 1.0)]) {
             let is_valid = size.is_none_or(|size| (least..=1e9).contains(&size.get()));
             require(is_valid, || format!("{member}: expected a number from {least} to 1,000,000,000"))?;

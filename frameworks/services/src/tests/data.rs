@@ -24,13 +24,12 @@ fn invalid_backup_settings_are_refused() {
 }
 
 #[test]
-fn plan_warns_of_downtime_and_of_open_ports() {
+fn plan_warns_of_downtime() {
     let warnings = |source: String| {
         Rig::new().0.call("POST", "/v1/stacks", json!({ "source": source, "dry_run": true })).1["warnings"].to_string()
     };
     assert!(warnings(database("{to: /b, schedule: '0 3 * * *'}")).contains("stops all instances of web"));
-    assert!(warnings(database("{}") + "security: {auth: false}").contains("no authentication"));
-    assert_eq!(warnings(database("{}") + "security: {auth: true}"), "null");
+    assert_eq!(warnings(database("{}")), "null");
 }
 
 #[test]
@@ -63,9 +62,13 @@ fn own_security_settings_conflict_only_with_their_option() {
         ("kafka", "listener.security.protocol.map", "tls"),
         ("kafka", "security.inter.broker.protocol", "auth"),
         ("zookeeper", "enforce.auth.enabled", "auth"),
+        ("redis", "requirepass", "auth"),
+        ("mongodb", "security.keyFile", "auth"),
     ] {
         let install = |is_on: bool| {
-            Rig::new().send(json!({ "package": package, "options": { format!("config.{key}"): "x", option: is_on } }))
+            let mut options = json!({ format!("config.{key}"): "x", "auth": false });
+            options[option] = is_on.into();
+            Rig::new().send(json!({ "package": package, "options": options }))
         };
         install(false).unwrap();
         assert!(install(true).unwrap_err().contains(&format!("conflicts with {option}=true")), "{key}");
@@ -87,17 +90,19 @@ fn upgrades_go_series_by_series() {
 
 #[test]
 fn record_of_backups_opens_whole() {
-    let stored: Value = serde_json::from_str(include_str!("../../fixtures/backups-1.json")).unwrap();
-    let backups: Backups = serde_json::from_value(stored.clone()).unwrap();
-    assert_eq!(json!(backups), stored);
-    assert!(backups.needs_idle_tasks());
+    for text in [include_str!("../../fixtures/backups-1.json"), include_str!("../../fixtures/backups-switch-1.json")] {
+        let stored: Value = serde_json::from_str(text).unwrap();
+        let backups: Backups = serde_json::from_value(stored.clone()).unwrap();
+        assert_eq!(json!(backups), stored);
+        assert!(backups.needs_idle_tasks());
+    }
 }
 
 #[test]
 fn packages_finalize_only_on_request() {
     for package in ["kafka", "mongodb", "rabbitmq"] {
         let mut rig = Rig::new();
-        rig.send(json!({ "package": package })).unwrap();
+        rig.send(json!({ "package": package, "options": { "auth": false } })).unwrap();
         let mut finalizes_after = |options: Value| {
             rig.send(json!({ "package": package, "options": options })).unwrap();
             rig.get(&format!("stacks/{package}"))["options"]["finalize"].clone()

@@ -250,7 +250,7 @@ fn backup_that_the_program_cannot_read_is_refused_before_anything_stops() {
         deployed.succeed(RESTORE);
         let action = &deployed.answer(RESTORE, Err("run the newer program"))[&0];
         assert!(
-            matches!(action, Action::Load { script, .. } if script.contains(".keyed-1.check") && !script.contains("-delete"))
+            matches!(action, Action::Load { script, .. } if script.contains(".keyed-1.check") && !script.contains(".mesos-restore"))
         );
         let failure = deployed.last_result()["failure"].to_string();
         assert!(failure.contains("run the newer program. The data is unchanged"), "{failure}");
@@ -312,11 +312,14 @@ fn parts_go_to_the_instances_in_turn() {
             let mut loaded = Vec::new();
             for action in deployed.succeed(RESTORE).into_values() {
                 let Action::Load { part, script } = action else { panic!("{action:?}") };
-                assert_eq!(script.contains("-delete"), round == 0);
+                assert_eq!(script.contains("mkdir data/.mesos-restore"), round == 0);
                 loaded.push(part);
             }
             assert_eq!(loaded, expected);
         }
+        // The switch to the new data follows the last round, and is no transfer.
+        assert!(deployed.last_result()["progress"].is_string());
+        assert!(deployed.succeed(RESTORE).is_empty());
         let result = deployed.last_result();
         assert!(result["progress"].is_null() && result["failure"].is_null(), "{result}");
     }

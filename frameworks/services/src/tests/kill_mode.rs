@@ -1,15 +1,14 @@
-//! The member `kill_mode`. `tests/processes` has its effect on signals.
-
-use std::process::Command;
+//! The defaults of `kill_mode` and `mem`. `tests/processes` has their effects.
 
 use mesos_executors::internal::kill_mode;
-use mesos_protocol::task::TaskInfo;
+use mesos_protocol::{internal::labels::TaskLabel, task::TaskInfo};
 
 use super::*;
+use crate::revision::Identity;
 
 fn task(members: &str) -> TaskInfo {
     let mut rig = Rig::new();
-    rig.up(&with_members(members).replace("serve", "echo started")).unwrap();
+    rig.up(&with_members(members)).unwrap();
     rig.0.offer("a", "cpus:1;mem:1024").remove(0)
 }
 
@@ -17,18 +16,20 @@ fn task(members: &str) -> TaskInfo {
 fn only_a_change_updates_the_instances() {
     let mut rig = Rig::new();
     rig.up(&with_members("")).unwrap();
-    assert_eq!(rig.up(&with_members("kill_mode: all")), Ok(json!(["store the revision, which restarts no instance"])));
-    assert_eq!(rig.up(&with_members("kill_mode: main")), Ok(json!(["update the instances of web, for kill_mode"])));
-    assert_eq!(task("").labels.get(kill_mode::LABEL), None);
+    assert_eq!(rig.up(&with_members("kill_mode: main")), Ok(json!(["store the revision, which restarts no instance"])));
+    assert_eq!(rig.up(&with_members("kill_mode: all")), Ok(json!(["update the instances of web, for kill_mode"])));
 }
 
 #[test]
-fn main_is_refused_where_it_could_be_ignored() {
-    let refusal = Rig::new().up("name: app\nservices: {web: {image: nginx, kill_mode: main}}").unwrap_err();
-    assert!(refusal.contains("kill_mode: main needs a command"), "{refusal}");
+fn main_is_the_default_of_new_stacks() {
+    assert_eq!(task("").labels.get(kill_mode::LABEL), Some(kill_mode::MAIN));
+    assert_eq!(task("kill_mode: all").labels.get(kill_mode::LABEL), None);
+    let stored = json!({ "name": "shop", "id": "0", "role": "eng", "user": "www" });
+    assert!(!serde_json::from_value::<Identity>(stored).unwrap().stops_main_first);
+}
 
-    let script = task("kill_mode: main").command.unwrap().value.unwrap();
-    let on_old_agent = Command::new("/bin/sh").args(["-c", &script]).env("MESOS_SANDBOX", "/").output().unwrap();
-    assert_eq!((on_old_agent.status.code(), &on_old_agent.stdout[..]), (Some(127), &b""[..]));
-    assert!(String::from_utf8_lossy(&on_old_agent.stderr).contains("upgrade the agent"));
+#[test]
+fn only_a_written_mem_is_a_limit() {
+    assert_eq!(task("").labels.get(TaskLabel::DefaultMem.key()), Some("true"));
+    assert_eq!(task("mem: 128").labels.get(TaskLabel::DefaultMem.key()), None);
 }

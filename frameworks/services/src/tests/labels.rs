@@ -25,6 +25,41 @@ fn invalid_label_is_refused() {
     assert_eq!(rig.get("stacks/app")["revision"], 1);
 }
 
+fn deploy_site(rig: &mut Rig, name: &str, role: &str, port: u16, host: &str) -> Result<Value, String> {
+    let members = format!("ports: [{{name: http, service_port: {port}}}]\n    labels: {{HAPROXY_0_VHOST: {host}}}");
+    rig.send(json!({ "source": with_members(&members), "name": name, "role": role }))
+}
+
+#[test]
+fn stack_keeps_its_claims_until_it_is_removed() {
+    let mut rig = Rig::new();
+    let change = |rig: &mut Rig, change: Value| {
+        assert_eq!(rig.0.call("POST", "/framework/change", json!({ "id": "shop", "change": change })).0, 200);
+    };
+    deploy_site(&mut rig, "shop", "eng", 9000, "shop.test").unwrap();
+    let refusal = deploy_site(&mut rig, "rival", "ops", 9001, "shop.test").unwrap_err();
+    assert!(refusal.contains("the virtual host shop.test belongs to the stack shop"), "{refusal}");
+
+    change(&mut rig, json!("stop"));
+    for role in ["eng", "ops"] {
+        assert!(deploy_site(&mut rig, "rival", role, 9001, "shop.test").is_err(), "{role}");
+    }
+    let refusal = deploy_site(&mut rig, "rival", "ops", 9000, "rival.test").unwrap_err();
+    assert!(refusal.contains("the service port 9000"), "{refusal}");
+
+    change(&mut rig, json!({ "remove": { "destroy_data": false } }));
+    deploy_site(&mut rig, "rival", "ops", 9000, "shop.test").unwrap();
+}
+
+#[test]
+fn existing_conflict_does_not_hold_up_a_deploy() {
+    let mut rig = Rig::new();
+    deploy_site(&mut rig, "blue", "eng", 9000, "shop.test").unwrap();
+    deploy_site(&mut rig, "green", "eng", 9001, "shop.test").unwrap();
+    assert_eq!(rig.0.call("POST", "/framework/change", json!({ "id": "green", "change": "stop" })).0, 200);
+    deploy_site(&mut rig, "blue", "eng", 9002, "shop.test").unwrap();
+}
+
 #[test]
 fn report_shows_until_it_is_replaced_or_old() {
     let mut rig = Rig::new();

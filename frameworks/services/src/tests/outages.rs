@@ -5,6 +5,7 @@ use mesos_protocol::{
     ids::{AgentId, FrameworkId, OfferId},
     offer::Offer,
     status::{Source, TaskStatus},
+    task::TaskInfo,
 };
 
 use super::*;
@@ -126,6 +127,76 @@ fn task_that_returns_after_a_restore_is_preferred_to_a_successor_that_is_not_up(
     rig.0.apply(|services, step| services.on_restored(&tasks, step));
     assert_eq!(rig.web_task(), returning);
     assert_eq!(rig.0.killed, [successor.task_id]);
+}
+
+/// A running task as restored masters list it.
+fn listed(task: &TaskInfo) -> ActiveTask {
+    let (id, framework) = (OfferId::new("listed").unwrap(), FrameworkId::new("services").unwrap());
+    let offer = Offer::of(id, framework, AgentId::new("listed").unwrap(), Default::default());
+    ActiveTask {
+        name: task.name.clone(),
+        status: TaskStatus::new(task.task_id.clone(), TaskState::Running, Source::Master),
+        started: Some(secs(1)),
+        offer: Offer { role: "eng".parse().unwrap(), ..offer },
+        reservation: None,
+        discovery: task.discovery.as_deref().cloned(),
+    }
+}
+
+/// A task of `web` that is newer than the state, and was launched while the database had this port.
+fn newer_web_task(database_port: u16) -> ActiveTask {
+    let mut stored = released_state();
+    stored.get_mut("mesos/replica/shop.db/0").unwrap()["home"]["site"]["ports"] = json!([database_port]);
+    let mut rig = Rig::with(stored);
+    let of_backup = rig.web_task();
+    rig.0.update(&of_backup, TaskState::Lost);
+    rig.0.advance(secs(60));
+    listed(&rig.0.offer("other", "cpus:1;mem:1024;ports:[31000-31010]").remove(0))
+}
+
+/// The port and the task that the state has for the database.
+const DATABASE_PORT: u16 = 31408;
+const DATABASE_TASK: &str = "shop-db-0.7129d10ea833-4";
+
+#[test]
+fn found_task_is_restarted_only_for_an_outdated_address() {
+    for (port, launches) in [(DATABASE_PORT, 0), (DATABASE_PORT + 1, 1)] {
+        let web = newer_web_task(port);
+        let status = TaskStatus::new(TaskId::new(DATABASE_TASK).unwrap(), TaskState::Running, Source::Master);
+        let tasks = [ActiveTask { name: "shop.db-0".into(), status, ..web.clone() }, web];
+        let mut rig = Rig::with(released_state());
+        rig.0.apply(|services, step| services.on_restored(&tasks, step));
+        rig.0.advance(secs(60));
+        assert_eq!(rig.0.step().wanted("shop.web/0"), launches, "with the port {port}");
+    }
+}
+
+#[test]
+fn found_task_keeps_its_address_until_the_dependency_is_seen() {
+    let tasks = [newer_web_task(DATABASE_PORT + 1)];
+    let mut rig = Rig::with(released_state());
+    rig.0.apply(|services, step| services.on_restored(&tasks, step));
+    rig.0.fail_over();
+    rig.0.advance(secs(60));
+    assert_eq!(rig.web_task(), tasks[0].status.task_id);
+    assert_eq!(rig.0.step().wanted("shop.web/0"), 0);
+
+    rig.0.update(&TaskId::new(DATABASE_TASK).unwrap(), TaskState::Running);
+    rig.0.advance(secs(60));
+    assert_eq!(rig.0.step().wanted("shop.web/0"), 1);
+}
+
+#[test]
+fn rollback_of_an_unfinished_update_restores_a_scale_that_was_set_by_hand() {
+    let mut rig = Rig::with(released_state());
+    let wanted = |rig: &mut Rig| rig.get("stacks/shop")["services"][1]["wanted"].clone();
+    assert_eq!(rig.0.call("POST", "/v1/stacks/shop/services/web/scale", json!({"instances": 3})).0, 200);
+    rig.up(&shop(3).replace("ports: [http]", "ports: [http], instances: 2")).unwrap();
+    assert_eq!(wanted(&mut rig), 2);
+
+    rig.0.fail_over();
+    assert_eq!(rig.0.call("POST", "/v1/stacks/shop/rollback", json!({})).0, 200);
+    assert_eq!(wanted(&mut rig), 3);
 }
 
 #[test]

@@ -95,7 +95,7 @@ fn records_of_a_removal_open() {
     rig.up(&with_members("scheduler: true\n    stateful: true\n    volume: 5")).unwrap();
     let records: BTreeMap<String, Value> = serde_json::from_str(include_str!("../../fixtures/removal-1.json")).unwrap();
     for (key, value) in records {
-        rig.0.apply(|_, step| step.put(key, &value));
+        rig.0.apply(|_, step| crate::storage::put(step, key, &value));
     }
     rig.0.fail_over();
     rig.respond(TEARDOWN, 200, "{}");

@@ -165,7 +165,7 @@ export function replace({ name, stack, service, index, state }) {
     run: async (form) => {
       if (form.has("destroy")) checkName(form, name);
       else if (form.get("name")) throw new Error("Nothing was changed. Select “Destroy the old volume”, or clear the name.");
-      await changeService(stack, service, "replace", { index, force, destroy_data: form.has("destroy") });
+      await changeService(stack, service, "replace", { index, force, start_empty: true, destroy_data: form.has("destroy") });
       return `Replacing ${name}.`;
     },
   });

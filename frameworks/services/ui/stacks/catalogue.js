@@ -88,7 +88,9 @@ export function packagePage(name) {
     parents: upgraded ? belowStack(upgraded) : [STACKS, ["Catalogue", href(["packages"])]],
     subtitle: entry.data?.description,
     content: loaded(entry, (one) =>
-      upgraded ? editing(upgraded, (stack, { set }) => packageContent(one, stack, set)) : packageContent(one),
+      upgraded
+        ? editing(upgraded, (stack, { set, lasting }) => packageContent(one, stack, { ...lasting, ...set }))
+        : packageContent(one),
     ),
   };
 }

@@ -5,7 +5,7 @@ use mesos_client::{
     deploy::preview,
     failure::Failure,
     output,
-    plan::{self, Progress, STALL_TIMEOUT, WaitFlags},
+    plan::{self, Progress, STALL_TIMEOUT, WaitFlags, unreachable},
     remote::Remote,
     rest::Rest,
     table::{Table, printable},
@@ -143,5 +143,6 @@ async fn await_removal(marathon: &Rest, id: &str, flags: WaitFlags) -> Result<()
             Ok(Progress::Done)
         }
     })
-    .await
+    .await?;
+    unreachable::require_no_tasks(marathon, &[], |task| task.workload().trim_matches('/') == id.trim_matches('/')).await
 }

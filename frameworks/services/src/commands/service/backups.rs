@@ -38,6 +38,9 @@ pub(crate) struct BackupArgs {
     /// Allow stopping all instances to copy their volumes. A service without a tool for backups, such as Kafka, needs this.
     #[arg(long)]
     stop: bool,
+    /// Agree to back up a service that has lost its data. A restore then takes this backup, and scheduled backups go on.
+    #[arg(long, short)]
+    yes: bool,
     #[command(flatten)]
     common: CommonArgs,
 }
@@ -68,8 +71,20 @@ pub(crate) struct ListArgs {
     scheduler: SchedulerFlags,
 }
 
-pub(super) fn back_up(BackupArgs { to, stop, common }: BackupArgs, as_json: bool) -> Result<(), Failure> {
-    run(&common, "backup", &BackupRequest { to, stop }, as_json)
+pub(super) fn back_up(BackupArgs { to, stop, yes, common }: BackupArgs, as_json: bool) -> Result<(), Failure> {
+    let request = |service: &ServiceView| {
+        if service.awaits_lost_data {
+            let name = &common.service;
+            let effect = format!("give up the data that {name} has lost, which `mesos service restore` would bring back");
+            ConsentFlags { yes, destroy_data: false }.require(&Plan::from_iter([Effect::implied(
+                Action::Break,
+                name,
+                effect,
+            )]))?;
+        }
+        Ok(BackupRequest { to: to.clone(), stop, accept_loss: service.awaits_lost_data })
+    };
+    run(&common, "backup", request, as_json)
 }
 
 pub(super) fn restore(
@@ -79,7 +94,8 @@ pub(super) fn restore(
     let loss =
         Effect::implied(Action::DestroyData, &common.service, format!("replace all present data of {}", common.service));
     ConsentFlags { yes: false, destroy_data }.require(&Plan::from_iter([loss]))?;
-    run(&common, "restore", &RestoreRequest { from, backup, destroy_data: true }, as_json)
+    let request = RestoreRequest { from, backup, destroy_data: true };
+    run(&common, "restore", |_| Ok(request.clone()), as_json)
 }
 
 async fn find(client: &Client, name: &str) -> Result<(String, ServiceView), Failure> {
@@ -89,11 +105,16 @@ async fn find(client: &Client, name: &str) -> Result<(String, ServiceView), Fail
     }
 }
 
-fn run(args: &CommonArgs, action: &str, request: &impl Serialize, as_json: bool) -> Result<(), Failure> {
+fn run<R: Serialize>(
+    args: &CommonArgs,
+    action: &str,
+    request: impl Fn(&ServiceView) -> Result<R, Failure>,
+    as_json: bool,
+) -> Result<(), Failure> {
     Client::with(&args.scheduler, async |client| {
         let (stack, service) = find(client, &args.service).await?;
         let path = format!("stacks/{stack}/services/{}/{action}", service.name);
-        let mut view: BackupView = client.send_once("POST", &path, request).await?;
+        let mut view: BackupView = client.send_once("POST", &path, &request(&service)?).await?;
         let was_ready = service.ready == service.wanted;
         let mut state = StackState::Ready;
         let progress = async || {

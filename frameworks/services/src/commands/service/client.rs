@@ -11,7 +11,7 @@ use mesos_client::{
     deploy::states::StateFilter,
     failure::Failure,
     logs::excerpt::FailedTask,
-    plan::{self, ApplyError, Plan},
+    plan::{self, ApplyError, Plan, unreachable::OnAgent},
     remote::{Remote, RemoteFlags, escaped},
     rest::{LONG_TIMEOUT, Rest, TIMEOUT, advise},
 };
@@ -19,7 +19,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
 use super::views;
-use crate::model::{InstanceView, ServiceView, StackView};
+use crate::model::{InstanceView, ServiceView, StackView, VolumeView};
 
 #[derive(Args, Clone, Debug)]
 #[group(id = "services_scheduler")]
@@ -47,6 +47,16 @@ impl Client {
     /// The connection to the masters.
     pub fn cluster(&self) -> &Remote {
         &self.0.cluster
+    }
+
+    pub(super) fn rest(&self) -> &Rest {
+        &self.0
+    }
+
+    /// The volumes that the scheduler lists, and that pass the test.
+    pub(super) async fn volumes(&self, is_meant: impl Fn(&VolumeView) -> bool) -> Result<Vec<OnAgent>, Failure> {
+        let volumes = self.list::<VolumeView>("volumes").await?.into_iter().filter(is_meant);
+        Ok(volumes.map(|volume| OnAgent { id: volume.id, agent: volume.agent.to_string() }).collect())
     }
 
     pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
@@ -86,7 +96,8 @@ impl Client {
 
     /// Asks what a change would do. The path is absolute.
     pub(super) async fn plan<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Result<T, Failure> {
-        self.0.decode(&self.0.send_within(&Request::post(path, body), TIMEOUT).await?)
+        let response = self.0.send_within(&Request::post(path, body), TIMEOUT).await?;
+        self.0.planned(self.0.decode(&response)).await
     }
 
     /// Posts a change that applies only if its plan still holds. The path is absolute.

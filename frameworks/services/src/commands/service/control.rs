@@ -4,14 +4,14 @@ use mesos_client::{
     changes::{self, Report},
     failure::Failure,
     output,
-    plan::{Action, ApplyError, Effect, Operation, Plan, Progress},
+    plan::{self, Action, ApplyError, Consent, Effect, Operation, Plan, Progress, unreachable::OnAgent},
 };
 use mesos_framework::workloads::Change;
 use serde::Serialize;
 use serde_json::json;
 
 use super::{ChangeFlags, client::Client, views, wait::Rollout};
-use crate::model::{ReplaceRequest, RestartRequest, ScalePlan, ScaleRequest, ServiceView, StackView};
+use crate::model::{ReplaceRequest, RestartRequest, ScalePlan, ScaleRequest, ServiceView, StackView, VolumeView};
 
 /// Changes services. Each change prints its effect, and returns the stack as it is afterwards.
 pub(super) struct Control<'a> {
@@ -37,6 +37,10 @@ struct ServiceChange<'a> {
     request: Request,
     /// Printed once the change is accepted.
     description: String,
+    /// The service has no other instance to get the data from.
+    has_one_instance: bool,
+    /// The volume of an instance that is replaced.
+    old_volumes: Vec<OnAgent>,
     rollout: Rollout,
 }
 
@@ -82,7 +86,8 @@ impl Control<'_> {
         let fate = if destroy_data { "destroying" } else { "keeping" };
         let description =
             format!("replacing {name}{} with an empty instance, and {fate} its old data", place.unwrap_or_default());
-        self.run(&stack, &service, Request::Replace(ReplaceRequest { index, destroy_data, force }), description).await
+        let request = ReplaceRequest { index, destroy_data, force, start_empty: self.flags.consent.yes };
+        self.run(&stack, &service, Request::Replace(request), description).await
     }
 
     async fn run(
@@ -99,8 +104,16 @@ impl Control<'_> {
             Request::Scale(_) | Request::Restart(_) => Rollout::of_service(stack, name),
         };
         let path = format!("stacks/{stack}/services/{name}");
-        let mut change =
-            ServiceChange { control: self, path, group: format!("{stack}.{name}"), request, description, rollout };
+        let mut change = ServiceChange {
+            control: self,
+            path,
+            group: format!("{stack}.{name}"),
+            request,
+            description,
+            has_one_instance: service.wanted == 1,
+            old_volumes: Vec::new(),
+            rollout,
+        };
         self.flags.run(self.client, &mut change).await?;
         Ok(change.rollout.view.expect("the reply to the change has the stack"))
     }
@@ -112,16 +125,26 @@ impl Control<'_> {
 
 impl Operation for ServiceChange<'_> {
     async fn plan(&mut self) -> Result<Plan, Failure> {
-        // The other two requests have no effect but the one that they name.
-        let effect = match self.request {
+        let client = self.control.client;
+        let group = &self.group;
+        match self.request {
             Request::Scale(ScaleRequest { instances, .. }) => {
-                let path = format!("{}/scale?instances={instances}", self.path);
-                return Ok(self.control.client.get::<ScalePlan>(&path).await?.effects);
+                let planned = client.get::<ScalePlan>(&format!("{}/scale?instances={instances}", self.path)).await;
+                Ok(client.rest().planned(planned).await?.effects)
             }
-            Request::Restart(_) => Change::Restart.effect(&self.group),
-            Request::Replace(_) => Effect::named(Action::Update, &self.group, &self.description),
-        };
-        Ok(Plan::from_iter([effect]))
+            Request::Restart(_) => Ok(Plan::from_iter([Change::Restart.effect(group)])),
+            Request::Replace(ReplaceRequest { index, destroy_data, .. }) => {
+                let prefix = format!("{group}.{index}.");
+                let is_own = |volume: &VolumeView| volume.state == "used" && volume.id.starts_with(&prefix);
+                self.old_volumes = client.volumes(is_own).await?;
+                let mut plan = Plan::from_iter([Effect::named(Action::Update, group, &self.description)]);
+                if self.has_one_instance && !self.old_volumes.is_empty() && !destroy_data {
+                    let description = format!("run {group} without its data, which no other instance has");
+                    plan.push(Effect::implied(Action::Break, group, description));
+                }
+                Ok(plan)
+            }
+        }
     }
 
     async fn apply(&mut self, plan: &Plan) -> Result<(), ApplyError> {
@@ -130,6 +153,10 @@ impl Operation for ServiceChange<'_> {
             Request::Restart(_) => "restart",
             Request::Replace(_) => "replace",
         };
+        // The consent may have come from a terminal.
+        if let Request::Replace(request) = &mut self.request {
+            request.start_empty |= plan.needs(Consent::Yes);
+        }
         let path = format!("/v1/{}/{action}", self.path);
         self.rollout.view = Some(self.control.client.apply(&path, &self.request, plan).await?);
         let report = Report::new(self.control.as_json);
@@ -138,6 +165,15 @@ impl Operation for ServiceChange<'_> {
     }
 
     async fn progress(&mut self) -> Result<Progress, Failure> {
-        self.rollout.progress(self.control.client).await
+        let client = self.control.client;
+        let progress = self.rollout.progress(client).await?;
+        let destroys_data = matches!(self.request, Request::Replace(ReplaceRequest { destroy_data: true, .. }));
+        if !destroys_data || !client.rest().knows_masters || !matches!(progress, Progress::Up | Progress::Done) {
+            return Ok(progress);
+        }
+        match plan::volumes::destruction(client.cluster(), &self.old_volumes).await? {
+            Progress::Done => Ok(progress),
+            unfinished => Ok(unfinished),
+        }
     }
 }

@@ -6,13 +6,16 @@ use mesos_client::{
     changes::{self, Report},
     failure::Failure,
     output,
-    plan::{self, ApplyError, ConsentFlags, Operation, Outcome, Plan, Progress, STALL_TIMEOUT},
+    plan::{
+        self, ApplyError, ConsentFlags, Operation, Outcome, Plan, Progress, STALL_TIMEOUT,
+        unreachable::{OnAgent, Unreachable},
+    },
 };
 use mesos_framework::workloads::Change;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
-use super::{ChangeFlags, DownArgs, client::Client, views};
+use super::{ChangeFlags, DownArgs, client::Client, own_framework, views};
 use crate::model::{StackState, StackView};
 
 struct Down<'a> {
@@ -24,6 +27,10 @@ struct Down<'a> {
     /// The stack is still listed, for its definition or its volumes.
     is_kept: bool,
     last_summary: String,
+    /// The part of the plan that the scheduler has returned.
+    scheduler_plan: Plan,
+    /// Those that the change destroys.
+    volumes: Vec<OnAgent>,
 }
 
 pub(crate) fn remove(DownArgs { stack, destroy_data, change }: &DownArgs, as_json: bool) -> Result<(), Failure> {
@@ -34,7 +41,16 @@ pub(crate) fn remove(DownArgs { stack, destroy_data, change }: &DownArgs, as_jso
 pub(super) fn run(name: &str, change: Change, flags: &ChangeFlags, as_json: bool) -> Result<StackState, Failure> {
     Client::with(&flags.scheduler, async |client| {
         let stack = client.stack(name).await?;
-        let mut down = Down { client, stack, change, as_json, is_kept: false, last_summary: String::new() };
+        let mut down = Down {
+            client,
+            stack,
+            change,
+            as_json,
+            is_kept: false,
+            last_summary: String::new(),
+            scheduler_plan: Plan::default(),
+            volumes: Vec::new(),
+        };
         let consent = ConsentFlags { yes: flags.consent.yes, destroy_data: down.destroys_data() };
         let result = match plan::run(&client.cluster().node, &mut down, consent, flags.wait).await? {
             Outcome::Detached => "stopping",
@@ -60,6 +76,32 @@ impl Down<'_> {
         json!({ "id": self.stack.name, "change": self.change })
     }
 
+    /// Call it once the scheduler is done.
+    async fn confirm_end(&self) -> Result<Progress, Failure> {
+        let rest = self.client.rest();
+        if !rest.knows_masters {
+            return Ok(Progress::Done);
+        }
+        if self.change != Change::Stop {
+            own_framework::require_teardown(self.client, &self.stack).await?;
+        }
+        let mut tasks = Vec::new();
+        for instance in self.stack.services.iter().flat_map(|service| &service.instances) {
+            if let (Some(task), Some(agent)) = (&instance.task, &instance.agent)
+                && instance.state != "waiting"
+            {
+                tasks.push(OnAgent { id: task.to_string(), agent: agent.to_string() });
+            }
+        }
+        let prefix = format!("{}.", self.stack.name);
+        let mut unreachable = Unreachable::read(&rest.cluster).await?;
+        unreachable.add_tasks(&tasks);
+        unreachable.add_volumes(&self.volumes);
+        unreachable.search(Some(rest), |task| task.workload().starts_with(&prefix)).await?;
+        unreachable.require_none()?;
+        Ok(Progress::Done)
+    }
+
     fn describe(&self) -> String {
         let name = &self.stack.name;
         let wanted: u32 = self.stack.services.iter().map(|service| service.wanted).sum();
@@ -77,11 +119,20 @@ impl Down<'_> {
 
 impl Operation for Down<'_> {
     async fn plan(&mut self) -> Result<Plan, Failure> {
-        self.client.plan("/framework/plan", &self.body()).await
+        self.scheduler_plan = self.client.plan("/framework/plan", &self.body()).await?;
+        let mut plan = self.scheduler_plan.clone();
+        if self.change != Change::Stop {
+            plan.extend(own_framework::effect_of_removal(self.client, &self.stack).await);
+        }
+        Ok(plan)
     }
 
-    async fn apply(&mut self, plan: &Plan) -> Result<(), ApplyError> {
-        let IgnoredAny = self.client.apply("/framework/change", &self.body(), plan).await?;
+    async fn apply(&mut self, _: &Plan) -> Result<(), ApplyError> {
+        if self.destroys_data() {
+            let prefix = format!("{}.", self.stack.name);
+            self.volumes = self.client.volumes(|volume| volume.id.starts_with(&prefix)).await?;
+        }
+        let IgnoredAny = self.client.apply("/framework/change", &self.body(), &self.scheduler_plan).await?;
         Ok(Report::new(self.as_json).line(self.describe())?)
     }
 
@@ -89,12 +140,12 @@ impl Operation for Down<'_> {
         let name = &self.stack.name;
         let listing: BTreeMap<String, Vec<StackView>> = self.client.poll("stacks").await?;
         let Some(stack) = listing.into_values().flatten().find(|stack| stack.name == *name) else {
-            return Ok(Progress::Done);
+            return self.confirm_end().await;
         };
         match stack.state {
             StackState::Down => {
                 self.is_kept = true;
-                Ok(Progress::Done)
+                self.confirm_end().await
             }
             StackState::Stopping => {
                 let summary = views::summary(&stack);

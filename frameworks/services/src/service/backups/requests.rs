@@ -12,7 +12,7 @@ use mesos_framework::{
     replicas::VOLUME_PATH,
 };
 
-use super::{Operation, Stage, parts::Parts};
+use super::{Operation, Stage, parts::Parts, scripts};
 use crate::{
     model::BackupKind,
     revision::Spec,
@@ -46,8 +46,7 @@ impl Service {
         if operation.stop_deadline.is_some() {
             start += &await_idle_file();
         }
-        let erase = format!("{start}chmod -R u+rwX {VOLUME_PATH}/\nfind {VOLUME_PATH}/ -mindepth 1 -delete\n");
-        let sync = format!("sync -f {VOLUME_PATH}/ 2>/dev/null || sync\n");
+        let has_part = keyed_part.is_some() || part == index;
         let mut request = Request {
             name: operation.purpose().name().to_owned(),
             run: operation.run_id(),
@@ -64,11 +63,7 @@ impl Service {
             Stage::Stop => return Err("stopping needs no request".to_owned()),
             Stage::Begin => Action::Begin { stack_id: spec.stack.id.clone() },
             Stage::Find => Action::Find,
-            Stage::Save if copies_volumes => {
-                // BusyBox's tar has no sparse files.
-                let sparse = "$(tar --help 2>&1 | grep -q -e --sparse && echo --sparse)";
-                Action::Save { part, script: format!("{start}exec tar -C {VOLUME_PATH}/ {sparse} -cf - .") }
-            }
+            Stage::Save if copies_volumes => Action::Save { part, script: start + &scripts::archive() },
             Stage::Save => match &operation.parts {
                 Some(Parts::SavedBy(writers)) => {
                     Action::Save { part, script: start + &keyed::part_script(&operation.view.id, part, writers.len()) }
@@ -80,18 +75,20 @@ impl Service {
             Stage::Verify => Action::Verify { part },
             Stage::Check => Action::Load { part, script: start + &keyed::check_script() },
             Stage::Load if operation.round() > 0 => {
-                Action::Load { part, script: format!("{start}{}\n{sync}", keyed::unpack_script()) }
+                Action::Load { part, script: start + &scripts::stage(&keyed::unpack_script(), false) }
             }
-            Stage::Load if part != index && keyed_part.is_none() => {
-                return Ok(Request { script: Some(format!("exec 2>&1\n{erase}{sync}")), ..request });
-            }
+            Stage::Load if !has_part => return Ok(Request { script: Some("true".to_owned()), ..request }),
             Stage::Load => {
-                let unpack = if copies_volumes { &format!("tar -C {VOLUME_PATH}/ -xopf -\n") } else { "" };
+                let hook = format!("(\n:\n{hook}\n)\n");
+                let mut load =
+                    if copies_volumes { scripts::unpack_archive() + &hook } else { hook + &scripts::check_loaded() };
                 // The hook `init` would overwrite the data. A keyed backup has only the keys, so the rest needs that hook.
-                let needs_marker = spec.service.hooks.init.is_some() && !spec.service.keyed;
-                let mark = if needs_marker { &format!("true > {VOLUME_PATH}/{INITIALIZED_FILE}\n") } else { "" };
-                Action::Load { part, script: format!("{erase}{unpack}(\n:\n{hook}\n)\n{mark}{sync}") }
+                if spec.service.hooks.init.is_some() && !spec.service.keyed {
+                    load += &format!("true > {VOLUME_PATH}/{INITIALIZED_FILE}\n");
+                }
+                Action::Load { part, script: start + &scripts::stage(&load, true) }
             }
+            Stage::Switch => return Ok(Request { script: Some(start + &scripts::switch(has_part)), ..request }),
         };
         let view = &operation.view;
         request.transfer = Some(Transfer { location: view.location.clone(), backup: view.name.clone(), action });

@@ -17,7 +17,7 @@ impl Service {
         let Some(settings) = spec.service.backup.as_ref().filter(|backup| is_active && !backup.schedule.is_empty()) else {
             return self.change(step, |state| state.backups.next = None);
         };
-        if self.state.backups.operation.is_some() {
+        if self.state.backups.operation.is_some() || self.awaits_lost_data() {
             return;
         }
         let mut next = Next::of(self.state.backups.next.clone(), &settings.schedule, || settings.cron().ok(), step);
