@@ -24,5 +24,5 @@ ENV MESOS_WORK_DIR=/var/lib/mesos
 ENTRYPOINT ["mesos-master"]
 
 FROM mesos AS mesos-slave
-ENV MESOS_WORK_DIR=/var/lib/mesos MESOS_KEEP_TASKS=true
+ENV MESOS_WORK_DIR=/var/lib/mesos
 ENTRYPOINT ["mesos-slave"]

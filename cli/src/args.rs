@@ -13,7 +13,7 @@ use crate::{
         workload::deploy,
     },
     config::{self, Loaded},
-    help,
+    empty_names, help,
     node_flags::BindFlags,
     remote::RemoteFlags,
     run::RunArgs,
@@ -83,8 +83,8 @@ pub(crate) enum Command {
     /// Run an agent, which offers this machine's resources and runs tasks.
     #[command(
         visible_alias = "slave",
-        after_help = "Signals: SIGTERM stops the agent and kills its tasks within 2 s (TASK_LOST); with --keep_tasks, \
-            checkpointing tasks keep running. SIGUSR1 gives every task its grace period (TASK_KILLED), then stops the agent. \
+        after_help = "Signals: SIGTERM stops the agent within 2 s. Tasks of checkpointing frameworks keep running, and \
+            the others are killed (TASK_LOST). SIGUSR1 gives every task its grace period (TASK_KILLED), then stops the agent. \
             A further SIGTERM exits immediately.\n\n\
             Examples:\n  mesos agent --master=127.0.0.1:5050 --work_dir=/var/lib/mesos\n  \
                             mesos agent --master=10.0.0.1:5050 --ip=10.0.0.7 --work_dir=/var/lib/mesos --resources='cpus:4;mem:8192'"
@@ -93,7 +93,7 @@ pub(crate) enum Command {
     /// Log in to a cluster, and make it the current context.
     #[command(after_help = crate::commands::login::EXAMPLES)]
     Login(crate::commands::login::LoginArgs),
-    /// Delete a context's login from this machine.
+    /// End a context's login at the masters, and delete it from this machine.
     #[command(after_help = "Example:\n  mesos logout --context prod")]
     Logout(crate::commands::context::WhichContext),
     /// List the saved logins, and choose the cluster that commands use.
@@ -331,6 +331,14 @@ pub(crate) enum ConfigCommand {
     /// Print the configuration that `mesos agent` would use with these flags.
     #[command(visible_alias = "slave", after_help = "Example:\n  mesos config agent --json")]
     Agent(AgentArgs),
+    /// Check that the daemon of a systemd unit accepts its settings. The packages do so before they restart it.
+    #[command(after_help = "Examples:\n  mesos config check mesos-master\n  mesos config check mesos-framework@batch")]
+    Check {
+        /// The unit, such as mesos-master, mesos-slave or marathon.
+        unit: String,
+        #[command(flatten)]
+        config: crate::config::ConfigFlags,
+    },
     /// Print the reference of all daemon flags as Markdown.
     Reference,
 }
@@ -353,7 +361,7 @@ pub(crate) struct TasksArgs {
 pub(crate) struct KillArgs {
     #[command(flatten)]
     pub(crate) remote: RemoteFlags,
-    /// The task's id, a unique start of it, or its name.
+    /// The task's id or name, or a unique start of its id that has the whole name.
     pub(crate) task: String,
     /// The framework's id or name, needed if several frameworks have such a task.
     #[arg(long, value_name = "ID")]
@@ -473,15 +481,24 @@ pub(crate) enum ActorCommand {
     Resume(ActorArgs),
     /// Stop an actor gracefully, and kill it after its shutdown time. Its supervisor may restart it.
     #[command(after_help = "Example:\n  mesos actor stop allocator")]
-    Stop(ActorArgs),
+    Stop(EndActorArgs),
     /// End an actor at once, even in the middle of a handler. Its supervisor may restart it.
     #[command(after_help = "Example:\n  mesos actor kill ping.node-0/counter")]
-    Kill(ActorArgs),
+    Kill(EndActorArgs),
     /// Change an actor's log level temporarily.
     #[command(
         after_help = "Examples:\n  mesos actor log-level allocator debug --for 5mins\n  mesos actor log-level allocator default"
     )]
     LogLevel(LogLevelArgs),
+}
+
+/// Which actor is to end.
+#[derive(Args, Debug)]
+pub(crate) struct EndActorArgs {
+    #[command(flatten)]
+    pub(crate) target: ActorArgs,
+    #[command(flatten)]
+    pub(crate) outcome: crate::commands::outcome::OutcomeFlags,
 }
 
 /// What an actor is to log.
@@ -548,6 +565,8 @@ fn parse(line: Vec<OsString>) -> Result<Cli, clap::Error> {
         }
         words.check()?;
     }
+    variables::check_dry_run(&matches, std::env::var_os(variables::DRY_RUN).as_deref())?;
+    empty_names::check(&matches)?;
     let cli = Cli::from_arg_matches(&matches)?;
     Ok(Cli { config, watched: Some(matches).filter(watch::is_requested), ..cli })
 }

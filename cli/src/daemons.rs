@@ -52,9 +52,6 @@ pub(crate) fn agent(mut args: AgentArgs, shown: ShownFlags, as_json: bool) -> Re
     let (masters, work_dir) = args.agent.flags().check().map_err(Failure::new)?;
     args.bind.key = args.bind.key.of_agent(&masters, &work_dir);
     hold_back_all()?;
-    if !args.agent.containers().enforces_limits() {
-        tracing::info!("CPU and memory limits are not enforced; set --isolation=cgroups/cpu,cgroups/mem to enforce them");
-    }
     let launcher =
         ProcessLauncher::recoverable_with("/proc/self/exe", args.agent.runtime_dir(), args.agent.containers().clone());
     let launcher = Arc::new(launcher.map_err(Failure::new)?);

@@ -58,7 +58,7 @@ pub(crate) struct BuiltIn {
     /// It keeps workloads for users, and knows who defined them.
     pub(crate) records_authors: bool,
     about: &'static str,
-    routes: fn() -> Vec<&'static str>,
+    local_views: fn() -> Vec<&'static str>,
     add_flags: fn(Command) -> Command,
     with_flags: fn(&ArgMatches) -> Result<Start, clap::Error>,
     pub(crate) with_defaults: fn() -> Start,
@@ -101,14 +101,18 @@ impl BuiltIn {
 
     const fn started_by<F: Framework, T: Flags>() -> BuiltIn {
         let Descriptor { name, about, port, local_needs, records_authors, .. } = F::DESCRIPTOR;
-        BuiltIn { local_needs, records_authors, ..BuiltIn::new::<T>(name, about, port, || daemon::routes(&F::DESCRIPTOR)) }
+        BuiltIn {
+            local_needs,
+            records_authors,
+            ..BuiltIn::new::<T>(name, about, port, || daemon::local_views(&F::DESCRIPTOR))
+        }
     }
 
     const fn new<T: Flags>(
         name: &'static str,
         about: &'static str,
         port: u16,
-        routes: fn() -> Vec<&'static str>,
+        local_views: fn() -> Vec<&'static str>,
     ) -> BuiltIn {
         BuiltIn {
             name,
@@ -118,7 +122,7 @@ impl BuiltIn {
             local_needs: LocalNeeds::Nothing,
             records_authors: true,
             about,
-            routes,
+            local_views,
             add_flags: T::augment_args,
             with_flags: |matches| T::from_arg_matches(matches).map(T::into_start),
             with_defaults: || mesos_protocol::flags::unsaid::<T>().into_start(),
@@ -129,9 +133,9 @@ impl BuiltIn {
         BuiltIn { commands, ..self }
     }
 
-    /// The paths that only the leader answers. There is at least one.
-    pub(crate) fn routes(&self) -> Vec<&'static str> {
-        (self.routes)()
+    /// The paths that all local users may read. There is at least one, and only the leader answers it.
+    pub(crate) fn local_views(&self) -> Vec<&'static str> {
+        (self.local_views)()
     }
 
     /// The words after `mesos` that run it.

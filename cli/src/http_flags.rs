@@ -50,6 +50,9 @@ pub(crate) struct HttpFlags {
     /// File with the HS256 key for JWT authentication, at least 32 bytes long.
     #[arg(long = "jwt_secret_key", env = "MESOS_JWT_SECRET_KEY", value_name = "FILE")]
     jwt_secret_key: Option<PathBuf>,
+    /// The name that a JWT must have in its claim `aud` [default: tokens with that claim are refused].
+    #[arg(long = "jwt_audience", env = "MESOS_JWT_AUDIENCE", value_name = "NAME")]
+    jwt_audience: Option<String>,
 }
 
 /// Authenticators to install before a node accepts requests.
@@ -61,7 +64,7 @@ pub(crate) struct Guard {
 #[derive(Clone)]
 enum Secret {
     Credentials(BTreeMap<String, String>),
-    Key(Vec<u8>),
+    Jwt { key: Vec<u8>, audience: Option<String> },
 }
 
 /// A daemon's read-only and read-write realms.
@@ -139,7 +142,7 @@ impl HttpFlags {
                     .map(Secret::Credentials)
                     .map_err(|why| format!("--http_credentials: {} cannot be used: {why}", file.display()))
             }
-            Scheme::Jwt => self.jwt_key("JWT authentication").map(Secret::Key),
+            Scheme::Jwt => Ok(Secret::Jwt { key: self.jwt_key("JWT authentication")?, audience: self.jwt_audience.clone() }),
         }
     }
 }
@@ -161,10 +164,13 @@ fn any_of(realm: &str, secrets: &[Secret], node: &Node) -> Result<AnyOf, String>
     let one = |secret: &Secret| -> Result<Arc<dyn Authenticator>, String> {
         match secret {
             Secret::Credentials(all) => Ok(Arc::new(Basic::new(realm, all.clone()))),
-            Secret::Key(key) => match Jwt::new(realm, key, node.clock()) {
-                Ok(jwt) => Ok(Arc::new(jwt)),
-                Err(why) => Err(format!("--jwt_secret_key: {why}")),
-            },
+            Secret::Jwt { key, audience } => {
+                let jwt = Jwt::new(realm, key, node.clock()).map_err(|why| format!("--jwt_secret_key: {why}"))?;
+                Ok(Arc::new(match audience {
+                    Some(name) => jwt.audience(name),
+                    None => jwt,
+                }))
+            }
         }
     };
     secrets.iter().map(one).collect::<Result<_, _>>().map(AnyOf::new)

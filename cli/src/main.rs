@@ -22,6 +22,7 @@ mod commands;
 mod config;
 mod daemons;
 mod embedded;
+mod empty_names;
 mod frameworks;
 mod help;
 mod http_flags;

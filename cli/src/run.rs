@@ -39,6 +39,7 @@ use mesos_client::{
 };
 use mesos_containerizer::internal::ContainerFlagsInternal;
 use mesos_driver::Flags;
+use mesos_executors::internal::kill_mode;
 use mesos_framework::container::with_image;
 use mesos_protocol::{
     framework::{FrameworkCapability, FrameworkInfo},
@@ -62,6 +63,9 @@ pub(crate) use inherited::Inherited;
 
 /// The exit status of a task that was not started or was lost.
 pub(crate) const NOT_RUN: u8 = 125;
+
+/// What is reserved for a task without `--mem`.
+const DEFAULT_MEM: MiB = MiB(32);
 
 /// Timeout for the master to confirm the teardown. Without a teardown, tasks end after the failover timeout.
 const FAREWELL_MAX: Duration = millis(300);
@@ -110,8 +114,8 @@ pub(crate) struct RunArgs {
     /// CPUs per instance.
     #[arg(long, default_value = "0.1", default_value_if("like", IsPresent, None), value_parser = parse_cpus)]
     cpus: Option<Scalar>,
-    /// Memory of each instance, in MB or with a unit: 32, 512MB, 2GB.
-    #[arg(long, default_value = "32", default_value_if("like", IsPresent, None), value_name = "SIZE", value_parser = parse_size)]
+    /// Memory limit of each instance, in MB or with a unit: 32, 512MB, 2GB [default: 32 are reserved, and it may use free memory].
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     mem: Option<MiB>,
     /// Disk space of each instance, in MB or with a unit.
     #[arg(long, default_value = "0", default_value_if("like", IsPresent, None), value_name = "SIZE", value_parser = parse_size)]
@@ -172,6 +176,7 @@ impl RunArgs {
             key: self.key.clone(),
             only_node: None,
             only_tasks: None,
+            has_found_scheduler: false,
         }
     }
 
@@ -186,7 +191,10 @@ impl RunArgs {
         let mut container = self.image.as_ref().map(|name| with_image(name.clone(), self.pull || is_tag(name), None));
         self.secrets.add_to(&mut command, &mut container);
         self.networks.add_to(&mut container);
-        let mut task = TaskDraft::new(command).name(self.name.clone());
+        let mut task = TaskDraft::new(command).name(self.name.clone()).label(kill_mode::LABEL, kill_mode::MAIN);
+        if self.mem.is_none() {
+            task = task.label(TaskLabel::DefaultMem.key(), "true");
+        }
         if let Some(group) = &self.group {
             task = task.label(TaskLabel::Group.key(), group);
         }
@@ -203,9 +211,10 @@ impl RunArgs {
 
     /// What each instance needs.
     fn needs(&self) -> Resources {
-        let (Some(cpus), Some(mem), Some(disk)) = (self.cpus, self.mem, self.disk) else {
+        let (Some(cpus), Some(disk)) = (self.cpus, self.disk) else {
             unreachable!("only --like leaves them without defaults");
         };
+        let mem = self.mem.unwrap_or(DEFAULT_MEM);
         let needs = Resources::none().cpus(cpus).mem(mem).gpus(self.gpus).ports(self.networks.host_ports());
         if disk == MiB(0) { needs } else { needs.disk(disk) }
     }
@@ -259,8 +268,6 @@ async fn here(mut args: RunArgs, asked: Asked) -> Result<Outcome, Failure> {
     }
     if args.image.is_some() {
         args.daemons.containers.images_mut().enable(image_cache());
-        // The user sees the pull, and can interrupt it.
-        args.daemons.agent.executor_registration_timeout = secs(24 * 3600);
     }
     if let Some(name) = args.daemons.containers.isolator_modules().first() {
         let why = format!("--isolation: {name:?} is not a built-in isolator; for a module, use `mesos local --modules`");

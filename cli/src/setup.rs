@@ -13,6 +13,7 @@ mod host;
 pub(crate) mod init;
 pub(crate) mod issuer;
 pub(crate) mod join;
+mod scope;
 mod start;
 mod token;
 
@@ -27,6 +28,19 @@ use crate::frameworks::{BUILT_IN, BuiltIn};
 /// The flags that this host's master would start with, without the defaults.
 pub(crate) fn master_settings(config_root: &Path) -> Result<BTreeMap<String, String>, String> {
     host::configured(config_root, Daemon::Master)
+}
+
+/// Checks that the daemon of a systemd unit accepts its settings. Returns false if the unit runs another program.
+pub(crate) fn check_unit(config_root: &Path, unit: &str) -> Result<bool, String> {
+    let unit = unit.strip_suffix(".service").unwrap_or(unit);
+    match Daemon::all().find(|daemon| daemon.service() == unit) {
+        Some(daemon) => host::configured(config_root, daemon).map(|_| true),
+        None if unit.starts_with("mesos-framework@") => Ok(false),
+        None => {
+            let units = Vec::from_iter(Daemon::all().map(Daemon::service));
+            Err(format!("there is no unit {unit:?}; name one of {}", units.join(", ")))
+        }
+    }
 }
 
 /// What a host can be set up for.

@@ -3,7 +3,11 @@
 //! A variable outlives the command for which it was exported, and many commands have a flag of the same name. So none selects
 //! what a command acts on, and none gives consent. A new flag has no variable until it is listed here.
 
-use clap::{Arg, Command};
+use std::ffi::OsStr;
+
+use clap::{Arg, ArgMatches, Command, Error, error::ErrorKind};
+
+pub(crate) const DRY_RUN: &str = "MESOS_DRY_RUN";
 
 /// These commands run daemons, and all their flags are settings. So are those of the legacy framework commands.
 const DAEMONS: [&str; 10] =
@@ -33,6 +37,52 @@ const SETTINGS: [&str; 5] = [
 /// In these commands, `--role` selects grants or records.
 const ROLE_SELECTORS: [&str; 5] = ["auth", "grant", "revoke", "usage", "user"];
 
+/// The last words of the commands that change nothing. Some of them are groups, which list without a further word.
+const READERS: [&str; 4] = [
+    "agents cat complete-names completion connections deadletters doctor exits frameworks journal logs mailbox partitions",
+    "ps resolve roles state status tail tasks top trace tree usage version",
+    "drain maintenance masters quota reserve volumes weights",
+    "can-i config credentials describe endpoints export follow history list namespaces plan schema search show tokens wait whoami",
+];
+
+/// The words of the command that a line runs, and its arguments.
+pub(crate) fn innermost(mut matches: &ArgMatches) -> (String, &ArgMatches) {
+    let mut words = Vec::new();
+    while let Some((word, below)) = matches.subcommand() {
+        words.push(word);
+        matches = below;
+    }
+    (words.join(" "), matches)
+}
+
+fn is_below(path: &str, ancestor: &str) -> bool {
+    path.strip_prefix(ancestor).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
+}
+
+fn is_daemon(path: &str) -> bool {
+    DAEMONS.iter().any(|daemon| is_below(path, daemon)) || crate::frameworks::legacy_named(path).is_some()
+}
+
+/// Whether the flags of a command describe something, instead of selecting it.
+pub(crate) fn has_only_settings(path: &str) -> bool {
+    is_daemon(path) || CREATORS.iter().any(|creator| is_below(path, creator))
+}
+
+/// A user who has exported [`DRY_RUN`] expects no change, so a command without a dry run is refused unless it only reads.
+pub(crate) fn check_dry_run(root: &ArgMatches, value: Option<&OsStr>) -> Result<(), Error> {
+    if value.is_none_or(|value| ["", "0", "false"].iter().any(|off| value.eq_ignore_ascii_case(off))) {
+        return Ok(());
+    }
+    let (path, matches) = innermost(root);
+    let verb = path.rsplit(' ').next().unwrap_or_default();
+    let only_reads = is_below(&path, "why") || READERS.iter().flat_map(|words| words.split(' ')).any(|word| word == verb);
+    if only_reads || is_daemon(&path) || matches.ids().any(|id| id == "dry_run") {
+        return Ok(());
+    }
+    let message = format!("nothing was changed, because {DRY_RUN} is set and `mesos {path}` has no dry run; unset it\n");
+    Err(Error::raw(ErrorKind::ArgumentConflict, message))
+}
+
 /// Removes the variables that the commands below `root` must not read. With `only`, it does so for that command alone.
 pub(crate) fn restrict(root: Command, only: Option<&str>) -> Command {
     root.mut_subcommands(|command| {
@@ -55,12 +105,10 @@ fn restrict_at(command: Command, path: &str) -> Command {
 fn has_variable(path: &str, flag: &Arg) -> bool {
     // The only variables of positional arguments are the cluster's address and its key.
     let Some(name) = flag.get_long().map(|name| name.replace('_', "-")) else { return true };
-    let is_below =
-        |ancestor: &&str| path.strip_prefix(ancestor).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '));
-    if CREATORS.iter().any(is_below) {
+    if CREATORS.iter().any(|creator| is_below(path, creator)) {
         return !NEVER.contains(&name.as_str());
     }
-    if name == "role" && ROLE_SELECTORS.iter().any(is_below) {
+    if name == "role" && ROLE_SELECTORS.iter().any(|selector| is_below(path, selector)) {
         return false;
     }
     SETTINGS.iter().flat_map(|names| names.split(' ')).any(|setting| setting == name)
@@ -89,6 +137,21 @@ mod tests {
                 let is_setting = !mesos_daemon::spelling::NO_SETTINGS.contains(&flag.get_long().unwrap());
                 assert_eq!(flag.get_env().is_some(), is_setting, "--{} of {path}", flag.get_id());
             }
+        }
+    }
+
+    #[test]
+    fn dry_run_variable_allows_no_change() {
+        let root = args::command();
+        let is_refused = |line: &str, value: &str| {
+            let matches = root.clone().try_get_matches_from(["mesos"].into_iter().chain(line.split(' '))).unwrap();
+            check_dry_run(&matches, Some(OsStr::new(value))).is_err()
+        };
+        for line in ["scale web 2", "remove web", "app volumes destroy db", "drain start db-7", "secret remove a/b"] {
+            assert!(is_refused(line, "1") && !is_refused(line, "false"), "{line}");
+        }
+        for line in ["deploy web.yaml --dry-run", "status web", "app volumes", "drain", "secret list", "local"] {
+            assert!(!is_refused(line, "true"), "{line}");
         }
     }
 

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use libprocess::{Address, http::Request};
+use mesos_client::plan::{self, Progress, STALL_TIMEOUT};
 use serde_json::Value;
 
 use super::text;
@@ -40,10 +41,8 @@ impl ActorCommand {
     /// Which actor is meant.
     pub(super) fn target(&self) -> &ActorArgs {
         match self {
-            ActorCommand::Suspend(target)
-            | ActorCommand::Resume(target)
-            | ActorCommand::Stop(target)
-            | ActorCommand::Kill(target) => target,
+            ActorCommand::Suspend(target) | ActorCommand::Resume(target) => target,
+            ActorCommand::Stop(args) | ActorCommand::Kill(args) => &args.target,
             ActorCommand::LogLevel(args) => &args.target,
         }
     }
@@ -55,8 +54,32 @@ pub(super) async fn run(cluster: &Remote, command: &ActorCommand, as_json: bool)
     if let Some((_, incarnation)) = split_address(&command.target().actor).and_then(|(_, node)| node.split_once('#')) {
         request.query.insert("life".into(), incarnation.into());
     }
+    let awaited = match command {
+        ActorCommand::Stop(args) | ActorCommand::Kill(args) if !args.outcome.detach => {
+            Some((args.outcome, current_pid(cluster, node, &name).await?))
+        }
+        _ => None,
+    };
     let done = cluster.ask(node, request).await?;
-    if as_json { output::json(&done) } else { output::line(printable(&describe(command, &done))) }
+    let mut description = describe(command, &done);
+    if let Some((flags, pid)) = awaited {
+        let progress = async || match current_pid(cluster, node, &name).await {
+            Ok(Some(current)) if Some(&current) == pid.as_ref() => {
+                Ok(Progress::Stalled { summary: printable(&description), limit: STALL_TIMEOUT })
+            }
+            // A node may end with its actor, and then it no longer answers.
+            _ => Ok(Progress::Done),
+        };
+        plan::wait(&cluster.node, flags.into(), progress).await?;
+        description = format!("{name} has ended; its supervisor may restart it");
+    }
+    if as_json { output::json(&done) } else { output::line(printable(&description)) }
+}
+
+/// The actor's address with its incarnation.
+async fn current_pid(cluster: &Remote, node: SocketAddr, name: &str) -> Result<Option<String>, Failure> {
+    let mailbox = cluster.json_if_found(node, &format!("/inspect/mailbox/{}", escaped(name))).await?;
+    Ok(mailbox.map(|mailbox| text(&mailbox["actor"], "pid")))
 }
 
 fn describe(command: &ActorCommand, done: &Value) -> String {

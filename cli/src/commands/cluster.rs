@@ -1,5 +1,7 @@
 //! `mesos cluster`: set-up, the cluster key, join tokens and revocation.
 
+mod admit;
+
 use std::{
     net::IpAddr,
     path::{Path, PathBuf},
@@ -42,6 +44,9 @@ pub(crate) enum ClusterCommand {
     /// Print the commands for other hosts again, with new tokens. Run it on a master.
     #[command(after_help = "Example:\n  mesos cluster join-commands --ttl 10mins")]
     JoinCommands(setup::JoinCommandsArgs),
+    /// Let the agents of another cluster join, after the masters have lost their state. It kills their tasks, and keeps their volumes.
+    #[command(after_help = "Examples:\n  mesos cluster admit\n  mesos cluster admit db-7 --yes")]
+    Admit(admit::AdmitArgs),
     /// Generate a cluster key in a file that only you can read. Copy it to every master.
     #[command(after_help = "Example:\n  mesos cluster new-key /etc/mesos/cluster-key")]
     NewKey {
@@ -63,11 +68,14 @@ pub(crate) enum ClusterCommand {
     /// Show the masters' keys, the connected nodes, revoked principals and the owners of state namespaces.
     #[command(after_help = "Example:\n  mesos cluster status --master m1,m2,m3")]
     Status(RemoteFlags),
-    /// Remove the owner of a state namespace. The next enrolled framework that opens it becomes the owner.
-    #[command(after_help = "Example:\n  mesos cluster disown marathon --master m1,m2,m3")]
+    /// Remove the owner of a state namespace, or give the namespace to another principal.
+    #[command(after_help = "Example:\n  mesos cluster disown marathon --to task/services/marathon --master m1,m2,m3")]
     Disown {
         /// The namespace, as shown by `mesos cluster status`.
         namespace: String,
+        /// The new owner. A namespace that holds state needs one before another principal can use it.
+        #[arg(long, value_name = "PRINCIPAL")]
+        to: Option<String>,
         #[command(flatten)]
         remote: RemoteFlags,
     },
@@ -124,6 +132,7 @@ pub(super) fn run(command: &ClusterCommand, as_json: bool) -> Result<(), Failure
         ClusterCommand::Init(args) => setup::init::run(args, as_json),
         ClusterCommand::Join(args) => setup::join::run(args, as_json),
         ClusterCommand::JoinCommands(args) => setup::print_join_commands(args, as_json),
+        ClusterCommand::Admit(args) => admit::run(args, as_json),
         ClusterCommand::NewKey { file } => {
             ClusterKey::generate().write(file).map_err(Failure::new)?;
             let line = format!("{} holds a new key; copy it to all masters, readable by its owner only", file.display());
@@ -137,9 +146,14 @@ pub(super) fn run(command: &ClusterCommand, as_json: bool) -> Result<(), Failure
             report(result, line)
         }),
         ClusterCommand::Status(remote) => on(remote, async |cluster| status(cluster, as_json).await),
-        ClusterCommand::Disown { namespace, remote } => on(remote, async |cluster| {
-            cluster.operate(Request::post("/master/identities/disown", &json!({ "namespace": namespace }))).await?;
-            report(json!({ "namespace": namespace }), format!("the namespace {namespace} has no owner now"))
+        ClusterCommand::Disown { namespace, to, remote } => on(remote, async |cluster| {
+            let change = json!({ "namespace": namespace, "to": to });
+            cluster.operate(Request::post("/master/identities/disown", &change)).await?;
+            let line = match to {
+                Some(owner) => format!("the namespace {namespace} belongs to {owner} now"),
+                None => format!("the namespace {namespace} has no owner now"),
+            };
+            report(change, line)
         }),
         ClusterCommand::RotateKey { step, file } => {
             let (changed, line) = rotate(*step, file)?;

@@ -1,5 +1,7 @@
 //! `mesos config`: prints a daemon's effective configuration.
 
+use std::path::Path;
+
 use serde_json::json;
 
 use crate::{
@@ -7,7 +9,7 @@ use crate::{
     config::{Loaded, reference},
     daemons,
     failure::Failure,
-    output,
+    output, setup,
     table::Table,
 };
 
@@ -15,6 +17,7 @@ pub(super) fn print(command: &ConfigCommand, loaded: &Loaded, as_json: bool) -> 
     let checked = match command {
         ConfigCommand::Master(args) => daemons::master_config(args).map(drop),
         ConfigCommand::Agent(args) => daemons::check_agent(args, &loaded.values()),
+        ConfigCommand::Check { unit, config } => return check(unit, &config.config_root, as_json),
         ConfigCommand::Reference => return output::line(reference::markdown(&args::command())),
     };
     let settings =
@@ -32,4 +35,15 @@ pub(super) fn print(command: &ConfigCommand, loaded: &Loaded, as_json: bool) -> 
         tracing::warn!("the daemon would not start: {}", failure.why);
     }
     Ok(())
+}
+
+fn check(unit: &str, config_root: &Path, as_json: bool) -> Result<(), Failure> {
+    let is_checked = setup::check_unit(config_root, unit).map_err(Failure::new)?;
+    if as_json {
+        return output::json(&json!({ "unit": unit, "checked": is_checked }));
+    }
+    match is_checked {
+        true => output::line(format!("{unit} accepts its settings")),
+        false => output::line(format!("{unit} runs a program of its own, which checks its settings when it starts")),
+    }
 }

@@ -1,12 +1,25 @@
 //! `mesos context` and `mesos logout`: manage the logins that `mesos login` has saved.
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
-use mesos_node::login::{Context, Contexts, NO_CONTEXT};
+use libprocess::{http::Request, os::blocking, time::millis};
+use mesos_node::login::{Context, Contexts, NO_CONTEXT, Tokens};
 use serde_json::{Value, json};
 
 use super::{list, show, text};
-use crate::{failure::Failure, output, table::Table};
+use crate::{
+    failure::Failure,
+    node_flags::KeyFlags,
+    output,
+    remote::{RemoteFlags, node_at},
+    table::Table,
+};
+
+/// Each master takes up to a second to refuse a login that has ended.
+const LOGOUT_CHECKS: u32 = 50;
+const LOGOUT_CHECK_INTERVAL: Duration = millis(300);
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ContextCommand {
@@ -18,7 +31,7 @@ pub(crate) enum ContextCommand {
         /// The context, or `none`.
         name: String,
     },
-    /// Delete a context with its login and its authority.
+    /// Delete a context with its login and its authority from this machine. To end the login, run `mesos logout` first.
     Remove {
         /// The context.
         name: String,
@@ -74,14 +87,56 @@ pub(super) fn run(command: &ContextCommand, as_json: bool) -> Result<(), Failure
 
 /// The context stays current, so that the next command fails instead of going to another cluster.
 pub(super) fn log_out(which: &WhichContext, as_json: bool) -> Result<(), Failure> {
+    let contexts = Contexts::load().map_err(Failure::new)?;
+    let context = which.find(&contexts).map_err(Failure::new)?;
+    let name = &context.name;
+    if let Some(tokens) = &context.tokens
+        && context.is_logged_in()
+    {
+        blocking::wait(end_login(context, tokens)).map_err(|failure| {
+            let fix = format!("to delete it from this machine only, run `mesos context remove {name}`");
+            Failure::new(format!("cannot end the login: {}; {fix}", failure.why))
+        })?;
+    }
     let edited = Contexts::edit(|contexts| {
-        let context = Context { tokens: None, ..which.find(contexts)?.clone() };
-        let name = context.name.clone();
+        let context = Context { tokens: None, ..contexts.get(name)?.clone() };
         contexts.insert(context);
-        Ok(name)
+        Ok(())
     });
-    let name = edited.map_err(Failure::new)?;
+    edited.map_err(Failure::new)?;
     report(as_json, &json!({ "logged_out": name }), &format!("logged out of the context {name}"))
+}
+
+/// Returns once the masters refuse the login.
+async fn end_login(context: &Context, tokens: &Tokens) -> Result<(), Failure> {
+    let masters = context.masters.join(",");
+    let key = KeyFlags::of_context(context.clone()).enrol_at(&masters);
+    let is_refused = async || -> Result<bool, Failure> {
+        let builder = key.operator_builder(node_at(&masters)?).map_err(Failure::new)?;
+        context.is_refused(builder, &masters).await.map_err(Failure::new)
+    };
+    if is_refused().await? {
+        return Ok(());
+    }
+    let cluster = RemoteFlags::without_contexts(masters.clone(), key.clone()).connect().await?;
+    let body = json!({ "issued": [tokens.operator.issued(), tokens.framework.issued()] });
+    let reply = cluster.operate(Request::post("/master/auth/logout", &body)).await;
+    // The end of the login can cut off its own reply.
+    let checks = if reply.is_ok() { LOGOUT_CHECKS } else { 1 };
+    let mut has_ended = false;
+    for _ in 0..checks {
+        cluster.node.sleep(LOGOUT_CHECK_INTERVAL).await;
+        has_ended = is_refused().await?;
+        if has_ended {
+            break;
+        }
+    }
+    cluster.close().await;
+    if has_ended {
+        return Ok(());
+    }
+    reply?;
+    Err(Failure::new("a master still accepts it; check `mesos masters`, and run this command again"))
 }
 
 fn report(as_json: bool, value: &Value, line: &str) -> Result<(), Failure> {

@@ -6,7 +6,11 @@ use std::{
 };
 
 use clap::Args;
-use libprocess::{Node, Role, internal::BuilderInternal, os::blocking};
+use libprocess::{
+    Node, Pid, Role,
+    internal::BuilderInternal,
+    os::{self, blocking, process::Signal},
+};
 use mesos_daemon::{LogFlags, LoopbackFlags, UpkeepFlags, run_until_stopped};
 use mesos_detector::local_ip_towards;
 use mesos_discovery::{dns, internal::ConfigInternal, lb};
@@ -26,6 +30,9 @@ use crate::{
 pub(crate) const DEFAULT_FRAMEWORK: &str = "services";
 /// The flags of the load balancer that name a framework.
 pub(crate) const FRAMEWORK_FLAGS: [&str; 4] = ["frameworks", "marathon", "services", "singularity"];
+
+/// Ends `mesos lb` without its HAProxy. The unit `mesos-lb` sends it for a restart.
+const RESTART_SIGNAL: Signal = Signal::SIGUSR2;
 
 #[derive(Args, Debug)]
 pub(crate) struct LbArgs {
@@ -99,8 +106,20 @@ pub(super) fn lb(mut args: LbArgs, loaded: &Loaded, as_json: bool) -> Result<(),
     }
     blocking::wait(args.upkeep.start(&node, None))?;
     let top = blocking::wait(lb::start(&node, args.config))?;
+    watch_restart_signal(node.clone(), top.clone())?;
     announce(as_json, "lb", &node)?;
     Ok(run_until_stopped("lb", &node, &top)?)
+}
+
+fn watch_restart_signal(node: Node, top: Pid) -> Result<(), Failure> {
+    let hand_over = move |_| {
+        if let Err(why) = blocking::wait(lb::keep_haproxy(&node)) {
+            tracing::warn!(%why, "the load balancer does not reply, so HAProxy may stop with it");
+        }
+        blocking::wait(node.stop(&top, SHUTDOWN_TIMEOUT));
+    };
+    let watching = os::signals::watch(&[RESTART_SIGNAL], hand_over);
+    watching.map_err(|error| Failure::new(format!("cannot watch {RESTART_SIGNAL}: {error}")))
 }
 
 /// Also tells the configuration of the masters, if the node can reach them.

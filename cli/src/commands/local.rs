@@ -102,7 +102,7 @@ struct Framework {
 async fn framework_node(kind: &BuiltIn, port: u16, args: &LocalArgs) -> Result<Node, Failure> {
     let name = kind.name;
     let builder = KeyFlags::default().builder((Ipv4Addr::LOCALHOST, port).into(), Role::Framework)?.daemon();
-    let builder = args.loopback.apply_to_framework(builder, &kind.routes()).port_flag(format!("--{name}_port"));
+    let builder = args.loopback.apply_to_framework(builder, &kind.local_views()).port_flag(format!("--{name}_port"));
     let started = builder.start().await;
     started.inspect(mesos_http::daemon::serve_version).map_err(|error| Failure::new(format!("cannot start {name}: {error}")))
 }
@@ -119,7 +119,7 @@ async fn serve(cluster: &Embedded, args: &LocalArgs, as_json: bool) -> Result<()
     run_all_until_signal(&Vec::from_iter(nodes.cloned()), SHUTDOWN_TIMEOUT, async {
         for framework in &frameworks {
             // Any API request waits until the framework leads. After a crash, its old lease has to expire first.
-            framework.node.handle_request(Request::get(framework.kind.routes()[0])).await;
+            framework.node.handle_request(Request::get(framework.kind.local_views()[0])).await;
         }
         tell(cluster, &frameworks, as_json)?;
         let failures = frameworks.iter().map(|Framework { kind, node, top }| async move {

@@ -1,4 +1,4 @@
-//! The flags of a command that waits for tasks to end.
+//! The flags of a command that waits for tasks or actors to end.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use mesos_protocol::units::parse_duration;
 // Unlike `WaitFlags`, these have no --min-uptime, since such a command starts nothing.
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct OutcomeFlags {
-    /// Wait until the tasks have ended. This is the default.
+    /// Wait until the change is complete. This is the default.
     #[arg(long)]
     wait: bool,
     /// Exit as soon as the change is accepted.

@@ -13,6 +13,7 @@ use libprocess::{
     http::Request,
     internal::{Durability, FileAccess},
 };
+use mesos_client::plan::{Action, ConsentFlags, Effect, Plan};
 use mesos_master::{BackupSummary, RecoverySummary};
 use serde_json::json;
 
@@ -27,8 +28,11 @@ pub(crate) enum RegistryCommand {
     /// Save a consistent backup from the running leader.
     #[command(after_help = "Example:\n  mesos registry backup mesos.backup --master a,b,c")]
     Backup {
-        /// The file to write. It is replaced only once the new backup is complete.
+        /// The file to write. An earlier backup of this cluster is replaced, once the new one is complete.
         file: PathBuf,
+        /// Replace the file even if it has other content.
+        #[arg(long)]
+        destroy_data: bool,
         #[command(flatten)]
         remote: RemoteFlags,
     },
@@ -60,7 +64,7 @@ pub(crate) enum RegistryCommand {
 
 pub(super) fn run(command: &RegistryCommand, as_json: bool) -> Result<(), Failure> {
     match command {
-        RegistryCommand::Backup { file, remote } => on(remote, async |cluster| {
+        RegistryCommand::Backup { file, destroy_data, remote } => on(remote, async |cluster| {
             let response = cluster.operate(Request::post("/master/registry/backup", &json!({}))).await?;
             let backup = match response.stream {
                 Some(stream) => stream.read_all(MAX_BACKUP_BYTES).await,
@@ -68,6 +72,7 @@ pub(super) fn run(command: &RegistryCommand, as_json: bool) -> Result<(), Failur
             };
             let backup = backup.map_err(|why| Failure::new(format!("the download failed: {why}; run the backup again")))?;
             let summary = mesos_master::check_backup(&backup)?;
+            ConsentFlags { yes: false, destroy_data: *destroy_data }.require(&Plan::from_iter(loss(file, &summary)))?;
             write_private(file, &backup)
                 .map_err(|error| Failure::new(format!("cannot write {}: {error}", file.display())))?;
             report("saved", file, &summary, as_json)
@@ -86,8 +91,7 @@ pub(super) fn run(command: &RegistryCommand, as_json: bool) -> Result<(), Failur
 }
 
 fn restore(file: &Path, work_dir: &Path) -> Result<BackupSummary, Failure> {
-    let mut backup = Vec::new();
-    File::open(file).and_then(|file| file.take(MAX_BACKUP_BYTES as u64).read_to_end(&mut backup)).map_err(Failure::new)?;
+    let backup = read_file(file).map_err(Failure::new)?;
     with_master_stopped(work_dir, async |node| mesos_master::restore(node, work_dir, &backup).await)
 }
 
@@ -100,6 +104,27 @@ fn recover(work_dir: &Path, dry_run: bool) -> Result<RecoverySummary, Failure> {
         true => mesos_master::check_recovery(node, work_dir).await,
         false => mesos_master::recover(node, work_dir).await,
     })
+}
+
+/// What a backup would overwrite, unless that is an earlier backup of its cluster. Masters that have lost their state form
+/// another cluster, whose backup must not replace the one that is needed then.
+fn loss(file: &Path, new: &BackupSummary) -> Option<Effect> {
+    if !fs::symlink_metadata(file).is_ok_and(|metadata| metadata.is_file() && metadata.len() > 0) {
+        return None;
+    }
+    let content = match read_file(file).ok().and_then(|bytes| mesos_master::check_backup(&bytes).ok()) {
+        Some(old) if old.cluster_id == new.cluster_id => return None,
+        Some(old) => format!("a backup of the cluster {}", old.cluster_id),
+        None => "not a readable backup".to_owned(),
+    };
+    let name = file.display().to_string();
+    Some(Effect::implied(Action::DestroyData, &name, format!("overwrite {name}, which is {content}")))
+}
+
+fn read_file(file: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(file)?.take(MAX_BACKUP_BYTES as u64).read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
 /// Replaces the file atomically, with mode 0600: framework state may hold secrets.

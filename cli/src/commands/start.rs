@@ -22,8 +22,8 @@ pub(super) fn run(args: FrameworkArgs, shown: ShownFlags, as_json: bool) -> Resu
     let FrameworkArgs { framework, mut daemon, legacy, start } = args;
     daemon.enrol_task()?;
     let node = match legacy {
-        Some(legacy) => legacy.start_node(&daemon, &framework.routes(), shown)?,
-        None => daemon.start_node(&framework.routes(), shown, TlsFlags::apply)?,
+        Some(legacy) => legacy.start_node(&daemon, &framework.local_views(), shown)?,
+        None => daemon.start_node(&framework.local_views(), shown, TlsFlags::apply)?,
     };
     mesos_http::daemon::serve_version(&node);
     let top = blocking::wait(start(node.clone(), daemon.master))?;

@@ -47,7 +47,7 @@ pub(super) async fn print(cluster: &Remote, as_json: bool) -> Result<Health, Fai
         rows.splice(..0, actors.conditions.iter().cloned());
         rows.splice(..0, stuck.iter().flatten().filter(|actor| !is_explained(actor)).map(actor_row));
     }
-    let has_rows = list(&status, "attention").any(|row| row["explained"] != true);
+    let has_rows = list(&status, "attention").any(|row| row["explained"] != true && row["state"] != "open");
     let health = if has_rows || !actors.findings.is_empty() { Health::NeedsAttention } else { Health::Good };
     if as_json {
         status["actors"] = json!(actors);
@@ -133,6 +133,7 @@ async fn read(cluster: &Remote, as_json: bool) -> Result<Value, Failure> {
         "frameworks": summary["connected_frameworks"],
         "tasks": summary["tasks"],
         "resources": summary["resources"],
+        "unlimited_agents": summary["unlimited_agents"],
         "attention": attention,
         "attention_omitted": omitted,
     }))
@@ -212,6 +213,15 @@ fn summary(status: &Value) -> Vec<(&'static str, String)> {
         if total != "0" {
             lines.push((title, format!("{used} of {total}{unit} used")));
         }
+    }
+    // This needs no attention, because a cluster without root can do no better.
+    let unlimited = &status["unlimited_agents"];
+    if let Some(count) = unlimited["count"].as_u64() {
+        let agents = if count == 1 { String::new() } else { format!("{count} agents, such as ") };
+        lines.push((
+            "Limits",
+            format!("not enforced on {agents}{}: {}", text(unlimited, "hostname"), text(unlimited, "why")),
+        ));
     }
     lines
 }

@@ -85,13 +85,13 @@ impl LegacyFlags {
     }
 
     /// Like [`DaemonFlags::start_node`], with these flags applied.
-    pub(crate) fn start_node(&self, daemon: &DaemonFlags, routes: &[&str], shown: ShownFlags) -> Result<Node, String> {
+    pub(crate) fn start_node(&self, daemon: &DaemonFlags, views: &[&str], shown: ShownFlags) -> Result<Node, String> {
         let mut daemon = daemon.clone();
         daemon.realm.clone_from(&self.http_realm);
         if let Some(credential) = self.credential(shown.get("mesos_authentication_principal"))? {
             daemon.key.credential = Some(credential);
         }
-        daemon.start_node(routes, shown, |tls, builder| self.apply_tls(tls, builder.port_flag("--http_port")))
+        daemon.start_node(views, shown, |tls, builder| self.apply_tls(tls, builder.port_flag("--http_port")))
     }
 
     fn credential(&self, principal: Option<&String>) -> Result<Option<Credential>, String> {

@@ -36,7 +36,7 @@ fn endpoints_ask_for_the_credentials_that_the_flags_name() {
     fs::write(&credentials, "{\"credentials\": [{\"principal\": \"ada\", \"secret\": \"s3cret\"}]}\n").unwrap();
     fs::write(&key, "a secret of thirty-two bytes, or more\n").unwrap();
     let line = format!(
-        "--authenticate_http_readonly --http_authenticators=basic,jwt --credentials=file://{} --jwt_secret_key={}",
+        "--authenticate_http_readonly --http_authenticators=basic,jwt --jwt_audience=mesos --credentials=file://{} --jwt_secret_key={}",
         credentials.display(),
         key.display()
     );
@@ -55,7 +55,7 @@ fn endpoints_ask_for_the_credentials_that_the_flags_name() {
     let signer = Jwt::new("", b"a secret of thirty-two bytes, or more", node.clock()).unwrap();
     let now = node.clock().since_epoch().as_secs();
     let token = |end: u64| {
-        let claims = serde_json::json!({ "sub": "ada", "exp": end });
+        let claims = serde_json::json!({ "sub": "ada", "aud": "mesos", "exp": end });
         format!("Authorization: Bearer {}\r\n", signer.sign(claims.as_object().unwrap()))
     };
     assert_eq!(get("/inspect/tree", &token(now + 60)).0, 200);

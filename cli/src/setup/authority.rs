@@ -13,6 +13,8 @@ use rcgen::{
 };
 use ring::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};
 
+use super::scope::{Name, Scope};
+
 const AUTHORITY_LIFETIME: Duration = hours(20 * 365 * 24);
 /// Certificates start earlier, for clients whose clock is behind.
 const CLOCK_SKEW: Duration = hours(24);
@@ -24,6 +26,8 @@ const END_CERTIFICATE: &str = "-----END CERTIFICATE-----";
 pub(super) struct HttpsAuthority {
     issuer: Issuer<'static, KeyPair>,
     certificate: String,
+    /// `None` if it may sign for any name.
+    scope: Option<Scope>,
 }
 
 /// An uncompressed point of P-256.
@@ -48,10 +52,10 @@ pub(super) fn check_hostname(name: &str) -> Result<(), String> {
     Err(format!("{name:?} is not a host name; set --hostname to letters, digits and hyphens, separated by dots"))
 }
 
-fn parameters(common_name: &str, now: Duration, lifetime: Duration) -> CertificateParams {
+fn parameters(attribute: DnType, name: &str, now: Duration, lifetime: Duration) -> CertificateParams {
     let mut parameters = CertificateParams::default();
     parameters.distinguished_name = DistinguishedName::new();
-    parameters.distinguished_name.push(DnType::CommonName, common_name);
+    parameters.distinguished_name.push(attribute, name);
     let epoch = rcgen::date_time_ymd(1970, 1, 1);
     parameters.not_before = epoch + now.saturating_sub(CLOCK_SKEW);
     parameters.not_after = epoch + now + lifetime;
@@ -61,7 +65,7 @@ fn parameters(common_name: &str, now: Duration, lifetime: Duration) -> Certifica
 /// The name is derived from the key, so the authorities of two clusters differ.
 fn authority_parameters(key: &KeyPair, now: Duration) -> CertificateParams {
     let id: String = key.public_key_raw().iter().skip(1).take(8).map(|byte| format!("{byte:02x}")).collect();
-    let mut parameters = parameters(&format!("Mesos cluster {id}"), now, AUTHORITY_LIFETIME);
+    let mut parameters = parameters(DnType::CommonName, &format!("Mesos cluster {id}"), now, AUTHORITY_LIFETIME);
     parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     parameters
@@ -76,13 +80,45 @@ fn is_signed_by(certificate: &str, key: &KeyPair) -> bool {
         && key.verify(parsed.tbs_certificate.as_ref(), &parsed.signature_value.data).is_ok()
 }
 
+fn scope_of(certificate: &str) -> Option<Scope> {
+    let (_, pem) = x509_parser::pem::parse_x509_pem(certificate.as_bytes()).ok()?;
+    Scope::of(&pem.parse_x509().ok()?)
+}
+
+/// Whether two certificates are those of one authority, which keeps its key when its scope changes.
+pub(super) fn have_one_key(one: &str, other: &str) -> bool {
+    let key = |certificate: &str| {
+        let (_, pem) = x509_parser::pem::parse_x509_pem(certificate.as_bytes()).ok()?;
+        let parsed = pem.parse_x509().ok()?;
+        Some(parsed.public_key().raw.to_vec())
+    };
+    key(one).is_some_and(|first| Some(first) == key(other))
+}
+
 impl HttpsAuthority {
-    pub(super) fn generate(now: Duration) -> Result<HttpsAuthority, String> {
-        let key = generate_key()?;
-        let parameters = authority_parameters(&key, now);
+    pub(super) fn generate(scope: Scope, now: Duration) -> Result<HttpsAuthority, String> {
+        HttpsAuthority::certify(generate_key()?, scope, now)
+    }
+
+    /// The same authority, which may also sign for `names`. If it could sign for any name, it starts from the scope `default`.
+    pub(super) fn with_names(self, names: &[Name], default: Scope, now: Duration) -> Result<HttpsAuthority, String> {
+        let mut scope = self.scope.clone().unwrap_or(default);
+        scope.add(names.iter().cloned());
+        if self.scope.as_ref() == Some(&scope) {
+            return Ok(self);
+        }
+        let key = KeyPair::from_pem(&self.issuer.key().serialize_pem()).map_err(|error| error.to_string())?;
+        HttpsAuthority::certify(key, scope, now)
+    }
+
+    fn certify(key: KeyPair, scope: Scope, now: Duration) -> Result<HttpsAuthority, String> {
+        let mut parameters = authority_parameters(&key, now);
+        parameters.name_constraints = Some(scope.constraints());
+        parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         let certificate =
             parameters.self_signed(&key).map_err(|error| format!("cannot create the HTTPS authority: {error}"))?;
-        Ok(HttpsAuthority { issuer: Issuer::new(parameters, key), certificate: certificate.pem().trim().to_owned() })
+        let certificate = certificate.pem().trim().to_owned();
+        Ok(HttpsAuthority { issuer: Issuer::new(parameters, key), certificate, scope: Some(scope) })
     }
 
     pub(super) fn load(file: &Path) -> Result<HttpsAuthority, String> {
@@ -98,7 +134,7 @@ impl HttpsAuthority {
             return Err("its certificate is damaged, or belongs to another key".to_owned());
         }
         let issuer = Issuer::new(authority_parameters(&key, Duration::ZERO), key);
-        Ok(HttpsAuthority { issuer, certificate: certificate.trim().to_owned() })
+        Ok(HttpsAuthority { issuer, certificate: certificate.trim().to_owned(), scope: scope_of(certificate) })
     }
 
     /// Includes the private key.
@@ -111,16 +147,24 @@ impl HttpsAuthority {
         format!("{}\n", self.certificate)
     }
 
+    /// Checks that clients would accept a certificate for this host.
+    pub(super) fn check_host(&self, ip: IpAddr, hostname: Option<&str>) -> Result<(), String> {
+        hostname.map_or(Ok(()), check_hostname)?;
+        self.scope.as_ref().map_or(Ok(()), |scope| scope.check(ip, hostname).map_err(|error| error.to_string()))
+    }
+
     /// Signs a server certificate, and returns it as PEM.
     pub(super) fn sign(&self, key: &[u8], ip: IpAddr, hostname: Option<&str>, now: Duration) -> Result<String, String> {
         if key.len() != 65 || key[0] != 4 {
             return Err("the public key is not a point of P-256".to_owned());
         }
         let failed = |error: rcgen::Error| format!("cannot sign a certificate for {ip}: {error}");
-        let mut parameters = parameters(&ip.to_string(), now, CERTIFICATE_LIFETIME);
+        self.check_host(ip, hostname)?;
+        // Clients would take a common name for a DNS name, and check it against the name constraints.
+        let mut parameters =
+            parameters(DnType::OrganizationalUnitName, &format!("Mesos host {ip}"), now, CERTIFICATE_LIFETIME);
         parameters.subject_alt_names.push(SanType::IpAddress(ip));
         if let Some(name) = hostname {
-            check_hostname(name)?;
             parameters.subject_alt_names.push(SanType::DnsName(name.try_into().map_err(failed)?));
         }
         parameters.is_ca = IsCa::ExplicitNoCa;
@@ -143,9 +187,30 @@ mod tests {
 
     use super::*;
 
+    fn scope() -> Scope {
+        Scope::around(IpAddr::from([10, 0, 0, 1]), Some("m1.example.org"))
+    }
+
+    #[test]
+    fn authority_keeps_its_key_and_signs_only_within_its_scope() {
+        let (now, ip) = (hours(500_000), IpAddr::from([10, 0, 0, 2]));
+        let first = HttpsAuthority::generate(scope(), now).unwrap();
+        let stored = HttpsAuthority::from_pem(&first.to_pem()).unwrap();
+        assert_eq!(stored.scope, Some(scope()));
+        assert!(stored.key_and_certificate(ip, Some("bank.example.com"), now).unwrap_err().contains("--https_names"));
+        assert!(stored.key_and_certificate(IpAddr::from([203, 0, 113, 7]), None, now).is_err());
+
+        let wider = stored.with_names(&["example.com".parse().unwrap()], Scope::default(), now).unwrap();
+        for name in ["a1.example.org", "bank.example.com"] {
+            wider.key_and_certificate(ip, Some(name), now).unwrap();
+        }
+        let foreign = HttpsAuthority::generate(scope(), now).unwrap();
+        assert_eq!([&wider, &foreign].map(|other| have_one_key(&first.certificate(), &other.certificate())), [true, false]);
+    }
+
     #[test]
     fn damaged_authority_is_refused() {
-        let stored = HttpsAuthority::generate(hours(500_000)).unwrap().to_pem();
+        let stored = HttpsAuthority::generate(scope(), hours(500_000)).unwrap().to_pem();
         for end in 0..stored.trim_end().len() {
             assert!(HttpsAuthority::from_pem(&stored[..end]).is_err(), "cut at {end}");
         }
@@ -159,7 +224,7 @@ mod tests {
     #[test]
     fn stored_authority_signs_only_valid_requests() {
         let (now, ip) = (hours(500_000), IpAddr::from([10, 0, 0, 1]));
-        let stored = HttpsAuthority::generate(now).unwrap().to_pem();
+        let stored = HttpsAuthority::generate(scope(), now).unwrap().to_pem();
         let authority = HttpsAuthority::from_pem(&stored).unwrap();
         assert_eq!(authority.to_pem(), stored);
         assert!(!authority.certificate().contains("PRIVATE"));

@@ -1,11 +1,11 @@
 //! `mesos cluster init`: creates a cluster on this host. Every step can be repeated.
 
-use std::{path::PathBuf, time::Duration};
+use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::Args;
 use libprocess::{Node, Role, http::Request, keys::ClusterKey, os::blocking, time::secs};
 use mesos_access::policy::Grant;
-use mesos_daemon::LoopbackFlags;
+use mesos_daemon::{KeyFlags, LoopbackFlags};
 use serde_json::{Value, json};
 
 use super::{
@@ -13,6 +13,7 @@ use super::{
     authority::HttpsAuthority,
     commands, frameworks,
     host::{Host, HostFlags},
+    scope::{Name, Scope},
     start::start,
 };
 use crate::{
@@ -22,6 +23,7 @@ use crate::{
     failure::Failure,
     frameworks::BUILT_IN,
     password,
+    remote::Remote,
     rest::json_of,
 };
 
@@ -39,6 +41,10 @@ pub(crate) struct InitArgs {
     /// On a master whose state is lost and cannot be restored: start an empty cluster with the same keys.
     #[arg(long = "new-cluster")]
     new_cluster: bool,
+    /// Further domains and networks for which the HTTPS authority may sign, separated by commas [default: the private ones,
+    /// and the domain of --hostname].
+    #[arg(long = "https_names", value_name = "NAMES", value_delimiter = ',')]
+    https_names: Vec<Name>,
     #[command(flatten)]
     host: HostFlags,
 }
@@ -59,6 +65,14 @@ pub(crate) fn run(args: &InitArgs, as_json: bool) -> Result<(), Failure> {
     let is_complete = host.masters().is_some() && !args.new_cluster;
     let mut administrator = None;
     if is_complete {
+        if let Some(name) = &args.admin
+            && !blocking::wait(is_administrator(&host, name))
+        {
+            return Err(Failure::new(format!(
+                "this host's master is set up already, and does not list the administrator {name}; omit --admin, and run \
+                 `mesos user add {name} --administrator` while the master is up"
+            )));
+        }
         eprintln!("this host's master is set up already; its keys and users are unchanged");
     } else {
         let name = args.admin.as_deref().unwrap_or(DEFAULT_ADMINISTRATOR);
@@ -68,13 +82,18 @@ pub(crate) fn run(args: &InitArgs, as_json: bool) -> Result<(), Failure> {
         administrator = Some((name, password::read_new(args.password_file.as_deref(), name)?));
     }
 
-    let (key, authority) = if has_keys || is_complete || host.has_state() {
+    let scope = Scope::around(host.address.ip(), host.hostname.as_deref());
+    let (key, mut authority) = if has_keys || is_complete || host.has_state() {
         let key = ClusterKey::load(host.key_file()).map_err(Failure::new)?;
         (key, HttpsAuthority::load(&host.authority_file()).map_err(Failure::new)?)
     } else {
         // The key that a package has generated may be on every host that was cloned from the same image.
-        (ClusterKey::generate(), HttpsAuthority::generate(super::now()).map_err(Failure::new)?)
+        (ClusterKey::generate(), HttpsAuthority::generate(scope.clone(), super::now()).map_err(Failure::new)?)
     };
+    if !args.https_names.is_empty() {
+        authority = authority.with_names(&args.https_names, scope, super::now()).map_err(Failure::new)?;
+    }
+    authority.check_host(host.address.ip(), host.hostname.as_deref()).map_err(Failure::new)?;
     host.configure_master(&key, &authority).map_err(Failure::new)?;
     if let Some((name, password)) = &administrator {
         host.remove_masters().map_err(Failure::new)?;
@@ -107,6 +126,20 @@ fn check_state(host: &Host, wants_new_cluster: bool) -> Result<(), Failure> {
         )));
     }
     Ok(())
+}
+
+/// False also if the masters do not answer.
+async fn is_administrator(host: &Host, name: &str) -> bool {
+    let Ok(key) = ClusterKey::load(host.key_file()) else { return false };
+    let address = SocketAddr::new(host.address.ip(), 0);
+    let builder = Node::builder().bind(address.to_string()).role(Role::Operator).key(key).threads(1);
+    let Ok(node) = LoopbackFlags::default().apply(builder).start().await else { return false };
+    let Ok(cluster) = Remote::new(node, &host.address.to_string(), KeyFlags::default()) else { return false };
+    let listing = cluster.json(cluster.master, "/master/users").await.unwrap_or_default();
+    cluster.close().await;
+    let administrator = json!(Grant::Administrator);
+    let mut users = list(&listing, "users");
+    users.any(|user| user["name"] == name && list(user, "grants").any(|grant| *grant == administrator))
 }
 
 /// Writes the first users into the log through a master on loopback, so the real one never runs without a policy.

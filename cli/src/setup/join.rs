@@ -14,7 +14,7 @@ use mesos_detector::{Detector, internal::DetectorInternal, local_ip_towards};
 
 use super::{
     Daemon,
-    authority::HttpsAuthority,
+    authority::{HttpsAuthority, have_one_key},
     balancer::{self, BalancerFlags},
     frameworks,
     host::{Host, HostFlags},
@@ -117,6 +117,7 @@ async fn configure(
         let key = ClusterKey::from_text(&keys.cluster_key).ok_or("the master sent a malformed cluster key")?;
         let authority = HttpsAuthority::from_pem(&keys.https_authority)?;
         check_same_cluster(host, &authority.certificate())?;
+        authority.check_host(host.address.ip(), host.hostname.as_deref())?;
         // Written first, because a master that has the key but no list would start a cluster of its own.
         host.set_masters(&masters)?;
         return host.configure_master(&key, &authority);
@@ -138,7 +139,7 @@ async fn configure(
 fn check_same_cluster(host: &Host, ca: &str) -> Result<(), String> {
     let file = host.ca_file();
     match files::read(&file)? {
-        Some(known) if known.trim() != ca.trim() => Err(format!(
+        Some(known) if !have_one_key(&known, ca) => Err(format!(
             "this host belongs to another cluster than the token; to leave that cluster, stop its daemons, move their work \
              directories away, and remove {}",
             file.display()

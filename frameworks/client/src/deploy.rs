@@ -1,7 +1,8 @@
 //! What the commands `app`, `job`, `service`, `package` and `batch` have in common.
 
 pub mod definition;
-mod fit;
+mod duplicates;
+pub mod fit;
 mod images;
 pub mod kind;
 mod near_misses;

@@ -27,6 +27,9 @@ pub struct Identity {
 pub struct Account {
     pub name: String,
     pub has_password: bool,
+    /// Whether a restore has brought back an outdated password, which no longer works.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub locked: bool,
     pub grants: Vec<Grant>,
 }
 

@@ -38,7 +38,7 @@ pub struct LogsArgs {
     pub framework: Option<String>,
     #[command(flatten)]
     pub output: OutputFlags,
-    /// Read the agents' log archive even if the sandbox still exists. It also has the rotated output.
+    /// Read the agents' log archive even if the sandbox still exists. It also has the output that rotation has dropped.
     #[arg(long, conflicts_with = "follow")]
     pub archived: bool,
 }
@@ -246,13 +246,14 @@ async fn outcome(node: &Node, printer: &Pid<Print>, how: Ended) -> Result<(), Fa
 }
 
 /// Prints the whole file as one JSON value.
-async fn whole(cluster: &Remote, agent: SocketAddr, path: &str, start: u64) -> Result<(), Failure> {
+async fn whole(cluster: &Remote, agent: SocketAddr, path: &str, mut offset: u64) -> Result<(), Failure> {
     let mut bytes = Vec::new();
     loop {
-        let piece = cluster.get(agent, &tail::piece(path, start + bytes.len() as u64)).await?.body;
-        if piece.is_empty() {
+        let piece = cluster.get(agent, &tail::piece(path, offset)).await?;
+        if piece.body.is_empty() {
             return output::json(&json!({ "path": path, "data": String::from_utf8_lossy(&bytes) }));
         }
-        bytes.extend(piece);
+        offset = tail::File::start_of(&piece, offset) + piece.body.len() as u64;
+        bytes.extend(piece.body);
     }
 }

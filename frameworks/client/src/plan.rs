@@ -2,6 +2,7 @@
 //! plan still holds, and wait for the outcome. A command exits with 0 only if all of them succeed.
 
 mod consent;
+pub mod unreachable;
 pub mod volumes;
 
 use std::time::Duration;
@@ -146,12 +147,12 @@ pub async fn wait(
         // The time is from before the poll, so that the last poll covers all of the uptime.
         let now = node.clock().now();
         match progress().await? {
-            Progress::Done => return Ok(()),
+            Progress::Done => break,
             Progress::Up => {
                 stalled_since = None;
                 let end = *up_since.get_or_insert(now) + flags.min_uptime;
                 if now >= end {
-                    return Ok(());
+                    break;
                 }
                 wait.expect_end(Some(end));
                 wait.pause().await;
@@ -173,4 +174,6 @@ pub async fn wait(
             }
         }
     }
+    wait.finish();
+    Ok(())
 }

@@ -73,6 +73,9 @@ pub struct RemoteFlags {
     /// The stable name of the tasks' nodes to inspect, in place of all nodes.
     #[arg(skip)]
     pub only_tasks: Option<String>,
+    /// The address that the command has for its scheduler comes from these masters.
+    #[arg(skip)]
+    pub has_found_scheduler: bool,
 }
 
 /// The cluster that [`RemoteFlags`] select.
@@ -92,7 +95,14 @@ impl Selected {
 impl RemoteFlags {
     /// The flags for these masters. A context that has one of them supplies the login.
     pub fn new(master: String, key: KeyFlags) -> RemoteFlags {
-        RemoteFlags { master: Some(master), context: None, key, only_node: None, only_tasks: None }
+        RemoteFlags {
+            master: Some(master),
+            context: None,
+            key,
+            only_node: None,
+            only_tasks: None,
+            has_found_scheduler: false,
+        }
     }
 
     /// Like [`new`](Self::new), but no saved login is used.

@@ -102,7 +102,7 @@ impl Rest {
         };
         let node = selected.key.operator(peer).await?;
         let cluster = Remote::new(node.clone(), masters, selected.key.clone())?;
-        let knows_masters = selected.masters.is_some() || instances.is_empty();
+        let knows_masters = selected.masters.is_some() || instances.is_empty() || remote.has_found_scheduler;
         let name = name.to_owned();
         Ok(Rest { node, cluster, name, flag, instances, key: selected.key, current: Cell::new(None), knows_masters })
     }
@@ -126,6 +126,28 @@ impl Rest {
     /// users' text.
     pub fn decode<T: DeserializeOwned>(&self, response: &Response) -> Result<T, Failure> {
         decode(response)
+    }
+
+    /// Passes on the result of asking for a plan. If that has failed because the scheduler is too old for plans, it says so.
+    pub async fn planned<T>(&self, result: Result<T, Failure>) -> Result<T, Failure> {
+        #[derive(Deserialize)]
+        struct Release {
+            version: String,
+        }
+
+        if result.is_err()
+            && let Some(at) = self.current.get()
+            && let Ok(response) = self.node.fetch(at, Request::get("/version"), ANSWER_MAX).await
+            && let Ok(Release { version }) = decode(&response)
+            && lacks_plans(&version)
+        {
+            return Err(Failure::new(format!(
+                "nothing was changed, because {} is of a release before 0.7.0, and cannot tell the effects of a change; \
+                 upgrade it, or use the `mesos` of its release",
+                self.name
+            )));
+        }
+        result
     }
 
     /// Finds an instance that answers, or says why there is none.
@@ -284,6 +306,11 @@ pub fn advise(failure: &Failure, advice: &str) -> Failure {
     Failure::new(format!("{}. {advice}", failure.why))
 }
 
+fn lacks_plans(version: &str) -> bool {
+    let minor = version.strip_prefix("0.").and_then(|rest| rest.split('.').next()?.parse::<u32>().ok());
+    minor.is_some_and(|minor| minor < 7)
+}
+
 fn is_unavailable(response: &Response) -> bool {
     matches!(response.status, 502..=504)
 }
@@ -295,4 +322,17 @@ pub fn typed<T: DeserializeOwned>(reply: &Value) -> Result<T, Failure> {
 
 fn unreadable(error: mesos_driver::json::Error) -> Failure {
     Failure::new(printable(&format!("cannot read the scheduler's reply: {error}; use a `mesos` of its version")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_earlier_releases_lack_plans() {
+        assert!(lacks_plans("0.6.0"));
+        for version in [env!("CARGO_PKG_VERSION"), "0.10.0", "1.0.0", ""] {
+            assert!(!lacks_plans(version), "{version}");
+        }
+    }
 }

@@ -160,7 +160,7 @@ impl Tail {
         ctx.cancel(READ);
         self.busy = true;
         self.last = self.finished.is_some();
-        // The last byte is read again. If it is gone, the file was truncated or rotated.
+        // The last byte is read again. If it is gone, the file was truncated.
         let request = Request::get(&piece(&self.args.path, self.offset.saturating_sub(1)));
         let (node, agent) = (ctx.node(), self.args.agent);
         ctx.pipe(async move { node.fetch(agent, request, secs(4)).await }, Message::Piece);
@@ -168,7 +168,14 @@ impl Tail {
 
     fn on_piece(&mut self, answer: Result<Response, AskError>, ctx: &mut Context<Self>) {
         self.busy = false;
+        let requested = self.offset.saturating_sub(1);
         match answer {
+            // A rotation has dropped that byte.
+            Ok(response) if response.is_success() && File::start_of(&response, requested) > requested => {
+                self.failing_since = None;
+                self.offset = File::start_of(&response, requested);
+                self.on_bytes(response.body, ctx);
+            }
             Ok(response) if response.is_success() && response.body.is_empty() && self.offset > 0 => {
                 self.offset = 0;
                 self.read(ctx);

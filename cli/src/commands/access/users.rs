@@ -177,7 +177,12 @@ async fn list(cluster: &Remote, as_json: bool) -> Result<(), Failure> {
     let listing = Listing::read(cluster).await?;
     let mut table = Table::new(&["NAME", "PASSWORD", "GRANTS"]);
     for user in &listing.users {
-        table.row([user.name.clone(), if user.has_password { "yes" } else { "no" }.to_owned(), user.grants_text()]);
+        let password = match (user.locked, user.has_password) {
+            (true, _) => "locked",
+            (false, true) => "yes",
+            (false, false) => "no",
+        };
+        table.row([user.name.clone(), password.to_owned(), user.grants_text()]);
     }
     let value = json!({ "users": listing.users, "without_user": listing.without_user });
     show(as_json, &value, || table, "no users, so no policy is enforced; start with `mesos user add NAME --administrator`")?;

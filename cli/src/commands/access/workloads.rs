@@ -1,8 +1,9 @@
 //! `mesos user workloads`: lists and stops what a user has left in the frameworks.
 
 use libprocess::http::Request;
-use mesos_client::plan::{Progress, STALL_TIMEOUT};
+use mesos_client::plan::{Progress, STALL_TIMEOUT, unreachable::Unreachable};
 use mesos_framework::workloads::State;
+use mesos_protocol::internal::labels::TaskLabel;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -87,13 +88,14 @@ impl Workloads {
             let running = list(framework, "tasks").filter(|task| is_active(task) || task["state"] == "TASK_KILLING");
             remaining.extend(running.map(|task| text(task, "id")));
         }
-        Ok(match remaining.first() {
-            Some(first) => {
-                let summary = printable(&format!("{} still stopping, such as {first}", remaining.len()));
-                Progress::Stalled { summary, limit: STALL_TIMEOUT }
-            }
-            None => Progress::Done,
-        })
+        if let Some(first) = remaining.first() {
+            let summary = printable(&format!("{} still stopping, such as {first}", remaining.len()));
+            return Ok(Progress::Stalled { summary, limit: STALL_TIMEOUT });
+        }
+        let mut unreachable = Unreachable::read(cluster).await?;
+        unreachable.search(None, |task| task.label(TaskLabel::Author) == Some(user)).await?;
+        unreachable.require_none()?;
+        Ok(Progress::Done)
     }
 
     pub(super) fn table(&self) -> Table {

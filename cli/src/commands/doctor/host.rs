@@ -63,9 +63,9 @@ pub(super) fn cgroups(agent: &ShownFlags) -> Option<Finding> {
         report(format!("{hierarchy} lacks the controller {}", missing.join(" and ")), fix)
     } else if read_only {
         report(format!("{hierarchy} is read-only"), "run the agent's container with --privileged and --cgroupns=host")
-    } else if !wanted {
+    } else if !wanted && !isolation.is_empty() {
         let message = "an agent with this host's settings enforces no CPU or memory limits".to_owned();
-        report(message, "run it as root with --isolation=cgroups/cpu,cgroups/mem")
+        report(message, "add cgroups/cpu,cgroups/mem to --isolation, and run it as root")
     } else {
         Finding::ok("cgroups", format!("cgroup v{version} at {hierarchy} has the cpu and memory controllers"))
     })

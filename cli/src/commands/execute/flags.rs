@@ -11,6 +11,7 @@ use clap::{ArgAction, Args};
 use mesos_protocol::{
     executor::{ExecutorInfo, ExecutorKind},
     framework::FrameworkCapability,
+    internal::labels::TaskLabel,
     prelude::*,
     units::parse_duration,
 };
@@ -67,9 +68,9 @@ pub(crate) struct ExecuteArgs {
     /// Environment variables, as an object of strings.
     #[arg(long, value_name = "JSON", value_parser = parse::<BTreeMap<String, String>>)]
     env: Option<BTreeMap<String, String>>,
-    /// The resources of the command.
-    #[arg(long, env = "MESOS_EXECUTE_RESOURCES", value_name = "LIST", default_value = "cpus:1;mem:128")]
-    resources: Resources,
+    /// The resources of the command [default: cpus:1;mem:128, and it may use free memory].
+    #[arg(long, env = "MESOS_EXECUTE_RESOURCES", value_name = "LIST")]
+    resources: Option<Resources>,
     /// Role to use resources from [default: a member's only role, or else *].
     #[arg(long)]
     pub(super) role: Option<Role>,
@@ -222,7 +223,12 @@ impl ExecuteArgs {
             },
             "container": self.container()?,
         });
-        Ok(TaskInfo { resources: self.resources.clone(), ..task(decode(&described)?)? })
+        let mut task = task(decode(&described)?)?;
+        task.resources = self.resources.clone().unwrap_or_else(|| Resources::none().cpus(1.0).mem(MiB(128)));
+        if self.resources.is_none() {
+            task.labels = task.labels.with(TaskLabel::DefaultMem.key(), "true");
+        }
+        Ok(task)
     }
 
     fn container(&self) -> Result<Option<Value>, String> {

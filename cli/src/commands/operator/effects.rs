@@ -4,11 +4,20 @@ use std::{collections::BTreeMap, time::Duration};
 
 use mesos_client::{
     changes::counted,
+    deploy::fit::{OtherAgents, Unplaced},
     identity::decode,
     plan::{Action, Effect},
-    remote::replies::Agent,
+    remote::{escaped, replies::Agent},
+    workloads::{MAX_LISTED, Workloads},
 };
-use mesos_protocol::{internal::labels::TaskLabel, resources::Resources, roles::Role, units::display_duration};
+use mesos_driver::placement::Needs;
+use mesos_framework::{offers::Demand, preview::Rollout};
+use mesos_protocol::{
+    internal::labels::TaskLabel,
+    resources::{Name, Resources},
+    roles::Role,
+    units::display_duration,
+};
 use serde_json::Value;
 
 use super::{Operator, reservations::volume_id};
@@ -84,41 +93,55 @@ impl Occupants {
     }
 
     /// The effects of a graceful drain on the tasks that no other agent can take.
-    pub(super) fn unable_to_move(&self, agents: &Value, deadline: Duration) -> Result<Vec<Effect>, Failure> {
-        let mut free = Vec::new();
-        for agent in list(agents, "slaves") {
-            if agent["id"] != self.id && agent["active"] == true && agent["deactivated"] != true {
-                free.push(decode::<Agent>(agent.clone())?.free());
+    pub(super) async fn unable_to_move(
+        &self,
+        operator: &Operator,
+        agents: &Value,
+        deadline: Duration,
+    ) -> Result<Vec<Effect>, Failure> {
+        let query = format!("agent={}", escaped(&self.id));
+        // ACLs may hide the frameworks, and then the tasks' resources have to suffice.
+        let described = match Workloads::open(&operator.cluster, None).await {
+            Ok(workloads) => workloads.list(&query, MAX_LISTED).await.workloads,
+            Err(_) => Vec::new(),
+        };
+        let mut rollouts = BTreeMap::new();
+        for workload in described {
+            for rollout in workload.view.rollouts {
+                rollouts.insert((workload.framework_id.clone(), rollout.name.clone()), rollout);
             }
         }
-        Ok(self.outages(free, deadline))
+        Ok(self.outages(OtherAgents::new(&decode(agents.clone())?, &self.id), &rollouts, deadline))
     }
 
-    /// `free` has the unused resources of each other agent. Instances elsewhere make no difference, since those here may be
-    /// shards, or the majority of a quorum.
-    fn outages(&self, mut free: Vec<Resources>, deadline: Duration) -> Vec<Effect> {
+    /// Instances elsewhere do not make a task dispensable, since those here may be shards, or the majority of a quorum.
+    fn outages(&self, mut others: OtherAgents, rollouts: &BTreeMap<Workload, Rollout>, deadline: Duration) -> Vec<Effect> {
         let agent = &self.name;
         let mut effects = Vec::new();
-        for ((_, name), tasks) in by_workload(&self.active) {
-            let (bound, others): (Vec<&Value>, Vec<&Value>) = tasks.into_iter().partition(|task| has_volume(task));
+        for (workload, tasks) in by_workload(&self.active) {
+            let name = &workload.1;
+            let (bound, movable): (Vec<&Value>, Vec<&Value>) = tasks.into_iter().partition(|task| has_volume(task));
             if !bound.is_empty() {
                 let moves = Vec::from_iter(bound.iter().filter_map(|task| move_command(task))).join(" and ");
                 let advice = if moves.is_empty() { moves } else { format!("; to avoid that, first run {moves}") };
                 let count = counted(bound.len() as u64, "task");
                 let description = format!("stop {name} until {agent} is back: {count} with a volume there{advice}");
-                effects.push(Effect::implied(Action::Stop, &name, description));
+                effects.push(Effect::implied(Action::Stop, name, description));
             }
-            let mut unplaced = 0u64;
-            for task in others {
-                if !take_resources(&mut free, task) {
-                    unplaced += 1;
+            let mut unplaced = Vec::new();
+            match rollouts.get(&workload) {
+                // A pod's instance has several tasks, so the scheduler's count applies.
+                Some(rollout) if bound.is_empty() => {
+                    let here = rollout.instances.iter().filter(|instance| instance.agent.as_str() == self.id);
+                    unplaced.extend(others.place(rollout, here.count().max(1) as u32).err());
                 }
+                _ => unplaced.extend(movable.into_iter().filter_map(|task| others.place(&rollout_of(task), 1).err())),
             }
-            if unplaced > 0 {
+            if let Some(Unplaced { reason, .. }) = unplaced.first() {
                 let deadline = display_duration(deadline);
-                let count = counted(unplaced, "task");
+                let count = counted(unplaced.iter().map(|one| one.count).sum::<u32>(), "instance");
                 let description =
-                    format!("kill {name} after {deadline}: what runs on {agent} fits on no other agent ({count})");
+                    format!("kill {name} after {deadline}: what runs on {agent} fits on no other agent ({count}); {reason}");
                 effects.push(Effect::implied(Action::Stop, name, description));
             }
         }
@@ -126,19 +149,12 @@ impl Occupants {
     }
 }
 
-/// Takes what a task has from the first agent that can spare it. Returns whether there is one.
-fn take_resources(free: &mut [Resources], task: &Value) -> bool {
+/// What the successor of a task needs, as far as the master knows.
+fn rollout_of(task: &Value) -> Rollout {
     let role = Role::new(text(task, "role")).unwrap_or_else(|_| Role::any());
-    let amount = |name| Some(format!("{name}:{}", task["resources"][name].as_f64().filter(|amount| *amount > 0.0)?));
-    let amounts = Vec::from_iter(["cpus", "mem", "disk", "gpus"].into_iter().filter_map(amount));
-    let Ok(wanted) = amounts.join(";").parse::<Resources>() else { return false };
-    for resources in free {
-        if let Some(found) = resources.allocatable_to(&role).find(&wanted) {
-            resources.subtract_what_is_there(&found);
-            return true;
-        }
-    }
-    false
+    let amount = |name: &str| task["resources"][name].as_f64().unwrap_or_default();
+    let needs = Needs::new(amount("cpus"), amount("mem"), amount("disk")).scalar(Name::GPUS, amount("gpus"));
+    Rollout::new(&text(task, "name"), Demand::new(needs).role(role))
 }
 
 fn has_volume(task: &Value) -> bool {
@@ -172,17 +188,20 @@ fn workload_of(task: &Value) -> Workload {
 
 #[cfg(test)]
 mod tests {
+    use mesos_driver::placement::Constraint;
     use serde_json::json;
 
     use super::*;
+    use crate::commands::operator::reservations::encode;
 
     fn task(workload: &str) -> Value {
         let labels = json!([{ "key": TaskLabel::Workload.key(), "value": workload }]);
         json!({ "framework_id": "f", "labels": labels, "resources": { "cpus": 1 } })
     }
 
-    /// The workloads that lose tasks in a drain of the agent that has these.
-    fn stopped(active: &[Value], free: &[&str]) -> Vec<String> {
+    /// The workloads that lose tasks in a drain of the agent `a`, which has the `active` ones. The other agents are `h0`, `h1`
+    /// and so on.
+    fn stopped_with(active: &[Value], free: &[&str], rollouts: &[Rollout]) -> Vec<String> {
         let occupants = Occupants {
             id: "a".to_owned(),
             name: "host".to_owned(),
@@ -191,8 +210,36 @@ mod tests {
             volumes: Resources::none(),
             gap: None,
         };
-        let free = free.iter().map(|text| text.parse().unwrap()).collect();
-        occupants.outages(free, Duration::ZERO).into_iter().map(|effect| effect.subject).collect()
+        let agent = |(index, text): (usize, &&str)| {
+            let resources: Resources = text.parse().unwrap();
+            let resources = Vec::from_iter(resources.iter().map(encode));
+            let name = format!("h{index}");
+            json!({ "id": name, "hostname": name, "active": true, "unreserved_resources_full": resources })
+        };
+        let agents = json!({ "slaves": Vec::from_iter(free.iter().enumerate().map(agent)) });
+        let others = OtherAgents::new(&decode(agents).unwrap(), "a");
+        let rollouts = rollouts.iter().map(|rollout| (("f".to_owned(), rollout.name.clone()), rollout.clone())).collect();
+        occupants.outages(others, &rollouts, Duration::ZERO).into_iter().map(|effect| effect.subject).collect()
+    }
+
+    fn stopped(active: &[Value], free: &[&str]) -> Vec<String> {
+        stopped_with(active, free, &[])
+    }
+
+    #[test]
+    fn successor_needs_its_constraints_and_ports() {
+        let is_stopped = |constraint: &[&str], port: u16, agents: &[&str]| {
+            let demand = Demand::new(Needs::new(1.0, 0.0, 0.0).ports([port]));
+            let demand = demand.constraints(vec![Constraint::new(constraint.iter().copied()).unwrap()]);
+            let mut rollout = Rollout::new("web", demand);
+            let instance = |agent: &&str| json!({ "name": "web", "agent": agent, "effect": "keep" });
+            rollout.instances = serde_json::from_value(agents.iter().map(instance).collect()).unwrap();
+            stopped_with(&[task("web")], &["cpus:8;ports:[8000-8009]"], &[rollout]) == ["web"]
+        };
+        assert!(!is_stopped(&["hostname", "UNIQUE"], 8000, &["a"]));
+        assert!(is_stopped(&["hostname", "UNIQUE"], 8000, &["a", "h0"]));
+        assert!(is_stopped(&["hostname", "UNIQUE"], 80, &["a"]));
+        assert!(is_stopped(&["hostname", "IS", "host"], 8000, &["a"]));
     }
 
     #[test]

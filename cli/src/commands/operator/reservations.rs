@@ -88,7 +88,7 @@ pub(crate) enum Volumes {
     Destroy(VolumeName),
 }
 
-fn encode(resource: &Resource) -> Value {
+pub(super) fn encode(resource: &Resource) -> Value {
     serde_json::from_slice(&mesos_v1::json::encode(&mesos_v1::Resource::from(resource))).unwrap_or_default()
 }
 

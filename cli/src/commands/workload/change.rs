@@ -72,12 +72,13 @@ pub(crate) fn run(command: Command, as_json: bool) -> Result<(), Failure> {
         Command::Scale { target, instances } => (target, Change::Scale(instances), None),
         Command::Rollback { target, to } => (target, Change::Rollback, to),
     };
-    let Target { name, consent: YesFlag { yes }, wait, force, remote } = target;
+    let Target { name, consent: YesFlag { yes }, wait, force, mut remote } = target;
     let consent = ConsentFlags { yes, destroy_data: change == Change::Remove { destroy_data: true } };
     let Workload { scheduler, view, .. } = on(&remote, async |cluster| find(cluster, &name, change).await)?;
     let Some(scheduler) = &scheduler else {
         return Err(Failure::new(printable(&format!("{name} is a task, not a workload; `mesos kill {name}` ends it"))));
     };
+    remote.has_found_scheduler = true;
     let (prefix, own_name) = match name.split_once(':') {
         Some((prefix, rest)) if scheduler.is_called(prefix) => (Some(prefix), rest),
         _ => (None, name.as_str()),

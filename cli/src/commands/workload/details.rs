@@ -1,5 +1,6 @@
 //! `mesos status NAME` and `mesos why NAME`.
 
+use mesos_framework::workloads::Problem;
 use serde_json::json;
 
 pub(crate) use crate::workloads::title;
@@ -36,7 +37,7 @@ pub(crate) async fn status(cluster: &Remote, name: &str, as_json: bool) -> Resul
         return Err(workloads.unknown("status", name, &[]).await);
     };
     secret::users::add_reasons(cluster, &mut workload.view).await;
-    let health = if workload.view.problem.is_some() { Health::NeedsAttention } else { Health::Good };
+    let health = if workload.view.problem > Some(Problem::Open) { Health::NeedsAttention } else { Health::Good };
     if as_json {
         output::json(&json!(workload))?;
     } else {

@@ -6,7 +6,7 @@ use clap::Args;
 use mesos_driver::{internal::Unknown, json};
 use serde_json::Value;
 
-use super::{kind::Kind, near_misses, yaml};
+use super::{duplicates, kind::Kind, near_misses, yaml};
 use crate::{failure::Failure, rest::read_text, table::printable};
 
 #[derive(Args, Debug)]
@@ -52,5 +52,10 @@ pub(super) fn parse(file: &Path, text: &str) -> Result<Value, String> {
         Some("yaml" | "yml") => false,
         _ => text.trim_start().starts_with(['{', '[']),
     };
-    if is_json { json::parse(text.as_bytes()).map_err(|error| error.to_string()) } else { yaml::parse(text) }
+    if !is_json {
+        return yaml::parse(text);
+    }
+    let definition = json::parse(text.as_bytes()).map_err(|error| error.to_string())?;
+    duplicates::check(text).map_err(|error| error.to_string())?;
+    Ok(definition)
 }

@@ -97,12 +97,48 @@ impl Agent {
     }
 }
 
+fn active_agents(listed: &replies::Agents, images: &BTreeMap<String, ImageSupport>) -> Agents {
+    let active = listed.registered.iter().filter(|agent| agent.active);
+    active
+        .map(|agent| (agent.id.clone(), Agent::read(agent, listed.master_region.as_ref(), images.get(&agent.id))))
+        .collect()
+}
+
+/// The agents that can take the tasks of a drained one.
+pub struct OtherAgents(Agents);
+
+/// The tasks that no agent can take.
+pub struct Unplaced {
+    pub count: u32,
+    /// What the nearest agent lacks.
+    pub reason: String,
+}
+
+impl OtherAgents {
+    pub fn new(listed: &replies::Agents, drained: &str) -> OtherAgents {
+        let mut agents = active_agents(listed, &BTreeMap::new());
+        agents.remove(drained);
+        OtherAgents(agents)
+    }
+
+    /// Takes the resources for `count` successors, at least one. A rollout's instances on the drained agent do not count
+    /// towards its constraints.
+    pub fn place(&mut self, rollout: &Rollout, count: u32) -> Result<(), Unplaced> {
+        // Such an instance belongs to its agent, and needs no successor.
+        if rollout.is_on_every_agent {
+            return Ok(());
+        }
+        let fit = place(&mut self.0, rollout, count);
+        match fit.reason {
+            Some(reason) => Err(Unplaced { count: count - fit.fitting, reason }),
+            None => Ok(()),
+        }
+    }
+}
+
 /// Each rollout gets what the earlier ones leave.
 pub(super) fn estimate(listed: &replies::Agents, images: &BTreeMap<String, ImageSupport>, rollouts: &[Rollout]) -> Vec<Fit> {
-    let active = listed.registered.iter().filter(|agent| agent.active);
-    let mut agents: Agents = active
-        .map(|agent| (agent.id.clone(), Agent::read(agent, listed.master_region.as_ref(), images.get(&agent.id))))
-        .collect();
+    let mut agents = active_agents(listed, images);
     let mut fits = Vec::new();
     for rollout in rollouts {
         let starts_first =

@@ -21,7 +21,8 @@ const MAX_INSTANCES: usize = 20;
 
 /// Asks Marathon or Chronos.
 pub async fn request(rest: &Rest, path: &str, definition: &Value) -> Result<Preview, Failure> {
-    typed(&json_of(&rest.send_within(&Request::post(path, definition), TIMEOUT).await?)?)
+    let response = rest.send_within(&Request::post(path, definition), TIMEOUT).await?;
+    rest.planned(json_of(&response).and_then(|reply| typed(&reply))).await
 }
 
 pub async fn print(cluster: &Remote, preview: &Preview, as_json: bool) -> Result<(), Failure> {

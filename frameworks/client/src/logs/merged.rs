@@ -56,8 +56,9 @@ impl Reader {
 
     /// The complete lines of the next piece, or `None` at the end of the file.
     async fn read(&mut self, cluster: &Remote) -> Result<Option<Vec<String>>, Failure> {
-        let piece = cluster.get(self.agent, &tail::piece(&self.path, self.offset)).await?.body;
-        self.offset += piece.len() as u64;
+        let response = cluster.get(self.agent, &tail::piece(&self.path, self.offset)).await?;
+        self.offset = tail::File::start_of(&response, self.offset) + response.body.len() as u64;
+        let piece = response.body;
         self.pending.extend(&piece);
         let end = self.pending.iter().rposition(|byte| *byte == b'\n').map_or(0, |position| position + 1);
         let end = if self.pending.len() - end > MAX_LINE_BYTES { self.pending.len() } else { end };

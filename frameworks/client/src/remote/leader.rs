@@ -144,6 +144,14 @@ impl Remote {
         }
     }
 
+    /// Sends a `GET` to the leader. `None` if the caller lacks the right.
+    pub(crate) async fn get_if_allowed(&self, path: &str) -> Result<Option<Response>, Failure> {
+        match self.ask_leader(&Request::get(path)).await? {
+            (_, Ok(response)) if matches!(response.status, 401 | 403) => Ok(None),
+            (leader, answer) => self.diagnosed(leader, path, answer).await.map(Some),
+        }
+    }
+
     /// Returns the master that was asked last, and its reply.
     async fn ask_leader(&self, request: &Request) -> Result<(SocketAddr, Result<Response, AskError>), Failure> {
         let idempotent = request.method == "GET" || request.path == "/master/kill";

@@ -132,6 +132,10 @@ impl TaskFields {
         self.state.parse().is_ok_and(TaskState::is_terminal)
     }
 
+    pub fn is_unreachable(&self) -> bool {
+        self.state == TaskState::Unreachable.name()
+    }
+
     pub fn last_message(&self) -> &str {
         self.statuses.last().and_then(|status| status.message.as_deref()).unwrap_or_default()
     }

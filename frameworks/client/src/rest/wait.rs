@@ -76,6 +76,13 @@ impl<'a> Wait<'a> {
         }
     }
 
+    /// Ends a wait that has succeeded, so that its last line does not tell of an unfinished change.
+    pub fn finish(self) {
+        if !self.reported.is_empty() {
+            let _ = writeln!(io::stderr(), "done");
+        }
+    }
+
     /// Shows the progress, and pauses. After the timeout it fails, with `lead_in` before the progress.
     pub async fn report(&mut self, lead_in: &str, progress: String) -> Result<(), Failure> {
         if self.is_over() {

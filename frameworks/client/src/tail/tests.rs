@@ -7,12 +7,18 @@ use libprocess::{
 use super::*;
 
 /// Serves one file that grows as it is told.
-struct Files(Vec<u8>);
+struct Files {
+    bytes: Vec<u8>,
+    /// A rotation has dropped the bytes before this offset.
+    first: usize,
+}
 
 #[derive(Debug)]
 enum Told {
     Append(&'static str),
     Replace(&'static str),
+    /// Appends the text, and drops the bytes before an offset.
+    Rotate(&'static str, usize),
     Read(Request, Reply<Response>),
 }
 
@@ -22,21 +28,24 @@ impl Actor for Files {
 
     async fn start((): (), ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.route("/files/read", Access::Read, "a piece of a file", Told::Read);
-        Ok(Files(Vec::new()))
+        Ok(Files { bytes: Vec::new(), first: 0 })
     }
 
     async fn handle(&mut self, message: Told, _ctx: &mut Context<Self>) -> Result<(), Exit> {
         match message {
-            Told::Append(text) => self.0.extend(text.bytes()),
-            Told::Replace(text) => self.0 = text.into(),
+            Told::Append(text) => self.bytes.extend(text.bytes()),
+            Told::Replace(text) => self.bytes = text.into(),
+            Told::Rotate(text, first) => {
+                self.bytes.extend(text.bytes());
+                self.first = first;
+            }
             Told::Read(request, reply) => {
-                let offset: usize = request.query["offset"].parse()?;
+                let offset = self.first.max(request.query["offset"].parse()?);
                 // Small pieces, so that a file takes many of them.
-                let piece = self.0.iter().skip(offset).take(4).copied().collect();
-                reply.send(match self.0.is_empty() {
-                    true => Response::error(404, "no such file"),
-                    false => Response::bytes("application/octet-stream", piece),
-                });
+                let piece = self.bytes.iter().skip(offset).take(4).copied().collect();
+                let mut response = Response::bytes("application/octet-stream", piece);
+                response.headers.insert("x-offset".into(), offset.to_string());
+                reply.send(if self.bytes.is_empty() { Response::error(404, "no such file") } else { response });
             }
         }
         Ok(())
@@ -105,6 +114,18 @@ fn truncated_file_is_read_from_its_start() {
         assert_eq!(stage.written(secs(1)).await, "hello world");
         stage.files.tell(Told::Replace("again")).unwrap();
         assert_eq!(stage.written(secs(1)).await, "again");
+    });
+}
+
+#[test]
+fn rotated_output_is_skipped_and_never_repeated() {
+    simulate(seeds(20), async |sim| {
+        let mut stage = stage(&sim, false, "0123").await;
+        assert_eq!(stage.written(secs(1)).await, "0123");
+        for (text, first, expected) in [("456", 4, "456"), ("789abcdef", 10, "abcdef"), ("g", 12, "g")] {
+            stage.files.tell(Told::Rotate(text, first)).unwrap();
+            assert_eq!(stage.written(secs(1)).await, expected);
+        }
     });
 }
 

@@ -2,8 +2,8 @@
 
 mod outcome;
 
-use libprocess::http::Request;
-use mesos_framework::workloads::{Change, State, WorkloadView};
+use libprocess::http::{Request, Response};
+use mesos_framework::workloads::{Change, InstanceView, State, WorkloadView};
 use serde_json::json;
 
 use self::outcome::Watch;
@@ -12,7 +12,10 @@ use crate::{
     changes::{self, Report},
     failure::Failure,
     output,
-    plan::{self, ApplyError, Consent, ConsentFlags, Operation, Outcome, Plan, Progress, WaitFlags},
+    plan::{
+        self, ApplyError, Consent, ConsentFlags, Operation, Outcome, Plan, Progress, WaitFlags,
+        unreachable::{self, OnAgent},
+    },
     remote::{RemoteFlags, escaped},
     rest::{Framework, LONG_TIMEOUT, Rest, TIMEOUT, decode},
     table::printable,
@@ -59,10 +62,7 @@ impl ChangeRequest<'_> {
         }
         let address = self.scheduler.address.to_string();
         Rest::with_flag(&self.scheduler.name, "master", Some(&address), 0, self.remote, async |rest| {
-            let mut request = WorkloadChange::new(rest, self.workload.clone(), self.change, self.as_json);
-            // They have named the scheduler.
-            request.knows_masters = true;
-            request.run(self.consent, self.wait).await
+            WorkloadChange::new(rest, self.workload.clone(), self.change, self.as_json).run(self.consent, self.wait).await
         })
     }
 }
@@ -76,14 +76,21 @@ pub struct WorkloadChange<'a> {
     as_json: bool,
     watch: Watch,
     undo: String,
-    /// Otherwise only the scheduler's address was given.
-    knows_masters: bool,
+    /// The tasks that were active before the change.
+    tasks: Vec<OnAgent>,
+    /// How many of those have ended, or are unreachable.
+    ended_tasks: usize,
 }
 
 impl<'a> WorkloadChange<'a> {
     pub fn new(rest: &'a Rest, workload: WorkloadView, change: Change, as_json: bool) -> WorkloadChange<'a> {
         let watch = Watch::new(&workload, change);
-        WorkloadChange { rest, workload, change, as_json, watch, undo: String::new(), knows_masters: rest.knows_masters }
+        let on_agent = |instance: &InstanceView| {
+            Some(OnAgent { id: instance.task.as_ref()?.to_string(), agent: instance.agent.as_ref()?.to_string() })
+        };
+        let launched = outcome::active(&workload).filter(|instance| instance.state != State::Waiting);
+        let tasks = launched.filter_map(on_agent).collect();
+        WorkloadChange { rest, workload, change, as_json, watch, undo: String::new(), tasks, ended_tasks: 0 }
     }
 
     /// For the workload with this id.
@@ -107,15 +114,13 @@ impl<'a> WorkloadChange<'a> {
 
     /// A scheduler may forget a workload before its tasks have ended, so this asks the master.
     async fn remaining_task(&mut self) -> Result<Progress, Failure> {
-        while let Some(instance) = self.workload.instances.last() {
-            if let Some(id) = &instance.task {
-                let tasks = self.rest.cluster.tasks(&[("task_id", id.as_str())]).await?;
-                if tasks.iter().any(|task| !task.is_over()) {
-                    let summary = printable(&format!("waiting for the task {id} to end"));
-                    return Ok(Progress::Stalled { summary, limit: plan::STALL_TIMEOUT });
-                }
+        while let Some(OnAgent { id, .. }) = self.tasks.get(self.ended_tasks) {
+            let tasks = self.rest.cluster.tasks(&[("task_id", id.as_str())]).await?;
+            if tasks.iter().any(|task| !task.is_over() && !task.is_unreachable()) {
+                let summary = printable(&format!("waiting for the task {id} to end"));
+                return Ok(Progress::Stalled { summary, limit: plan::STALL_TIMEOUT });
             }
-            self.workload.instances.pop();
+            self.ended_tasks += 1;
         }
         Ok(Progress::Done)
     }
@@ -150,19 +155,7 @@ impl Operation for WorkloadChange<'_> {
     async fn plan(&mut self) -> Result<Plan, Failure> {
         let request = Request::post("/framework/plan", &json!({ "id": self.workload.id, "change": self.change }));
         let response = self.rest.send_within(&request, TIMEOUT).await?;
-        // A scheduler of the last release has no plans. If the workload is gone instead, the change says so.
-        if response.status == 404 {
-            let mut plan = Plan::from_iter([self.change.effect(&self.workload.id)]);
-            if matches!(self.change, Change::Remove { .. }) {
-                plan.push(
-                    "do whatever else a removal does, which its scheduler of an earlier release cannot tell"
-                        .to_owned()
-                        .into(),
-                );
-            }
-            return Ok(plan);
-        }
-        decode(&response).map_err(|failure| self.error(&failure))
+        read_plan(&response, self.change, &self.workload.id).map_err(|failure| self.error(&failure))
     }
 
     async fn apply(&mut self, plan: &Plan) -> Result<(), ApplyError> {
@@ -182,9 +175,30 @@ impl Operation for WorkloadChange<'_> {
 
     async fn progress(&mut self) -> Result<Progress, Failure> {
         let workload = find(self.rest, &self.workload.id).await?;
-        let progress = self.watch.judge(workload.as_ref()).map_err(|failure| self.error(&failure))?;
-        if workload.is_none() && self.knows_masters { self.remaining_task().await } else { Ok(progress) }
+        let mut progress = self.watch.judge(workload.as_ref()).map_err(|failure| self.error(&failure))?;
+        if workload.is_none() && self.rest.knows_masters {
+            progress = self.remaining_task().await?;
+        }
+        if progress == Progress::Done && matches!(self.change, Change::Stop | Change::Remove { .. } | Change::Scale(0)) {
+            let id = self.workload.id.as_str();
+            unreachable::require_no_tasks(self.rest, &self.tasks, |task| task.workload() == id || task.has_owner(id))
+                .await?;
+        }
+        Ok(progress)
     }
+}
+
+/// A scheduler of the last release has no plans. If the workload is gone instead, the change says so.
+fn read_plan(response: &Response, change: Change, id: &str) -> Result<Plan, Failure> {
+    if response.status != 404 {
+        return decode(response);
+    }
+    let mut plan = Plan::from_iter([change.effect(id)]);
+    if matches!(change, Change::Remove { .. }) {
+        let unknown = "do whatever else a removal does, which its scheduler of an earlier release cannot tell";
+        plan.push(unknown.to_owned().into());
+    }
+    Ok(plan)
 }
 
 async fn find(rest: &Rest, id: &str) -> Result<Option<WorkloadView>, Failure> {
@@ -202,5 +216,18 @@ fn verb_forms(change: Change) -> (&'static str, &'static str) {
         Change::Scale(_) => ("scaling", "scaled"),
         Change::Rollback => ("rolling back", "rolled back"),
         _ => ("changing", "changed"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn removal_without_a_plan_needs_consent() {
+        let response = Response::error(404, "there is no endpoint POST /framework/plan");
+        let needs_consent = |change| read_plan(&response, change, "report").unwrap().needs(Consent::Yes);
+        assert!(needs_consent(Change::Remove { destroy_data: false }));
+        assert!(!needs_consent(Change::Stop));
     }
 }

@@ -83,7 +83,7 @@ impl Operation for Start<'_> {
         let occupants = Occupants::read(operator, &agents, agent, &args.name.agent).await?;
         plan.extend(occupants.unknown());
         if !args.force {
-            plan.extend(occupants.unable_to_move(&agents, args.deadline)?);
+            plan.extend(occupants.unable_to_move(operator, &agents, args.deadline).await?);
         }
         if args.mark_gone {
             plan.extend(occupants.abandoned_volumes());

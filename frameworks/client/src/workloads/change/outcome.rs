@@ -75,7 +75,7 @@ impl Watch {
     }
 }
 
-fn active(workload: &WorkloadView) -> impl Iterator<Item = &InstanceView> {
+pub(super) fn active(workload: &WorkloadView) -> impl Iterator<Item = &InstanceView> {
     let has_ended = |state| matches!(state, State::Stopped | State::Succeeded | State::Failed | State::Idle);
     workload.instances.iter().filter(move |instance| !has_ended(instance.state))
 }
