@@ -7,6 +7,7 @@ from cassandra.connection import DefaultEndPoint
 from cassandra.policies import HostFilterPolicy, RoundRobinPolicy
 from cluster import step, wait_for
 from mirror import use_mirror
+from ports.check import check_packages
 from separate_hosts import SeparateHosts
 
 JAVA_OPTIONS = (
@@ -68,7 +69,8 @@ def create(keyspace, replicas):
 
 
 with SeparateHosts(agents=5, before_start=use_mirror) as cluster:
-    cluster.install("cassandra", nodes=3, mem=1024, java_options=JAVA_OPTIONS)
+    cluster.install("cassandra", "--yes", nodes=3, mem=2048, java_options=JAVA_OPTIONS)
+    check_packages(cluster, "cassandra")
     wait_for_ring(3)
     create("shop", 3)
     write("cassandra.node-0")

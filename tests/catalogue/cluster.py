@@ -10,6 +10,7 @@ With CATALOGUE_HOLD=1, a failed test keeps its cluster, and prints how to enter 
 """
 
 import base64
+import contextlib
 import json
 import os
 import re
@@ -99,6 +100,19 @@ def remove_cgroups(prefix):
         for directory, _, _ in os.walk(root, topdown=False):
             os.rmdir(directory)
     return True
+
+
+def remove_container_cgroups(directory):
+    """Removes the cgroups of the killed agents below `directory` from the default root, which all tests share."""
+    mount = Path("/sys/fs/cgroup")
+    for depth in range(1, 4):
+        for record in directory.glob("*/" * depth + "meta/containers/*"):
+            # A cgroup stays if a process of it still runs.
+            with contextlib.suppress(OSError):
+                for name in re.findall(r'"path":"(mesos/[^"/]+)"', record.read_text(errors="replace")):
+                    for root in [*mount.glob(name), *mount.glob(f"*/{name}")]:
+                        for cgroup, _, _ in os.walk(root, topdown=False):
+                            os.rmdir(cgroup)
 
 
 class Agent:
@@ -228,6 +242,7 @@ class Cluster:
         for agent in self.agents:
             if agent.process and agent.process.poll() is None:
                 agent.kill()
+        remove_container_cgroups(self.directory)
         # The other processes end with the test's PID namespace.
         shutil.rmtree(self.directory, ignore_errors=True)
         if error is None:
@@ -339,6 +354,10 @@ class Cluster:
     def endpoints(self, service, port=None):
         """The ready instances, each as host:port."""
         return self.mesos("service", "endpoints", service, *(["--port", port] if port else [])).strip().split(",")
+
+    def password(self, stack):
+        """What a client of an installed package logs in with."""
+        return self.mesos("service", "credentials", stack, "password").strip()
 
     def instances(self, prefix=""):
         """The instances whose names start with `prefix`, each as `InstanceView` in frameworks/services/src/model.rs."""

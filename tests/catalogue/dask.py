@@ -3,6 +3,7 @@
 from cluster import step, wait_for
 from distributed import Client, Event, __version__
 from mirror import use_mirror
+from ports.check import check_packages
 from separate_hosts import SeparateHosts
 
 
@@ -31,7 +32,8 @@ def setting(name):
 
 
 with SeparateHosts(before_start=use_mirror) as cluster:
-    cluster.install("dask", workers=3, version=__version__)
+    cluster.install("dask", "--yes", workers=3, version=__version__)
+    check_packages(cluster, "dask")
     with connect() as client:
         wait_for_workers(client, 3)
         squares = client.map(lambda number: number * number, range(100))

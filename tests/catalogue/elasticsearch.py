@@ -4,6 +4,7 @@ import json
 
 from cluster import run, step, wait_for
 from mirror import use_mirror
+from ports.check import check_packages
 from separate_hosts import SeparateHosts
 
 written = set()
@@ -53,8 +54,9 @@ for agent in cluster.agents:
 with cluster:
     # The disk that holds the test may be nearly full.
     config = {"cluster.routing.allocation.disk.threshold_enabled": "false"}
-    options = {"nodes": 3, "mem": 768, "java_options": "-XX:TieredStopAtLevel=1 -Xverify:none", "config": config}
+    options = {"nodes": 3, "mem": 1536, "java_options": "-XX:TieredStopAtLevel=1 -Xverify:none", "config": config}
     cluster.install("elasticsearch", "--user=nobody", **options)
+    check_packages(cluster, "elasticsearch")
     wait_green(3)
     settings = {"number_of_shards": 3, "number_of_replicas": 1, "unassigned.node_left.delayed_timeout": "20s"}
     request("elasticsearch.node-0", "PUT", "items", {"settings": settings})

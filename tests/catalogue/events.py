@@ -9,6 +9,7 @@ import threading
 import time
 
 from cluster import PROGRAM, ROOT, Failed, get_json, run, step, wait_for
+from ports.check import check_packages
 from separate_hosts import WITHOUT_KEY, SeparateHosts
 
 sys.path.append(str(ROOT / "frameworks/events/python"))
@@ -91,15 +92,19 @@ def put_key(cluster, name):
     cluster.mesos("secret", "put", name, input=base64.b64encode(os.urandom(32)).decode() + "\n")
 
 
-def check_kafka_settings(cluster, client):
-    brokers = ",".join(cluster.endpoints("kafka"))
+def kcat(cluster):
+    """The start of a command that logs in to Kafka."""
+    login = ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", "sasl.username=admin"]
+    login.append(f"sasl.password={cluster.password('kafka')}")
+    return ["kcat", "-b", ",".join(cluster.endpoints("kafka")), *(f"-X{setting}" for setting in login)]
 
-    def tool(name, *arguments):
-        java = ["java", "-XX:TieredStopAtLevel=1", "-cp", os.environ["KAFKA_HOME"] + "/jars/*"]
-        return run(*java, name, "--bootstrap-server", brokers, *arguments)
+
+def check_kafka_settings(cluster, client):
+    def tool(*arguments):
+        return cluster.mesos("exec", "kafka.broker-0", "--", "sh", "kafka.sh", "tool", *arguments)
 
     def topics(*arguments):
-        return tool("org.apache.kafka.tools.TopicCommand", *arguments)
+        return tool("kafka-topics.sh", *arguments)
 
     def publish(writer, size):
         writer.write([b"x" * size])
@@ -116,7 +121,7 @@ def check_kafka_settings(cluster, client):
             assert error.status == status and setting.split("=")[0] in str(error), error
 
     step("throttled writes are stored once")
-    quota = ["kafka.admin.ConfigCommand", "--alter", "--entity-type", "clients", "--entity-name", "mesos-events"]
+    quota = ["kafka-configs.sh", "--alter", "--entity-type", "clients", "--entity-name", "mesos-events"]
     tool(*quota, "--add-config", "producer_byte_rate=10000")
     writer = client.writer("odd3", partition=0)
     started = time.monotonic()
@@ -124,7 +129,7 @@ def check_kafka_settings(cluster, client):
         publish(writer, size)
     assert time.monotonic() - started > 3, "the quota had no effect"
     tool(*quota, "--delete-config", "producer_byte_rate")
-    assert run("kcat", "-b", brokers, "-C", "-t", "odd3", "-e", "-q", "-f", "%o ").split() == ["0", "1", "2"]
+    assert run(*kcat(cluster), "-C", "-t", "odd3", "-e", "-q", "-f", "%o ").split() == ["0", "1", "2"]
 
     step("a deleted topic stays deleted")
     topics("--delete", "--topic", "odd3")
@@ -150,6 +155,7 @@ with SeparateHosts(agents=4) as cluster:
     fast_start = "-XX:+UseSerialGC -XX:TieredStopAtLevel=1"
     cluster.install("kafka", path=os.environ["KAFKA_HOME"], brokers=3, mem=768, java_options=fast_start)
     cluster.install("events", path=program, **cluster.enrol("events"), tls_secret="services/tls", partitions=PARTITIONS)
+    check_packages(cluster, "kafka", "events")
 
     step("publish and tail")
     cluster.mesos("events", "publish", "demo", input="one\r\ntwo\nthree")
@@ -199,8 +205,7 @@ with SeparateHosts(agents=4) as cluster:
     load = Load(ada)
     load.check()
     assert "knows no back end" in run("curl", "-s", "--noproxy", "*", f"http://{cluster.IP}:7200/events/ready")
-    brokers = ",".join(cluster.endpoints("kafka"))
-    stored = run("sh", "-c", f"kcat -b {brokers} -C -t load -o beginning -c 100 -q | tr -cd '[:alnum:] '")
+    stored = run("sh", "-c", """"$@" -C -t load -o beginning -c 100 -q | tr -cd '[:alnum:] '""", "sh", *kcat(cluster))
     assert len(stored) > 1000 and "plain" not in stored
     backends = cluster.endpoints("events.backend")
     metrics = [get_json(f"http://{address}/metrics/snapshot", cluster.headers) for address in backends]

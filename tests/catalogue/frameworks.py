@@ -1,8 +1,15 @@
-"""The packages marathon, chronos and batch enrol, and keep their work when a leader is lost."""
+"""The packages marathon, chronos and batch enrol, and keep their work when a leader is lost.
+
+It also checks that the table of ports has every package, and that one without authentication needs consent.
+"""
 
 import json
+import re
 
-from cluster import PROGRAM, Cluster, step, wait_for
+from cluster import PACKAGES, PROGRAM, Cluster, Failed, step, wait_for
+from ports.check import check_packages
+from ports.model import WRITE
+from ports.packages import PORTS
 from separate_hosts import SeparateHosts
 
 # For each package, the flag that shortens a failover.
@@ -13,6 +20,28 @@ FRAMEWORKS = {
 }
 # The others use the identity of their tasks.
 WITH_TOKEN = "chronos"
+
+
+def check_table_of_ports():
+    """Most packages' own tests run only in tests/systems."""
+    files = {path.stem: path.read_text() for path in PACKAGES.glob("*.yaml")}
+    assert files.keys() == PORTS.keys(), f"ports/packages.py and the catalogue differ in {files.keys() ^ PORTS.keys()}"
+    for package, text in files.items():
+        declared = {name for names in re.findall(r"^    ports: \[(.*)]$", text, re.M) for name in names.split(", ")}
+        listed = {row.name.partition(".")[2] for row in PORTS[package] if not row.program}
+        assert declared == listed, f"{package} and its rows differ in the ports {declared ^ listed}"
+        is_declared_open = bool(re.search(r"^security: \{ auth: false\b", text, re.M))
+        assert is_declared_open == any(WRITE in row.allows for row in PORTS[package]), package
+
+
+def check_consent(cluster):
+    try:
+        cluster.mesos("package", "install", "dask")
+    except Failed as refusal:
+        assert "without authentication" in str(refusal) and "--yes" in str(refusal), refusal
+    else:
+        raise AssertionError("an open package was installed without consent")
+    assert not cluster.api("stacks")["stacks"]
 
 
 def enrol(cluster, name):
@@ -49,12 +78,32 @@ def submit(cluster, name):
     wait_for("the files", lambda: all(file.exists() for file in files.values()))
 
 
+def check_uninstall(cluster):
+    step("uninstalling Marathon needs consent, and kills its apps")
+
+    def running_apps():
+        return {task["name"] for task in cluster.tasks() if task["state"] == "TASK_RUNNING"} & {"before", "after"}
+
+    try:
+        cluster.mesos("package", "uninstall", "marathon")
+    except Failed as refusal:
+        assert "of the framework marathon" in str(refusal), refusal
+    else:
+        raise AssertionError("a framework with tasks was uninstalled without consent")
+    assert running_apps()
+    cluster.mesos("package", "uninstall", "marathon", "--yes")
+    assert not running_apps()
+
+
+check_table_of_ports()
 with SeparateHosts() as cluster:
+    check_consent(cluster)
     program = cluster.directory / "program"
     (program / "bin").mkdir(parents=True)
     (program / "bin/mesos").symlink_to(PROGRAM)
     for name, config in FRAMEWORKS.items():
         cluster.install(name, path=program, **enrol(cluster, name), config=config)
+    check_packages(cluster, *FRAMEWORKS)
     submit(cluster, "before")
 
     for name in FRAMEWORKS:
@@ -68,3 +117,4 @@ with SeparateHosts() as cluster:
     submit(cluster, "after")
     for command in ("app", "job", "batch"):
         assert "before" in cluster.mesos(command, "list"), command
+    check_uninstall(cluster)

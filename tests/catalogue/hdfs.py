@@ -14,6 +14,7 @@ from pathlib import Path
 
 from cluster import ROOT, TIMEOUT, run, step, wait_for
 from mirror import use_mirror
+from ports.check import check_packages
 from separate_hosts import SeparateHosts
 
 JAVA_OPTIONS = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xshare:auto"
@@ -142,7 +143,8 @@ cluster.env.update(HADOOP_CONF_DIR=str(cluster.directory / "hadoop-conf"), HADOO
 with cluster:
     # With all CPUs of an agent, the only server does not share it with a NameNode.
     cluster.install("zookeeper", servers=1, cpus=3.9, mem=256, java_options=JAVA_OPTIONS)
-    cluster.install("hdfs", name_mem=512, data_mem=512, java_options=JAVA_OPTIONS, config=CONFIG)
+    cluster.install("hdfs", "--yes", name_mem=1024, data_mem=512, java_options=JAVA_OPTIONS, config=CONFIG)
+    check_packages(cluster, "zookeeper", "hdfs")
     client = Client(cluster)
     client.configure()
     client.fs("-mkdir", "/files")

@@ -16,21 +16,23 @@ import sys
 import tempfile
 from pathlib import Path
 
-from cluster import PROGRAM, run, step, wait_for
+from cluster import PROGRAM, remove_container_cgroups, run, step, wait_for
 
 SYSTEMCTL = """#!/bin/sh
 action=$1 unit=$2
 case $unit in
 mesos-master) command=master ;;
 mesos-lb) command=lb ;;
-mesos-slave) command="agent --keep_tasks" ;;
+mesos-slave) command=agent ;;
 mesos-framework@*) command="start ${unit#*@}" ;;
 *) command=$unit ;;
 esac
+signal=TERM
+if [ "$action $unit" = "restart mesos-lb" ]; then signal=USR2; fi
 stop() {
     [ -e "/run/$unit.pid" ] || return 0
     pid=$(cat "/run/$unit.pid")
-    kill "$pid" 2>/dev/null
+    kill -s "$signal" "$pid" 2>/dev/null
     while [ -e "/proc/$pid" ]; do sleep 0.1; done
     rm "/run/$unit.pid"
 }
@@ -183,4 +185,5 @@ class Network:
                 is_daemon = log.suffix == ".log"
                 name = f"{log.parent.name}/{log.name}" if is_daemon else log.parents[2].name
                 print(f"--- {name}", *lines[-15 if is_daemon else -80 :], sep="\n", flush=True)
+        remove_container_cgroups(self.directory)
         shutil.rmtree(self.directory, ignore_errors=True)

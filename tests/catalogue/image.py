@@ -16,7 +16,7 @@ for name, source in (("redis-server", "redis-check-rdb"), ("redis-cli", "redis-c
 
 def ask(*command):
     host, port = cluster.endpoints("redis")[0].split(":")
-    return run("redis-cli", "-h", host, "-p", port, *command).strip()
+    return run("redis-cli", "-h", host, "-p", port, "--pass", cluster.password("redis"), *command).strip()
 
 
 cluster = SeparateHosts(agents=1)

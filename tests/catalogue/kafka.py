@@ -6,6 +6,7 @@ import os
 import threading
 
 from cluster import Failed, run, step, wait_for
+from ports.check import check_packages
 from separate_hosts import SeparateHosts
 
 TOPIC = "load"
@@ -31,7 +32,7 @@ class Producer(threading.Thread):
             lines = "".join(f"{number}:{number}\n" for number in batch)
             options = ["-K:", "-Xacks=all", "-Xmessage.timeout.ms=20000"]
             try:
-                run("kcat", "-b", self.brokers, "-P", "-t", TOPIC, *options, input=lines)
+                kcat(self.brokers, "-P", "-t", TOPIC, *options, input=lines)
             except Failed:
                 continue
             self.acknowledged += batch
@@ -46,13 +47,18 @@ class Producer(threading.Thread):
         step(f"all {len(expected)} acknowledged messages are there")
 
 
+def kcat(brokers, *arguments, **others):
+    login = ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", "sasl.username=admin", f"sasl.password={password}"]
+    return run("kcat", "-b", brokers, *(f"-X{setting}" for setting in login), *arguments, **others)
+
+
 def consume(brokers, topic):
-    return run("kcat", "-b", brokers, "-C", "-t", topic, "-o", "beginning", "-e", "-q").split()
+    return kcat(brokers, "-C", "-t", topic, "-o", "beginning", "-e", "-q").split()
 
 
 def partitions(brokers):
     """For each partition, the ids of its replicas and of those that are in sync."""
-    (topic,) = json.loads(run("kcat", "-b", brokers, "-L", "-J", "-t", TOPIC))["topics"]
+    (topic,) = json.loads(kcat(brokers, "-L", "-J", "-t", TOPIC))["topics"]
     assert len(topic["partitions"]) == PARTITIONS, topic
     return [[{node["id"] for node in partition[key]} for key in ("replicas", "isrs")] for partition in topic["partitions"]]
 
@@ -83,8 +89,10 @@ def endpoints(cluster):
 with SeparateHosts(agents=5) as cluster:
     fast_start = "-XX:+UseSerialGC -XX:TieredStopAtLevel=1"
     cluster.install("kafka", path=os.environ["KAFKA_HOME"], brokers=3, mem=768, java_options=fast_start)
+    password = cluster.password("kafka")
+    check_packages(cluster, "kafka")
     brokers = endpoints(cluster)
-    run("kcat", "-b", brokers, "-P", "-t", "demo", input="hello\n")
+    kcat(brokers, "-P", "-t", "demo", input="hello\n")
     assert consume(brokers, "demo") == ["hello"]
     first_voters = voters()
     assert [node for node, _ in first_voters] == [0, 1, 2], first_voters
@@ -100,9 +108,9 @@ with SeparateHosts(agents=5) as cluster:
 
     step("change the configuration")
     large = "x" * 1_500_000
-    send_large = ["kcat", "-b", brokers, "-P", "-t", "demo", "-Xmessage.max.bytes=3000000"]
+    send_large = [brokers, "-P", "-t", "demo", "-Xmessage.max.bytes=3000000"]
     try:
-        run(*send_large, input=large)
+        kcat(*send_large, input=large)
     except Failed as error:
         assert "Message size too large" in str(error), error
     else:
@@ -111,7 +119,7 @@ with SeparateHosts(agents=5) as cluster:
     settings = ["--set", "config.message.max.bytes=2000000", "--set", "config.metadata.max.idle.interval.ms=0"]
     cluster.mesos("package", "upgrade", "kafka", *settings, "--wait", timeout=900)
     assert tasks.isdisjoint(instance["task"] for instance in cluster.instances())
-    run(*send_large, input=large)
+    kcat(*send_large, input=large)
     assert consume(brokers, "demo") == ["hello", large]
     producer.check()
 
@@ -130,7 +138,7 @@ with SeparateHosts(agents=5) as cluster:
     cluster.scale("kafka", 4)
     assert len(cluster.endpoints("kafka")) == 4
     tool("kafka-topics.sh", "--create", "--topic", "single", "--replica-assignment", "3")
-    run("kcat", "-b", brokers, "-P", "-t", "single", input="only-on-broker-3\n")
+    kcat(brokers, "-P", "-t", "single", input="only-on-broker-3\n")
     cluster.scale("kafka", 3)
     assert consume(brokers, "single") == ["only-on-broker-3"]
 

@@ -5,6 +5,7 @@ from pathlib import Path
 
 from cluster import PROGRAM, Failed, get_json, run, step, wait_for
 from kubernetes_cluster import IMAGE, KubernetesCluster
+from ports.check import check_packages
 from separate_hosts import SeparateHosts
 
 PASSWORD = "correct-horse"
@@ -323,6 +324,7 @@ def move():
 
 with KubernetesOnHosts() as cluster:
     cluster.install_kubernetes(namespaces={"default": "*:root", "shop": "eng:nobody=65534"})
+    check_packages(cluster, "kubernetes")
     generic_commands()
     for part in (deployments, jobs_and_logs, containers, actors, rights, authentication, restarts, lost_agent, scaling):
         part()

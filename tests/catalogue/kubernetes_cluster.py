@@ -61,5 +61,5 @@ class KubernetesCluster(Pods, Cluster):
 
     def install_kubernetes(self, **options):
         use_mirror(self)
-        self.install("kubernetes", **self.enrol("kubernetes"), **options)
+        self.install("kubernetes", control_plane_hosts=".*", **self.enrol("kubernetes"), **options)
         self.connect()

@@ -5,7 +5,7 @@ from kubernetes_cluster import IMAGE
 from kubernetes_site import KubernetesSite
 
 with KubernetesSite() as site:
-    site.install_kubernetes(user="nobody", etcd_members=1, replicas=1)
+    site.install_kubernetes(user="nobody", etcd_members=1, replicas=1, control_plane_hosts=".*")
     step("a pod runs, and its Service gets an event")
     site.kubectl("run", "web", f"--image={IMAGE}", "--port=8080", "--expose", "--", "httpd", "-f", "-p", "8080")
     site.kubectl("wait", "pod/web", "--for=condition=Ready", "--timeout=2m")

@@ -249,5 +249,5 @@ with cluster:
         assert time.monotonic() - began > 2
 
     step("the agent stops, and its tasks with it")
-    agent.signal(signal.SIGTERM)
+    agent.signal(signal.SIGUSR1)
     expect_scratch(0)

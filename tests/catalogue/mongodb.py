@@ -4,6 +4,7 @@ The client is PyMongo.
 """
 
 from cluster import wait_for
+from ports.check import check_packages
 from pymongo import MongoClient
 from pymongo.errors import PyMongoError
 from separate_hosts import SeparateHosts
@@ -16,13 +17,13 @@ def members():
 
 
 def connect(member):
-    return MongoClient(member["address"], directConnection=True, readPreference="secondaryPreferred")
+    return MongoClient(member["address"], directConnection=True, readPreference="secondaryPreferred", **login)
 
 
 def write(batch, without=None):
     """Writes through the replica set, and checks all earlier writes on each member."""
     entries = {f"{batch}-{number}": number for number in range(50)}
-    with MongoClient([member["address"] for member in members()], replicaSet="mongodb", w="majority") as client:
+    with MongoClient([member["address"] for member in members()], replicaSet="mongodb", w="majority", **login) as client:
         for key, value in entries.items():
 
             def store(key=key, value=value):
@@ -42,7 +43,7 @@ def read(member):
 
 def check_members(count):
     """The voters are exactly the instances."""
-    with MongoClient([member["address"] for member in members()], replicaSet="mongodb") as client:
+    with MongoClient([member["address"] for member in members()], replicaSet="mongodb", **login) as client:
         status = client.admin.command("replSetGetStatus")
     assert sorted(member["name"] for member in status["members"]) == sorted(member["address"] for member in members())
     assert status["votingMembersCount"] == count, status
@@ -50,6 +51,8 @@ def check_members(count):
 
 with SeparateHosts() as cluster:
     cluster.install("mongodb", parameters={"shutdownTimeoutMillisForSignaledShutdown": 1000})
+    login = {"username": "admin", "password": cluster.password("mongodb")}
+    check_packages(cluster, "mongodb")
     check_members(3)
     write("installed")
 

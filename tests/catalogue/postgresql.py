@@ -84,6 +84,7 @@ class Database:
         host, port = self.credentials["endpoints"].split(":")
         known = {"PGUSER": self.credentials["user"], "PGPASSWORD": self.credentials["password"]}
         known |= {"PGHOST": host, "PGPORT": port, "PGDATABASE": self.credentials["database"], "PGCONNECT_TIMEOUT": "10"}
+        known["PGCLIENTENCODING"] = "UTF8"
         return {"PATH": os.environ["PATH"], "PGSSLMODE": "verify-full", "PGSSLROOTCERT": str(self.ca), **known, **changes}
 
     def query(self, statement, **changes):
@@ -186,6 +187,23 @@ def check_refusals(database):
     site.laptop.refuses(f"mesos service up --name db --set version={NEW}", "run `mesos service restore`")
 
 
+def check_letters(database):
+    step("pg_trgm knows the letters of all scripts")
+    database.query("create extension pg_trgm")
+    assert database.query("select 'Москва' % 'Москва', similarity('Müller', 'Möller') < 1") == "t|t"
+
+
+def check_readiness(database):
+    step("the server needs nothing in /dev/shm, and is not ready while each connection fails")
+    assert database.query("show dynamic_shared_memory_type") == "mmap"
+    (directory,) = database.agent().disk.glob("data/agent/volumes/roles/*/*/postgresql/pg_dynshmem")
+    mode = directory.stat().st_mode
+    directory.chmod(0)
+    wait_for("the probe to fail", lambda: database.instance()["state"] != "ready")
+    directory.chmod(mode)
+    wait_for("the probe to pass", lambda: database.instance()["state"] == "ready")
+
+
 def move_under_load(database, ledger):
     agent = database.agent()
     site.move([agent])
@@ -255,7 +273,15 @@ def check_secrecy(database):
 
 def back_up(database):
     step("back up under load")
-    database.query("create extension pg_trgm; create table lines as select 'CREATE ROLE postgres;' as line")
+    database.query("create table lines as select 'CREATE ROLE postgres;' as line")
+    # The functions name others without their schemas, which a dump leaves out of its search path.
+    database.query("""
+        create extension unaccent;
+        create function plain(text) returns text language sql immutable as 'select unaccent($1)';
+        create function folded(text) returns text language plpgsql immutable as 'begin return lower(plain($1)); end';
+        create table people (name text check (plain(name) <> ''), plain text generated always as (plain(name)) stored);
+        create index on people (folded(name));
+        insert into people values ('Zoë')""")
     database.as_superuser("create role analyst login password 'own'")
     database.as_superuser("create database reports owner analyst")
     site.mesos("service", "backup", "db", "--to", site.shared)
@@ -268,6 +294,9 @@ def restore(database, saved):
     rows = database.look_up().rows()
     assert saved <= rows, f"the restore lacks {len(saved - rows)} rows from before the backup"
     assert database.query("select line from lines where line % line") == "CREATE ROLE postgres;"
+    assert database.query("select plain from people where folded(name) = 'zoe'") == "Zoe"
+    assert database.query("select count(*) from pg_proc where proconfig is not null") == "0"
+    assert database.query("select count(*) from pg_event_trigger") == "0"
     assert database.query("select user", PGUSER="analyst", PGPASSWORD="own", PGDATABASE="reports") == "analyst"
     return rows
 
@@ -281,6 +310,8 @@ with Site() as site:
     site.start()
     first = install_through_a_power_cut()
     check_refusals(first)
+    check_letters(first)
+    check_readiness(first)
     deploy_shop("db")
     with Ledger() as ledger:
         ledger.check(first)

@@ -144,12 +144,13 @@ def start_a_new_cluster():
     m1.refuses(init, "holds a cluster's state", input=PASSWORD)
     m1.run("rm -r /var/lib/mesos/master")
     m1.run(init, input=PASSWORD)
-    for agent in AGENTS:
-        wait_for("the advice", lambda agent=agent: "--recover=cleanup" in hosts[agent].log("mesos-slave"))
+    # An agent without tasks or volumes joins by itself.
+    for agent in {agent for agent, _ in processes}:
+        wait_for("the advice", lambda agent=agent: "mesos cluster admit" in hosts[agent].log("mesos-slave"))
     hosts["laptop"].refuses("mesos run --user root true", "not authorized", home="ann")
+    m1.refuses("mesos cluster admit", "--yes")
     assert task_processes() == processes
-    for agent in AGENTS:
-        hosts[agent].run("systemctl stop mesos-slave; mesos agent --recover=cleanup; systemctl start mesos-slave")
+    m1.run("mesos cluster admit --yes")
     wait_for("the agents", lambda: all(hosts[agent].ip in m1.run("mesos agents") for agent in AGENTS))
     assert not task_processes()
     assert data("db") == ["ann", "bob"]
@@ -176,13 +177,17 @@ with Network() as network:
     check_cluster()
     check_volumes_are_private()
 
+    m1.run("mesos user add eve --administrator --password-file -", input=PASSWORD)
     follow("high-availability.md", "Backups")
+    m1.run("mesos user remove eve --yes")
+    wait_for("an agent's record", lambda: a1.run("""grep -rl '"what":"user"' /var/lib/mesos --include withdrawn-access"""))
     lose_all_state()
     # A new host has this setting from the package, and a copy of the old host's /etc does not remove it.
     m1.run("echo 1 >/etc/mesos-master/quorum")
     follow("high-availability.md", "Restore a backup")
     await_masters("m1", "m2", "m3")
     check_cluster()
+    wait_for("the removal of eve", lambda: "eve" not in m1.run("mesos user list").split())
 
     adopt_volumes()
     renew_an_expired_certificate()

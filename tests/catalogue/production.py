@@ -44,7 +44,7 @@ class Stack:
             instances=instances,
             execute=lambda command: site.mesos("exec", instances[0]["name"], "--", *shlex.split(command)),
         )
-        if self.options.get("auth"):
+        if self.options.get("auth", True):
             credentials = site.json("service", "credentials", self.name)
             access = replace(access, user=credentials.get("user"), password=credentials["password"])
         if self.options.get("tls"):
@@ -193,7 +193,7 @@ class Writer(Repeater):
 
 
 def lifecycle():
-    stack = Stack("first", 3, version=ledger.OLD, auth=True, tls=True)
+    stack = Stack("first", 3, version=ledger.OLD, tls=True)
     with Writer(stack) as writer:
         writer.check()
         stack.check_refusals()
@@ -216,7 +216,7 @@ def lifecycle():
 
     # The new stack gets other addresses. Its ports are chosen at random.
     site.move(site.agents)
-    restored = Stack("second", 3, disk=3072, auth=True, tls=True)
+    restored = Stack("second", 3, disk=3072, tls=True)
     restored.restore(location)
     with Writer(restored, saved) as writer:
         writer.check()
@@ -241,7 +241,7 @@ def only_member():
 
 
 def late_auth():
-    stack = Stack("late", 3)
+    stack = Stack("late", 3, auth=False)
     with Writer(stack) as writer:
         writer.check()
         site.mesos("service", "down", stack.name, "--wait")
@@ -254,12 +254,12 @@ def late_auth():
 
 def clone():
     """A restored copy runs beside its original. No password keeps the two apart."""
-    original = Stack("original", 3)
+    original = Stack("original", 3, auth=False)
     with Writer(original) as writer:
         saved = writer.check()
         location = original.back_up()
         before_restore = writer.check()
-        copy = Stack("copy", 3)
+        copy = Stack("copy", 3, auth=False)
         copy.restore(location)
         with Writer(copy, saved) as copy_writer:
             only_in_copy = copy_writer.check() - saved

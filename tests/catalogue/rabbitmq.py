@@ -12,6 +12,7 @@ from contextlib import contextmanager
 import pika
 from cluster import step, wait_for
 from pika.exceptions import AMQPError
+from ports.check import check_packages
 from separate_hosts import SeparateHosts
 
 PASSWORD = "two words"
@@ -93,6 +94,7 @@ with SeparateHosts() as cluster:
     cluster.mesos("secret", "put", "services/password", input=PASSWORD)
     cluster.mesos("secret", "put", "services/cookie", input="COOKIEOFTHETEST")
     cluster.install("rabbitmq", password_secret="services/password", cookie_secret="services/cookie")
+    check_packages(cluster, "rabbitmq")
     write("installed", nodes()[0])
     check_members(3)
 
@@ -129,7 +131,7 @@ with SeparateHosts() as cluster:
     for queue in ("single", "stream"):
         pattern = rf'only this node has .*"{queue}".* run (.*) with mesos exec'
         advice = wait_for("the refusal", lambda pattern=pattern: re.search(pattern, message_of("rabbitmq.node-3")))
-        cluster.mesos("exec", "rabbitmq.node-3", "sh", *advice.group(1).replace("NAME", queue).split())
+        cluster.mesos("exec", "rabbitmq.node-3", "--", "sh", *advice.group(1).replace("NAME", queue).split())
     cluster.wait_ready("rabbitmq")
     assert consume(nodes()[0], "single") == {b"only replica"}
     assert wait_for("the stream", lambda: first_of_stream(nodes()[0], "stream"), ignore=AMQPError) == b"only replica"

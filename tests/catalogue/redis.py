@@ -4,10 +4,13 @@ The program is installed from an archive, and the client is redis-cli.
 """
 
 import hashlib
+import json
+import os
 import shutil
 import tarfile
 
 from cluster import run, step, wait_for
+from ports.check import check_packages
 from separate_hosts import SeparateHosts
 
 written = {}
@@ -16,7 +19,8 @@ written = {}
 def ask(address, *commands):
     """Sends the commands on one connection, and returns the lines of the replies."""
     host, port = address.split(":")
-    return run("redis-cli", "-h", host, "-p", port, input="".join(f"{command}\n" for command in commands)).splitlines()
+    lines = "".join(f"{command}\n" for command in commands)
+    return run("redis-cli", "-h", host, "-p", port, input=lines, env=os.environ | login).splitlines()
 
 
 def primary():
@@ -91,6 +95,10 @@ def has_mark(node):
     return cluster.mesos("exec", node["name"], "sh", "redis.sh", "stored_position").strip() != "unknown"
 
 
+def open_stacks():
+    return [row["name"] for row in json.loads(cluster.mesos("status", "--json"))["attention"] if row["state"] == "open"]
+
+
 def make_archive():
     """Packs Redis as `make install` lays it out. Debian's redis-check-rdb is the server under another name."""
     archive = cluster.directory / "redis.tar"
@@ -106,6 +114,8 @@ with SeparateHosts() as cluster:
     checksum = hashlib.sha256(archive.read_bytes()).hexdigest()
     options = {"url": f"file://{archive}", "sha256": checksum, "path": "redis", "down_after": 3000}
     cluster.install("redis", **options)
+    login = {"REDISCLI_AUTH": cluster.password("redis")}
+    check_packages(cluster, "redis")
     assert len({node["agent"] for node in live_nodes()}) == 3
     (executable,) = [line for line in ask(primary_node()["address"], "info server") if line.startswith("executable:")]
     assert executable.startswith("executable:/var/lib/mesos/"), executable
@@ -146,3 +156,12 @@ with SeparateHosts() as cluster:
     cluster.scale("redis", 1)
     wait_for("one Sentinel", lambda: sentinels_know(1))
     write("shrunk")
+
+    step("without auth, the status names the stack")
+    assert not open_stacks()
+    cluster.mesos("service", "down", "redis", "--wait")
+    cluster.update("redis", auth=False)
+    login = {}
+    check_data(primary_node())
+    assert open_stacks() == ["redis"]
+    assert "--set auth=true" in cluster.mesos("status", "redis", "--check")

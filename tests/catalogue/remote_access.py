@@ -29,6 +29,7 @@ def round_trip(laptop, size=100_000):
     """Uploads new data, and checks what the task has seen."""
     data = os.urandom(size)
     (laptop.disk / "home/data").write_bytes(data)
+    laptop.run("rm -rf out")
     laptop.run("mesos batch submit --cpus 0.1 --upload data --collect 'out/*' --wait 'sha256sum data >out/sum'")
     assert laptop.run("cat out/sum").split()[0] == hashlib.sha256(data).hexdigest()
 

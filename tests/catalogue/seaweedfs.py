@@ -70,7 +70,7 @@ def check_backups(cluster):
     cluster.mesos("secret", "put", "services/s3", input=json.dumps(keys))
     restored = cluster.directory / "restored"
     backup = {"to": "s3://logs/backups", "secret": "services/s3", "keep": 1}
-    hooks = {"backup": "seq 1500000", "restore": f"cat >{restored}"}
+    hooks = {"backup": "seq 1500000", "restore": f"cat >{restored}; touch data/loaded"}
     service = {"stateful": True, "volume": 20, "command": "exec sleep 1000", "backup": backup, "hooks": hooks}
 
     def deploy():

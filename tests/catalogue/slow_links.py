@@ -38,7 +38,7 @@ with Network() as network:
         with shaped(leader, **link):
             step(f"{link}: an upload of 5 MB")
             job = "mesos batch submit --user nobody --upload data --collect sum --wait 'sha256sum data >sum'"
-            user.run(f"head -c 5M /dev/urandom >data; {job}; sha256sum -c sum", timeout=900)
+            user.run(f"head -c 5M /dev/urandom >data; rm -f sum; {job}; sha256sum -c sum", timeout=900)
             step("a backup")
             user.run(f"mesos registry backup backup-{number}")
             assert (user.disk / f"home/backup-{number}").stat().st_size > 1 << 20

@@ -4,6 +4,7 @@ import re
 
 from cluster import LIBRARY, get_json, run, step, wait_for
 from mirror import use_mirror
+from ports.check import check_packages
 from separate_hosts import SeparateHosts
 from spark_cluster import ENV, JAVA_OPTIONS, JOB, submit_command
 
@@ -16,7 +17,8 @@ with cluster:
     cluster.install("zookeeper", servers=1, cpus=3.9, mem=256, java_options=JAVA_OPTIONS)
     # The test's own Spark is on the agents' PATH, and only a chosen version is installed in spite of that.
     options = {"version": "3.5.3", "master": cluster.master_list, "library": LIBRARY}
-    cluster.install("spark", **options, cpus=3.9, java_options=JAVA_OPTIONS)
+    cluster.install("spark", "--yes", **options, cpus=3.9, java_options=JAVA_OPTIONS)
+    check_packages(cluster, "zookeeper", "spark")
     (dispatcher,) = cluster.endpoints("spark")
 
     step("submit a job")

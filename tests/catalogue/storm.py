@@ -9,6 +9,7 @@ from urllib.parse import quote_plus
 
 from cluster import ROOT, run, step, wait_for
 from mirror import use_mirror
+from ports.check import check_packages
 from separate_hosts import SeparateHosts
 
 JAVA_OPTIONS = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xshare:auto"
@@ -64,10 +65,11 @@ def has_worker(cluster, supervisor):
 with SeparateHosts(agents=5, before_start=use_mirror) as cluster:
     # With all CPUs of an agent, ZooKeeper and Nimbus do not share it with a supervisor.
     cluster.install("zookeeper", servers=1, cpus=3.9, mem=256, java_options=JAVA_OPTIONS)
-    cluster.install("storm", supervisors=2, slots=1, nimbus_cpus=3.9, java_options=JAVA_OPTIONS, config=CONFIG)
+    cluster.install("storm", "--yes", supervisors=2, slots=1, nimbus_cpus=3.9, java_options=JAVA_OPTIONS, config=CONFIG)
     topology = Topology(cluster)
     topology.submit()
     topology.check()
+    check_packages(cluster, "zookeeper", "storm")
 
     step("lose a supervisor")
     assert all(has_worker(cluster, supervisor) for supervisor in cluster.instances("storm.supervisor"))

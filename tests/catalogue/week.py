@@ -21,6 +21,7 @@ from hosts import Network, join_token
 SEED = int(os.environ["WEEK_SEED"])
 ACTIONS_PER_WEEK = 8
 PASSWORD = "correct horse"
+REDIS_PASSWORD = "battery-staple"
 AGENTS = ("a1", "a2", "a3", "a4")
 OPTIONS = {"path": os.environ["WEEK_REDIS"], "cpus": 0.02, "mem": 64, "disk": 64}
 INSTALL = " ".join(["package install redis", *settings(OPTIONS)])
@@ -33,8 +34,8 @@ def ask(address, *commands):
     """Sends inline commands to Redis, and returns the lines of their replies."""
     host, port = address.split(":")
     with socket.create_connection((host, int(port)), timeout=3) as connection:
-        connection.sendall("".join(f"{command}\r\n" for command in [*commands, "quit"]).encode())
-        return connection.makefile(newline="\r\n").read().split("\r\n")[:-2]
+        connection.sendall("".join(f"{command}\r\n" for command in [f"auth {REDIS_PASSWORD}", *commands, "quit"]).encode())
+        return connection.makefile(newline="\r\n").read().split("\r\n")[1:-2]
 
 
 class Writer(threading.Thread):
@@ -134,12 +135,12 @@ def follow_advice():
     advice += [node["message"] or "" for node in nodes()]
     for text in advice:
         if "install or start the stack redis again" in text:
-            attempt(INSTALL)
+            attempt(f"{INSTALL} --detach")
         elif f"deploy {APP} again" in text:
             deploy_app()
         elif "its volume was not found" in text:
             # All hosts are there, so the stack had fewer nodes than `install` has asked for.
-            attempt(re.search("`mesos (service replace .*?)`", text).group(1))
+            attempt(re.search("`mesos (service replace .*?)`", text).group(1) + " --detach")
         elif command := re.search("`mesos (service volumes adopt .*?)`", text):
             attempt(command.group(1))
         else:
@@ -189,7 +190,7 @@ def restore():
     wait_for("the schedulers", lambda: json.loads(mesos("status --json"))["frameworks"] == 2, interval=1)
     # Half of the time, the operator installs again before anything has said so.
     if chance.random() < 0.5:
-        attempt(INSTALL)
+        attempt(f"{INSTALL} --detach")
     # The masters wait this long for agents that the backup does not list.
     time.sleep(12)
 
@@ -282,6 +283,8 @@ with Network() as network:
     master = network.add("m1", "10.0.0.1")
     printed = master.run("mesos cluster init --ip 10.0.0.1 --password-file -", input=PASSWORD)
     master.run("mesos user add ann --role eng --run-as nobody --password-file -", input=PASSWORD)
+    # Every backup has it, so that a stack which is installed again after a restore has the same password.
+    master.run("mesos secret put eng/redis.password", input=REDIS_PASSWORD)
     back_up()
     for number, name in enumerate(AGENTS):
         network.add(name, f"10.0.0.{21 + number}").run(f"mesos cluster join {join_token(printed, 'agent')}")

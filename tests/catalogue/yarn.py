@@ -6,8 +6,9 @@ import random
 import signal
 from collections import Counter
 
-from cluster import PROGRAM, Failed, get_json, run, settings, step, wait_for
+from cluster import PROGRAM, Failed, get_json, run, step, wait_for
 from hadoop import CONFIG, CONTAINER_MEM, JAVA_OPTIONS, ON_WORKERS, ROLE, Yarn, cluster_with_workers, finish
+from ports.check import check_packages
 from separate_hosts import PASSWORD, SeparateHosts
 
 WORKERS = 2
@@ -28,8 +29,9 @@ TIMEOUTS = {
 def install(cluster):
     cluster.install("zookeeper", servers=1, mem=256, java_options=JAVA_OPTIONS)
     small = {"data_nodes": 1, "replication": 1, "name_mem": 512, "data_mem": 512, "one_per_agent": False}
-    cluster.install("hdfs", **small, java_options=JAVA_OPTIONS, config={"ha.zookeeper.session-timeout.ms": 40000})
-    cluster.install("yarn", **options(cluster), max_nodes=WORKERS, constraint=ON_WORKERS)
+    cluster.install("hdfs", "--yes", **small, java_options=JAVA_OPTIONS, config={"ha.zookeeper.session-timeout.ms": 40000})
+    cluster.install("yarn", "--yes", **options(cluster), max_nodes=WORKERS, constraint=ON_WORKERS)
+    check_packages(cluster, "zookeeper", "hdfs", "yarn")
     return Yarn(cluster, "yarn")
 
 
@@ -139,7 +141,7 @@ def survive_failures(cluster, yarn, expected):
 
 def decommission_in_second_cluster(cluster, first, expected):
     step("a second YARN cluster with fixed nodes runs on the same agents")
-    cluster.mesos("package", "install", "yarn", "--name", "other", *settings({**options(cluster), "max_nodes": 0}), "--wait")
+    cluster.install("yarn", "--name", "other", "--yes", **options(cluster), max_nodes=0)
     yarn = Yarn(cluster, "other")
     try:
         yarn.myriad("flexup", "piar")
@@ -168,7 +170,7 @@ def decommission_in_second_cluster(cluster, first, expected):
 def uninstall(cluster):
     step("uninstalling stops the NodeManagers of that cluster only")
     assert running(cluster, "nm.zero")
-    cluster.mesos("package", "uninstall", "yarn", "--wait")
+    cluster.mesos("package", "uninstall", "yarn", "--yes")
     assert not running(cluster, "nm.zero")
     assert running(cluster, "nm.pair")
 

@@ -10,6 +10,7 @@ from cluster import Failed, step, wait_for
 from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException, NoAuthError, NodeExistsError
 from kazoo.handlers.threading import KazooTimeoutError
+from ports.check import check_packages
 from separate_hosts import SeparateHosts
 
 RETRIED = (Failed, OSError, KazooException, KazooTimeoutError)
@@ -21,7 +22,8 @@ written = {}
 
 @contextmanager
 def connect(address):
-    client = KazooClient(address, timeout=30)
+    login = {"mechanism": "DIGEST-MD5", "username": "admin", "password": password}
+    client = KazooClient(address, timeout=30, sasl_options=login)
     try:
         client.start(timeout=10)
         yield client
@@ -88,6 +90,8 @@ def is_reconfig_refused(client):
 
 with SeparateHosts() as cluster:
     cluster.install("zookeeper", mem=256, java_options=JAVA_OPTIONS)
+    password = cluster.password("zookeeper")
+    check_packages(cluster, "zookeeper")
     check_ensemble(3)
     write("installed")
     assert on_server(servers()[0], "a client's reconfig", is_reconfig_refused)

@@ -98,7 +98,7 @@ def select_mentions(selection: Selection, words: str) -> None:
 
 def select_framework(selection: Selection, name: str) -> None:
     words = FRAMEWORKS[name]
-    selection.steps |= RUST_CHECKS | {"doctests", "python", "routes", "ui"}
+    selection.steps |= RUST_CHECKS | {"doctests", "ports", "python", "routes", "ui"}
     selection.rust_tests.add(f"package(mesos-{name})")
     select_mentions(selection, words)
     for file in (ROOT / "tests/ui").glob("*.js"):
@@ -138,7 +138,7 @@ def select_path(selection: Selection, path: str) -> None:
         case ["tests", "ui", *_, name]:
             select_browser_file(selection, name)
         case ["tests", "catalogue" | "java", *_]:
-            selection.steps |= {"python", "catalogue", "java"}
+            selection.steps |= {"python", "catalogue", "java", "ports"}
         case ["tests", "processes" | "simulated" as suite, "tests", module, *_]:
             selection.steps |= RUST_CHECKS
             package = "mesos-conformance" if suite == "processes" else "mesos-cluster-tests"

@@ -29,6 +29,9 @@ test("store, replace and remove a secret", async ({ page, cluster }) => {
   await click(page, "Store secret");
   await expect(page.getByRole("dialog")).toBeHidden();
   expect(await value()).toContain("[a\nb]");
+  const pem = "-----BEGIN PRIVATE KEY-----\nMC4C\n-----END PRIVATE KEY-----\n";
+  await submit(page, "Replace", { Value: pem }, "Store secret");
+  expect(await value()).toContain(`[${pem}]`);
   await confirm(page, "Remove", "Remove secret");
   await expect(page.getByText("No secrets")).toBeVisible();
 });

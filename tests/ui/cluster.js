@@ -105,7 +105,7 @@ export class Cluster {
 
   async agent(hostname, ...flags) {
     const common = [`--master=${this.masterList}`, `--hostname=${hostname}`, `--resources=${RESOURCES}`];
-    this.spawn("agent", ...common, ...flags, ...this.ownFlags(await freePort()));
+    this.spawn("agent", "--no-keep_tasks", ...common, ...flags, ...this.ownFlags(await freePort()));
   }
 
   async framework(name, ...flags) {
@@ -179,7 +179,7 @@ export class Cluster {
     }
   }
 
-  /** Agents end their tasks on SIGTERM. */
+  /** With --no-keep_tasks, agents end their tasks on SIGTERM. */
   async stop() {
     for (const { child } of this.processes) child.kill(child.spawnargs[1] === "agent" ? "SIGTERM" : "SIGKILL");
     await Promise.all(this.processes.map(({ exited }) => exited));

@@ -142,7 +142,29 @@ test("the form sets a container's fields, and keeps what it does not show", asyn
   await call("DELETE", url);
 });
 
-test("kill selected instances, scale a pod, and scale and destroy a group", async ({ page, cluster }) => {
+test("an edit keeps the role and the network, and pasted lines stay lines", async ({ page, cluster }) => {
+  const url = `${cluster.marathon}/v2/apps/eng/sealed`;
+  const definition = async () => ({ ...(await call("GET", url)).app, version: 0, versionInfo: 0, deployments: 0 });
+  const container = { type: "DOCKER", docker: { image: "nginx", network: "NONE" } };
+  await call("PUT", url, { role: "eng", cmd: "old", instances: 0, container, env: { KEY: "" } });
+  await eventually(async () => expect((await call("GET", url)).app.deployments).toEqual([]));
+  const before = await definition();
+  expect(before).toMatchObject({ role: "eng", container });
+
+  await page.goto(`${cluster.marathon}/#/services/eng/sealed?tab=edit`);
+  await page.getByLabel("Command").fill("new");
+  await page.getByLabel("Value").evaluate((input) => {
+    const { ClipboardEvent, DataTransfer } = input.ownerDocument.defaultView;
+    const clipboardData = new DataTransfer();
+    clipboardData.setData("text/plain", "a\nb\n");
+    input.dispatchEvent(new ClipboardEvent("paste", { clipboardData }));
+  });
+  await confirm(page, "Save and deploy", "Deploy");
+  expect(await definition()).toEqual({ ...before, cmd: "new", env: { KEY: "a\nb\n" } });
+  await call("DELETE", `${cluster.marathon}/v2/groups/eng?force=true`);
+});
+
+test("kill selected instances, scale a pod, and scale and remove a group", async ({ page, cluster }) => {
   const container = {
     name: "main",
     resources: { cpus: 0.1, mem: 32 },
@@ -176,7 +198,7 @@ test("kill selected instances, scale a pod, and scale and destroy a group", asyn
   await running(page, 1);
   await expect(status(page)).toHaveText("running");
   await follow(page, "team");
-  await confirm(page, "Destroy group", "Destroy group");
+  await confirm(page, "Remove group", "Remove group");
   await expect(page.getByText("No apps yet")).toBeVisible();
 });
 

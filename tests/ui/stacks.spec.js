@@ -362,6 +362,20 @@ test("a keyed stack shows its partitions, keys and actors, and takes calls", asy
     // The error quotes 2^53 + 1, which a JavaScript number would round.
     expectedErrors.push(/status of 400/);
     await send("Deposit", { amount: "9007199254740993" }, /was not handled.*9007199254740993/);
+    // The deposit is booked, but its reply is cut.
+    expectedErrors.push(/ERR_CONNECTION_RESET/);
+    const cutReply = async (route) => {
+      await route.fetch();
+      await route.abort("connectionreset");
+    };
+    await page.route(/\/Deposit\?/, cutReply, { times: 1 });
+    await send("Deposit", { amount: "10" }, /may have been handled/);
+    await page.locator(".tabs").getByText("Partitions").click();
+    await expect(partitions).toBeVisible();
+    await page.goBack();
+    await page.reload();
+    await field(page, "Message").selectOption("Deposit");
+    await expect(page.locator("form .notice")).toContainText(/earlier call may have been handled.*"amount":10/);
     await send("Deposit", { amount: "10" }, /^Reply10$/);
     await send("Transfer", { to: key, amount: "2" }, /^Reply8$/);
     await expect(state).toContainText('"balance": 8');

@@ -16,14 +16,16 @@ expect() {
     echo "ok: $pattern"
 }
 
-start_agent() {
+start_default_agent() {
     : >agent.log
-    mesos agent --master=127.0.0.1 --work_dir=agent '--resources=cpus:4;mem:800;disk:200' \
-        --isolation=cgroups/cpu,cgroups/mem,cgroups/pids,cgroups/devices,namespaces/pid \
-        --cgroups_enable_cfs --cgroups_pids_limit=64 \
-        --image_providers=docker --docker_registry="$PWD/images" "$@" >>agent.log 2>&1 &
+    mesos agent --master=127.0.0.1 --work_dir=agent '--resources=cpus:4;mem:800;disk:200' "$@" >>agent.log 2>&1 &
     agent=$!
     eventually grep -q registered agent.log
+}
+
+start_agent() {
+    start_default_agent --isolation=cgroups/cpu,cgroups/mem,cgroups/pids,cgroups/devices,namespaces/pid \
+        --cgroups_enable_cfs --cgroups_pids_limit=64 --image_providers=docker --docker_registry="$PWD/images" "$@"
 }
 
 task() { mesos execute --name="$1" '--resources=cpus:1;mem:32' --command="$2"; }
@@ -49,7 +51,32 @@ save_image() {
 }
 
 save_image
+
+# Without --isolation, only a `mem` that the user has set is a limit.
+expect REASON_CONTAINER_LIMITATION_MEMORY mesos run --mem=32 "$hog"
+expect '^survived$' mesos run "$hog && echo survived"
+[ ! -e /sys/fs/cgroup/mesos ] || fail 'mesos run has left its cgroups'
+
 mesos master --registry=in_memory >master.log 2>&1 &
+start_default_agent
+! mesos status | grep 'not enforced' || fail 'the default agent has no limits'
+mesos execute --name=steady --checkpoint '--resources=cpus:0.1;mem:200' \
+    --command='dd if=/dev/zero bs=150M count=1 | { head -c 1; touch /tmp/full; until [ -e /tmp/end ]; do sleep 1; done; }' \
+    >steady.log 2>&1 &
+eventually test -e /tmp/full
+kill $agent
+wait $agent
+start_default_agent
+# The root stands for the host. The task without a limit is killed, although the other is larger.
+echo 240M >/sys/fs/cgroup/mesos/memory.max
+expect 'had no limit.*REASON_CONTAINER_LIMITATION_MEMORY' mesos run --master=127.0.0.1 "$hog"
+echo max >/sys/fs/cgroup/mesos/memory.max
+touch /tmp/end
+eventually grep -q TASK_FINISHED steady.log
+eventually no_cgroups
+kill $agent
+wait $agent
+
 start_agent
 
 mesos execute --name=neighbour --checkpoint '--resources=cpus:0.1;mem:32' \
@@ -131,7 +158,7 @@ eventually no_cgroups
 # A borrower has the lowest priority, and is evicted when an owner needs the memory.
 kill -9 $agent
 wait $agent
-start_agent --resource_estimator=usage --qos_controller=usage
+start_agent --resource_estimator=usage
 mesos execute --task='{"name": "borrower", "task_id": {"value": "borrower"},
     "command": {"value": "cat /proc/self/oom_score_adj >/tmp/score; sleep 600"}, "resources": [
     {"name": "cpus", "type": "SCALAR", "scalar": {"value": 1}, "revocable": {}},

@@ -1,8 +1,9 @@
 """The definitions and scripts that steps send. A task's variables say which unit and version it belongs to."""
 
+import json
 import random
 
-from .steps import BROKEN, CHILD_JOB, ENDLESS_JOB, GOOD, PARENT_JOB, TOO_BIG, has_volume
+from .steps import BROKEN, CHILD_JOB, DEPENDENT, ENDLESS_JOB, GOOD, PARENT_JOB, PINNED_AGENT, TOO_BIG, has_volume
 
 ROLE = "team"
 SECRET = f"{ROLE}/password"
@@ -10,6 +11,13 @@ INPUT = "first line\nsecond line\n"
 STAY = "exec sleep 86400"
 # The user chooses the names in these members, so no name is wrong there.
 FREE_FORM = ("env", "environment", "secrets", "services")
+PINNED = [["name", "LIKE", f"agent{PINNED_AGENT}"]]
+# A dict cannot have a key twice, so the second one ends with this until the text is written.
+AGAIN = "(again)"
+
+
+def text(file, journal):
+    return json.dumps(definition(file, journal)).replace(AGAIN, "")
 
 
 def definition(file, journal):
@@ -63,6 +71,10 @@ def app(file, unit, instances):
             "type": "MESOS",
             "volumes": [{"containerPath": "data", "mode": "RW", "persistent": {"size": 8}}],
         }
+    elif file.is_pinned:
+        content["constraints"] = PINNED
+    if unit == DEPENDENT and file.dependencies:
+        content["dependencies"] = [f"/{other}" for other in file.dependencies]
     add_marathon_secret(file, content, "env")
     return content
 
@@ -96,6 +108,8 @@ def service(file, unit, instances):
         content |= {"stateful": True, "volume": 8, "max_unavailable": 3, "settle": "500ms", "backup": {}}
         if file.has_hooks:
             content["hooks"] = {"backup": "cat data/records", "restore": "cat > data/records"}
+    elif file.is_pinned:
+        content["placement"] = {"constraints": PINNED}
     return content
 
 
@@ -158,7 +172,13 @@ def refer_to_variable(file, content, chooser):
         add_foreign_member(file, content, chooser)
 
 
-FLAWS = {flaw.__name__: flaw for flaw in (misspell, add_foreign_member, misplace, refer_to_variable)}
+def repeat_member(file, content, chooser):
+    members = chooser.choice(objects(content))
+    name = chooser.choice(list(members))
+    members[name + AGAIN] = members[name]
+
+
+FLAWS = {flaw.__name__: flaw for flaw in (misspell, add_foreign_member, misplace, refer_to_variable, repeat_member)}
 
 
 def result_name(index):

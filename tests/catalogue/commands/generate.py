@@ -29,6 +29,10 @@ HABITS = [
     "secret",
     "several",
     "hooks",
+    "dependencies",
+    "pinned",
+    "timeout",
+    "exported dry run",
 ]
 STRAY = [("MESOS_NAME", "x"), ("MESOS_YES", "true"), ("MESOS_DESTROY_DATA", "true")]
 WORDS = ["data.csv", "two words", "", "it's", "$HOME", "*", ";", "é", "--name", "-c", "2", "--epochs=3"]
@@ -65,11 +69,21 @@ class Author:
             others += [self.put_secret, self.remove_secret]
         actions = usual + [action for action in others if self.chance(0.6)]
         for _ in range(self.random.randint(6, 10)):
-            story.append(self.random.choice(actions)())
+            story.append(self.with_habits(self.random.choice(actions)()))
             story += self.undoing(story[-1]) if self.chance(0.7) else []
         if self.files and self.chance(0.6):
-            story.append(self.remove())
+            story.append(self.with_habits(self.remove()))
         return story
+
+    def with_habits(self, step):
+        """Adds what only some verbs take. A story's first steps are left alone, since the others need their workloads."""
+        is_ending = isinstance(step, steps.Change) and step.verb in ("stop", "remove")
+        if is_ending and "--detach" not in step.flags and self.has("timeout", 0.4):
+            step = replace(step, flags=step.flags | {steps.SHORT_TIMEOUT})
+        changes = steps.Deploy | steps.Change | steps.Drain | steps.Replace | steps.RemoveSecret
+        if isinstance(step, changes) and self.has("exported dry run", 0.15):
+            step = replace(step, stray=steps.DRY_RUN)
+        return step
 
     def undoing(self, step):
         """Little can be done without the agent, the secret or the workload, so a story mostly brings it back."""
@@ -136,6 +150,7 @@ class Author:
         is_broken = may_break and self.has("broken", 0.2 if is_first else 0.4)
         is_flawed = not is_first and self.has("flaws", 0.4)
         broken = [*BROKEN, TOO_BIG] if is_first and kind != "job" else BROKEN
+        has_dependent = steps.DEPENDENT in units and not is_broken and self.has("dependencies", 0.8)
         return File(
             kind,
             name,
@@ -144,6 +159,8 @@ class Author:
             code=self.random.choice(broken) if is_broken else GOOD,
             uses_secret=self.has("secret", 0.6),
             has_hooks="hooks" in self.habits,
+            dependencies=tuple(unit for unit in units if has_dependent and unit != steps.DEPENDENT),
+            is_pinned=self.theme == "drains" and kind != "pod" and self.has("pinned", 0.6),
             flaw=(self.random.choice(list(FLAWS)), self.random.randrange(1000)) if is_flawed else None,
         )
 

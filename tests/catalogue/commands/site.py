@@ -3,7 +3,7 @@
 import os
 import shutil
 
-from cluster import MASTER, PROGRAM, Cluster, get_json, wait_for
+from cluster import MASTER, PROGRAM, Cluster, get_json, remove_container_cgroups, wait_for
 
 from .files import ROLE
 from .steps import AGENTS
@@ -53,6 +53,7 @@ class Site(Cluster):
         for agent in self.agents:
             if agent.process and agent.process.poll() is None:
                 agent.kill()
+        remove_container_cgroups(self.directory)
         # The next story needs their ports.
         for process in [*self.schedulers, *self.masters.values()]:
             process.kill()

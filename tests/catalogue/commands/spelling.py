@@ -1,6 +1,5 @@
 """Turns a step into the command line that a user would type, and writes the files that it needs."""
 
-import json
 import shlex
 from dataclasses import dataclass
 
@@ -74,10 +73,14 @@ def command(step, cluster, world):
 
 def deploy(step, cluster):
     file = step.file
-    text = json.dumps(files.definition(file, cluster.journal))
+    text = files.text(file, cluster.journal)
     verb = OWN_DEPLOY[FRAMEWORKS[file.kind]] if step.spelling == "own" else ["deploy"]
     units = ", ".join(unit if instances is None else f"{instances} x {unit}" for unit, instances in file.units)
     remark = f"{file.kind} v{file.version}, {file.code}: {units}{', with the secret' if file.uses_secret else ''}"
+    if file.dependencies:
+        remark += f"; {steps.DEPENDENT} needs the others"
+    if file.is_pinned:
+        remark += f"; pinned to agent{steps.PINNED_AGENT}"
     if file.flaw:
         remark = f"{file.flaw[0]}: {text}"
     if step.from_stdin:

@@ -15,6 +15,12 @@ BROKEN = ("exit 1", "sleep 1; exit 1")
 ENDLESS_JOB = "tick"
 PARENT_JOB = "report"
 CHILD_JOB = "publish"
+# In a group, this app may depend on the others.
+DEPENDENT = "team/api"
+PINNED_AGENT = 0
+DRY_RUN = ("MESOS_DRY_RUN", "true")
+# It is over before most changes are complete.
+SHORT_TIMEOUT = "--timeout=1ms"
 
 
 def has_volume(unit):
@@ -37,6 +43,10 @@ class File:
     code: str = GOOD
     uses_secret: bool = False
     has_hooks: bool = False
+    # The units that DEPENDENT needs.
+    dependencies: tuple[str, ...] = ()
+    # Its units without a volume may run only on PINNED_AGENT.
+    is_pinned: bool = False
     # The name of a function in `files.FLAWS`, and the seed with which it chooses a member.
     flaw: tuple[str, int] | None = None
 

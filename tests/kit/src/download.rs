@@ -18,12 +18,13 @@ pub struct Download {
     source: &'static str,
     seconds: u64,
     error: Option<&'static str>,
+    stalls: bool,
 }
 
 impl Download {
     /// One for the fetcher.
     pub fn file(source: &'static str, seconds: u64) -> Download {
-        Download { subject: Subject::File, source, seconds, error: None }
+        Download { subject: Subject::File, source, seconds, error: None, stalls: false }
     }
 
     /// One for the provisioner.
@@ -36,9 +37,15 @@ impl Download {
         Download { error: Some(error), ..self }
     }
 
+    /// Makes it stall for good where it would end.
+    pub fn stalling(self) -> Download {
+        Download { stalls: true, ..self }
+    }
+
     /// Each attempt increments `begun`.
     pub(crate) fn transfer(&self, node: &Node, begun: &Arc<AtomicUsize>) -> Transfer {
-        let (Download { subject, source, seconds, error }, node, begun) = (self.clone(), node.clone(), begun.clone());
+        let (Download { subject, source, seconds, error, stalls }, node, begun) =
+            (self.clone(), node.clone(), begun.clone());
         Transfer {
             subject,
             source: source.into(),
@@ -49,6 +56,9 @@ impl Download {
                     for second in 0..seconds {
                         progress.set(format!("{second} of {seconds}"));
                         node.sleep(secs(1)).await;
+                    }
+                    if stalls {
+                        std::future::pending::<()>().await;
                     }
                     error.map_or(Ok(()), |error| Err(io::Error::other(error)))
                 })

@@ -23,7 +23,7 @@ use mesos_executors::{
     command::{Args, Executor},
     driver::{self, Driver, Event},
     group,
-    internal::{batch, moves, thermos},
+    internal::{backups::STAGING_DIRECTORY, batch, moves, thermos},
     runner::{self, Runner, Runners, ScriptedRunner, Started, TaskCommand, Write},
 };
 use mesos_framework::{
@@ -457,6 +457,12 @@ impl Runner for Counting {
     }
 
     fn check_command(&self, command: TaskCommand) -> runner::Boxed<io::Result<ExitStatus>> {
+        // The scripted shell cannot run the script with which a restore replaces the old data.
+        if command.command.value.as_ref().is_some_and(|script| script.contains(STAGING_DIRECTORY)) {
+            let volume = self.ledger.task(&self.start.task_id).and_then(|task| Volumes::id_of(&task)).unwrap_or_default();
+            self.ledger.volumes().switch_to_staged(&volume);
+            return Box::pin(async { Ok(ExitStatus::default()) });
+        }
         self.scripted.check_command(command)
     }
 

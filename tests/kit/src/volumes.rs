@@ -25,6 +25,10 @@ struct Contents {
     manifests: BTreeMap<String, Manifest>,
     /// The copies that are not sealed.
     incomplete: BTreeSet<String>,
+    /// What a restore has loaded beside each volume's records.
+    staged: BTreeMap<String, Vec<String>>,
+    /// The volumes whose next load fails.
+    failing: BTreeSet<String>,
 }
 
 impl Volumes {
@@ -46,6 +50,18 @@ impl Volumes {
     /// Whether it is a copy that is not sealed.
     pub fn is_incomplete(&self, id: &str) -> bool {
         self.0.lock().incomplete.contains(id)
+    }
+
+    /// Makes the next restore into a volume fail while it loads the backup, as a broken hook does.
+    pub fn fail_next_load(&self, id: &str) {
+        self.0.lock().failing.insert(id.to_owned());
+    }
+
+    /// The last step of a restore.
+    pub(crate) fn switch_to_staged(&self, volume: &str) {
+        let mut contents = self.0.lock();
+        let records = contents.staged.remove(volume).unwrap_or_default();
+        contents.volumes.insert(volume.to_owned(), records);
     }
 
     /// Runs a step of a move for the task that has `volume`. An endpoint names its volume and its task.
@@ -94,8 +110,11 @@ impl Volumes {
                 return Ok(serde_json::to_string(named.ok_or_else(missing)?)?);
             }
             Action::Load { part, .. } => {
+                if contents.failing.remove(volume) {
+                    return Err(io::Error::other("the script exited with status 1"));
+                }
                 let records = contents.parts.get(&(backup, part)).cloned().ok_or_else(missing)?;
-                contents.volumes.insert(volume.to_owned(), records);
+                contents.staged.insert(volume.to_owned(), records);
             }
             Action::Begin { .. } | Action::Find | Action::Verify { .. } | Action::Cancel => {}
         }

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, process::ExitCode};
 
 use libprocess::prelude::*;
-use mesos_framework::prelude::*;
+use mesos_framework::{prelude::*, table::Budget};
 
 #[derive(Serialize, Deserialize, Wire)]
 #[wire(name = "faults.job", version = 1)]
@@ -73,7 +73,7 @@ impl Framework for Faults {
     fn on_request(&mut self, call: &Call<'_>, step: &mut Step) -> Result<Response, ApiError> {
         match (call.method, call.path) {
             ("GET", ["jobs"]) => {}
-            ("POST", ["jobs", "damaged"]) => step.put("result/damaged", &u128::MAX),
+            ("POST", ["jobs", "damaged"]) => step.put("result/damaged", &u128::MAX, Budget::NewWork)?,
             ("POST", ["jobs", name]) => step.spawn_task::<Worker>(name, &call.json()?)?,
             _ => return Err(call.no_route()),
         }

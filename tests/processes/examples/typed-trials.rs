@@ -108,7 +108,7 @@ impl<O: Output> Framework for Trials<O> {
     fn task_types() -> TaskTypes<Self> {
         TaskTypes::new().with::<Trial<O>>(|trials: &mut Self, name, result, step| {
             let result = result.map(O::into_score).map_err(|error| error.to_string());
-            trials.callbacks.update(name, step, |callbacks| callbacks.push(result));
+            trials.callbacks.update(step, name, |callbacks| callbacks.push(result)).expect("the row is small");
         })
     }
 

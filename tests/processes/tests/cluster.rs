@@ -56,10 +56,25 @@ fn task_goes_on_and_its_output_arrives_when_the_master_is_restarted() {
     master.signal(Signal::SIGKILL);
     master.wait_until("the master is gone", TIMEOUT, |it| !it.runs());
     run.wait_until("output goes on or waits", TIMEOUT, |it| it.runs());
-    let (_again, _) = testbed.master_at(port);
+    let (again, _) = testbed.master_at(port);
     let ended = run.wait(TIMEOUT);
     let expected: String = (1..=40).map(|i| format!("line {i}\n")).collect();
     assert_eq!((ended.status, ended.stdout), (5, expected), "{}", ended.stderr);
+
+    // A master on an empty directory leaves a task running until its agent is admitted.
+    let mesos = |words: &[&str]| testbed.run(&[words, &["--master", &address]].concat(), TIMEOUT);
+    let has_task = || testbed.processes().iter().any(|process| process.command.starts_with("sleep 1003"));
+    let _run = testbed.start(&["run", "--master", &address, "exec sleep 1003"]);
+    assert!(testbed.eventually(TIMEOUT, has_task));
+    drop(again);
+    fs::remove_dir_all(testbed.path(&format!("master-{port}"))).unwrap();
+    let (_empty, _) = testbed.master_at(port);
+    assert!(testbed.eventually(TIMEOUT, || mesos(&["status"]).stdout.contains("in another cluster")));
+    let refused = mesos(&["cluster", "admit"]);
+    assert!(refused.status == 1 && refused.stderr.contains("--yes") && has_task(), "{refused:?}");
+    assert_eq!(mesos(&["cluster", "admit", "elsewhere", "--yes"]).status, 1);
+    assert_eq!(mesos(&["cluster", "admit", "--yes"]).stdout, "1 agent joined\n");
+    assert!(!has_task());
 }
 
 #[test]

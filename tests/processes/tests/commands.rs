@@ -129,7 +129,7 @@ fn daemons_end_on_sigterm_and_leave_no_process() {
     let testbed = Testbed::default();
     let (master, address) = testbed.master();
     let agent = testbed.agent(&address, "cpus:2;mem:512", 1);
-    let mut run = testbed.start(&["run", "--master", &address, "echo ready; sleep 1000"]);
+    let mut run = testbed.start(&["run", "--master", &address, "--no-checkpoint", "echo ready; sleep 1000"]);
     run.wait_for("ready", TIMEOUT);
     agent.signal(Signal::SIGTERM);
     let ended = agent.wait(TIMEOUT);

@@ -164,6 +164,7 @@ fn unenforced_security_is_refused() {
         ("local --authenticate", "no access control"),
         ("local MESOS_AUTHENTICATE_SLAVES=1", "variable MESOS_AUTHENTICATE_SLAVES"),
         ("master MESOS_AUTHENTICATE_HTTP_READ_ONLY=1", "security setting"),
+        ("master MESOS_ACL=file:///acls", "security setting"),
         ("local LIBPROCESS_SSL_ENABLED=true", "no access control or HTTPS"),
         ("master --registry_strict", "only false"),
         ("agent --isolation=posix/cpu,network/ports", "\"network/ports\" is not supported"),
@@ -173,11 +174,33 @@ fn unenforced_security_is_refused() {
     ] {
         refuses(&testbed, line, cause);
     }
-    let run = start(&testbed, "run true MESOS_CGROUPS_ENABLE_CFS=1").wait(TIMEOUT);
+    let run = start(&testbed, "run true MESOS_ISOLATION=posix/cpu MESOS_CGROUPS_ENABLE_CFS=1").wait(TIMEOUT);
     assert!(run.status == 125 && run.stderr.contains("without cgroups/cpu"), "{}", run.stderr);
     write(&testbed, "etc/mesos-slave/?xfs_kill_containers", "");
     refuses(&testbed, AGENT, "etc/mesos-slave/?xfs_kill_containers");
     succeeds(&testbed, "agent --help");
+}
+
+#[test]
+fn unknown_file_is_refused_before_a_restart() {
+    let testbed = Testbed::default();
+    for name in ["acls~", "acls.dpkg-old", "acls.rpmsave", "masters.tmp", "registry_strict"] {
+        write(&testbed, &format!("etc/mesos-master/{name}"), "false");
+    }
+    succeeds(&testbed, "config check mesos-master.service");
+    for (unit, directory) in [
+        ("mesos-master", "mesos-master"),
+        ("mesos-slave", "mesos-slave"),
+        ("mesos-lb", "mesos-lb"),
+        ("marathon", "marathon/conf"),
+        ("chronos", "chronos/conf"),
+        ("mesos-framework@batch", "batch/conf"),
+    ] {
+        write(&testbed, &format!("etc/{directory}/acl"), "{}");
+        refuses(&testbed, &format!("config check {unit}"), &format!("{directory}/acl is no setting"));
+    }
+    refuses(&testbed, "master --registry=in_memory --port=0", "no flag --acl");
+    succeeds(&testbed, "config check mesos-framework@queue");
 }
 
 #[test]

@@ -25,7 +25,8 @@ fn names_and_prefixes_select_tasks_frameworks_and_agents() {
     cluster.expect("kill w", 1, &["several tasks match w", "web.", "worker."]);
     assert!(!cluster.expect("tasks --framework=0000", 0, &["web."]).contains("worker."));
     cluster.expect("why framework 0001", 0, &["-0001"]);
-    cluster.expect("kill we", 0, &["killing web."]);
+    cluster.expect("kill we", 1, &["no task or workload is named we"]);
+    cluster.expect("kill web.", 0, &["killing web."]);
     web.wait(TIMEOUT);
     cluster.expect("logs web", 0, &["I am web"]);
 
@@ -104,6 +105,42 @@ fn dead_host_is_named() {
 }
 
 #[test]
+fn stop_fails_while_an_agent_is_unreachable() {
+    let testbed = Testbed::default();
+    let (program, master) =
+        testbed.master_with(&["--work_dir=m", "--agent_ping_timeout=2secs", "--max_agent_ping_timeouts=5"]);
+    let cluster = Local { program, master, testbed };
+    let agent = cluster.start_command(&format!("agent --work_dir=a --port={} --hostname=db-7 {RESOURCES}", ports::free()));
+    let mut schedulers = ["marathon --http_port", "start services --port", "start batch --port"]
+        .map(|line| cluster.start_command(&format!("{line}={} --master={}", ports::free(), cluster.master)));
+    for scheduler in &mut schedulers {
+        scheduler.wait_for("subscribed", TIMEOUT);
+    }
+    let volume = "{containerPath: data, mode: RW, persistent: {size: 10}}";
+    let app =
+        format!("{{id: /eng/db, role: eng, cmd: sleep 600, cpus: 0.1, container: {{type: MESOS, volumes: [{volume}]}}}}");
+    let stack = "{name: shop, services: {db: {command: sleep 600, stateful: true, volume: 10}}}";
+    for definition in [app.as_str(), stack, &stack.replace("shop", "wiki")] {
+        std::fs::write(cluster.testbed.path("file.yaml"), definition).unwrap();
+        cluster.expect("deploy file.yaml --min-uptime 0secs", 0, &[]);
+    }
+    cluster.expect("batch submit --cpus 0.1 sleep 600", 0, &[]);
+    assert!(cluster.testbed.eventually(TIMEOUT, || cluster.expect("tasks", 0, &[]).matches("TASK_RUNNING").count() == 4));
+
+    agent.signal(nix::sys::signal::Signal::SIGKILL);
+    assert!(cluster.testbed.eventually(TIMEOUT, || cluster.expect("agents", 0, &[]).contains("unreachable")));
+    for line in ["kill shop.db-0", "stop shop", "stop shop", "batch cancel 1", "remove /eng/db"] {
+        cluster.expect(line, 1, &["may still run", "db-7 is unreachable", "mesos drain mark-gone"]);
+    }
+    cluster.expect("remove wiki --destroy-data", 1, &["the change is recorded", "still has its data"]);
+
+    cluster.expect("drain mark-gone db-7 --yes", 0, &[]);
+    for line in ["stop shop", "remove shop --destroy-data", "batch cancel 1"] {
+        cluster.expect(line, 0, &[]);
+    }
+}
+
+#[test]
 fn drain_needs_consent_for_what_cannot_move() {
     let cluster = Local::start(1, &[RESOURCES, "--with=marathon,services", "--marathon_port=0", "--services_port=0"]);
     let volume = "{containerPath: data, mode: RW, persistent: {size: 10}}";
@@ -143,7 +180,7 @@ fn drain_needs_consent_for_what_cannot_move() {
 
 #[test]
 fn drain_stops_an_instance_once_its_successor_is_ready() {
-    let cluster = Local::start(2, &[RESOURCES, "--with=marathon", "--marathon_port=0"]);
+    let cluster = Local::start(2, &[RESOURCES, "--with=marathon,services", "--marathon_port=0", "--services_port=0"]);
     let log = cluster.testbed.path("log").display().to_string();
     let script =
         format!("trap 'echo stopped >>{log}; exit' TERM; sleep 2; echo ready >>{log}; touch ready; sleep 600 & wait");
@@ -154,8 +191,20 @@ fn drain_stops_an_instance_once_its_successor_is_ready() {
     cluster.expect("app deploy app.json", 0, &[]);
 
     let tasks: Value = serde_json::from_str(&cluster.expect("tasks --json", 0, &[])).unwrap();
-    cluster.expect(&format!("drain start {}", tasks["tasks"][0]["slave_id"].as_str().unwrap()), 0, &["is drained"]);
+    let agent = tasks["tasks"][0]["slave_id"].as_str().unwrap();
+    cluster.expect(&format!("drain start {agent}"), 0, &["is drained"]);
     assert_eq!(std::fs::read_to_string(log).unwrap(), "ready\nready\nstopped\n");
+
+    // The other agent has the resources for a second instance of each, but the rules allow none.
+    cluster.expect(&format!("drain reactivate {agent}"), 0, &[]);
+    let app = "{id: pair, cmd: sleep 600, cpus: 0.1, instances: 2, constraints: [[name, UNIQUE]]}";
+    let stack = "{name: shop, services: {web: {command: sleep 600, instances: 2, placement: {one_per_agent: true}}}}";
+    for definition in [app, stack] {
+        std::fs::write(cluster.testbed.path("file.yaml"), definition).unwrap();
+        cluster.expect("deploy file.yaml --min-uptime 0secs", 0, &[]);
+    }
+    let effects = ["kill /pair after", "name:UNIQUE is not met", "kill shop.web after", "it already has an instance"];
+    cluster.expect(&format!("drain start {agent}"), 1, &effects);
 }
 
 #[test]

@@ -159,7 +159,7 @@ fn an_operator_suspends_an_actor_and_lets_it_go_on_and_the_log_says_who() {
     assert_eq!(act(&["resume", "allocator"]), "allocator is resumed\n");
     assert!(!suspended());
     assert_eq!(act(&["log-level", "allocator", "debug", "--for", "1mins"]), "allocator logs at debug for 60 s\n");
-    assert!(act(&["stop", "allocator"]).starts_with("allocator is stopping"));
+    assert!(act(&["stop", "allocator"]).starts_with("allocator has ended"));
     let ended = testbed.run(&["exits", "--all", "--master", &address], TIMEOUT);
     assert!(ended.stdout.lines().any(|line| line.contains("allocator#") && line.ends_with("shutdown")), "{}", ended.stdout);
     let nobody = testbed.run(&["actor", "suspend", "nobody", "--master", &address], TIMEOUT);

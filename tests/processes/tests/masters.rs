@@ -153,6 +153,11 @@ fn backup_restores_into_a_new_group() {
     let summary = site.json(&["registry", "backup", "backup"]);
     assert_eq!(fs::metadata(site.testbed.path("backup")).unwrap().permissions().mode() & 0o777, 0o600);
     assert_fails(&site.command(&["registry", "backup", "home"]), &["not a regular file"]);
+    fs::write(site.testbed.path("notes"), "no backup").unwrap();
+    assert_fails(&site.command(&["registry", "backup", "notes"]), &["overwrite notes", "--destroy-data"]);
+    assert_eq!(fs::read_to_string(site.testbed.path("notes")).unwrap(), "no backup");
+    site.json(&["registry", "backup", "notes", "--destroy-data"]);
+    site.json(&["registry", "backup", "notes"]);
     let lost_version = wait(site.store().put("key", "after the backup")).unwrap();
     assert_fails(&site.restore("backup"), &["another master"]);
     drop(master);

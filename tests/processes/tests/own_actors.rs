@@ -104,7 +104,7 @@ fn deadlock_across_tasks_is_explained_bundled_and_ended() {
 
     let explanation = cluster.expect("why actor ring.node-0/account", 0, &cycle);
     let advice = explanation.split('`').nth(1).unwrap();
-    cluster.expect(advice.strip_prefix("mesos ").unwrap(), 0, &["is killed"]);
+    cluster.expect(advice.strip_prefix("mesos ").unwrap(), 0, &["account has ended"]);
     assert!(testbed.eventually(TIMEOUT, || !cluster.expect("status", 0, &[]).contains("deadlock")));
     cluster.expect("exits ring", 0, &["killed", "last: "]);
 

@@ -279,6 +279,10 @@ fn load_balancer_and_dns_serve_a_service() {
 
     cluster.expect("service up --name shop --set text=two --wait", 0, &[]);
     assert!(cluster.testbed.eventually(TIMEOUT, || get(port, "/") == "two"));
+    cluster.expect("stop shop", 0, &[]);
+    let has_no_backend = || !fs::read_to_string(cluster.testbed.path("haproxy.cfg")).unwrap().contains("\n  server ");
+    assert!(cluster.testbed.eventually(TIMEOUT, has_no_backend));
+    assert!(get(port, "/").contains("503"), "the stopped stack keeps its port");
     cluster.expect("service down shop --wait", 0, &[]);
     assert!(cluster.testbed.eventually(TIMEOUT, || TcpStream::connect(("127.0.0.1", port)).is_err()));
     lb.interrupt();

@@ -84,18 +84,21 @@ fn slow_downloads_show_their_progress_and_hold_up_no_other_task() {
 }
 
 #[test]
-fn failed_stuck_and_killed_downloads_end_their_tasks() {
-    simulate(seeds(20).quick(2), async |sim| {
+fn only_failed_stuck_and_killed_downloads_end_their_tasks() {
+    simulate(seeds(5).quick(1), async |sim| {
         let scene = Scene::new(&sim).await;
         scene.launch("true", &[Download::file("a", 1), Download::image("b", 3).failing("no such image")]).await;
-        scene.launch("true", &[Download::file("stuck", 100_000)]).await;
+        scene.launch("true", &[Download::image("stuck", 70).stalling()]).await;
         scene.launch("true", &[Download::image("killed", 100_000)]).await;
         scene.shop.kill(&scene.shop.journal.launched()[2].0).await;
-        let [failed, stuck, killed] = &scene.ends(3).await[..] else { panic!("expected three tasks") };
+        scene.launch("true", &[Download::file("slow", 70), Download::image("slower", 400)]).await;
+        sim.clock().advance(secs(3600)).await;
+        let [failed, stuck, killed, slow] = &scene.ends(4).await[..] else { panic!("expected four tasks") };
         assert_eq!(failed.reason, Some(Reason::ContainerLaunchFailed));
         assert!(failed.message.as_ref().unwrap().ends_with("no such image"), "{failed:?}");
-        assert_eq!((stuck.reason, killed.state), (Some(Reason::ExecutorRegistrationTimeout), TaskState::Killed));
-        assert!(scene.cluster.ledger().starts().is_empty());
+        assert!(stuck.message.as_ref().unwrap().contains("no progress for 1hrs"), "{stuck:?}");
+        assert_eq!([killed.state, slow.state], [TaskState::Killed, TaskState::Finished]);
+        assert_eq!(scene.cluster.ledger().starts().len(), 1);
     });
 }
 

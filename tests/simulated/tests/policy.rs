@@ -124,8 +124,75 @@ fn agents_follow_a_restored_policy() {
         cluster.restore_master(&with_ada).await;
         assert_users_after(&sim, 15, &agent, &["ada"]).await;
         cluster.restore_master(&without_users).await;
-        assert_users_after(&sim, 15, &agent, &[]).await;
+        assert_users_after(&sim, 20, &agent, &["restored-policy"]).await;
+        assert_eq!(agent[0].handle_request(Request::get("/state")).await.status, 401);
+        edit(&cluster, cluster.masters(), "remove", json!({ "name": "restored-policy", "disable_policy": true })).await;
+        assert_users_after(&sim, 2, &agent, &[]).await;
         assert_eq!(agent[0].handle_request(Request::get("/state")).await.status, 200);
+    });
+}
+
+async fn set_bobs_password(cluster: &Cluster, password: &str) {
+    let request = Request::post("/master/auth/password", &json!({ "name": "bob", "password": password }));
+    assert!(cluster.master().handle_request(Request { role: Some(Role::Operator), ..request }).await.is_success());
+}
+
+/// Adds three users and takes a backup. Then removes one, changes another's password, and revokes a grant of the third.
+async fn back_up_and_withdraw(cluster: &Cluster) -> Vec<u8> {
+    let grants = json!([{ "level": "administrator" }, { "level": "viewer" }]);
+    for (name, password) in [("ada", None), ("bob", Some("long enough")), ("carl", None)] {
+        edit(cluster, cluster.masters(), "add", json!({ "name": name, "password": password, "grants": grants })).await;
+    }
+    let backup = cluster.backup().await;
+    edit(cluster, cluster.masters(), "remove", json!({ "name": "ada" })).await;
+    set_bobs_password(cluster, "another password").await;
+    edit(cluster, cluster.masters(), "revoke", json!({ "name": "carl", "grants": [grants[0]] })).await;
+    cluster.sim().clock().advance(secs(3)).await;
+    backup
+}
+
+async fn assert_withdrawn(cluster: &Cluster) {
+    let bobs_status = async || cluster.master().handle_request(as_bob(Request::get("/master/auth/whoami"))).await.status;
+    assert_eq!(users(cluster.master()), ["bob", "carl"]);
+    let listed = cluster.read("/master/users").await["users"].take();
+    assert_eq!([&listed[0]["locked"], &listed[1]["grants"]], [&json!(true), &json!([{ "level": "viewer" }])]);
+    assert_eq!(bobs_status().await, 401);
+    set_bobs_password(cluster, "long enough").await;
+    cluster.sim().clock().advance(secs(3)).await;
+    assert_eq!(bobs_status().await, 200);
+}
+
+#[test]
+fn agent_brings_withdrawals_back_after_an_empty_master_and_a_restore() {
+    simulate(seeds(5).quick(1), async |sim| {
+        let mut cluster = Cluster::new(&sim).start().await;
+        cluster.install_gates();
+        let agent = [cluster.add_agent().await.node];
+        cluster.until("the agent has registered", async |cluster| cluster.agents_registered().await == 1).await;
+        let backup = back_up_and_withdraw(&cluster).await;
+
+        cluster.kill_master();
+        cluster.found_another().await;
+        cluster.until("the idle agent has joined", async |cluster| cluster.agents_registered().await == 1).await;
+        sim.clock().advance(secs(3)).await;
+        cluster.restore_master(&backup).await;
+        cluster.until("the agent has returned", async |cluster| cluster.agents_registered().await == 1).await;
+        assert_users_after(&sim, 15, &agent, &["bob", "carl"]).await;
+        assert_withdrawn(&cluster).await;
+    });
+}
+
+#[test]
+fn restored_master_starts_with_the_withdrawals_in_its_old_directory() {
+    simulate(seeds(2).quick(1), async |sim| {
+        let mut cluster = Cluster::new(&sim).start().await;
+        let backup = back_up_and_withdraw(&cluster).await;
+        let (disk, old) = (cluster.master().disk(), Path::new("/var/lib/mesos-master.old"));
+        let record = disk.read(Path::new("/var/lib/mesos-master/withdrawn-access")).await.unwrap();
+        disk.create_dir_all(old).await.unwrap();
+        disk.write_atomic(&old.join("withdrawn-access"), record).await.unwrap();
+        cluster.restore_master(&backup).await;
+        assert_withdrawn(&cluster).await;
     });
 }
 

@@ -12,7 +12,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use libprocess::{
     codec,
-    http::Request,
+    http::{Request, Response},
     internal::stories::{explore, story_seeds},
     prelude::*,
     testing::Sim,
@@ -23,7 +23,7 @@ use serde_json::json;
 
 use self::{
     model::Model,
-    program::{Build, Listing, OUTSIDE},
+    program::{Build, Bulk, Listing, OUTSIDE},
     steps::Step,
 };
 
@@ -62,10 +62,14 @@ impl Story {
 
     /// Repeats the request until a leader has answered it.
     async fn call(&self, request: Request) -> Vec<u8> {
+        self.call_until(request, Response::is_success).await.body
+    }
+
+    async fn call_until(&self, request: Request, is_final: fn(&Response) -> bool) -> Response {
         let deadline = self.sim.clock().now() + TIMEOUT;
         for address in self.schedulers.iter().map(Node::address).cycle() {
             match self.sim.test_node().fetch(address, request.clone(), secs(20)).await {
-                Ok(response) if response.is_success() => return response.body,
+                Ok(response) if is_final(&response) => return response,
                 Ok(response) if response.status < 500 => panic!("a request is refused; {response:?}"),
                 failure => assert!(self.sim.clock().now() < deadline, "no leader starts; {failure:?}"),
             }
@@ -90,6 +94,16 @@ impl Story {
         self.call(Request { method: "DELETE".to_owned(), ..Request::get(&format!("/jobs/{job}")) }).await;
     }
 
+    async fn write(&mut self, bulk: Bulk) {
+        let request = Request::post(&format!("/jobs/bulk/{}", self.model.bulks.len()), &json!(bulk));
+        self.model.bulks.push(bulk);
+        let is_final = |response: &Response| {
+            response.is_success() || String::from_utf8_lossy(&response.body).contains("end_transaction")
+        };
+        let response = self.call_until(request, is_final).await;
+        assert_eq!(response.is_success(), model::is_accepted(&bulk), "a transaction gets the wrong response; {bulk:?}");
+    }
+
     /// One of the attempts that have started, if there is any.
     fn attempt(&self, choice: usize) -> Option<(usize, TaskId, SocketAddr)> {
         OUTSIDE.with_borrow(|outside| {
@@ -111,6 +125,7 @@ impl Story {
                     self.call(Request { method: "PUT".to_owned(), body, ..Request::get(&format!("/jobs/{job}")) }).await;
                 }
             }
+            Step::Write(bulk) => self.write(bulk).await,
             Step::Cancel(choice) if self.model.len() > 0 => self.cancel(choice % self.model.len()).await,
             Step::Cancel(_) => {}
             Step::Kill(choice) => {

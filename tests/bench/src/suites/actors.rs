@@ -97,7 +97,8 @@ impl Site {
         let mut daemons = vec![cluster.spawn("start services", &["--port=0", "--master", cluster.list()])?];
         for number in 0..COPIES {
             let own = [format!("--port={}", ports::free()), format!("--work_dir=agent{number}")];
-            let flags = ["--ip=127.0.0.1", "--resources=cpus:8;mem:16384", "--master", cluster.list(), &own[0], &own[1]];
+            let resources = "--resources=cpus:8;mem:16384";
+            let flags = ["--ip=127.0.0.1", "--no-keep_tasks", resources, "--master", cluster.list(), &own[0], &own[1]];
             daemons.push(cluster.spawn("agent", &flags)?);
         }
         let key = ClusterKey::load(cluster.path("key"))?;

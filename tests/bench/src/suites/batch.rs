@@ -115,7 +115,8 @@ pub(super) fn xargs(tasks: u64) -> Outcome<f64> {
 fn isolated(sizes: &Sizes) -> Outcome<Figure> {
     let sites = [Site::start()?, Site::start()?];
     let flags = ["--isolation=cgroups/cpu,cgroups/mem", "--cgroups_root=mesos-bench"];
-    let _agents = [sites[0].start_agent_with(SLOTS, &flags)?, sites[1].start_agent(SLOTS)?];
+    let posix = ["--isolation=posix/cpu,posix/mem"];
+    let _agents = [sites[0].start_agent_with(SLOTS, &flags)?, sites[1].start_agent_with(SLOTS, &posix)?];
     sites.iter().try_for_each(warm_up)?;
     // It fails unless the tasks have cgroups of their own.
     sites[0].run_array(SLOTS.into(), "grep -q /items/ /proc/self/cgroup")?;

@@ -92,8 +92,18 @@ fn compare(home: &Path, rounds: usize, rows: u64) -> Outcome<[Figure; 2]> {
 fn start_agents(cluster: &Cluster) -> Outcome<Vec<Process>> {
     let start = |number| {
         let (port, work_dir) = (format!("--port={}", ports::free()), format!("--work_dir=agent{number}"));
-        cluster
-            .spawn("agent", &["--ip=127.0.0.1", &port, &work_dir, "--resources=cpus:1;mem:2048", "--master", cluster.list()])
+        cluster.spawn(
+            "agent",
+            &[
+                "--ip=127.0.0.1",
+                "--no-keep_tasks",
+                &port,
+                &work_dir,
+                "--resources=cpus:1;mem:2048",
+                "--master",
+                cluster.list(),
+            ],
+        )
     };
     let agents = (0..EXECUTORS).map(start).collect::<Outcome<_>>()?;
     let active = || cluster.get(0, "/metrics/snapshot")?["master/slaves_active"].as_f64();

@@ -7,13 +7,19 @@
 Where the manual leaves a choice, a step has several outcomes, and the story goes on from each that matches.
 """
 
+from dataclasses import replace
+
 from .. import steps
 from . import batch, data, workloads
-from .state import FAILURE, SUCCESS, succeeded
+from .state import FAILURE, SUCCESS, succeeded, unchanged
 
 
 def outcomes(state, step, world):
     """Returns no outcome for a step that the story must leave out."""
+    if step.stray == steps.DRY_RUN:
+        if not isinstance(step, steps.Deploy):
+            return [unchanged(state)]
+        step = replace(step, flags=step.flags | {"--dry-run"})
     if would_stall(state, step):
         return []
     allowed = allowed_by_rules(state, step, world)
@@ -21,6 +27,9 @@ def outcomes(state, step, world):
         allowed += [detached(outcome) for outcome in allowed if outcome.is_eventual and outcome.statuses == FAILURE]
         for outcome in allowed:
             outcome.is_eventual |= not outcome.is_refusal
+    if steps.SHORT_TIMEOUT in step.flags:
+        # The command may give up waiting, but nothing is undone.
+        allowed += [outcome.copy().failing() for outcome in allowed if not outcome.is_refusal]
     for outcome in allowed:
         outcome.state.create_volumes()
     return allowed
@@ -48,6 +57,8 @@ def would_stall(state, step):
             return False
     files = starts + [file for workload in state.workloads.values() for file in workload.releases]
     if state.secret is None and any(file.uses_secret for file in files):
+        return True
+    if units and state.drained == steps.PINNED_AGENT and any(file.is_pinned for file in files):
         return True
     if waits_for_resources(state, step, units):
         return True

@@ -18,7 +18,10 @@ def backup(state, step, world):
     outcome.state.backups[step.unit] = Backup(instances, frozenset(world.records_of(step.unit)))
     if "--stop" in step.flags:
         outcome.touched.add(step.unit)
-    return [outcome]
+    outcome.state.emptied.discard(step.unit)
+    # Backups wait for a restore, unless another instance has the data, or the stack has never used backups.
+    may_wait = step.unit in state.emptied and "--yes" not in step.flags
+    return [outcome, *([unchanged(state)] if may_wait else [])]
 
 
 def without_instances(state, unit):
@@ -40,6 +43,7 @@ def restore(state, step):
     outcome.renewed.add(step.unit)
     outcome.loses.add(step.unit)
     outcome.restored = step.unit, saved
+    outcome.state.emptied.discard(step.unit)
     return [outcome]
 
 
@@ -51,12 +55,15 @@ def replace(state, step):
         return [unchanged(state)]
     outcome = succeeded(state)
     outcome.touched.add(step.unit)
+    outcome.state.emptied.add(step.unit)
     if "--destroy-data" in step.flags:
         outcome.loses.add(step.unit)
         return [outcome]
+    # The only instance has the only copy of the data.
+    if instances == 1 and "--yes" not in step.flags:
+        return [unchanged(state, FAILURE)]
     outcome.state.spare[step.unit] += 1
-    # The only instance may have the only copy of the data.
-    return [outcome, *([unchanged(state)] if instances == 1 else [])]
+    return [outcome]
 
 
 def move(state, step):
@@ -82,6 +89,7 @@ def destroy_volume(state, step, world):
         outcomes[-1].state.owned[step.unit] -= 1
     for outcome in outcomes:
         outcome.loses.add(step.unit)
+        outcome.state.emptied.add(step.unit)
     return [each for outcome in outcomes for each in with_or_without_record(outcome, workload_of(step.unit))]
 
 
@@ -91,8 +99,12 @@ def drain(state, step, world):
         return []
     units = [task.unit for task in world.tasks if task.agent == step.agent]
     cannot_move = Counter(unit for unit in units if has_volume(unit))
-    if cannot_move and "--yes" not in step.flags:
+    has_pinned = any(state.workloads[workload_of(unit)].file.is_pinned for unit in units if not has_volume(unit))
+    if (cannot_move or has_pinned) and "--yes" not in step.flags:
         return [unchanged(state, FAILURE)]
+    if has_pinned:
+        # That task runs until the deadline.
+        return []
     outcome = succeeded(state)
     outcome.state.drained = step.agent
     outcome.state.away = cannot_move

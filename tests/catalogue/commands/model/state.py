@@ -21,6 +21,8 @@ class Workload:
     scale: dict[str, int]
     # Earlier files that stayed for a while although they did not work.
     failures: list[File] = field(default_factory=list)
+    # The scale before a stack's update that nobody has waited for.
+    fallback_scale: dict[str, int] | None = None
     is_stopped: bool = False
     is_removed: bool = False
     has_parent: bool = False
@@ -66,6 +68,8 @@ class State:
     owned: Counter = field(default_factory=Counter)
     spare: Counter = field(default_factory=Counter)
     backups: dict[str, Backup] = field(default_factory=dict)
+    # The units that have lost a volume since their last backup or restore.
+    emptied: set[str] = field(default_factory=set)
     # The generated password of each stack, and those that have gone with a stack's data.
     passwords: dict[str, str] = field(default_factory=dict)
     destroyed_passwords: set[str] = field(default_factory=set)

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from ..steps import CHILD_JOB, ENDLESS_JOB, GOOD, PARENT_JOB, has_volume, workload_of
+from ..steps import CHILD_JOB, DEPENDENT, ENDLESS_JOB, GOOD, PARENT_JOB, has_volume, workload_of
 from .state import FAILURE, REFUSAL, SUCCESS, Workload, one_after_another, succeeded, unchanged
 
 
@@ -35,6 +35,9 @@ def deploy_job(state, file):
 def deploy_with_consent(state, file, flags):
     outcomes = release(succeeded(state), file.name, file)
     workload = state.workloads.get(file.name)
+    if workload and file.kind == "stack" and file.code == GOOD and file != workload.file and "--detach" in flags:
+        for outcome in outcomes:
+            outcome.state.workloads[file.name].fallback_scale = dict(workload.scale)
     omitted = set(workload.scale) - set(dict(file.units)) if workload else set()
     if not omitted or "--yes" in flags:
         return outcomes
@@ -86,7 +89,7 @@ def scale_after(workload, file):
 
 
 def release(outcome, name, file):
-    """Deploys the file of an app, pod or stack."""
+    """Deploys the file of an app, pod or stack. That starts a stopped one."""
     old = outcome.state.workloads.get(name)
     new = Workload(file.kind, [file], scale_after(old, file))
     if old:
@@ -94,7 +97,6 @@ def release(outcome, name, file):
         earlier = [each for each in old.releases if each.code == GOOD]
         new.releases = earlier if earlier and earlier[-1] == file else [*earlier, file]
         new.failures = old.failures + ([old.file] if old.is_broken else [])
-        new.is_stopped = old.is_stopped and file.kind != "stack" and file.units[0][1] is None
 
     if new.is_broken and new.wanted():
         return release_broken(outcome, name, old, new)
@@ -136,6 +138,8 @@ def change(state, step):
             return change_missing(outcome, name, step)
         if "." in name and name not in workload.scale:
             return [unchanged(before)]
+        if breaks_dependent(before, name, step) and "--yes" not in step.flags:
+            return [unchanged(before, FAILURE)]
         verbs = JOB_VERBS if workload.kind == "job" else VERBS
         outcomes = verbs[step.verb](outcome, workload, name, step) if step.verb in verbs else [unchanged(before)]
         if workload.is_broken and workload.wanted() and step.verb in ("restart", "scale"):
@@ -143,6 +147,13 @@ def change(state, step):
         return outcomes + refusal_while_failing(before, name)
 
     return one_after_another(state, step.names, change_one)
+
+
+def breaks_dependent(state, name, step):
+    dependent = state.workloads.get(DEPENDENT)
+    if dependent is None or not dependent.wanted() or name not in dependent.file.dependencies:
+        return False
+    return bool(state.workloads[name].wanted()) and (step.verb in ("stop", "remove") or step.instances == 0)
 
 
 def change_missing(outcome, name, step):
@@ -180,7 +191,7 @@ def scale(outcome, workload, name, step):
 
 
 def rollback(outcome, workload, name, step):
-    """Goes back to the code before, and keeps the present scale."""
+    """Goes back to the code before. An app keeps its scale, and a service does unless the two files' numbers differ."""
     refusal = unchanged(outcome.state)
     attempts = []
     if workload.failures and workload.kind != "stack":
@@ -192,10 +203,17 @@ def rollback(outcome, workload, name, step):
     if len(workload.releases) == 1:
         return [refusal, *attempts]
     present_scale = workload.scale
+    if workload.kind == "stack":
+        workload.scale = scale_after(workload, workload.releases[-2])
     workload.releases.pop()
-    workload.scale = {unit: present_scale.get(unit, instances or 1) for unit, instances in workload.file.units}
     outcome.renewed |= set(workload.scale)
+    fallback_scale, workload.fallback_scale = workload.fallback_scale, None
     outcomes = [outcome, *attempts]
+    if fallback_scale and fallback_scale.keys() == workload.scale.keys():
+        # The update may not have finished.
+        unfinished = outcome.copy()
+        unfinished.state.workloads[name].scale = fallback_scale
+        outcomes.append(unfinished)
     if workload.kind == "stack" and workload.is_stopped:
         started = outcome.copy()
         started.state.workloads[name].is_stopped = False
@@ -224,6 +242,8 @@ def remove(outcome, workload, name, step):
         state.spare[name] += state.owned.pop(name, 0)
         return [outcome]
     workload.is_stopped = workload.is_removed = True
+    # Only a service with volumes keeps a scale that was set by hand.
+    workload.scale |= {unit: instances or 1 for unit, instances in workload.file.units if not has_volume(unit)}
     return with_or_without_record(outcome, name)
 
 

@@ -154,6 +154,8 @@ pub(super) struct Data {
     pub(super) moving: BTreeSet<u32>,
     /// The records of each instance of `Db` in its last backup.
     pub(super) backup: Option<BTreeMap<u32, Vec<String>>>,
+    /// The instances of `Db` that are known to have lost their data since then. No backup may begin while one is in service.
+    pub(super) emptied: BTreeSet<u32>,
 }
 
 #[derive(Debug)]
@@ -248,6 +250,9 @@ impl Model {
         self.workload(workload).is_unknown = true;
         self.workload(workload).has_forgotten_versions = true;
         self.workload(workload).revisions.clear();
+        if workload == Workload::Shop {
+            self.data.emptied.clear();
+        }
         self.allow_anything(workload);
     }
 

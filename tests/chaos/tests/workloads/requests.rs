@@ -275,7 +275,9 @@ impl Story {
         let is_accepted = self.request(workload, "DELETE", &path, Value::Null).await.is_some();
         if destroys_data && (is_accepted || self.model.workload(workload).is_unknown) {
             self.model.data.destroy(|_, volume| volume.service.workload() == workload);
-            if workload == Workload::Store {
+            if workload == Workload::Shop {
+                self.model.data.emptied.clear();
+            } else if workload == Workload::Store {
                 let data = &mut self.model.data;
                 data.destroyed_store.extend(std::mem::take(&mut data.store).into_keys());
             }
@@ -322,6 +324,13 @@ impl Story {
         self.model.allow_update(Service::Db);
         if let Some(given_up) = self.model.data.db.remove(&index).filter(|_| destroys_data) {
             self.model.data.destroy(|id, _| id == given_up);
+        }
+        // With hooks, another instance may have the data. A stack that was destroyed has forgotten its backups.
+        if self.model.data.backup.is_some() && !self.has_backup_hooks() && !self.model.workload(Workload::Shop).is_unknown {
+            let stack = self.world.get(Scheduler::Services, STACK).await.unwrap_or_default();
+            if stack["services"][0]["backups"].is_array() {
+                self.model.data.emptied.insert(index);
+            }
         }
         // A restore may have brought back a volume that the instance had given up.
         if destroys_data && self.model.workload(Workload::Shop).is_unknown {
@@ -375,6 +384,9 @@ impl Story {
         {
             return;
         }
+        if action == "backup" && self.model.data.emptied.range(..self.model.wanted(Service::Db)).next().is_some() {
+            self.fail("a backup of an empty volume has begun, which a restore would take".to_owned());
+        }
         self.model.note_change(Workload::Shop);
         if stops {
             self.model.allow_update(Service::Db);
@@ -389,6 +401,9 @@ impl Story {
             }
         };
         self.note(format!("  failure: {}", result["failure"]));
+        if result["failure"].is_null() {
+            self.model.data.emptied.clear();
+        }
         if self.has_backup_hooks() {
             return self.on_hook_result(action, &result);
         }

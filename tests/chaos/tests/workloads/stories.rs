@@ -172,6 +172,12 @@ fn data_outlasts_a_removal_and_follows_a_restore() {
 }
 
 #[test]
+fn restore_after_a_replacement_takes_no_empty_backup() {
+    let loss = [Replace { index: 0, destroys_data: true }, BackUpData, RestoreData, BackUpData];
+    check(Shape::default(), &[&[Deploy(Web, Good), BackUpData, Settle][..], &loss].concat());
+}
+
+#[test]
 fn unreachable_instance_serves_until_it_has_a_successor_with_the_new_address() {
     let shape = Shape { web_instances: 3, db_instances: 2, db_has_volume: false, ..Shape::default() };
     check(shape, &[Deploy(Web, Good), Settle, Away(Agents::AllBut(2), Killed), Wait(90)]);

@@ -38,7 +38,7 @@ fn probe(curl: &Curl<'_>, id: &Value) -> u16 {
 #[test]
 fn reports_usage() {
     let site = Site::new(&[]);
-    let _agent = site.agent("");
+    let _agent = site.agent("--isolation=posix/cpu,posix/mem");
     site.start("big", &format!("x=$(head -c 20000000 /dev/zero | tr '\\0' x); {WAITS}"));
     let listed = || site.testbed.json(&["tasks", "--master", &site.master]).unwrap()["tasks"][0]["statistics"].take();
     site.until("`mesos tasks` has statistics", || listed()["mem_rss_bytes"].as_u64() > Some(20_000_000));

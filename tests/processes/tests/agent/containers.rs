@@ -99,6 +99,10 @@ impl Host {
         self.file(id, "stdout")
     }
 
+    fn status(&self) -> String {
+        self.testbed.run(&["status", "--master", &self.master], TIMEOUT).stdout
+    }
+
     fn refuses(&self, id: &str, task: TaskDraft, cause: &str) {
         assert_failed(&self.run(id, task), Reason::ContainerLaunchFailed, cause);
     }
@@ -161,8 +165,9 @@ fn containers_survive_a_restart_and_leave_nothing() {
 #[test]
 fn missing_features_are_named() {
     let Some(host) = Host::new() else { return };
-    let agent = host.agent("");
+    let agent = host.agent("--isolation=posix/cpu,posix/mem");
     assert!(agent.stderr().contains("limits are not enforced"), "{}", agent.stderr());
+    host.until("the status says so", || host.status().contains("not enforced on host-1: its --isolation lacks cgroups/mem"));
     for (id, settings, cause) in [
         ("cni", json!({ "network_infos": [{ "name": "overlay" }] }), "there is no network \"overlay\""),
         ("hostname", json!({ "hostname": "inside" }), "a hostname; add filesystem/linux"),

@@ -213,7 +213,8 @@ fn survives_an_agent_restart_and_removes_orphans() {
     let own = format!("--label=mesos.work_dir={}", site.testbed.path("work").canonicalize().unwrap().display());
     for (name, label) in [
         ("mesos-own", own.as_str()),
-        ("mesos-00000000-0000-4000-8000-000000000000", "--label=old"),
+        // Apache's agent sets no label.
+        ("mesos-00000000-0000-4000-8000-000000000000", "--label=unrelated"),
         ("mesos-other", "--label=mesos.work_dir=/other"),
         ("mesos-master", "--label=unrelated"),
     ] {
@@ -234,7 +235,7 @@ fn survives_an_agent_restart_and_removes_orphans() {
     site.go("long");
     assert_eq!(site.end("long").message.unwrap(), "Container exited with status 7");
     assert_eq!(site.file("long", "stdout"), "1\ndone\n");
-    engine.docker(&["rm", "mesos-other", "mesos-master"]);
+    engine.docker(&["rm", "mesos-00000000-0000-4000-8000-000000000000", "mesos-other", "mesos-master"]);
     assert_removed(&site, &engine);
 }
 

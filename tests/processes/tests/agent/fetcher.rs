@@ -108,7 +108,7 @@ with zipfile.ZipFile('windows.zip', 'w') as archive:
         entry.create_system = 0
         archive.writestr(entry, content)";
     let (Some(()), Some((_tls, secure))) = (site.run_python(archives), tls_server(&site.testbed)) else { return };
-    site.put("hadoop/bin/hadoop", "#!/bin/sh\necho \"$1 $2 $3 $AWS_REGION\" > \"$4\"");
+    site.put("hadoop/bin/hadoop", "#!/bin/sh\necho $1 $2 $3 $AWS_REGION $AWS_SECRET_ACCESS_KEY $AWS_SESSION_TOKEN > \"$4\"");
     let server = MockServer::start(|request| match request.path.as_str() {
         "/moved" => request.reply("302 Found\r\nLocation: /script", ""),
         "/signed.tgz?sv=1&sig=s3cret/a" => request.reply("302 Found\r\nLocation: /storage", ""),
@@ -116,8 +116,9 @@ with zipfile.ZipFile('windows.zip', 'w') as archive:
         "/storage" => request.reply("200 OK", gzip(&Tar::default().file("bin/signed", "echo signed").bytes())),
         _ => request.reply("200 OK", "echo http"),
     });
-    let _agent =
-        site.agent_by(&format!("SSL_CERT_FILE=cert.pem AWS_REGION=here {EXEC}"), "--frameworks_home=. --hadoop_home=hadoop");
+    let start = format!("SSL_CERT_FILE=cert.pem AWS_REGION=here AWS_SECRET_ACCESS_KEY=agents {EXEC}");
+    let _agent = site.agent_by(&start, "--frameworks_home=. --hadoop_home=hadoop");
+    let with_token = fetching("cat data", [uri("s3a://bucket/data")]).env("AWS_SESSION_TOKEN", "own");
     let uris = [
         uri(format!("file://{}", site.testbed.path("a.tar").display())),
         uri(format!("https://{secure}/a.tar.gz")),
@@ -133,6 +134,7 @@ with zipfile.ZipFile('windows.zip', 'w') as archive:
     ];
     let script = "set -e; for p in bin/*; do $p; done; cat data win/dir/file text kept.tar; ls a.zip signed.tgz text.gz win/empty >&2";
     let output = site.words_of("all", fetching(script, uris));
+    assert_eq!(site.words_of("s3", with_token), "fs -copyToLocal s3a://bucket/data here own");
     assert_eq!(
         output,
         "bztar gztar http signed tar xztar zip fs -copyToLocal hdfs://cluster/$(x)/data here windows gunzipped kept"
@@ -239,7 +241,7 @@ fn bad_uris_fail_only_their_task() {
 }
 
 #[test]
-fn kill_or_timeout_stops_a_download() {
+fn kill_or_stall_stops_a_download() {
     let site = Site::new(&[]);
     let (closed, disconnects) = std::sync::mpsc::channel();
     let server = MockServer::start(move |request| {
@@ -248,13 +250,14 @@ fn kill_or_timeout_stops_a_download() {
     });
     let agent = site.agent("--fetcher_stall_timeout=1hrs");
     let task = fetching("true", [uri(format!("http://{}/slow", server.address))]);
-    site.submit("slow", task.clone());
+    site.submit("slow", task);
     site.until("the download starts", || server.requests("slow") == 1);
     site.kill("slow");
     disconnects.recv_timeout(TIMEOUT).unwrap();
     stop(agent, Signal::SIGKILL);
-    let _agent = site.agent("--executor_registration_timeout=500ms");
-    assert!(site.run("late", task).message.unwrap().contains("still being downloaded"));
+    site.put("hadoop/bin/hadoop", "#!/bin/sh\necho half >\"$4._COPYING_\"; exec sleep 1000");
+    let _agent = site.agent("--fetcher_stall_timeout=500ms --hadoop_home=hadoop");
+    site.launches_fail("stalled", [(fetching("true", [uri("hdfs://cluster/a")]), "no data for 500ms")]);
 }
 
 #[test]

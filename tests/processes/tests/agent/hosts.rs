@@ -72,8 +72,8 @@ fn refused_agent_logs_the_reason() {
     let mut other = Site::new(&[]);
     fs::rename(site.testbed.path("work"), other.testbed.path("work")).unwrap();
     other.port = site.port;
-    let log = other.agent("").stderr();
-    assert!(log.contains("the master refused this agent: this is cluster"), "{log}");
+    // The agent joins only if it has stored the acknowledgement of the task's last update, but it logs the reason either way.
+    other.spawn(EXEC, "").wait_for("the master refused this agent: this is cluster", TIMEOUT);
 }
 
 #[test]
@@ -108,6 +108,12 @@ fn unprivileged_agent_refuses_explicit_users() {
         let end = site.run(user, TaskInfo::command("true").user(user));
         assert!(end.state == TaskState::Failed && end.message.unwrap().contains("--no-switch_user"));
     }
+    let status = || site.testbed.run(&["status", "--master", &site.master], TIMEOUT).stdout;
+    site.until("the status says so", || status().contains("not enforced on host-1: it does not run as root"));
+    let volume = br#"{"type": "MESOS", "volumes": [{"mode": "RO", "container_path": "v",
+                      "source": {"type": "SANDBOX_PATH", "sandbox_path": {"type": "SELF", "path": "own"}}}]}"#;
+    let container = mesos_v1::json::decode::<mesos_v1::ContainerInfo>(volume).unwrap().try_into().unwrap();
+    site.launches_fail("read-only", [(TaskInfo::command("true").container(container), "cannot make a volume read-only")]);
     stop(agent, Signal::SIGKILL);
     let _agent = site.agent_by(&prefix, "--no-switch_user");
     assert_eq!(site.run("allowed", TaskInfo::command("true").user("daemon")).state, TaskState::Finished);

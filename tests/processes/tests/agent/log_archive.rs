@@ -123,7 +123,8 @@ fn rotations_without_an_agent_are_kept() {
     let _agent = site.agent(ARCHIVE);
     await_archived(&site, "chatty");
     assert_streams(&site, &["chatty", "--archived"], &numbers(10_000), "oops\n");
-    assert_streams(&site, &["chatty"], &site.file("chatty", "stdout"), "oops\n");
+    let kept = site.file("chatty", "stdout.1") + &site.file("chatty", "stdout");
+    assert_streams(&site, &["chatty"], &kept, "oops\n");
 }
 
 #[test]

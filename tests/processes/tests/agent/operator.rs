@@ -82,6 +82,9 @@ fn volume_keeps_its_data_across_tasks_and_agent_ids() {
     append("second", 20);
     let directory = site.testbed.path("work/volumes/roles/db/v");
     assert_eq!(fs::read_to_string(directory.join("rows")).unwrap(), "first\nsecond\n");
+    // The cluster has no users. Without ACLs in the file system, the volume itself is closed.
+    let is_closed = |path: &std::path::Path| std::os::unix::fs::MetadataExt::mode(&path.metadata().unwrap()) & 0o004 == 0;
+    assert!(is_closed(directory.parent().unwrap()) || is_closed(&directory));
     site.expect(&[
         ("reserve remove host-1 db", 1, "destroy it first"),
         ("volumes destroy host-1 db v", 0, "destroyed"),

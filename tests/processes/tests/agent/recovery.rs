@@ -94,12 +94,13 @@ fn killed_executor_fails_only_its_task() {
 }
 
 #[test]
-fn keep_tasks_applies_to_sigterm_only() {
+fn sigterm_keeps_tasks_and_sigusr1_ends_them() {
     let site = Site::new(&[]);
-    for (id, flags, signal, state) in
-        [("a", "--keep_tasks", Signal::SIGUSR1, TaskState::Killed), ("b", "", Signal::SIGTERM, TaskState::Lost)]
-    {
-        let agent = site.agent("--keep_tasks");
+    for (id, flags, signal, state) in [
+        ("a", "--keep_tasks", Signal::SIGUSR1, TaskState::Killed),
+        ("b", "--no-keep_tasks", Signal::SIGTERM, TaskState::Lost),
+    ] {
+        let agent = site.agent("");
         let pid = site.start(id, WAITS);
         assert_eq!(stop(agent, Signal::SIGTERM), 0);
         let agent = site.agent(flags);

@@ -42,10 +42,7 @@ fn deb_rpm_and_tarball_hold_the_same_files() {
     // The second installation is an upgrade.
     shell(testbed, "tar xf packages/*.tar.gz; for n in 1 2; do mesos-*/install --prefix=opt; done");
     shell(testbed, "diff -r -x systemd -x mesos deb/usr opt; cmp deb/usr/bin/mesos opt/bin/mesos");
-    shell(
-        testbed,
-        r#"grep -x "ExecStart=$PWD/opt/sbin/mesos-slave --keep_tasks" opt/lib/systemd/system/mesos-slave.service"#,
-    );
+    shell(testbed, r#"grep -x "ExecStart=$PWD/opt/sbin/mesos-slave" opt/lib/systemd/system/mesos-slave.service"#);
     let (_cluster, master) = testbed.local(1, &["--resources=cpus:5;mem:1024"]);
     shell(testbed, &format!("opt/bin/mesos-execute --master=$(opt/bin/mesos-resolve {master}) --name=t --command=true"));
     shell(testbed, &format!("opt/bin/test-framework {master}"));

@@ -62,7 +62,12 @@ fn labels_route_requests_and_haproxy_outlives_faults() {
     };
     let hash = create_secrets(&testbed);
     let [site, api] = ["the site", "the api"].map(|body| MockServer::start(move |exchange| exchange.reply("200 OK", body)));
+    let echo = MockServer::start(|exchange| {
+        let head = exchange.head.to_lowercase();
+        exchange.reply("200 OK", head);
+    });
     let apps = Arc::new(Mutex::new(vec![
+        app("/echo", ports::free(), &echo, &[("VHOST", "echo.test")]),
         app("/a/site", ports::free(), &site, &[("VHOST", "shop.test,www.shop.test"), ("STICKY", "true")]),
         app("/api", ports::free(), &api, &[("VHOST", "shop.test"), ("PATH", "/api"), ("AUTH", &format!("ada:{hash}"))]),
         app(
@@ -74,7 +79,8 @@ fn labels_route_requests_and_haproxy_outlives_faults() {
     ]));
     let (marathon, [http, https, by_id, stats]) = (marathon(apps.clone()), [(); 4].map(|()| ports::free()));
     let flags = format!(
-        "--auth-credentials a:b --ssl-certs cert.pem --http-port {http} --https-port {https} --app-id-port {by_id} --stats-port {stats}"
+        "--auth-credentials a:b --ssl-certs cert.pem --http-port {http} --https-port {https} --app-id-port {by_id} --stats-port {stats} \
+         --trusted-proxies 127.0.0.2"
     );
     let start = || {
         let mut lb = start_lb(&testbed, &format!("http://{}", marathon.address), &Vec::from_iter(flags.split(' ')));
@@ -95,6 +101,15 @@ fn labels_route_requests_and_haproxy_outlives_faults() {
         assert!(response.contains(expected), "{request}: {response}");
     }
 
+    let forged = ["X-Forwarded-For", "X-Forwarded-Proto", "X_Forwarded_Host", "Forwarded", "X-Real-IP", "True-Client-IP"];
+    let headers = forged.map(|name| format!("-H{name}:forged")).join(" ");
+    for (client, passed) in [("127.0.0.1", 0), ("127.0.0.2", forged.len())] {
+        let request = format!("--interface {client} {headers} -HHost:echo.test 127.0.0.1:{http}");
+        let response = curl(&testbed, &Vec::from_iter(request.split(' ')));
+        assert_eq!(response.matches("forged").count(), passed, "{response}");
+        assert!(response.contains(&format!("x-forwarded-for: {client}")), "{response}");
+    }
+
     let port = ports::free();
     let serves = || curl(&testbed, &[&format!("127.0.0.1:{port}")]).contains("the api");
     apps.lock().extend([app("/taken", port_of(&site.address), &api, &[]), app("/tcp", port, &api, &[])]);
@@ -106,6 +121,11 @@ fn labels_route_requests_and_haproxy_outlives_faults() {
     assert!(testbed.eventually(TIMEOUT, serves), "HAProxy is started again");
     drop(lb);
     assert!(serves(), "HAProxy survives a crash of mesos lb");
+    let mut lb = start();
+    lb.wait_for("lb at", TIMEOUT);
+    lb.signal(Signal::SIGUSR2);
+    assert_eq!(lb.wait(TIMEOUT).status, 0);
+    assert!(serves(), "HAProxy survives a restart of mesos lb");
     let lb = start();
     lb.signal(Signal::SIGTERM);
     assert_eq!(lb.wait(TIMEOUT).status, 0);

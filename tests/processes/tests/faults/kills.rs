@@ -162,7 +162,8 @@ fn an_agent_that_is_killed_takes_all_along_and_its_tasks_are_lost_when_it_return
 
 #[test]
 fn an_agent_that_is_told_to_end_takes_all_along_and_its_tasks_are_lost() {
-    let cluster = Cluster::small();
+    let mut cluster = Cluster::small();
+    cluster.restart_agent_with(&["--no-keep_tasks"]);
     let naps = Naps::new();
     let run = running(&cluster, &naps);
     cluster.agent.signal(Signal::SIGTERM);

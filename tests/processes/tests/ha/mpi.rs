@@ -29,7 +29,7 @@ fn survives_failovers(implementation: &str) {
 
     let mut client = group.start(&["mpi", "--master", &list, "-n4", "./allreduce", "wait", "/nonexistent"]);
     await_ranks(&mut client);
-    group.agents[0].signal(nix::sys::signal::Signal::SIGTERM);
+    group.agents[0].signal(nix::sys::signal::Signal::SIGUSR1);
     let lost = client.wait(TIMEOUT);
     assert!(lost.status != 0 && lost.stderr.contains("mesos: "), "{lost:?}");
     let has_ended = |state: &str| shows(&group, &["show", "2"], &format!(r#""state": "{state}""#));

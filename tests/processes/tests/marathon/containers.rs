@@ -161,15 +161,24 @@ fn pod_members_share_volumes_and_fail_together() {
     site.add_agent(&["--isolation=posix/cpu,posix/mem,volume/sandbox_path"]);
     site.add_marathon(ports::free(), &["--mesos_role=db"]);
     let mounts = json!([{ "name": "www", "mountPath": "www" }, { "name": "data", "mountPath": "data" }]);
-    let server = format!("echo $$ > {}; {}", site.path("pid"), SERVER.replace("PORT0", "ENDPOINT_WEB"));
+    // Only an agent that runs as root can make a volume read-only.
+    let is_root = nix::unistd::geteuid().is_root();
+    let served = ["www", "data"].map(|name| json!({ "name": name, "mountPath": name, "readOnly": is_root }));
+    let server = format!(
+        "touch www/own; touch data/own; ls -d data/. */own > {}; echo $$ > {}; {}",
+        site.path("written"),
+        site.path("pid"),
+        SERVER.replace("PORT0", "ENDPOINT_WEB")
+    );
     let pod = json!({ "id": "pair", "volumes": [{ "name": "www" }, { "name": "data", "persistent": { "size": 10 } }], "containers": [
         { "name": "writer", "volumeMounts": mounts, "exec": { "command": { "shell": format!("touch www/page; {}", counter(&site)) } } },
-        { "name": "server", "volumeMounts": mounts, "exec": { "command": { "shell": server } }, "endpoints": [{ "name": "web" }],
+        { "name": "server", "volumeMounts": served, "exec": { "command": { "shell": server } }, "endpoints": [{ "name": "web" }],
           "healthCheck": { "http": { "endpoint": "web", "path": "/www/page" }, "delaySeconds": 0, "intervalSeconds": 1 } },
     ] });
     succeeded(site.deploy(&pod, &[]));
     let status = site.get("pods::status")[0].take();
     assert_eq!([&status["status"], &status["instances"][0]["containers"][1]["conditions"][0]["value"]], ["STABLE", "true"]);
+    assert_eq!(site.lines("written").len(), if is_root { 1 } else { 3 }, "{:?}", site.lines("written"));
     site.call("PUT", "pods/pair", site.get("pods/pair"));
     assert_eq!(site.get("pods/pair::versions"), json!([status["spec"]["version"]]));
 

@@ -205,6 +205,18 @@ fn login_verifies_the_master_and_ends_with_the_password() {
     let listed = ok(run(&["context", "list", "--json"]));
     assert!(listed.contains(&fingerprint) && !listed.contains("join1."), "{listed}");
 
+    let other_machine = fs::read_to_string(testbed.path(CONTEXTS)).unwrap();
+    ok(run(&["login", "--password-file=password"]));
+    let stolen = fs::read_to_string(testbed.path(CONTEXTS)).unwrap();
+    ok(run(&["logout"]));
+    let logged_out = fs::read_to_string(testbed.path(CONTEXTS)).unwrap();
+    fs::write(testbed.path(CONTEXTS), stolen).unwrap();
+    assert_fails(&run(&["agents"]), "has ended with a logout");
+    assert_fails(&run(&["run", "true"]), "has ended with a logout");
+    ok(run(&["logout"]));
+    assert_eq!(fs::read_to_string(testbed.path(CONTEXTS)).unwrap(), logged_out);
+    fs::write(testbed.path(CONTEXTS), other_machine).unwrap();
+    ok(run(&["agents"]));
     ok(run(&["logout"]));
     assert!(!fs::read_to_string(testbed.path(CONTEXTS)).unwrap().contains("join1."));
     assert_fails(&run(&["run", "true"]), "run `mesos login --context prod`");

@@ -101,13 +101,17 @@ impl Site {
         assert!(authority.starts_with("-----BEGIN CERTIFICATE-----"), "{authority}");
     }
 
-    /// Runs a command with a home directory that no daemon shares, and without a host's configuration.
-    #[track_caller]
-    fn run_as_user(&self, words: &[&str]) -> String {
+    /// Starts a command with a home directory that no daemon shares, and without a host's configuration.
+    fn start_as_user(&self, words: &[&str]) -> Program {
         let mut command =
             self.testbed.command_at("ip", &[&["netns", "exec", AGENTS[0], &self.testbed.mesos()], words].concat());
         command.env("HOME", self.testbed.path("administrator"));
-        let ended = self.testbed.launch(command).wait(TIMEOUT);
+        self.testbed.launch(command)
+    }
+
+    #[track_caller]
+    fn run_as_user(&self, words: &[&str]) -> String {
+        let ended = self.start_as_user(words).wait(TIMEOUT);
         assert_eq!(ended.status, 0, "{words:?}: {}", ended.stderr);
         ended.stdout
     }
@@ -221,6 +225,15 @@ fn secure_cluster_in_eight_commands() {
     let _chronos = site.join(AGENTS[1], "chronos", &printed, &[]);
     site.https(&format!("{status} {admin}"), "10.70.0.21:4400/v1/scheduler/jobs", "200");
     site.https(&bob, "m1.test:5050/master/auth/whoami", "eng");
+    site.run(MASTERS[0], &["cluster", "init", "--admin=admin", "--no-start"]);
+    site.refuses(MASTERS[0], &["cluster", "init", "--admin=bob"], "does not list the administrator bob");
+
+    // A scheduler exits without its user or that user's grant.
+    site.https(&admin, "m1.test:5050/master/trusted-frameworks", r#""principal": ?"chronos""#);
+    for words in [["user", "remove", "chronos"], ["revoke", "chronos", "framework"]] {
+        let ended = site.start_as_user(&words).wait(TIMEOUT);
+        assert!(ended.status == 1 && ended.stderr.contains("end the scheduler chronos"), "{ended:?}");
+    }
 
     // A master's host sets a framework up without a token for it.
     let (agent, master) = (token(&printed, "agent"), token(&printed, "master"));

@@ -21,6 +21,9 @@ services:
       echo $SERVICE_STACK-$SERVICE_INDEX >> data/rows
       [ -e data/blob ] || seq 800000 > data/blob
       seq 800000 | cmp - data/blob || exit
+      [ -e data/tool ] || { touch data/tool; chown 999:999 data/tool; chmod 4700 data/tool; }
+      stat -c '%u:%g %a %y' data/tool > $DIR/$SERVICE_STACK-$SERVICE_INDEX.tool
+      ls -A data/ > $DIR/$SERVICE_STACK-$SERVICE_INDEX.files
       cp data/rows $DIR/$SERVICE_STACK-$SERVICE_INDEX
       echo {{ stack.id }} > $DIR/$SERVICE_STACK.id
       touch started; exec sleep 1000
@@ -69,6 +72,7 @@ fn volumes_are_copied_into_another_stack() {
     cluster.expect(&restore, 0, &["restored old.db-"]);
     assert_eq!([cluster.read("new-0"), cluster.read("new-1")], ["old-0\nnew-0\n", "old-1\nnew-1\n"]);
     assert_eq!(cluster.read("new.id"), cluster.read("old.id"));
+    assert_eq!(cluster.read("new-0.tool"), cluster.read("old-0.tool"));
 
     let advice = "service up --name new --set disk=12";
     assert!(cluster.testbed.eventually(TIMEOUT, || cluster.expect("service show new", 0, &[]).contains(advice)));
@@ -91,11 +95,11 @@ fn hooks_back_up_and_restore() {
     cluster.expect("service backup old", 1, &["status 4: no space"]);
     cluster.expect("service show old", 0, &["the last backup failed"]);
 
-    // The program does not start on half of its data, even after `down`.
     let restore = "service restore old --backup app.db-20260101T000000.000Z --destroy-data";
-    cluster.expect(restore, 1, &["stays stopped until a restore succeeds"]);
-    cluster.expect("service down old --wait", 0, &[]);
-    cluster.expect("service up --name old --set disk=30 --wait", 1, &["run `mesos service restore` again"]);
+    cluster.expect(restore, 1, &["The data is unchanged"]);
+    let has_old_data = || [cluster.read("old-0"), cluster.read("old-1")] == ["old-0\nold-0\n", "old-1\nold-1\n"];
+    assert!(cluster.testbed.eventually(TIMEOUT, has_old_data));
+    assert_eq!(cluster.read("old-0.files"), "blob\nrows\ntool\n");
     shell(&cluster.testbed, "rm broken");
     cluster.expect(restore, 0, &["restored app.db-20260101T000000.000Z"]);
     assert_eq!([cluster.read("old-0"), cluster.read("old-1")], ["one\ntwo\nold-0\n", "old-1\n"]);

@@ -18,18 +18,18 @@ const STACK: &str = "
 name: work
 services:
   default: {kill_grace: 10mins, command: exec sh $DIR/worker.sh}
-  main: {kill_grace: 10mins, kill_mode: main, command: exec sh $DIR/worker.sh}
-  wrapped: {kill_grace: 10mins, kill_mode: main, command: sh $DIR/worker.sh; true}
+  all: {kill_grace: 10mins, kill_mode: all, command: exec sh $DIR/worker.sh}
+  wrapped: {kill_grace: 10mins, command: sh $DIR/worker.sh; true}
   init: {kill_grace: 10mins, kill_mode: main, command: exec sleep 600, hooks: {init: sh $DIR/worker.sh; true}}
 ";
 
 #[test]
-fn kill_mode_main_lets_a_workers_child_finish() {
+fn a_workers_child_may_finish() {
     let cluster = Cluster::start(1);
     cluster.write("worker.sh", WORKER);
     cluster.write("work.yaml", STACK);
     cluster.expect("deploy work.yaml", 0, &[]);
-    let expected = [("default", "143\n"), ("main", "0\n"), ("wrapped", "0\n"), ("init", "0\n")];
+    let expected = [("default", "0\n"), ("all", "143\n"), ("wrapped", "0\n"), ("init", "0\n")];
     let has_started = |service: &str| cluster.testbed.path(&format!("{service}.started")).exists();
     assert!(cluster.testbed.eventually(TIMEOUT, || expected.iter().all(|(service, _)| has_started(service))));
     cluster.expect("stop work", 0, &["work is stopped"]);

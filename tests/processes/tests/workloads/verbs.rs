@@ -103,6 +103,7 @@ fn exact_name_beats_a_prefix_and_logs_follow_a_rollback() {
     deploy("envy", 0, "never");
     deploy("envy-prod", 1, "first");
     cluster.expect("kill envy", 1, &["does not name one task"]);
+    cluster.expect("remove envy-prd", 1, &["did you mean `mesos status envy-prod`?"]);
     cluster.expect("exec envy true", 125, &["is not running"]);
     cluster.expect("logs envy", 1, &["none of its tasks", "stopped"]);
     cluster.expect("logs envy-prod --previous", 1, &["no earlier task"]);

@@ -192,6 +192,75 @@ fn stopping_copy_fails_no_request() {
     });
 }
 
+/// Counts each request, and then passes its reply to an actor that is gone.
+struct Forwarder {
+    gone: Pid<Who>,
+    handled: Arc<AtomicU32>,
+}
+
+#[derive(Debug, serde::Serialize, serde::Deserialize, Wire)]
+#[wire(name = "test.forward", version = 1)]
+enum Forward {
+    Tell(Reply<String>),
+    Refuse(Reply<String>),
+    Reply(Reply<String>),
+}
+
+impl Actor for Forwarder {
+    type Args = (Pid<Who>, Arc<AtomicU32>);
+    type Message = Forward;
+
+    async fn start((gone, handled): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
+        ctx.accept_remote();
+        Ok(Forwarder { gone, handled })
+    }
+
+    async fn handle(&mut self, message: Forward, _: &mut Context<Self>) -> Result<(), Exit> {
+        self.handled.fetch_add(1, Relaxed);
+        match message {
+            Forward::Tell(reply) => drop(self.gone.tell(Who(reply))),
+            Forward::Refuse(reply) => reply.refuse(self.gone.ask(Who, secs(1)).await.unwrap_err()),
+            Forward::Reply(reply) => reply.send("here".to_owned()),
+        }
+        Ok(())
+    }
+}
+
+#[test]
+fn request_whose_reply_is_passed_to_a_missing_actor_is_handled_once() {
+    simulate(seeds(5).quick(1), async |sim| {
+        let node = sim.node("10.0.0.1:5050").start().await;
+        let other = sim.node("10.0.0.2:5050").start().await;
+        let handled = Arc::<AtomicU32>::default();
+        let args = (node.pid::<Who>(&Address::new("gone", other.address())), handled.clone());
+        node.spawn::<Forwarder>("forwarder", args).await.unwrap();
+        let forwarder = Client::of(&node).actor::<Forward>("shop/forwarder").await.unwrap();
+        for result in [forwarder.ask(Forward::Tell, secs(5)).await, forwarder.ask(Forward::Refuse, secs(5)).await] {
+            assert!(matches!(result, Err(mesos_task::Error::Failed { .. })), "{result:?}");
+        }
+        assert_eq!(handled.load(Relaxed), 2);
+    });
+}
+
+#[test]
+fn client_tells_a_restarted_actor_from_a_nested_error() {
+    simulate(seeds(5).quick(1), async |sim| {
+        let scene = Scene::start(&sim).await;
+        let node = scene.copy("one", in_group("one", "shop.web")).await;
+        let handled = Arc::<AtomicU32>::default();
+        let args = (node.pid::<Who>(&Address::new("gone", node.address())), handled.clone());
+        let forwarder = scene.client().await.actor::<Forward>("shop/forwarder").await.unwrap();
+        for _ in 0..2 {
+            let pid = node.spawn::<Forwarder>("forwarder", args.clone()).await.unwrap();
+            let result = forwarder.ask(Forward::Refuse, secs(5)).await;
+            assert!(matches!(result, Err(mesos_task::Error::Failed { .. })), "{result:?}");
+            assert_eq!(forwarder.ask(Forward::Reply, secs(5)).await.unwrap(), "here");
+            node.stop(&pid, secs(1)).await;
+        }
+        assert_eq!(handled.load(Relaxed), 4);
+    });
+}
+
 /// Keeps each request until its caller has left, and then counts it.
 struct Listener(Arc<AtomicU32>);
 

@@ -102,6 +102,39 @@ fn ending_another_apps_deployment_needs_consent() {
 }
 
 #[test]
+fn stopping_a_dependency_needs_consent() {
+    scenario(1, "", async |m| {
+        m.change("POST", "change", deploy("data/db", json!({}))).await;
+        let stop = json!({ "scale": { "id": "data/db", "instances": 0 } });
+        let intents = [stop.clone(), json!({ "remove": { "id": "data/db" } }), json!({ "remove": { "id": "data" } })];
+        for dependency in ["/data/db", "/data"] {
+            m.change("POST", "change", deploy("web", json!({ "dependencies": [dependency] }))).await;
+            for intent in &intents {
+                let plan = m.plan(intent).await;
+                assert!(plan.needs(Consent::Yes), "{plan:?}");
+                assert_eq!(plan.descriptions().last().unwrap(), "leave /web without its dependency /data/db");
+            }
+        }
+        assert!(!m.plan(&json!({ "scale": { "id": "data/db", "instances": 2 } })).await.needs(Consent::Yes));
+        m.change("POST", "change", json!({ "scale": { "id": "web", "instances": 0 } })).await;
+        assert!(!m.plan(&stop).await.needs(Consent::Yes));
+    });
+}
+
+#[test]
+fn removal_of_a_group_keeps_its_volumes() {
+    scenario(1, "--mesos_role=db", async |m| {
+        m.change("POST", "change", deploy("shop/data/db", database(1))).await;
+        assert!(m.plan(&json!({ "remove": { "id": "shop", "destroyData": true } })).await.needs(Consent::DestroyData));
+        m.change("POST", "change", json!({ "remove": { "id": "shop" } })).await;
+        m.wait(120).await;
+        assert_eq!(m.get("groups").await["groups"], json!([]));
+        assert_eq!(m.live_tasks().await, Vec::<String>::new());
+        assert_eq!(column(&m.get("volumes").await["volumes"], "state"), ["unknown"]);
+    });
+}
+
+#[test]
 fn removal_keeps_volumes_across_a_failover() {
     scenario(1, "--mesos_role=db", async |m| {
         m.change("POST", "change", deploy("db", database(2))).await;

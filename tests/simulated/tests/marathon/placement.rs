@@ -70,7 +70,7 @@ fn announces_itself_and_lists_its_queue_like_other_frameworks() {
 
         let framework = m.cluster.read("/master/frameworks").await["frameworks"][0].take();
         assert_eq!(framework["id"], overview["id"]);
-        let labels = json!([{ "key": "mesos.framework", "value": "marathon" }, { "key": "mesos.namespace", "value": "/marathon" }, { "key": "mesos.ui.title", "value": "Apps" }]);
+        let labels = json!([{ "key": "mesos.framework", "value": "marathon" }, { "key": "mesos.marks_default_mem", "value": "true" }, { "key": "mesos.namespace", "value": "/marathon" }, { "key": "mesos.ui.title", "value": "Apps" }]);
         assert_eq!(framework["labels"], labels);
     });
 }

@@ -6,7 +6,7 @@ use mesos_slave::internal::ConfigInternal;
 use super::*;
 
 const AGENT: &str = "--resources=cpus:4;mem:4000 --isolation=cgroups/cpu,cgroups/mem";
-const LENDS: &str = "--resource_estimator=usage --qos_controller=usage";
+const LENDS: &str = "--resource_estimator=usage";
 
 fn revocable(text: &str) -> Resources {
     res(text).map(|resource| resource.revocable(true))
@@ -135,7 +135,7 @@ fn loans_survive_restarts_and_end_without_a_master() {
         site.borrow("job", "cpus:3;mem:1000").await;
         fail_over(&mut site.cluster).await;
         site.assert_offered("cpus:0.6;mem:2600");
-        site.restart_agent(LENDS).await;
+        site.restart_agent(&format!("{LENDS} --qos_controller=usage")).await;
         site.assert_offered("cpus:0.6;mem:2600");
         let agent = site.cluster.agent(0);
         for name in ["agent", "resource_estimator", "qos_controller"] {
@@ -167,14 +167,14 @@ fn modules_have_no_effect() {
         site.load("service", 4.0, 4000);
         site.pass(30).await;
         site.assert_offered("");
-        assert!(site.borrower.ended().is_empty());
+        assert_eq!(site.borrower.ended(), ["job"]);
     });
 }
 
 #[test]
 fn conflicting_flags_are_refused() {
     for (flags, advice) in [
-        (LENDS.to_owned(), "add cgroups/cpu,cgroups/mem"),
+        (format!("{LENDS} --isolation=posix/cpu"), "add cgroups/cpu,cgroups/mem"),
         (format!("{AGENT} --qos_controller=usage"), "add --resource_estimator=usage"),
         (format!("{AGENT} {LENDS} --oversubscribed_resources=cpus:1"), "remove one"),
     ] {

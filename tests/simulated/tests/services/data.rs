@@ -129,6 +129,62 @@ fn schedule_outlasts_a_failover() {
 }
 
 #[test]
+fn backups_wait_until_lost_data_is_back() {
+    simulate(seeds(5).quick(1), async |sim| {
+        let mut rig = Rig::new(&sim, 2).await;
+        let backup = json!({"to": "/backups", "schedule": "*/2 * * * *", "keep": 1});
+        rig.up(database(json!({"instances": 1, "backup": backup, "hooks": {"backup": "dump", "restore": "load"}}))).await;
+        rig.becomes("ready").await;
+        let volumes = rig.cluster.ledger().volumes().clone();
+        volumes.append(&rig.volumes("used").await[0], "row");
+        rig.until_backup(1, Value::Null).await;
+        let replace = json!({"index": 0, "force": true, "destroy_data": true});
+        rig.post("stacks/app/services/db/replace", replace.clone()).await;
+        rig.fail_over().await;
+        rig.pass(secs(300)).await;
+        let service = rig.becomes("ready").await["services"][0].clone();
+        assert_eq!(service["backups"].as_array().unwrap().len(), 2);
+        assert!(service["warnings"].to_string().contains("backups wait"), "{service}");
+        assert!(rig.refusal("stacks/app/services/db/backup", json!({})).await.contains("mesos service restore app.db"));
+
+        rig.post("stacks/app/services/db/restore", json!({"destroy_data": true})).await;
+        assert_eq!(rig.until_backup(3, Value::Null).await["kind"], "scheduled");
+        assert_eq!(volumes.read(&rig.volumes("used").await[0]), ["row"]);
+
+        rig.until_backup(4, Value::Null).await;
+        rig.post("stacks/app/services/db/replace", replace).await;
+        rig.pass(secs(60)).await;
+        rig.post("stacks/app/services/db/backup", json!({"accept_loss": true})).await;
+        assert_eq!(rig.until_backup(6, Value::Null).await["kind"], "scheduled");
+    });
+}
+
+#[test]
+fn old_data_stays_until_all_instances_have_loaded_the_new() {
+    simulate(seeds(5).quick(1), async |sim| {
+        let rig = Rig::new(&sim, 3).await;
+        rig.up(database(json!({"backup": {"to": "/backups"}}))).await;
+        rig.becomes("ready").await;
+        rig.post("stacks/app/services/db/backup", json!({"stop": true})).await;
+        rig.until_backup(0, Value::Null).await;
+        let volumes = rig.cluster.ledger().volumes().clone();
+        let ids = rig.volumes("used").await;
+        for id in &ids {
+            volumes.append(id, "newer");
+        }
+        volumes.fail_next_load(&ids[1]);
+        for (number, records) in [(1, 1), (2, 0)] {
+            rig.becomes("ready").await;
+            rig.post("stacks/app/services/db/restore", json!({"destroy_data": true})).await;
+            let failure = rig.until_backup(number, Value::Null).await["failure"].to_string();
+            assert_eq!(failure.contains("The data is unchanged"), number == 1, "{failure}");
+            assert_eq!(Vec::from_iter(ids.iter().map(|id| volumes.read(id).len())), [records; 3]);
+        }
+        rig.becomes("ready").await;
+    });
+}
+
+#[test]
 fn volume_that_a_dead_agent_never_created_is_made_elsewhere() {
     simulate(seeds(5).quick(1), async |sim| {
         let mut rig = Rig::new(&sim, 3).await;

@@ -110,9 +110,9 @@ fn volume_of_another_stack_with_the_name_stays() {
 
 #[test]
 fn framework_goes_with_its_stack() {
-    for (members, namespace) in
-        [(json!({"scheduler": true}), "services:app"), (json!({"framework": true, "teardown": true}), "app")]
-    {
+    let with_teardown =
+        ["app", "/app", "app/state"].map(|namespace| (json!({"framework": true, "teardown": true}), namespace));
+    for (members, namespace) in [(json!({"scheduler": true}), "services:app")].into_iter().chain(with_teardown) {
         for destroys_data in [false, true] {
             simulate(seeds(5).quick(1), async |sim| {
                 let mut rig = Rig::new(&sim, 2).await;

@@ -209,7 +209,7 @@ fn scaling_up_uses_the_volumes_that_are_newer_than_the_backup() {
 }
 
 #[test]
-fn replacing_the_only_copy_needs_destroy_data() {
+fn replacing_the_only_copy_needs_consent() {
     simulate(seeds(3).quick(1), async |sim| {
         let rig = Rig::new(&sim, 2).await;
         rig.up(database(json!({"instances": 1}))).await;
@@ -219,6 +219,13 @@ fn replacing_the_only_copy_needs_destroy_data() {
         rig.post(replace, json!({"index": 0, "force": true, "destroy_data": true})).await;
         rig.becomes("ready").await;
         assert_ne!(rig.volumes("used").await, volumes);
+
+        let volumes = rig.volumes("used").await;
+        rig.post(replace, json!({"index": 0, "force": true, "start_empty": true})).await;
+        rig.becomes("ready").await;
+        rig.pass(secs(120)).await;
+        assert_eq!(rig.volumes("unknown").await, volumes);
+        assert_eq!(rig.volumes("used").await.len(), 1);
     });
 }
 

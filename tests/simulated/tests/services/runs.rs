@@ -147,6 +147,27 @@ fn hook_that_hangs_or_cannot_start_fails_the_update() {
 }
 
 #[test]
+fn hook_takes_its_time_unless_its_agent_stays_away() {
+    simulate(seeds(3).quick(1), async |sim| {
+        let rig = Rig::new(&sim, 3).await;
+        rig.up(shop(json!({"hooks": {"release": "sleep 660"}}))).await;
+        rig.pass(secs(650)).await;
+        assert_eq!(rig.results().await, ["running"]);
+        rig.becomes("ready").await;
+        assert_eq!(rig.results().await, ["ok"]);
+
+        rig.up(shop(json!({"hooks": {"release": "sleep 9999"}}))).await;
+        rig.until("stacks/app/runs", |runs| runs["runs"][1]["progress"] == "running").await;
+        let agent = rig.cluster.agent(rig.agent_of("web-release")).clone();
+        rig.cluster.cut(&agent);
+        rig.pass(secs(600)).await;
+        assert_eq!(rig.results().await[1], "running");
+        rig.until("stacks/app/runs", |runs| runs["runs"][1]["failure"].is_string()).await;
+        assert!(rig.results().await[1].contains("its agent has been unreachable for 10mins"), "{:?}", rig.results().await);
+    });
+}
+
+#[test]
 fn deploy_repairs_the_dependency_of_a_hook() {
     simulate(seeds(5).quick(1), async |sim| {
         let rig = Rig::new(&sim, 3).await;

@@ -1,9 +1,11 @@
 //! What the manual promises about the end of each typed task.
 
-use super::program::{Action, Ending, Listing, Outside, Payload, RETRIES, Script};
+use std::collections::BTreeMap;
+
+use super::program::{Action, Bulk, Ending, Listing, Outside, Payload, RETRIES, Script};
 
 const MAX_RESULT_BYTES: usize = 1 << 20;
-const MAX_ROW_BYTES: usize = 1 << 20;
+const MAX_ROW_BYTES: usize = 1020 << 10;
 
 struct Job {
     script: Script,
@@ -14,6 +16,7 @@ struct Job {
 #[derive(Default)]
 pub(super) struct Model {
     jobs: Vec<Job>,
+    pub(super) bulks: Vec<Bulk>,
     pub(super) has_faults: bool,
     /// How often a process has died. For a task that runs alone, each may use a retry.
     pub(super) aborts: u32,
@@ -43,6 +46,9 @@ impl Model {
 
     pub(super) fn check(&self, listing: &Listing, outside: &Outside) {
         assert_eq!(listing.rows.len(), self.len(), "an accepted job is lost; ");
+        let accepted = self.bulks.iter().enumerate().filter(|(_, bulk)| is_accepted(bulk));
+        let bulk_bytes = BTreeMap::from_iter(accepted.map(|(number, bulk)| (number, stored_bytes(number, bulk))));
+        assert_eq!(listing.bulk_bytes, bulk_bytes, "a transaction is not stored whole or not at all; ");
         for (number, job) in self.jobs.iter().enumerate() {
             let endings = &listing.rows[&number.to_string()].endings;
             let [ending] = &endings[..] else {
@@ -78,6 +84,15 @@ fn check_attempts(job: usize, outside: &Outside, always_fails: bool) {
     for pair in attempts.windows(2) {
         assert_eq!(pair[1].resumed_at, pair[0].saved, "a retry lacks the last checkpoint; job {job}");
     }
+}
+
+pub(super) fn is_accepted(bulk: &Bulk) -> bool {
+    bulk.is_divided || (bulk.keys <= 1024 && bulk.keys * bulk.value_bytes < 1 << 20)
+}
+
+/// Each key counts 64 bytes extra.
+fn stored_bytes(number: usize, bulk: &Bulk) -> usize {
+    (0..bulk.keys).map(|key| format!("bulk/{number}/{key}").len() + bulk.value_bytes + 64).sum()
 }
 
 fn is_endless(script: &Script) -> bool {

@@ -3,11 +3,12 @@
 use std::{cell::RefCell, collections::BTreeMap, marker::PhantomData, net::SocketAddr, time::Duration};
 
 use libprocess::{Conversions, codec, prelude::*};
-use mesos_framework::{Settings, prelude::*, testing};
+use mesos_framework::{Settings, prelude::*, table::Budget, testing};
 use mesos_kit::Cluster;
 
 pub(super) const PANIC: &str = "the script panics";
 pub(super) const RETRIES: u32 = 2;
+pub(super) const MAX_STEPS: usize = 30;
 
 thread_local! {
     pub(super) static OUTSIDE: RefCell<Outside> = RefCell::default();
@@ -263,6 +264,29 @@ pub(super) struct Listing {
     pub(super) rows: BTreeMap<String, Row>,
     /// The size of the library's records of tasks.
     pub(super) library_bytes: usize,
+    /// The size of what each [`Bulk`] has stored, if it has stored anything.
+    pub(super) bulk_bytes: BTreeMap<usize, usize>,
+}
+
+/// A request whose callback writes so many values.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Bulk {
+    pub(super) keys: usize,
+    pub(super) value_bytes: usize,
+    /// Whether each key is a transaction of its own.
+    pub(super) is_divided: bool,
+}
+
+impl Bulk {
+    fn write(self, number: &str, step: &mut Step) -> Result<(), ApiError> {
+        for key in 0..self.keys {
+            step.put_bytes(format!("bulk/{number}/{key}"), &vec![0; self.value_bytes], Budget::NewWork)?;
+            if self.is_divided {
+                step.end_transaction();
+            }
+        }
+        Ok(())
+    }
 }
 
 struct Jobs<O> {
@@ -275,6 +299,7 @@ impl<O: Output> Framework for Jobs<O> {
     const DESCRIPTOR: Descriptor = Descriptor::new("jobs", "Runs scripts", 7000).routes(&[("/jobs", "The jobs.")]);
 
     fn load(_config: &(), stored: &Snapshot, _step: &mut Step) -> Result<Self, LoadError> {
+        stored.list::<Payload>("payload/")?;
         Ok(Jobs { rows: Table::load(stored, "job/")?, output: PhantomData })
     }
 
@@ -287,7 +312,12 @@ impl<O: Output> Framework for Jobs<O> {
         match (call.method, call.path) {
             ("GET", ["jobs"]) => {
                 let library_bytes = ["mesos/request", "mesos/checkpoint", "mesos/task"].map(|key| step.stored_size(key));
-                let listing = Listing { rows: self.rows.rows().clone(), library_bytes: library_bytes.iter().sum() };
+                let sizes = (0..MAX_STEPS).map(|number| (number, step.stored_size(&format!("bulk/{number}"))));
+                let listing = Listing {
+                    rows: self.rows.rows().clone(),
+                    library_bytes: library_bytes.iter().sum(),
+                    bulk_bytes: sizes.filter(|(_, bytes)| *bytes > 0).collect(),
+                };
                 return Ok(Response { body: codec::encode(&listing).unwrap(), ..Response::text("") });
             }
             ("GET", ["jobs", name]) => return Ok(Response::json(self.rows.find(name)?)),
@@ -297,6 +327,7 @@ impl<O: Output> Framework for Jobs<O> {
                 self.rows.insert(name, Row::default(), step)?;
             }
             ("PUT", ["jobs", _]) => {}
+            ("POST", ["jobs", "bulk", number]) => call.json::<Bulk>()?.write(number, step)?,
             ("DELETE", ["jobs", name]) => step.cancel(name),
             _ => return Err(call.no_route()),
         }
@@ -312,8 +343,14 @@ impl<O: Output> Jobs<O> {
             Err(TaskError::Killed) => Ending::Killed,
             Err(error) => Ending::Failed(error.to_string()),
         };
-        if self.rows.try_update(name, step, |row| row.endings.push(ending)).is_err() {
-            self.rows.update(name, step, |row| row.endings.push(Ending::Refused));
+        let is_refused = match &ending {
+            Ending::Stored(tally) => step.put(format!("payload/{name}"), &tally.payload, Budget::AcceptedWork).is_err(),
+            _ => false,
+        };
+        let updated = self.rows.update(step, name, |row| row.endings.push(ending));
+        assert_eq!(updated.is_err(), is_refused, "a step and a table judge a value differently; job {name}");
+        if is_refused {
+            self.rows.update(step, name, |row| row.endings.push(Ending::Refused)).unwrap();
         }
     }
 

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use libprocess::{Random, prelude::*};
 
-use super::program::{Action, Build, Payload, Script};
+use super::program::{Action, Build, Bulk, MAX_STEPS, Payload, Script};
 
 /// A number that selects a job, an attempt or an agent is taken modulo their count.
 #[derive(Clone, Debug)]
 pub(super) enum Step {
     /// So many jobs with this script.
     Submit(Script, u32),
+    Write(Bulk),
     Cancel(usize),
     /// `mesos kill` of an attempt.
     Kill(usize),
@@ -47,9 +48,10 @@ enum Feature {
     Deploys,
     Outages,
     LostAgents,
+    BulkWrites,
 }
 
-const FEATURES: [Feature; 12] = {
+const FEATURES: [Feature; 13] = {
     use Feature::*;
     [
         Failures,
@@ -64,6 +66,7 @@ const FEATURES: [Feature; 12] = {
         Deploys,
         Outages,
         LostAgents,
+        BulkWrites,
     ]
 };
 
@@ -77,7 +80,7 @@ pub(super) fn generate(random: &Random) -> (u8, Vec<Step>) {
     let mut features = FEATURES.to_vec();
     features.retain(|_| random.below(2) == 0);
     let generator = Generator { random, features };
-    (generator.pick(&[1, 2, 3]), (0..10 + random.below(20)).map(|_| generator.step()).collect())
+    (generator.pick(&[1, 2, 3]), (0..10 + random.below(MAX_STEPS as u64 - 10)).map(|_| generator.step()).collect())
 }
 
 impl Generator<'_> {
@@ -110,6 +113,9 @@ impl Generator<'_> {
             }
         } else if self.uses(Feature::LostAgents, 10) {
             self.pick(&[Step::RebootAgent, Step::CutOff])(choice, self.time())
+        } else if self.uses(Feature::BulkWrites, 12) {
+            let (keys, value_bytes) = self.pick(&[(1024, 1), (1025, 1), (4, 250_000), (5, 250_000)]);
+            Step::Write(Bulk { keys, value_bytes, is_divided: self.random.below(3) == 0 })
         } else if self.random.below(2) == 0 {
             Step::Wait(self.time())
         } else if self.uses(Feature::Bursts, 4) {

@@ -44,7 +44,7 @@ pub(crate) fn cpu_seconds(pid: u32) -> Outcome<f64> {
     Ok(Duration::from(clock.now()?).as_secs_f64())
 }
 
-/// A child that gets SIGTERM when dropped, so that an agent ends its tasks.
+/// A child that gets SIGTERM when dropped, on which an agent with `--no-keep_tasks` ends its tasks.
 pub(crate) struct Process(Child);
 
 impl Process {
@@ -167,7 +167,7 @@ impl Cluster {
     pub(crate) fn spawn_agent(&self, slots: u32, flags: &[&str]) -> Outcome<Process> {
         let port = format!("--port={}", self.agent_port);
         let resources = format!("--resources=cpus:{};mem:65536", f64::from(slots) / 10.0);
-        let common = ["--ip=127.0.0.1", &port, "--work_dir=agent", &resources, "--master", &self.list];
+        let common = ["--ip=127.0.0.1", &port, "--work_dir=agent", "--no-keep_tasks", &resources, "--master", &self.list];
         self.spawn("agent", &[&common, flags].concat())
     }
 

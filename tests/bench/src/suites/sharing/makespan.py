@@ -34,6 +34,7 @@ def compare(cluster):
         (cluster.directory / "input" / str(index)).write_text("one two\n" * 100_000)
     cluster.install(
         "yarn",
+        "--yes",
         hdfs="",
         max_nodes=0,
         schedulers=1,

@@ -153,6 +153,18 @@ fn memory_limit_binds_only_the_greedy_task() {
 }
 
 #[test]
+fn default_agent_limits_only_a_jobs_own_mem() {
+    let Some(host) = Host::new() else { return };
+    let _agent = host.agent("--cgroups_limit_swap");
+    let scheduler = Scheduler::start(&host);
+    let command = "dd if=/dev/zero of=/dev/null bs=200M count=1";
+    scheduler.ends(&scheduler.submit(json!({ "command": command })), "succeeded");
+    let limited = scheduler.submit(json!({ "command": command, "array": "1-1", "mem": 160 }));
+    scheduler.fails_alone(&limited, 1, "exceeded its memory limit of 160MB");
+    host.assert_clean();
+}
+
+#[test]
 fn successors_inherit_no_daemon_or_memory() {
     let Some(host) = Host::new() else { return };
     let _agent = host.agent(&format!("{FULL} --cgroups_limit_swap"));

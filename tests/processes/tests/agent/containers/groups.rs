@@ -93,6 +93,21 @@ fn task_of_another_user_reaches_its_sandbox_by_path() {
 }
 
 #[test]
+fn read_only_volume_needs_no_isolator() {
+    let Some(host) = Host::new() else { return };
+    let _agent = host.agent("");
+    let mut read_only = shared();
+    read_only[0]["mode"] = "RO".into();
+    let reader = task("until cat shared/note; do sleep 0.1; done; touch shared/own", json!({ "volumes": read_only }));
+    let writer = task("echo hello >shared/new; mv shared/new shared/note; sleep 1000", json!({ "volumes": shared() }));
+    launch(&host, "pod", [("reader", reader.env("LC_ALL", "C")), ("writer", writer)]);
+    assert_eq!(host.end("reader").state, TaskState::Failed);
+    assert_eq!(host.file("pod", "tasks/reader/stdout"), "hello\n");
+    assert!(host.file("pod", "tasks/reader/stderr").contains("Read-only file system"));
+    host.assert_clean();
+}
+
+#[test]
 fn failures_stay_within_their_group() {
     let Some(host) = Host::new() else { return };
     let _agent = host.agent(&format!("{FULL} --cgroups_limit_swap"));

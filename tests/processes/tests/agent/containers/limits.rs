@@ -1,6 +1,9 @@
 //! Limits on memory, CPU, processes, disk and logs.
 
-use mesos_protocol::resources::{Name, ResourceLimits, Resources};
+use mesos_protocol::{
+    internal::labels::TaskLabel,
+    resources::{Name, ResourceLimits, Resources},
+};
 
 use super::*;
 
@@ -9,6 +12,56 @@ fn has_soft_limits(root: &CgroupRoot) -> bool {
     let (v1, limit) = (Path::new(HIERARCHY).join("memory").join(&root.0), (1 << 30).to_string());
     let file = v1.join("memory.soft_limit_in_bytes");
     !v1.exists() || fs::write(&file, &limit).is_ok() && fs::read_to_string(&file).unwrap().trim() == limit
+}
+
+const NEEDS_100_MB: &str = "dd if=/dev/zero of=/dev/null bs=100M count=1";
+
+fn with_default_mem(command: &str) -> TaskDraft {
+    TaskInfo::command(command).label(TaskLabel::DefaultMem.key(), "true")
+}
+
+#[test]
+fn limits_are_enforced_by_default() {
+    let Some(host) = Host::new() else { return };
+    // A task keeps the isolation with which it has started.
+    let agent = host.agent("--isolation=posix/cpu,posix/mem");
+    host.start("old", &WAITS.replace("echo done", NEEDS_100_MB));
+    stop(agent, Signal::SIGTERM);
+    let agent = host.agent("--cgroups_limit_swap");
+    host.finish("old");
+    let status = host.status();
+    assert!(status.contains("Agents") && !status.contains("not enforced"), "{status}");
+
+    assert_failed(&host.run("own", TaskInfo::command(NEEDS_100_MB)), Reason::ContainerLimitationMemory, "Requested: 64MB");
+    host.output("default", with_default_mem(NEEDS_100_MB));
+
+    // The root of the cgroups stands for the host. The task that is within its request is the larger one.
+    let holds =
+        "dd if=/dev/zero bs=150M count=1 | { head -c 1 >/dev/null; echo full; until [ -e go ]; do sleep 0.1; done; }";
+    let large = TaskInfo::command(format!("{holds}; exit 7")).id(TaskId::new("large").unwrap()).cpus(0.1).mem(MiB(200));
+    host.log.lock().wanted.push(large);
+    host.reaches("large", TaskState::Running);
+    host.until("the large task has its memory", || host.file("large", "stdout") == "full\n");
+    limit_the_root(&host.cgroups, 240 << 20);
+    assert_failed(&host.run("greedy", with_default_mem(EATS_MEMORY)), Reason::ContainerLimitationMemory, "had no limit");
+    host.finish("large");
+    host.assert_clean();
+    assert_eq!(stop(agent, Signal::SIGTERM), 0);
+    assert_eq!(host.cgroups.directories(), Vec::<PathBuf>::new());
+}
+
+fn limit_the_root(root: &CgroupRoot, bytes: u64) {
+    let limits = [
+        ("memory.limit_in_bytes", bytes),
+        ("memory.memsw.limit_in_bytes", bytes),
+        ("memory.max", bytes),
+        ("memory.swap.max", 0),
+    ];
+    for directory in root.directories() {
+        for (name, value) in limits.into_iter().filter(|(name, _)| directory.join(name).exists()) {
+            fs::write(directory.join(name), value.to_string()).unwrap();
+        }
+    }
 }
 
 #[test]
@@ -31,6 +84,8 @@ fn cgroups_limit_a_task_and_spare_its_neighbour() {
         assert_failed(&status, Reason::ContainerLimitationMemory, "Requested: 64MB Maximum Used: 64MB");
         assert_eq!(status.limitation, Some(Resources::none().mem(MiB(64))));
     }
+    let status = host.run("default", with_default_mem(NEEDS_100_MB));
+    assert_failed(&status, Reason::ContainerLimitationMemory, "Requested: 64MB");
     let forks = host.run("forks", TaskInfo::command("for i in $(seq 60); do sleep 1000 & done"));
     assert_eq!(forks.state, TaskState::Failed);
     assert!(host.file("forks", "stderr").contains("fork"));
@@ -48,9 +103,23 @@ fn cgroups_limit_a_task_and_spare_its_neighbour() {
 fn run_enforces_memory() {
     let Some(testbed) = skip::needs_root().then(Testbed::default) else { return };
     let cgroups = CgroupRoot(testbed.tag().to_owned());
-    let flags = ["--isolation=cgroups/mem", "--launcher=linux", "--cgroups_limit_swap", "--cgroups_root", &cgroups.0];
-    let ended = testbed.run(&[&["run", "--mem=32"], &flags[..], &[EATS_MEMORY]].concat(), TIMEOUT);
-    assert!(ended.status == 137 && ended.stderr.contains("REASON_CONTAINER_LIMITATION_MEMORY"), "{}", ended.stderr);
+    let run = |flags: &[&str], command: &str| {
+        testbed.run(&[&["run", "--cgroups_limit_swap", "--cgroups_root", &cgroups.0], flags, &[command]].concat(), TIMEOUT)
+    };
+    let dies = |flags: &[&str]| {
+        let ended = run(flags, "dd if=/dev/zero of=/dev/null bs=300M count=1");
+        assert!(ended.status == 137 && ended.stderr.contains("REASON_CONTAINER_LIMITATION_MEMORY"), "{flags:?}: {ended:?}");
+    };
+    dies(&["--mem=32"]);
+    let shares = run(&[], NEEDS_100_MB);
+    assert_eq!(shares.status, 0, "{}", shares.stderr);
+    // Marathon's form suggests this size.
+    let server = "python3 -c 'import http.server as s; s.HTTPServer((\"127.0.0.1\", 0), s.SimpleHTTPRequestHandler)'";
+    let small = run(&["--mem=16"], server);
+    assert_eq!(small.status, 0, "{}", small.stderr);
+    assert_eq!(cgroups.directories(), Vec::<PathBuf>::new());
+
+    dies(&["--isolation=cgroups/mem", "--launcher=linux"]);
     assert!(cgroups.containers().is_empty());
 }
 

@@ -151,6 +151,7 @@ fn a_pod_shares_its_networks() {
     host.until("the client is served", || host.file("pod", "tasks/client/stdout").starts_with(expected));
     assert_eq!(["server", "client"].map(|id| address(&host, id)), ["10.77.1.50"; 2]);
     assert_eq!(page("127.0.0.1:31001"), "hello from pod\n");
+    host.shell("iptables -w -S INPUT | grep -q -- '-d 127.0.0.0/8 -i blue .* -j DROP'");
     fs::write(host.sandbox("pod").join("tasks/client/go"), "").unwrap();
     assert_eq!(host.end("server").state, TaskState::Killed);
     assert_nothing_leaks(&host);

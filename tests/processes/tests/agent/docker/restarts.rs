@@ -51,7 +51,10 @@ fn tasks_keep_their_results_and_output() {
     let logged = engine.docker(&["logs", inspected(&site, "service")["Id"].as_str().unwrap()]);
     site.go("service");
     assert_eq!(site.end("service").state, TaskState::Finished);
-    assert!(site.file("service", "stdout").starts_with(&logged), "a line of the engine's log is missing");
+    // The output may have more, because an engine that stops can deliver a line and not log it.
+    let stdout = site.file("service", "stdout");
+    let missing = Vec::from_iter(logged.lines().filter(|line| !stdout.lines().any(|own| own == *line)));
+    assert!(missing.is_empty(), "these lines of the engine's log are missing: {missing:?}");
     for (id, stops) in [("job", 1), ("failing", 1), ("service", 2)] {
         assert_complete(&site, id, stops);
         assert_eq!(site.file(id, "stderr").lines().filter(|line| *line == "end").count(), 1, "{id}");

@@ -137,18 +137,24 @@ fn tokens_without_users_follow_restarts_and_restores() {
     let listed = mesos(&site, "auth tokens");
     let id = listed.lines().find(|line| line.contains("shop.node")).unwrap().split(' ').next().unwrap();
     assert_eq!(mesos(&site, &format!("auth revoke {id}")), format!("revoked {id}, for shop.node"));
+    let revoked_later = mesos(&site, "auth token shop");
     mesos(&site, "registry backup saved");
     let late = mesos(&site, "auth token shop");
+    mesos(&site, &format!("auth revoke {revoked_later}"));
+    let record = || std::fs::read_to_string(site.testbed.path("first/withdrawn-access")).unwrap_or_default();
+    assert!(site.testbed.eventually(TIMEOUT, || record().matches("call_token").count() == 2));
 
     for (work_dir, keeps_late) in [("first", true), ("restored", false)] {
         site.daemon.signal(nix::sys::signal::Signal::SIGKILL);
         site.daemon.wait_until("it has ended", TIMEOUT, |master| !master.runs());
         if work_dir == "restored" {
+            std::fs::rename(site.testbed.path("first"), site.testbed.path("restored.old")).unwrap();
             assert_eq!(site.testbed.run(&["registry", "restore", "saved", "--work_dir", work_dir], TIMEOUT).status, 0);
         }
         site.daemon = start(&site.testbed, work_dir);
         let listed = mesos(&site, "auth tokens");
         assert_eq!(listed.matches("shop").count(), 1 + usize::from(keeps_late), "{listed}");
-        assert_eq!([&kept, &revoked, &late].map(|token| site.accepts(token)), [true, false, keeps_late]);
+        let accepted = [&kept, &revoked, &revoked_later, &late].map(|token| site.accepts(token));
+        assert_eq!(accepted, [true, false, false, keeps_late]);
     }
 }

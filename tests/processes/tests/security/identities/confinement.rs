@@ -253,6 +253,8 @@ fn first_principal_owns_a_namespace() {
     assert_eq!(&*wait(owned.get("a")).unwrap().unwrap().value, b"1");
 
     site.admin(&["cluster", "disown", "shared"]);
+    assert!(wait(foreign.list("")).unwrap_err().to_string().contains("--to other"));
+    site.admin(&["cluster", "disown", "shared", "--to", "other"]);
     assert_eq!(wait(foreign.list("")).unwrap().len(), 1);
     assert!(wait(owned.get("a")).is_err());
 }

@@ -69,12 +69,17 @@ fn members_state_stays_apart() {
     let list = site.list.clone();
     let store = |node: &Running, namespace: &str| Store::new(&node.0, &list, namespace).unwrap().with_timeout(TIMEOUT);
 
-    // A member gets nothing that is in use, but a shared framework may change from the key to a token.
+    // A member gets nothing that is in use, and a shared framework only what is meant for it.
     wait(store(&holder, "shared").put("app", "web")).unwrap();
     let _lease = wait(store(&holder, "leased").try_acquire("holder", secs(600))).unwrap();
     assert_refused(wait(store(&bob, "shared").get("app")), "only an empty one");
     assert_refused(wait(store(&bob, "leased").try_acquire("bob", secs(5))), "only an empty one");
-    assert!(wait(store(&marathon, "shared").get("app")).unwrap().is_some());
+    assert_refused(wait(store(&marathon, "shared").get("app")), "disown shared --to marathon");
+    wait(store(&holder, "marathon").put("app", "web")).unwrap();
+    site.admin(&["cluster", "disown", "shared", "--to", "marathon"]);
+    for namespace in ["marathon", "shared"] {
+        assert!(wait(store(&marathon, namespace).get("app")).unwrap().is_some());
+    }
     assert_refused(wait(store(&bob, "shared").put("app", "mine")), "another principal");
 
     wait(store(&bob, "chronos").put("job", "as root")).unwrap();

@@ -59,6 +59,21 @@ fn batch_jobs_belong_to_roles() {
     assert_eq!(listed("bob"), ["bob eng"]);
     assert_eq!(listed(KEY), ["eve ops", "bob eng"]);
 
+    // A job's output, variables and tasks are those of its Unix user.
+    site.add_user("cat --role eng --run-as daemon");
+    expect(&site.run("cat", "batch show 1"), 0, "whoami");
+    expect(&site.run("cat", "batch logs 1"), 1, "belongs to its Unix user");
+    expect(&site.run("cat", "batch submit --input-from 1 true"), 1, "belongs to its Unix user");
+    site.add_user("dan --role ops --run-as nobody");
+    let mut slot = String::new();
+    let has_slot = || {
+        let listing: Value = serde_json::from_str(&site.run("dan", "tasks --json").stdout).unwrap_or_default();
+        slot = listing["tasks"][0]["id"].as_str().unwrap_or_default().to_owned();
+        !slot.is_empty()
+    };
+    assert!(site.testbed.eventually(TIMEOUT, has_slot));
+    expect(&site.run("dan", &format!("kill {slot}")), 1, "belongs to its Unix user");
+
     // A member sees the other jobs of its role, but changes only those of its run-as users.
     expect(&site.run(KEY, "batch submit --role eng --cpus 64 true"), 0, "3\n");
     expect(&site.run("bob", "batch show 3"), 0, "root");
@@ -93,7 +108,7 @@ fn commands_in_a_job_have_the_current_rights_of_its_submitter() {
 }
 
 #[test]
-fn viewer_cannot_read_what_sbatch_exports() {
+fn viewer_cannot_read_what_a_job_exports() {
     if skip::needs_program("curl").is_none() {
         return;
     }
@@ -117,4 +132,13 @@ fn viewer_cannot_read_what_sbatch_exports() {
         assert!(status == 200 && !body.contains("hunter2"), "{path}: {status} {body}");
     }
     expect(&site.run(KEY, "status 1"), 0, "hunter2");
+
+    expect(&site.run(KEY, "batch submit --export PW=hunter2 sleep 1000"), 0, "2\n");
+    expect(&site.run(KEY, "batch show 2"), 0, "PW=hunter2");
+    let shown = site.run("vera", "batch show 2 --json").stdout;
+    assert!(shown.contains("sleep 1000") && !shown.contains("hunter2"), "{shown}");
+    let state = || site.http_below(&site.master, "vera", "GET state", &json!({})).1;
+    assert!(site.testbed.eventually(TIMEOUT, || state().contains("batch job 2")));
+    assert!(!state().contains("hunter2"));
+    expect(&site.run(KEY, "batch cancel 2"), 0, "job 2");
 }
