@@ -300,9 +300,7 @@ impl Generator<'_> {
         };
         let mut script = Script { detours: self.detours(), write, ending: Ending::Stay };
         // Only a stored message or a reminder keeps such work going.
-        if depth == 1 && self.uses(Feature::Pipes, 20) {
-            script.detours.push(Detour::Pipe(super::JOB_TIME + secs(5)));
-        }
+        let is_long = depth == 1 && self.uses(Feature::Pipes, 20);
         if self.uses(Feature::Exits, 6) {
             script.ending = Ending::Exit;
         } else if self.uses(Feature::Failures, 10) && script.stores_its_id() {
@@ -311,6 +309,10 @@ impl Generator<'_> {
             script.ending = Ending::Background(self.time(), self.target());
         } else if self.uses(Feature::Requests, 3) {
             script.ending = Ending::Show(self.target());
+        }
+        // Each exit starts the key's other work again, so a hundred long scripts that cause one would take hours.
+        if is_long && script.size() == 1 && !matches!(script.ending, Ending::Exit | Ending::Panic) {
+            script.detours.push(Detour::Pipe(super::JOB_TIME + secs(5)));
         }
         script
     }
