@@ -4,7 +4,7 @@ use clap::Args;
 use mesos_client::{
     failure::Failure,
     output,
-    plan::{self, Progress, WaitFlags},
+    plan::{self, Progress, WaitFlags, unreachable::OnAgent},
     table::printable,
 };
 use serde_json::json;
@@ -55,6 +55,8 @@ pub(super) fn run(args: &MoveArgs, as_json: bool) -> Result<(), Failure> {
             |other: &StackView| other.name == stack || other.services.iter().any(|one| one.dependencies.contains(&group));
         let mut affected = client.stacks().await?;
         affected.retain(|other| other.state == StackState::Ready && is_affected(other));
+        let prefix = format!("{group}.{index}.");
+        let old_volumes = client.volumes(|volume| volume.state == "used" && volume.id.starts_with(&prefix)).await?;
         let mut view: MoveView = client.send_once("POST", &path, &MoveRequest { index, to: args.to.clone() }).await?;
         if args.detach {
             return print(&view, format!("the move has begun; see `mesos service show {stack}`"), as_json);
@@ -72,6 +74,7 @@ pub(super) fn run(args: &MoveArgs, as_json: bool) -> Result<(), Failure> {
         if let Some(why) = &view.failure {
             return Err(Failure::new(printable(&format!("the move has failed: {why}"))));
         }
+        await_destruction(client, old_volumes).await?;
         print(
             &view,
             format!("moved {group}-{index} from {} to {}", view.from, view.to.as_deref().unwrap_or_default()),
@@ -82,6 +85,19 @@ pub(super) fn run(args: &MoveArgs, as_json: bool) -> Result<(), Failure> {
         }
         Ok(())
     })
+}
+
+/// It does not wait for a deactivated agent, which keeps its volumes until it is reactivated.
+async fn await_destruction(client: &Client, mut volumes: Vec<OnAgent>) -> Result<(), Failure> {
+    if volumes.is_empty() || !client.rest().knows_masters {
+        return Ok(());
+    }
+    let cluster = client.cluster();
+    let agents = cluster.agents().await?.registered;
+    volumes.retain(|volume| agents.iter().any(|agent| agent.active && agent.id == volume.agent));
+    let progress = async || plan::volumes::destruction_within_reach(cluster, &volumes).await;
+    plan::wait(&cluster.node, WaitFlags::unless_detached(false), progress).await?;
+    Ok(())
 }
 
 /// The scheduler would wait for such an agent to appear.
