@@ -1,6 +1,6 @@
 //! The actor `withdrawals`: keeps a copy of the masters' record of removed users and revoked access.
 //!
-//! Masters that were restored from a backup ask for the copy, so that whoever lost access after the backup does not regain it.
+//! Masters that were restored from a backup ask for the copy, so that a user who lost access after the backup does not regain it.
 
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
