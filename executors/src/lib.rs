@@ -40,8 +40,6 @@ pub use entry::main;
 
 /// The names that an executor written as an actor needs.
 pub mod prelude {
-    #[allow(deprecated, reason = "released names must keep working")]
-    pub use libprocess::Key;
     pub use libprocess::{
         Actor, Context, Exit, Pid,
         time::{millis, mins, secs},

@@ -97,7 +97,6 @@ mod management;
 
 #[cfg(test)]
 mod changed_types;
-mod compat;
 #[doc(hidden)]
 pub mod internal;
 #[cfg(test)]
@@ -141,14 +140,10 @@ use libprocess_wire::{lock, primitives};
 pub use libprocess_derive::Wire;
 
 pub use cluster::{groups, membership, names, topics};
-#[allow(deprecated, reason = "released names must keep working")]
-pub use compat::{Act, Key, ReceiverRoom, Room, Supervising, Waiting, run_all_until_told};
 pub use libprocess_wire::{
     self as wire, Address, AskError, Conversions, Incarnation, Name, NodeIncarnation, Pid, Reply, Subject, TellError,
     Untyped, Unwanted, Wire, WireType, codec,
 };
-#[allow(deprecated, reason = "released names must keep working")]
-pub use libprocess_wire::{Life, NodeLife};
 pub use management::http::routes::Endpoint;
 pub use management::inspect::control::AuditRecord;
 pub use management::inspect::{ActorInfo, Branch};
@@ -210,8 +205,6 @@ pub mod time {
 
 /// Common imports.
 pub mod prelude {
-    #[allow(deprecated, reason = "released names must keep working")]
-    pub use crate::Key;
     pub use crate::{
         Actor, Address, AskError, Context, Exit, ExitNotice, Inspection, Node, Pid, Relation, Reply, Restart, Role, Sender,
         SpawnError, Strategy, Supervisor, TellError, Wire,

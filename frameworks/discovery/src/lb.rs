@@ -22,7 +22,6 @@ mod tests;
 
 use std::{
     net::{IpAddr, SocketAddr},
-    panic::{RefUnwindSafe, UnwindSafe},
     path::PathBuf,
     time::Duration,
 };
@@ -141,10 +140,6 @@ pub struct Config {
     #[arg(skip)]
     has_acme_certificates: bool,
 }
-
-// The released type has these traits, and it can now hold a detector.
-impl UnwindSafe for Config {}
-impl RefUnwindSafe for Config {}
 
 fn parse_node(text: &str) -> Result<Instance, String> {
     if text.contains("://") { Err("write HOST:PORT, without http://".to_owned()) } else { text.parse() }

@@ -21,7 +21,6 @@ pub mod access;
 mod backoff;
 mod binding;
 mod cluster;
-mod compat;
 mod desk;
 mod driver;
 mod event;
@@ -42,8 +41,6 @@ pub mod ui;
 
 pub use backoff::Backoff;
 pub use cluster::{current_user, join};
-#[allow(deprecated, reason = "released names must keep working")]
-pub use compat::run_with_farewell;
 pub use driver::Driver;
 pub use event::{DeferredUpdate, Event, Update};
 pub use flags::{Flags, masters, same_dashes};
@@ -54,8 +51,6 @@ pub use roles::RoleSet;
 /// The types that most frameworks use.
 pub mod prelude {
     pub use crate::{Driver, Event, Update};
-    #[allow(deprecated, reason = "released names must keep working")]
-    pub use libprocess::Key;
     pub use libprocess::{
         Actor, Context, Exit, ExitNotice, Inspection, Pid, Reply,
         time::{millis, mins, secs},

@@ -213,11 +213,6 @@ impl Fetch {
         response.read(max_bytes).await
     }
 
-    /// Like [`execute`](Self::execute), with the error as text.
-    pub async fn send(self) -> Result<Fetched, String> {
-        self.execute().await.map_err(|error| error.to_string())
-    }
-
     /// Like [`execute`](Self::execute), but leaves the body to the caller.
     pub(crate) async fn open(mut self) -> Result<Opened, FetchError> {
         match self.service.take() {
@@ -337,11 +332,11 @@ mod tests {
         let result = blocking::wait(async {
             let node = Node::builder().threads(1).start().await.unwrap();
             let (reply, result) = Reply::pair();
-            node.spawn_future(async move { reply.send(fetch.send().await) });
+            node.spawn_future(async move { reply.send(fetch.execute().await) });
             result.await.unwrap()
         });
         server.join().unwrap();
-        result.map(|response| response.body)
+        result.map(|response| response.body).map_err(|error| error.to_string())
     }
 
     #[test]

@@ -61,8 +61,6 @@ pub(crate) use self::{
     guards::{Guards, Realms},
     help::help,
 };
-#[allow(deprecated, reason = "released names must keep working")]
-pub use crate::compat::Deciding;
 use crate::runtime::role::Role;
 
 /// The access level that an endpoint requires.

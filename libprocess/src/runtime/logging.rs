@@ -22,8 +22,6 @@ use tracing::{Level, level_filters::LevelFilter};
 pub(crate) use self::recent::recent_lines;
 #[doc(inline)]
 pub use self::subscriber::init;
-#[allow(deprecated, reason = "released names must keep working")]
-pub use crate::compat::take_back;
 
 /// The most verbose override as a number, or 0 for none.
 static HIGHEST: AtomicU8 = AtomicU8::new(0);

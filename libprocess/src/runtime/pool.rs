@@ -40,8 +40,6 @@ use std::{fmt, ops::RangeInclusive, sync::Arc, time::Duration};
 
 use libprocess_wire::{Name, Pid};
 
-#[allow(deprecated, reason = "released names must keep working")]
-pub use crate::compat::Pooling;
 use crate::{
     Actor, Context, Exit, Node, Restart, SpawnError, Supervisor,
     node::NodeCore,

@@ -4,8 +4,6 @@
 
 use std::{fmt, net::SocketAddr, str::FromStr, sync::Arc};
 
-#[allow(deprecated, reason = "released names must keep working")]
-pub use crate::compat::{Life, NodeLife};
 use serde::{Deserialize, Serialize};
 
 /// Name of an actor, unique on its node.

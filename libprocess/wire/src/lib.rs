@@ -13,7 +13,6 @@
 
 pub mod address;
 pub mod codec;
-mod compat;
 #[allow(missing_docs, reason = "internal")]
 mod condition;
 mod conversions;
@@ -47,8 +46,6 @@ pub use scope::{Asked, Exported, Scope, enter_scope, with_scope};
 pub use subject::Subject;
 pub use wire_type::WireType;
 
-#[allow(deprecated, reason = "released names must keep working")]
-pub use crate::compat::{Life, NodeLife};
 use serde::{Serialize, de::DeserializeOwned};
 
 /// A type that can cross the network, or be stored. With `libprocess`, derive it:

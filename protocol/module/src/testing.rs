@@ -4,7 +4,6 @@ use std::{
     collections::BTreeMap,
     fmt::{self, Debug},
     net::SocketAddr,
-    panic::{RefUnwindSafe, UnwindSafe},
     sync::{
         Arc,
         atomic::{AtomicU16, Ordering},
@@ -42,10 +41,6 @@ struct Inner {
     /// By their nodes' addresses. Dropping a reply kills that process.
     processes: Mutex<BTreeMap<SocketAddr, Reply<()>>>,
 }
-
-// The daemons' released `Config` types have these traits, and can hold a `Program`.
-impl UnwindSafe for Program {}
-impl RefUnwindSafe for Program {}
 
 impl Debug for Program {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

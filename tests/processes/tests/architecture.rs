@@ -495,7 +495,7 @@ fn layers_of_libprocess_use_only_lower_ones() {
     for (path, code) in &code_by_file {
         let own = words(path)[2];
         let Some(own_layer) = layer_of(own) else {
-            let is_known = ["changed_types", "compat", "internal", "lib", "node"].contains(&own);
+            let is_known = ["changed_types", "lib", "node"].contains(&own);
             assert!(is_known, "{path} is in no layer; move it into one of {LAYERS:?}");
             continue;
         };

@@ -106,7 +106,7 @@ impl<I: Wire> StreamConfig<I> {
     /// Adds a projection, whose progress is stored under `name`. A new name starts with all items that the streams still hold.
     pub fn projection(mut self, name: &str, projection: impl Projection<I>) -> Self {
         let erased = Box::new(Typed { projection, item: PhantomData });
-        self.streams.projections.push(NamedProjection { name: name.into(), erased: Arc::new(AssertUnwindSafe(erased)) });
+        self.streams.projections.push(NamedProjection { name: name.into(), erased: Arc::from(erased) });
         self
     }
 
@@ -186,7 +186,7 @@ impl<P: Projection<I>, I: Wire> Erased for Typed<P, I> {
 #[derive(Clone)]
 pub(crate) struct NamedProjection {
     pub(crate) name: Arc<str>,
-    erased: Arc<AssertUnwindSafe<Box<dyn Erased>>>,
+    erased: Arc<dyn Erased>,
 }
 
 impl NamedProjection {

@@ -122,10 +122,6 @@ impl Client {
         answer.await.map_err(|_| stopped())?
     }
 
-    /// Like [`Client::request`], with the error as text.
-    pub async fn send(&self, server: &str, request: Request, timeout: Duration) -> Result<Response, String> {
-        self.request(server, request, timeout).await.map_err(|error| error.to_string())
-    }
 }
 
 fn check_server(server: &str) -> Result<(), ClientError> {

@@ -71,7 +71,7 @@ pub(super) fn install(
     writer: impl for<'a> MakeWriter<'a> + Send + Sync + 'static,
 ) {
     // openraft logs routine events as errors. A filter that names it, such as `openraft=info`, replaces this default.
-    let filter = EnvFilter::new(format!("openraft=off,{}", crate::compat::with_moved_targets(&level.0)));
+    let filter = EnvFilter::new(format!("openraft=off,{}", level.0));
     let log = tracing_subscriber::fmt::layer().with_writer(writer.and(|| Recent));
     let log = match json {
         true => log.json().with_filter(Raised(filter)).boxed(),

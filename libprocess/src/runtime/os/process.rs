@@ -21,8 +21,6 @@ mod wait;
 
 use std::io;
 
-#[allow(deprecated, reason = "released names must keep working")]
-pub use crate::compat::look;
 pub use account::Account;
 pub use children::{Children, EndedChild};
 pub use handle::ProcessHandle;

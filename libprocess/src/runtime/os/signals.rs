@@ -12,8 +12,6 @@ use tokio::{
 };
 
 use super::process::ignores;
-#[allow(deprecated, reason = "released names must keep working")]
-pub use crate::compat::hold_back;
 
 /// Signals that ask a program to end.
 pub const ENDING: [Signal; 3] = [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP];

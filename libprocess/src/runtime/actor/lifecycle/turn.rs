@@ -134,7 +134,7 @@ fn log(slot: &dyn AnySlot, exit: &Exit, location: Option<&str>) {
 }
 
 /// Users' log filters name this target.
-const LOG_TARGET: &str = "libprocess::actor::lifecycle";
+const LOG_TARGET: &str = "libprocess::runtime::actor::lifecycle";
 
 /// The last step of termination: releases the name and notifies the watchers.
 fn tell(slot: &dyn AnySlot, counter: u64, exit: Exit) {
