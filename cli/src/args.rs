@@ -614,11 +614,11 @@ mod tests {
         let Command::Master(args) = parse("master --work-dir=/m --allocation-interval=50ms").unwrap().command else {
             panic!("another command")
         };
-        assert_eq!(args.master.flags().allocation_interval, std::time::Duration::from_millis(50));
+        assert_eq!(args.master.flags.allocation_interval, std::time::Duration::from_millis(50));
         let Command::Agent(args) = parse("agent --master=h:1 --work_dir=/a --advertise-ip 10.0.0.7").unwrap().command else {
             panic!("another command")
         };
-        assert_eq!(args.agent.flags().master.as_deref(), Some("h:1"));
+        assert_eq!(args.agent.flags.master.as_deref(), Some("h:1"));
         assert!(parse("--log_level debug --json tasks").is_ok());
         assert!(parse("slave --master=h:1 --work_dir=/a").is_ok());
     }

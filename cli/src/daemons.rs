@@ -28,12 +28,12 @@ pub(crate) fn master(args: MasterArgs, shown: ShownFlags, as_json: bool) -> Resu
     let config = master_config(&args)?;
     let lock = |work_dir| lock_master_dir(work_dir, "give each master its own --work_dir");
     // Kept until the master has ended.
-    let _lock = config.flags().work_dir.as_deref().map(lock).transpose()?;
+    let _lock = config.flags.work_dir.as_deref().map(lock).transpose()?;
     hold_back()?;
     live(as_json, "master", None, async {
         let node =
             args.bind.start(Role::Master, mesos_driver::MASTER_PORT, shown, DaemonSecurity::Master(args.security)).await?;
-        let control = mesos_master::start_with(&node, config).await?;
+        let control = mesos_master::start(&node, config).await?;
         args.issuer.start(&control).await?;
         Ok((node, control))
     })
@@ -49,17 +49,17 @@ pub(crate) fn master_config(args: &MasterArgs) -> Result<mesos_master::Config, F
 /// Runs an agent until a signal stops it.
 pub(crate) fn agent(mut args: AgentArgs, shown: ShownFlags, as_json: bool) -> Result<(), Failure> {
     check_agent(&args, &shown)?;
-    let (masters, work_dir) = args.agent.flags().check().map_err(Failure::new)?;
+    let (masters, work_dir) = args.agent.flags.check().map_err(Failure::new)?;
     args.bind.key = args.bind.key.of_agent(&masters, &work_dir);
     hold_back_all()?;
     let launcher =
-        ProcessLauncher::recoverable_with("/proc/self/exe", args.agent.runtime_dir(), args.agent.containers().clone());
+        ProcessLauncher::recoverable("/proc/self/exe", args.agent.runtime_dir(), args.agent.containers().clone());
     let launcher = Arc::new(launcher.map_err(Failure::new)?);
     let machine = launcher.clone();
     let wind_down: WindDown = |node| Box::pin(async move { mesos_slave::wind_down(&node).await });
     let lived = live(as_json, "agent", Some(wind_down), async {
         let node = args.bind.start(Role::Agent, AGENT_PORT, shown, DaemonSecurity::Agent(args.security)).await?;
-        let started = mesos_slave::start_with(&node, args.agent, machine).await;
+        let started = mesos_slave::start(&node, args.agent, machine).await;
         Ok((node, started?))
     });
     launcher.end();
@@ -68,7 +68,7 @@ pub(crate) fn agent(mut args: AgentArgs, shown: ShownFlags, as_json: bool) -> Re
 
 /// Validates an agent's flags, and that its MOUNT disks exist on this host.
 pub(crate) fn check_agent(args: &AgentArgs, shown: &ShownFlags) -> Result<(), Failure> {
-    args.agent.flags().check().map_err(Failure::new)?;
+    args.agent.flags.check().map_err(Failure::new)?;
     args.agent.containers().check().map_err(Failure::new)?;
     args.agent.check_lending().map_err(Failure::new)?;
     args.agent.check_default_container().map_err(Failure::new)?;

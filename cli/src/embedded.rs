@@ -41,7 +41,7 @@ pub(crate) struct Plan {
 impl Plan {
     /// Several agents get the attribute `name`. Their host names stay equal, because tasks and clients connect to those.
     fn attributes_of(&self, number: u32) -> Result<Option<Attributes>, Failure> {
-        let mut attributes = self.agent.flags().attributes.clone();
+        let mut attributes = self.agent.flags.attributes.clone();
         if self.agents > 1 && attributes.as_ref().is_none_or(|given| given.get("name").is_none()) {
             let name = Attribute::new("name", format!("agent-{number}").as_str()).map_err(Failure::new)?;
             attributes.get_or_insert_default().push(name);
@@ -51,7 +51,7 @@ impl Plan {
 
     /// `--resources` for the agent with this number, from 1. Ports that the user names are left as they are.
     fn resources_of(&self, number: u32) -> Option<String> {
-        let given = self.agent.flags().resources.clone();
+        let given = self.agent.flags.resources.clone();
         let text = given.as_deref().unwrap_or_default().trim();
         let share = 1000 / self.agents;
         if !self.splits_ports || share == 0 || text.contains("ports") || text.starts_with("file:") {
@@ -117,13 +117,13 @@ impl Embedded {
             if plan.masters == 1 || plan.work_dir.is_some() { RegistryKind::InMemory } else { RegistryKind::ReplicatedLog };
         let config = |work_dir| {
             let mut config = plan.master.clone();
-            config.flags_mut().registry = registry;
-            config.flags_mut().work_dir = work_dir;
+            config.flags.registry = registry;
+            config.flags.work_dir = work_dir;
             config
         };
         if plan.masters == 1 {
             let work_dir = plan.work_dir.as_ref().map(|directory| directory.join("master-1"));
-            mesos_master::start_with(&self.master, config(work_dir).temporary_uploads(self.folder.path().join("master-1")))
+            mesos_master::start(&self.master, config(work_dir).temporary_uploads(self.folder.path().join("master-1")))
                 .await?;
             return Ok(());
         }
@@ -134,29 +134,29 @@ impl Embedded {
         }
         for (master, number) in self.masters().zip(1..) {
             let work_dir = Some(plan.work_dir.as_deref().unwrap_or(self.folder.path()).join(format!("master-{number}")));
-            mesos_master::start_with(master, config(work_dir).masters(self.master_list())).await?;
+            mesos_master::start(master, config(work_dir).masters(self.master_list())).await?;
         }
         Ok(())
     }
 
     async fn fill(&mut self, plan: Plan) -> Result<(), Failure> {
         self.start_masters(&plan).await?;
-        let launcher = Arc::new(ProcessLauncher::new_with("/proc/self/exe", plan.containers.clone()).map_err(Failure::new)?);
+        let launcher = Arc::new(ProcessLauncher::new("/proc/self/exe", plan.containers.clone()).map_err(Failure::new)?);
         self.launcher = Some(launcher.clone());
         for number in 1..=plan.agents {
             let bind = SocketAddr::new(plan.bind.ip(), 0);
             let node = node(bind, Role::Agent, &plan).await?;
             self.agents.push(node.clone());
             let mut config = plan.agent.clone();
-            *config.flags_mut() = mesos_slave::Flags {
+            config.flags = mesos_slave::Flags {
                 master: Some(self.master_list()),
                 work_dir: Some(plan.work_dir.as_deref().unwrap_or(self.folder.path()).join(format!("agent-{number}"))),
                 registration_backoff_factor: Duration::ZERO,
                 resources: plan.resources_of(number),
                 attributes: plan.attributes_of(number)?,
-                ..plan.agent.flags().clone()
+                ..plan.agent.flags.clone()
             };
-            mesos_slave::start_with(&node, config, launcher.clone()).await?;
+            mesos_slave::start(&node, config, launcher.clone()).await?;
         }
         for node in self.masters().chain(&self.agents) {
             node.set_ready();

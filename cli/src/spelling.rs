@@ -65,7 +65,7 @@ mod tests {
         let switches = |flag: &str| {
             let read = args::read(line(&format!("mesos agent --master=h:1 --work_dir=/a {flag}")));
             let args::Command::Agent(agent) = read.unwrap().command else { panic!("another command") };
-            agent.agent.flags().switch_user
+            agent.agent.flags.switch_user
         };
         for yes in ["--switch_user", "--switch-user=true", "--switch_user=1"] {
             assert!(switches(yes), "{yes}");

@@ -26,8 +26,9 @@ const MISSING_STATE: &str = "this master has no state, and no master that answer
 #[derive(clap::Args, Clone, Debug)]
 #[command(rename_all = "snake_case")]
 pub struct Config {
+    /// The settings that do not concern the group.
     #[command(flatten)]
-    flags: Flags,
+    pub flags: Flags,
 
     #[command(flatten)]
     pub(crate) policy: PolicyFlags,
@@ -116,16 +117,6 @@ impl Config {
     /// Runs this simulated program in place of the files in `--modules`.
     pub(crate) fn simulate_modules(&mut self, program: Option<mesos_module::testing::Program>) {
         self.modules.simulated = program;
-    }
-
-    /// The settings that do not concern the group.
-    pub fn flags(&self) -> &Flags {
-        &self.flags
-    }
-
-    /// The basic flags, for changing them.
-    pub fn flags_mut(&mut self) -> &mut Flags {
-        &mut self.flags
     }
 
     /// Checks that the settings agree with each other.

@@ -96,20 +96,12 @@ pub use work_dir::{BackupSummary, RecoverySummary, check_backup, check_recovery,
 
 use work_dir::WorkDir;
 
-/// Starts a single master on a node. It leads when this returns. See [`start_with`].
-///
-/// # Errors
-/// Conflicting flags, an unreadable work directory, or an actor name that is taken.
-pub async fn start(node: &Node, flags: Flags) -> Result<Supervisor, Exit> {
-    start_with(node, flags.into()).await
-}
-
 /// Starts a master on a node. A single master leads when this returns; a member of a group does not wait for an election.
 /// The returned supervisor exits when restarts no longer help.
 ///
 /// # Errors
 /// Conflicting flags, an unreadable work directory, or an actor name that is taken.
-pub async fn start_with(node: &Node, config: Config) -> Result<Supervisor, Exit> {
+pub async fn start(node: &Node, config: Config) -> Result<Supervisor, Exit> {
     config.check().map_err(Exit::failed)?;
     if let Some(path) = config.policy.whitelist() {
         allocator::whitelist::read(node.clone(), path).await.map_err(Exit::failed)?;
@@ -123,7 +115,7 @@ pub async fn start_with(node: &Node, config: Config) -> Result<Supervisor, Exit>
 }
 
 async fn start_children(node: &Node, control: &Supervisor, config: Config) -> Result<(), Exit> {
-    let flags = config.flags().clone();
+    let flags = config.flags.clone();
     if let Some(work_dir) = &flags.work_dir {
         key_check::verify(node, work_dir).await?;
     }

@@ -50,7 +50,7 @@ use libprocess::{
 };
 use mesos_containerizer::{
     Ended, LaunchError,
-    container::Launched,
+    launcher::Launched,
     internal::{actors, host::Host},
 };
 use mesos_detector::Detector;

@@ -15,8 +15,9 @@ use crate::{Flags, archive::ArchiveFlags};
 /// Configuration of an agent. Parse it with clap, or convert it from [`Flags`].
 #[derive(clap::Args, Clone, Debug)]
 pub struct Config {
+    /// The agent's master, directory and resources.
     #[command(flatten)]
-    pub(crate) flags: Flags,
+    pub flags: Flags,
     #[command(flatten)]
     containers: ContainerFlags,
     #[command(flatten)]
@@ -162,16 +163,6 @@ pub(crate) fn parse_interval(text: &str) -> Result<Duration, String> {
 }
 
 impl Config {
-    /// The basic flags.
-    pub fn flags(&self) -> &Flags {
-        &self.flags
-    }
-
-    /// The basic flags, for changing them.
-    pub fn flags_mut(&mut self) -> &mut Flags {
-        &mut self.flags
-    }
-
     /// The flags for the agent's [`ProcessLauncher`](mesos_containerizer::ProcessLauncher).
     pub fn containers(&self) -> &ContainerFlags {
         &self.containers

@@ -87,22 +87,14 @@ const POLICY_FILE: &str = "access-policy.json";
 /// Timeout for containers to terminate when the agent stops.
 const CONTAINERS_END_WITHIN: Duration = Duration::from_secs(10);
 
-/// Starts an agent with the default recovery and garbage collection settings. See [`start_with`].
-///
-/// # Errors
-/// As for [`start_with`].
-pub async fn start(node: &Node, flags: Flags, launcher: Arc<dyn Launcher>) -> Result<Supervisor, Exit> {
-    start_with(node, flags.into(), launcher).await
-}
-
 /// Starts an agent on a node. The returned supervisor restarts the agent's actors with a backoff.
 ///
-/// If the launcher [keeps containers](Launcher::keeps_containers), the agent stores its state in the node's journal and
+/// If the launcher keeps containers, the agent stores its state in the node's journal and
 /// recovers its id and tasks. With `--recover=cleanup`, it kills those tasks and shuts the node down.
 ///
 /// # Errors
 /// Invalid flags, an unusable work directory, stored state that cannot be recovered, or a second agent on the node.
-pub async fn start_with(node: &Node, config: Config, launcher: Arc<dyn Launcher>) -> Result<Supervisor, Exit> {
+pub async fn start(node: &Node, config: Config, launcher: Arc<dyn Launcher>) -> Result<Supervisor, Exit> {
     start_boxed(node, config, launcher).await
 }
 
@@ -119,7 +111,7 @@ async fn start_actors(node: &Node, config: Config, launcher: Arc<dyn Launcher>) 
     let (master, work_dir) = flags.check().map_err(Exit::failed)?;
     config.check_lending().map_err(Exit::failed)?;
     let detector = Detector::new(&master).map_err(Exit::failed)?;
-    let host = Host::open(launcher, &work_dir).await?;
+    let host = launcher.open(work_dir.clone()).await?;
     if let Some(why) = host.system.why_unlimited() {
         if config.lending.estimates() {
             let cause =

@@ -105,7 +105,7 @@ pub(super) fn run(args: DoctorArgs, as_json: bool) -> Result<(), Failure> {
                 findings.extend(certificates::check(daemon, &flags));
                 work_dirs.extend(flags.get("work_dir").map(PathBuf::from));
                 if let Command::Config(ConfigCommand::Agent(configured)) = cli.command {
-                    agents_master.clone_from(&configured.agent.flags().master);
+                    agents_master.clone_from(&configured.agent.flags.master);
                     agent = flags;
                 }
             }

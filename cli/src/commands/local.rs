@@ -39,7 +39,7 @@ pub(super) fn run(args: LocalArgs, as_json: bool) -> Result<(), Failure> {
     let needs = |wanted| args.frameworks.ports.iter().any(|(kind, _)| kind.local_needs == wanted);
     let mut agent = args.daemons.agent.clone();
     if needs(LocalNeeds::PortsAndPrograms) {
-        share_programs(agent.flags_mut().executor_environment_variables.get_or_insert_default());
+        share_programs(agent.flags.executor_environment_variables.get_or_insert_default());
     }
     let plan = Plan {
         bind: SocketAddr::from((Ipv4Addr::LOCALHOST, args.port)),

@@ -151,8 +151,8 @@ async fn create_users(host: &Host, key: &ClusterKey, administrator: &str, passwo
     };
     let (master, client) = (start_node(Role::Master).await?, start_node(Role::Operator).await?);
     let mut config = mesos_master::Config::from(mesos_master::Flags::default());
-    config.flags_mut().work_dir = Some(host.work_dir.clone());
-    let outcome = match mesos_master::start_with(&master, config).await {
+    config.flags.work_dir = Some(host.work_dir.clone());
+    let outcome = match mesos_master::start(&master, config).await {
         Ok(_supervisor) => add_users(&client, &master, administrator, password).await,
         Err(exit) => Err(exit.into()),
     };

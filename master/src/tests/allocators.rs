@@ -36,7 +36,7 @@ fn strict_priority_serves_the_named_role_first_and_the_default_does_not() {
 fn a_master_with_an_unknown_allocator_does_not_start_and_names_those_there_are() {
     simulate(seeds(1), async |sim| {
         let node = sim.node("10.0.0.1:5050").start().await;
-        let refused = crate::start(&node, Flags { allocator: "fifo".to_owned(), ..flags() }).await;
+        let refused = crate::start(&node, Flags { allocator: "fifo".to_owned(), ..flags() }.into()).await;
         let why = refused.err().unwrap().to_string();
         assert!(why.contains("--allocator") && why.contains("hierarchical or strict_priority"), "{why}");
     });

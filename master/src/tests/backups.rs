@@ -5,11 +5,11 @@ use std::path::Path;
 use libprocess::prelude::*;
 use libprocess::testing::{seeds, simulate};
 
-use crate::{Config, check_backup, start_with};
+use crate::{Config, check_backup};
 
 async fn start(node: &Node, flags: &str) {
     let config: Config = mesos_protocol::flags::read(&format!("--work_dir=/m {flags}")).unwrap();
-    start_with(node, config).await.unwrap();
+    start(node, config).await.unwrap();
 }
 
 async fn files(node: &Node) -> Vec<String> {

@@ -9,7 +9,7 @@ use libprocess_raft::StateMachine;
 
 use super::kit::Stage;
 use crate::replicated::{Recovery, Replicated, backup_file};
-use crate::{Config, Flags, restore, start_with};
+use crate::{Config, Flags, restore, start};
 
 const GROUP: [&str; 3] = ["10.0.0.1:5050", "10.0.0.2:5050", "10.0.0.3:5050"];
 
@@ -38,7 +38,7 @@ async fn group(sim: &Sim) -> (Vec<Node>, Vec<u8>) {
     let mut nodes = Vec::new();
     for address in GROUP {
         let node = boot(sim, address).await;
-        start_with(&node, member()).await.unwrap();
+        start(&node, member()).await.unwrap();
         nodes.push(node);
     }
     sim.clock().advance(secs(10)).await;
@@ -61,19 +61,19 @@ fn returning_majority_stops_after_a_restore() {
         let restored = sim.restart(&nodes[0]).await;
         restored.disk().remove(Path::new("/m")).await.unwrap();
         restore(&restored, Path::new("/m"), &backup).await.unwrap();
-        start_with(&restored, alone()).await.unwrap();
+        start(&restored, alone()).await.unwrap();
 
         let mut returned = Vec::new();
         for node in &nodes[1..] {
             let node = sim.restart(node).await;
-            start_with(&node, member()).await.unwrap();
+            start(&node, member()).await.unwrap();
             returned.push(node);
         }
         sim.clock().advance(secs(10)).await;
         assert!(leaders(&returned).is_empty());
         for node in &returned {
             sim.kill(node);
-            let error = start_with(&sim.restart(node).await, member()).await.err().unwrap().to_string();
+            let error = start(&sim.restart(node).await, member()).await.err().unwrap().to_string();
             assert!(error.contains("recovered without it") && error.contains(GROUP[0]), "{error}");
         }
         assert!(!is_fenced(&restored).await);
@@ -90,7 +90,7 @@ fn recovered_copy_does_not_stop_a_working_group() {
         state.recovery = Some(Recovery { time: 1, former_masters: GROUP.map(String::from).into() });
         let copy = boot(&sim, "10.0.0.9:5050").await;
         restore(&copy, Path::new("/m"), &backup_file(&state.snapshot().unwrap())).await.unwrap();
-        start_with(&copy, alone()).await.unwrap();
+        start(&copy, alone()).await.unwrap();
         sim.clock().advance(secs(30)).await;
         assert_eq!(leaders(&nodes).len(), 1);
         for node in &nodes {

@@ -148,7 +148,7 @@ impl Stage {
     }
 
     pub(super) async fn on(node: Node, flags: Flags) -> Stage {
-        start(&node, flags).await.unwrap();
+        start(&node, flags.into()).await.unwrap();
         Stage { node }
     }
 

@@ -39,7 +39,7 @@ fn migration_survives_a_crash_at_every_disk_step() {
             simulate(seed.clone(), async |sim| {
                 let node = node_with(&sim, &old_registry()).await;
                 if let Either::Right((started, _)) =
-                    select(pin!(sim.crash_at_step(&node, step)), pin!(start(&node, flags()))).await
+                    select(pin!(sim.crash_at_step(&node, step)), pin!(start(&node, flags().into()))).await
                 {
                     finished.set(started.is_ok());
                     sim.crash(&node);
@@ -63,7 +63,7 @@ fn unreadable_registry_is_refused_and_kept() {
     ] {
         simulate(seeds(1), async |sim| {
             let node = node_with(&sim, file.as_bytes()).await;
-            let error = start(&node, flags()).await.err().unwrap().to_string();
+            let error = start(&node, flags().into()).await.err().unwrap().to_string();
             assert!(["/m/registry", cause, remedy].iter().all(|part| error.contains(part)), "{error}");
             assert_eq!(node.disk().read("/m/registry".as_ref()).await.unwrap(), file.as_bytes());
         });
@@ -77,7 +77,7 @@ fn missing_log_starts_no_new_cluster() {
         sim.kill(&stage.node);
         let node = sim.restart(&stage.node).await;
         node.disk().remove("/m/raft".as_ref()).await.unwrap();
-        let error = start(&node, flags()).await.err().unwrap().to_string();
+        let error = start(&node, flags().into()).await.err().unwrap().to_string();
         assert!(error.contains("/m/raft is missing") && error.contains("mesos registry restore"), "{error}");
     });
 }

@@ -13,7 +13,7 @@ async fn agents_and_frameworks_come_in_through_their_own_port_only() {
     let with = |role| Node::builder().bind("127.0.0.1:0").key(key.clone()).role(role).threads(1).start();
     let (master, agent, framework) = (with(Role::Master), with(Role::Agent), with(Role::Framework));
     let (master, agent, framework) = (master.await.unwrap(), agent.await.unwrap(), framework.await.unwrap());
-    crate::start(&master, flags()).await.unwrap();
+    crate::start(&master, flags().into()).await.unwrap();
     let at = format!("master@{}", master.address());
     agent.connect::<FromAgent>(at.clone()).await.unwrap();
     framework.connect::<FromScheduler>(at.clone()).await.unwrap();

@@ -16,7 +16,7 @@ use sha2::{Digest, Sha256};
 
 use super::kit::{Stage, launch, offers, run_task};
 use crate::access::log::{AccessState, Encoded};
-use crate::{restore, start_with};
+use crate::restore;
 
 const ADDRESSES: [&str; 3] = ["10.0.0.1:5050", "10.0.0.2:5050", "10.0.0.3:5050"];
 const IN_GROUP: &str = "--masters=10.0.0.1:5050,10.0.0.2:5050,10.0.0.3:5050";
@@ -28,7 +28,7 @@ async fn boot(sim: &Sim, index: usize) -> Node {
 
 async fn start(node: Node, flags: &str) -> Node {
     let config = mesos_protocol::flags::read(&format!("--work_dir=/m --upload_retention=1mins {flags}")).unwrap();
-    start_with(&node, config).await.unwrap();
+    crate::start(&node, config).await.unwrap();
     node
 }
 

@@ -318,7 +318,7 @@ fn streams_end_at_the_limit_and_with_the_master() {
     simulate(seeds(3), async |sim| {
         let stage = Stage { node: sim.node("10.0.0.1:5050").start().await };
         let config = mesos_protocol::flags::read("--registry=in_memory --max_operator_event_stream_subscribers=1");
-        crate::start_with(&stage.node, config.unwrap()).await.unwrap();
+        crate::start(&stage.node, config.unwrap()).await.unwrap();
         let (first, _) = Events::open(&stage, Encoding::Json).await;
         let (second, _) = Events::open(&stage, Encoding::Json).await;
         assert_eq!(first.next().await, None);

@@ -28,7 +28,7 @@ pub struct ContainerLaunch {
     /// Upper limits, where they differ from `resources`.
     pub limits: ResourceLimits,
     /// Makes it a debug container, which has its parent's namespaces, working directory and environment and ends with the
-    /// agent. Its standard streams go to [`attach`](crate::Launcher::attach) only, and wait there until they are read.
+    /// agent. Its standard streams go to [`attach`](crate::host::Containers::attach) only, and wait there until they are read.
     pub session: bool,
     /// Records that `container` has options that need root. See [`Privileges::beyond_user`].
     pub privileged: bool,

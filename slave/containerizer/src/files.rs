@@ -43,7 +43,7 @@ pub struct Entry {
     pub gid: u32,
 }
 
-/// See [`crate::Launcher::owner_names`].
+/// See [`crate::host::System::owner_names`].
 pub(crate) async fn owner_names(uid: u32, gid: u32) -> (Option<String>, Option<String>) {
     let names = move || {
         Ok((User::from_uid(uid.into())?.map(|user| user.name), Group::from_gid(gid.into())?.map(|group| group.name)))

@@ -4,7 +4,7 @@
 //!   agent, HTTP API ──▶ containerizer ──▶ container(ID) ──▶ fetcher, provisioner            actors.rs
 //!                                             │ Instance                                    runtime.rs
 //!                      ┌──────────────────────┴──────────────────┐
-//!                   Monitor                              any other Launcher                 host/released.rs
+//!                   Monitor                              a SimulatedMachine                 simulated.rs
 //!   agent process ═ socket ═ supervise ── executor ── tasks
 //!         └── starter ── forks ──┘
 //! ```
@@ -24,8 +24,6 @@ mod acl;
 mod actors;
 mod attach;
 mod cgroup;
-pub mod container;
-pub mod containerizer;
 mod control;
 mod dir;
 mod docker;
@@ -70,6 +68,7 @@ mod rotated;
 mod runtime;
 mod sandbox;
 mod secret_variables;
+pub mod simulated;
 mod sockets;
 mod spec;
 pub mod starter;
@@ -82,7 +81,6 @@ mod work_dir;
 #[cfg(test)]
 use libprocess::codec; // where `mutations` looks for it
 
-pub use containerizer::{Containerizer, Message, Request};
 pub use control::{
     ContainerError, ContainerIo, ContainerLaunch, ContainerOutput, ContainerSummary, Limitation, Privileges, Termination,
     Usage,
@@ -90,7 +88,7 @@ pub use control::{
 pub use files::{Chunk, Entry, FileError, READ_MAX};
 pub use flags::ContainerFlags;
 pub use launcher::{
-    Boxed, Collected, ContainerConfig, Credential, Ended, Ending, LaunchError, Launcher, Machine, Recovered, Run, Sandbox,
+    Boxed, Collected, ContainerConfig, Credential, Ended, LaunchError, Launched, Launcher, Machine, Recovered, Sandbox,
     SandboxPath,
 };
 pub use process::ProcessLauncher;

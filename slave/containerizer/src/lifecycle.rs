@@ -9,7 +9,7 @@ use tokio::{io::AsyncWriteExt, net::UnixStream};
 use crate::{
     actors::Transfers,
     attach::Streams,
-    container::Launched,
+    launcher::Launched,
     control::{ContainerError, ContainerIo, Limitation, Privileges, Usage},
     docker,
     handover::{self, Handover, Report},

@@ -30,8 +30,6 @@ pub struct Order {
     pub(crate) graceful: bool,
     pub(crate) pod: Option<Arc<pod::Request>>,
     pub(crate) privileged: bool,
-    /// The caller may never release it. It stays only if it has exceeded a limit.
-    pub(crate) release_at_exit: bool,
     pub(crate) restrictions: Restrictions,
     /// Those of isolator modules. They override the agent's and the image's.
     pub(crate) variables: Vec<(String, String)>,
@@ -56,7 +54,6 @@ impl Order {
             graceful: false,
             pod: None,
             privileged: false,
-            release_at_exit: false,
             restrictions: Restrictions::default(),
             variables: Vec::new(),
         })
@@ -89,7 +86,6 @@ impl Order {
             graceful: false,
             pod: None,
             privileged,
-            release_at_exit: false,
             restrictions: Restrictions::default(),
             variables: Vec::new(),
         })
@@ -123,7 +119,7 @@ impl Order {
             }
             self.variables.extend(variables);
         }
-        // Docker and other launchers read only the command. Its own variables come last, and so take precedence.
+        // Docker and simulated machines read only the command. Its own variables come last, and so take precedence.
         let command = match &mut self.spec.executor {
             ExecutorProgram::Custom(command) => Some(command),
             _ => self.spec.command.as_mut(),

@@ -2,8 +2,6 @@
 //!
 //! One reactor thread watches all supervisors. Everything that blocks runs on the blocking pool.
 
-mod adapter;
-
 use std::{
     collections::BTreeMap,
     io,
@@ -16,10 +14,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use libprocess::{
-    Node,
-    os::{blocking, process::become_subreaper},
-};
+use libprocess::os::{blocking, process::become_subreaper};
 use parking_lot::Mutex;
 use tokio::{
     runtime::Handle,
@@ -27,7 +22,7 @@ use tokio::{
 };
 
 use crate::{
-    flags::ContainerFlags, gpu::Gpus, isolator::Isolation, launcher::LaunchError, starter::Starter, work_dir::WorkDir,
+    flags::ContainerFlags, gpu::Gpus, host::Host, isolator::Isolation, launcher::{Boxed, LaunchError, Launcher}, machine, starter::Starter, work_dir::WorkDir,
 };
 
 /// The environment variable that holds the container id. The agent recognises orphans by it.
@@ -44,11 +39,9 @@ pub struct ProcessLauncher {
     shared: Arc<Shared>,
     /// Dropping this stops the reactor thread.
     _stop: oneshot::Sender<()>,
-    opened: Arc<Opened>,
+    /// The open work directories.
+    opened: Mutex<BTreeMap<PathBuf, Arc<WorkDir>>>,
 }
-
-/// The open work directories, each with the node that runs its actors if no agent does.
-type Opened = Mutex<BTreeMap<PathBuf, (Arc<WorkDir>, Option<Node>)>>;
 
 /// What the work directories of one launcher have in common.
 pub(crate) struct Shared {
@@ -97,14 +90,6 @@ impl Shared {
         Ok((Arc::new(shared), stop))
     }
 
-    /// Opens a work directory unless that is done. Blocks on the first call for a path.
-    fn open(self: &Arc<Self>, opened: &Opened, path: &Path) -> io::Result<Arc<WorkDir>> {
-        let mut opened = opened.lock();
-        if !opened.contains_key(path) {
-            opened.insert(path.to_owned(), (Arc::new(WorkDir::open(self.clone(), path)?), None));
-        }
-        Ok(opened[path].0.clone())
-    }
 }
 
 impl ProcessLauncher {
@@ -112,16 +97,8 @@ impl ProcessLauncher {
     /// and makes this process a subreaper. All containers end with this process.
     ///
     /// # Errors
-    /// The program or a thread cannot be started.
-    pub fn new(program: impl Into<PathBuf>) -> io::Result<ProcessLauncher> {
-        ProcessLauncher::new_with(program, ContainerFlags::default())
-    }
-
-    /// Like [`new`](Self::new), with isolation, fetcher and image settings.
-    ///
-    /// # Errors
-    /// Also flags that conflict, or that need root or a kernel feature that is missing.
-    pub fn new_with(program: impl Into<PathBuf>, flags: ContainerFlags) -> io::Result<ProcessLauncher> {
+    /// The program or a thread cannot be started. The flags conflict, or need root or a kernel feature that is missing.
+    pub fn new(program: impl Into<PathBuf>, flags: ContainerFlags) -> io::Result<ProcessLauncher> {
         ProcessLauncher::start(program.into(), false, None, flags)
     }
 
@@ -130,15 +107,7 @@ impl ProcessLauncher {
     ///
     /// # Errors
     /// As for [`new`](Self::new).
-    pub fn recoverable(program: impl Into<PathBuf>, runtime_dir: Option<&Path>) -> io::Result<ProcessLauncher> {
-        ProcessLauncher::recoverable_with(program, runtime_dir, ContainerFlags::default())
-    }
-
-    /// Like [`recoverable`](Self::recoverable), with isolation, fetcher and image settings.
-    ///
-    /// # Errors
-    /// As for [`new_with`](Self::new_with).
-    pub fn recoverable_with(
+    pub fn recoverable(
         program: impl Into<PathBuf>,
         runtime_dir: Option<&Path>,
         flags: ContainerFlags,
@@ -156,13 +125,23 @@ impl ProcessLauncher {
         shared.keeps_containers.store(keeps_containers, Ordering::Relaxed);
         become_subreaper()?;
         shared.starter.warm_up()?;
-        Ok(ProcessLauncher { shared, _stop: stop, opened: Arc::default() })
+        Ok(ProcessLauncher { shared, _stop: stop, opened: Mutex::default() })
+    }
+
+    /// Opens a work directory unless that is done. Blocks.
+    fn work_dir(&self, path: &Path) -> io::Result<Arc<WorkDir>> {
+        machine::look(path)?;
+        let mut opened = self.opened.lock();
+        if !opened.contains_key(path) {
+            opened.insert(path.to_owned(), Arc::new(WorkDir::open(self.shared.clone(), path)?));
+        }
+        Ok(opened[path].clone())
     }
 
     /// Destroys the containers that it does not keep, and stops the starter process. A later launch starts another one.
     /// Dropping the launcher does the same. Blocks.
     pub fn end(&self) {
-        let work_dirs: Vec<_> = self.opened.lock().values().map(|(work_dir, _)| work_dir.clone()).collect();
+        let work_dirs: Vec<_> = self.opened.lock().values().cloned().collect();
         let (done, finished) = std::sync::mpsc::sync_channel(1);
         self.shared.reactor.spawn(async move {
             let kept = join_all(work_dirs.into_iter().map(WorkDir::shut_down)).await;
@@ -178,13 +157,22 @@ impl ProcessLauncher {
     }
 }
 
+impl Launcher for ProcessLauncher {
+    fn open(self: Arc<Self>, path: PathBuf) -> Boxed<Result<Host, LaunchError>> {
+        Box::pin(async move {
+            let launcher = self.clone();
+            let work_dir = blocking::run(move || launcher.work_dir(&path)).await.map_err(launch_error)?;
+            Ok(work_dir.host(self))
+        })
+    }
+}
+
 impl Drop for ProcessLauncher {
     fn drop(&mut self) {
         self.end();
         let opened = std::mem::take(&mut *self.opened.lock());
-        for (work_dir, node) in opened.into_values() {
+        for work_dir in opened.into_values() {
             work_dir.table.clear();
-            node.iter().for_each(|node| blocking::wait(node.shut_down(END_TIMEOUT)));
         }
     }
 }

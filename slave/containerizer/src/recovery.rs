@@ -13,7 +13,7 @@ use crate::{
         recovery::skip,
         table::{Phase, State},
     },
-    container::Launched,
+    launcher::Launched,
     group_service,
     launcher::{LaunchError, Recovered},
     monitor::Monitor,

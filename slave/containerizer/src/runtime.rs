@@ -17,7 +17,7 @@ use mesos_protocol::{
 
 use crate::{
     actors::{Transfers, table::State},
-    container::Launched,
+    launcher::Launched,
     control::{ContainerError, ContainerIo, Limitation, Privileges, Usage},
     final_usage::FinalUsage,
     launcher::{Boxed, Ended, LaunchError, Recovered, unsupported},

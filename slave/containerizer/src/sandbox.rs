@@ -137,7 +137,7 @@ pub(crate) fn under_any_agent_id(path: SandboxPath) -> SandboxPath {
     candidates.filter(|other| changed(other).is_some()).max_by_key(changed).unwrap_or(path)
 }
 
-/// See [`crate::Launcher::sandbox_role`].
+/// See [`crate::host::Sandboxes::role`].
 pub(crate) fn role(path: &SandboxPath) -> Result<(ContainerId, Option<Role>), FileError> {
     let run = run_of(path)?;
     let sandbox = path.runs().join(run.as_str());
@@ -158,7 +158,7 @@ fn run_of(path: &SandboxPath) -> Result<ContainerId, FileError> {
 
 /// Opens a path without following links out of the sandbox. Tasks can create such links, and the agent has wider read access
 /// than they do.
-fn open(work_dir: Option<&WorkDir>, path: &SandboxPath, flags: OFlag) -> Result<File, FileError> {
+fn open(work_dir: &WorkDir, path: &SandboxPath, flags: OFlag) -> Result<File, FileError> {
     let (runs, run) = (path.runs(), run_of(path)?);
     let flags_of_run = OFlag::O_NOFOLLOW | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC;
     let mut how = fs::OpenOptions::new();
@@ -168,7 +168,7 @@ fn open(work_dir: Option<&WorkDir>, path: &SandboxPath, flags: OFlag) -> Result<
     let flags = flags | OFlag::O_RDONLY | OFlag::O_NONBLOCK | OFlag::O_NOCTTY | OFlag::O_CLOEXEC;
     let resolve = ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_MAGICLINKS;
     let rest = Path::new(&path.rest);
-    let (root, rest) = work_dir.and_then(|work_dir| in_volume(work_dir, &run, &root, rest)).unwrap_or((root, rest));
+    let (root, rest) = in_volume(work_dir, &run, &root, rest).unwrap_or((root, rest));
     let rest = if rest.as_os_str().is_empty() { Path::new(".") } else { rest };
     let opened = openat2(&root, rest, OpenHow::new().flags(flags).resolve(resolve));
     match opened {
@@ -188,9 +188,9 @@ fn in_volume<'a>(work_dir: &WorkDir, id: &ContainerId, sandbox: &File, path: &'a
     (owner == 0 || owner == volume.metadata().ok()?.uid()).then_some((volume, rest))
 }
 
-/// See [`crate::Launcher::read`].
+/// See [`crate::host::Sandboxes::read`].
 pub(crate) fn read(
-    work_dir: Option<&WorkDir>,
+    work_dir: &WorkDir,
     path: &SandboxPath,
     offset: Option<u64>,
     length: usize,
@@ -243,8 +243,8 @@ fn read_file(path: &SandboxPath, file: &File, offset: Option<u64>, length: usize
     Ok(Chunk { data, offset })
 }
 
-/// See [`crate::Launcher::browse`].
-pub(crate) fn browse(work_dir: Option<&WorkDir>, path: &SandboxPath) -> Result<Vec<Entry>, FileError> {
+/// See [`crate::host::Sandboxes::browse`].
+pub(crate) fn browse(work_dir: &WorkDir, path: &SandboxPath) -> Result<Vec<Entry>, FileError> {
     let folder = open(work_dir, path, OFlag::O_DIRECTORY)?;
     let listed = fs::read_dir(format!("/proc/self/fd/{}", folder.as_raw_fd()));
     let mut entries = Vec::new();

@@ -12,7 +12,7 @@ use crate::{
     gc::ResultRetention,
     gpu::Gpus,
     host::{Host, Sandboxes, System, Volumes},
-    launcher::{Boxed, Collected, LaunchError, Machine, SandboxPath},
+    launcher::{Boxed, Collected, LaunchError, Launcher, Machine, SandboxPath},
     log_spool::LogSpool,
     machine,
     process::{Shared, launch_error},
@@ -22,14 +22,14 @@ use crate::{
 };
 
 impl WorkDir {
-    pub(crate) fn host(self: Arc<Self>) -> Host {
+    pub(crate) fn host(self: Arc<Self>, launcher: Arc<dyn Launcher>) -> Host {
         Host {
             system: self.clone(),
-            sandboxes: Arc::new(Files(Some(self.clone()))),
+            sandboxes: Arc::new(Files(self.clone())),
             volumes: self.clone(),
             containers: Arc::new(self.client()),
             actors: self.client(),
-            owner: None,
+            _launcher: launcher,
         }
     }
 }
@@ -102,8 +102,8 @@ impl System for WorkDir {
     }
 }
 
-/// The sandboxes of a work directory. They can be read without opening it.
-pub(crate) struct Files(pub(crate) Option<Arc<WorkDir>>);
+/// The sandboxes of a work directory.
+struct Files(Arc<WorkDir>);
 
 fn access<T: Send + 'static>(call: impl FnOnce() -> Result<T, FileError> + Send + 'static) -> Boxed<Result<T, FileError>> {
     Box::pin(async move {
@@ -114,12 +114,12 @@ fn access<T: Send + 'static>(call: impl FnOnce() -> Result<T, FileError> + Send 
 impl Sandboxes for Files {
     fn read(&self, file: SandboxPath, offset: Option<u64>, length: usize) -> Boxed<Result<Chunk, FileError>> {
         let work_dir = self.0.clone();
-        access(move || sandbox::read(work_dir.as_deref(), &file, offset, length))
+        access(move || sandbox::read(&work_dir, &file, offset, length))
     }
 
     fn browse(&self, folder: SandboxPath) -> Boxed<Result<Vec<Entry>, FileError>> {
         let work_dir = self.0.clone();
-        access(move || sandbox::browse(work_dir.as_deref(), &folder))
+        access(move || sandbox::browse(&work_dir, &folder))
     }
 
     fn role(&self, path: SandboxPath) -> Boxed<Result<(ContainerId, Option<Role>), FileError>> {
@@ -139,8 +139,8 @@ impl Sandboxes for Files {
     }
 
     fn spool_logs(&self, directory: PathBuf, backlog: u64) -> Boxed<Result<LogSpool, LaunchError>> {
-        let work_dir = self.0.clone().ok_or_else(|| io::Error::other("the work directory is unusable"));
-        on_pool(move || LogSpool::open(work_dir?, &directory, backlog))
+        let work_dir = self.0.clone();
+        on_pool(move || LogSpool::open(work_dir, &directory, backlog))
     }
 
     fn collect_garbage(
@@ -149,7 +149,7 @@ impl Sandboxes for Files {
         results: ResultRetention,
     ) -> Boxed<Collected> {
         let collect = move || {
-            let work_dir = self.0.as_ref().ok_or_else(|| io::Error::other("the work directory is unusable"))?;
+            let work_dir = &self.0;
             // A destroyed volume's data goes first, because sandboxes are kept for less time on a full disk.
             if let Err(error) = trash::expire(&work_dir.path, work_dir.shared.flags.volume_retention, trash::MAX_USAGE) {
                 tracing::warn!(%error, "cannot delete the data of destroyed volumes");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use libprocess::{Outbox, prelude::*, wire::Answer};
 use mesos_containerizer::{
     ContainerConfig, Credential, Ended, LaunchError, Sandbox,
-    container::Launched,
+    launcher::Launched,
     internal::{Order, OrderInternal, Restrictions, actors::Command},
 };
 use mesos_protocol::{

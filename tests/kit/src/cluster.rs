@@ -313,12 +313,12 @@ impl Cluster {
     /// Why the agent refuses to start. It is stopped again then.
     pub async fn restart_agent_with(&mut self, number: usize, flags: &str) -> Result<(), Exit> {
         let mut config: mesos_slave::Config = mesos_protocol::flags::read(flags)?;
-        config.flags_mut().master.clone_from(&self.options.agent.master);
-        config.flags_mut().work_dir.clone_from(&self.options.agent.work_dir);
+        config.flags.master.clone_from(&self.options.agent.master);
+        config.flags.work_dir.clone_from(&self.options.agent.work_dir);
         config.simulate_modules(self.options.modules.clone());
         let agent = &mut self.agents[number];
         agent.node = self.sim.restart(&agent.node).await;
-        let started = mesos_slave::start_with(&agent.node, config, Arc::new(agent.machine.clone())).await;
+        let started = mesos_slave::start(&agent.node, config, Arc::new(agent.machine.clone())).await;
         started.map(drop).inspect_err(|_| self.sim.end(&agent.node))
     }
 
@@ -611,7 +611,7 @@ async fn start_master(node: &Node, options: &Options) {
     };
     let mut config = if options.masters == MASTER { config } else { config.masters(&options.masters) };
     config.simulate_modules(options.modules.clone());
-    let started = mesos_master::start_with(node, config).await;
+    let started = mesos_master::start(node, config).await;
     started.map(drop).unwrap_or_else(|why| panic!("the master did not start: {why}"));
 }
 
@@ -619,6 +619,6 @@ async fn start_agent(node: &Node, options: &Options, machine: &Machine) {
     if options.has_gates {
         node.set_gate(Security::default());
     }
-    let started = mesos_slave::start(node, options.agent.clone(), Arc::new(machine.clone())).await;
+    let started = mesos_slave::start(node, options.agent.clone().into(), Arc::new(machine.clone())).await;
     started.map(drop).unwrap_or_else(|why| panic!("the agent did not start: {why}"));
 }

@@ -16,8 +16,8 @@ use std::{
 
 use libprocess::{prelude::*, testing::Sim};
 use mesos_containerizer::{
-    Boxed, Chunk, ContainerConfig, ContainerError, ContainerSpec, Ended, Ending, Entry, ExecutorProgram, FileError,
-    LaunchError, Launcher, Recovered, Run, Sandbox, SandboxPath, Usage, internal::actors::Transfer,
+    Boxed, Chunk, ContainerConfig, ContainerError, ContainerSpec, Ended, Entry, ExecutorProgram, FileError,
+    LaunchError, SandboxPath, Usage, simulated::{Ending, Run, SimulatedMachine}, internal::actors::Transfer,
 };
 use mesos_executors::{
     command::{Args, Executor},
@@ -71,6 +71,7 @@ struct Inner {
     /// Until the agent releases them.
     containers: Mutex<BTreeMap<ContainerId, Arc<Process>>>,
     keeps_containers: AtomicBool,
+    panics_at_launch: AtomicBool,
     boots: AtomicU16,
     programs: Mutex<BTreeMap<String, Program>>,
     downloads: Mutex<Vec<Download>>,
@@ -173,6 +174,7 @@ impl Machine {
             files: Mutex::default(),
             containers: Mutex::default(),
             keeps_containers: true.into(),
+            panics_at_launch: false.into(),
             boots: 0.into(),
             programs: Mutex::default(),
             downloads: Mutex::default(),
@@ -192,6 +194,11 @@ impl Machine {
         let program: Program =
             Arc::new(|node, environment| Box::pin(async move { run_typed_tasks::<F>(&node, environment).await }));
         self.0.programs.lock().insert(simulated_command::<F>().to_owned(), program);
+    }
+
+    /// Makes the next launch panic in the actor of its container.
+    pub fn panic_at_next_launch(&self) {
+        self.0.panics_at_launch.store(true, Ordering::Relaxed);
     }
 
     /// Makes each container that is launched from now on wait for these downloads.
@@ -509,46 +516,41 @@ impl Drop for Ends {
     }
 }
 
-impl Launcher for Machine {
-    fn machine(&self, _work_dir: PathBuf) -> Boxed<Result<mesos_containerizer::Machine, LaunchError>> {
+impl SimulatedMachine for Machine {
+    fn machine(&self) -> mesos_containerizer::Machine {
         // A new agent process starts.
         self.0.keeps_containers.store(true, Ordering::Relaxed);
         let hostname = Some(format!("host-{}", self.0.ip));
-        Box::pin(async move {
-            Ok(mesos_containerizer::Machine { hostname, cpus: Some(4), mem: Some(4 << 30), disk: Some(64 << 30) })
-        })
+        mesos_containerizer::Machine { hostname, cpus: Some(4), mem: Some(4 << 30), disk: Some(64 << 30) }
     }
 
-    fn downloads(&self, _config: &ContainerConfig, _spec: &ContainerSpec) -> Vec<Transfer> {
+    fn downloads(&self) -> Vec<Transfer> {
         self.0.downloads.lock().iter().map(|download| download.transfer(self.0.sim.test_node(), &self.0.transfers)).collect()
     }
 
-    fn launch(&self, config: ContainerConfig) -> Boxed<Result<Box<dyn Run>, LaunchError>> {
-        self.launch_with(config, ContainerSpec::default())
-    }
-
-    fn launch_with(&self, config: ContainerConfig, spec: ContainerSpec) -> Boxed<Result<Box<dyn Run>, LaunchError>> {
+    fn launch(&self, config: ContainerConfig, spec: ContainerSpec) -> Boxed<Result<Box<dyn Run>, LaunchError>> {
+        assert!(!self.0.panics_at_launch.swap(false, Ordering::Relaxed), "injected");
         Box::pin(self.clone().start(config, spec))
     }
 
-    fn update(&self, sandbox: &Sandbox, resources: Resources, limits: ResourceLimits) -> Boxed<Result<(), LaunchError>> {
-        if let Some(process) = self.0.containers.lock().get(&sandbox.container_id) {
+    fn update(&self, id: &ContainerId, resources: Resources, limits: ResourceLimits) -> Result<(), LaunchError> {
+        if let Some(process) = self.0.containers.lock().get(id) {
             let mut spec = process.spec.lock();
-            (spec.resources, spec.limits) = (resources, limits);
+            spec.resources = resources;
+            spec.limits = limits;
         }
-        Box::pin(async { Ok(()) })
+        Ok(())
     }
 
-    fn usage(&self, _work_dir: &Path, id: &ContainerId) -> Boxed<Result<Usage, ContainerError>> {
-        let usage = match self.0.containers.lock().get(id) {
+    fn usage(&self, id: &ContainerId) -> Result<Usage, ContainerError> {
+        match self.0.containers.lock().get(id) {
             Some(process) if process.runs() => {
                 let mut load = process.load.lock();
                 load.advance(&self.0.sim);
                 Ok(load.usage.clone())
             }
             _ => Err(ContainerError::NotFound(id.clone())),
-        };
-        Box::pin(async { usage })
+        }
     }
 
     fn boot_id(&self) -> Option<String> {
@@ -563,26 +565,24 @@ impl Launcher for Machine {
         self.0.keeps_containers.store(false, Ordering::Relaxed);
     }
 
-    fn recover(&self, _: PathBuf, wanted: BTreeSet<ContainerId>, _strict: bool) -> Boxed<Result<Recovered, LaunchError>> {
+    fn recover(&self, wanted: BTreeSet<ContainerId>) -> BTreeSet<ContainerId> {
         let orphans: Vec<_> = self.0.containers.lock().extract_if(.., |id, _| !wanted.contains(id)).collect();
         orphans.iter().for_each(|(_, process)| process.kill(true));
-        let mut recovered = Recovered::default();
-        recovered.containers.extend(self.0.containers.lock().keys().cloned());
-        Box::pin(async { Ok(recovered) })
+        self.0.containers.lock().keys().cloned().collect()
     }
 
-    fn saved_status(&self, sandbox: &Sandbox) -> Option<TaskStatus> {
-        self.0.containers.lock().get(&sandbox.container_id).filter(|process| process.checkpointed)?.saved.lock().clone()
+    fn saved_status(&self, id: &ContainerId) -> Option<TaskStatus> {
+        self.0.containers.lock().get(id).filter(|process| process.checkpointed)?.saved.lock().clone()
     }
 
-    fn release(&self, sandbox: &Sandbox) {
-        let released = self.0.containers.lock().remove(&sandbox.container_id);
+    fn release(&self, id: &ContainerId) {
+        let released = self.0.containers.lock().remove(id);
         released.inspect(|process| process.kill(true));
     }
 
-    fn read(&self, file: SandboxPath, offset: Option<u64>, length: usize) -> Boxed<Result<Chunk, FileError>> {
+    fn read(&self, file: SandboxPath, offset: Option<u64>, length: usize) -> Result<Chunk, FileError> {
         let wanted = (file.framework_id.clone(), file.executor_id.clone(), file.rest.clone());
-        let read = match self.0.files.lock().get(&wanted) {
+        match self.0.files.lock().get(&wanted) {
             None => Err(FileError::Missing(file.to_string())),
             Some(bytes) => Ok(match offset {
                 None => Chunk { data: Vec::new(), offset: bytes.len() as u64 },
@@ -591,11 +591,10 @@ impl Launcher for Machine {
                     Chunk { data: bytes[from..].iter().take(length).copied().collect(), offset }
                 }
             }),
-        };
-        Box::pin(async move { read })
+        }
     }
 
-    fn browse(&self, folder: SandboxPath) -> Boxed<Result<Vec<Entry>, FileError>> {
+    fn browse(&self, folder: SandboxPath) -> Vec<Entry> {
         let files = self.0.files.lock();
         let here = files
             .iter()
@@ -609,7 +608,6 @@ impl Launcher for Machine {
             uid: 0,
             gid: 0,
         });
-        let entries = entries.collect();
-        Box::pin(async move { Ok(entries) })
+        entries.collect()
     }
 }

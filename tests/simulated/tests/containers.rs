@@ -5,7 +5,7 @@ use libprocess::{
     testing::{Sim, seeds, simulate},
 };
 use mesos_kit::{Cluster, Download, Order, Running, Shop, violations};
-use mesos_protocol::status::{Reason, TaskState, TaskStatus};
+use mesos_protocol::{framework::FrameworkInfo, status::{Reason, TaskState, TaskStatus}};
 use serde_json::Value;
 
 /// One agent, and a framework that does not checkpoint.
@@ -131,4 +131,19 @@ fn panics_lose_no_task() {
             assert_eq!([2, 3, 4].map(|task| ends[task].state), [TaskState::Finished; 3], "{actor}");
         });
     }
+}
+
+#[test]
+fn checkpointed_task_survives_a_panic_in_its_launch() {
+    simulate(seeds(5).quick(1), async |sim| {
+        let mut cluster = Cluster::new(&sim).agents(1).start().await;
+        let mut framework = FrameworkInfo::named("shop");
+        framework.checkpoint = true;
+        let scene = Scene { shop: cluster.shop_as(framework).await, cluster };
+        scene.cluster.agent(0).machine.panic_at_next_launch();
+        scene.shop.order([Order::of("true")]).await;
+        assert_eq!(scene.ends(1).await[0].state, TaskState::Finished);
+        let exits = scene.cluster.agent(0).node.exits().all();
+        assert_eq!(exits.iter().filter(|exit| exit.reason == "panic: injected").count(), 1);
+    });
 }

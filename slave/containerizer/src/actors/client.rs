@@ -20,7 +20,7 @@ use super::{
     table::{Entry, Phase, Table},
 };
 use crate::{
-    container::Launched,
+    launcher::Launched,
     control::{ContainerError, ContainerIo, ContainerLaunch, ContainerSummary, Privileges, Termination, Usage},
     host::Containers,
     launcher::{Boxed, Ended, LaunchError},

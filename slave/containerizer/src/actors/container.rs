@@ -15,7 +15,7 @@ use super::{
     table::{Entry, Phase, State},
 };
 use crate::{
-    container::Launched,
+    launcher::Launched,
     control::{ContainerError, ContainerIo, Limitation, Usage},
     launcher::{Ended, LaunchError},
     plan::{Allocation, Kind},

@@ -19,7 +19,7 @@ use super::{
     transfers::Begin,
 };
 use crate::{
-    container::Launched,
+    launcher::Launched,
     launcher::{Ended, LaunchError},
     order::Order,
     plan::{Allocation, Kind},

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 
 use super::{Command, isolators};
 use crate::{
-    container::Launched,
+    launcher::Launched,
     control::{ContainerError, Limitation},
     launcher::{ContainerConfig, LaunchError},
     order::Order,
@@ -192,8 +192,7 @@ impl Table {
         };
         let allocation = Arc::new(order.allocation());
         let is_isolated = kind == Kind::Session || self.unattached.lock().as_mut().is_some_and(|ids| ids.remove(&id));
-        let release_at_exit = order.release_at_exit;
-        let state = State { applied: allocation.clone(), allocation, release_at_exit, is_isolated, ..State::default() };
+        let state = State { applied: allocation.clone(), allocation, is_isolated, ..State::default() };
         let serial = self.serials.fetch_add(1, Ordering::Relaxed);
         let entry =
             Entry { id: id.clone(), serial, kind, detached, instance, state: Arc::new(state), transfers: Arc::default() };

@@ -8,8 +8,7 @@ use libprocess::{
     testing::{Probe, Sim},
 };
 use mesos_containerizer::{
-    Boxed, Chunk, ContainerConfig, ContainerSpec, Ended, Ending, Entry, FileError, LaunchError, Launcher, Machine, Run,
-    Sandbox, SandboxPath,
+    Boxed, Chunk, ContainerConfig, ContainerSpec, Ended, FileError, LaunchError, Machine, SandboxPath, simulated::{Ending, Run, SimulatedMachine},
 };
 use mesos_protocol::{
     framework::FrameworkInfo,
@@ -140,14 +139,13 @@ struct Running {
     ended: Ending,
 }
 
-impl Launcher for Machines {
-    fn machine(&self, _work_dir: PathBuf) -> Boxed<Result<Machine, LaunchError>> {
-        Box::pin(async {
-            Ok(Machine { hostname: Some("db-7".into()), cpus: Some(4), mem: Some(8 << 30), disk: Some(64 << 30) })
-        })
+impl SimulatedMachine for Machines {
+    fn machine(&self) -> Machine {
+        Machine { hostname: Some("db-7".into()), cpus: Some(4), mem: Some(8 << 30), disk: Some(64 << 30) }
     }
 
-    fn launch(&self, config: ContainerConfig) -> Boxed<Result<Box<dyn Run>, LaunchError>> {
+    fn launch(&self, config: ContainerConfig, spec: ContainerSpec) -> Boxed<Result<Box<dyn Run>, LaunchError>> {
+        *self.last_spec.lock() = spec;
         if let Some(why) = self.fails.lock().clone() {
             return Box::pin(async { Err(LaunchError(why)) });
         }
@@ -157,27 +155,16 @@ impl Launcher for Machines {
         Box::pin(async move { Ok(Box::new(Running { end, ended: Ending::told_by(answer) }) as Box<dyn Run>) })
     }
 
-    fn launch_with(&self, config: ContainerConfig, spec: ContainerSpec) -> Boxed<Result<Box<dyn Run>, LaunchError>> {
-        *self.last_spec.lock() = spec;
-        self.launch(config)
+    fn update(&self, _: &ContainerId, _: Resources, _: ResourceLimits) -> Result<(), LaunchError> {
+        self.fails.lock().clone().map(LaunchError).map_or(Ok(()), Err)
     }
 
-    fn update(&self, _: &Sandbox, _: Resources, _: ResourceLimits) -> Boxed<Result<(), LaunchError>> {
-        Box::pin(std::future::ready(self.fails.lock().clone().map(LaunchError).map_or(Ok(()), Err)))
-    }
-
-    fn read(&self, file: SandboxPath, offset: Option<u64>, length: usize) -> Boxed<Result<Chunk, FileError>> {
-        Box::pin(async move {
-            if file.rest != "stdout" {
-                return Err(FileError::Missing(file.to_string()));
-            }
-            let data = format!("{} {offset:?} {length}", file.executor_id).into_bytes();
-            Ok(Chunk { data, offset: offset.unwrap_or(99) })
-        })
-    }
-
-    fn browse(&self, _folder: SandboxPath) -> Boxed<Result<Vec<Entry>, FileError>> {
-        Box::pin(async { Ok(Vec::new()) })
+    fn read(&self, file: SandboxPath, offset: Option<u64>, length: usize) -> Result<Chunk, FileError> {
+        if file.rest != "stdout" {
+            return Err(FileError::Missing(file.to_string()));
+        }
+        let data = format!("{} {offset:?} {length}", file.executor_id).into_bytes();
+        Ok(Chunk { data, offset: offset.unwrap_or(99) })
     }
 }
 
@@ -243,7 +230,7 @@ impl Bench {
         let master = Stand::start(node.clone(), "master").await;
         let machines = Arc::new(Machines::default());
         let flags = Flags { master: Some(AGENT.into()), work_dir: Some("/var/lib/mesos".into()), ..Flags::default() };
-        start(&node, flags, machines.clone()).await.unwrap();
+        start(&node, flags.into(), machines.clone()).await.unwrap();
         Bench { sim: sim.clone(), node, master, machines }
     }
 

@@ -1,14 +1,12 @@
 //! Restarts, partitions and garbage collection.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use libprocess::os::process::{self, look_up};
 use mesos_conformance::processes;
 use mesos_containerizer::{
-    Boxed, Chunk, ContainerConfig, ContainerLaunch, Entry, FileError, LaunchError, Launcher, Machine, ProcessLauncher,
-    Recovered, Run, SandboxPath,
+    Boxed, Chunk, Collected, ContainerFlags, ContainerLaunch, Entry, FileError, LaunchError, Launcher, ProcessLauncher, SandboxPath,
+    internal::host::{Host, ResultRetention, Sandboxes},
 };
-use mesos_protocol::{ids::ContainerId, status::Reason};
+use mesos_protocol::{ids::ContainerId, roles::Role, status::Reason};
 
 use super::*;
 
@@ -168,19 +166,22 @@ fn released_work_directory_opens_and_is_garbage_collected() {
     assert_eq!(site.run("next", TaskInfo::command("true")).state, TaskState::Finished);
 }
 
-/// A launcher with only the released methods. It panics in the actor that reads a file, and once in the actor of a container.
-struct Panicking(ProcessLauncher, AtomicBool);
+/// A real launcher that panics in the actor that reads a file.
+struct Panicking(Arc<ProcessLauncher>);
 
 impl Launcher for Panicking {
-    fn machine(&self, work_dir: PathBuf) -> Boxed<Result<Machine, LaunchError>> {
-        self.0.machine(work_dir)
+    fn open(self: Arc<Self>, work_dir: PathBuf) -> Boxed<Result<Host, LaunchError>> {
+        Box::pin(async move {
+            let mut host = self.0.clone().open(work_dir).await?;
+            host.sandboxes = Arc::new(PanickingFiles(host.sandboxes));
+            Ok(host)
+        })
     }
+}
 
-    fn launch(&self, config: ContainerConfig) -> Boxed<Result<Box<dyn Run>, LaunchError>> {
-        assert!(!self.1.swap(false, Ordering::Relaxed), "injected");
-        self.0.launch(config)
-    }
+struct PanickingFiles(Arc<dyn Sandboxes>);
 
+impl Sandboxes for PanickingFiles {
     fn read(&self, _: SandboxPath, _: Option<u64>, _: usize) -> Boxed<Result<Chunk, FileError>> {
         panic!("injected")
     }
@@ -189,17 +190,16 @@ impl Launcher for Panicking {
         self.0.browse(folder)
     }
 
-    fn keeps_containers(&self) -> bool {
-        true
+    fn role(&self, path: SandboxPath) -> Boxed<Result<(ContainerId, Option<Role>), FileError>> {
+        self.0.role(path)
     }
 
-    fn recover(
-        &self,
-        work_dir: PathBuf,
-        wanted: std::collections::BTreeSet<ContainerId>,
-        strict: bool,
-    ) -> Boxed<Result<Recovered, LaunchError>> {
-        self.0.recover(work_dir, wanted, strict)
+    fn collect_garbage(
+        self: Arc<Self>,
+        max_age: Box<dyn FnOnce(f64) -> std::time::Duration + Send>,
+        results: ResultRetention,
+    ) -> Boxed<Collected> {
+        self.0.clone().collect_garbage(max_age, results)
     }
 }
 
@@ -213,14 +213,14 @@ fn tasks_survive_actor_panics() {
         site.master,
         site.testbed.path("work").display()
     );
-    let launcher = Panicking(ProcessLauncher::recoverable(site.testbed.mesos(), None).unwrap(), true.into());
+    let launcher = Panicking(Arc::new(ProcessLauncher::recoverable(site.testbed.mesos(), None, ContainerFlags::default()).unwrap()));
     // Other tests may share this process, and it must not adopt their orphans.
     nix::sys::prctl::set_child_subreaper(false).unwrap();
     blocking::wait(mesos_slave::start(&node, mesos_protocol::flags::read(&flags).unwrap(), Arc::new(launcher))).unwrap();
     let (pid, id) = (site.start("task", WAITS), site.agent_id());
     site.get("/files/read?path=/frameworks/f/executors/e/runs/latest/stdout");
     let panics = || node.exits().all().iter().filter(|exit| exit.reason == "panic: injected").count();
-    site.until("the container's first actor and the endpoints panic", || panics() == 2);
+    site.until("the endpoints panic", || panics() == 1);
     for actor in ["checkpoint", "status_updates", "containers", "gc"] {
         site.until("the container is attached", || site.get("/containers")[0]["status"]["executor_pid"].is_number());
         let agent = node.untyped(&libprocess::Address::new("agent", node.address())).pin();
@@ -241,15 +241,16 @@ fn containers_of_every_kind_outlive_their_actors() {
     let work = site.testbed.path("work");
     let flags = format!("--master={} --work_dir={} --registration_backoff_factor=10ms", site.master, work.display());
     // This launcher's containers end as soon as nothing holds them.
-    let launcher = Arc::new(ProcessLauncher::new(site.testbed.mesos()).unwrap());
+    let launcher = Arc::new(ProcessLauncher::new(site.testbed.mesos(), ContainerFlags::default()).unwrap());
     nix::sys::prctl::set_child_subreaper(false).unwrap();
     blocking::wait(mesos_slave::start(&node, mesos_protocol::flags::read(&flags).unwrap(), launcher.clone())).unwrap();
     let pid = site.start("task", WAITS);
-    let ids = [launcher.containers(&work)[0].id.to_string(), "alone".into()];
+    let containers = blocking::wait(launcher.open(work)).unwrap().containers;
+    let ids = [containers.running()[0].id.to_string(), "alone".into()];
     let ids = [format!("{}.nested", ids[0]), ids[0].clone(), ids[1].clone()];
     for id in [&ids[0], &ids[2]] {
         let launch = ContainerLaunch::new(id.parse().unwrap(), CommandInfo::program("sleep", ["1000"]));
-        blocking::wait(launcher.launch_container(&work, launch)).unwrap();
+        blocking::wait(containers.launch(launch)).unwrap();
     }
     let actor = |name: &str| node.untyped(&libprocess::Address::new(name, node.address()));
     let restarts = |id: &String| {
@@ -263,9 +264,9 @@ fn containers_of_every_kind_outlive_their_actors() {
 
     assert!(runs(pid));
     let alone = ids[2].parse().unwrap();
-    blocking::wait(launcher.signal_container(&work, &alone, 15)).unwrap();
-    assert_eq!(blocking::wait(launcher.wait_container(&work, &alone)).unwrap().status, Some(15));
+    blocking::wait(containers.signal(&alone, 15)).unwrap();
+    assert_eq!(blocking::wait(containers.wait(&alone)).unwrap().status, Some(15));
     site.finish("task");
-    site.until("the nested container ends with its parent", || launcher.containers(&work).is_empty());
+    site.until("the nested container ends with its parent", || containers.running().is_empty());
     blocking::wait(node.shut_down(TIMEOUT));
 }

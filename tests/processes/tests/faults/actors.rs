@@ -47,7 +47,7 @@ impl Stage {
             allocation_interval: Duration::from_millis(50),
             ..mesos_master::Flags::default()
         };
-        blocking::wait(mesos_master::start(&node, flags)).unwrap();
+        blocking::wait(mesos_master::start(&node, flags.into())).unwrap();
         Stage { address: node.address().to_string(), node, testbed }
     }
 

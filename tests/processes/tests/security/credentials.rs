@@ -13,7 +13,7 @@ use libprocess::os::blocking;
 use libprocess::prelude::*;
 use mesos_conformance::{TIMEOUT, Testbed, binary, http, skip};
 use mesos_containerizer::{
-    Boxed, Chunk, ContainerConfig, Ended, Entry, FileError, LaunchError, Launcher, Machine, Run, SandboxPath,
+    Boxed, ContainerConfig, ContainerSpec, Ended, LaunchError, Machine, simulated::{Run, SimulatedMachine},
 };
 use mesos_protocol::messages::agent_executor::{ToAgent, ToExecutor};
 use parking_lot::Mutex;
@@ -38,22 +38,14 @@ impl Run for Played {
     fn destroy(&self) {}
 }
 
-impl Launcher for Captor {
-    fn machine(&self, _work_dir: PathBuf) -> Boxed<Result<Machine, LaunchError>> {
-        Box::pin(async { Ok(Machine::default()) })
+impl SimulatedMachine for Captor {
+    fn machine(&self) -> Machine {
+        Machine::default()
     }
 
-    fn launch(&self, config: ContainerConfig) -> Boxed<Result<Box<dyn Run>, LaunchError>> {
+    fn launch(&self, config: ContainerConfig, _spec: ContainerSpec) -> Boxed<Result<Box<dyn Run>, LaunchError>> {
         self.0.lock().send(config).unwrap();
         Box::pin(async { Ok(Box::new(Played) as Box<dyn Run>) })
-    }
-
-    fn read(&self, file: SandboxPath, _offset: Option<u64>, _length: usize) -> Boxed<Result<Chunk, FileError>> {
-        Box::pin(async move { Err(FileError::Missing(file.to_string())) })
-    }
-
-    fn browse(&self, folder: SandboxPath) -> Boxed<Result<Vec<Entry>, FileError>> {
-        Box::pin(async move { Err(FileError::Missing(folder.to_string())) })
     }
 }
 
@@ -124,7 +116,7 @@ fn an_executor_with_the_credential_of_another_run_is_refused() {
         registration_backoff_factor: Duration::ZERO,
         ..mesos_slave::Flags::default()
     };
-    blocking::wait(mesos_slave::start(&agent, flags, Arc::new(Captor(Mutex::new(launched))))).unwrap();
+    blocking::wait(mesos_slave::start(&agent, flags.into(), Arc::new(Captor(Mutex::new(launched))))).unwrap();
     let _run = testbed.start(&["run", "--master", &address, "--instances", "2", "true"]);
     let (one, other) = (launches.recv_timeout(TIMEOUT).unwrap(), launches.recv_timeout(TIMEOUT).unwrap());
     let (node, speaker, hears) = executor(&one);

@@ -138,7 +138,7 @@ fn damaged_master_tells_the_others_why_it_exits() {
         node.disk().write_atomic(Path::new("/damaged/raft/log"), vec![7; 4096]).await.unwrap();
         let flags = mesos_master::Flags { work_dir: Some("/damaged".into()), ..Default::default() };
         let config = mesos_master::Config::from(flags).masters(cluster.master_list().to_owned());
-        assert!(mesos_master::start_with(&node, config).await.is_err());
+        assert!(mesos_master::start(&node, config).await.is_err());
         sim.kill(&node);
         wait(&cluster, 10).await;
         assert_shows(&cluster, "/master/masters", "/damaged/raft/log is damaged").await;
