@@ -194,7 +194,8 @@ impl Allocator {
     }
 
     /// The share of a framework within a role. Constant cost.
-    pub fn framework_share(&self, framework: &FrameworkId, role: &Role) -> Option<f64> {
+    #[cfg(test)]
+    pub(crate) fn framework_share(&self, framework: &FrameworkId, role: &Role) -> Option<f64> {
         let client = self.client(framework, role)?;
         Some(self.ledger.sorter.client_rank(client).share)
     }

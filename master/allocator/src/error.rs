@@ -37,18 +37,6 @@ pub enum Error {
         /// The framework's offered or allocated resources on the agent.
         held: Box<Resources>,
     },
-    /// What an operator's operation needs is offered, allocated or not there at all.
-    #[error(
-        "agent {agent} has {free} free, which does not include {wanted}; rescind its offers or wait for its tasks, then try again"
-    )]
-    NotAvailable {
-        /// On which agent.
-        agent: AgentId,
-        /// What was wanted.
-        wanted: Box<Resources>,
-        /// What is free there.
-        free: Box<Resources>,
-    },
     /// A weight is not a positive number.
     #[error("the weight {weight} of role {role} must be a positive number, such as 2.5")]
     InvalidWeight {
@@ -113,29 +101,6 @@ pub enum Error {
         guaranteed: Scalar,
         /// What all agents have, without what is revocable.
         capacity: Scalar,
-    },
-    /// A conversion would change a resource quantity.
-    #[error(
-        "converting {consumed} to {converted} on agent {agent} changes the quantity; a conversion must preserve or \
-         remove resources"
-    )]
-    QuantityChanged {
-        /// On which agent.
-        agent: AgentId,
-        /// What was to be converted.
-        consumed: Box<Resources>,
-        /// What it was to become.
-        converted: Box<Resources>,
-    },
-    /// A shared volume cannot be destroyed while another copy of it is offered or in use.
-    #[error(
-        "{volume} on agent {agent} cannot be destroyed, because another copy of it is offered or in use; rescind such offers and end the tasks that use it first"
-    )]
-    StillShared {
-        /// On which agent.
-        agent: AgentId,
-        /// The volume.
-        volume: Box<mesos_protocol::resources::Resource>,
     },
     /// There is no inverse offer of that framework on the agent to be answered.
     #[error("agent {0} has no maintenance scheduled, so there is no inverse offer to answer")]

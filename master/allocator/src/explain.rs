@@ -42,13 +42,15 @@ impl Question {
     }
 
     /// Why do frameworks of this role get no offers?
-    pub fn about_role(role: Role) -> Question {
+    #[cfg(test)]
+    pub(crate) fn about_role(role: Role) -> Question {
         Question { role: Some(role), ..Question::default() }
     }
 
     /// Asks why no offer contains `wanted`.
     #[must_use]
-    pub fn wanting(mut self, wanted: ResourceQuantities) -> Question {
+    #[cfg(test)]
+    pub(crate) fn wanting(mut self, wanted: ResourceQuantities) -> Question {
         self.wanted = wanted;
         self
     }
@@ -174,15 +176,6 @@ pub struct Competitor {
     pub share: f64,
 }
 
-/// What the constraints of a framework exclude, as the debug endpoint shows it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ConstraintReport {
-    /// Roles in which the framework wants no offers at present.
-    pub suppressed_roles: Vec<Role>,
-    /// Per role, the agents that its constraints exclude.
-    pub excluded: BTreeMap<Role, Vec<AgentId>>,
-}
-
 /// The query as evaluated against each agent.
 struct Asked<'a> {
     role: Option<Slot>,
@@ -194,26 +187,6 @@ struct Asked<'a> {
 }
 
 impl Allocator {
-    /// For each framework, which roles it suppresses and which agents its offer constraints exclude.
-    ///
-    /// Cost: all agents for each framework and role with constraints.
-    pub fn excluded_by_constraints(&self) -> BTreeMap<FrameworkId, ConstraintReport> {
-        let report = |framework: &crate::framework::Framework| {
-            let mut report = ConstraintReport::default();
-            for member in framework.members.iter().filter(|member| member.subscribed) {
-                if member.suppressed {
-                    report.suppressed_roles.push(member.role.clone());
-                }
-                let Some(constraints) = &self.ledger.sorter.clients[member.client].wants.constraints else { continue };
-                let agents = self.ledger.agents.iter().map(|(_, agent)| agent);
-                let excluded = agents.filter(|agent| !constraints.allow(&agent.facts.candidate()));
-                report.excluded.insert(member.role.clone(), excluded.map(|agent| agent.id.clone()).collect());
-            }
-            (framework.id.clone(), report)
-        };
-        self.frameworks.iter().map(|(_, framework)| report(framework)).collect()
-    }
-
     /// Explains why no offer was made.
     ///
     /// Cost: all agents once per queried role; agents with nothing free are negligible. A query for a role checks each agent

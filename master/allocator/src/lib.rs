@@ -52,7 +52,7 @@ pub use agent::AgentFacts;
 pub use allocator::{Allocator, QuotaConfig};
 pub use draws::{Draws, SeededDraws};
 pub use error::Error;
-pub use explain::{ConstraintReport, Explanation, Question};
+pub use explain::{Explanation, Question};
 pub use framework::{Capabilities, Subscription, Unsuited};
 pub use maintenance::{InverseAnswer, InverseStatus};
 pub use options::{InvalidMinimum, Minimum, Options};

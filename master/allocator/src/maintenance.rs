@@ -83,7 +83,8 @@ impl Allocator {
     }
 
     /// What frameworks answered about agents with scheduled maintenance. Cost: the agents under maintenance.
-    pub fn inverse_offer_statuses(&self) -> BTreeMap<AgentId, BTreeMap<FrameworkId, InverseStatus>> {
+    #[cfg(test)]
+    pub(crate) fn inverse_offer_statuses(&self) -> BTreeMap<AgentId, BTreeMap<FrameworkId, InverseStatus>> {
         let agents = self.maintenance.iter().filter_map(|slot| self.ledger.agents.get(slot));
         agents.filter_map(|agent| Some((agent.id.clone(), agent.rare.as_ref()?.statuses.clone()))).collect()
     }

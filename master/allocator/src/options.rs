@@ -87,11 +87,6 @@ impl Minimum {
         text.split('|').map(parse_set).collect::<Result<_, _>>().map(Minimum::any_of)
     }
 
-    /// The alternative sets.
-    pub fn sets(&self) -> &[ResourceQuantities] {
-        &self.any_of
-    }
-
     /// Whether `resources` reach the minimum, reserved or not. Cost: sets times resources.
     pub fn is_reached_by(&self, resources: &Resources) -> bool {
         let there = |name: &Name| -> Scalar {

@@ -124,37 +124,6 @@ impl Allocator {
         taken.iter().map(|piece| self.victim(piece, &piece.amounts)).collect()
     }
 
-    /// The agents whose offers to rescind after the legacy `POST /quota` set a guarantee, newest offer first. Picks agents
-    /// until their offers cover the guarantee and there is one for each active framework of the role. Agents whose offers
-    /// contain none of the guaranteed resources are skipped.
-    ///
-    /// Cost: everything that is held, sorted, and the frameworks.
-    pub fn agents_for_guarantee(&self, role: &Role) -> Vec<AgentId> {
-        let sorter = &self.ledger.sorter;
-        let Some(slot) = sorter.find_role(role.as_str()) else { return Vec::new() };
-        let guaranteed = &sorter.roles[slot].quota.guarantees;
-        let mut order = Vec::new();
-        let mut offered: BTreeMap<Slot, Amounts> = BTreeMap::new();
-        for piece in self.pieces().into_iter().take_while(|piece| piece.how == Hold::Offered) {
-            let amounts = offered.entry(piece.agent).or_insert_with(|| {
-                order.push(piece.agent);
-                Amounts::default()
-            });
-            amounts.add_all(&piece.amounts);
-        }
-        order.retain(|agent| guaranteed.iter().any(|(name, _)| offered[agent].get(name) > 0));
-        let frameworks = self.frameworks.iter().filter(|(_, framework)| framework.takes_part_within(role)).count();
-        let (mut needed, mut cleared) = (guaranteed.clone(), Vec::new());
-        for agent in order {
-            if needed.is_empty() && cleared.len() >= frameworks {
-                break;
-            }
-            needed = needed.excess_over(&offered[&agent]);
-            cleared.push(self.ledger.agents[agent].id.clone());
-        }
-        cleared
-    }
-
     fn victim(&self, piece: &Piece, quantities: &Amounts) -> Victim {
         let client = &self.ledger.sorter.clients[piece.client];
         Victim {

@@ -136,7 +136,8 @@ impl Allocator {
     }
 
     /// What counts against the quota of a top-level role during a run: also what is offered. Constant cost.
-    pub fn consumed_or_offered_quota(&self, role: &Role) -> ResourceQuantities {
+    #[cfg(test)]
+    pub(crate) fn consumed_or_offered_quota(&self, role: &Role) -> ResourceQuantities {
         let sorter = &self.ledger.sorter;
         let consumed = sorter.find_role(role.as_str()).map(|slot| sorter.roles[slot].usage.consumed());
         self.quantities(&consumed.unwrap_or_default())

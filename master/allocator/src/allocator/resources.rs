@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mesos_protocol::ids::{AgentId, FrameworkId};
 use mesos_protocol::offer::{Filters, REFUSE_MAX};
-use mesos_protocol::resources::{Conversion, Resource, Resources};
+use mesos_protocol::resources::{Resource, Resources};
 use mesos_protocol::roles::Role;
 
 use super::Allocator;
@@ -162,132 +162,6 @@ impl Allocator {
         Ok(())
     }
 
-    /// Operations of an accepted offer changed what the framework was offered and what the agent has. Both sides of each
-    /// conversion are allocated to the role of the offer. A conversion that consumes nothing adds copies of a shared volume
-    /// that the agent has; one that gives nothing removes resources.
-    ///
-    /// Cost: the resources of the agent; all ranks become stale if something is removed.
-    ///
-    /// # Errors
-    /// [`Error::AgentUnknown`], [`Error::FrameworkUnknown`], [`Error::RoleMissing`]; [`Error::NotHeld`] if something consumed
-    /// was not offered; [`Error::QuantityChanged`]; [`Error::StillShared`] if anybody else has a copy of a volume that is to be
-    /// destroyed, be it only in an offer. Nothing is changed then.
-    pub fn update_allocation(
-        &mut self,
-        framework: &FrameworkId,
-        agent: &AgentId,
-        conversions: &[Conversion],
-    ) -> Result<(), Error> {
-        let slot = self.agent_slot(agent)?;
-        let framework_slot = self.framework_slot(framework)?;
-        let mut total = self.ledger.agents[slot].total.clone();
-        // For each client concerned: what it was offered before, and after all conversions.
-        let mut offered: Vec<(Slot, Resources, Resources)> = Vec::new();
-        for conversion in conversions {
-            self.check_quantities(agent, slot, &conversion.consumed, &conversion.converted)?;
-            for (role, taken, given) in sides_by_role(conversion)? {
-                let not_held = |held: &Resources| Error::NotHeld {
-                    framework: framework.clone(),
-                    agent: agent.clone(),
-                    wanted: Box::new(taken.clone()),
-                    held: Box::new(held.clone()),
-                };
-                let member = self.frameworks[framework_slot].member(&role);
-                let client = member.ok_or_else(|| not_held(&Resources::none()))?.client;
-                let at = offered.iter().position(|(known, ..)| *known == client).unwrap_or_else(|| {
-                    let held = self.ledger.agents[slot].held_by(client).map(|held| held.offered.clone());
-                    let held = held.unwrap_or_default();
-                    offered.push((client, held.clone(), held));
-                    offered.len() - 1
-                });
-                let after = &mut offered[at].2;
-                after.subtract(&taken).map_err(|_| not_held(after))?;
-                after.add(&given);
-                let entry = &self.ledger.agents[slot];
-                let in_use = |gone: &&Resource| after.copies_of(gone) > 0 || entry.is_shared_with_others(gone, Some(client));
-                if let Some(volume) = crate::ledger::without_role(&conversion.must_be_gone).iter().find(in_use) {
-                    return Err(Error::StillShared { agent: agent.clone(), volume: Box::new(volume.clone()) });
-                }
-                if !taken.is_empty() {
-                    let gone = taken.filter(|resource| !resource.is_shared() || after.copies_of(resource) == 0);
-                    total.subtract(&gone).map_err(|_| not_held(&total))?;
-                    let new = given.filter(|resource| !resource.is_shared() || total.copies_of(resource) == 0);
-                    total.add(&new);
-                }
-            }
-        }
-        let difference = |from: &Resources, other: &Resources| {
-            let mut rest = from.clone();
-            rest.subtract_what_is_there(other);
-            rest
-        };
-        for (client, before, after) in &offered {
-            let released = difference(before, after);
-            if !released.is_empty() {
-                let released = self.ledger.take(slot, *client, Some(released), Hold::Offered);
-                self.ledger.give_back(slot, *client, released, Hold::Offered);
-            }
-        }
-        self.ledger.set_total(slot, total);
-        for (client, before, after) in &offered {
-            let added = difference(after, before);
-            if !added.is_empty() {
-                self.ledger.hold(slot, *client, &added, Hold::Offered, false);
-            }
-            self.drop_unsubscribed(*client);
-        }
-        Ok(())
-    }
-
-    /// Applies an operator's operations to an agent's free resources. `consumed` and `converted` are unallocated. Does not
-    /// trigger a run.
-    ///
-    /// Cost: the resources of the agent.
-    ///
-    /// # Errors
-    /// [`Error::AgentUnknown`]; [`Error::NotAvailable`] if something consumed is not free; [`Error::QuantityChanged`].
-    /// Nothing is changed then.
-    pub fn update_available(&mut self, agent: &AgentId, conversions: &[Conversion]) -> Result<(), Error> {
-        let slot = self.agent_slot(agent)?;
-        let (mut free, mut total) = (self.ledger.agents[slot].free.clone(), self.ledger.agents[slot].total.clone());
-        for Conversion { consumed, converted, .. } in conversions {
-            self.check_quantities(agent, slot, consumed, converted)?;
-            let entry = &self.ledger.agents[slot];
-            let in_use = |resource: &Resource| resource.is_shared() && entry.is_shared_with_others(resource, None);
-            if free.subtract(consumed).is_err() || consumed.iter().any(in_use) {
-                let (agent, wanted) = (agent.clone(), Box::new(consumed.clone()));
-                return Err(Error::NotAvailable { agent, wanted, free: Box::new(free) });
-            }
-            free.add(converted);
-            total.subtract_what_is_there(consumed);
-            total.add(converted);
-        }
-        self.ledger.set_total(slot, total);
-        Ok(())
-    }
-
-    /// Checks that a conversion preserves quantities, unless it removes resources or adds shared copies.
-    fn check_quantities(
-        &self,
-        agent: &AgentId,
-        slot: Slot,
-        consumed: &Resources,
-        converted: &Resources,
-    ) -> Result<(), Error> {
-        let known_shared = |resource: &Resource| {
-            resource.is_shared() && self.ledger.agents[slot].total.copies_of(&resource.clone().unallocated()) > 0
-        };
-        let fine = match (consumed.is_empty(), converted.is_empty()) {
-            (_, true) => true,
-            (true, false) => converted.iter().all(known_shared),
-            (false, false) => consumed.scalar_quantities() == converted.scalar_quantities(),
-        };
-        if fine {
-            return Ok(());
-        }
-        let (consumed, converted) = (Box::new(consumed.clone()), Box::new(converted.clone()));
-        Err(Error::QuantityChanged { agent: agent.clone(), consumed, converted })
-    }
 }
 
 /// Groups resources by allocation role and strips that role.
@@ -309,17 +183,4 @@ fn by_role(resources: &Resources) -> Result<Vec<(Role, Resources)>, Error> {
             (role, part)
         })
         .collect())
-}
-
-/// Both sides of a conversion, by role.
-fn sides_by_role(conversion: &Conversion) -> Result<Vec<(Role, Resources, Resources)>, Error> {
-    let mut sides: Vec<(Role, Resources, Resources)> =
-        by_role(&conversion.consumed)?.into_iter().map(|(role, taken)| (role, taken, Resources::none())).collect();
-    for (role, given) in by_role(&conversion.converted)? {
-        match sides.iter_mut().find(|(known, ..)| *known == role) {
-            Some((_, _, side)) => *side = given,
-            None => sides.push((role, Resources::none(), given)),
-        }
-    }
-    Ok(sides)
 }

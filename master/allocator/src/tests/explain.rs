@@ -184,7 +184,4 @@ fn constraints_exclude_agents_and_are_listed() {
     }
     assert_eq!(who(&cluster.run()), ["fw1@agent1"]);
     assert_eq!(reasons(&cluster, "fw1"), [(Reason::NothingFree, 1), (Reason::Constraint, 1)]);
-    let listed = cluster.allocator.excluded_by_constraints();
-    assert_eq!(listed[&fw("fw1")].excluded[&role("a")], [agent("agent2")]);
-    assert!(listed[&fw("fw1")].suppressed_roles.is_empty());
 }

@@ -87,26 +87,3 @@ fn offers_beyond_new_limits_and_those_that_a_guarantee_needs_are_taken_back() {
     let both = against(&cluster, &["a", "c"]);
     assert!(both.len() == 1 && both[0].starts_with("fw1@"), "what a had too much is enough for c: {both:?}");
 }
-
-#[test]
-fn the_old_way_to_set_a_quota_clears_whole_agents_one_for_each_framework() {
-    let mut cluster = Cluster::new();
-    for number in 1..=4 {
-        cluster.agent(&format!("agent{number}"), "cpus:2;mem:64");
-    }
-    cluster.agent("memory", "mem:2048");
-    cluster.framework("greedy", &["a"]);
-    assert_eq!(cluster.run().len(), 5);
-    let cleared = |cluster: &Cluster| cluster.allocator.agents_for_guarantee(&role("b")).len();
-    assert_eq!(cleared(&cluster), 0, "nobody knows the role");
-    cluster.quota("b", "cpus:3", "cpus:3");
-    assert_eq!(cleared(&cluster), 2, "two agents have three processors");
-    for id in ["fw1", "fw2", "fw3"] {
-        cluster.framework(id, &["b/c"]);
-    }
-    assert_eq!(cleared(&cluster), 3, "one for each framework");
-    cluster.allocator.deactivate_framework(&fw("fw3")).unwrap();
-    assert_eq!(cleared(&cluster), 2, "who is gone needs none");
-    cluster.quota("b", "cpus:100", "cpus:100");
-    assert_eq!(cleared(&cluster), 4, "never the agent that has no processors");
-}

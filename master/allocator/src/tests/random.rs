@@ -509,19 +509,21 @@ impl Pair {
             return;
         }
         let converted = consumed.push_reservation(&Reservation::dynamic(offer.role.clone())).unwrap();
-        let conversion = Conversion::new(consumed.clone(), converted.clone());
-        self.allocator.update_allocation(&offer.framework, &offer.agent, &[conversion]).unwrap();
         let mut given = converted.clone();
         given.unallocate();
+        self.allocator.recover_resources(&offer.framework, &offer.agent, &consumed, None, false, self.now).unwrap();
+        crate::tests::kit::convert_total(&mut self.allocator, &offer.agent, &taken, &given).unwrap();
+        self.model.ask(place);
         let client = (offer.framework.clone(), offer.role.clone());
-        self.model.hold(place, &client, &given, false, false);
         self.model.release(place, &client, &taken, false);
         let agent = self.model.agent(place);
         agent.total.subtract(&taken).unwrap();
         agent.total.add(&given);
         let kept = &mut self.offers[at].resources;
         kept.subtract(&consumed).unwrap();
-        kept.add(&converted);
+        if kept.is_empty() {
+            self.offers.remove(at);
+        }
     }
 }
 

@@ -83,7 +83,7 @@ impl Soup {
             13 => {
                 let reserved = res("cpus:1").push_reservation(&Reservation::dynamic(role("a"))).unwrap();
                 let (from, to) = if step.sort < 128 { (res("cpus:1"), reserved) } else { (reserved, res("cpus:1")) };
-                allocator.update_available(&on, &[Conversion::new(from, to)])
+                crate::tests::kit::convert_total(allocator, &on, &from, &to)
             }
             14 => allocator.recover_resources(&id, &on, &used, None, step.sort < 128, self.now),
             15 | 16 => self.answer(step),
@@ -110,13 +110,14 @@ impl Soup {
             1 => {
                 // Two tasks share the volume, then one copy goes.
                 let copies: Resources = shared_volume().allocated(role).into();
-                let more = Conversion::new(Resources::none(), copies.clone());
-                self.allocator.update_allocation(&framework, &agent, std::slice::from_ref(&more))?;
-                self.allocator.recover_resources(&framework, &agent, &copies, None, false, self.now)
+                self.allocator.add_resource_provider(&agent, &Resources::none(), [(framework.clone(), copies.clone())])?;
+                self.allocator.recover_resources(&framework, &agent, &copies, None, true, self.now)
             }
             2 => {
-                let gone = Conversion::new(resources.filter(|resource| !resource.is_shared()), Resources::none());
-                self.allocator.update_allocation(&framework, &agent, &[gone])
+                let mut gone = resources.filter(|resource| !resource.is_shared());
+                self.allocator.recover_resources(&framework, &agent, &gone, None, false, self.now)?;
+                gone.unallocate();
+                crate::tests::kit::convert_total(&mut self.allocator, &agent, &gone, &Resources::none())
             }
             _ => {
                 let filters = Some(Filters::refuse(seconds(u64::from(step.sort) / 16)));

@@ -100,9 +100,9 @@ impl Pair {
         let Some(place) = self.model.place_of(&id) else { return };
         let (plain, free) = (res("cpus:1"), self.model.agent(place).free());
         let reserved = plain.push_reservation(&Reservation::dynamic(role("a"))).unwrap();
-        let done = self.allocator.update_available(&id, &[Conversion::new(plain.clone(), reserved.clone())]);
-        assert_eq!(done.is_ok(), free.contains(&plain), "{done:?}");
-        if done.is_ok() {
+        if free.contains(&plain) {
+            crate::tests::kit::convert_total(&mut self.allocator, &id, &plain, &reserved).unwrap();
+            self.model.ask(place);
             let total = &mut self.model.agent(place).total;
             total.subtract(&plain).unwrap();
             total.add(&reserved);

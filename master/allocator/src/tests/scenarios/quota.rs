@@ -268,15 +268,14 @@ fn reserving_what_is_allocated_consumes_no_more_quota() {
     cluster.agent("agent1", "cpus:2;mem:1024");
     let offers = cluster.run();
     let consumed = cluster.allocator.consumed_or_offered_quota(&role("role1"));
-    let there = for_role(&reserve("cpus:2", "role1"), "role1");
-    cluster.allocator.update_allocation(&fw("fw1"), &agent("agent1"), std::slice::from_ref(&there)).unwrap();
-    cluster.check();
-    assert_eq!(cluster.allocator.consumed_or_offered_quota(&role("role1")), consumed);
-    let back = Conversion::new(there.converted, there.consumed);
-    cluster.allocator.update_allocation(&fw("fw1"), &agent("agent1"), &[back]).unwrap();
-    cluster.check();
-    assert_eq!(cluster.allocator.consumed_or_offered_quota(&role("role1")), consumed);
+    let there = reserve("cpus:2", "role1");
     cluster.give_back(&offers[0], None);
+    for (from, to) in [(&there.consumed, &there.converted), (&there.converted, &there.consumed)] {
+        crate::tests::kit::convert_total(&mut cluster.allocator, &agent("agent1"), from, to).unwrap();
+        let offers = cluster.batch();
+        assert_eq!(cluster.allocator.consumed_or_offered_quota(&role("role1")), consumed);
+        cluster.give_back(&offers[0], None);
+    }
 }
 
 #[test]
