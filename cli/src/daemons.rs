@@ -52,8 +52,7 @@ pub(crate) fn agent(mut args: AgentArgs, shown: ShownFlags, as_json: bool) -> Re
     let (masters, work_dir) = args.agent.flags.check().map_err(Failure::new)?;
     args.bind.key = args.bind.key.of_agent(&masters, &work_dir);
     hold_back_all()?;
-    let launcher =
-        ProcessLauncher::recoverable("/proc/self/exe", args.agent.runtime_dir(), args.agent.containers().clone());
+    let launcher = ProcessLauncher::recoverable("/proc/self/exe", args.agent.runtime_dir(), args.agent.containers().clone());
     let launcher = Arc::new(launcher.map_err(Failure::new)?);
     let machine = launcher.clone();
     let wind_down: WindDown = |node| Box::pin(async move { mesos_slave::wind_down(&node).await });

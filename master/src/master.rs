@@ -110,8 +110,8 @@ pub(crate) enum Effect {
     ToAgent(AgentId, master_agent::ToAgent),
     /// Sends this to a connected agent, in order with its other messages.
     Executors(AgentId, mesos_protocol::messages::executors::ToAgent),
-    /// Launches these tasks on a connected agent, with the values of the secrets that they reference.
-    LaunchWithSecrets(AgentId, Vec<TaskKey>, mesos_access::internal::messages::Launch, mesos_access::internal::Values),
+    /// Launches tasks on a connected agent, with the values of the secrets that they reference.
+    LaunchWithSecrets(AgentId, mesos_access::internal::messages::ToAgent),
     /// Ask the hooks about the waiting launch with this ticket; then [`Master::on_reviewed`].
     Review(AgentId, u64),
     /// Send to a connected framework.

@@ -15,7 +15,6 @@ mod http_schedulers;
 mod invitations;
 mod links;
 mod operator;
-mod secrets;
 mod throttle;
 mod uploads;
 
@@ -101,8 +100,6 @@ pub(crate) enum Message {
     RateLimitDue(usize),
     /// A disconnection that waited behind the framework's rate-limited calls.
     FrameworkLost(FrameworkId, Address),
-    /// Whether an agent has understood the launch of these tasks with secrets.
-    SecretsProbed(AgentId, Vec<crate::state::TaskKey>, Result<(), AskError>),
     /// The hooks have decided on the launch with this ticket.
     Reviewed(AgentId, u64, Verdict),
     /// An agent's health.
@@ -308,7 +305,6 @@ impl Actor for Leader {
             Message::Executors(sender, message) => self.on_executors(&sender, message),
             Message::Scheduler { sender, message, verified } => self.on_scheduler(&sender, verified, message),
             Message::HttpScheduler(call, reply) => reply.send(self.on_http_scheduler(*call, ctx)),
-            Message::SecretsProbed(id, tasks, outcome) => self.on_secrets_probed(&id, tasks, outcome),
             Message::Reviewed(id, ticket, verdict) => self.master.on_reviewed(&id, ticket, verdict),
             Message::Conditions(sender, conditions::Report { agent_id, conditions, reply }) => {
                 reply.send(self.master.on_conditions(sender.address, &agent_id, conditions));
@@ -508,7 +504,7 @@ impl Leader {
             Effect::ToAgent(id, message) => self.tell_agent(&id, Outgoing::Base(message), ctx),
             Effect::Command(id, command) => self.tell_agent(&id, Outgoing::Operations(command), ctx),
             Effect::Executors(id, message) => self.tell_agent(&id, Outgoing::Executors(message), ctx),
-            Effect::LaunchWithSecrets(id, tasks, launch, values) => self.launch_with_secrets(id, tasks, launch, values, ctx),
+            Effect::LaunchWithSecrets(id, message) => self.tell_agent(&id, Outgoing::Secrets(message), ctx),
             Effect::Review(id, ticket) => self.review(id, ticket, ctx),
             Effect::CommandAt(address, command) => drop(ctx.node().pid(&address).tell(command)),
             Effect::Reply(ticket, outcome) => self.requests.finish(ticket, outcome, ctx),

@@ -18,26 +18,23 @@ use crate::identities::data::{Edit, Identities};
 use crate::registrar::registry::{self, Change, Refused, Registry};
 use envelope::Damaged;
 
-/// Format of snapshots and backup files.
-const FORMAT: u32 = 2;
+/// Format of backup files.
+const FILE_FORMAT: u32 = 2;
 
-/// Format of a snapshot whose registry has a policy, which an older master would silently drop.
-const POLICY_FORMAT: u32 = 3;
+/// Format of the snapshots that this release writes.
+const FORMAT: u32 = 8;
 
-/// Format of a snapshot with revocations or namespace owners.
+/// The first format of snapshots.
+const FIRST_FORMAT: u32 = 2;
+
+/// The first format with revocations and namespace owners.
 const IDENTITIES_FORMAT: u32 = 4;
 
-/// Format of a snapshot of a cluster that was restored or recovered.
+/// The first format with the latest restore or recovery.
 const RECOVERY_FORMAT: u32 = 5;
 
-/// Format of a snapshot of a cluster that has had users, secrets or bound framework ids.
+/// The first format with users, secrets and bound framework ids.
 const ACCESS_FORMAT: u32 = 6;
-
-/// Format of a snapshot of a cluster that has had uploads, which an older master would silently drop.
-const UPLOADS_FORMAT: u32 = 7;
-
-/// Format of a snapshot of a cluster that has had grants or secrets which masters of release 0.5.0 do not know.
-const NEW_GRANTS_FORMAT: u32 = 8;
 
 pub(crate) type Replica = libprocess_raft::Replica<Replicated>;
 
@@ -112,19 +109,12 @@ impl StateMachine for Replicated {
     }
 
     fn snapshot(&self) -> Result<Vec<u8>, String> {
-        let format = self.format();
-        let mut bytes = format.to_le_bytes().to_vec();
+        let mut bytes = FORMAT.to_le_bytes().to_vec();
         let registry = self.registry.as_ref().map(serde_json::to_vec).transpose().map_err(|error| error.to_string())?;
         write_frame(&mut bytes, &registry.unwrap_or_default())?;
-        if format >= IDENTITIES_FORMAT {
-            write_frame(&mut bytes, &serde_json::to_vec(&self.identities).map_err(|error| error.to_string())?)?;
-        }
-        if format >= RECOVERY_FORMAT {
-            write_frame(&mut bytes, &serde_json::to_vec(&self.recovery).map_err(|error| error.to_string())?)?;
-        }
-        if format >= ACCESS_FORMAT {
-            write_frame(&mut bytes, &serde_json::to_vec(&self.access).map_err(|error| error.to_string())?)?;
-        }
+        write_frame(&mut bytes, &serde_json::to_vec(&self.identities).map_err(|error| error.to_string())?)?;
+        write_frame(&mut bytes, &serde_json::to_vec(&self.recovery).map_err(|error| error.to_string())?)?;
+        write_frame(&mut bytes, &serde_json::to_vec(&self.access).map_err(|error| error.to_string())?)?;
         for record in self.store.records() {
             write_frame(&mut bytes, &codec::encode(&record).map_err(|error| error.to_string())?)?;
         }
@@ -137,28 +127,9 @@ impl StateMachine for Replicated {
 }
 
 impl Replicated {
-    /// The oldest snapshot format that can hold this state.
-    fn format(&self) -> u32 {
-        if self.access.has_had_new_grants() {
-            NEW_GRANTS_FORMAT
-        } else if self.access.has_had_uploads() {
-            UPLOADS_FORMAT
-        } else if self.access.is_used() {
-            ACCESS_FORMAT
-        } else if self.recovery.is_some() {
-            RECOVERY_FORMAT
-        } else if self.identities != Identities::default() {
-            IDENTITIES_FORMAT
-        } else if self.registry.as_ref().is_some_and(|registry| !registry.policy.is_empty()) {
-            POLICY_FORMAT
-        } else {
-            FORMAT
-        }
-    }
-
     /// Reads a backup, or a registry file of release 0.1.0.
     pub(crate) fn from_file(bytes: &[u8]) -> Result<Replicated, Damaged> {
-        match envelope::open(bytes, FORMAT)? {
+        match envelope::open(bytes, FILE_FORMAT)? {
             (registry::FORMAT, json) => {
                 Ok(Replicated { registry: Some(Registry::from_json(json)?), ..Replicated::default() })
             }
@@ -168,7 +139,7 @@ impl Replicated {
 
     fn from_snapshot(mut bytes: &[u8]) -> Result<Replicated, Damaged> {
         let format = read_u32(&mut bytes)?;
-        if !matches!(format, FORMAT..=NEW_GRANTS_FORMAT) {
+        if !matches!(format, FIRST_FORMAT..=FORMAT) {
             return Err(Damaged::Format(format));
         }
         let registry = Some(read_frame(&mut bytes)?).filter(|json| !json.is_empty()).map(Registry::from_json).transpose()?;
@@ -185,7 +156,7 @@ impl Replicated {
 
 /// Wraps a snapshot as a backup file.
 pub(crate) fn backup_file(snapshot: &[u8]) -> Vec<u8> {
-    envelope::seal(FORMAT, snapshot)
+    envelope::seal(FILE_FORMAT, snapshot)
 }
 
 fn write_frame(out: &mut Vec<u8>, frame: &[u8]) -> Result<(), String> {

@@ -27,7 +27,7 @@ use crate::registrar::policy::{Machine, Policy};
 pub(crate) use agent::{Agent, Exclusion, Executor, Ghost, Health, PingSlot, TaskKey};
 pub(crate) use foreign::ForeignAgent;
 pub(crate) use framework::{Active, Framework, Wants};
-pub(crate) use operations::{Stage, TrackedOperation, supports_operations};
+pub(crate) use operations::{Stage, TrackedOperation};
 pub(crate) use tracked::{History, IdMap, TrackedMap, keep};
 
 /// Ids of removed agents that are remembered.

@@ -11,7 +11,6 @@ mod fencing;
 mod kit;
 mod layouts;
 mod migration;
-mod old_agents;
 mod path;
 mod policy;
 mod ports;

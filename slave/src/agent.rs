@@ -50,8 +50,8 @@ use libprocess::{
 };
 use mesos_containerizer::{
     Ended, LaunchError,
-    launcher::Launched,
     internal::{actors, host::Host},
+    launcher::Launched,
 };
 use mesos_detector::Detector;
 use mesos_module::internal::{Hooks, Verdict};

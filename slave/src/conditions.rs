@@ -130,12 +130,8 @@ impl Watcher {
 }
 
 async fn time_of(node: Node, leader: SocketAddr) -> Option<Duration> {
-    match node.connect(Address::new(conditions::ACTOR, leader).to_string()).await {
-        Ok(pid) => pid.ask(GetTime, REPORT_INTERVAL).await.ok()?,
-        // A master of an older release contradicts nobody.
-        Err(ConnectError::Failed { cause: AskError::NoSuchActor, .. }) => Some(node.clock().since_epoch()),
-        Err(_) => None,
-    }
+    let pid = node.connect(Address::new(conditions::ACTOR, leader).to_string()).await.ok()?;
+    pid.ask(GetTime, REPORT_INTERVAL).await.ok()?
 }
 
 fn judge_clock(node: &Node, leaders_time: Duration) {

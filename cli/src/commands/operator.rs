@@ -141,7 +141,7 @@ fn find_agent(agents: &Value, name: &str) -> Result<Value, Failure> {
         Some(agent) => Some(agent),
         None => names::choose("agent", name, unreachable())?,
     };
-    // A master of release 0.5.0 lists no unreachable agents, so it decides whether the name is an id.
+    // The master lists only the latest unreachable agents, so it decides whether the name is an id.
     Ok(found.cloned().unwrap_or_else(|| json!({ "id": name })))
 }
 

@@ -82,7 +82,7 @@ fn print_text(status: &Value, actors: &ActorFindings) -> Result<(), Failure> {
 async fn read(cluster: &Remote, as_json: bool) -> Result<Value, Failure> {
     let get = async |path| cluster.json(cluster.master, path).await;
     let Some(response) = cluster.get_optional(ATTENTION).await? else {
-        return Err(Failure::new("this master is older than 0.3.0; upgrade it, or use `mesos agents` and `mesos tasks`"));
+        return Err(Failure::new(format!("{} has no route {ATTENTION}; check --master", cluster.master)));
     };
     let problems = parsed(cluster.master, ATTENTION, &response)?;
     let summary = get("/master/ui/summary").await?;
@@ -96,7 +96,7 @@ async fn read(cluster: &Remote, as_json: bool) -> Result<Value, Failure> {
     }
     attention.extend(uploads::rows(cluster, &group).await);
     let mut rows = Vec::from_iter(list(&problems, "rows").cloned());
-    // The master names only the latest unreachable agents, and one of release 0.5.0 names none.
+    // The master names only the latest unreachable agents.
     let named = rows.iter().take(MAX_ROWS).filter(|row| row["kind"] == "agent" && row["state"] == "unreachable").count();
     if let Some(count) = summary["unreachable_slaves"].as_f64().filter(|count| *count > named as f64) {
         attention.push(json!({ "kind": "agent", "name": format!("{count} in all"), "state": "unreachable" }));

@@ -27,6 +27,5 @@ async fn of_cluster(flags: RemoteFlags) -> Result<String, Failure> {
     let cluster = flags.connect().await?;
     let answer = cluster.json(cluster.master, "/version").await;
     cluster.close().await;
-    // Release 0.1.0 reports its own version as `version`.
-    answer.map(|answer| text(&answer, if answer["product_version"].is_null() { "version" } else { "product_version" }))
+    answer.map(|answer| text(&answer, "product_version"))
 }

@@ -37,7 +37,7 @@ pub(crate) struct KeyedType<'a> {
 async fn find_instance(cluster: &Remote, nodes: &[SocketAddr]) -> Result<(SocketAddr, Vec<String>), Failure> {
     let ask = async |node: &SocketAddr| (*node, cluster.json_if_found(*node, "/inspect/keys").await);
     let mut replies = FuturesUnordered::from_iter(nodes.iter().map(ask));
-    let mut failure = Failure::new("these nodes have no keyed actors, or their program is older than release 0.5.0");
+    let mut failure = Failure::new("these nodes have no keyed actors");
     while let Some((node, reply)) = replies.next().await {
         match reply {
             Ok(Some(reply)) => {

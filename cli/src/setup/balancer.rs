@@ -12,7 +12,7 @@ use crate::{
     remote::ANSWER_MAX,
 };
 
-/// It is not run for a new cluster, because masters and commands of release 0.5.0 cannot read the grant.
+/// An administrator runs this before the first load balancer joins.
 pub(super) const ADD_USER: &str = "mesos user add lb --balancer --no-password";
 
 pub(super) const NODE_PORT: u16 = 5052;
@@ -82,7 +82,6 @@ pub(super) async fn check_grant(node: &Node, leader: SocketAddr) -> Result<(), S
     match response.status {
         200 => Ok(()),
         403 => Err(format!("the load balancer needs a user; have an administrator run `{ADD_USER}` ({})", cause.trim())),
-        404 => Err("the leading master runs an older release; upgrade every master first".to_owned()),
         status => Err(format!("the leading master replied {status}: {}", cause.trim())),
     }
 }

@@ -283,7 +283,7 @@ impl Runner for NestedRunner {
         }
     }
 
-    /// Only the agent knows. An agent of release 0.2.0 refuses the call, as if the container were running.
+    /// Only the agent knows.
     fn may_have_exited(&self) -> Boxed<bool> {
         let reply = call_once(self.0.id.to_string(), json!("ConfirmExit"));
         Box::pin(async move { !matches!(reply.await, Ok(Err(_))) })

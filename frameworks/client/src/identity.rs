@@ -57,19 +57,9 @@ impl Account {
 }
 
 impl Identity {
-    /// Asks the leader. Fails with advice if that is too old to have users.
+    /// Asks the leader.
     pub async fn of(cluster: &Remote) -> Result<Identity, Failure> {
-        let failure = match cluster.json(cluster.master, WHOAMI).await {
-            Ok(reply) => return decode(reply),
-            Err(failure) => failure,
-        };
-        let leader = cluster.require_leader().await?;
-        match cluster.node.fetch(leader, Request::get(WHOAMI), ANSWER_MAX).await {
-            Ok(response) if response.status == 404 => Err(Failure::new(format!(
-                "the master at {leader} is too old to have users; upgrade all masters to a release after 0.2.0"
-            ))),
-            _ => Err(failure),
-        }
+        decode(cluster.json(cluster.master, WHOAMI).await?)
     }
 }
 
@@ -85,7 +75,7 @@ pub async fn apply_member_defaults(cluster: &Remote, role: &mut Option<Role>, us
     if cluster.node.principal().is_none() || (role.is_some() && user.is_some()) {
         return;
     }
-    // An older master has no such route. Any other problem is reported when the framework subscribes.
+    // A problem is reported when the framework subscribes.
     let identity = cluster.json(cluster.master, WHOAMI).await.and_then(decode::<Identity>);
     let Some(member) = identity.ok().and_then(|identity| identity.user?.as_member()) else { return };
     if role.is_none() {

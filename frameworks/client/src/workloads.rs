@@ -68,7 +68,7 @@ pub struct Page {
 }
 
 impl Page {
-    /// Returns `None` for a framework that does not describe its workloads, as before release 0.4.0.
+    /// Returns `None` for a framework that does not describe its workloads.
     pub fn of(response: &Response) -> Result<Option<Page>, Failure> {
         match response.status {
             404 => Ok(None),
@@ -112,8 +112,7 @@ pub struct Prefetched {
 }
 
 impl Prefetched {
-    /// Reaches the cluster, and saves two round trips of [`Workloads::list`] with this query and [`MAX_LISTED`] if it can. A
-    /// master of release 0.4.0 does not read the pages.
+    /// Reaches the cluster, and saves two round trips of [`Workloads::list`] with this query and [`MAX_LISTED`] if it can.
     pub async fn connect(flags: &RemoteFlags, query: &str) -> Result<(Remote, Prefetched), Failure> {
         let query = page_query(query, 0, MAX_LISTED);
         let (cluster, response) = flags.connect_and_get(&format!("/master/framework?workloads=true&{query}")).await?;

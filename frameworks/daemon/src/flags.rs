@@ -82,9 +82,9 @@ impl DaemonFlags {
             return Ok(None);
         }
         hold_signals_back()?;
-        let enrolment = blocking::wait(mesos_node::daemon::enrol()).map_err(super::describe)?.ok_or(
-            "--task_identity needs a task with an identity; set `framework: true` in its service, and upgrade the agent to 0.4.0",
-        )?;
+        let enrolment = blocking::wait(mesos_node::daemon::enrol())
+            .map_err(super::describe)?
+            .ok_or("--task_identity needs a task with an identity; set `framework: true` in its service")?;
         if self.master == DEFAULT_MASTER {
             self.master.clone_from(&enrolment.masters);
         }

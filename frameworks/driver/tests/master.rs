@@ -67,6 +67,8 @@ impl Master {
 
     pub(crate) async fn start(node: &Node, term: u64) -> Master {
         let probe = Probe::new(node, format!("ear of term {term}")).await;
+        // A later term of the same node finds the election running.
+        let _ = mesos_detector::testing::lead(node).await;
         let mouth = node.spawn::<Mouth>("master", probe.pid()).await.unwrap();
         Master { probe, mouth, cluster: "c1", term, offers: 0, scheduler: None }
     }

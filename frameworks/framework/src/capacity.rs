@@ -49,8 +49,6 @@ async fn read_pages(node: &Node, regions: &str) -> Result<Vec<Agent>, Exit> {
         let after = agents.last().map_or("", |agent| agent.id.as_str());
         let path = format!("/master/capacity?regions={regions}&after={}", escape(after));
         let mut page: Vec<Agent> = mesos_driver::internal::read_master(node, &path, secs(10)).await?;
-        // A master of release 0.3.0 ignores `after`.
-        page.retain(|agent| agent.id.as_str() > after);
         if page.is_empty() {
             return Ok(agents);
         }

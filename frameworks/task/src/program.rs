@@ -80,7 +80,7 @@ pub async fn node() -> Result<Node, Exit> {
         None if env::var_os("MESOS_SANDBOX").is_some() => {
             return Err(Exit::failed(
                 "this task has no identity; set `actors: true` in its service, or give it the label mesos.group=NAME, \
-                 as --group does in `mesos run` and `mesos batch submit`; the agent must run release 0.4.0 or later",
+                 as --group does in `mesos run` and `mesos batch submit`",
             ));
         }
         None => {

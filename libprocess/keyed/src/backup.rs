@@ -59,8 +59,6 @@ pub(crate) struct BackupPart {
 pub(crate) enum BackupError {
     #[error("cannot back up to {}: it is not empty; name a new directory", .0.display())]
     NotEmpty(PathBuf),
-    #[error("cannot back up {name}: instance {instance} runs release 0.4.0; finish the update, or roll it back")]
-    Outdated { name: Arc<str>, instance: u32 },
     #[error("cannot back up {0}")]
     Partition(PartitionError),
     #[error("cannot back up all partitions at one instant: {0}; try again under a lighter load")]
@@ -102,11 +100,6 @@ pub(crate) async fn write(site: &Site, part: &BackupPart, directory: &Path) -> R
 
 async fn coordinate(site: &Site, depots: &Depots) -> Result<(), BackupError> {
     let types = site.types();
-    for keyed in &types {
-        if let Some(instance) = keyed.overview.lock().outdated_instance {
-            return Err(BackupError::Outdated { name: keyed.public_name.clone(), instance });
-        }
-    }
     let mut names = Vec::from_iter(types.iter().map(|keyed| keyed.name.to_string()));
     let survey = Survey::take(site).await;
     let mut removed_names = survey.removed_names();

@@ -42,7 +42,7 @@ pub(crate) async fn rewrite(site: &Site, keyed: &KeyedType, partition: u32, inde
 
     let mut waiting = BTreeMap::new();
     for instance in members.into_iter().filter(|instance| !reached.contains_key(instance)) {
-        waiting.insert(instance, "does not answer, or runs a release before 0.6.0");
+        waiting.insert(instance, "does not answer");
     }
     for (instance, Reached { stage, .. }) in reached {
         let cause = match stage {

@@ -55,17 +55,6 @@ const LINGER: Duration = ROUTE_LIFETIME.saturating_add(millis(500));
 /// A program starts its types one after the other, and the stored replicas of all must fit before any moves to disk.
 const OTHER_TYPES_DELAY: Duration = secs(2);
 
-/// Lets a test stand for a program with an instance of release 0.5.0.
-#[cfg(test)]
-fn acts_as_0_5(instance: u32) -> bool {
-    crate::tests::OLD_INSTANCE.get() == Some(instance)
-}
-
-#[cfg(not(test))]
-fn acts_as_0_5(_: u32) -> bool {
-    false
-}
-
 #[derive(Debug)]
 pub(crate) enum Message {
     Request(ToHost),
@@ -159,9 +148,7 @@ impl Actor for Host {
         }
         host.tick(ctx).await?;
         ctx.port(|_, GetUsage(reply)| Message::GetUsage(reply));
-        if !acts_as_0_5(host.instance) {
-            ctx.port(|_, GetItemVersion(reply)| Message::GetItemVersion(reply));
-        }
+        ctx.port(|_, GetItemVersion(reply)| Message::GetItemVersion(reply));
         ctx.port(|_, request| Message::Rewrite(request));
         ctx.port(|_, request| Message::Parking(request));
         ctx.port(|_, failures| Message::RecentFailures(failures));
@@ -248,9 +235,7 @@ impl Host {
         conditions
             .retain(|condition| !matches!(condition.kind, Kind::StorageLow | Kind::ReplicaDamaged | Kind::MessagesStuck));
         self.condition = conditions.pop().map(|condition| condition.message);
-        let item_version =
-            if acts_as_0_5(self.instance) { Err(AskError::NotUnderstood) } else { Ok(self.keyed.types.item_version()) };
-        self.peers.set_own(self.report(), item_version, ctx);
+        self.peers.set_own(self.report(), self.keyed.types.item_version(), ctx);
         self.peers.poll(ctx);
         self.record_leaders();
         let overview = self.overview(now);

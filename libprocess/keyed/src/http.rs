@@ -112,7 +112,7 @@ pub(crate) async fn serve(site: Site, request: Request) -> Result<Response, Resp
             return checked.map(|()| Response::json(&json!({}))).map_err(|cause| Response::error(422, &cause));
         }
         (true, "import" | "replace", Some(_)) if request.body.is_empty() => {
-            return Err(Response::error(400, "the request has no line; masters and agents pass it on from release 0.6.0"));
+            return Err(Response::error(400, "the request has no line; send it as the body"));
         }
         (true, "import" | "replace", Some(key)) => {
             let line = str::from_utf8(&request.body).map_err(|_| Response::error(400, "the line is not UTF-8"))?.into();

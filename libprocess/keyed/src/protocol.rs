@@ -123,7 +123,7 @@ pub(crate) enum Cleared {
 }
 
 /// Asks a host whether its files are free of what a partition has deleted up to a log index. The reply has its instance.
-/// Releases before 0.6.0 lack this protocol.
+///
 #[derive(Debug, Serialize, Deserialize, Wire)]
 #[wire(name = "libprocess.keyed.rewrite", version = 1)]
 pub(crate) struct Rewrite {
@@ -143,7 +143,7 @@ pub(crate) enum RewriteStage {
     Done,
 }
 
-/// To all hosts of a type, about a key that has blocked a thread or crashed a process. Releases before 0.6.0 lack this protocol.
+/// To all hosts of a type, about a key that has blocked a thread or crashed a process.
 #[derive(Debug, Serialize, Deserialize, Wire)]
 #[wire(name = "libprocess.keyed.parking", version = 1)]
 pub(crate) enum Parking {
@@ -151,7 +151,7 @@ pub(crate) enum Parking {
     Unpark(Arc<str>),
 }
 
-/// From a partition's leader to its successor. Releases before 0.6.0 lack this protocol.
+/// From a partition's leader to its successor.
 #[derive(Debug, Serialize, Deserialize, Wire)]
 #[wire(name = "libprocess.keyed.recent_failures", version = 1)]
 pub(crate) struct RecentFailures {
@@ -160,7 +160,7 @@ pub(crate) struct RecentFailures {
     pub(crate) failures: Vec<(Arc<str>, Failure)>,
 }
 
-/// Asks a host for the version of its streams' items, if it has streams. Releases before 0.6.0 lack this protocol.
+/// Asks a host for the version of its streams' items, if it has streams.
 #[derive(Debug, Serialize, Deserialize, Wire)]
 #[wire(name = "libprocess.keyed.item_version", version = 1)]
 pub(crate) struct GetItemVersion(pub(crate) Reply<Option<u16>>);
@@ -199,7 +199,7 @@ pub(crate) enum Verdict {
 #[wire(name = "libprocess.keyed.ship", version = 1)]
 pub(crate) struct Ship(pub(crate) Shipment, pub(crate) Reply<Result<u64, String>>);
 
-/// From an owner to those that ship to it: their callers must send nothing new for this long. Release 0.5.0 lacks this protocol.
+/// From an owner to those that ship to it: their callers must send nothing new for this long.
 #[derive(Debug, Serialize, Deserialize, Wire)]
 #[wire(name = "libprocess.keyed.congested", version = 1)]
 pub(crate) struct Congested(pub(crate) Duration);

@@ -40,8 +40,6 @@ use crate::{CallError, Config, Keys};
 thread_local! {
     pub(crate) static DISABLES_FENCE: Cell<bool> = const { Cell::new(false) };
     pub(crate) static IGNORES_MARKS: Cell<bool> = const { Cell::new(false) };
-    /// It lacks the protocol by which the others tell its release.
-    pub(crate) static OLD_INSTANCE: Cell<Option<u32>> = const { Cell::new(None) };
     pub(crate) static OPENS_GATES: Cell<bool> = const { Cell::new(false) };
     pub(crate) static QUEUEING_DELAY: Cell<Duration> = const { Cell::new(Duration::ZERO) };
     pub(crate) static STAYS_IN_MEMORY: Cell<bool> = const { Cell::new(false) };

@@ -29,12 +29,12 @@ pub(crate) enum Rpc {
     },
 }
 
-/// Asks for the text of the layouts of a replica's commands and snapshots. Releases before 0.4.0 lack this protocol.
+/// Asks for the text of the layouts of a replica's commands and snapshots.
 #[derive(Debug, Serialize, Deserialize, Wire)]
 #[wire(name = "libprocess.raft.layouts", version = 1)]
 pub(crate) struct GetLayouts(pub(crate) Reply<String>);
 
-/// Asks for a digest of the state at the next membership entry. Releases before 0.5.0 lack this protocol.
+/// Asks for a digest of the state at the next membership entry.
 #[derive(Debug, Serialize, Deserialize, Wire)]
 #[wire(name = "libprocess.raft.digest", version = 1)]
 pub(crate) struct GetDigest(pub(crate) Reply<Digest>);
@@ -48,7 +48,7 @@ pub(crate) struct Digest {
     pub(crate) checksum: u32,
 }
 
-/// Like [`GetDigest`], but also for some rows of the table, from a key on. Releases before 0.6.0 lack this protocol.
+/// Like [`GetDigest`], but also for some rows of the table, from a key on.
 #[derive(Debug, Serialize, Deserialize, Wire)]
 #[wire(name = "libprocess.raft.table_digest", version = 1)]
 pub(crate) struct GetTableDigest {
@@ -63,7 +63,7 @@ pub(crate) struct TableDigest {
     pub(crate) next: Option<ByteBuf>,
 }
 
-/// Copies a replica's table. The member that copies chooses the id. Releases before 0.5.0 lack this protocol.
+/// Copies a replica's table. The member that copies chooses the id.
 #[derive(Debug, Serialize, Deserialize, Wire)]
 #[wire(name = "libprocess.raft.table", version = 1)]
 pub(crate) enum CopyTable {

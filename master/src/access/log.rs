@@ -91,14 +91,6 @@ impl AccessState {
         self.format > 0
     }
 
-    pub(crate) fn has_had_uploads(&self) -> bool {
-        self.format >= UPLOADS_FORMAT
-    }
-
-    pub(crate) fn has_had_new_grants(&self) -> bool {
-        self.format >= NEW_GRANTS_FORMAT
-    }
-
     /// A refused entry changes nothing else.
     pub(crate) fn apply(&mut self, entry: &Encoded, identities: &mut Identities) -> Result<(), String> {
         self.format = self.format.max(FIRST_FORMAT);

@@ -31,7 +31,7 @@ fn edits_survive_a_snapshot() {
 }
 
 #[test]
-fn deployer_raises_the_snapshot_format_and_has_a_members_limits() {
+fn deployer_survives_a_snapshot_and_has_a_members_limits() {
     let entry: Entry = serde_json::from_str(include_str!("../../../tests/fixtures/deployer-1.json")).unwrap();
     let mut state = Replicated::default();
     assert_eq!(state.apply(Command::Access(Encoded::new(&entry))).access, None);

@@ -246,7 +246,9 @@ impl Master {
         self.state.forget_agent(id.clone());
         if let Some(since) = gone_since {
             self.state.gone.insert(id.clone(), since);
-            agent.iter().for_each(|agent| self.terminate_agent(agent.address.clone(), &agent.version));
+            if let Some(agent) = &agent {
+                self.terminate_agent(agent.address.clone());
+            }
         }
         for (framework, task) in agent.into_iter().flat_map(|agent| agent.tasks) {
             self.lose_task(&framework, &task, loss);

@@ -14,7 +14,7 @@ use crate::allocator::Fact;
 use crate::operator::Refusal;
 use crate::registrar::policy::{Drain, Edit};
 use crate::registrar::registry::{Change, Registry};
-use crate::state::{TaskKey, supports_operations};
+use crate::state::TaskKey;
 
 fn host(info: &AgentInfo) -> (String, u16) {
     (info.hostname.clone(), info.port)
@@ -137,14 +137,10 @@ impl Master {
         Ok(())
     }
 
-    /// Tells a gone agent to exit. An agent of release 0.1.0 kills its tasks and registers under a new id instead.
-    pub(super) fn terminate_agent(&mut self, address: Address, version: &str) {
-        let (position, reason) = (self.next_position(), "Agent has been marked gone; start it as a new agent".to_owned());
-        self.effect(match supports_operations(version) {
-            true => {
-                Effect::CommandAt(address, operations::ToAgent { position, command: operations::Command::Terminate(reason) })
-            }
-            false => Effect::AnswerAgent(address, master_agent::ToAgent::Shutdown { term: position.term, reason }),
-        });
+    /// Tells a gone agent to exit.
+    pub(super) fn terminate_agent(&mut self, address: Address) {
+        let position = self.next_position();
+        let command = operations::Command::Terminate("Agent has been marked gone; start it as a new agent".to_owned());
+        self.effect(Effect::CommandAt(address, operations::ToAgent { position, command }));
     }
 }

@@ -133,7 +133,7 @@ impl Master {
             info.clone_from(&framework.info);
         }
         self.set_executor_ping(id, launch.started_run(), pings);
-        self.send_launch(id.clone(), &framework_id, launch, values);
+        self.send_launch(id.clone(), launch, values);
     }
 
     fn refuse_waiting(&mut self, id: &AgentId, waiting: &Waiting<Records>, refusal: &Refusal) {

@@ -77,7 +77,6 @@ impl Master {
                 &pool.agent,
                 self.settings.root_submissions,
             )
-            .and_then(|()| check_support(agent, &tasks[0], executor.is_some()))
             .map_err(Refusal::invalid)?;
             let mut new = new_executor(agent, id, executor.as_mut()).map_err(Refusal::invalid)?;
             let values = self.resolve_secrets(&mut tasks, new.as_deref_mut(), &pool.role)?;
@@ -146,14 +145,12 @@ impl Master {
         if self.reviews.has_hooks {
             self.hold_for_hooks(agent_id, launch, values);
         } else {
-            self.send_launch(agent_id, id, launch, values);
+            self.send_launch(agent_id, launch, values);
         }
     }
 
-    pub(super) fn send_launch(&mut self, agent_id: AgentId, id: &FrameworkId, launch: Launch, values: Values) {
+    pub(super) fn send_launch(&mut self, agent_id: AgentId, launch: Launch, values: Values) {
         let term = self.settings.term;
-        let keys =
-            launch.tasks().iter().filter(|_| !values.is_empty()).map(|task| (id.clone(), task.task_id.clone())).collect();
         let launch = match launch {
             Launch::Command { after_ping, framework, task } => {
                 secrets::Launch::Command(ToAgent::RunTask { term, after_ping, framework, task })
@@ -161,7 +158,9 @@ impl Master {
             Launch::Executor(launch) => secrets::Launch::Executor(executors::ToAgent::Launch { term, launch }),
         };
         match launch {
-            _ if !values.is_empty() => self.effect(Effect::LaunchWithSecrets(agent_id, keys, launch, values)),
+            _ if !values.is_empty() => {
+                self.effect(Effect::LaunchWithSecrets(agent_id, secrets::ToAgent::Launch { launch, values }))
+            }
             secrets::Launch::Command(message) => self.tell_agent(&agent_id, message),
             secrets::Launch::Executor(message) => self.effect(Effect::Executors(agent_id, message)),
         }
@@ -211,25 +210,6 @@ fn check_id(framework: &Framework, id: &TaskId, pool: &Pool) -> Result<(), Refus
         return Err(Refusal { state: *state, reason: Reason::Reconciliation, why });
     }
     Ok(())
-}
-
-fn check_support(agent: &Agent, task: &TaskInfo, has_executor: bool) -> Result<(), String> {
-    let command = task.command.as_ref();
-    let features = [
-        (has_executor, "custom executors or task groups"),
-        (task.check.is_some() || task.health_check.is_some(), "checks"),
-        (task.container.is_some(), "containers"),
-        (!task.limits.is_empty(), "resource limits"),
-        (command.is_some_and(|command| !command.uris.is_empty()), "URIs"),
-        (command.is_some_and(validation::has_secrets), "secrets"),
-    ];
-    match features.iter().find(|(used, _)| *used && agent.is_release_0_1()) {
-        Some((_, feature)) => Err(format!(
-            "agent {} runs version {}, which does not support {feature}; upgrade the agent",
-            agent.info.hostname, agent.version
-        )),
-        None => Ok(()),
-    }
 }
 
 /// Returns the executor unless it already runs on the agent.

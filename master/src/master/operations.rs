@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 use super::agent_limits::MAX_BYTES;
 use super::{Effect, Master};
 use crate::operator::Refusal;
-use crate::state::{Stage, TrackedOperation, supports_operations};
+use crate::state::{Stage, TrackedOperation};
 
 pub(super) fn encoded_size(value: &impl serde::Serialize) -> usize {
     codec::encode(value).map_or(MAX_BYTES + 1, |bytes| bytes.len())
@@ -22,10 +22,10 @@ impl Master {
         Position { term: self.settings.term, sequence: self.commands_sent }
     }
 
-    /// Sends a command, if the agent is connected and understands it.
+    /// Sends a command, if the agent is connected.
     pub(super) fn command(&mut self, id: &AgentId, command: Command) -> Position {
         let position = self.next_position();
-        if self.state.connected_agent(id).is_some_and(|agent| supports_operations(&agent.version)) {
+        if self.state.connected_agent(id).is_some() {
             self.effect(Effect::Command(id.clone(), ToAgent { position, command }));
         }
         position
@@ -83,7 +83,8 @@ impl Master {
     pub(super) fn recover_operations(&mut self, id: &AgentId) {
         let position = self.command(id, Command::Sync(Vec::new()));
         let Some(agent) = self.state.agents.get_mut(id) else { return };
-        (agent.operations.reported, agent.operations.recovering) = (position, supports_operations(&agent.version));
+        agent.operations.reported = position;
+        agent.operations.recovering = true;
     }
 
     /// Repeats the status updates and acknowledgements that may have been lost.

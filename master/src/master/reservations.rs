@@ -14,7 +14,6 @@ use super::operations::encoded_size;
 use super::{Master, Rescind};
 use crate::allocator::Fact;
 use crate::operator::Refusal;
-use crate::state::supports_operations;
 use crate::validation::operation as validation;
 
 impl Master {
@@ -102,9 +101,6 @@ impl Master {
             return Err("the operation exceeds 256 KiB; use fewer resources or labels".into());
         }
         let conversion = validation::check(operation, principal, &agent.info.resources)?;
-        if !supports_operations(&agent.version) {
-            return Err(format!("agent {id} is too old for reservations and volumes; upgrade it").into());
-        }
         let used = self.state.used_total(agent);
         if let Some(volume) = conversion.consumed.iter().find(|one| one.is_persistent_volume() && used.contains_one(one)) {
             return Err(format!("{volume} is in use; kill the tasks that use it first").into());

@@ -19,7 +19,7 @@ use super::tasks::share_status_ids;
 use super::{Effect, Master, Moment, Timer, Waiting, given};
 use crate::allocator::Fact;
 use crate::registrar::registry::Change;
-use crate::state::{Active, Agent, Ghost, TaskKey, Wants, keep, supports_operations};
+use crate::state::{Active, Agent, Ghost, TaskKey, Wants, keep};
 use crate::validation;
 
 /// The contents of an agent's registration or reregistration.
@@ -129,7 +129,7 @@ impl Master {
             return self.on_foreign_agent(agent, cluster_id);
         }
         if self.state.gone.contains_key(&id) {
-            return self.terminate_agent(agent.from, &agent.version);
+            return self.terminate_agent(agent.from);
         }
         let over = if self.state.removed.contains(&id) {
             Some("Agent was removed, and its tasks were reported as lost; it may join as a new agent")
@@ -238,7 +238,7 @@ impl Master {
             self.state.agents.insert(id.clone(), agent);
             return true;
         };
-        if known.address == *from && supports_operations(&version) {
+        if known.address == *from {
             // This registration may predate operations. The agent's next report settles them.
             Arc::make_mut(&mut info).resources = known.info.resources.clone();
         }

@@ -58,14 +58,4 @@ impl Master {
         }
         Ok(values)
     }
-
-    /// Fails tasks whose launch the agent cannot have understood.
-    pub(crate) fn on_secrets_unsupported(&mut self, id: &AgentId, tasks: Vec<TaskKey>) {
-        let Some(agent) = self.state.agents.get(id) else { return };
-        let why = format!("agent {} runs a release that does not support secrets; upgrade the agent", agent.info.hostname);
-        let unstarted: Vec<_> = tasks.into_iter().filter(|key| agent.tasks.contains(key)).collect();
-        for (framework_id, task_id) in unstarted {
-            self.finish_by_master(&framework_id, &task_id, TaskState::Error, Reason::TaskInvalid, &why);
-        }
-    }
 }

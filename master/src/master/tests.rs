@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use libprocess::Address;
 use mesos_allocator::{Options, SeededDraws};
 use mesos_protocol::constraints::OfferConstraints;
+use mesos_protocol::messages::operations;
 use mesos_protocol::messages::{master_agent::ToAgent, master_scheduler::ToScheduler};
 use mesos_protocol::operation::Tracked;
 use mesos_protocol::prelude::*;
@@ -165,7 +166,7 @@ impl World {
         match step {
             Step::Join(n) => {
                 let from = self.new_address(&format!("agent-{n}"));
-                self.master.on_register(from, info(n), "0.1.0".into(), None);
+                self.master.on_register(from, info(n), "1.11.0".into(), None);
             }
             Step::Leave(n) => self.of_agent(n, |master, id, from| master.on_unregister(&from, &id)),
             Step::Cut(n) => self.of_agent(n, |master, id, from| master.on_agent_lost(&id, &from)),
@@ -322,7 +323,7 @@ impl World {
         self.places.insert(id.clone(), from.clone());
         let cluster = self.registry.cluster_id.clone();
         let agent =
-            Returning { id, from, info: info(n).into(), version: "0.1.0".into(), tasks, frameworks, executors: Vec::new() };
+            Returning { id, from, info: info(n).into(), version: "1.11.0".into(), tasks, frameworks, executors: Vec::new() };
         self.master.on_reregister(agent, &cluster);
     }
 
@@ -411,7 +412,15 @@ impl World {
                 self.frameworks.insert(n, (id, from));
             }
             Effect::ToAgent(id, message) => self.agent_hears(&id, message),
-            Effect::AnswerAgent(from, ToAgent::Shutdown { .. }) => {
+            Effect::Command(agent_id, operations::ToAgent { position, .. }) => {
+                if let Some(agent) = self.master.state.agents.get(&agent_id) {
+                    let from = agent.address.clone();
+                    let total = agent.info.resources.clone();
+                    self.master.on_report(&from, operations::Report { agent_id, position, total, operations: Vec::new() });
+                }
+            }
+            Effect::AnswerAgent(from, ToAgent::Shutdown { .. })
+            | Effect::CommandAt(from, operations::ToAgent { command: operations::Command::Terminate(_), .. }) => {
                 let n = from.name.trim_start_matches("agent-").parse().unwrap();
                 if let Some(id) = self.agents.remove(&n) {
                     self.runs.remove(&id);
@@ -604,7 +613,7 @@ fn an_agent_that_moved_stays_when_another_one_takes_its_former_address() {
         id: id.clone(),
         from,
         info: info(0).into(),
-        version: "0.1.0".into(),
+        version: "1.11.0".into(),
         tasks,
         frameworks,
         executors: Vec::new(),

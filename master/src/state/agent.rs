@@ -160,11 +160,6 @@ impl Agent {
         Machine::matching(&self.info.hostname, self.address.node.ip())
     }
 
-    /// Such an agent runs only plain commands, although it advertises every capability.
-    pub(crate) fn is_release_0_1(&self) -> bool {
-        !super::supports_operations(&self.version)
-    }
-
     /// The framework of each ghost and executor. A removed framework stays in the allocator until these have ended.
     pub(crate) fn holders(&self) -> impl Iterator<Item = &FrameworkId> {
         self.ghosts.keys().map(|key| &key.0).chain(self.executors.keys().map(|key| &key.0))

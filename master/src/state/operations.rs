@@ -8,11 +8,6 @@ use mesos_protocol::messages::operations::{Position, Record};
 use mesos_protocol::operation::{OperationState, OperationStatus};
 use mesos_protocol::resources::Resources;
 
-/// Decided by the agent's version, because release 0.1.0 advertises capabilities that it lacks.
-pub(crate) fn supports_operations(version: &str) -> bool {
-    !version.starts_with("0.")
-}
-
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Operations {
     /// Oldest first.

@@ -105,7 +105,6 @@ impl Survey {
         };
         match response.status {
             200 => serde_json::from_slice(&response.body).map_err(|error| format!("its report is invalid: {error}")),
-            404 => Err("its release is older than 0.4.0".to_owned()),
             _ => Err(format!("{:.200}", String::from_utf8_lossy(&response.body).trim())),
         }
     }

@@ -178,7 +178,7 @@ fn earlier_ids_are_bound_until_teardown() {
             agent_id,
             cluster_id: replicated(&stage).await.registry.unwrap().cluster_id,
             info: Box::new(info("a")),
-            version: "0.1.0".into(),
+            version: "1.11.0".into(),
             tasks: Vec::new(),
             frameworks: vec![driver_info("chronos").id(reported.clone()).principal("chronos")],
         };
@@ -253,7 +253,7 @@ fn member_mounts_no_volume_of_a_parent_role() {
         let mut with_volume = info("a");
         with_volume.resources.add_one(disk.with_disk(DiskInfo::persistent("data", None, Volume::at("data"))).unwrap());
         let mut agent = stage.agent("a").await;
-        agent.say(FromAgent::Register { info: Box::new(with_volume), version: "0.1.0".into() }).await;
+        agent.say(FromAgent::Register { info: Box::new(with_volume), version: "1.11.0".into() }).await;
         let client = subscribe_as(&stage, Some("bob"), http_info(None, None, &["eng/sub"])).await.unwrap();
         let launch = async || {
             let offer = client.next("OFFERS").await["offers"][0].take();

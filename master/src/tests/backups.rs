@@ -9,7 +9,7 @@ use crate::{Config, check_backup};
 
 async fn start(node: &Node, flags: &str) {
     let config: Config = mesos_protocol::flags::read(&format!("--work_dir=/m {flags}")).unwrap();
-    start(node, config).await.unwrap();
+    crate::start(node, config).await.unwrap();
 }
 
 async fn files(node: &Node) -> Vec<String> {

@@ -153,7 +153,7 @@ fn view_shows_a_port_that_moved_between_reads() {
         let mut agent = stage.agent("a").await;
         let resources: Resources = "cpus:1;mem:64;ports:[80-80]".parse().unwrap();
         let info = Box::new(AgentInfo::named("a").resources(resources).build());
-        agent.say(FromAgent::Register { info, version: "0.1.0".into() }).await;
+        agent.say(FromAgent::Register { info, version: "1.11.0".into() }).await;
         let agent_id = agent.next("Registered", registered).await;
         let (mut shop, framework_id) = stage.subscribed(FrameworkInfo::named("shop")).await;
         // The successor sorts first, so the view sees it before the release.

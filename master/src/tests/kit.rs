@@ -1,5 +1,6 @@
 //! A master with stand-ins for its neighbours: an agent that answers pings, and a scheduler that does as it is told.
 
+use std::any::Any;
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
@@ -7,7 +8,7 @@ use libprocess::Address;
 use libprocess::http::Request;
 use libprocess::prelude::*;
 use libprocess::testing::{Probe, Sim};
-use mesos_protocol::messages::{master_agent, master_scheduler};
+use mesos_protocol::messages::{master_agent, master_scheduler, operations};
 use mesos_protocol::prelude::*;
 use mesos_protocol::status::StatusUpdate;
 
@@ -37,6 +38,8 @@ struct Peer<In: 'static, Out: 'static> {
 struct Memory {
     id: Option<AgentId>,
     forgets: bool,
+    /// The resources of its last registration.
+    total: Resources,
     tasks: BTreeSet<(FrameworkId, TaskId)>,
 }
 
@@ -44,6 +47,8 @@ struct Memory {
 pub(super) enum Said<In, Out> {
     /// A message from the master.
     Heard(In),
+    /// A command from the master to an agent, which reports that it has no operations.
+    Command(operations::ToAgent),
     /// From the test: send this to the master.
     Say(Out),
     /// From the test: disable automatic replies.
@@ -60,10 +65,11 @@ impl<In: Wire + Debug, Out: Wire + Debug> Actor for Peer<In, Out> {
 
     async fn start((ear, master, answer): Self::Args, ctx: &mut Context<Self>) -> Result<Self, Exit> {
         ctx.port(|_, message| Said::Heard(message));
+        ctx.port(|_, command| Said::Command(command));
         Ok(Peer { ear, master, answer, memory: Memory::default(), mute: false })
     }
 
-    async fn handle(&mut self, said: Self::Message, _ctx: &mut Context<Self>) -> Result<(), Exit> {
+    async fn handle(&mut self, said: Self::Message, ctx: &mut Context<Self>) -> Result<(), Exit> {
         match said {
             Said::Heard(message) => {
                 if let Some(answer) = (self.answer)(&message, &mut self.memory)
@@ -73,7 +79,22 @@ impl<In: Wire + Debug, Out: Wire + Debug> Actor for Peer<In, Out> {
                 }
                 let _ = self.ear.send(message).await;
             }
-            Said::Say(message) => drop(self.master.send(message).await),
+            Said::Command(operations::ToAgent { position, .. }) => {
+                if let Some(agent_id) = self.memory.id.clone()
+                    && !self.mute
+                {
+                    let report =
+                        operations::Report { agent_id, position, total: self.memory.total.clone(), operations: Vec::new() };
+                    let _ = ctx.node().pid(&self.master.address()).send(report).await;
+                }
+            }
+            Said::Say(message) => {
+                let said: &dyn Any = &message;
+                if let Some(FromAgent::Register { info, .. } | FromAgent::Reregister { info, .. }) = said.downcast_ref() {
+                    self.memory.total = info.resources.clone();
+                }
+                let _ = self.master.send(message).await;
+            }
             Said::Mute(mute) => self.mute = mute,
             Said::Forget(forget) => self.memory.forgets = forget,
         }
@@ -212,7 +233,7 @@ fn answer_ping(heard: &ToAgent, memory: &mut Memory) -> Option<FromAgent> {
 }
 
 pub(super) fn register(name: &str) -> FromAgent {
-    FromAgent::Register { info: Box::new(info(name)), version: "0.1.0".into() }
+    FromAgent::Register { info: Box::new(info(name)), version: "1.11.0".into() }
 }
 
 pub(super) fn info(name: &str) -> AgentInfo {

@@ -35,13 +35,12 @@ fn log_and_backup_open() {
 }
 
 #[test]
-fn only_a_policy_needs_format_3_and_newer_formats_are_refused() {
+fn policy_survives_a_snapshot_and_newer_formats_are_refused() {
     let mut state = Replicated::from_file(BACKUP).unwrap();
     let mut snapshot = state.snapshot().unwrap();
     assert_eq!(Replicated::restore(&snapshot).unwrap(), state);
     let policy = std::mem::take(&mut state.registry.as_mut().unwrap().policy);
     assert!(policy.deactivated.values().next().unwrap().unwrap().drained);
-    assert_eq!((snapshot[0], state.snapshot().unwrap()[0]), (3, 2));
     snapshot[0] = 99;
     assert!(Replicated::restore(&snapshot).unwrap_err().contains("newer release"));
 }

@@ -79,7 +79,7 @@ async fn everything_is_found_again(stage: &Stage, victim: &str) {
         agent_id: agent_id.clone(),
         cluster_id,
         info: Box::new(info("a")),
-        version: "0.1.0".into(),
+        version: "1.11.0".into(),
         tasks: vec![task],
         frameworks: vec![FrameworkInfo::named("shop").id(id.clone())],
     };
@@ -139,7 +139,7 @@ fn updates_that_an_agent_tells_of_when_it_comes_back_are_shown_all_the_same() {
             agent_id: agent_id.clone(),
             cluster_id: ClusterId::new(before["cluster_id"].as_str().unwrap()).unwrap(),
             info: Box::new(info("a")),
-            version: "0.1.0".into(),
+            version: "1.11.0".into(),
             tasks: vec![task],
             frameworks: vec![FrameworkInfo::named("shop").id(id.clone())],
         };
@@ -228,7 +228,7 @@ fn a_domain_is_shown_alike_before_and_after_its_agent_is_back() {
         let stage = Stage::new(&sim, flags()).await;
         let mut agent = stage.agent("a").await;
         let info = AgentInfo::named("a").cpus(1).domain("eu", "r2").build();
-        agent.say(FromAgent::Register { info: Box::new(info), version: "0.1.0".into() }).await;
+        agent.say(FromAgent::Register { info: Box::new(info), version: "1.11.0".into() }).await;
         agent.next("Registered", registered).await;
         let before = stage.read("/master/slaves").await["slaves"][0]["domain"].clone();
         assert_eq!(before["fault_domain"]["zone"]["name"], "r2");

@@ -74,7 +74,7 @@ async fn reregister(running: &Running, agent: &Agent, tasks: Vec<Task>) {
             agent_id: running.agent_id.clone(),
             cluster_id,
             info: Box::new(info("a")),
-            version: "0.1.0".into(),
+            version: "1.11.0".into(),
             frameworks: vec![FrameworkInfo::named("shop").id(running.id.clone())],
             tasks,
         })

@@ -361,7 +361,6 @@ fn log_entries_of_the_fixture_apply() {
         counts.push(state.uploads.len());
     }
     assert_eq!(counts, [1, 0]);
-    assert!(state.has_had_uploads());
 }
 
 #[test]

@@ -7,9 +7,10 @@ mod endpoint;
 #[doc(hidden)]
 pub mod internal;
 mod round;
+#[cfg_attr(not(feature = "zookeeper"), path = "zookeeper/disabled.rs")]
+pub mod testing;
 #[cfg(test)]
 mod tests;
-#[cfg_attr(not(feature = "zookeeper"), path = "zookeeper/disabled.rs")]
 pub mod zookeeper;
 
 use std::{
@@ -67,6 +68,9 @@ pub enum Error {
          `mesos cluster join` with a token from `mesos cluster join-commands`, or set a new --join_token"
     )]
     Refused(SocketAddr),
+    /// No master replied, and this node has no election.
+    #[error("{0} is not a master, or is still starting; give --master a master's port, by default 5050")]
+    NotAMaster(SocketAddr),
     /// No master replied.
     #[error("nothing answers at {masters}: {cause}; check --master and that `mesos master` is running")]
     Unreachable {
@@ -132,8 +136,6 @@ struct Memory {
     resolved: Vec<SocketAddr>,
     /// Rounds share a running lookup, so that a hanging resolver blocks one thread per name.
     lookups: BTreeMap<Endpoint, Shared<Lookup>>,
-    /// Rotates the choice among several standalone masters.
-    turn: usize,
     /// The leader's heartbeat interval, if the size of the cluster has stretched it. Otherwise zero.
     stretched_interval: Duration,
 }
@@ -157,9 +159,6 @@ impl Detector {
     }
 
     /// Asks all known masters concurrently, and returns as soon as one claims to lead.
-    ///
-    /// A configured node without a `leadership` actor is a standalone master of release 0.1.0. It counts as the leader
-    /// unless another master claims to lead.
     ///
     /// # Errors
     /// Every master has replied or failed and none leads, or [`ROUND_TIMEOUT`] has passed. The caller retries.

@@ -11,11 +11,8 @@ use mesos_protocol::{
 
 use crate::{Detector, Endpoint, Error, MAX_LEARNED, ROUND_TIMEOUT};
 
-/// After a standalone master has replied, the others have this long to claim leadership.
-const CLAIM_TIMEOUT: Duration = millis(250);
-
 enum Step {
-    Resolved(Endpoint, Result<Vec<SocketAddr>, Error>),
+    Resolved(Result<Vec<SocketAddr>, Error>),
     Replied(SocketAddr, Result<Leadership, AskError>),
     AskAgain(SocketAddr),
     Timeout,
@@ -30,9 +27,6 @@ pub(crate) struct Round<'a> {
     pending: usize,
     endpoints: BTreeSet<Endpoint>,
     asked: BTreeSet<SocketAddr>,
-    /// Addresses of the configured endpoints.
-    configured: Vec<SocketAddr>,
-    standalone: BTreeSet<SocketAddr>,
     errors: Vec<Error>,
 }
 
@@ -46,8 +40,6 @@ impl<'a> Round<'a> {
             pending: 0,
             endpoints: BTreeSet::new(),
             asked: BTreeSet::new(),
-            configured: Vec::new(),
-            standalone: BTreeSet::new(),
             errors: Vec::new(),
         }
     }
@@ -62,7 +54,7 @@ impl<'a> Round<'a> {
         self.after(ROUND_TIMEOUT, Step::Timeout);
         while self.pending > 0 {
             match self.steps.next().await {
-                Some(Step::Resolved(endpoint, result)) => self.on_resolved(&endpoint, result),
+                Some(Step::Resolved(result)) => self.on_resolved(result),
                 Some(Step::Replied(master, Ok(view))) if view.leading => {
                     self.detector.learn(&members(&view), true);
                     learn_addresses(self.detector, self.node, master, &members(&view)).await;
@@ -73,7 +65,7 @@ impl<'a> Round<'a> {
                 Some(Step::Timeout) | None => break,
             }
         }
-        self.pick_standalone().ok_or_else(|| self.most_useful_error())
+        Err(self.most_useful_error())
     }
 
     fn add(&mut self, endpoint: Endpoint) {
@@ -85,7 +77,7 @@ impl<'a> Round<'a> {
                 }
                 _ => self.detector.lookup(&endpoint),
             };
-            self.steps.push(lookup.map(|result| Step::Resolved(endpoint, result)).boxed());
+            self.steps.push(lookup.map(Step::Resolved).boxed());
         }
     }
 
@@ -100,7 +92,7 @@ impl<'a> Round<'a> {
         self.steps.push(self.node.sleep(delay).map(|()| step).boxed());
     }
 
-    fn on_resolved(&mut self, endpoint: &Endpoint, result: Result<Vec<SocketAddr>, Error>) {
+    fn on_resolved(&mut self, result: Result<Vec<SocketAddr>, Error>) {
         self.pending -= 1;
         let mut addresses = match result {
             Ok(addresses) => addresses,
@@ -109,9 +101,6 @@ impl<'a> Round<'a> {
         // An IPv4 socket would wait in vain for the IPv6 addresses of a dual-stack name.
         if self.node.address().is_ipv4() && addresses.iter().any(SocketAddr::is_ipv4) {
             addresses.retain(SocketAddr::is_ipv4);
-        }
-        if self.detector.configured.contains(endpoint) {
-            self.configured.extend(&addresses);
         }
         for address in addresses {
             if self.asked.insert(address) {
@@ -132,20 +121,13 @@ impl<'a> Round<'a> {
                 self.after(self.interval, Step::AskAgain(master));
             }
             Err(AskError::NoSuchActor) => {
-                self.standalone.insert(master);
-                self.after(CLAIM_TIMEOUT, Step::Timeout);
+                self.errors.push(Error::NotAMaster(master));
+                // A master that is starting lacks the actor too.
+                self.after(self.interval, Step::AskAgain(master));
             }
             Err(AskError::Refused) => self.errors.push(Error::refusal(self.node, master)),
             Err(cause) => self.errors.push(self.unreachable(cause)),
         }
-    }
-
-    fn pick_standalone(&self) -> Option<SocketAddr> {
-        let candidates: Vec<_> = self.configured.iter().filter(|address| self.standalone.contains(address)).collect();
-        let turn = &mut self.detector.memory.lock().turn;
-        let picked = *candidates[turn.checked_rem(candidates.len())?];
-        *turn = turn.wrapping_add(1);
-        Some(picked)
     }
 
     fn unreachable(&self, cause: AskError) -> Error {
@@ -155,7 +137,7 @@ impl<'a> Round<'a> {
     fn most_useful_error(&self) -> Error {
         let best = self.errors.iter().min_by_key(|error| match error {
             Error::NoLeader(_) => 0,
-            Error::Refused(_) | Error::WrongDates(_) | Error::Relay(_) => 1,
+            Error::NotAMaster(_) | Error::Refused(_) | Error::WrongDates(_) | Error::Relay(_) => 1,
             Error::Unreachable { .. } => 2,
             _ => 3,
         });
@@ -171,7 +153,6 @@ async fn learn_addresses(detector: &Detector, node: &Node, leader: SocketAddr, m
     if !has_names || (knows_all && node.role() == Role::Operator) {
         return;
     }
-    // A leader of release 0.4.0 does not understand it.
     if let Ok(mut addresses) = node.pid(&Address::new(ACTOR, leader)).ask(ResolveMasters, ROUND_TIMEOUT / 4).await {
         addresses.truncate(MAX_LEARNED);
         detector.memory.lock().resolved = addresses;

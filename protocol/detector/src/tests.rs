@@ -78,12 +78,13 @@ fn stopped_leader_does_not_hide_an_election() {
 }
 
 #[test]
-fn standalone_master_leads_unless_another_claims_to() {
+fn node_without_an_election_never_leads() {
     simulate(seeds(5), async |sim| {
         let (masters, elected, client) = group(&sim).await;
-        let standalone = sim.node("10.0.0.9:5050").start().await;
+        let other = sim.node("10.0.0.9:5050").start().await;
         let detector = Detector::new("10.0.0.8,10.0.0.9,10.0.0.1").unwrap();
-        assert_eq!(detector.find(&client).await, Ok(standalone.address()));
+        assert!(matches!(detector.find(&client).await, Err(Error::NoLeader(_))));
+        assert_eq!(Detector::new("10.0.0.9").unwrap().find(&client).await, Err(Error::NotAMaster(other.address())));
         *elected.lock() = Some(masters[1].address());
         assert_eq!(detector.find(&client).await, Ok(masters[1].address()));
     });

@@ -1,4 +1,4 @@
-//! From an agent to the leader, about the agent's health. Releases before 0.5.0 lack these protocols.
+//! From an agent to the leader, about the agent's health.
 
 use std::time::Duration;
 

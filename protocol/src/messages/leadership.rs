@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{ClusterId, Term};
 
-/// Name of the actor that replies. Masters of release 0.1.0 have none, and always lead.
+/// Name of the actor that replies.
 pub const ACTOR: &str = "leadership";
 
 /// A request to any master. The caller retries.

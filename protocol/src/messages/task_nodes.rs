@@ -269,7 +269,7 @@ impl Refusal {
     /// A request to the leader has failed.
     pub fn no_reply(error: AskError) -> Refusal {
         Refusal::Unavailable(match error {
-            AskError::NoSuchActor => "the master is not leading, or is older than 0.4.0 and needs an upgrade".to_owned(),
+            AskError::NoSuchActor => "the master is not leading".to_owned(),
             error => format!("the leading master did not reply: {error}"),
         })
     }

@@ -1,11 +1,6 @@
 //! What an agent needs from its machine, by subject. Each value belongs to one work directory.
 
-use std::{
-    net::IpAddr,
-    path::PathBuf,
-    sync::Arc,
-    time::Duration,
-};
+use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use mesos_protocol::{container::Image, ids::ContainerId, roles::Role};
 

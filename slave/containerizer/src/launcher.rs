@@ -1,8 +1,8 @@
 //! [`Launcher`] gives an agent its machine. Real machines start processes, and simulated ones start actors.
 
 use std::{
-    fmt,
     collections::BTreeSet,
+    fmt,
     future::Future,
     net::SocketAddr,
     path::{Path, PathBuf},

@@ -9,11 +9,11 @@ use tokio::{io::AsyncWriteExt, net::UnixStream};
 use crate::{
     actors::Transfers,
     attach::Streams,
-    launcher::Launched,
     control::{ContainerError, ContainerIo, Limitation, Privileges, Usage},
     docker,
     handover::{self, Handover, Report},
     isolator::{Container, Isolator, refuse},
+    launcher::Launched,
     launcher::{Boxed, LaunchError},
     monitor::{Monitor, read_report},
     order::Order,

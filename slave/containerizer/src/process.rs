@@ -22,7 +22,14 @@ use tokio::{
 };
 
 use crate::{
-    flags::ContainerFlags, gpu::Gpus, host::Host, isolator::Isolation, launcher::{Boxed, LaunchError, Launcher}, machine, starter::Starter, work_dir::WorkDir,
+    flags::ContainerFlags,
+    gpu::Gpus,
+    host::Host,
+    isolator::Isolation,
+    launcher::{Boxed, LaunchError, Launcher},
+    machine,
+    starter::Starter,
+    work_dir::WorkDir,
 };
 
 /// The environment variable that holds the container id. The agent recognises orphans by it.
@@ -89,7 +96,6 @@ impl Shared {
         };
         Ok((Arc::new(shared), stop))
     }
-
 }
 
 impl ProcessLauncher {

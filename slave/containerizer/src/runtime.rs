@@ -17,9 +17,9 @@ use mesos_protocol::{
 
 use crate::{
     actors::{Transfers, table::State},
-    launcher::Launched,
     control::{ContainerError, ContainerIo, Limitation, Privileges, Usage},
     final_usage::FinalUsage,
+    launcher::Launched,
     launcher::{Boxed, Ended, LaunchError, Recovered, unsupported},
     order::Order,
     plan::{Allocation, Kind},

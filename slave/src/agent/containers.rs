@@ -5,8 +5,8 @@ use std::time::Duration;
 use libprocess::{Outbox, prelude::*, wire::Answer};
 use mesos_containerizer::{
     ContainerConfig, Credential, Ended, LaunchError, Sandbox,
-    launcher::Launched,
     internal::{Order, OrderInternal, Restrictions, actors::Command},
+    launcher::Launched,
 };
 use mesos_protocol::{
     executor::{ExecutorInfo, ExecutorKind},

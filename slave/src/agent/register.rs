@@ -22,7 +22,7 @@ use crate::{
     status_updates::{self, TaskKey},
 };
 
-/// The Mesos API level. Masters recognise older agents by the version that they register with.
+/// The Mesos API level.
 const API_VERSION: &str = "1.11.0";
 
 /// Maximum registration backoff: 1 min, as in Mesos.

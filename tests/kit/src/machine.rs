@@ -16,8 +16,10 @@ use std::{
 
 use libprocess::{prelude::*, testing::Sim};
 use mesos_containerizer::{
-    Boxed, Chunk, ContainerConfig, ContainerError, ContainerSpec, Ended, Entry, ExecutorProgram, FileError,
-    LaunchError, SandboxPath, Usage, simulated::{Ending, Run, SimulatedMachine}, internal::actors::Transfer,
+    Boxed, Chunk, ContainerConfig, ContainerError, ContainerSpec, Ended, Entry, ExecutorProgram, FileError, LaunchError,
+    SandboxPath, Usage,
+    internal::actors::Transfer,
+    simulated::{Ending, Run, SimulatedMachine},
 };
 use mesos_executors::{
     command::{Args, Executor},

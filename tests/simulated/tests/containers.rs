@@ -5,7 +5,10 @@ use libprocess::{
     testing::{Sim, seeds, simulate},
 };
 use mesos_kit::{Cluster, Download, Order, Running, Shop, violations};
-use mesos_protocol::{framework::FrameworkInfo, status::{Reason, TaskState, TaskStatus}};
+use mesos_protocol::{
+    framework::FrameworkInfo,
+    status::{Reason, TaskState, TaskStatus},
+};
 use serde_json::Value;
 
 /// One agent, and a framework that does not checkpoint.

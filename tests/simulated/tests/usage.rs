@@ -84,8 +84,6 @@ fn waits_for_the_leader_and_is_backed_up() {
 
         let before = cluster.read("/master/usage").await;
         let backup = cluster.backup().await;
-        let snapshot = backup.splitn(2, |byte| *byte == b'\n').nth(1).unwrap();
-        assert_eq!(snapshot[..4], 2u32.to_le_bytes(), "release 0.2.0 must be able to read it");
         cluster.kill_agent(0);
         cluster.restore_master(&backup).await;
         assert_eq!(cluster.read("/master/usage").await["total"], before["total"]);

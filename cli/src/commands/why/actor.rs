@@ -39,9 +39,6 @@ pub(super) async fn explain(cluster: &Remote, args: &ActorArgs, as_json: bool) -
     let (address, name) = cluster.locate_actor(&args.actor).await?;
     // A report omits idle actors, so only this tells whether the actor exists.
     let mailbox = cluster.json(address, &format!("/inspect/mailbox/{}", escaped(&name))).await?;
-    if mailbox["awaits"].is_null() {
-        return Err(Failure::new("this node is older than 0.4.0, and records no waits; use `mesos mailbox`"));
-    }
     let first = report_of(cluster, address).await.map_err(Failure::new)?;
     let start = first.node;
     let mut graph = Graph::with_names(cluster.task_node_names().await);
@@ -60,7 +57,7 @@ fn explain_start(actor: &str, stored: &Value) -> Option<(String, String)> {
     Some((cause, fix.to_owned()))
 }
 
-/// The end of a sentence. Release 0.5.0 keeps no failures.
+/// The end of a sentence.
 fn last_failure(stored: &Value) -> String {
     let reason = stored["last_failure"]["reason"].as_str();
     reason.map(|reason| format!("; its last failure was: {reason}")).unwrap_or_default()

@@ -176,7 +176,9 @@ pub(super) fn run(command: JobCommand, as_json: bool) -> Result<(), Failure> {
             if !wait {
                 return done(&job, "queued");
             }
-            let due = due.ok_or_else(|| Failure::new("the run is queued, but --wait needs Chronos 0.3.0 or later"))?;
+            let due = due.ok_or_else(|| {
+                Failure::new("the run is queued, but Chronos did not say for which time, so --wait cannot follow it")
+            })?;
             wait::until_succeeded(&job, &due, timeout)?;
             done(&job, "succeeded")
         }

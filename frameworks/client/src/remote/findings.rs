@@ -27,7 +27,7 @@ struct Unreachable {
 }
 
 impl ActorFindings {
-    /// Returns `None` if the master does not lead, does not reply, or is older than 0.4.0.
+    /// Returns `None` if the master does not lead, or does not reply.
     pub async fn read(node: &Node, leader: SocketAddr) -> Option<ActorFindings> {
         let response = node.fetch(leader, Request::get("/master/stuck-actors?limit=1000"), RELAYED_ANSWER_MAX).await.ok()?;
         serde_json::from_slice(&response.body).ok()

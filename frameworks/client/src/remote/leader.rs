@@ -36,12 +36,13 @@ impl Remote {
         loop {
             match self.detector.find(&self.node).await {
                 Err(Error::NoLeader(_)) if self.now() < deadline => self.node.sleep(RETRY_DELAY).await,
-                Err(error) => return Err(error),
-                Ok(leader) => {
+                // Commands can inspect any node.
+                Ok(leader) | Err(Error::NotAMaster(leader)) => {
                     *self.leader() = leader;
                     self.update_context();
                     return Ok(leader);
                 }
+                Err(error) => return Err(error),
             }
         }
     }
@@ -119,7 +120,7 @@ impl Remote {
         self.no_leader(error)
     }
 
-    /// The search takes any node without an election for a master of 0.1.0. Such a node can still be inspected.
+    /// Refuses an agent or a framework that `--master` names. Such a node can only be inspected.
     pub(super) fn check_is_master(&self, address: SocketAddr) -> Result<(), Failure> {
         let connection = self.node.connections().into_iter().find(|connection| connection.peer == address);
         let found = match connection.map(|connection| connection.role) {

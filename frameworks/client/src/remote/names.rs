@@ -78,7 +78,7 @@ impl Remote {
         Ok(())
     }
 
-    /// Finds nothing at a master of 0.1.0, or for a caller who may not list.
+    /// Finds nothing for a caller who may not list.
     pub async fn search(&self, kind: &str, word: &str, filter: &str) -> Found {
         let part = word.rsplit(ELLIPSIS).find(|part| !part.is_empty()).unwrap_or(word);
         let path = format!("/master/ui/{kind}s?limit={MAX_ROWS}&search={}{filter}", escaped(part));

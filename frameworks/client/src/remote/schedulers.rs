@@ -12,7 +12,7 @@ pub enum Scheduler {
     /// It may be failing over.
     Absent(Failure),
     Ambiguous(Failure),
-    /// Also if the master does not answer, or is of an older release.
+    /// Also if the master does not answer.
     Unknown,
 }
 

@@ -49,7 +49,7 @@ impl Remote {
         Ok(self.get_optional(&path).await?.map(|response| self.remember(&response.body)).unwrap_or_default())
     }
 
-    /// Empty if the master does not lead, is stuck, or is of an older release.
+    /// Empty if the master does not lead, or is stuck.
     pub(super) async fn all_task_nodes(&self, master: SocketAddr) -> Vec<TaskNode> {
         let response = self.node.fetch(master, Request::get(MASTER_ROUTE), AGENTS_WITHIN).await;
         response.map(|response| self.remember(&response.body)).unwrap_or_default()

@@ -82,8 +82,9 @@ async fn is_missing_locally(name: &str, cluster: &Remote) -> bool {
 }
 
 async fn find(name: &str, cluster: &Remote) -> Result<Found, Failure> {
-    let Some(response) = cluster.get_optional(ROUTE).await? else { return find_at_old_master(name, cluster).await };
-    Ok(choose(name, &decoded(cluster.master, ROUTE, &response)?))
+    let response = cluster.get_optional(ROUTE).await?;
+    let listed = response.map(|response| decoded(cluster.master, ROUTE, &response)).transpose()?;
+    Ok(choose(name, &listed.unwrap_or_default()))
 }
 
 /// Selects from the master's list of trusted frameworks. A name counts before a label.
@@ -95,40 +96,6 @@ fn choose(name: &str, listed: &Trusted) -> Found {
         matching.extend(listed.frameworks.iter().filter(|one| one.kind.as_deref() == Some(name)));
     }
     Found { trusted: matching.iter().map(|one| (one.id.clone(), one.address)).collect(), disconnected }
-}
-
-/// The reply to `GET /master/frameworks`.
-#[derive(Deserialize)]
-struct Subscriptions {
-    frameworks: Vec<Subscription>,
-}
-
-#[derive(Deserialize)]
-struct Subscription {
-    id: String,
-    name: String,
-    active: bool,
-    pid: Option<String>,
-}
-
-/// A master of release 0.2.0 has no users. There the role in a node's certificate decides, which a connection shows.
-async fn find_at_old_master(name: &str, cluster: &Remote) -> Result<Found, Failure> {
-    let state: Subscriptions = cluster.read(cluster.master, "/master/frameworks").await?;
-    let (active, inactive): (Vec<_>, Vec<_>) =
-        state.frameworks.iter().filter(|framework| framework.name == name).partition(|framework| framework.active);
-    let mut candidates: Vec<(String, SocketAddr)> = active.into_iter().filter_map(id_and_address).collect();
-    // An HTTP scheduler's stream is an actor of the master.
-    candidates.retain(|(_, address)| *address != cluster.master);
-    all(candidates.iter().map(|(_, address)| cluster.node.fetch(*address, Request::get("/health"), ANSWER_MAX))).await;
-    let mut peers = cluster.node.connections();
-    peers.retain(|peer| peer.linked && matches!(peer.role, Role::Framework | Role::Anyone));
-    candidates.retain(|(_, address)| peers.iter().any(|peer| peer.peer == *address));
-    Ok(Found { trusted: candidates, disconnected: !inactive.is_empty() })
-}
-
-fn id_and_address(framework: &Subscription) -> Option<(String, SocketAddr)> {
-    let (_, node) = framework.pid.as_ref()?.rsplit_once('@')?;
-    Some((framework.id.clone(), node.split('#').next()?.parse().ok()?))
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use crate::{
 
 const FAR_RTT_SECONDS: f64 = 0.02;
 
-/// The master's list. It is empty for a master of release 0.2.0.
+/// The master's list.
 #[derive(Default, Deserialize)]
 pub struct Trusted {
     pub frameworks: Vec<Framework>,

@@ -81,7 +81,6 @@ async fn create(node: &Node, stack: &str, secrets: BTreeMap<String, String>) -> 
         if !response.is_success() {
             return Err(failed(409, String::from_utf8_lossy(&response.body).into_owned()));
         }
-        // An older master does not report this.
         let reply: Value = serde_json::from_slice(&response.body).unwrap_or_default();
         if variable != Security::AUTHORITY && reply["is_plain"] == false {
             return Err(ApiError::bad_request(format!(

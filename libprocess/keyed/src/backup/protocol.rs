@@ -1,4 +1,4 @@
-//! The messages to a [depot](super::depot). Releases before 0.6.0 lack them. The encoding is positional: only append variants.
+//! The messages to a [depot](super::depot). The encoding is positional: only append variants.
 
 use std::{collections::BTreeSet, net::SocketAddr};
 

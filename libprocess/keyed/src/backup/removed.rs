@@ -24,7 +24,7 @@ use crate::{
 pub(crate) enum RemovedError {
     #[error("instance {0} still runs it; finish the update, or roll it back")]
     Running(u32),
-    #[error("instances {0:?} do not answer, or run a release before 0.6.0; start or update them")]
+    #[error("instances {0:?} do not answer; start them")]
     Silent(Vec<u32>),
     #[error("no instance has partition {0}; scale up again if a removed instance has it, or use `mesos keys delete-type`")]
     Lost(u32),

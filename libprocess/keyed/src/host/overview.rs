@@ -49,8 +49,6 @@ pub(crate) struct Overview {
     /// Whether all replicas on this node have moved to disk.
     pub(crate) is_on_disk: bool,
     pub(crate) may_move_to_disk: bool,
-    /// One that runs release 0.4.0.
-    pub(crate) outdated_instance: Option<u32>,
     pub(crate) messages: MessageCounts,
     /// Of the projection that is furthest behind in the partitions that this node owns.
     pub(crate) projection_lag: Duration,
@@ -195,7 +193,6 @@ impl Host {
             has_moved: self.partitions.values().any(Partition::is_on_disk),
             is_on_disk: self.partitions.values().all(Partition::is_on_disk),
             may_move_to_disk: self.is_ready_for_disk(now) && self.peers.are_ready_for_disk() && !is_held_at_v1(),
-            outdated_instance: self.peers.outdated_instance(),
             messages: self.count_messages(),
             projection_lag: self.projection_lag(),
             instance: self.instance,

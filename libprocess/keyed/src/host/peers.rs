@@ -23,9 +23,6 @@ use crate::{
 /// A new instance is given partitions once it has been up for this long.
 pub(super) const STABLE_AFTER: Duration = secs(3);
 
-/// An instance of release 0.4.0 is asked for its usage only this often.
-const OUTDATED_INTERVAL: Duration = secs(30);
-
 /// Raft lists a member by its instance, in the form of `host:port`.
 pub(super) fn member_name(instance: u32) -> String {
     format!("instance-{instance}:1")
@@ -41,35 +38,13 @@ pub(super) struct Peer {
     /// When it may get its partitions back. `None` if it has not answered its last poll.
     pub(super) stable_at: Option<Duration>,
     /// The last reply of the process at `address`.
-    usage: UsageReply,
+    usage: Option<Usage>,
     /// When to ask for that again. `None` while a request is open.
     next_usage: Option<Duration>,
-    release: Release,
+    /// Whether the process at `address` has been asked for its version of items, and has not failed to reply.
+    is_asked: bool,
     /// The last known one, which outlasts a restart. 0 until it is known, and `None` if the program has no streams.
     item_version: Option<u16>,
-}
-
-/// Of the process at a peer's address.
-#[derive(Clone, Copy, PartialEq)]
-enum Release {
-    Unknown,
-    Asked,
-    Before0_6,
-    Current,
-}
-
-impl Peer {
-    pub(super) fn is_before_0_6(&self) -> bool {
-        self.release == Release::Before0_6
-    }
-}
-
-#[derive(Clone, Copy)]
-enum UsageReply {
-    None,
-    /// It runs release 0.4.0.
-    NotUnderstood,
-    Known(Usage),
 }
 
 pub(super) struct Peers {
@@ -100,10 +75,10 @@ impl Peers {
         &self.known[&self.instance].report
     }
 
-    pub(super) fn set_own(&mut self, report: Report, item_version: Result<Option<u16>, AskError>, ctx: &Context<Host>) {
+    pub(super) fn set_own(&mut self, report: Report, item_version: Option<u16>, ctx: &Context<Host>) {
         let address = ctx.me().pin().address();
         self.insert(address.clone(), report, ctx.clock().now());
-        self.on_item_version(&address, item_version);
+        self.on_item_version(&address, Ok(item_version));
     }
 
     pub(super) fn set_own_led(&mut self, led: BTreeMap<u32, Led>) {
@@ -152,17 +127,10 @@ impl Peers {
 
     /// The last known usage of another instance, even if that is down.
     pub(super) fn usage(&self, instance: u32) -> Option<Usage> {
-        match self.known.get(&instance)?.usage {
-            UsageReply::Known(usage) => Some(usage),
-            UsageReply::None | UsageReply::NotUnderstood => None,
-        }
+        self.known.get(&instance)?.usage
     }
 
-    pub(super) fn outdated_instance(&self) -> Option<u32> {
-        self.live().find(|peer| matches!(peer.usage, UsageReply::NotUnderstood)).map(|peer| peer.report.instance)
-    }
-
-    /// Whether all other instances are up, can keep partitions on disk, and have the space for that.
+    /// Whether all other instances are up, and have the space to keep partitions on disk.
     pub(super) fn are_ready_for_disk(&self) -> bool {
         let expected = (0..self.own().instances).chain(self.live().map(|peer| peer.report.instance));
         expected.filter(|instance| *instance != self.instance).all(|instance| {
@@ -185,20 +153,14 @@ impl Peers {
     pub(super) fn on_usage(&mut self, address: &Address, result: Result<Usage, AskError>, now: Duration) {
         let Some(peer) = self.known.values_mut().find(|peer| peer.address == *address) else { return };
         peer.next_usage = Some(now);
-        match result {
-            Ok(usage) => peer.usage = UsageReply::Known(usage),
-            Err(AskError::NotUnderstood) => {
-                peer.usage = UsageReply::NotUnderstood;
-                peer.next_usage = Some(now + OUTDATED_INTERVAL);
-            }
-            Err(_) => {}
+        if let Ok(usage) = result {
+            peer.usage = Some(usage);
         }
     }
 
-    /// A report has no field for the release, so this uses a protocol that 0.6.0 has added.
-    fn poll_releases(&mut self, ctx: &mut Context<Host>) {
-        for peer in self.known.values_mut().filter(|peer| peer.stable_at.is_some() && peer.release == Release::Unknown) {
-            peer.release = Release::Asked;
+    fn poll_item_versions(&mut self, ctx: &mut Context<Host>) {
+        for peer in self.known.values_mut().filter(|peer| peer.stable_at.is_some() && !peer.is_asked) {
+            peer.is_asked = true;
             let address = peer.address.clone();
             let version = ctx.node().pid(&address).ask(GetItemVersion, POLL_TIMEOUT);
             ctx.pipe(version, |result| Message::ItemVersionReported(address, result));
@@ -207,19 +169,15 @@ impl Peers {
 
     pub(super) fn on_item_version(&mut self, address: &Address, result: Result<Option<u16>, AskError>) {
         let Some(peer) = self.known.values_mut().find(|peer| peer.address == *address) else { return };
-        peer.release = match result {
-            Ok(_) => Release::Current,
-            Err(AskError::NotUnderstood) => Release::Before0_6,
-            Err(_) => Release::Unknown,
-        };
-        if peer.release != Release::Unknown {
-            peer.item_version = result.unwrap_or(None);
+        peer.is_asked = result.is_ok();
+        if let Ok(version) = result {
+            peer.item_version = version;
         }
     }
 
     pub(super) fn poll(&mut self, ctx: &mut Context<Host>) {
         self.poll_usage(ctx);
-        self.poll_releases(ctx);
+        self.poll_item_versions(ctx);
         let node = ctx.node();
         let mut addresses: BTreeSet<Address> = node.group_pids(&self.group).iter().map(Pid::address).collect_set();
         // Gossip can take seconds to spread, and a stopping node leaves the group before it hands its partitions over.
@@ -276,15 +234,8 @@ impl Peers {
             earlier => {
                 let item_version = earlier.map_or(Some(0), |peer| peer.item_version);
                 let stable_at = Some(now + STABLE_AFTER);
-                let peer = Peer {
-                    address,
-                    report,
-                    stable_at,
-                    usage: UsageReply::None,
-                    next_usage: Some(now),
-                    release: Release::Unknown,
-                    item_version,
-                };
+                let peer =
+                    Peer { address, report, stable_at, usage: None, next_usage: Some(now), is_asked: false, item_version };
                 self.known.insert(peer.report.instance, peer);
             }
         }

@@ -66,8 +66,7 @@ pub(super) fn wanted(type_name: &str, partition: u32, members: &[Member], peers:
     let Report { partitions, instances, .. } = *peers.own();
     // With many partitions on many instances, the nearest ones are the most even choice.
     let is_uneven = instances <= REPLICAS || partitions < instances;
-    // An earlier release would hand the partition back.
-    if is_uneven && !peers.live().any(Peer::is_before_0_6) {
+    if is_uneven {
         shift_leader(&mut replicas, crc32fast::hash(type_name.as_bytes()) as usize);
     }
     replicas

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use libprocess::prelude::*;
 
-/// A router asks this when the actor with its type's name is no host. Releases before 0.6.0 lack this protocol.
+/// A router asks this when the actor with its type's name is no host.
 #[derive(Debug, Serialize, Deserialize, Wire)]
 #[wire(name = "libprocess.keyed.stored_name", version = 1)]
 pub(crate) struct GetStoredName(pub(crate) Reply<Arc<str>>);

@@ -1,4 +1,4 @@
-//! The messages between the instances' keepers. Releases before 0.6.0 lack them. The encoding is positional: only append variants.
+//! The messages between the instances' keepers. The encoding is positional: only append variants.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -23,7 +23,7 @@ pub enum DeleteTypeError {
         instance: u32,
     },
     /// These instances may still run the type. Nothing was deleted.
-    #[error("instances {0:?} do not answer, or run a release before 0.6.0; start or update them, and try again")]
+    #[error("instances {0:?} do not answer; start them, and try again")]
     Silent(Vec<u32>),
     /// No instance has data under this name.
     #[error("no instance has data of a removed keyed type {0:.100?}; `mesos status` names such types")]

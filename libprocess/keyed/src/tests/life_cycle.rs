@@ -127,7 +127,7 @@ fn piped_future_keeps_an_actor_awake_and_a_timer_does_not() {
 }
 
 #[test]
-fn small_types_spread_their_leaders_once_all_instances_are_updated() {
+fn small_types_spread_their_leaders() {
     simulate(few_seeds(), async |sim| {
         let mut program = Program::new(&sim, 3, Config::new().partitions(1));
         program.types = &["account", "cart", "order", "room", "stock", "user"];
@@ -138,14 +138,7 @@ fn small_types_spread_their_leaders_once_all_instances_are_updated() {
             }
             led
         };
-        // An instance of release 0.5.0 would hand each partition back to instance 0.
-        OLD_INSTANCE.set(Some(2));
         program.start_all().await;
-        program.wait(secs(15)).await;
-        assert_eq!(led(), [6, 0, 0]);
-
-        OLD_INSTANCE.set(None);
-        program.restart(2).await;
         program.wait(secs(40)).await;
         assert!(!led().contains(&0), "{:?}", led());
     });

@@ -121,7 +121,6 @@ impl Client {
         self.0.send(Call { url, request, timeout, reply }).await.map_err(|_| stopped())?;
         answer.await.map_err(|_| stopped())?
     }
-
 }
 
 fn check_server(server: &str) -> Result<(), ClientError> {

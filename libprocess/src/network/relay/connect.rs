@@ -100,9 +100,7 @@ impl RelayUrl {
         upgrade(socket, request, StatusCode::SWITCHING_PROTOCOLS).await?.map_err(|status| {
             let fix = match status.as_u16() {
                 500.. => "check that the proxy reaches a running master".to_owned(),
-                _ => format!(
-                    "it must pass WebSockets for {PATH} to a master that has a cluster key, of release 0.5.0 or later"
-                ),
+                _ => format!("it must pass WebSockets for {PATH} to a master that has a cluster key"),
             };
             io::Error::other(format!("it answered {status}; {fix}"))
         })

@@ -161,7 +161,6 @@ impl Allocator {
         }
         Ok(())
     }
-
 }
 
 /// Groups resources by allocation role and strips that role.

@@ -206,7 +206,12 @@ pub(crate) fn who(offers: &[Allocated]) -> Vec<String> {
 }
 
 /// Changes an agent's total, as the master does for each operation. Both sides are unallocated.
-pub(crate) fn convert_total(allocator: &mut Allocator, on: &AgentId, from: &Resources, to: &Resources) -> Result<(), crate::Error> {
+pub(crate) fn convert_total(
+    allocator: &mut Allocator,
+    on: &AgentId,
+    from: &Resources,
+    to: &Resources,
+) -> Result<(), crate::Error> {
     let mut total = allocator.ledger.agents[allocator.agent_slot(on)?].total.clone();
     if total.subtract(from).is_ok() {
         total.add(to);

@@ -39,7 +39,7 @@ fn stored_entries_open() {
 
 /// The fixture has a user with the grant `balancer`, and a secret of the balancers.
 #[test]
-fn entries_of_balancers_raise_the_snapshot_format() {
+fn entries_of_balancers_survive_a_snapshot() {
     let fixture = include_str!("../../../../tests/fixtures/balancers-1.json");
     for entry in serde_json::from_str::<Vec<Entry>>(fixture).unwrap() {
         let mut state = Replicated::default();

@@ -6,7 +6,7 @@ use super::*;
 fn with_agents(count: usize) -> World {
     let mut world = World::new();
     for n in 0..count {
-        world.master.on_register(address(n), info(0), "0.1.0".into(), None);
+        world.master.on_register(address(n), info(0), "1.11.0".into(), None);
     }
     for effect in world.master.take_effects() {
         if let Effect::Change(change) = effect {

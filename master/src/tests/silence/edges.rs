@@ -85,7 +85,7 @@ fn reregistration_keeps_tasks_unless_the_host_name_changed() {
         );
 
         let (cluster_id, info) = (state["cluster_id"].as_str().unwrap().parse().unwrap(), Box::new(info("other")));
-        let (agent_id, version) = (site.agent_id, "0.1.0".into());
+        let (agent_id, version) = (site.agent_id, "1.11.0".into());
         site.agent
             .say(FromAgent::Reregister { agent_id, cluster_id, info, version, tasks: vec![], frameworks: vec![] })
             .await;

@@ -42,6 +42,7 @@ fn starting_master_gives_no_policy() {
 fn leader_without_the_actor_gives_no_policy() {
     simulate(seeds(5), async |sim| {
         let (master, security) = follow_empty_master(&sim).await;
+        mesos_detector::testing::lead(&master).await.unwrap();
         master.spawn::<Idle>("master", ()).await.unwrap();
         sim.clock().advance(secs(30)).await;
         assert!(!security.has_policy());

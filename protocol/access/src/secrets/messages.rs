@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 
 use super::Values;
 
-/// Sent by position: add variants at the end, and change none. Agents of release 0.2.0 and older have no port for it.
+/// Sent by position: add variants at the end, and change none.
 #[derive(Debug, Serialize, Deserialize, Wire)]
 #[wire(name = "mesos.secrets.master-to-agent", version = 1)]
 pub enum ToAgent {
     /// Not retried: the next pong shows a lost launch.
     Launch { launch: Launch, values: Values },
-    /// Follows each launch. It fails at once if the agent is too old to have understood the launch.
+    /// A master of release 0.6.0 sends this after each launch.
     Probe { reply: Reply<()> },
 }
 

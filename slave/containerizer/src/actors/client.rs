@@ -20,9 +20,9 @@ use super::{
     table::{Entry, Phase, Table},
 };
 use crate::{
-    launcher::Launched,
     control::{ContainerError, ContainerIo, ContainerLaunch, ContainerSummary, Privileges, Termination, Usage},
     host::Containers,
+    launcher::Launched,
     launcher::{Boxed, Ended, LaunchError},
     order::Order,
     plan::{Allocation, Kind},

@@ -15,8 +15,8 @@ use super::{
     table::{Entry, Phase, State},
 };
 use crate::{
-    launcher::Launched,
     control::{ContainerError, ContainerIo, Limitation, Usage},
+    launcher::Launched,
     launcher::{Ended, LaunchError},
     plan::{Allocation, Kind},
     runtime::Outcome,

@@ -15,8 +15,8 @@ use parking_lot::Mutex;
 
 use super::{Command, isolators};
 use crate::{
-    launcher::Launched,
     control::{ContainerError, Limitation},
+    launcher::Launched,
     launcher::{ContainerConfig, LaunchError},
     order::Order,
     plan::{Allocation, Kind},

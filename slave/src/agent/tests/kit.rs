@@ -8,7 +8,8 @@ use libprocess::{
     testing::{Probe, Sim},
 };
 use mesos_containerizer::{
-    Boxed, Chunk, ContainerConfig, ContainerSpec, Ended, FileError, LaunchError, Machine, SandboxPath, simulated::{Ending, Run, SimulatedMachine},
+    Boxed, Chunk, ContainerConfig, ContainerSpec, Ended, FileError, LaunchError, Machine, SandboxPath,
+    simulated::{Ending, Run, SimulatedMachine},
 };
 use mesos_protocol::{
     framework::FrameworkInfo,
@@ -227,6 +228,7 @@ impl Bench {
     /// An agent that is trying to register, and a master that has not replied.
     pub(super) async fn start(sim: &Sim, capacity: usize) -> Bench {
         let node = sim.node(AGENT).override_capacity(capacity).start().await;
+        mesos_detector::testing::lead(&node).await.unwrap();
         let master = Stand::start(node.clone(), "master").await;
         let machines = Arc::new(Machines::default());
         let flags = Flags { master: Some(AGENT.into()), work_dir: Some("/var/lib/mesos".into()), ..Flags::default() };

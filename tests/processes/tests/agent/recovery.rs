@@ -3,7 +3,8 @@
 use libprocess::os::process::{self, look_up};
 use mesos_conformance::processes;
 use mesos_containerizer::{
-    Boxed, Chunk, Collected, ContainerFlags, ContainerLaunch, Entry, FileError, LaunchError, Launcher, ProcessLauncher, SandboxPath,
+    Boxed, Chunk, Collected, ContainerFlags, ContainerLaunch, Entry, FileError, LaunchError, Launcher, ProcessLauncher,
+    SandboxPath,
     internal::host::{Host, ResultRetention, Sandboxes},
 };
 use mesos_protocol::{ids::ContainerId, roles::Role, status::Reason};
@@ -213,7 +214,8 @@ fn tasks_survive_actor_panics() {
         site.master,
         site.testbed.path("work").display()
     );
-    let launcher = Panicking(Arc::new(ProcessLauncher::recoverable(site.testbed.mesos(), None, ContainerFlags::default()).unwrap()));
+    let launcher =
+        Panicking(Arc::new(ProcessLauncher::recoverable(site.testbed.mesos(), None, ContainerFlags::default()).unwrap()));
     // Other tests may share this process, and it must not adopt their orphans.
     nix::sys::prctl::set_child_subreaper(false).unwrap();
     blocking::wait(mesos_slave::start(&node, mesos_protocol::flags::read(&flags).unwrap(), Arc::new(launcher))).unwrap();

@@ -13,7 +13,8 @@ use libprocess::os::blocking;
 use libprocess::prelude::*;
 use mesos_conformance::{TIMEOUT, Testbed, binary, http, skip};
 use mesos_containerizer::{
-    Boxed, ContainerConfig, ContainerSpec, Ended, LaunchError, Machine, simulated::{Run, SimulatedMachine},
+    Boxed, ContainerConfig, ContainerSpec, Ended, LaunchError, Machine,
+    simulated::{Run, SimulatedMachine},
 };
 use mesos_protocol::messages::agent_executor::{ToAgent, ToExecutor};
 use parking_lot::Mutex;

@@ -113,8 +113,7 @@ impl Client {
 
     pub(super) async fn site(&self) -> Result<Site, Failure> {
         let response = self.send_within(&request("GET", "/site"), self.timeout.get()).await?;
-        // A scheduler of 0.5.0 has neither the route nor what it tells of.
-        if response.status == 404 { Ok(Site::default()) } else { decode(&response) }
+        decode(&response)
     }
 
     pub(super) async fn hosts(&self) -> Result<Vec<Host>, Failure> {

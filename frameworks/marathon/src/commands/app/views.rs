@@ -42,7 +42,7 @@ fn joined(ports: &[u16]) -> String {
     Vec::from_iter(ports.iter().map(u16::to_string)).join(",")
 }
 
-/// The counts that `mesos list` shows, by id. Marathon 0.3.0 has none.
+/// The counts that `mesos list` shows, by id.
 async fn ready_counts(rest: &Rest) -> Result<BTreeMap<String, String>, Failure> {
     let mut counts = BTreeMap::new();
     for offset in (0..MAX_LISTED).step_by(PAGE_SIZE) {

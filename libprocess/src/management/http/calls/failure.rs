@@ -57,7 +57,7 @@ impl Failure {
         let text = String::from_utf8_lossy(&response.body).trim().to_owned();
         match status {
             404 => {
-                let fix = "call accept_json in the program, and run release 0.5.0 or later on the masters and agents";
+                let fix = "call accept_json in the program";
                 Failure::not_handled(404, format!("no actor here accepts JSON ({text}); {fix}"))
             }
             400..500 => Failure::not_handled(status, text),

@@ -40,7 +40,13 @@ fn a_created_volume_is_offered_instead_of_its_disk() {
     cluster.framework("fw1", &["role1"]);
     cluster.agent_with("agent1", res("cpus:1;mem:64").with(reserved_disk(100)));
     let offers = cluster.run();
-    crate::tests::kit::convert_total(&mut cluster.allocator, &agent("agent1"), &reserved_disk(100).into(), &volume(100).into()).unwrap();
+    crate::tests::kit::convert_total(
+        &mut cluster.allocator,
+        &agent("agent1"),
+        &reserved_disk(100).into(),
+        &volume(100).into(),
+    )
+    .unwrap();
     cluster.give_back(&offers[0], None);
     let mut now_offered = res("cpus:1;mem:64").with(volume(100));
     now_offered.allocate(&role("role1"));
@@ -53,7 +59,8 @@ fn what_a_conversion_removes_is_gone_from_the_agent() {
     cluster.framework("fw1", &["role1"]);
     cluster.agent("agent1", "cpus:1;mem:64;disk:100");
     let offers = cluster.run();
-    crate::tests::kit::convert_total(&mut cluster.allocator, &agent("agent1"), &res("disk:100"), &Resources::none()).unwrap();
+    crate::tests::kit::convert_total(&mut cluster.allocator, &agent("agent1"), &res("disk:100"), &Resources::none())
+        .unwrap();
     cluster.give_back(&offers[0], None);
     assert_eq!(told(&cluster.batch()), ["fw1 role1 agent1 cpus:1; mem:64"]);
 }

@@ -9,6 +9,7 @@ use mesos_protocol::{
     messages::{
         master_agent::{self, ToAgent},
         master_scheduler::{ToMaster, ToScheduler},
+        operations,
     },
     prelude::*,
     status::StatusUpdate,
@@ -21,22 +22,41 @@ pub(super) struct Agent {
     master: Pid<master_agent::ToMaster>,
     id: Option<AgentId>,
     tasks: Vec<(FrameworkId, TaskId)>,
+    total: Resources,
+}
+
+#[derive(Debug)]
+pub(super) enum AgentMessage {
+    Master(ToAgent),
+    Command(operations::ToAgent),
 }
 
 impl Actor for Agent {
     type Args = Address;
-    type Message = ToAgent;
+    type Message = AgentMessage;
 
     async fn start(master: Address, ctx: &mut Context<Self>) -> Result<Self, Exit> {
-        ctx.accept_remote();
+        ctx.port(|_, message| AgentMessage::Master(message));
+        ctx.port(|_, command| AgentMessage::Command(command));
         let master = ctx.node().pid(&master);
         let info = Box::new(AgentInfo::named(ctx.name().to_string()).cpus(16).mem(MiB(65_536)).build());
-        // With this version, the master sends no messages about operations or custom executors.
-        master.send(master_agent::ToMaster::Register { info, version: "0.1.0".into() }).await?;
-        Ok(Agent { master, id: None, tasks: Vec::new() })
+        let total = info.resources.clone();
+        master.send(master_agent::ToMaster::Register { info, version: "1.11.0".into() }).await?;
+        Ok(Agent { master, id: None, tasks: Vec::new(), total })
     }
 
-    async fn handle(&mut self, message: ToAgent, ctx: &mut Context<Self>) -> Result<(), Exit> {
+    async fn handle(&mut self, message: AgentMessage, ctx: &mut Context<Self>) -> Result<(), Exit> {
+        let message = match message {
+            AgentMessage::Master(message) => message,
+            AgentMessage::Command(operations::ToAgent { position, .. }) => {
+                if let Some(agent_id) = self.id.clone() {
+                    let report =
+                        operations::Report { agent_id, position, total: self.total.clone(), operations: Vec::new() };
+                    ctx.node().pid(&self.master.address()).send(report).await?;
+                }
+                return Ok(());
+            }
+        };
         match (message, self.id.clone()) {
             (ToAgent::Registered { agent_id, .. }, _) => self.id = Some(agent_id),
             (ToAgent::Ping { seq, .. }, Some(agent_id)) => {

@@ -3,8 +3,13 @@
 use blocking::wait;
 use libprocess::{Node, Pid, Reply, wire::Answer};
 use mesos_containerizer::{
-    ContainerConfig, ContainerError, ContainerFlags, ContainerIo, ContainerLaunch, ContainerOutput, ContainerSpec,
-    Ended, ExecutorProgram, Launcher, ProcessLauncher, Sandbox, internal::{Order, actors::{self, Command as Request}, host::Host},
+    ContainerConfig, ContainerError, ContainerFlags, ContainerIo, ContainerLaunch, ContainerOutput, ContainerSpec, Ended,
+    ExecutorProgram, Launcher, ProcessLauncher, Sandbox,
+    internal::{
+        Order,
+        actors::{self, Command as Request},
+        host::Host,
+    },
 };
 use mesos_protocol::{
     container::Volume,
@@ -93,7 +98,9 @@ impl Machine {
         let mut spec = ContainerSpec::default();
         (spec.executor, spec.resources) = (ExecutorProgram::Custom(CommandInfo::program("sleep", ["1000"])), resources);
         let (ended, end) = Reply::pair();
-        wait(self.agent.actor.ask(|launched| Request::launch(Order::executor(config, spec), launched, ended), TIMEOUT)).unwrap().unwrap();
+        wait(self.agent.actor.ask(|launched| Request::launch(Order::executor(config, spec), launched, ended), TIMEOUT))
+            .unwrap()
+            .unwrap();
         end
     }
 
@@ -137,7 +144,7 @@ fn updates_change_volumes_and_limits() {
         assert_eq!(machine.shell("id -un >one/file; cat one/file"), "nobody\n");
         for mem in [128, 48] {
             let update = |done| Request::update(id("top"), resources(mem, "two"), Default::default(), done);
- wait(machine.agent.actor.ask(update, TIMEOUT)).unwrap().unwrap();
+            wait(machine.agent.actor.ask(update, TIMEOUT)).unwrap().unwrap();
         }
         assert_eq!(machine.shell("touch two/file; ls */file"), "two/file\n");
         assert!(["one", "two"].iter().all(|name| machine.work.join(format!("volumes/roles/a b/{name}/file")).exists()));
@@ -146,7 +153,9 @@ fn updates_change_volumes_and_limits() {
         }
         fs::write(machine.work.join("volumes/roles/a b/two/file"), vec![1; 2 << 20]).unwrap();
         wait(end).unwrap();
-        assert!(machine.agent.host.actors.outcome(&id("top")).unwrap().limitation.unwrap().message.contains("in the volume two"));
+        assert!(
+            machine.agent.host.actors.outcome(&id("top")).unwrap().limitation.unwrap().message.contains("in the volume two")
+        );
         assert!(machine.cgroups.containers().is_empty());
     }
 }

@@ -165,7 +165,7 @@ fn agent_cannot_pose_as_another_agent() {
             agent_id: AgentId::new(before["id"].as_str().unwrap()).unwrap(),
             cluster_id: ClusterId::new(state["cluster_id"].as_str().unwrap()).unwrap(),
             info: Box::new(AgentInfo::named(name).port(port).build()),
-            version: "0.1.0".to_owned(),
+            version: "1.11.0".to_owned(),
             tasks: Vec::new(),
             frameworks: Vec::new(),
         };

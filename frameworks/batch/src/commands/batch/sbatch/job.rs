@@ -276,7 +276,6 @@ fn apply(spec: &mut JobSpec, option: &options::Known, value: &str) -> Result<boo
     match (option.name, option.support) {
         ("begin", _) => {
             let time = dates::parse(value, &jiff::Zoned::now(), dates::Tense::Future).map_err(|error| error.to_string())?;
-            // A scheduler of 0.5.0 refuses the member, and this value worked there.
             spec.not_before = (value != "now").then_some(time.max(0.0));
         }
         ("partition", _) if value == PARTITION => {}
