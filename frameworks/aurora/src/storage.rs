@@ -12,10 +12,10 @@
 
 use std::{collections::BTreeMap, str::FromStr};
 
+pub(crate) use mesos_framework::table::put_or_step_down as put;
 use mesos_framework::{
     history::{History, Retention},
     prelude::*,
-    table::Budget,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -71,12 +71,4 @@ pub(crate) fn numbered<N: FromStr + Ord, T: DeserializeOwned>(
 /// The time in the API's unit.
 pub(crate) fn now_millis(step: &Step) -> u64 {
     step.now().as_millis() as u64
-}
-
-/// Stores a record of work that was accepted earlier, which bounded its size.
-///
-/// # Panics
-/// If it cannot be stored. The leader then steps down without a commit, since its memory differs from the stored state.
-pub(crate) fn put(step: &mut Step, key: impl Into<String>, value: &impl Serialize) {
-    step.put(key, value, Budget::AcceptedWork).expect("accepted work can be stored");
 }

@@ -20,9 +20,10 @@
 use std::collections::BTreeMap;
 
 use mesos_driver::internal::Capacity;
+pub(crate) use mesos_framework::table::put_or_step_down as put;
 use mesos_framework::{prelude::*, table::Budget};
 use mesos_protocol::values::Blob;
-use serde::{Serialize, de::DeserializeOwned};
+use serde::de::DeserializeOwned;
 
 use crate::{
     job::{Definition, Job, State, previous::PreviousRuns},
@@ -123,14 +124,6 @@ fn json_items<T: DeserializeOwned>(stored: &Snapshot, kind: &str, job: JobId) ->
         Err(error) => Err(LoadError::new(item_key(kind, job, number), error)),
     };
     items(stored, kind, job)?.into_iter().map(read).collect()
-}
-
-/// Stores a record of work that was accepted earlier, which bounded its size.
-///
-/// # Panics
-/// If it cannot be stored. The leader then steps down without a commit, since its memory differs from the stored state.
-pub(crate) fn put(step: &mut Step, key: impl Into<String>, value: &impl Serialize) {
-    step.put(key, value, Budget::AcceptedWork).expect("accepted work can be stored");
 }
 
 /// Like [`put`], for bytes.

@@ -7,11 +7,8 @@
 //! | `state/<name>` | Schedule position, counters and active runs |
 //! | `history/<sequence>/<name>` | One finished attempt or skipped run |
 
-use mesos_framework::{
-    Step,
-    table::{Budget, LoadError, Snapshot},
-};
-use serde::Serialize;
+pub(crate) use mesos_framework::table::put_or_step_down as put;
+use mesos_framework::table::{LoadError, Snapshot};
 
 use crate::{
     definition::Definition,
@@ -59,12 +56,4 @@ pub(crate) fn load_history(stored: &Snapshot) -> Result<History, LoadError> {
         history.restore(sequence, name, entry, key.len() + value.len());
     }
     Ok(history)
-}
-
-/// Stores a record of work that was accepted earlier, which bounded its size.
-///
-/// # Panics
-/// If it cannot be stored. The leader then steps down without a commit, since its memory differs from the stored state.
-pub(crate) fn put(step: &mut Step, key: impl Into<String>, value: &impl Serialize) {
-    step.put(key, value, Budget::AcceptedWork).expect("accepted work can be stored");
 }

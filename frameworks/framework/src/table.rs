@@ -151,6 +151,18 @@ pub(crate) fn check_format(key: &str, format: u32, supported: u32) -> Result<(),
     Ok(())
 }
 
+/// Stores a record of work that was accepted earlier, which bounded its size.
+///
+/// The built-in frameworks use it where they have already changed their memory. It is hidden from the documentation, because
+/// without such a bound one large value stops every leader. Other frameworks call [`Step::put`] and handle its error.
+///
+/// # Panics
+/// If the record cannot be stored. The leader then steps down without a commit, since its memory differs from the stored state.
+#[doc(hidden)]
+pub fn put_or_step_down(step: &mut Step, key: impl Into<String>, value: &impl Serialize) {
+    step.put(key, value, Budget::AcceptedWork).expect("accepted work can be stored");
+}
+
 /// A map in memory whose changes are stored, as one JSON value per name.
 ///
 /// It refuses a row that would not load as it was written. JSON has no NaN or infinity, cannot tell `Some(None)` from `None`, and

@@ -10,8 +10,7 @@
 //! | `repository/<name>` | Its origin |
 //! | `package/<repository>/<number>` | The text of a package |
 
-use mesos_framework::{Step, table::Budget};
-use serde::Serialize;
+pub(crate) use mesos_framework::table::put_or_step_down as put;
 
 pub(crate) const STACKS: &str = "stack/";
 pub(crate) const RUNS: &str = "run/";
@@ -46,12 +45,4 @@ pub(crate) fn repository(name: &str) -> String {
 /// With an empty `number`, the prefix of all packages of a repository.
 pub(crate) fn package(repository: &str, number: impl std::fmt::Display) -> String {
     format!("package/{repository}/{number}")
-}
-
-/// Stores a record of work that was accepted earlier, which bounded its size.
-///
-/// # Panics
-/// If it cannot be stored. The leader then steps down without a commit, since its memory differs from the stored state.
-pub(crate) fn put(step: &mut Step, key: impl Into<String>, value: &impl Serialize) {
-    step.put(key, value, Budget::AcceptedWork).expect("accepted work can be stored");
 }

@@ -14,7 +14,8 @@
 use std::fmt::Display;
 
 use mesos_driver::json;
-use mesos_framework::{Step, table::Budget};
+use mesos_framework::Step;
+pub(crate) use mesos_framework::table::put_or_step_down as put;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -89,12 +90,4 @@ pub(crate) fn run(request: &str, number: impl Display) -> String {
 /// The bytes that are stored for a request, without its history.
 pub(crate) fn size(request: &str, step: &Step) -> usize {
     ["request", "deploy", "task", "run"].iter().map(|kind| step.stored_size(&format!("{kind}/{request}"))).sum()
-}
-
-/// Stores a record of work that was accepted earlier, which bounded its size.
-///
-/// # Panics
-/// If it cannot be stored. The leader then steps down without a commit, since its memory differs from the stored state.
-pub(crate) fn put(step: &mut Step, key: impl Into<String>, value: &impl Serialize) {
-    step.put(key, value, Budget::AcceptedWork).expect("accepted work can be stored");
 }
