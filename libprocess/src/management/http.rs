@@ -39,6 +39,7 @@ pub(crate) mod tls;
 
 use std::{collections::BTreeMap, fmt};
 
+use libprocess_wire::internal::Nulls;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
@@ -320,12 +321,28 @@ impl Response {
         Response { status, content_type: content_type.into(), headers: BTreeMap::new(), body, stream: None }
     }
 
-    /// 200 with JSON.
+    /// 200 with JSON, or 500 for a value that JSON cannot express, such as NaN or infinity.
+    ///
+    /// A value whose JSON has a `null` is serialised a second time, to look for such numbers. They cannot be found in a
+    /// `serde_json::Value`, because `json!` has already replaced them with `null`.
     pub fn json(value: &impl Serialize) -> Response {
-        match serde_json::to_vec(value) {
-            Ok(body) => Response::new(200, "application/json", body),
-            Err(error) => Response::error(500, &format!("cannot encode the response: {error}")),
+        Response::encoded(serde_json::to_string(value), &|| Nulls::of(value))
+    }
+
+    /// The part of [`Response::json`] that is not compiled for each type.
+    fn encoded(text: serde_json::Result<String>, find_nulls: &dyn Fn() -> Nulls) -> Response {
+        let text = match text {
+            Ok(text) => text,
+            Err(error) => return Response::error(500, &format!("cannot encode the response: {error}")),
+        };
+        // serde_json writes a number that is not finite as `null`.
+        if text.contains("null")
+            && let Some(number) = find_nulls().first_number
+        {
+            let advice = "reply with `None` or a text in its place";
+            return Response::error(500, &format!("cannot encode the response: {number}; {advice}"));
         }
+        Response::new(200, "application/json", text.into_bytes())
     }
 
     /// 200 with text.

@@ -11,6 +11,7 @@ use std::{
 mod admission;
 mod answers;
 mod firewall;
+mod json;
 mod metrics;
 mod operators;
 mod paths;
