@@ -376,6 +376,15 @@ test("a keyed stack shows its partitions, keys and actors, and takes calls", asy
     await page.reload();
     await field(page, "Message").selectOption("Deposit");
     await expect(page.locator("form .notice")).toContainText(/earlier call may have been handled.*"amount":10/);
+    // Another tab repeats the deposit, and then this one does. Neither books it again.
+    const otherTab = await page.context().newPage();
+    await otherTab.goto(page.url());
+    await field(otherTab, "Message").selectOption("Deposit");
+    await expect(otherTab.locator("form .notice")).toContainText(/earlier call may have been handled.*"amount":10/);
+    await field(otherTab, "amount").fill("10");
+    await click(otherTab, "Send");
+    await expect(otherTab.locator("form .notice")).toContainText(/^Reply10$/);
+    await otherTab.close();
     await send("Deposit", { amount: "10" }, /^Reply10$/);
     await send("Transfer", { to: key, amount: "2" }, /^Reply8$/);
     await expect(state).toContainText('"balance": 8');

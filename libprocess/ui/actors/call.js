@@ -11,7 +11,8 @@ import { addressOf, relayPath } from "./common.js";
 /** @typedef {import("../lib/api.js").Row} Row */
 /** @typedef {import("../lib/fields.js").Field & { kind: string, isOptional: boolean }} Input */
 /** @typedef {{ message: string, url: string, isKeyed: boolean, schema?: Row }} Operation */
-/** @typedef {{ url: string, body?: string, idempotencyKey: string }} Attempt */
+/** @typedef {{ url: string, body?: string, idempotencyKey: string, firstSent: number }} Attempt */
+/** @typedef {"localStorage" | "sessionStorage"} StorageName */
 
 /**
  * @typedef {object} Draft The form of one message.
@@ -24,28 +25,56 @@ import { addressOf, relayPath } from "./common.js";
 
 const STORAGE_KEY = "unresolved-calls";
 const MAX_UNRESOLVED = 100;
+/** How long a keyed actor keeps an idempotency key by default. */
+const KEY_LIFETIME_MS = 24 * 60 * 60 * 1000;
 const TAKES_EFFECT_ONCE = "If you send it again unchanged, it takes effect once.";
 
-/** The calls to keyed actors whose outcome the user has not seen. They outlast their form, and a reload of the page. */
-let unresolved = storedAttempts();
+// A call to a keyed actor is unresolved until the user has seen its outcome. All tabs share those calls through `localStorage`.
+// A tab also keeps its own, since it goes on offering to repeat a call that another tab has resolved.
+let ownAttempts = storedAttempts("sessionStorage");
 
-/** @returns {Attempt[]} */
-function storedAttempts() {
+// This deletes the bodies of expired calls.
+store("localStorage", storedAttempts("localStorage"));
+
+addEventListener("storage", ({ key }) => {
+  if (key === STORAGE_KEY) redraw();
+});
+
+/** @param {StorageName} storage @returns {Attempt[]} */
+function storedAttempts(storage) {
   try {
-    return parseJson(sessionStorage.getItem(STORAGE_KEY) ?? "") ?? [];
+    /** @type {Attempt[]} */
+    const attempts = parseJson(window[storage].getItem(STORAGE_KEY) ?? "") ?? [];
+    return attempts.filter(({ firstSent }) => Date.now() - firstSent < KEY_LIFETIME_MS);
   } catch {
     return [];
   }
 }
 
-/** @param {Attempt[]} attempts */
-function setUnresolved(attempts) {
-  unresolved = attempts.slice(-MAX_UNRESOLVED);
+/** @param {StorageName} storage @param {Attempt[]} attempts */
+function store(storage, attempts) {
   try {
-    sessionStorage.setItem(STORAGE_KEY, JSON.stringify(unresolved));
+    window[storage].setItem(STORAGE_KEY, JSON.stringify(attempts.slice(-MAX_UNRESOLVED)));
   } catch {
-    // Without storage, they last until a reload.
+    // Without storage, a tab knows only its own calls, and only until a reload.
   }
+}
+
+/** @param {Attempt[]} attempts @param {Attempt} attempt */
+const without = (attempts, attempt) => attempts.filter((other) => other.idempotencyKey !== attempt.idempotencyKey);
+
+/** @param {(attempts: Attempt[]) => Attempt[]} change */
+function changeUnresolved(change) {
+  ownAttempts = change(ownAttempts).slice(-MAX_UNRESOLVED);
+  store("sessionStorage", ownAttempts);
+  store("localStorage", change(storedAttempts("localStorage")));
+}
+
+/** The unresolved calls of all tabs to this URL, with this tab's first. @param {string} url */
+function unresolvedCalls(url) {
+  const ownKeys = new Set(ownAttempts.map((attempt) => attempt.idempotencyKey));
+  const others = storedAttempts("localStorage").filter((attempt) => !ownKeys.has(attempt.idempotencyKey));
+  return [...ownAttempts, ...others].filter((attempt) => attempt.url === url);
 }
 
 /** @param {Row} api @param {Row} schema @returns {Row} */
@@ -130,17 +159,18 @@ function failure(error, isKeyed, mayBeHandled) {
 
 /** @param {Operation} operation */
 function unresolvedNotice({ url }) {
-  const attempts = unresolved.filter((attempt) => attempt.url === url);
+  const attempts = unresolvedCalls(url);
   const bodies = attempts.map(({ body }) => body && h("pre.code", { tabindex: 0 }, body));
   return attempts.length > 0 && notice("warn", "An earlier call may have been handled", [bodies, h("p", TAKES_EFFECT_ONCE)]);
 }
 
 /** @param {Operation} operation @param {string | undefined} body @param {Draft} draft */
 async function call({ url, isKeyed }, body, draft) {
-  const earlier = unresolved.find((attempt) => attempt.url === url && attempt.body === body);
+  const earlier = unresolvedCalls(url).find((attempt) => attempt.body === body);
   // `randomUUID` exists only with HTTPS or on localhost.
-  const attempt = earlier ?? { url, body, idempotencyKey: crypto.getRandomValues(new Uint32Array(4)).join("-") };
-  if (isKeyed && !earlier) setUnresolved([...unresolved, attempt]);
+  const newKey = crypto.getRandomValues(new Uint32Array(4)).join("-");
+  const attempt = earlier ?? { url, body, idempotencyKey: newKey, firstSent: Date.now() };
+  if (isKeyed) changeUnresolved((attempts) => [...without(attempts, attempt), attempt]);
   const headers = new Headers({ "Content-Type": "application/json" });
   if (isKeyed) headers.set("Idempotency-Key", attempt.idempotencyKey);
   draft.isBusy = true;
@@ -154,7 +184,7 @@ async function call({ url, isKeyed }, body, draft) {
     draft.outcome = failure(error, isKeyed, mayBeHandled);
     isResolved = wasApplied(error) || !mayBeHandled;
   }
-  if (isResolved && !draft.isLeft) setUnresolved(unresolved.filter((other) => other !== attempt));
+  if (isKeyed && isResolved && !draft.isLeft) changeUnresolved((attempts) => without(attempts, attempt));
   draft.isBusy = false;
   redraw();
 }
