@@ -90,7 +90,10 @@ def unfinished(outcome, world):
     waiting = {workload_of(unit) for unit in outcome.state.away}
     # A group's apps share one deployment.
     groups = {name.partition("/")[0] for name in broken(outcome.state)}
-    return [f"{name} is still changing" for name in sorted(world.busy - waiting) if name.partition("/")[0] not in groups]
+    failing = {name for name in world.busy if name.partition("/")[0] in groups}
+    # A deployment of broken code does end if Marathon rolls it back, which also brings back the apps that it has removed.
+    endless = waiting | (failing - world.may_roll_back)
+    return [f"{name} is still changing" for name in sorted(world.busy - endless)]
 
 
 def side_effects(outcome, step, before, after):

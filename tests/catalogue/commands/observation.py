@@ -60,6 +60,8 @@ class World:
     disabled_jobs: set[str]
     # The workloads whose scheduler is still working on a change.
     busy: set[str]
+    # The apps and pods of the deployments that Marathon rolls back if their tasks fail.
+    may_roll_back: set[str]
     # For each job, the versions that have run.
     runs: dict[str, list[int]]
     probes: dict[int, ProbeRecord]
@@ -152,6 +154,7 @@ def observe(site):
         stored={secret["name"]: None for secret in secrets if secret["name"] == SECRET},
         disabled_jobs=set(),
         busy=set(),
+        may_roll_back=set(),
         runs={
             path.name: [int(line) for line in path.read_text().split()] for path in site.journal.iterdir() if path.is_file()
         },
@@ -164,10 +167,14 @@ def observe(site):
 
 
 def read_marathon(site, world):
+    # The deployments come first, so that the definitions are not older than the rollback that has ended one.
+    for deployment in site.ask("marathon", "/v2/deployments"):
+        affected = {name.lstrip("/") for name in deployment["affectedApps"] + deployment["affectedPods"]}
+        world.busy |= affected
+        if site.ask("marathon", f"/v2/deployments/{deployment['id']}").get("maxFailures"):
+            world.may_roll_back |= affected
     for each in [*site.ask("marathon", "/v2/apps")["apps"], *site.ask("marathon", "/v2/pods")]:
         world.stored[each["id"].lstrip("/")] = each["version"]
-    for deployment in site.ask("marathon", "/v2/deployments"):
-        world.busy |= {name.lstrip("/") for name in deployment["affectedApps"] + deployment["affectedPods"]}
 
 
 def read_services(site, world):
