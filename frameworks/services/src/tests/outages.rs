@@ -200,6 +200,22 @@ fn rollback_of_an_unfinished_update_restores_a_scale_that_was_set_by_hand() {
 }
 
 #[test]
+fn record_with_fallback_scales_opens_whole() {
+    let records: BTreeMap<String, Value> =
+        serde_json::from_str(include_str!("../../fixtures/fallback-scales-1.json")).unwrap();
+    let record = &records["stack/shop"];
+    let state: crate::deployment::State = serde_json::from_value(record.clone()).unwrap();
+    assert_eq!(json!(state), *record);
+
+    let mut rig = Rig::with(released_state());
+    rig.up(&shop(3).replace("ports: [http]", "ports: [http], instances: 2")).unwrap();
+    rig.0.apply(|_, step| crate::storage::put(step, "stack/shop", record));
+    rig.0.fail_over();
+    assert_eq!(rig.0.call("POST", "/v1/stacks/shop/rollback", json!({})).0, 200);
+    assert_eq!(rig.get("stacks/shop")["services"][1]["wanted"], 3);
+}
+
+#[test]
 fn rollback_skips_a_revision_that_release_0_5_0_has_left() {
     let mut stored = released_state();
     stored.get_mut("revision/shop/2").unwrap()["has_succeeded"] = true.into();
