@@ -96,8 +96,7 @@ async fn await_destruction(client: &Client, mut volumes: Vec<OnAgent>) -> Result
     let agents = cluster.agents().await?.registered;
     volumes.retain(|volume| agents.iter().any(|agent| agent.active && agent.id == volume.agent));
     let progress = async || plan::volumes::destruction_within_reach(cluster, &volumes).await;
-    plan::wait(&cluster.node, WaitFlags::unless_detached(false), progress).await?;
-    Ok(())
+    wait::for_last_step(client, "mesos service volumes", progress).await
 }
 
 /// The scheduler would wait for such an agent to appear.

@@ -9,6 +9,7 @@ use mesos_client::{
     plan::{self, Progress, WaitFlags},
     table::printable,
 };
+use mesos_protocol::units::display_duration;
 
 use super::{client::Client, runs, views};
 use crate::model::{InstanceView, ServiceView, StackState, StackView};
@@ -185,9 +186,49 @@ impl Rollout {
 /// Waits until a stack is ready again after a backup, restore or move. An update that was paused before ends then too.
 pub(super) async fn until_ready_again(client: &Client, stack: &str) -> Result<(), Failure> {
     let mut rollout = Rollout { ignores_pause: true, ..Rollout::of_stack(stack) };
+    for_last_step(client, &format!("mesos service show {stack}"), async || rollout.progress(client).await).await
+}
+
+/// Waits for what follows a complete backup, restore or move. If that stalls, the error points to `status_command`.
+pub(super) async fn for_last_step(
+    client: &Client,
+    status_command: &str,
+    mut progress: impl AsyncFnMut() -> Result<Progress, Failure>,
+) -> Result<(), Failure> {
+    let node = &client.cluster().node;
     let mut flags = WaitFlags::unless_detached(false);
     flags.min_uptime = Duration::ZERO;
-    plan::wait(&client.cluster().node, flags, async || rollout.progress(client).await).await
+    let mut stall = Stall { status_command, since: None };
+    let checked_progress = async || {
+        let polled = progress().await?;
+        stall.check(polled, node.clock().now())
+    };
+    plan::wait(node, flags, checked_progress).await
+}
+
+/// Ends a stalled wait in place of [`plan::wait`], which would advise `--timeout`. These commands have no such flag, and
+/// running one again would repeat its work.
+struct Stall<'a> {
+    status_command: &'a str,
+    since: Option<Duration>,
+}
+
+impl Stall<'_> {
+    fn check(&mut self, progress: Progress, now: Duration) -> Result<Progress, Failure> {
+        let Progress::Stalled { summary, limit } = progress else {
+            self.since = None;
+            return Ok(progress);
+        };
+        let since = *self.since.get_or_insert(now);
+        if now.saturating_sub(since) < limit {
+            return Ok(Progress::Pending(summary));
+        }
+        Err(Failure::new(format!(
+            "the data is copied, but the last step has stalled for {}: {summary}; the scheduler keeps trying, see `{}`",
+            display_duration(limit),
+            self.status_command
+        )))
+    }
 }
 
 /// A caller who may not read the sandbox gets what the scheduler shows.
@@ -216,4 +257,23 @@ async fn did_not_stay_up(client: &Client, instance: &InstanceView) -> Failure {
         printable(failure.as_ref().and_then(|failure| failure.message.as_deref()).unwrap_or_default()),
         excerpt::of_failure(failure.as_ref())
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stalled_last_step_names_a_command_and_no_flag() {
+        let summary = || "waiting for host1".to_owned();
+        let stalled = || Progress::Stalled { summary: summary(), limit: Duration::from_secs(10) };
+        let pending = || Progress::Pending(summary());
+        let mut stall = Stall { status_command: "mesos service volumes", since: None };
+        for (progress, seconds) in [(stalled(), 0), (pending(), 5), (stalled(), 10), (stalled(), 19)] {
+            assert_eq!(stall.check(progress, Duration::from_secs(seconds)), Ok(pending()));
+        }
+        let why = stall.check(stalled(), Duration::from_secs(20)).unwrap_err().why;
+        assert!(why.ends_with("waiting for host1; the scheduler keeps trying, see `mesos service volumes`"), "{why}");
+        assert!(!why.contains("--timeout"), "{why}");
+    }
 }
