@@ -105,6 +105,16 @@ impl Operation {
             round => format!("{}/{}/{round}", self.view.id, self.rest.len()),
         }
     }
+
+    /// What to add to an instance's failure. A full disk often does not show in it: tar's last line names no cause, and a disk
+    /// quota ends the task.
+    fn advice(&self) -> &'static str {
+        if self.stage == Stage::Load {
+            "; check that the volume and its disk have space for both the old and the new data"
+        } else {
+            ""
+        }
+    }
 }
 
 impl Backups {
@@ -344,7 +354,7 @@ impl Service {
         let Some(mut operation) = current.filter(|operation| operation.run_id() == reply.run) else { return };
         if let Some(why) = reply.failure {
             let output = reply.output.lines().last().map(|line| format!(": {line}")).unwrap_or_default();
-            return self.fail_backup(&format!("instance {index}: {why}{output}"), step);
+            return self.fail_backup(&format!("instance {index}: {why}{output}{}", operation.advice()), step);
         }
         let manifest = serde_json::from_str::<Manifest>(&reply.output);
         if let Ok(manifest) = &manifest {
@@ -391,7 +401,8 @@ impl Service {
             return self.fail_backup("the stack was taken down", step);
         }
         if let Some(index) = operation.pending.iter().find(|index| self.running(**index).is_none()) {
-            return self.fail_backup(&format!("the task of instance {index} has ended; try again"), step);
+            let advice = operation.advice();
+            return self.fail_backup(&format!("the task of instance {index} has ended{advice}; try again"), step);
         }
         if operation.stage != Stage::Stop {
             return;

@@ -178,6 +178,7 @@ fn old_data_stays_until_all_instances_have_loaded_the_new() {
             rig.post("stacks/app/services/db/restore", json!({"destroy_data": true})).await;
             let failure = rig.until_backup(number, Value::Null).await["failure"].to_string();
             assert_eq!(failure.contains("The data is unchanged"), number == 1, "{failure}");
+            assert_eq!(failure.contains("space for both the old and the new data"), number == 1, "{failure}");
             assert_eq!(Vec::from_iter(ids.iter().map(|id| volumes.read(id).len())), [records; 3]);
         }
         rig.becomes("ready").await;
