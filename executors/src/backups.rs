@@ -31,6 +31,8 @@ pub const STAGING_DIRECTORY: &str = ".mesos-restore";
 
 const INDEX: &str = "index";
 const MAX_INDEX_ENTRIES: usize = 100_000;
+/// How many recent manifests a restore without a name compares. Each takes a request, and the stage has two minutes.
+const MAX_COMPARED_MANIFESTS: usize = 500;
 const NAMES: SettingNames =
     SettingNames { endpoint: "the endpoint in the backups' secret", keys_and_region: "the secret's keys and region" };
 
@@ -54,7 +56,8 @@ pub enum Action {
     Save { part: u32, script: String },
     /// Completes the backup. Then it removes the service's failed ones, and its scheduled ones beyond `keep`, unless that is 0.
     Commit { manifest: Manifest, keep: u32 },
-    /// Replies with the manifest. Without a name, it takes the newest backup of this service.
+    /// Replies with the manifest. Without a name, it takes the newest backup of this service, and fails if another stack
+    /// with the same name has left backups of other data.
     Describe { service: String },
     /// Compares a part with its checksum.
     Verify { part: u32 },
@@ -157,7 +160,11 @@ impl Transfer {
             Action::Describe { service } => {
                 let names = list(&store, ".json").await.map_err(advise_on_permission)?;
                 let name = choose(&names, backup, &service).map_err(io::Error::other)?;
-                return Ok(serde_json::to_string(&read_manifest(&store, name).await.map_err(advise_on_permission)?)?);
+                let manifest = read_manifest(&store, name).await.map_err(advise_on_permission)?;
+                if backup.is_empty() {
+                    check_only_data_set(&store, &names, &manifest).await?;
+                }
+                return Ok(serde_json::to_string(&manifest)?);
             }
             Action::Verify { part } => part_at(part).verify().await?,
             Action::Load { part, script } => part_at(part).load(&script, task).await?,
@@ -202,6 +209,40 @@ fn choose<'a>(names: &'a [String], wanted: &str, service: &str) -> Result<&'a st
         }
         None => Err(format!("there is no backup {wanted}; the newest are: {examples}")),
     }
+}
+
+/// Fails if `newest` may not be what a restore without a name means. A stack that was installed again starts empty, and its
+/// backups must not hide those of the stack that had the name before.
+async fn check_only_data_set(store: &Store, names: &[String], newest: &Manifest) -> io::Result<()> {
+    let service = service_of(&newest.name);
+    let mut older = Vec::from_iter(names.iter().rev().filter(|name| service_of(name) == service && **name != newest.name));
+    if older.len() > MAX_COMPARED_MANIFESTS {
+        // The oldest stays, since it belongs to an earlier stack if any does.
+        let oldest = older.len() - 1;
+        older.drain(MAX_COMPARED_MANIFESTS..oldest);
+    }
+    for name in older {
+        let other = match read_manifest(store, name).await {
+            Ok(manifest) => manifest,
+            // It was pruned meanwhile.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            Err(error) => {
+                return Err(io::Error::other(format!(
+                    "cannot tell which stack has made {name}: {error}; name a backup with --backup, such as the newest, {}",
+                    newest.name
+                )));
+            }
+        };
+        // A stack whose volumes were restored from another's has that stack's `data_id`.
+        if other.stack_id != newest.stack_id && other.data_id != newest.data_id {
+            return Err(io::Error::other(format!(
+                "{service} has backups from several stacks of that name; choose one with --backup: {} is the newest, and \
+                 {name} is from an earlier stack",
+                newest.name
+            )));
+        }
+    }
+    Ok(())
 }
 
 async fn read_manifest(store: &Store, name: &str) -> io::Result<Manifest> {

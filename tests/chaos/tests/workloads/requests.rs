@@ -401,6 +401,10 @@ impl Story {
             }
         };
         self.note(format!("  failure: {}", result["failure"]));
+        // Real executors do not choose between the backups of a destroyed stack and those of its successor.
+        if result["failure"].as_str().is_some_and(|why| why.contains("backups from several stacks")) {
+            return;
+        }
         if result["failure"].is_null() {
             self.model.data.emptied.clear();
         }

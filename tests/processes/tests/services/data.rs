@@ -148,3 +148,19 @@ fn init_does_not_overwrite_restored_data() {
     );
     assert_eq!(cluster.read("new-0"), "empty\nold-0\nnew-0\n");
 }
+
+#[test]
+fn restore_does_not_choose_between_stacks_of_one_name() {
+    let cluster = start(&format!("{STORE}{HOOKS}"));
+    shell(&cluster.testbed, "mkdir backups");
+    cluster.expect("service backup old", 0, &["wrote old.db-"]);
+    let earlier = only_backup(&cluster);
+    cluster.expect("service down old --destroy-data", 0, &[]);
+    cluster.expect("service up store.yaml --name old --wait --min-uptime 0s", 0, &[]);
+
+    let restore = "service restore old --destroy-data";
+    cluster.expect(restore, 0, &[&format!("restored {earlier}")]);
+    let newest: Value = serde_json::from_str(&cluster.expect("service backup old --json", 0, &[])).unwrap();
+    cluster.expect(restore, 1, &["several stacks", &earlier, newest["name"].as_str().unwrap(), "unchanged"]);
+    cluster.expect(&format!("{restore} --backup {earlier}"), 0, &[&format!("restored {earlier}")]);
+}

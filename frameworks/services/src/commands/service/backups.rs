@@ -50,7 +50,7 @@ pub(crate) struct RestoreArgs {
     /// The location that `backup` was given [default: the service's backup.to].
     #[arg(long, value_name = "LOCATION")]
     from: Option<String>,
-    /// The backup's name [default: the newest of this service].
+    /// The backup's name [default: the newest of this service, unless several stacks of its name have made backups].
     #[arg(long, value_name = "NAME")]
     backup: Option<String>,
     /// Confirm that the service's present data is replaced.
