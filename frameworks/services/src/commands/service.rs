@@ -290,7 +290,7 @@ impl StackArgs {
             let stack =
                 model::StackFile::parse(&source).map_err(|why| Failure::new(format!("{}: {why}", file.display())))?;
             request.source = Some(source);
-            files = uploads::attach(client, file, &stack, self.build.as_deref(), &mut request).await?;
+            files = uploads::attach(client, file, &stack, self.build.as_deref(), flags.consent.into(), &mut request).await?;
         }
         flags.submit_with_uploads(client, &request, &files, as_json).await
     }
