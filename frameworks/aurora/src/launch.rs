@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use mesos_executors::internal::thermos::{self, Assignment, Description};
-use mesos_framework::{container, prelude::*};
+use mesos_framework::{container, prelude::*, sandbox};
 use mesos_protocol::{
     container::{ContainerInfo, ContainerKind, DiscoveryInfo, DiscoveryPort, DockerNetwork, Visibility},
     internal::{TaskDraftInternal, labels::group},
@@ -149,6 +149,8 @@ pub(crate) fn task(
     let mut draft = match (&config.executor_config, container(config)?) {
         (Some(executor), container) => {
             let (data, task_id, hostname) = (executor.data.clone(), id.to_owned(), hostname.to_owned());
+            // All tasks have discovery information, so the agent cannot tell which ones are services.
+            let command = if config.is_service { sandbox::with_rotated_output(command) } else { command };
             thermos::task(&Assignment { data, instance, task_id, hostname, ports: ports.clone() }, command, container)?
         }
         (None, Some(container)) if container.kind == ContainerKind::Docker => TaskDraft::new(command).container(container),

@@ -9,10 +9,23 @@ use libprocess::{
     http::{Request, Response},
     time::secs,
 };
+use mesos_protocol::task::CommandInfo;
 use serde_json::Value;
 
 pub use self::tail::directory;
 use crate::http::ApiError;
+
+/// Makes the agent rotate a command's `stdout` and `stderr` at 50 MB, unless the command has its own sizes. It is for a
+/// long-running task that the agent does not recognise as a service by its `DiscoveryInfo`.
+#[must_use]
+pub fn with_rotated_output(mut command: CommandInfo) -> CommandInfo {
+    for name in ["CONTAINER_LOGGER_MAX_STDOUT_SIZE", "CONTAINER_LOGGER_MAX_STDERR_SIZE"] {
+        if command.environment.iter().all(|variable| variable.name != name) {
+            command = command.env(name, "50MB");
+        }
+    }
+    command
+}
 
 /// The size of a file. `path` is one of the agent's virtual paths.
 pub async fn size(node: &Node, agent: SocketAddr, path: &str) -> Result<u64, ApiError> {

@@ -251,3 +251,14 @@ fn partition_policy_delays_the_replacement() {
     rig.report("never", 0, TaskState::Unreachable);
     assert!(rig.active("never").is_empty());
 }
+
+#[test]
+fn only_a_services_output_rotates() {
+    for (config, rotates) in [(service("web"), true), (ad_hoc("report"), false)] {
+        let mut rig = Rig::new();
+        rig.create(config, 1).unwrap();
+        let task = rig.harness.offer("a", AGENT).remove(0);
+        let command = task.executor.as_ref().unwrap().command.as_ref().unwrap();
+        assert_eq!(command.environment.iter().any(|variable| variable.name == "CONTAINER_LOGGER_MAX_STDOUT_SIZE"), rotates);
+    }
+}

@@ -6,6 +6,7 @@ use mesos_framework::{
     internal::DemandInternal,
     prelude::*,
     replicas::{Replicas, Site, index_of},
+    sandbox,
 };
 use mesos_protocol::internal::labels::TaskLabel;
 
@@ -165,6 +166,9 @@ fn draft(task: &TaskRecord, request: &Request, deploy: &Deploy) -> TaskDraft {
     let mut command = command(deploy, &run.command_line_args);
     command =
         variables(task, request, deploy, run).into_iter().fold(command, |command, (name, value)| command.env(name, value));
+    if request.is_long_running() {
+        command = sandbox::with_rotated_output(command);
+    }
     command.user = Some(task.scope.user.clone()).filter(|user| !user.is_empty());
     command.uris.extend(deploy.uris.iter().chain(&run.extra_artifacts).map(Artifact::to_mesos));
     command
