@@ -13,6 +13,9 @@ use crate::{
     probe::{Probe, ProbeResponse, Prober},
 };
 
+/// Without `--task_launch_timeout`, the milliseconds that an instance may take to start once its downloads are complete.
+pub(crate) const START_TIMEOUT_MILLIS: u64 = 300_000;
+
 /// Marathon's settings, under the original flag names. `mesos_protocol::flags::read` builds one from text.
 #[derive(Args, Clone, Debug)]
 #[group(id = "marathon_config")]
@@ -103,9 +106,9 @@ pub struct Config {
     /// Roll a deployment back if it has not finished after this time [default: never].
     #[arg(long = "deployment_timeout", value_name = "SECONDS")]
     pub(crate) deployment_timeout: Option<u32>,
-    /// Replace a task that is not running after this time.
-    #[arg(long = "task_launch_timeout", value_name = "MILLISECONDS", default_value_t = 300_000)]
-    pub(crate) task_launch_timeout: u64,
+    /// Replace a task that is not running after this time, even if it is downloading [default: 5 minutes in TASK_STARTING].
+    #[arg(long = "task_launch_timeout", value_name = "MILLISECONDS")]
+    pub(crate) task_launch_timeout: Option<u64>,
     /// Repeat a kill after this time.
     #[arg(long = "kill_retry_timeout", value_name = "MILLISECONDS", default_value_t = 30_000)]
     pub(crate) kill_retry_timeout: u64,

@@ -61,7 +61,7 @@ impl Call {
             "local_port_max": config.local_port_max,
             "mesos_role": config.mesos_role.as_str(),
             "mesos_user": config.mesos_user,
-            "task_launch_timeout": config.task_launch_timeout,
+            "task_launch_timeout": config.task_launch_timeout.unwrap_or(crate::config::START_TIMEOUT_MILLIS),
         });
         let mut zookeeper = json!({
             "zk_path": config.namespace(),

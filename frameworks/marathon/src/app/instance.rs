@@ -40,6 +40,9 @@ pub(crate) struct Instance {
     /// When a kill or a reconciliation was last requested.
     #[serde(skip)]
     pub(super) last_request: Option<Time>,
+    /// When this leader first saw that the instance is starting, and that none of its tasks is still staging.
+    #[serde(skip)]
+    pub(super) starting_since: Option<Time>,
     /// Since when this leader has seen it ready without a break.
     #[serde(skip)]
     pub(super) ready_since: Option<Time>,

@@ -76,6 +76,7 @@ impl Launch<'_> {
             inactive: false,
             reservation: claim.reservation,
             last_request: None,
+            starting_since: None,
             ready_since: None,
         };
         Ok((instance, claim.operations))

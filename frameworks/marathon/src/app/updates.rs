@@ -12,6 +12,7 @@ use super::{
     instance::{Failure, Instance, Task, has_ended},
 };
 use crate::{
+    config::START_TIMEOUT_MILLIS,
     model::{Id, Time, app::UnreachableStrategy, checks::check_result},
     scheduler,
     storage::FAILURE,
@@ -248,7 +249,13 @@ impl AppActor {
                 }
             } else if instance.is_staging() && is_due(*instance.last_request.get_or_insert(now) + CONFIRM_INTERVAL) {
                 // The timeout is checked only here, so that a new leader first learns whether the task has started.
-                if now >= instance.staged_at + millis(config.task_launch_timeout) {
+                let deadline = match config.task_launch_timeout {
+                    Some(timeout) => Some(instance.staged_at + millis(timeout)),
+                    // Only the agent knows whether a download makes progress, and it fails a task whose download stalls.
+                    None if instance.tasks.iter().any(|task| task.state == TaskState::Staging) => None,
+                    None => Some(*instance.starting_since.get_or_insert(now) + millis(START_TIMEOUT_MILLIS)),
+                };
+                if deadline.is_some_and(|deadline| now >= deadline) {
                     overdue.push(instance.id.clone());
                 }
                 instance.last_request = Some(now);

@@ -1,6 +1,7 @@
 //! Failures of actors, leaders and the stored state.
 
 use mesos_driver::state::Store;
+use mesos_kit::Download;
 
 use super::*;
 
@@ -144,4 +145,19 @@ fn state_of_format_1_opens() {
         served.iter().zip(responses).for_each(|((path, expected), actual)| assert_eq!(actual, *expected, "{path}"));
         assert_eq!(m.get("deployments").await[0]["affectedApps"], json!(["/shop/web"]));
     });
+}
+
+#[test]
+fn a_slow_download_outlasts_only_the_default_launch_timeout() {
+    for (flags, is_killed) in [("", false), ("--task_launch_timeout=300000", true)] {
+        scenario(1, flags, async |m| {
+            m.cluster.agent(0).machine.set_downloads(&[Download::image("large", 500)]);
+            m.begin("PUT", "apps/web", app(json!({}))).await;
+            m.wait(550).await;
+            let body = m.get("apps/web?embed=app.failures").await;
+            assert!(is_killed || body["app"]["tasksRunning"] == 1, "{body}");
+            let failure = body["app"]["lastTaskFailure"].to_string();
+            assert_eq!(failure.contains("--task_launch_timeout"), is_killed, "{body}");
+        });
+    }
 }
