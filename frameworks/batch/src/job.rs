@@ -346,6 +346,8 @@ impl Job {
         step.delete(key(storage::DEFINITION, self.id));
         step.delete(key(storage::STATE, self.id));
         step.delete(storage::references_key(self.id));
+        // The next leader would remove the other keys, but not the references, so those share a commit with the definition.
+        step.end_transaction();
         step.delete(key(storage::MAX_USAGE, self.id));
         while self.usages.drop_first_page(self.id, step) {}
         self.drop_input(step);

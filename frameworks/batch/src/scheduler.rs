@@ -319,6 +319,8 @@ impl Batch {
         job.block_tasks(step);
         self.last_id = job.id;
         storage::put(step, storage::LAST_JOB, &self.last_id);
+        // These keys are only valid together, and fit one commit. The job's dependencies may change as many pages again.
+        step.end_transaction();
         self.insert(job, step);
         Ok(self.last_id)
     }

@@ -1,6 +1,7 @@
 //! Drives the scheduler through its API and the executors' protocol. It fails over after every step.
 
 mod control;
+mod failover;
 mod images;
 mod retention;
 mod scheduling;

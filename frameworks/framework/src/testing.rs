@@ -89,6 +89,9 @@ pub struct Harness<F: Framework> {
     pub declined: Vec<Offer>,
     /// The requests that have been sent and not [answered](Self::fetched), by key.
     pub fetches: BTreeMap<String, Fetch>,
+    /// The states that a failover could have left behind during the last step that needed several commits. A framework that
+    /// [orders its writes](crate::Descriptor::orders_writes) must be able to [load](Self::load) each of them.
+    pub interrupted: Vec<Snapshot>,
     /// The tasks whose state the framework has asked for.
     #[doc(hidden)]
     pub reconciled: Vec<TaskId>,
@@ -130,6 +133,7 @@ impl<F: Framework> Harness<F> {
             shut_down: Vec::new(),
             declined: Vec::new(),
             fetches: BTreeMap::new(),
+            interrupted: Vec::new(),
             reconciled: Vec::new(),
             operations: Vec::new(),
             #[cfg(test)]
@@ -347,11 +351,19 @@ impl<F: Framework> Harness<F> {
             }
         }
         let batches = self.instance.step.writes.take().unwrap_or_else(|cause| panic!("the step has failed: {cause}"));
-        for write in batches.concat() {
-            match write.value {
-                Some(value) => self.stored.0.insert(write.key, value),
-                None => self.stored.0.remove(&write.key),
-            };
+        if batches.len() > 1 {
+            self.interrupted.clear();
+        }
+        for (number, batch) in batches.into_iter().enumerate() {
+            if number > 0 {
+                self.interrupted.push(self.stored.clone());
+            }
+            for write in batch {
+                match write.value {
+                    Some(value) => self.stored.0.insert(write.key, value),
+                    None => self.stored.0.remove(&write.key),
+                };
+            }
         }
         self.fetches.extend(from_fn(|| self.instance.step.fetches.start()));
         for effect in take(&mut self.instance.step.effects) {

@@ -145,6 +145,10 @@ impl Entry {
         }
         let runs = stored.models::<PendingRun>(&storage::run(&id, ""))?;
         entry.runs.extend(runs.into_values().map(|run| (run.number, run)));
+        // The record is written after the deploys and runs that it counts, so a failover may have kept only those.
+        for number in entry.deploys.keys().chain(entry.runs.keys()) {
+            entry.record.sequence = entry.record.sequence.max(*number);
+        }
         let tasks = stored.models::<TaskRecord>(&storage::task(&id, ""))?;
         entry.tasks.extend(tasks.into_values().map(|task| (task.id.clone(), task)));
         let marked = entry.record.active.iter().chain(entry.record.pending.as_ref().map(|pending| &pending.marker));

@@ -146,6 +146,10 @@ impl Job {
         mut timings: BTreeMap<u32, Timing>,
         step: &mut Step,
     ) {
+        // A failover may have kept the sandbox of a new executor, but not the state that counts it.
+        if let Some((number, _)) = self.sandboxes.last_key_value() {
+            self.state.executors = self.state.executors.max(*number);
+        }
         let numbers: BTreeMap<&str, u32> =
             self.sandboxes.iter().map(|(number, sandbox)| (sandbox.executor_id.as_str(), *number)).collect_map();
         for slot in step.tasks_of(&self.owner) {

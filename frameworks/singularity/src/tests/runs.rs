@@ -111,3 +111,18 @@ fn recurrence_counts_from_when_it_was_set() {
     }
     assert_eq!(rig.state(), "FINISHED");
 }
+
+#[test]
+fn a_run_stored_before_its_request_is_not_overwritten() {
+    let mut rig = Rig::new("");
+    rig.request(json!({ "requestType": "ON_DEMAND" }));
+    rig.deploy("v1", json!({}));
+    let earlier_record: Value = rig.0.stored().get("request/app").unwrap().unwrap();
+    rig.act("POST", "run", Value::Null);
+    let mut stored: BTreeMap<String, Value> = rig.0.stored().list("").unwrap();
+    stored.insert("request/app".to_owned(), earlier_record);
+
+    let mut rig = Rig::load("", stored);
+    rig.act("POST", "run", Value::Null);
+    assert_eq!(rig.launch("a").len(), 2);
+}
