@@ -18,6 +18,10 @@ use crate::values::{Blob, Labels};
 pub use command::{CommandInfo, Uri, Variable, VariableValue};
 pub use draft::TaskDraft;
 
+/// A command with this variable has its output rotated like a service's, whatever the value.
+#[doc(hidden)]
+pub const SERVICE_OUTPUT_VARIABLE: &str = "CONTAINER_LOGGER_SERVICE";
+
 /// How a task is killed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KillPolicy {

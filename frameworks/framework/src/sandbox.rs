@@ -9,22 +9,17 @@ use libprocess::{
     http::{Request, Response},
     time::secs,
 };
-use mesos_protocol::task::CommandInfo;
+use mesos_protocol::task::{CommandInfo, SERVICE_OUTPUT_VARIABLE};
 use serde_json::Value;
 
 pub use self::tail::directory;
 use crate::http::ApiError;
 
-/// Makes the agent rotate a command's `stdout` and `stderr` at 50 MB, unless the command has its own sizes. It is for a
-/// long-running task that the agent does not recognise as a service by its `DiscoveryInfo`.
+/// Makes the agent rotate a command's `stdout` and `stderr` like those of a service. It is for a long-running task that the
+/// agent does not recognise as a service by its `DiscoveryInfo`.
 #[must_use]
-pub fn with_rotated_output(mut command: CommandInfo) -> CommandInfo {
-    for name in ["CONTAINER_LOGGER_MAX_STDOUT_SIZE", "CONTAINER_LOGGER_MAX_STDERR_SIZE"] {
-        if command.environment.iter().all(|variable| variable.name != name) {
-            command = command.env(name, "50MB");
-        }
-    }
-    command
+pub fn with_rotated_output(command: CommandInfo) -> CommandInfo {
+    command.env(SERVICE_OUTPUT_VARIABLE, "true")
 }
 
 /// The size of a file. `path` is one of the agent's virtual paths.

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use mesos_protocol::task::{CommandInfo, VariableValue};
+use mesos_protocol::task::{CommandInfo, SERVICE_OUTPUT_VARIABLE, VariableValue};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -31,6 +31,7 @@ pub(crate) struct LogLimits {
 impl LogLimits {
     /// A command may lower the agent's limit, with the variables of the logrotate module of Mesos.
     pub(crate) fn new(flags: &ContainerFlags, command: Option<&CommandInfo>, is_service: bool) -> io::Result<LogLimits> {
+        let is_service = is_service || command.is_some_and(is_marked_as_service);
         let rotation = |name: &str| -> io::Result<Option<Rotation>> {
             let sizes = [own_size(command, name)?, flags.container_log_max_size];
             let size = sizes.into_iter().flatten().min().or(is_service.then_some(SERVICE_SIZE));
@@ -46,6 +47,10 @@ impl LogLimits {
     pub(crate) fn largest(&self) -> Option<u64> {
         [self.stdout, self.stderr].into_iter().flatten().map(|rotation| rotation.size).max()
     }
+}
+
+fn is_marked_as_service(command: &CommandInfo) -> bool {
+    command.environment.iter().any(|variable| variable.name == SERVICE_OUTPUT_VARIABLE)
 }
 
 fn own_size(command: Option<&CommandInfo>, name: &str) -> io::Result<Option<u64>> {
@@ -70,6 +75,16 @@ mod tests {
         };
         assert_eq!([size(&[], true), size(&[], false)], [Some(SERVICE_SIZE), None]);
         assert_eq!(size(&["--container_log_max_size=1GB"], true), Some(1 << 30));
+    }
+
+    #[test]
+    fn a_marked_command_rotates_like_a_service() {
+        let command = CommandInfo::shell("").env(SERVICE_OUTPUT_VARIABLE, "true");
+        let size = |arguments: &[&str]| {
+            LogLimits::new(&ContainerFlags::from_arguments(arguments).unwrap(), Some(&command), false).unwrap().largest()
+        };
+        assert_eq!(size(&[]), Some(SERVICE_SIZE));
+        assert_eq!(size(&["--container_log_max_size=1GB"]), Some(1 << 30));
     }
 
     #[test]

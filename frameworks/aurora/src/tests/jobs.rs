@@ -259,6 +259,6 @@ fn only_a_services_output_rotates() {
         rig.create(config, 1).unwrap();
         let task = rig.harness.offer("a", AGENT).remove(0);
         let command = task.executor.as_ref().unwrap().command.as_ref().unwrap();
-        assert_eq!(command.environment.iter().any(|variable| variable.name == "CONTAINER_LOGGER_MAX_STDOUT_SIZE"), rotates);
+        assert_eq!(command.environment.iter().any(|variable| variable.name == "CONTAINER_LOGGER_SERVICE"), rotates);
     }
 }

@@ -26,17 +26,18 @@ fn variable<'a>(task: &'a TaskInfo, name: &str) -> &'a str {
 
 #[test]
 fn only_long_running_output_rotates() {
+    const MARK: &str = "CONTAINER_LOGGER_SERVICE";
     const STDOUT: &str = "CONTAINER_LOGGER_MAX_STDOUT_SIZE";
     let service = task_of(json!({ "env": { STDOUT: "1GB" } }));
     assert_eq!(variable(&service, STDOUT), "1GB");
-    assert_eq!(variable(&service, "CONTAINER_LOGGER_MAX_STDERR_SIZE"), "50MB");
+    assert_eq!(variable(&service, MARK), "true");
 
     for (kind, rotates) in [("WORKER", true), ("RUN_ONCE", false)] {
         let mut rig = Rig::new("");
         rig.request(json!({ "requestType": kind }));
         rig.deploy("v1", json!({}));
         let command = rig.0.offer("a", ONE_PORT).remove(0).command.unwrap();
-        assert_eq!(command.environment.iter().any(|variable| variable.name == STDOUT), rotates, "{kind}");
+        assert_eq!(command.environment.iter().any(|variable| variable.name == MARK), rotates, "{kind}");
     }
 }
 
