@@ -129,6 +129,8 @@ pub(crate) struct AppActor {
     state: AppState,
     /// The scheduling rules of the target. Without a target they ask for no instances.
     rules: App,
+    /// Whether the target's tasks run in an executor that is not built in.
+    runs_custom_executor: bool,
     constraints: Vec<Constraint>,
     backoff: Backoff,
     /// Present while instances wait for offers.
@@ -178,6 +180,7 @@ impl Actor for AppActor {
             id,
             state,
             rules: App::default(),
+            runs_custom_executor: false,
             constraints: Vec::new(),
             backoff: Backoff::new(Duration::ZERO, 1.0, Duration::ZERO),
             offers: None,
@@ -302,6 +305,8 @@ impl AppActor {
 
     fn adopt_rules(&mut self, new_generation: bool) {
         let definition = self.state.target.as_ref().map(|target| &target.definition);
+        self.runs_custom_executor =
+            definition.is_some_and(|definition| definition.spec.runs_custom_executor(&self.shared.config.executor));
         self.rules = definition.map(|definition| definition.spec.as_app().into_owned()).unwrap_or_default();
         if !definition.is_some_and(|definition| definition.runs()) {
             self.rules.instances = 0;

@@ -14,6 +14,7 @@ use crate::{
 };
 
 /// Without `--task_launch_timeout`, the milliseconds that an instance may take to start once its downloads are complete.
+/// With a custom executor, the downloads count too.
 pub(crate) const START_TIMEOUT_MILLIS: u64 = 300_000;
 
 /// Marathon's settings, under the original flag names. `mesos_protocol::flags::read` builds one from text.
@@ -106,7 +107,7 @@ pub struct Config {
     /// Roll a deployment back if it has not finished after this time [default: never].
     #[arg(long = "deployment_timeout", value_name = "SECONDS")]
     pub(crate) deployment_timeout: Option<u32>,
-    /// Replace a task that is not running after this time, even if it is downloading [default: 5 minutes in TASK_STARTING].
+    /// Replace a task that is not running after this time, even if it is downloading [default: 5 minutes in TASK_STARTING, or in all with a custom executor].
     #[arg(long = "task_launch_timeout", value_name = "MILLISECONDS")]
     pub(crate) task_launch_timeout: Option<u64>,
     /// Repeat a kill after this time.

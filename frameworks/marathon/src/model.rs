@@ -73,6 +73,15 @@ impl Spec {
         matches!(self, Spec::Group(_))
     }
 
+    /// Whether an executor that is not built in runs its tasks. `default_executor` is the value of `--executor`.
+    pub(crate) fn runs_custom_executor(&self, default_executor: &str) -> bool {
+        match self {
+            Spec::App(app) if app.executor.is_empty() => default_executor != "//cmd",
+            Spec::App(app) => app.has_custom_executor(),
+            Spec::Pod(_) | Spec::Group(_) => false,
+        }
+    }
+
     /// An app that is scheduled in the same way. Its resources include those of the executor.
     pub(crate) fn as_app(&self) -> Cow<'_, App> {
         match self {

@@ -251,6 +251,8 @@ impl AppActor {
                 // The timeout is checked only here, so that a new leader first learns whether the task has started.
                 let deadline = match config.task_launch_timeout {
                     Some(timeout) => Some(instance.staged_at + millis(timeout)),
+                    // A custom executor may register and never report its task, which looks like a download from here.
+                    None if self.runs_custom_executor => Some(instance.staged_at + millis(START_TIMEOUT_MILLIS)),
                     // Only the agent knows whether a download makes progress, and it fails a task whose download stalls.
                     None if instance.tasks.iter().any(|task| task.state == TaskState::Staging) => None,
                     None => Some(*instance.starting_since.get_or_insert(now) + millis(START_TIMEOUT_MILLIS)),

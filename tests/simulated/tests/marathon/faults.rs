@@ -161,3 +161,17 @@ fn a_slow_download_outlasts_only_the_default_launch_timeout() {
         });
     }
 }
+
+#[test]
+fn a_custom_executor_has_a_limit_on_staging() {
+    for (flags, members) in [("", json!({ "executor": "run" })), ("--executor=run", json!({}))] {
+        scenario(1, flags, async |m| {
+            m.cluster.agent(0).machine.set_downloads(&[Download::image("large", 500)]);
+            m.begin("PUT", "apps/web", app(members.clone())).await;
+            m.wait(400).await;
+            let body = m.get("apps/web?embed=app.failures").await;
+            let failure = body["app"]["lastTaskFailure"].to_string();
+            assert!(failure.contains("--task_launch_timeout"), "{body}");
+        });
+    }
+}
