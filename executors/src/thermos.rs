@@ -9,6 +9,7 @@ mod description;
 mod executor;
 mod health;
 mod host;
+mod log_file;
 mod plan;
 mod run;
 mod stopping;

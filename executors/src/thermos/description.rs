@@ -23,6 +23,7 @@ const MAX_BYTES: usize = 256 << 10;
 const MAX_PROCESSES: usize = 256;
 const MAX_PORTS: usize = 64;
 const MAX_NAME_BYTES: usize = 128;
+const MAX_LOG_BACKUPS: u32 = 1000;
 const MAX_SECONDS: f64 = 7.0 * 24.0 * 3600.0;
 
 /// The client serializes the whole job. The scheduler gets these members through its API, and applies them from there.
@@ -105,8 +106,30 @@ pub(super) struct Logger {
     pub(super) destination: Destination,
     mode: Option<String>,
     /// Has an effect only in the mode `rotate`.
-    #[serde(rename = "rotate")]
-    _rotate: Option<IgnoredAny>,
+    rotate: Option<Rotation>,
+}
+
+impl Logger {
+    /// The policy of the mode `rotate`, or `None` in another mode.
+    pub(super) fn rotation(&self) -> Option<Rotation> {
+        if self.mode.as_deref() == Some("rotate") { Some(self.rotate.unwrap_or_default()) } else { None }
+    }
+}
+
+/// The `RotatePolicy` of Thermos.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Rotation {
+    /// In bytes.
+    pub(super) log_size: u64,
+    /// The number of older files to keep.
+    pub(super) backups: u32,
+}
+
+impl Default for Rotation {
+    fn default() -> Self {
+        Rotation { log_size: 100 << 20, backups: 5 }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -340,11 +363,16 @@ impl Process {
         if self.cmdline.contains('\0') {
             return Err(format!("the cmdline of process {name} contains a NUL byte"));
         }
+        if let Some(rotation) = self.logger.as_ref().and_then(Logger::rotation)
+            && (rotation.log_size == 0 || rotation.backups > MAX_LOG_BACKUPS)
+        {
+            return Err(format!(
+                "logger.rotate of process {name} must have a log_size above 0, and at most {MAX_LOG_BACKUPS} backups"
+            ));
+        }
         match self.logger.as_ref().and_then(|logger| logger.mode.as_deref()) {
-            None | Some("standard") => Ok(()),
-            Some(mode) => Err(format!(
-                "logger.mode {mode:.80} of process {name} is not supported; use the destination console, which the agent rotates"
-            )),
+            None | Some("standard" | "rotate") => Ok(()),
+            Some(mode) => Err(format!("logger.mode {mode:.80} of process {name} is unknown; use standard or rotate")),
         }
     }
 }

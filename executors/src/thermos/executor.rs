@@ -8,13 +8,13 @@ use mesos_protocol::{
     container::Secret,
     ids::TaskId,
     status::{Source, TaskState, TaskStatus},
-    task::{CommandInfo, TaskInfo, VariableValue},
+    task::{CommandInfo, SERVICE_OUTPUT_VARIABLE, TaskInfo, VariableValue},
 };
 use parking_lot::Mutex;
 
 use super::{
     Data, Description, Host, Logs,
-    description::Destination,
+    description::{Destination, Logger, Rotation},
     health::{Health, Probe, Verdict},
     plan::{Plan, Stage},
     run::{self, Run},
@@ -32,6 +32,8 @@ use crate::{
 /// The executor exits if a connected agent sends no task within this time.
 const LAUNCH_TIMEOUT: Duration = secs(60);
 const REAP_INTERVAL: Duration = secs(10);
+/// How many runs of a service's process keep their files in `.logs`.
+const KEPT_RUNS: u64 = 5;
 
 const IDLE: &str = "idle";
 const NEXT_RUN: &str = "next run";
@@ -281,10 +283,18 @@ impl Task {
             let process = &self.plan.entries[position].process;
             let destination = process.logger.as_ref().map_or(Destination::Both, |logger| logger.destination);
             let has_files = matches!(destination, Destination::File | Destination::Both);
-            let logs = Logs {
+            let is_service = self.template.environment.iter().any(|(name, _)| name == SERVICE_OUTPUT_VARIABLE);
+            let mut logs = Logs {
                 directory: has_files.then(|| format!(".logs/{}/{number}", process.name)),
                 console: matches!(destination, Destination::Console | Destination::Both),
+                rotation: process.logger.as_ref().and_then(Logger::rotation),
+                expired_directory: None,
             };
+            if is_service {
+                // This includes the mode `standard`, because Aurora's client fills it in for every logger.
+                logs.rotation = logs.rotation.or(Some(Rotation::default()));
+                logs.expired_directory = number.checked_sub(KEPT_RUNS).map(|run| format!(".logs/{}/{run}", process.name));
+            }
             let mut command = TaskCommand { command: CommandInfo::shell(&process.cmdline), ..self.template.clone() };
             name_nodes(&mut command.environment, &format!("{}.{}", self.instance, process.name));
             let args = run::Args { executor: ctx.me(), position, host: self.host.clone(), command, logs };

@@ -21,6 +21,7 @@ use libprocess::{
 use parking_lot::Mutex;
 pub use reqwest::Method;
 
+use super::{description::Rotation, log_file::LogFile};
 use crate::runner::{Boxed, ProcessRunner, Runner, Started, TaskCommand, probes, spawn};
 
 /// The longest wait for copied output. A process in the background can keep a pipe open.
@@ -33,6 +34,10 @@ pub struct Logs {
     pub directory: Option<String>,
     /// Whether it goes to the executor's `stdout` and `stderr`.
     pub console: bool,
+    /// Without it, the files grow without limit.
+    pub(super) rotation: Option<Rotation>,
+    /// The directory of an earlier run, which is removed when this run starts.
+    pub(super) expired_directory: Option<String>,
 }
 
 /// Runs the processes of one task. Signals go to all of them, including what they have left in the background.
@@ -86,30 +91,37 @@ impl Processes {
     fn output(&self, logs: &Logs, name: &str, console: impl AsFd, run: &Copiers) -> io::Result<Output> {
         let Some(directory) = &logs.directory else { return Ok(if logs.console { Output::Inherit } else { Output::Null }) };
         let path = format!("{directory}/{name}");
-        let file = fs::create_dir_all(self.sandbox.join(directory)).and_then(|()| File::create(self.sandbox.join(&path)));
-        let mut files = vec![file.map_err(|error| io::Error::other(format!("cannot create {path}: {error}")))?];
-        if logs.console {
-            files.push(console.as_fd().try_clone_to_owned()?.into());
-        }
+        let file = LogFile::create(self.sandbox.join(&path), logs.rotation);
+        let file = file.map_err(|error| io::Error::other(format!("cannot create {path}: {error}")))?;
+        let console = if logs.console { Some(File::from(console.as_fd().try_clone_to_owned()?)) } else { None };
         // With the file as its descriptor, `echo >/dev/stderr` would truncate it.
         let (reader, writer) = io::pipe()?;
         let first_error = self.output_error.clone();
         let groups = [run.0.clone(), self.copiers.lock().0.clone()];
         thread::Builder::new().name("output".into()).spawn(move || {
             let _groups = groups;
-            copy(reader, &files, |error| drop(first_error.set(format!("cannot write {path}: {error}"))));
+            copy(reader, file, console, |error| drop(first_error.set(format!("cannot write {path}: {error}"))));
         })?;
         Ok(Output::Descriptor(writer.into()))
     }
 }
 
 /// Goes on after a failed write, so that the process neither blocks nor gets SIGPIPE.
-fn copy(mut reader: PipeReader, files: &[File], on_error: impl Fn(io::Error)) {
+fn copy(mut reader: PipeReader, mut file: LogFile, mut console: Option<File>, on_error: impl Fn(io::Error)) {
     let mut buffer = vec![0; 16 << 10];
     loop {
         match reader.read(&mut buffer) {
             Ok(0) => return,
-            Ok(count) => files.iter().filter_map(|mut file| file.write_all(&buffer[..count]).err()).for_each(&on_error),
+            Ok(count) => {
+                if let Err(error) = file.append(&buffer[..count]) {
+                    on_error(error);
+                }
+                if let Some(console) = &mut console
+                    && let Err(error) = console.write_all(&buffer[..count])
+                {
+                    on_error(error);
+                }
+            }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return on_error(error),
         }
@@ -143,6 +155,12 @@ fn shell(TaskCommand { command, environment, sandbox }: TaskCommand) -> Launch {
 
 impl Host for Processes {
     fn start(&self, command: TaskCommand, logs: Logs) -> Boxed<Result<Started, String>> {
+        if let Some(directory) = &logs.expired_directory
+            && let Err(error) = fs::remove_dir_all(self.sandbox.join(directory))
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            self.log(&format!("cannot remove {directory}: {error}"));
+        }
         let run = Copiers::new();
         let stdout = self.output(&logs, "stdout", io::stdout(), &run);
         let stderr = self.output(&logs, "stderr", io::stderr(), &run);
