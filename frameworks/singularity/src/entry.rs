@@ -232,16 +232,21 @@ impl Entry {
             step.cancel_timer(&timer);
             return false;
         }
-        let record = json!(self.record);
-        if record != self.saved {
-            storage::put(step, storage::request(self.id()), &record);
-            self.saved = record;
-        }
+        self.save_record(step);
         match self.wake_at {
             Some(at) => step.wake_at(timer, time(at)),
             None => step.cancel_timer(&timer),
         }
         true
+    }
+
+    /// Stores the request's record if it has changed.
+    fn save_record(&mut self, step: &mut Step) {
+        let record = json!(self.record);
+        if record != self.saved {
+            storage::put(step, storage::request(self.id()), &record);
+            self.saved = record;
+        }
     }
 
     /// Deletes the stored state. The history stays.

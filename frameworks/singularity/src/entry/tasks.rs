@@ -229,6 +229,8 @@ impl Entry {
         {
             self.record.launches_after = self.record.launches_after.max(now(step) + wait);
         }
+        // The next leader does not see this task end again, so its failure is stored in the same transaction.
+        self.save_record(step);
         step.delete(storage::task(self.id(), &task.id));
         if let Some(ended) = self.tasks.remove(&task.id) {
             shared.journal.task_ended(ended, step);

@@ -303,3 +303,19 @@ fn invalid_group_labels_are_refused() {
     }
     rig.deploy("v1", json!({ "labels": { "mesos.group.reaches": "db" }, "taskLabels": { "1": { "mesos.group": "shop" } } }));
 }
+
+#[test]
+fn a_failure_is_stored_with_the_end_of_its_task() {
+    use mesos_protocol::status::Source;
+
+    let mut rig = Rig::new("");
+    let tasks = rig.service(json!({}), json!({}));
+    rig.0.apply(|scheduler, step| {
+        let size_without_failure = step.stored_size("request/app");
+        let task = step.task(&tasks[0]).unwrap().clone();
+        let status = TaskStatus::new(task.id.clone(), TaskState::Failed, Source::Executor);
+        let (entry, shared) = scheduler.change("app").unwrap();
+        entry.on_task(&task, Outcome::Failed, &status, shared, step);
+        assert!(step.stored_size("request/app") > size_without_failure);
+    });
+}
