@@ -170,6 +170,8 @@ impl Job {
             return step.cancel_timer(&self.timer(PULSE_TIMER));
         }
         if next.is_backwards() && !update.status().is_backwards() {
+            // The rollout's number and the update's status need one commit, and a large transaction is divided anywhere.
+            step.end_transaction();
             self.begin_rollout(&mut update, step);
         }
         update.set_status(next, user, message, step);
