@@ -32,6 +32,7 @@ def outcomes(state, step, world):
         allowed += [outcome.copy().failing() for outcome in allowed if not outcome.is_refusal]
     for outcome in allowed:
         outcome.state.create_volumes()
+        data.end_incarnations(state, outcome.state)
     return allowed
 
 

@@ -3,7 +3,7 @@
 from collections import Counter
 
 from ..steps import has_volume, workload_of
-from .state import FAILURE, REFUSAL, SUCCESS, Backup, succeeded, unchanged
+from .state import FAILURE, REFUSAL, SUCCESS, Backup, Origin, StackId, succeeded, unchanged
 from .workloads import with_or_without_record
 
 
@@ -15,13 +15,34 @@ def backup(state, step, world):
     if not has_hooks and "--stop" not in step.flags:
         return [unchanged(state)]
     outcome = succeeded(state)
-    outcome.state.backups[step.unit] = Backup(instances, frozenset(world.records_of(step.unit)))
+    previous = state.backups.get(step.unit)
+    outcome.state.backups[step.unit] = Backup(
+        instances,
+        frozenset(world.records_of(step.unit)),
+        origin_of(state, step.unit),
+        has_volumes=not has_hooks,
+        earlier=previous.earlier | {previous.origin} if previous else frozenset(),
+    )
     if "--stop" in step.flags:
         outcome.touched.add(step.unit)
     outcome.state.emptied.discard(step.unit)
     # Backups wait for a restore, unless another instance has the data, or the stack has never used backups.
     may_wait = step.unit in state.emptied and "--yes" not in step.flags
     return [outcome, *([unchanged(state)] if may_wait else [])]
+
+
+def origin_of(state, unit):
+    name = workload_of(unit)
+    stack = StackId(name, state.incarnations[name])
+    return Origin(stack, state.restored_data.get(unit, stack))
+
+
+def end_incarnations(before, after):
+    """Once a stack is no longer on record, the next one with its name is another stack."""
+    for name, workload in before.workloads.items():
+        if workload.kind == "stack" and name not in after.workloads:
+            after.incarnations[name] += 1
+            after.restored_data = {unit: data for unit, data in after.restored_data.items() if workload_of(unit) != name}
 
 
 def without_instances(state, unit):
@@ -37,12 +58,18 @@ def restore(state, step):
     saved = state.backups.get(step.source or step.unit)
     if saved is None or "--destroy-data" not in step.flags:
         return [unchanged(state)]
+    if step.source is None and saved.needs_its_name:
+        return [unchanged(state, FAILURE)]
     if saved.instances != instances and not state.workloads[workload_of(step.unit)].file.has_hooks:
         return [unchanged(state)]
     outcome = succeeded(state)
     outcome.renewed.add(step.unit)
     outcome.loses.add(step.unit)
     outcome.restored = step.unit, saved
+    if saved.has_volumes:
+        outcome.state.restored_data[step.unit] = saved.origin.data
+    else:
+        outcome.state.restored_data.pop(step.unit, None)
     outcome.state.emptied.discard(step.unit)
     return [outcome]
 

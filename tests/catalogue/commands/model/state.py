@@ -55,10 +55,34 @@ class BatchJob:
     is_removed: bool = False
 
 
+@dataclass(frozen=True)
+class StackId:
+    name: str
+    incarnation: int
+
+
+@dataclass(frozen=True)
+class Origin:
+    """The stack that has made a backup, and the one whose data it has. They differ after a restore of another's volumes."""
+
+    stack: StackId
+    data: StackId
+
+
 @dataclass
 class Backup:
     instances: int
     records: frozenset[str]
+    origin: Origin
+    # Hooks have not made it.
+    has_volumes: bool
+    # The origins of the unit's earlier backups.
+    earlier: frozenset[Origin]
+
+    @property
+    def needs_its_name(self):
+        """Whether another stack of the same name has left a backup of other data."""
+        return any(other.stack != self.origin.stack and other.data != self.origin.data for other in self.earlier)
 
 
 @dataclass
@@ -68,6 +92,10 @@ class State:
     owned: Counter = field(default_factory=Counter)
     spare: Counter = field(default_factory=Counter)
     backups: dict[str, Backup] = field(default_factory=dict)
+    # For each name, the number of stacks that had it and are no longer on record.
+    incarnations: Counter = field(default_factory=Counter)
+    # For each unit whose volumes were restored, the stack whose data they have.
+    restored_data: dict[str, StackId] = field(default_factory=dict)
     # The units that have lost a volume since their last backup or restore.
     emptied: set[str] = field(default_factory=set)
     # The generated password of each stack, and those that have gone with a stack's data.
