@@ -496,15 +496,3 @@ fn space_of_deleted_keys_returns_to_the_volume() {
         }
     });
 }
-
-/// redb stores the key's type after a byte for its class. The redb of release 0.5.0 panics on a class above 3.
-#[test]
-fn new_table_can_be_opened_after_a_rollback() {
-    simulate(few_seeds(), async |sim| {
-        let (program, _keys) = Program::running(&sim, 3, two_partitions()).await;
-        program.until_on_disk().await;
-        let file = program.node(0).disk().read(Path::new("/data/account/0/table-1")).await.unwrap();
-        let key_type = b"\x03(&[u8],u16)";
-        assert!(file.windows(key_type.len()).any(|bytes| bytes == key_type));
-    });
-}

@@ -11,7 +11,7 @@ use std::{
 
 use libprocess::os::files::{Disk, Io, RandomAccess};
 use parking_lot::Mutex;
-use redb::{ReadableDatabase, ReadableTable, TableDefinition};
+use redb::{BackendError, ReadableDatabase, ReadableTable, TableDefinition};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -89,27 +89,27 @@ impl fmt::Debug for Backend {
 }
 
 impl redb::StorageBackend for Backend {
-    fn len(&self) -> io::Result<u64> {
-        self.file()?.size()
+    fn len(&self) -> Result<u64, BackendError> {
+        Ok(self.file()?.size()?)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.file()?.read(offset, out)
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        Ok(self.file()?.read(offset, out)?)
     }
 
-    fn set_len(&self, size: u64) -> io::Result<()> {
+    fn set_len(&self, size: u64) -> Result<(), BackendError> {
         let file = self.file()?;
         file.resize(size)?;
         // redb cannot open a file that a power cut left shorter than its header says.
         self.sync_data()
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        file::sync(&*self.file()?)
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(file::sync(&*self.file()?)?)
     }
 
-    fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.file()?.write(offset, bytes)
+    fn write(&self, offset: u64, bytes: &[u8]) -> Result<(), BackendError> {
+        Ok(self.file()?.write(offset, bytes)?)
     }
 }
 

@@ -225,5 +225,5 @@ fn types_of_common_crates_are_traced() {
 
     assert!(is_complete::<(uuid::Uuid, url::Url, Price, u8)>());
     assert!(is_complete::<(DateTime, NaiveDateTime, Weekday, Month, u8)>());
-    assert!(is_complete::<(jiff::Zoned, jiff::Timestamp, jiff::civil::Date, jiff::Span, jiff::SignedDuration, u8)>());
+    assert!(is_complete::<(jiff::ZonedDateTime, jiff::Timestamp, jiff::civil::Date, jiff::Span, jiff::SignedDuration, u8)>());
 }

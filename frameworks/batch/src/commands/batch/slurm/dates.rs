@@ -1,7 +1,7 @@
 //! The points in time of `sbatch --begin` and `sacct --starttime`.
 
 use jiff::{
-    SignedDuration, Span, Zoned,
+    SignedDuration, Span, ZonedDateTime,
     civil::{Date, DateTime, Time},
 };
 
@@ -19,13 +19,13 @@ pub(crate) struct InvalidTime(String);
 const UNITS: [(&str, i64); 5] = [("seconds", 1), ("minutes", 60), ("hours", 3600), ("days", 86_400), ("weeks", 604_800)];
 
 /// Returns seconds since the Unix epoch.
-pub(crate) fn parse(text: &str, now: &Zoned, tense: Tense) -> Result<f64, InvalidTime> {
+pub(crate) fn parse(text: &str, now: &ZonedDateTime, tense: Tense) -> Result<f64, InvalidTime> {
     let time = read(&text.trim().to_lowercase(), now, tense).ok_or_else(|| InvalidTime(text.to_owned()))?;
     Ok(time.timestamp().as_second() as f64)
 }
 
-fn read(text: &str, now: &Zoned, tense: Tense) -> Option<Zoned> {
-    let local = |time: DateTime| time.to_zoned(now.time_zone().clone()).ok();
+fn read(text: &str, now: &ZonedDateTime, tense: Tense) -> Option<ZonedDateTime> {
+    let local = |time: DateTime| time.to_zoned_datetime(now.time_zone().clone()).ok();
     if let Some(offset) = text.strip_prefix("now") {
         return now.checked_add(read_offset(offset)?).ok();
     }
@@ -80,7 +80,7 @@ mod tests {
     proptest! {
         #[test]
         fn spellings_of_a_time_agree(hour in 0..24i64, minute in 0..60i64, other in "[-+:/a-z0-9é]{0,12}") {
-            let now: Zoned = "2027-01-08T12:00:00[Europe/Berlin]".parse().unwrap();
+            let now: ZonedDateTime = "2027-01-08T12:00:00[Europe/Berlin]".parse().unwrap();
             let offset = hour * 60 + minute - 12 * 60;
             let expected = (now.timestamp().as_second() + offset * 60) as f64;
             for text in [

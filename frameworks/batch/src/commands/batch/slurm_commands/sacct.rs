@@ -1,7 +1,7 @@
 //! `sacct`. A job that has started has one step, `batch`, which covers all its processes.
 
 use clap::Parser;
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use mesos_client::{failure::Failure, output, table::printable};
 
 use super::{
@@ -220,7 +220,7 @@ pub(super) fn run(args: &Sacct, scheduler: &SchedulerFlags) -> Result<(), Failur
     let columns = args.columns()?;
     let states = State::parse_list(&args.states)?;
     let ids = Id::parse_lists(&args.jobs)?;
-    let now = Zoned::now();
+    let now = ZonedDateTime::now();
     let time = |text: &str| dates::parse(text, &now, dates::Tense::Past).map_err(Failure::new);
     let since = match &args.starttime {
         Some(text) => time(text)?,

@@ -1,7 +1,7 @@
 //! `squeue`.
 
 use clap::Parser;
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use mesos_client::{failure::Failure, output};
 
 use super::{
@@ -151,7 +151,7 @@ pub(super) fn run(args: &Squeue, scheduler: &SchedulerFlags) -> Result<(), Failu
     rows.retain(|row| states.contains(&row.state) && is_on_wanted_host(row));
     rows.sort_by_key(|row| (row.state, row.reason() == "JobHeldUser"));
     if args.long && !args.noheader {
-        output::line(Zoned::now().strftime("%a %b %d %H:%M:%S %Y").to_string())?;
+        output::line(ZonedDateTime::now().strftime("%a %b %d %H:%M:%S %Y").to_string())?;
     }
     format.print(&rows, !args.noheader)
 }
